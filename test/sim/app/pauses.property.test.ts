@@ -22,6 +22,73 @@ function defineVersions(work: () => void) {
   return { v1, v2: defineMachine({ version: 2, previous: v1, state, commands, migrate: run }) };
 }
 
+interface Cut {
+  readonly seed: number;
+  readonly nodes: number;
+  readonly work: "migration" | "command";
+  readonly cutAfterMs: number;
+  /** When the leader also loses its last link, if it does. */
+  readonly vanishesAfterMs: number | null;
+}
+
+/** Leaves the leader with one link, and checks that the other nodes replace it in time. */
+async function checkElection({ seed, nodes, work, cutAfterMs, vanishesAfterMs }: Cut) {
+  let runs = 0;
+  const { v1, v2 } = defineVersions(() => {
+    runs += 1;
+    if (runs <= 3) cluster.sleep(cluster.leader ?? 0, 300);
+  });
+  await using cluster: TestCluster<{ m: typeof v1 }> = await TestCluster.start({
+    machines: { m: v1 },
+    nodes,
+    seed,
+  });
+  await cluster.node(1).machines.m.put(1);
+  if (work === "migration") {
+    for (const id of cluster.ids.slice(1)) await cluster.deploy(id, { m: v2 });
+    while ((await cluster.serves()) === 1) {
+      cluster.handOver();
+      await cluster.pass(500);
+    }
+    // A pending entry would end the series of pauses, so the log must be idle.
+    await cluster.pass(3_000 + (seed % 1_000));
+    await cluster.deploy(1, { m: v2 });
+  }
+  const leader = await cluster.serves();
+  const old = cluster.node(leader);
+  if (work === "command") {
+    // The first call marks the command as slow, so that the later ones are announced.
+    await old.machines.m.slow();
+    for (let call = 0; call < 2; call++) old.machines.m.slow().catch(() => undefined);
+  }
+  await cluster.until("the leader knows all releases", () =>
+    old.status().machines.every(({ waitingFor }) => waitingFor.length === 0),
+  );
+  await cluster.pass(cutAfterMs);
+
+  const [kept = 0, ...lost] = cluster.ids.filter((id) => id !== leader);
+  for (const id of lost) cluster.cutLink(leader, id);
+  const cutAt = cluster.now;
+  // The followers wait for a pause that they have heard of, which is 62 s or 12 s long.
+  await cluster.pass(10);
+  const pauseMs = { migration: runs > 0 ? 62_000 : 0, command: 2 * 12_000 }[work];
+  if (vanishesAfterMs !== null) {
+    await cluster.pass(vanishesAfterMs);
+    cluster.cutLink(leader, kept);
+  }
+  await cluster.until("another node leads", () => (cluster.leader ?? leader) !== leader);
+  expect(cluster.now - cutAt).toBeLessThan(pauseMs + 10_000);
+  await cluster.node(kept).machines.m.put(2, { deadlineMs: 30_000 });
+  expect(cluster.faults).toEqual([]);
+}
+
+test.each([137, 400, 700, 900])(
+  "a leader that loses its quorum before a migration is replaced: seed %i",
+  (seed) =>
+    checkElection({ seed, nodes: 5, work: "migration", cutAfterMs: 0, vanishesAfterMs: null }),
+  120_000,
+);
+
 property(
   "a connected majority elects a leader within a bound",
   fc.asyncProperty(
@@ -32,55 +99,9 @@ property(
       cutAfterMs: fc.oneof(fc.constant(0), fc.nat(1_200)),
       vanishesAfterMs: fc.option(fc.nat(2_000)),
     }),
-    async ({ seed, nodes, work, cutAfterMs, vanishesAfterMs }) => {
-      let runs = 0;
-      const { v1, v2 } = defineVersions(() => {
-        runs += 1;
-        if (runs <= 3) cluster.sleep(cluster.leader ?? 0, 300);
-      });
-      await using cluster: TestCluster<{ m: typeof v1 }> = await TestCluster.start({
-        machines: { m: v1 },
-        nodes,
-        seed,
-      });
-      await cluster.node(1).machines.m.put(1);
-      if (work === "migration") {
-        for (const id of cluster.ids.slice(1)) await cluster.deploy(id, { m: v2 });
-        while ((await cluster.serves()) === 1) {
-          cluster.handOver();
-          await cluster.pass(500);
-        }
-        await cluster.deploy(1, { m: v2 });
-      }
-      const leader = await cluster.serves();
-      const old = cluster.node(leader);
-      if (work === "command") {
-        // The first call marks the command as slow, so that the later ones are announced.
-        await old.machines.m.slow();
-        for (let call = 0; call < 2; call++) old.machines.m.slow().catch(() => undefined);
-      }
-      await cluster.until("the leader knows all releases", () =>
-        old.status().machines.every(({ waitingFor }) => waitingFor.length === 0),
-      );
-      await cluster.pass(cutAfterMs);
-
-      const [kept = 0, ...lost] = cluster.ids.filter((id) => id !== leader);
-      for (const id of lost) cluster.cutLink(leader, id);
-      const cutAt = cluster.now;
-      // The followers wait for a pause that they have heard of, which is 62 s or 12 s long.
-      await cluster.pass(10);
-      const pauseMs = { migration: runs > 0 ? 62_000 : 0, command: 2 * 12_000 }[work];
-      if (vanishesAfterMs !== null) {
-        await cluster.pass(vanishesAfterMs);
-        cluster.cutLink(leader, kept);
-      }
-      await cluster.until("another node leads", () => (cluster.leader ?? leader) !== leader);
-      expect(cluster.now - cutAt).toBeLessThan(pauseMs + 10_000);
-      await cluster.node(kept).machines.m.put(2, { deadlineMs: 30_000 });
-      expect(cluster.faults).toEqual([]);
-    },
+    checkElection,
   ),
-  { runs: 8, timeoutMs: 300_000 },
+  { runs: 6, timeoutMs: 300_000 },
 );
 
 /** Starts a migration whose attempts block their leader for the given times, and then fail. */

@@ -259,6 +259,7 @@ export class Application {
   }
 
   #runUpkeep(): void {
+    if (this.#parts.log.isRemoved) this.reads.onRemoval();
     this.#members.onUpkeep();
     this.#sendProfile();
     this.memory.runUpkeep();

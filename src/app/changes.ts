@@ -35,6 +35,7 @@ export interface Change<S extends StateDeclaration = StateDeclaration> {
   readonly timestamp: Timestamp;
   /** The command's `tx.now`. */
   readonly time: Date;
+  /** In no usable order, so a copy must defer its constraints until it has applied all of them. */
   readonly writes: readonly ChangedRow<S>[];
   /** The numbers `[start, start + count)` that the command took from each sequence. */
   readonly numbers: readonly {
@@ -48,6 +49,52 @@ export interface Change<S extends StateDeclaration = StateDeclaration> {
 export interface ChangesOptions extends CallOptions {
   /** The cursor of a change or of a scan. @defaultValue the moment at which the feed was added */
   readonly after?: string | undefined;
+  /**
+   * What happens at a new version of the machine, whose migration's writes are not in the feed.
+   * `"skip"` suits a consumer that reacts to commands, but would leave a copy of the rows outdated.
+   * @defaultValue "throw"
+   */
+  readonly migrations?: "throw" | "skip" | undefined;
+}
+
+/** @throws OracleError TSO_INVALID_ARGUMENT */
+export function checkChangesOptions(options: ChangesOptions = {}): void {
+  const { after, migrations = "throw" } = options;
+  // A mere warning would deliver every change again.
+  const isCursor = (value: unknown) => parseCursor(Object(value).cursor ?? value) !== undefined;
+  const misnamed = Object.entries(options).find(([, value]) => !after && isCursor(value));
+  const name = "cursor" in options ? "cursor" : misnamed?.[0];
+  if (name !== undefined) {
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `changes takes its cursor as { after: cursor }, and has no option ${name}`,
+    );
+  }
+  if (migrations !== "throw" && migrations !== "skip") {
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `migrations is ${inspect(migrations).slice(0, 200)}, but must be "throw" or "skip"`,
+    );
+  }
+}
+
+/**
+ * A generator queues `return` and `throw` behind a pending `next`, which never settles on an idle
+ * feed. Here they first abort `ended`, upon which the generator must finish.
+ */
+export function makeInterruptible<T>(
+  generate: (ended: AbortSignal) => AsyncGenerator<T, void>,
+): AsyncGenerator<T, void> {
+  const ended = new AbortController();
+  const generator = generate(ended.signal);
+  for (const method of ["return", "throw"] as const) {
+    const end = generator[method].bind(generator);
+    generator[method] = (value) => {
+      ended.abort();
+      return end(value);
+    };
+  }
+  return generator;
 }
 
 /**
@@ -69,11 +116,7 @@ export async function* followFeed(
     );
   try {
     // A replica that is behind would take a valid cursor for a lost one.
-    const { seed } = await reads.until(
-      () => machine.openFeed(),
-      () => true,
-      limits,
-    );
+    const { seed } = await reads.startLoop(() => machine.openFeed(), limits);
     let cursor = given ?? { position: 0, hash: seed };
     const pace = reads.createPace(signal);
     for (;;) {
@@ -90,13 +133,18 @@ export async function* followFeed(
   }
 }
 
-/** @throws OracleError TSO_CURSOR_LOST for a migration */
+export function isMigration({ bytes }: StoredItem): boolean {
+  return itemCodec.decode(bytes).type === "migration";
+}
+
+/** @throws OracleError TSO_CURSOR_LOST for a migration, with its `cursor` */
 export function toChange(stored: StoredItem, definition: Definition): Change {
   const [item, cursor] = [itemCodec.decode(stored.bytes), formatCursor(stored.cursor)];
   if (item.type === "migration")
     throw new OracleError(
       "TSO_CURSOR_LOST",
-      `the feed has reached the migration to version ${item.version}, whose writes it does not have. Scan the tables again or, if those writes do not matter to this consumer, continue after ${cursor}`,
+      `the feed has reached the migration to version ${item.version}, whose writes it does not have. Scan the tables again or, if those writes do not matter to this consumer, pass { migrations: "skip" } or continue after ${cursor}`,
+      { cursor },
     );
   const { command, numbers, nowMs } = item;
   const writes = Array.from(decodeWrites(item.writes), (write): ChangedRow => {

@@ -20,7 +20,15 @@ import { realTimers } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { type ArchiveOptions, writeArchive } from "./archive/writer.ts";
 import { BACKUP_LIMITS, type BackupResult, writeBackup } from "./backup.ts";
-import { type Change, type ChangesOptions, followFeed, toChange } from "./changes.ts";
+import {
+  type Change,
+  type ChangesOptions,
+  checkChangesOptions,
+  followFeed,
+  isMigration,
+  makeInterruptible,
+  toChange,
+} from "./changes.ts";
 import type { HostedMachine, MachineStatus } from "./hosted-machine.ts";
 import { DefinedMachine } from "./machine.ts";
 import type { MemoryStatus } from "./memory.ts";
@@ -42,7 +50,7 @@ export interface CommandOptions extends CallOptions {
   readonly requires?: string | readonly string[] | undefined;
 }
 
-const CHANGES_OPTIONS = { ...CALL_OPTIONS, after: true };
+const CHANGES_OPTIONS = { ...CALL_OPTIONS, after: true, migrations: true };
 const COMMAND_OPTIONS = { ...CALL_OPTIONS, requires: true };
 
 /** Calls a command. The promise resolves once this node has applied it. */
@@ -214,27 +222,15 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
 
   /**
    * Yields the commands of a machine with a `feed`, in order, and waits for further ones until the
-   * signal is aborted. It works on any node.
-   * @throws OracleError TSO_CURSOR_LOST instead of skipping a change, TSO_NOT_ACTIVE, or as `read`
+   * signal is aborted or the iterator is closed. It works on any node.
+   * @throws OracleError TSO_CURSOR_LOST instead of skipping a change, TSO_CLOSED on a removed
+   * member, TSO_NOT_ACTIVE, or as `read`
    */
-  async *changes<Name extends keyof M & string>(
+  changes<Name extends keyof M & string>(
     machine: Name,
     options?: ChangesOptions,
   ): AsyncIterableIterator<M[Name] extends Machine<infer S> ? Change<S> : never> {
-    if (options?.signal?.aborted) return;
-    // A mere warning would deliver every change again.
-    if ("cursor" in Object(options))
-      throw new OracleError(
-        "TSO_INVALID_ARGUMENT",
-        "changes takes its cursor as { after: cursor }",
-      );
-    this.#checkRunning();
-    const limits = this.#resolveLimits("changes", options, CHANGES_OPTIONS);
-    const { reads } = this.parts.application;
-    const defined = this.#findDefined(machine);
-    for await (const item of followFeed(defined, reads, options?.after, limits)) {
-      yield toChange(item, defined.definition) as never;
-    }
+    return makeInterruptible((ended) => this.#followChanges(machine, options, ended)) as never;
   }
 
   /**
@@ -359,6 +355,24 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     const open = () => fed.map(({ machine }) => machine.openFeed());
     const limits = { deadlineMs: Math.min(deadlineMs, FEED_WAIT_MS), signal };
     await reads.until(open, () => true, limits).catch(() => undefined);
+  }
+
+  async *#followChanges(
+    machine: string,
+    options: ChangesOptions | undefined,
+    ended: AbortSignal,
+  ): AsyncGenerator<Change, void> {
+    if (options?.signal?.aborted) return;
+    this.#checkRunning();
+    const limits = this.#resolveLimits("changes", options, CHANGES_OPTIONS);
+    checkChangesOptions(options);
+    const { reads } = this.parts.application;
+    const defined = this.#findDefined(machine);
+    const signal = limits.signal ? AbortSignal.any([ended, limits.signal]) : ended;
+    for await (const item of followFeed(defined, reads, options?.after, { ...limits, signal })) {
+      if (options?.migrations === "skip" && isMigration(item)) continue;
+      yield toChange(item, defined.definition);
+    }
   }
 
   #findDefined(name: string): DefinedMachine {

@@ -10,7 +10,11 @@ import { NotReady } from "../machine/indexes.ts";
 import type { PeerTimers } from "../timers.ts";
 
 const READS_MAX = 16_384;
-/** The pause after a barrier has failed for lack of a leader, in ms. */
+/** No loop starts while this many are waiting. */
+const LOOPS_MAX = 16_384;
+/** A loop holds no room while its consumer works, so running loops need a reserve. */
+const RUNNING_LOOPS_MAX = 2 * LOOPS_MAX;
+/** The pause after a barrier has failed for lack of a leader or of room, in ms. */
 const RETRY_MS = 50;
 /** The time for which an iteration and its consumer may keep the event loop busy, in ms. */
 const PACE_MS = 2;
@@ -32,7 +36,10 @@ export class Reads {
   readonly #isMigrating: () => boolean;
   readonly #aborts = new Aborts();
   readonly #reads = new Set<Read>();
+  /** The waits of feeds and archivers, which do not compete with reads for room. */
+  readonly #loops = new Set<Read>();
   #failure: OracleError | undefined;
+  #removal: OracleError | undefined;
 
   constructor(log: Pick<ReplicatedLog, "barrier">, timers: PeerTimers, isMigrating: () => boolean) {
     this.#isMigrating = isMigrating;
@@ -42,7 +49,22 @@ export class Reads {
 
   /** Calls `read` once the state is current, and after each later change until `accepts` is true. */
   async until<T>(read: () => T, accepts: (value: T) => boolean, limits: CallLimits): Promise<T> {
-    this.#checkRoom();
+    checkRoom(this.#reads, READS_MAX, "reads");
+    return this.#wait(this.#reads, read, accepts, limits);
+  }
+
+  /** Calls `read` once the state is current, for a loop that continues with `nextChange`. */
+  async startLoop<T>(read: () => T, limits: CallLimits): Promise<T> {
+    this.#checkLoop(limits.signal, LOOPS_MAX);
+    return this.#wait(this.#loops, read, () => true, limits);
+  }
+
+  async #wait<T>(
+    room: Set<Read>,
+    read: () => T,
+    accepts: (value: T) => boolean,
+    limits: CallLimits,
+  ): Promise<T> {
     let notReady: NotReady | undefined;
     const { deadlineMs, signal } = limits;
     const runAsCaller = captureContext();
@@ -55,7 +77,7 @@ export class Reads {
           notReady = undefined;
           const value = runAsCaller(read);
           if (!accepts(value)) return;
-          this.#reads.delete(waiting);
+          room.delete(waiting);
           resolve(value);
         } catch (error) {
           if (error instanceof NotReady) notReady = error;
@@ -63,7 +85,7 @@ export class Reads {
         }
       },
       reject: (reason) => {
-        this.#reads.delete(waiting);
+        room.delete(waiting);
         reject(reason);
       },
     };
@@ -82,8 +104,8 @@ export class Reads {
       ),
     );
     const forgetSignal = signal && this.#aborts.on(signal, () => waiting.reject(signal.reason));
-    this.#reads.add(waiting);
-    this.#passBarrier(waiting);
+    room.add(waiting);
+    this.#passBarrier(room, waiting);
     try {
       return await promise;
     } finally {
@@ -94,16 +116,15 @@ export class Reads {
 
   /** Resolves after the next change. It has no deadline, because an idle feed is not a failure. */
   async nextChange(signal: AbortSignal | undefined): Promise<void> {
-    this.#checkRoom();
-    this.#checkWanted(signal);
+    this.#checkLoop(signal, RUNNING_LOOPS_MAX);
     const { promise, resolve, reject } = withResolvers<void>();
     const waiting: Read = { isCurrent: true, evaluate: resolve, reject };
     const forgetSignal = signal && this.#aborts.on(signal, () => reject(signal.reason));
-    this.#reads.add(waiting);
+    this.#loops.add(waiting);
     try {
       await promise;
     } finally {
-      this.#reads.delete(waiting);
+      this.#loops.delete(waiting);
       forgetSignal?.();
     }
   }
@@ -121,16 +142,27 @@ export class Reads {
 
   onChange(): void {
     for (const read of this.#reads) if (read.isCurrent) read.evaluate();
+    for (const loop of this.#loops) if (loop.isCurrent) loop.evaluate();
+  }
+
+  /** Fails each loop as soon as it waits, because a removed member receives no more changes. */
+  onRemoval(): void {
+    this.#removal ??= new OracleError(
+      "TSO_CLOSED",
+      "this node was removed from the cluster, and receives no more changes. Continue on a member",
+    );
+    for (const loop of this.#loops) loop.reject(this.#removal);
   }
 
   fail(error: OracleError): void {
     this.#failure = error;
-    for (const read of this.#reads) read.reject(error);
+    for (const read of [...this.#reads, ...this.#loops]) read.reject(error);
   }
 
-  #checkRoom(): void {
-    if (this.#reads.size === READS_MAX)
-      throw new OracleError("TSO_OVERLOADED", `${READS_MAX} reads are waiting, which is the limit`);
+  #checkLoop(signal: AbortSignal | undefined, max: number): void {
+    this.#checkWanted(signal);
+    if (this.#removal !== undefined) throw this.#removal;
+    checkRoom(this.#loops, max, "loops over a feed");
   }
 
   #checkWanted(signal: AbortSignal | undefined): void {
@@ -138,18 +170,28 @@ export class Reads {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  #passBarrier(read: Read): void {
-    if (!this.#reads.has(read)) return;
+  #passBarrier(room: Set<Read>, read: Read): void {
+    if (!room.has(read)) return;
     this.#log.barrier().then(
       () => {
         read.isCurrent = true;
-        if (this.#reads.has(read)) read.evaluate();
+        if (room.has(read)) read.evaluate();
       },
       (error: unknown) => {
-        if (error instanceof OracleError && error.code === "TSO_NO_LEADER")
-          this.#timers.after(RETRY_MS, () => this.#passBarrier(read));
+        // Reads and loops share the log's limit of barriers, and each has its own bound here.
+        const isTransient =
+          error instanceof OracleError && ["TSO_NO_LEADER", "TSO_OVERLOADED"].includes(error.code);
+        if (isTransient) this.#timers.after(RETRY_MS, () => this.#passBarrier(room, read));
         else read.reject(error);
       },
     );
   }
+}
+
+function checkRoom(room: ReadonlySet<Read>, max: number, what: string): void {
+  if (room.size < max) return;
+  throw new OracleError(
+    "TSO_OVERLOADED",
+    `${room.size} ${what} are waiting, and the limit is ${max}`,
+  );
 }

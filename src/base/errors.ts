@@ -86,6 +86,8 @@ export class OracleError extends Error {
   declare readonly blocks?: readonly AllocatedBlock[];
   /** With TSO_COMMAND_REFUSED, the options that the command passed to `tx.refuse`, if any. */
   declare readonly refusal?: { readonly code?: string | undefined; readonly data?: unknown };
+  /** With TSO_CURSOR_LOST at a migration, the cursor after which the feed continues. */
+  declare readonly cursor?: string;
 
   constructor(
     code: ErrorCode,
@@ -94,6 +96,7 @@ export class OracleError extends Error {
       readonly claim?: string | undefined;
       readonly blocks?: readonly AllocatedBlock[] | undefined;
       readonly refusal?: OracleError["refusal"];
+      readonly cursor?: string | undefined;
     },
   ) {
     super(`${code}: ${detail}`, options);
@@ -102,6 +105,7 @@ export class OracleError extends Error {
     if (options?.claim !== undefined) this.claim = options.claim;
     if (options?.blocks !== undefined) this.blocks = options.blocks;
     if (options?.refusal !== undefined) this.refusal = options.refusal;
+    if (options?.cursor !== undefined) this.cursor = options.cursor;
   }
 
   /** Whether the request may have taken effect. */

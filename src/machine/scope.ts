@@ -7,6 +7,8 @@ import { Rows, type RowsByTable } from "./rows.ts";
 
 /** Receives each effect of a command as it happens. If it throws, the command fails. */
 export interface Recorder {
+  /** Whether the deletion of a missing key is left out. The hashes of a log of inputs cover it. */
+  readonly skipsMissingKeys?: boolean;
   /** `row` is undefined for a deletion, and `indexes` is the number that the table has. */
   write(table: string, key: Key, row: string | undefined, indexes: number): void;
   allocate?(key: string, start: bigint, count: number): void;
@@ -99,6 +101,8 @@ export class Scope {
     const recorder = this.#recorder;
     if (recorder === undefined)
       throw new OracleError("TSO_INVALID_ARGUMENT", `table ${table} is read-only here`);
+    const isSkippable = row === undefined && recorder.skipsMissingKeys;
+    if (isSkippable && this.read(table).get(key) === undefined) return;
     const indexes = this.#indexes?.filter((index) => index.table === table) ?? [];
     const decoded = indexes.length > 0 ? decodeRow(row) : undefined;
     for (const index of indexes) this.#check(index, key, decoded);

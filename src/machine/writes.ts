@@ -25,6 +25,7 @@ const UNCHECKED_BYTES = 4 * 1024 * 1024;
 
 /** Keeps the last write of each key. */
 export class WriteSet implements Recorder {
+  readonly skipsMissingKeys = true;
   readonly #tables = new Map<string, Map<string, string>>();
   readonly #findLimit: () => number;
   #limit: number | undefined;

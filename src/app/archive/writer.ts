@@ -119,11 +119,7 @@ class Archiver {
     const { machine, reads, signal, deadlineMs } = this.#parts;
     for (;;) {
       try {
-        await reads.until(
-          () => machine.openFeed(),
-          () => true,
-          { deadlineMs, signal: undefined },
-        );
+        await reads.startLoop(() => machine.openFeed(), { deadlineMs, signal: undefined });
         return;
       } catch (error) {
         const isLate =

@@ -426,6 +426,11 @@ export class PaxosNode implements ReplicatedLog {
     }));
   }
 
+  /** Whether this node has learned of its removal from the cluster. @internal */
+  get isRemoved(): boolean {
+    return this.#roster.isRemoved;
+  }
+
   /** The members of the current configuration, or only this node if it has none yet. */
   get #members(): readonly Pick<Member, "id" | "storageId" | "role">[] {
     const { node: id, storageId } = this.#options.storage;

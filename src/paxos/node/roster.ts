@@ -13,7 +13,7 @@ export class Roster {
   readonly #setPeers: (peers: ReadonlyMap<NodeId, string>) => void;
   #addresses: readonly string[];
   /** Whether this node's removal from the cluster has been logged. */
-  #hasLoggedRemoval = false;
+  #isRemoved = false;
 
   constructor(
     options: ResolvedNodeOptions,
@@ -27,6 +27,10 @@ export class Roster {
   /** The members' addresses, or the addresses in the options until the members are known. */
   get addresses(): readonly string[] {
     return this.#addresses;
+  }
+
+  get isRemoved(): boolean {
+    return this.#isRemoved;
   }
 
   /** Adopts the members of `configuration`, unless the introduction is newer. */
@@ -69,8 +73,8 @@ export class Roster {
    */
   #noteRemoval({ version, members }: Configuration): void {
     const { storage, logger } = this.#options;
-    if (this.#hasLoggedRemoval || members.some(({ id }) => id === storage.node)) return;
-    this.#hasLoggedRemoval = true;
+    if (this.#isRemoved || members.some(({ id }) => id === storage.node)) return;
+    this.#isRemoved = true;
     logger.warn(
       { event: "removed", node: storage.node, configuration: version },
       "this node was removed from the cluster. Once `tsoracle admin remove` has finished, stop the node and delete its data directory",

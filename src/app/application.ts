@@ -100,6 +100,11 @@ export class Application {
     return this.#startup === "finished" && !this.#isMigrating;
   }
 
+  /** On the leader, the members that are seconds behind in applying the log. */
+  get behind(): readonly NodeId[] {
+    return this.#members.listBehind();
+  }
+
   /**
    * Prepares a shutdown. Returns true once no call is waiting and, on a single node, the next
    * start either replays no inputs or can verify all of them.
@@ -221,7 +226,10 @@ export class Application {
     if (this.#startup !== "building" || this.#isMigrating) return;
     const hasIndexes = this.#parts.machines.every(
       // A new machine waits for the rest of the rollout, which waits for this node to be ready.
-      (each) => each.state.active.version === 0 || describeCatalog(each).building.length === 0,
+      (each) =>
+        each.state.active.version === 0 ||
+        describeCatalog(each).building.length === 0 ||
+        this.#members.isRetiredByLeader(each.name),
     );
     if (hasIndexes) this.#startup = "finished";
   }

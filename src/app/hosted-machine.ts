@@ -111,6 +111,7 @@ export class HostedMachine {
       send: (offer) => {
         // Until the state is current, it is not known whether this release may run on it.
         if (machine.replay.isReplaying) return false;
+        if (members.isRetiredByLeader(name)) return false;
         if (isDropped("app/before-forward")) return true;
         return members.sendToLeader({ ...offer, type: this.switchover.offerType, machine: name });
       },
@@ -181,9 +182,18 @@ export class HostedMachine {
 
   runUpkeep(): void {
     this.#compareHashes();
+    this.#failIfRetired();
     this.switchover.runUpkeep();
     this.proposer.runUpkeep();
     this.calls.releaseResults();
+  }
+
+  /** A leader that has retired the machine ignores its calls. */
+  #failIfRetired(): void {
+    const { name } = this.machine;
+    if (this.calls.size === 0 || !this.#parts.members.isRetiredByLeader(name)) return;
+    const detail = `machine ${name} is not active, because the leader's release has retired it`;
+    this.calls.fail(new OracleError("TSO_NOT_ACTIVE", detail));
   }
 
   /** Compares the members' latest hashes. Stops this node if a majority agree on another one. */

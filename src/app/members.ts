@@ -21,6 +21,9 @@ import {
  */
 const ABSENT_UPKEEPS = 600;
 
+/** A member is behind if it lacks a check that this node applied this many upkeeps ago. */
+const BEHIND_UPKEEPS = 5;
+
 export class Members {
   readonly log: PaxosNode;
   readonly #deliver: (from: NodeId, message: AppMessage) => void;
@@ -31,6 +34,8 @@ export class Members {
   readonly #releases = new WeakMap<Uint8Array, Release>();
   /** The value of `#upkeeps` at each member's last profile. */
   readonly #heardAt = new Map<NodeId, number>();
+  /** This node's latest reports, oldest first. */
+  #ownReports: readonly Report[] = [];
   #upkeeps = 0;
   #leaderChangedAt = 0;
   #leader: NodeId | undefined;
@@ -50,6 +55,8 @@ export class Members {
 
   onReport(from: NodeId, report: Report): void {
     this.#reports.set(from, report);
+    if (from === this.log.node)
+      this.#ownReports = [...this.#ownReports.slice(-BEHIND_UPKEEPS), report];
   }
 
   onProfile(from: NodeId, profile: Profile): void {
@@ -85,6 +92,28 @@ export class Members {
     for (const known of [this.#reports, this.#profiles, this.#heardAt])
       for (const id of known.keys()) if (!ids.includes(id)) known.delete(id);
     for (const id of ids) this.send(id, report);
+  }
+
+  /**
+   * Returns the members that are seconds behind this leader. A count of entries cannot show that,
+   * because one entry may hold thousands of rows.
+   */
+  listBehind(): readonly NodeId[] {
+    const [earlier] = this.#ownReports.slice(0, -BEHIND_UPKEEPS);
+    if (earlier === undefined || this.#leader !== this.log.node) return [];
+    const isBehind = ({ name, checks }: Report["machines"][number]): boolean => {
+      const own = earlier.machines.find((each) => each.name === name)?.checks.at(-1);
+      return own !== undefined && (checks.at(-1)?.slot ?? 0) < own.slot;
+    };
+    return [...this.#reports].flatMap(([id, { machines }]) => (machines.some(isBehind) ? id : []));
+  }
+
+  /** Whether the leader has the machine's channel, but no definition for it. */
+  isRetiredByLeader(machine: string): boolean {
+    const leader = this.#leader;
+    if (leader === undefined || leader === this.log.node) return false;
+    const versions = this.versionsOf(machine).find(({ id }) => id === leader)?.versions;
+    return versions?.length === 0 && !this.log.membersWithoutChannel(machine).includes(leader);
   }
 
   hasDisk(disk: string): boolean {

@@ -1,10 +1,12 @@
 /** Keeps the state of all machines within the memory of the smallest member. Sizes are in bytes. */
+
 import { invalidOption, OracleError } from "../base/errors.ts";
 import type { Logger } from "../base/logger.ts";
 import { type Quota, SEQUENCE_BYTES } from "../machine/quota.ts";
 import { sizeOfState } from "../machine/state.ts";
+import type { StoredMachine } from "../machine/stored-machine.ts";
 import { findHeapLimit, hasRoomOutsideHeap, isHeapExhausted } from "./heap.ts";
-import type { DefinedMachine } from "./machine.ts";
+import { DefinedMachine } from "./machine.ts";
 import type { Members } from "./members.ts";
 import type { MemoryLimits } from "./messages.ts";
 
@@ -35,7 +37,7 @@ const ADVICE =
 export class Memory {
   /** The limits of this process. */
   readonly own: MemoryLimits;
-  readonly #machines: readonly DefinedMachine[];
+  readonly #machines: readonly StoredMachine[];
   readonly #logger: Logger;
   /** What sets this process's `maxStateBytes`. */
   readonly #source: string;
@@ -45,7 +47,7 @@ export class Memory {
   #isWarned = false;
 
   constructor(
-    machines: readonly DefinedMachine[],
+    machines: readonly StoredMachine[],
     maxStateBytes: number | undefined,
     logger: Logger,
   ) {
@@ -56,10 +58,9 @@ export class Memory {
       maxStateBytes: max,
       warningBytes: Math.floor(Math.min(fitting / 2, WARNING_SHARE * max)),
     };
-    const retained = machines.reduce(
-      (sum, each) => sum + (each.definition.feed?.retentionBytes ?? 0),
-      0,
-    );
+    const retained = machines
+      .filter((each) => each instanceof DefinedMachine)
+      .reduce((sum, each) => sum + (each.definition.feed?.retentionBytes ?? 0), 0);
     if (retained > max / 2)
       throw invalidOption(
         `feed.retentionBytes is ${retained} in total, but must be at most half of maxStateBytes, which is ${max}`,
@@ -138,7 +139,7 @@ export class Memory {
   }
 
   /** Records what one machine has restored, and returns the sum of all machines. */
-  #countStaged(machine: DefinedMachine, bytes: number): number {
+  #countStaged(machine: StoredMachine, bytes: number): number {
     this.#staged.set(machine.state, bytes);
     return this.#machines.reduce((sum, { state }) => sum + (this.#staged.get(state) ?? 0), 0);
   }

@@ -1,9 +1,11 @@
 /** Opens the storage, the log, the oracle and the ports of an application node. */
+
 import { invalidOption, OracleError } from "../base/errors.ts";
 import type { NodeId } from "../base/ids.ts";
+import { INIT_WARNING } from "../base/option-names.ts";
 import type { Prng } from "../base/prng.ts";
 import { channel } from "../channels/channel.ts";
-import { envelope } from "../envelope/envelope.ts";
+import { envelopeWithAdvice } from "../envelope/envelope.ts";
 import type { StateMachine } from "../log.ts";
 import { Definition } from "../machine/definition.ts";
 import { NEEDS_EFFECTS } from "../machine/scope.ts";
@@ -29,6 +31,7 @@ import { listVersions } from "./activation.ts";
 import { Application } from "./application.ts";
 import { readBackup } from "./backup.ts";
 import { findCacheLimit } from "./heap.ts";
+import { describeMissingMachine, RetiredMachine } from "./legacy/retired-machine.ts";
 import { DefinedMachine } from "./machine.ts";
 import { Memory } from "./memory.ts";
 import { releaseCodec } from "./messages.ts";
@@ -45,6 +48,7 @@ export interface World {
 }
 
 export interface NodeParts extends Instances {
+  readonly retired: Readonly<Record<string, RetiredMachine>>;
   readonly log: PaxosNode;
   readonly driver: ConsensusDriver;
   readonly server: OracleServer;
@@ -80,13 +84,19 @@ export async function openParts(
   const defined = Object.values(instances.machines).filter(
     (each) => each instanceof DefinedMachine,
   );
-  const machine = envelope({ oracle: instances.oracle, ...instances.machines });
+  const retired = Object.fromEntries(
+    (options.retired ?? []).map((name) => [name, new RetiredMachine(name, instances.oracle)]),
+  );
+  const machine = envelopeWithAdvice(
+    { oracle: instances.oracle, ...instances.machines, ...retired },
+    describeMissingMachine,
+  );
   if (
     options.replication === "inputs" &&
     defined.some(({ definition }) => definition.indexes.length > 0 || definition.feed !== undefined)
   )
     throw invalidOption(NEEDS_EFFECTS);
-  const memory = new Memory(defined, options.maxStateBytes, logger);
+  const memory = new Memory([...defined, ...Object.values(retired)], options.maxStateBytes, logger);
   let application: Application | undefined;
   const host = {
     release: encodeRelease(defined),
@@ -110,7 +120,9 @@ export async function openParts(
     const { advertise: _, ...oracle } = options.oracle ?? {};
     const logStatus = (): LogStatus => ({
       ...readStatus(log, application, memory),
+      channels: machine.channels?.filter((name) => !Object.hasOwn(retired, name)),
       application: {
+        behind: application?.behind ?? [],
         isReady: application?.isReady ?? false,
         memory: memory.status(),
         memoryProblem: memory.problem,
@@ -144,7 +156,7 @@ export async function openParts(
       serving: server.serving,
       random: () => random?.next() ?? Math.random(),
     });
-    return { ...instances, log, driver, server, application, monitoring };
+    return { ...instances, retired, log, driver, server, application, monitoring };
   } catch (error) {
     for (const each of opened.reverse()) await Promise.allSettled([each.close()]);
     throw error;
@@ -218,7 +230,7 @@ function checkStorage(storage: LogStorage, { directory, address, init }: Resolve
   const members = membersOn(storage);
   if (members === undefined && init !== true)
     throw invalidOption(
-      `${directory} has no data. If this is the first start, pass init: true once. Otherwise, check the path and the volume, because an empty directory restarts every sequence`,
+      `${directory} has no data. If this is the first start, pass init: true once. ${INIT_WARNING}: check the path and the volume, or pass join to add this node to its cluster`,
     );
   if (members !== undefined && members.length > 1)
     throw invalidOption(

@@ -7,7 +7,7 @@ import { checkChoice, integerOption, requireMethods } from "../base/options.ts";
 import { detachLogger } from "../context.ts";
 import { HOUR_MS } from "../format.ts";
 import type { StateMachine } from "../log.ts";
-import type { Machine } from "../machine/definition.ts";
+import { Definition, type Machine } from "../machine/definition.ts";
 import type { PortOptions } from "../monitoring/port.ts";
 import { type PeerList, resolvePeerList } from "../paxos/forming/member-list.ts";
 import { type JoinOptions, type PaxosNodeOptions, resolveCore } from "../paxos/node/options.ts";
@@ -37,9 +37,15 @@ export interface NodeOptions<M extends Machines = Machines> {
   readonly directory: string;
   /**
    * The application's machines. Each is a definition from `defineMachine`, or a new instance of a
-   * hand-written `StateMachine`. A later release may add machines, but cannot remove or rename one.
+   * hand-written `StateMachine`. A later release may add machines, but cannot rename one.
    */
   readonly machines: M;
+  /**
+   * The names of defined machines that earlier releases had. They cannot be called or read, but
+   * their rows are kept, so a later release can define them again.
+   * @defaultValue []
+   */
+  readonly retired?: readonly string[] | undefined;
   /**
    * Allows a single node to start on an empty directory. Set it only for the first start, or a lost
    * volume will silently restart every sequence.
@@ -125,6 +131,7 @@ export interface ResolvedOptions extends NodeOptions {
 const NAMES: OptionNames<NodeOptions> = {
   directory: true,
   machines: true,
+  retired: true,
   init: true,
   storage: true,
   id: true,
@@ -159,6 +166,8 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   if (typeof machines !== "object" || machines === null || Array.isArray(machines))
     throw invalidOption(`machines is ${kindOf(machines)}, but must be an object like { ledger }`);
   if ("oracle" in machines) throw invalidOption('the machine name "oracle" is reserved');
+  checkCopies(machines);
+  checkRetired(options);
   // An environment variable such as INIT=false would otherwise count as true.
   if (init !== undefined && typeof init !== "boolean")
     throw invalidOption(`init is ${kindOf(init)}, but must be true or false`);
@@ -189,6 +198,28 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     address,
     endpoint: resolveEndpoint(options.oracle, address !== undefined),
   };
+}
+
+function checkCopies(machines: Machines): void {
+  for (const [name, machine] of Object.entries(machines)) {
+    if (machine instanceof Definition || !("provided" in Object(machine))) continue;
+    if ("apply" in machine) continue;
+    throw invalidOption(
+      `machine ${name} comes from defineMachine of another copy of tsoracle, such as a second installation or bundle. Import defineMachine and startNode from the same copy`,
+    );
+  }
+}
+
+function checkRetired({ machines, retired = [] }: NodeOptions): void {
+  if (!Array.isArray(retired) || retired.some((name) => typeof name !== "string"))
+    throw invalidOption(
+      `retired is ${kindOf(retired)}, but must be a list of names like ["trial"]`,
+    );
+  for (const name of retired) {
+    if (name === "oracle") throw invalidOption("the oracle cannot be retired");
+    if (Object.hasOwn(machines, name))
+      throw invalidOption(`machine ${name} is in both machines and retired: remove it from one`);
+  }
 }
 
 function resolveAddress({ id, peers, join, peerListen, peerTls }: NodeOptions): string | undefined {

@@ -40,6 +40,15 @@ export function envelope(machines: Readonly<Record<string, StateMachine>>): Stat
   return new Envelope(new Map(Object.entries(machines)), { used: new Set(), isPart: false });
 }
 
+/** Creates an envelope with a custom message for data of a machine that it lacks. */
+export function envelopeWithAdvice(
+  machines: Readonly<Record<string, StateMachine>>,
+  describeMissing: (channel: string) => string,
+): StateMachine {
+  const options = { used: new Set<string>(), isPart: false, describeMissing };
+  return new Envelope(new Map(Object.entries(machines)), options);
+}
+
 /**
  * Creates an envelope with only some of its machines, for reading the log of a stopped node. It
  * skips entries that target only absent machines. The outcome of an entry that targets both present
@@ -74,6 +83,7 @@ class Envelope implements StateMachine {
   readonly #isPart: boolean;
   readonly #onShared: ((parts: readonly Part[]) => void) | undefined;
   readonly #absent: AbsentMachines | undefined;
+  readonly #describeMissing: ((channel: string) => string) | undefined;
 
   constructor(
     machines: ReadonlyMap<string, StateMachine>,
@@ -82,11 +92,13 @@ class Envelope implements StateMachine {
       isPart,
       onShared,
       absent,
+      describeMissing,
     }: {
       readonly used: Set<string>;
       readonly isPart: boolean;
       readonly onShared?: ((parts: readonly Part[]) => void) | undefined;
       readonly absent?: AbsentMachines | undefined;
+      readonly describeMissing?: (channel: string) => string;
     },
   ) {
     if (machines.size === 0)
@@ -105,6 +117,7 @@ class Envelope implements StateMachine {
     this.#isPart = isPart;
     this.#onShared = onShared;
     this.#absent = absent;
+    this.#describeMissing = describeMissing;
     this.channels = [...machines.keys()];
   }
 
@@ -140,6 +153,7 @@ class Envelope implements StateMachine {
     return stageSections(this.#machines, {
       used: this.#used,
       isPart: this.#isPart,
+      describeMissing: this.#describeMissing,
       stageAbsent: (channel) => this.#absent?.stage(channel),
     });
   }
@@ -227,6 +241,7 @@ class Envelope implements StateMachine {
   #use<T>({ channel }: Part, at: AppliedAt, use: (machine: StateMachine) => T): T {
     const machine = this.#machines.get(channel);
     if (machine === undefined) {
+      if (this.#describeMissing) throw new WrongRelease(this.#describeMissing(channel));
       const known = this.channels.join(", ");
       throw new OracleError(
         "TSO_WRONG_FORMAT",

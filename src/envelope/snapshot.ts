@@ -14,7 +14,7 @@ import {
   union,
   whole,
 } from "../base/encoding/shape.ts";
-import { OracleError } from "../base/errors.ts";
+import { OracleError, WrongRelease } from "../base/errors.ts";
 import type { Prepared, RestoreSink, SnapshotView, StateMachine } from "../log.ts";
 
 type Fragment =
@@ -154,6 +154,7 @@ export function readChannels(chunk: Uint8Array): readonly string[] {
 interface SectionOptions {
   readonly used: Set<string>;
   readonly isPart: boolean;
+  readonly describeMissing?: ((channel: string) => string) | undefined;
   readonly stageAbsent?: (channel: string) => RestoreSink | undefined;
 }
 
@@ -168,6 +169,7 @@ class SectionReader implements RestoreSink {
   readonly #used: Set<string>;
   readonly #isPart: boolean;
   readonly #stageAbsent: SectionOptions["stageAbsent"];
+  readonly #describeMissing: SectionOptions["describeMissing"];
   #sections: readonly Section[] = [];
   /** The number of complete sections, which is also the index of the current section. */
   #completed = 0;
@@ -178,12 +180,13 @@ class SectionReader implements RestoreSink {
 
   constructor(
     machines: ReadonlyMap<string, Pick<StateMachine, "stage">>,
-    { used, isPart, stageAbsent }: SectionOptions,
+    { used, isPart, stageAbsent, describeMissing }: SectionOptions,
   ) {
     this.#machines = machines;
     this.#used = used;
     this.#isPart = isPart;
     this.#stageAbsent = stageAbsent;
+    this.#describeMissing = describeMissing;
   }
 
   /** @throws OracleError TSO_WRONG_FORMAT */
@@ -243,6 +246,7 @@ class SectionReader implements RestoreSink {
       const machine = this.#machines.get(channel);
       const isUsed = !unused.includes(channel);
       if (machine !== undefined || !isUsed || this.#isPart) return { channel, machine, isUsed };
+      if (this.#describeMissing) throw new WrongRelease(this.#describeMissing(channel));
       const known = [...this.#machines.keys()].join(", ");
       throw notRestorable(
         `it has the channel ${channel}, but this release has only ${known}: ` +

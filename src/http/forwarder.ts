@@ -1,4 +1,5 @@
 /** Sends a call to the leader's gRPC port, on behalf of an HTTP caller. */
+import { nameOption } from "../base/option-names.ts";
 import { VERSION } from "../base/version.ts";
 import { Channel } from "../grpc/channel.ts";
 import type { CallEnd } from "../grpc/core/client-call.ts";
@@ -126,7 +127,7 @@ export class Forwarder {
       if (nameOf(caller) !== undefined)
         throw new Problem(
           "TSO_SERVER_ERROR",
-          `this node does not send a token to the leader at ${endpoint} without TLS: start the servers with --tls-cert, or with --allow-tokens-without-tls`,
+          `this node does not send a token to the leader at ${endpoint} without TLS: start the servers with ${nameOption("--tls-cert")}, or with ${nameOption("--allow-tokens-without-tls")}`,
         );
     }
     return [FORWARDED_USER_HEADER, nameOf(caller) ?? NOBODY];

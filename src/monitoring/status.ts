@@ -228,6 +228,9 @@ function describeState(
     const share = work.of ? `, ${Math.floor((100 * work.bytes) / work.of)} %` : "";
     return { state: `loading a snapshot${share}`, isFine: false };
   }
+  const { isReady = true, behind = [] } = log.application ?? {};
+  if (id === log.node ? !isReady : behind.includes(id))
+    return { state: "catching up", isFine: false };
   if (lag === undefined) return { state: "connected", isFine: true };
   return lag > IN_SYNC_ENTRIES
     ? { state: `${formatCount(lag)} entries behind`, isFine: false }

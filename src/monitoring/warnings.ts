@@ -3,6 +3,7 @@
  * sentence without a full stop, and `advice` is one or more complete sentences.
  */
 
+import { nameOption } from "../base/option-names.ts";
 import { formatCount, formatElapsed, formatSmallSize } from "../format.ts";
 import { findDeployment } from "../oracle/limit-options.ts";
 import { NEARLY_FULL } from "../oracle/rules/limits.ts";
@@ -217,7 +218,7 @@ function checkClaimTables({ server, sessionsEvicted }: WarningInputs): readonly 
     found.push(
       warning(
         `${formatCount(sessions)} of at most ${formatCount(maxSessions)} sessions hold ${formatCount(answers)} of at most ${formatCount(maxAnswers)} answers, and ${formatCount(sessionsEvicted)} were evicted in the last hour`,
-        "Calls are still served, but error.claim expires sooner. Look for a client that aborts many calls, or raise --sessions-max.",
+        `Calls are still served, but error.claim expires sooner. Look for a client that aborts many calls, or raise ${nameOption("--sessions-max")}.`,
       ),
     );
   return found;

@@ -1,5 +1,6 @@
 import type { Server } from "@grpc/grpc-js";
 import { invalidOption, messageOf } from "../base/errors.ts";
+import { nameOption } from "../base/option-names.ts";
 import { integerOption } from "../base/options.ts";
 import { VERSION } from "../base/version.ts";
 import { runDetached } from "../context.ts";
@@ -210,7 +211,7 @@ export class OracleServer {
       if (isOpen && exposed !== undefined)
         resolved.logger.warn(
           { event: "no-authentication", address: exposed },
-          "anyone who can reach this address can take numbers, release leases and copy the state; restrict it with --access or --tls-client-ca",
+          `anyone who can reach this address can take numbers, release leases and copy the state; restrict it with ${nameOption("--access")} or ${nameOption("--tls-client-ca")}`,
         );
       const own = { listener: opened, address, http, methods, health, reflection };
       return new OracleServer(serving, resolved, startedAtMs, own);

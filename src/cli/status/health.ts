@@ -28,6 +28,7 @@ import {
   storeWarning,
 } from "../../server/rpc/diagnosis.ts";
 import { qualifySummary } from "../../server/rpc/machine-diagnosis.ts";
+import { CATCHING_UP, describeBehind } from "../../server/shared/log-status.ts";
 import type { NodeResponse } from "../remote/leader-calls.ts";
 
 type Responded = Extract<NodeResponse, { type: "responded" }>;
@@ -286,7 +287,12 @@ function isInSync(cluster: Cluster, node: number): boolean {
     (peer) => peer.node === node && !peer.connected,
   );
   const lag = lagOf(cluster, node);
-  return !isDisconnected && lag !== undefined && lag <= IN_SYNC_ENTRIES;
+  const isCatchingUp = cluster.logs.some(
+    (log) =>
+      log.problems.includes(describeBehind(node)) ||
+      (log.node === node && log.problems.includes(CATCHING_UP)),
+  );
+  return !isDisconnected && !isCatchingUp && lag !== undefined && lag <= IN_SYNC_ENTRIES;
 }
 
 /** Returns the lag of `node` from its own response, or from the leader's if it was not queried. */

@@ -7,9 +7,11 @@
  * `Forming` holds the state of a node until its disk is formed; after that, `answerForming` replies
  * to the peers. This module reads no clock: it resends all messages at every tick.
  */
+
 import { invalidOption } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { invariant, unreachable } from "../../base/invariant.ts";
+import { INIT_WARNING, nameOption } from "../../base/option-names.ts";
 import type { Configuration } from "../core/model/configuration.ts";
 import { type Charter, sameCharter } from "./charter.ts";
 import type {
@@ -82,7 +84,7 @@ export class Forming {
       );
     if (!join && !init && charter === undefined && list.length === 1) {
       throw invalidOption(
-        `node ${node} is the only node in the peer list, and its disk belongs to no cluster: to create a new cluster, start it with --init (init: true)`,
+        `node ${node} is the only node in the peer list, and its disk belongs to no cluster: to create a new cluster, start it with ${nameOption("--init")}. ${INIT_WARNING}`,
       );
     }
     this.list = charter === undefined ? list : listOf(charter);

@@ -2,7 +2,9 @@
  * Operator messages that explain why a cluster cannot form. Each identifies both sides of the
  * problem and the remedy (rule I7.8).
  */
+
 import type { NodeId } from "../../base/ids.ts";
+import { nameOption } from "../../base/option-names.ts";
 import type { Charter } from "./charter.ts";
 import { formatPeerList } from "./member-list.ts";
 import type { ListedNode } from "./messages.ts";
@@ -130,6 +132,5 @@ export function pledgeLost(node: NodeId, clusterId: string): FormingProblem {
 
 const WIPE =
   "if no node has finished forming a cluster, nothing has been decided, so stop all nodes and wipe their directories";
-const JOINS =
-  "to add the node, start it on an empty directory with --join (docs/operations/membership.md)";
+const JOINS = `to add the node, start it on an empty directory with ${nameOption("--join")}; see docs/operations/membership.md`;
 const STAYS_OUT = `this disk cannot be used in that cluster; ${JOINS}`;

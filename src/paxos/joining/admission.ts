@@ -2,7 +2,9 @@
  * Handles requests from processes that are not members: new nodes that want to join, and operator
  * commands. A disk joins as a learner, and only an operator can promote it to a voter.
  */
+
 import { unreachable } from "../../base/invariant.ts";
+import { nameOption } from "../../base/option-names.ts";
 import type { Configuration, Member, MemberChange } from "../core/model/configuration.ts";
 import type { ChangeRefusal } from "../core/model/effects.ts";
 import type { Charter } from "../forming/charter.ts";
@@ -78,7 +80,7 @@ async function answerTo(
     if (member === undefined && invite(question.members)) return { type: "invited" };
     return final(
       clusterId === undefined
-        ? "this node does not wait to join a cluster: start it with --join"
+        ? `this node does not wait to join a cluster: start it with ${nameOption("--join")}`
         : `this node belongs to cluster ${clusterId} already`,
     );
   }

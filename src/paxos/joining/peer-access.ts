@@ -2,8 +2,10 @@
  * Decides what the holder of a certificate from the peer CA may do on the peer port (rule M11). The
  * CA may also issue certificates to applications, so its signature alone does not identify a node.
  */
+
 import { LogLimiter } from "../../base/log-limiter.ts";
 import type { Logger } from "../../base/logger.ts";
+import { nameOption } from "../../base/option-names.ts";
 import { describeCertificate, type PeerNames, readPeerNames } from "../transport/peer-names.ts";
 
 /** The part of the access rules that the peer port uses. */
@@ -70,11 +72,11 @@ export class PeerAccess {
     if (rules === undefined) {
       this.#warn(
         { event: "member-change-unchecked", ...fields },
-        `the certificate for ${names} was allowed to ${action}, although it is not valid for ${host}. Any certificate from the peer CA can do this: restrict it with an access file (--access)`,
+        `the certificate for ${names} was allowed to ${action}, although it is not valid for ${host}. Any certificate from the peer CA can do this: restrict it with ${nameOption("--access")}`,
       );
       return undefined;
     }
-    const refusal = `the certificate for ${names} may not ${action}: it is not valid for ${host}, and does not belong to a user with "admin": true in the access file. Pass such a certificate with --peer-tls-cert and --peer-tls-key, or add this one to the "certificates" of such a user on every node. A token has no effect on the peer port`;
+    const refusal = `the certificate for ${names} may not ${action}: it is not valid for ${host}, and does not belong to a user with "admin": true in the access file. Pass such a certificate with ${nameOption("--peer-tls-cert")} and ${nameOption("--peer-tls-key")}, or add this one to the "certificates" of such a user on every node. A token has no effect on the peer port`;
     this.#warn({ event: "member-change-denied", ...fields }, refusal);
     return refusal;
   }

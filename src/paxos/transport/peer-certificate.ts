@@ -10,6 +10,7 @@ import {
   type TLSSocket,
 } from "node:tls";
 import { invalidOption } from "../../base/errors.ts";
+import { nameOption } from "../../base/option-names.ts";
 import { loadTls, type TlsUse } from "../../net/certificates.ts";
 import { type Remedies, reasonOf, reasonOfCode } from "../../net/reasons.ts";
 
@@ -29,8 +30,9 @@ export const PEER_USE: TlsUse & Remedies = {
   key: "tls.key (--peer-tls-key)",
   ca: "tls.ca (--peer-tls-ca)",
   usage: "both serverAuth and clientAuth",
-  forName: "its --peer-tls-cert must include the host of its peer address",
-  forPlain: "give every node the --peer-tls-* options, and --peer-tls-optional during the change",
+  forName: `its ${nameOption("--peer-tls-cert")} must include the host of its peer address`,
+  forPlain:
+    "give every node the --peer-tls-* options, and --peer-tls-optional during the change (in an application, set peerTls on every node)",
 };
 
 /** @throws OracleError TSO_INVALID_OPTION if the PEM data cannot be used. */

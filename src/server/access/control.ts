@@ -3,6 +3,7 @@
 import { X509Certificate } from "node:crypto";
 import { LogLimiter } from "../../base/log-limiter.ts";
 import type { Logger } from "../../base/logger.ts";
+import { nameOption } from "../../base/option-names.ts";
 import type { Caller } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
 import { failed, type Refused } from "../shared/answer.ts";
@@ -150,8 +151,7 @@ export class AccessControl {
   #findByToken(rules: AccessRules, authorization: string, isPrivate: boolean): User | Rejection {
     if (!isPrivate && !this.#parts.allowTokensWithoutTls)
       return {
-        details:
-          "tokens are accepted only over TLS or from the loopback address; behind a proxy that ends TLS, start the server with --allow-tokens-without-tls",
+        details: `tokens are accepted only over TLS or from the loopback address; behind a proxy that ends TLS, start the server with ${nameOption("--allow-tokens-without-tls")}`,
       };
     const token = /^Bearer +(\S+)$/i.exec(authorization)?.[1];
     if (token === undefined) return { details: 'the authorization header must be "Bearer TOKEN"' };

@@ -4,8 +4,10 @@
  * would fill both tables for all clients. Closing a session is always safe, because its requests
  * are refused afterwards and its ID is never reused.
  */
+
 import { LogLimiter } from "../../base/log-limiter.ts";
 import type { Logger } from "../../base/logger.ts";
+import { nameOption } from "../../base/option-names.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import { ANSWERS_MAX } from "../../oracle/rules/claims/rules.ts";
 import type { ClaimView } from "../../oracle/rules/claims/state.ts";
@@ -116,7 +118,7 @@ export class SessionEviction {
     if (!this.#limiter.admit(timers.now())) return;
     logger.warn(
       { event: "sessions-nearly-full", sessions, maxSessions, answers, maxAnswers: ANSWERS_MAX },
-      `${sessions} of at most ${maxSessions} sessions hold ${answers} of at most ${ANSWERS_MAX} answers, so the least recently used sessions are closed and error.claim expires sooner. Look for a client that aborts many calls, or raise --sessions-max`,
+      `${sessions} of at most ${maxSessions} sessions hold ${answers} of at most ${ANSWERS_MAX} answers, so the least recently used sessions are closed and error.claim expires sooner. Look for a client that aborts many calls, or raise ${nameOption("--sessions-max")}`,
     );
   }
 }

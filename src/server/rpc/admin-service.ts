@@ -59,7 +59,13 @@ export function adminMethods(read: () => LogStatus | undefined): readonly UnaryM
       request: adminRequests.AddLearner,
       response: ChangeResponse,
       answer: ({ id, raftAddr, serviceEndpoint }) =>
-        withLog(({ members }) => {
+        withLog(({ members, application }) => {
+          if (application !== undefined) {
+            return unsupported(
+              `the cluster gives a new node its id, ${id} or another: start it with the option join of startNode, and check it with`,
+              "admin members",
+            );
+          }
           const join = `--join ${joinAddresses(members.map(({ address }) => address))}`;
           const listens = `--peer-listen ${sanitizeAddress(raftAddr)} --listen ${sanitizeAddress(serviceEndpoint)}`;
           return unsupported(

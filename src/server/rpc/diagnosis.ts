@@ -4,6 +4,7 @@
  * apply them to one node. This module is pure.
  */
 
+import { nameOption } from "../../base/option-names.ts";
 import { DAY_MS, formatCount } from "../../format.ts";
 import type { CertificateExpiry } from "../../net/expiry.ts";
 import { adviseOnClaimLimit } from "../../oracle/claim-limit.ts";
@@ -85,7 +86,7 @@ export function diagnoseOutage({
   if (voters.length === 0)
     return urgent(
       problems.length === 0 ? NOT_FORMED : `${NOT_FORMED}: ${problems.join("; ")}`,
-      "The cluster forms once all of its nodes are running and can reach each other. Start each node with the same --peers.",
+      `The cluster forms once all of its nodes are running and can reach each other. Start each node with the same ${nameOption("--peers")}.`,
     );
   const present = voters.filter((voter) => logs.some((log) => reaches(log, voter))).length;
   const needed = Math.floor(voters.length / 2) + 1;
@@ -157,7 +158,7 @@ export function checkPeer({
     found.push(
       warning(
         formatUnreachable(unreachableFrom, node, problem),
-        `Check that node ${node} is running and that ${address ?? "its address in --peers"} is reachable from here.`,
+        `Check that node ${node} is running and that ${address ?? "its peer address"} is reachable from here.`,
       ),
     );
   found.push(
@@ -228,10 +229,10 @@ export function checkCertificate(
 }
 
 const CERTIFICATE_OPTIONS: Readonly<Record<string, string>> = {
-  server: "--tls-cert",
-  "client-ca": "--tls-client-ca",
-  peer: "--peer-tls-cert",
-  "peer-ca": "--peer-tls-ca",
+  server: nameOption("--tls-cert"),
+  "client-ca": nameOption("--tls-client-ca"),
+  peer: nameOption("--peer-tls-cert"),
+  "peer-ca": nameOption("--peer-tls-ca"),
   etcd: "--etcd-cert",
   "etcd-ca": "--etcd-ca",
   postgres: "sslcert",

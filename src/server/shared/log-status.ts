@@ -55,6 +55,8 @@ export interface LogStatus {
 /** What a node of `startNode` reports in addition to its machines. */
 export interface ApplicationReadings {
   readonly isReady: boolean;
+  /** On the leader, the members that are seconds behind in applying the log. */
+  readonly behind?: readonly number[] | undefined;
   readonly memory: Readonly<StateMemory>;
   /** The entry of `LogStatus.problems` that concerns the memory. */
   readonly memoryProblem: string | undefined;
@@ -151,6 +153,13 @@ const WORK = {
   sending: SnapshotWork_Type.TYPE_SENDING,
 } as const;
 
+/** `tsoracle status` recognises this problem and the next by their wording, which must not change. */
+export const CATCHING_UP = "the application on this node is still catching up";
+
+export function describeBehind(node: number): string {
+  return `node ${node} is several seconds behind in applying the log`;
+}
+
 export function logMessage(log: LogStatus): LogMessage {
   return {
     node: log.node,
@@ -178,7 +187,13 @@ export function logMessage(log: LogStatus): LogMessage {
       lacking: [...lacking],
       formats: [...formats],
     })),
-    problems: [...log.problems],
+    problems: [
+      ...log.problems,
+      ...(log.application?.isReady === false ? [CATCHING_UP] : []),
+      ...(log.application?.behind ?? [])
+        .filter((id) => log.peers.some(({ node, connected }) => node === id && connected))
+        .map(describeBehind),
+    ],
     formats: [...(log.formats ?? [])],
     work: log.work.map(({ type, peer, slot, bytes, of }) => ({
       type: WORK[type],

@@ -19,7 +19,7 @@ export type TestRelease<M extends Machines> = M | (() => M);
 /** The options of {@link TestCluster.start}. */
 export interface TestClusterOptions<M extends Machines>
   extends SimulatedOptions,
-    Pick<NodeOptions, "deadlineMs" | "logger" | "maxStateBytes" | "replication"> {
+    Pick<NodeOptions, "deadlineMs" | "logger" | "maxStateBytes" | "replication" | "retired"> {
   readonly machines: TestRelease<M>;
   /** @defaultValue an election timeout of one second, and `snapshotEntries: 200` */
   readonly core?: NodeOptions["core"];
@@ -39,6 +39,7 @@ const LOW_DISK_BYTES = 2 ** 40;
 export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>> {
   readonly #options: TestClusterOptions<M>;
   readonly #releases = new Map<number, TestRelease<Machines>>();
+  readonly #retired = new Map<number, NodeOptions["retired"]>();
   readonly #replications = new Map<number, Pick<NodeOptions, "replication">>();
 
   private constructor(options: TestClusterOptions<M>) {
@@ -54,6 +55,7 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
   static async start<M extends Machines>(options: TestClusterOptions<M>): Promise<TestCluster<M>> {
     warnOfUnknownOptions("TestCluster.start", options, {
       machines: true,
+      retired: true,
       seed: true,
       nodes: true,
       startDate: true,
@@ -81,12 +83,15 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
 
   /**
    * Kills a node and restarts it with another release, which it keeps for later restarts.
+   * @param options `retired` lists the retired machines of that release, by default none
    * @returns the restarted node, with the types of that release
    */
   async deploy<Next extends Machines>(
     id: number,
     machines: TestRelease<Next>,
+    options: Pick<NodeOptions, "retired"> = {},
   ): Promise<AppNode<Next>> {
+    this.#retired.set(id, options.retired ?? []);
     this.#releases.set(id, machines);
     this.kill(id);
     return (await this.#startAndWait(id)) as AppNode as AppNode<Next>;
@@ -96,10 +101,15 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
    * Starts one more node, which joins as a learner. Use `node(leader).log.changeMembers` to promote
    * it.
    * @param machines its release, by default the one that the cluster started with
+   * @param options `retired` defaults to the list that the cluster started with
    * @returns the ID of the node in this cluster
    */
-  async join(machines: TestRelease<Machines> = this.#options.machines): Promise<number> {
+  async join(
+    machines: TestRelease<Machines> = this.#options.machines,
+    options: Pick<NodeOptions, "retired"> = {},
+  ): Promise<number> {
     const id = this.ids.length + 1;
+    this.#retired.set(id, options.retired);
     this.#releases.set(id, machines);
     await this.#startAndWait(id);
     return id;
@@ -124,6 +134,7 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
         ...(founders.includes(id) ? { id, peers, init: true } : { join }),
         ...{ directory: DIRECTORY, deadlineMs, logger, replication },
         machines: (typeof release === "function" ? release() : release) as M,
+        retired: this.#retired.get(id) ?? this.#options.retired,
         maxStateBytes: this.#options.maxStateBytes,
         core: { ...CORE, ...core },
         oracle: { ...SHORT_WINDOWS, clock },
@@ -144,13 +155,13 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
     );
     node.done.catch(onFault);
     onEnd(() => node.abort(new Error(`node ${id} was killed`)));
-    const { log, driver, server, oracle, machines } = node.parts;
+    const { log, driver, server, oracle, machines, retired } = node.parts;
     return {
       node,
       log,
       driver,
       serving: server.serving,
-      machine: envelope({ oracle, ...machines }),
+      machine: envelope({ oracle, ...machines, ...retired }),
     };
   }
 

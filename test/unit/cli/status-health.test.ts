@@ -13,6 +13,7 @@ import {
 } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import { adviseOnClaimLimit } from "../../../src/oracle/claim-limit.ts";
 import { epochOf } from "../../../src/paxos/core/model/ballot.ts";
+import { CATCHING_UP, describeBehind } from "../../../src/server/shared/log-status.ts";
 
 const NODES = [1, 2, 3];
 const endpointOf = (node: number): string => `10.0.0.${node}:50551`;
@@ -122,6 +123,18 @@ const readings: readonly (readonly [
     "the leader alone was asked, and tells of the others",
     [node(2, { leader: 2 })],
     "ok: node 2 leads, 3 of 3 in sync",
+  ],
+  [
+    "an application is not ready, although it is no entry behind",
+    [node(1, { leader: 2, log: { problems: [CATCHING_UP] } }), node(2, { leader: 2 })],
+    "degraded: node 2 leads, 2 of 3 in sync",
+    [`node 1: ${CATCHING_UP}`],
+  ],
+  [
+    "the leader knows that a member is seconds behind",
+    [node(2, { leader: 2, log: { problems: [describeBehind(3)] } })],
+    "degraded: node 2 leads, 2 of 3 in sync",
+    [`node 2: ${describeBehind(3)}`],
   ],
   ["a follower alone was asked", [node(1, { leader: 2 })], "ok: node 2 leads, according to node 1"],
   [

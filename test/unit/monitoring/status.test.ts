@@ -42,6 +42,19 @@ test("a node that loads a snapshot shows how much of it is there", () => {
   );
 });
 
+test("an application that is not ready or seconds behind is not in sync", () => {
+  const memory = { stateBytes: 0, maxStateBytes: 100, warningBytes: 50 };
+  const application = {
+    isReady: false,
+    behind: [2],
+    memory,
+    memoryProblem: undefined,
+    commands: [],
+  };
+  const rows = rowsOf(status(serverReadings({ log: logStatus({ application }) })));
+  expect(rows.slice(0, 2)).toEqual(["1 leader: catching up", "2 follower: catching up"]);
+});
+
 test("a follower shows who leads, where, and which nodes it reaches", () => {
   const shown = status(followerReadings());
   expect(shown).toMatchObject({

@@ -369,7 +369,7 @@ describe("a disk is wiped", () => {
     const cluster = world.formed("1")?.clusterId;
     expect(world.exits.get("2")).toEqual({
       fault: "bound-elsewhere",
-      detail: `node 2 is bound to another disk in cluster ${cluster}: this disk cannot be used in that cluster; to add the node, start it on an empty directory with --join (docs/operations/membership.md)`,
+      detail: `node 2 is bound to another disk in cluster ${cluster}: this disk cannot be used in that cluster; to add the node, start it on an empty directory with --join (join in an application); see docs/operations/membership.md`,
     });
   });
 
@@ -582,7 +582,7 @@ describe("the answer of a formed peer", () => {
 
   test("stops a node whose id belongs to another disk in that cluster", () => {
     expect(receivesFormed(newForming({ storageId: idOf("9") })).fatal?.detail).toBe(
-      `node 1 is bound to another disk in cluster ${charter.clusterId}: this disk cannot be used in that cluster; to add the node, start it on an empty directory with --join (docs/operations/membership.md)`,
+      `node 1 is bound to another disk in cluster ${charter.clusterId}: this disk cannot be used in that cluster; to add the node, start it on an empty directory with --join (join in an application); see docs/operations/membership.md`,
     );
   });
 
@@ -591,7 +591,7 @@ describe("the answer of a formed peer", () => {
     const forming = newForming({ node: four, list: listed(1, 2, 3, 4) });
     expect(receivesFormed(forming).fatal).toEqual({
       fault: "not-a-member",
-      detail: `the peers have formed cluster ${charter.clusterId}, and node 4 is not one of its founders: to add the node, start it on an empty directory with --join (docs/operations/membership.md)`,
+      detail: `the peers have formed cluster ${charter.clusterId}, and node 4 is not one of its founders: to add the node, start it on an empty directory with --join (join in an application); see docs/operations/membership.md`,
     });
     const added = {
       ...configuration,
@@ -634,7 +634,7 @@ describe("the answer of a formed peer", () => {
     expect(formedNames(world)).toEqual(["1", "3"]);
     expect(world.exits.get("2")?.fault).toBe("pledge-lost");
     expect(world.exits.get("2")?.detail).toContain(
-      "an older copy; this disk cannot be used in that cluster; to add the node, start it on an empty directory with --join (docs/operations/membership.md)",
+      "an older copy; this disk cannot be used in that cluster; to add the node, start it on an empty directory with --join (join in an application); see docs/operations/membership.md",
     );
   });
 

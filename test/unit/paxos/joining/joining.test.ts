@@ -206,7 +206,7 @@ describe("a founder whose disk was lost", () => {
     expect(await change({ type: "remove", id: gone })).toMatchObject({ type: "changed" });
     world.setDisk(gone, new FaultyDisk());
     const { node } = await world.start(gone);
-    await expect(node.done).rejects.toThrow(/--join \(docs\/operations\/membership\.md\)/);
+    await expect(node.done).rejects.toThrow(/--join \(join in an application\); see docs/);
     world.forget(gone);
   });
 });

@@ -1,0 +1,26 @@
+/** Names the options in messages that both a server and an application can emit or receive. */
+
+const APPLICATION_OPTIONS = {
+  "--access": "access",
+  "--allow-tokens-without-tls": "oracle.allowTokensWithoutTls",
+  "--claim-retention": "oracle.claims.retentionMs",
+  "--claims-max": "oracle.claims.max",
+  "--init": "init: true",
+  "--join": "join",
+  "--peer-tls-ca": "peerTls.ca",
+  "--peer-tls-cert": "peerTls.cert",
+  "--peer-tls-key": "peerTls.key",
+  "--peers": "peers",
+  "--sessions-max": "oracle.claims.maxSessions",
+  "--tls-cert": "oracle.tls.cert",
+  "--tls-client-ca": "oracle.tls.clientCa",
+} as const;
+
+/** Returns a flag of `tsoracle serve` together with the corresponding option of `startNode`. */
+export function nameOption(flag: keyof typeof APPLICATION_OPTIONS): string {
+  return `${flag} (${APPLICATION_OPTIONS[flag]} in an application)`;
+}
+
+/** Every message that advises `init` ends with this warning. */
+export const INIT_WARNING =
+  "Never do that if this node had data or its cluster exists, because a new cluster restarts every sequence";

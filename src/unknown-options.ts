@@ -1,10 +1,17 @@
 /**
- * Warnings about options that the library ignores. JavaScript callers have no compiler to report a
- * misspelled name, and an error would break programs that pass larger objects on purpose.
+ * Warnings about options and values that the library ignores. JavaScript callers have no compiler to
+ * report a misspelled name, and an error would break programs that pass larger objects on purpose.
  */
 
 /** An object whose keys are all options of `T`. The compiler rejects one that is incomplete. */
 export type OptionNames<T> = Readonly<Record<keyof T, unknown>>;
+
+type WarningCode =
+  | "TSO_UNKNOWN_OPTION"
+  | "TSO_UNDEFINED_CLAIM"
+  | "TSO_UNDEFINED_PREFIX"
+  | "TSO_STRING_PREFIX"
+  | "TSO_DATE_SUBCLASS";
 
 /** Bounds memory use and output if a program keeps passing objects with new keys. */
 const WARNINGS_MAX = 100;
@@ -38,7 +45,7 @@ export function warnOfUndefinedClaim(owner: string, options: { readonly claim?: 
 }
 
 /** Emits a process warning, unless this process has emitted the same message before. */
-function warnOnce(code: "TSO_UNKNOWN_OPTION" | "TSO_UNDEFINED_CLAIM", message: string): void {
+export function warnOnce(code: WarningCode, message: string): void {
   if (emitted.size >= WARNINGS_MAX || emitted.has(message)) return;
   emitted.add(message);
   process.emitWarning(message, { type: "TsoracleWarning", code });

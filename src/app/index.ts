@@ -62,6 +62,7 @@ export type {
   TableIndex,
 } from "../machine/index-view.ts";
 export type { Key, KeyPart } from "../machine/keys.ts";
+export type { Page, PageOptions } from "../machine/queries/pages.ts";
 export type { Range, ReadonlyTable, Table } from "../machine/table.ts";
 export type { PortOptions, ServedRegistry } from "../monitoring/port.ts";
 export type { Timestamp } from "../oracle/rules/timestamp.ts";

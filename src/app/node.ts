@@ -30,6 +30,7 @@ import {
   toChange,
 } from "./changes.ts";
 import type { HostedMachine, MachineStatus } from "./hosted-machine.ts";
+import { SchemaPromised } from "./inputs.ts";
 import { DefinedMachine } from "./machine.ts";
 import type { MemoryStatus } from "./memory.ts";
 import { type NodeParts, openParts, readStatus, type World } from "./open.ts";
@@ -397,7 +398,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
           return hosted.call(meter, input, limits, options?.requires);
         } catch (error) {
           meter.countFailure(0, error);
-          return Promise.reject(error);
+          return error instanceof SchemaPromised ? error.rejectWithCause() : Promise.reject(error);
         }
       },
     ]);

@@ -4,7 +4,7 @@ import type { StateDeclaration, TableDeclaration } from "../machine/definition.t
 import { findHead, formatCursor } from "../machine/feed.ts";
 import { decodeRow } from "../machine/indexes.ts";
 import { type Key, toKey } from "../machine/keys.ts";
-import { resolveRange, scanRows } from "../machine/ranges.ts";
+import { resolveTableRange, scanRows } from "../machine/ranges.ts";
 import { Rows } from "../machine/rows.ts";
 import type { Range } from "../machine/table.ts";
 import type { DefinedMachine } from "./machine.ts";
@@ -40,7 +40,7 @@ export function openScan(machine: DefinedMachine, pace: Pace): Scan {
           `machine ${name} has no table ${table}. It has ${names.join(", ")}`,
         );
       machine.checkReadable(table, activeDefinition);
-      for (const [key, row] of scanRows(rows, resolveRange(table, range))) {
+      for (const [key, row] of scanRows(rows, resolveTableRange(table, rows, range))) {
         await pace();
         yield [toKey(table, key), decodeRow(row)];
       }

@@ -60,7 +60,10 @@ export interface Transaction {
    * and below every one requested after the call returned.
    */
   readonly timestamp: Timestamp;
-  /** The leader's wall clock. Use it for dates. Unlike `timestamp`, it can step backwards. */
+  /**
+   * The leader's wall clock. Use it for dates. Unlike `timestamp`, it can step backwards. Every read
+   * returns a new copy.
+   */
   readonly now: Date;
   /**
    * The physical part of `timestamp`, in ms since 1970. After a restart, a leader change or a

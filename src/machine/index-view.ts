@@ -4,7 +4,17 @@ import { invalidOption, OracleError } from "../base/errors.ts";
 import type { IndexSpec } from "./catalog.ts";
 import { decodeRow, keyOfEntry, toIndexed } from "./indexes.ts";
 import { endOfPrefix, type Key, type Position, toKey } from "./keys.ts";
-import { resolveRange, scanRows } from "./ranges.ts";
+import { checkBoundType } from "./queries/bound-types.ts";
+import { type Page, type PageOptions, readPage } from "./queries/pages.ts";
+import {
+  type Bounds,
+  type Caller,
+  checkRange,
+  type GivenRange,
+  READER,
+  resolveRange,
+  scanRows,
+} from "./ranges.ts";
 import type { Scope } from "./scope.ts";
 
 /** The names of the fields of `Row` that an index can have. */
@@ -43,8 +53,8 @@ export type IndexValues<Row, Declared> = Declared extends { readonly fields: inf
     >;
 
 /**
- * Like `Range`. A bound has the values of the first fields. To continue after a row, pass the values
- * of all fields, followed by the row's key.
+ * Like `Range`. A bound has the values of the first fields. It can also have the values of all
+ * fields, followed by a row's key.
  */
 export type IndexRange<K extends Key, Values extends readonly unknown[]> = {
   readonly [Bound in "from" | "after" | "before" | "prefix"]?:
@@ -60,6 +70,11 @@ export interface TableIndex<K extends Key, Row, Values extends readonly unknown[
   keys(range?: IndexRange<K, Values>): K[];
   values(range?: IndexRange<K, Values>): Row[];
   entries(range?: IndexRange<K, Values>): [K, Row][];
+  /**
+   * Returns one page of `range`, and the token of the next.
+   * @throws OracleError TSO_INVALID_ARGUMENT if the token is damaged, or is from another query
+   */
+  page(range?: IndexRange<K, Values> & PageOptions): Page<K, Row>;
 }
 
 /** The additional methods of a table that has the indexes `I`. */
@@ -106,8 +121,12 @@ type AnyRange = IndexRange<Key, readonly unknown[]>;
 export class IndexView implements TableIndex<Key, unknown, readonly unknown[]> {
   readonly #index: IndexSpec;
   readonly #scope: Scope;
+  readonly #caller: Caller;
+  readonly #subject: string;
 
-  constructor(index: IndexSpec, scope: Scope) {
+  constructor(index: IndexSpec, scope: Scope, caller = READER) {
+    this.#caller = caller;
+    this.#subject = `index ${index.name} of table ${index.table}`;
     this.#index = index;
     this.#scope = scope;
   }
@@ -119,10 +138,7 @@ export class IndexView implements TableIndex<Key, unknown, readonly unknown[]> {
 
   keys(range: AnyRange = {}): Key[] {
     const { table } = this.#index;
-    const bounds = resolveRange(table, range, (bound, name) => {
-      const position = this.#toPosition(bound);
-      return name === "after" ? endOfPrefix(position) : position;
-    });
+    const bounds = this.#resolve(range);
     const entries = scanRows(this.#scope.readIndex(this.#index), bounds);
     return Array.from(entries, ([entry]) => toKey(table, keyOfEntry(entry)));
   }
@@ -136,6 +152,37 @@ export class IndexView implements TableIndex<Key, unknown, readonly unknown[]> {
     return this.keys(range).map((key) => [key, decodeRow(rows.get(key))]);
   }
 
+  page(options: AnyRange & PageOptions = {}): Page<Key, unknown> {
+    const { id, table } = this.#index;
+    const entries = this.#scope.readIndex(this.#index);
+    const resolve = (range: GivenRange) => this.#resolve(range);
+    const { pairs, next } = readPage(
+      { subject: this.#subject, id, rows: entries, resolve },
+      options,
+    );
+    const rows = this.#scope.read(table);
+    const keys = pairs.map(([entry]) => toKey(table, keyOfEntry(entry)));
+    return { entries: keys.map((key) => [key, decodeRow(rows.get(key))]), next };
+  }
+
+  #resolve(range: GivenRange): Bounds {
+    const { isReplay } = this.#caller;
+    if (!isReplay) checkRange(this.#subject, range, this.#caller);
+    return resolveRange(this.#index.table, range, (bound, name) => {
+      const position = this.#toPosition(bound);
+      if (!isReplay) this.#checkTypes(position);
+      return name === "after" ? endOfPrefix(position) : position;
+    });
+  }
+
+  #checkTypes(position: readonly Position[]): void {
+    const { table, fields } = this.#index;
+    const entries = this.#scope.readIndex(this.#index);
+    checkBoundType(this.#subject, entries, position.slice(0, fields.length));
+    const key = position[fields.length];
+    if (key !== undefined) checkBoundType(this.#subject, this.#scope.read(table), key);
+  }
+
   #toPosition(bound: unknown): readonly Position[] {
     const { table, fields } = this.#index;
     if (!Array.isArray(bound) || bound.length > fields.length + 1) throw this.#invalid(bound);
@@ -145,10 +192,9 @@ export class IndexView implements TableIndex<Key, unknown, readonly unknown[]> {
   }
 
   #invalid(bound: unknown): OracleError {
-    const { table, name, fields } = this.#index;
     return new OracleError(
       "TSO_INVALID_ARGUMENT",
-      `index ${name} of table ${table} takes a list of values such as [${fields.join(", ")}], not ${inspect(bound).slice(0, 200)}`,
+      `${this.#subject} takes a list of values such as [${this.#index.fields.join(", ")}], not ${inspect(bound).slice(0, 200)}`,
     );
   }
 }

@@ -25,9 +25,12 @@ export class Numbers {
   readonly #scope: Scope;
   readonly #recorder: Recorder;
   readonly #allocated = new Map<string, Allocated>();
+  readonly #isReplay: boolean;
   #draft: OracleDraft | undefined;
 
-  constructor(oracle: OracleState, scope: Scope, recorder: Recorder) {
+  /** @param isReplay see `Caller` */
+  constructor(oracle: OracleState, scope: Scope, recorder: Recorder, isReplay: boolean) {
+    this.#isReplay = isReplay;
     this.#oracle = oracle;
     this.#scope = scope;
     this.#recorder = recorder;
@@ -48,10 +51,14 @@ export class Numbers {
     if (typeof granted === "bigint") return granted;
     if (typeof count !== "number") throw new OracleError("TSO_INVALID_ARGUMENT", USAGE);
     const isLimit = granted.reason === "key-limit" || granted.reason === "sequence-overflow";
+    const reason =
+      granted.reason === "invalid-count" && !this.#isReplay
+        ? `count is ${count}, but must be a whole number from 1 to ${granted.max}`
+        : formatRefusal(granted);
     const advice = granted.reason === "key-limit" ? adviseOnKeyLimit(this.#oracle) : "";
     throw new OracleError(
       isLimit ? "TSO_LIMIT_REACHED" : "TSO_INVALID_ARGUMENT",
-      `sequence ${JSON.stringify(key.slice(0, 200))} was refused: ${formatRefusal(granted)}${advice}`,
+      `sequence ${JSON.stringify(key.slice(0, 200))} was refused: ${reason}${advice}`,
     );
   }
 

@@ -1,21 +1,33 @@
 /** Selects the rows of a range, in a table or an index. */
 import { OracleError } from "../base/errors.ts";
 import { integerArgument } from "../base/options.ts";
+import { warnOnce } from "../unknown-options.ts";
 import { compareKeys, endOfPrefix, type Position, toKey } from "./keys.ts";
+import { checkBoundType } from "./queries/bound-types.ts";
 import type { Rows } from "./rows.ts";
 
 const BOUNDS = ["from", "after", "before", "prefix"] as const;
 const RANGE_FIELDS: readonly string[] = [...BOUNDS, "reverse", "limit"];
 
-interface GivenRange extends Partial<Record<(typeof BOUNDS)[number], unknown>> {
+export interface GivenRange extends Partial<Record<(typeof BOUNDS)[number], unknown>> {
   readonly reverse?: boolean | undefined;
   readonly limit?: number | undefined;
 }
 
-interface Bounds extends Record<"low" | "after" | "high", Position | undefined> {
+export interface Bounds extends Record<"low" | "after" | "high" | "prefix", Position | undefined> {
   readonly isReversed: boolean;
   readonly limit: number;
 }
+
+/** The code that uses a table. */
+export interface Caller {
+  /** Names a command or a migration in warnings. A read has no name. */
+  readonly name?: string;
+  /** Whether it runs from a log of inputs, whose results must not change, even those of mistakes. */
+  readonly isReplay: boolean;
+}
+
+export const READER: Caller = { isReplay: false };
 
 /** `rows` must not change during the iteration. */
 export function* scanRows(
@@ -32,6 +44,48 @@ export function* scanRows(
     if (after !== undefined && compareKeys(key, after) === 0) continue;
     count += 1;
     yield pair;
+  }
+}
+
+/** @throws OracleError TSO_INVALID_ARGUMENT */
+export function resolveTableRange(
+  table: string,
+  rows: Rows,
+  range: GivenRange,
+  caller = READER,
+): Bounds {
+  if (caller.isReplay) return resolveRange(table, range);
+  const subject = `table ${table}`;
+  checkRange(subject, range, caller);
+  if (typeof range.prefix === "string" && !rows.hasTypeOf("") && rows.hasTypeOf("", 0)) {
+    warnOnce(
+      "TSO_STRING_PREFIX",
+      `${subject} has tuple keys, which a string prefix never matches; pass prefix: [value]`,
+    );
+  }
+  return resolveRange(table, range, (bound) => {
+    const key = toKey(table, bound);
+    checkBoundType(subject, rows, key);
+    return key;
+  });
+}
+
+/**
+ * Catches a missing argument that has become the range or its prefix.
+ * @throws OracleError TSO_INVALID_ARGUMENT
+ */
+export function checkRange(subject: string, range: GivenRange, { name }: Caller): void {
+  if (range === null) {
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `a range of ${subject} is null, but must be an object. Omit it to select every row`,
+    );
+  }
+  if (name !== undefined && range.prefix === undefined && Object.hasOwn(range, "prefix")) {
+    warnOnce(
+      "TSO_UNDEFINED_PREFIX",
+      `${name} passed prefix: undefined to ${subject}, which matches every row; check its input, or omit the option`,
+    );
   }
 }
 
@@ -61,6 +115,7 @@ export function resolveRange(
   return {
     low: sort(from, after, prefix).at(-1),
     after,
+    prefix,
     high: sort(before, prefix === undefined ? undefined : endOfPrefix(prefix))[0],
     isReversed: Boolean(range.reverse),
     limit: integerArgument("limit", range.limit ?? through, { from: 0, through }),

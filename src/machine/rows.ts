@@ -1,6 +1,6 @@
 /** The rows of a table, as they are kept in memory. */
 import sortedBtree from "sorted-btree";
-import { compareKeys, type Position } from "./keys.ts";
+import { compareKeys, type KeyPart, type Position } from "./keys.ts";
 
 // Node imports this CommonJS package as its `exports` object, and some bundlers as the class.
 const BTree = "default" in sortedBtree ? sortedBtree.default : sortedBtree;
@@ -33,6 +33,8 @@ export class Rows {
   #bytes = 0;
   #rowBytes = 0;
   #writes = 0;
+  /** How many keys have a string, and how many a number, in each place. See `toTypeSlot`. */
+  #typeCounts: number[] = [];
 
   constructor(tree: Tree = new BTree<Position, string>(undefined, compareKeys)) {
     this.#tree = tree;
@@ -56,6 +58,11 @@ export class Rows {
     return this.#tree.get(key);
   }
 
+  /** Whether a tuple key has the type of `part` at index `at`, or without `at`, a simple key. */
+  hasTypeOf(part: KeyPart, at?: number): boolean {
+    return (this.#typeCounts[toTypeSlot(part, at)] ?? 0) > 0;
+  }
+
   /** Stores a row, or deletes it if `row` is undefined. Returns the row that it replaces. */
   set(key: Position, row: string | undefined): string | undefined {
     this.#writes += 1;
@@ -65,6 +72,8 @@ export class Rows {
       const stored = typeof key === "string" ? key : this.#tree.getPairOrNextLower(key)?.[0];
       this.#bytes -= sizeOfPair(stored ?? key, before);
     }
+    const added = Number(row !== undefined) - Number(before !== undefined);
+    if (added !== 0) this.#countTypes(key, added);
     this.#rowBytes += (row?.length ?? 0) - (before?.length ?? 0);
     if (row !== undefined) {
       this.#bytes += sizeOfPair(key, row);
@@ -93,8 +102,23 @@ export class Rows {
     const copy = new Rows(this.#tree.clone());
     copy.#bytes = this.#bytes;
     copy.#rowBytes = this.#rowBytes;
+    copy.#typeCounts = this.#typeCounts.slice();
     return copy;
   }
+
+  #countTypes(key: Position, added: number): void {
+    const count = (part: Position, at?: number): void => {
+      if (typeof part === "object") return;
+      const slot = toTypeSlot(part, at);
+      this.#typeCounts[slot] = (this.#typeCounts[slot] ?? 0) + added;
+    };
+    if (typeof key === "object") key.forEach(count);
+    else count(key);
+  }
+}
+
+function toTypeSlot(part: KeyPart, at = -1): number {
+  return 2 * (at + 1) + Number(typeof part === "string");
 }
 
 /** Includes the row's share of the end of a page, where no further row of its size fits. */

@@ -4,16 +4,20 @@ import type { IndexSpec } from "./catalog.ts";
 import { IndexView } from "./index-view.ts";
 import { decodeRow } from "./indexes.ts";
 import { type Key, type KeyPart, toKey } from "./keys.ts";
-import { resolveRange, scanRows } from "./ranges.ts";
+import { type Page, type PageOptions, readPage } from "./queries/pages.ts";
+import { type Caller, type GivenRange, READER, resolveTableRange, scanRows } from "./ranges.ts";
 import type { Rows } from "./rows.ts";
 import type { Scope } from "./scope.ts";
 import { encodeStored } from "./values.ts";
 
-/** Selects the rows of a scan. A row must satisfy all conditions that are given. */
+/**
+ * Selects the rows of a scan. A row must satisfy all conditions that are given. A bound such as
+ * `"2025"` for numeric keys, or the reverse, is refused with TSO_INVALID_ARGUMENT.
+ */
 export interface Range<K extends Key> {
   /** The lowest key, inclusive. */
   readonly from?: K | undefined;
-  /** The lowest key, exclusive. Pass the last key of a page to get the next page. */
+  /** The lowest key, exclusive. */
   readonly after?: K | undefined;
   /** The highest key, exclusive. */
   readonly before?: K | undefined;
@@ -42,6 +46,11 @@ export interface ReadonlyTable<K extends Key, Row> {
   values(range?: Range<K>): Row[];
   /** Returns the keys and rows in `range`, in order. */
   entries(range?: Range<K>): [K, Row][];
+  /**
+   * Returns one page of `range`, and the token of the next.
+   * @throws OracleError TSO_INVALID_ARGUMENT if the token is damaged, or is from another query
+   */
+  page(range?: Range<K> & PageOptions): Page<K, Row>;
 }
 
 /** A table that a command can change. Changing a row has no effect until you `set` it. */
@@ -56,9 +65,11 @@ export class TableView implements Table<Key, unknown> {
   readonly #name: string;
   readonly #scope: Scope;
   readonly #indexes: readonly IndexSpec[];
+  readonly #caller: Caller;
 
   /** @param indexes those of all tables of the definition */
-  constructor(name: string, scope: Scope, indexes: readonly IndexSpec[] = []) {
+  constructor(name: string, scope: Scope, indexes: readonly IndexSpec[] = [], caller = READER) {
+    this.#caller = caller;
     this.#indexes = indexes;
     this.#name = name;
     this.#scope = scope;
@@ -99,10 +110,18 @@ export class TableView implements Table<Key, unknown> {
     return this.#scan(range).map(([key, stored]) => [key, decodeRow(stored)]);
   }
 
+  page(options: Range<Key> & PageOptions = {}): Page<Key, unknown> {
+    const id = this.#name;
+    const rows = this.#open();
+    const resolve = (range: GivenRange) => resolveTableRange(id, rows, range, this.#caller);
+    const { pairs, next } = readPage({ subject: `table ${id}`, id, rows, resolve }, options);
+    return { entries: pairs.map(([key, stored]) => [toKey(id, key), decodeRow(stored)]), next };
+  }
+
   index(name: string): IndexView {
     const own = this.#indexes.filter(({ table }) => table === this.#name);
     const index = own.find((each) => each.name === name);
-    if (index !== undefined) return new IndexView(index, this.#scope);
+    if (index !== undefined) return new IndexView(index, this.#scope, this.#caller);
     throw new OracleError(
       "TSO_INVALID_ARGUMENT",
       `table ${this.#name} has no index ${name}. It has ${own.map((each) => each.name).join(", ") || "none"}`,
@@ -115,7 +134,8 @@ export class TableView implements Table<Key, unknown> {
 
   /** Returns a list, so that a command can change the table while it processes the rows. */
   #scan(range: Range<Key> = {}): [Key, string][] {
-    const pairs = scanRows(this.#open(), resolveRange(this.#name, range));
+    const rows = this.#open();
+    const pairs = scanRows(rows, resolveTableRange(this.#name, rows, range, this.#caller));
     return Array.from(pairs, ([key, stored]) => [toKey(this.#name, key), stored]);
   }
 }

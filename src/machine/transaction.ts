@@ -11,6 +11,7 @@ import type { Definition, Tables, Transaction } from "./definition.ts";
 import type { Call } from "./entries.ts";
 import { commandOf } from "./features.ts";
 import { type Allocated, Numbers, type SequenceChange } from "./numbers.ts";
+import type { Caller } from "./ranges.ts";
 import type { Rows, RowsByTable } from "./rows.ts";
 import { type Recorder, Scope } from "./scope.ts";
 import { type CallResult, FAILURE_CODES, type Failure } from "./sessions.ts";
@@ -23,6 +24,7 @@ export interface CommandContext {
   readonly oracle: OracleState;
   readonly recorder: Recorder;
   readonly nowMs: number;
+  /** Undefined while the log has inputs. */
   readonly indexes?: readonly StoredIndex[];
   /** Clones of some of `tables`, which the command changes in place even if it fails. */
   readonly changed?: Map<string, Rows>;
@@ -62,17 +64,22 @@ export function runCommand(
   const run = definition.commands[command];
   invariant(run !== undefined, "only a defined command is run");
   const scope = new Scope(tables, recorder, indexes, changed);
-  const numbers = new Numbers(oracle, scope, recorder);
+  const caller = { name: `command ${command}`, isReplay: indexes === undefined };
+  const numbers = new Numbers(oracle, scope, recorder, caller.isReplay);
   const tx: Transaction = {
     timestamp,
     timeMs: physicalMsOf(timestamp),
-    now: new Date(nowMs),
+    get now() {
+      return new Date(nowMs);
+    },
     nextNumber: (key, options) => numbers.allocate(key, options),
     refuse,
   };
+  // A replayed command can depend on its own changes to `tx.now`.
+  if (caller.isReplay) Object.defineProperty(tx, "now", { value: tx.now, writable: true });
   let result: CallResult;
   try {
-    const returned = run(openTables(definition, scope), decodeValue(input), tx);
+    const returned = run(openTables(definition, scope, caller), decodeValue(input), tx);
     checkSynchronous(`command ${command}`, returned);
     const value = new Uint8Array(encodeValue(`the result of ${command}`, returned));
     scope.checkIntact();
@@ -106,8 +113,12 @@ export function runMigration(
     new Scope(tables, undefined, indexes),
     new Scope(tables, recorder, indexes && listKept(indexes, next.indexes)),
   ];
+  const caller = { name: "migrate", isReplay: indexes === undefined };
   try {
-    const returned = next.migrate?.(openTables(next, after), openTables(current, before));
+    const returned = next.migrate?.(
+      openTables(next, after, caller),
+      openTables(current, before, caller),
+    );
     checkSynchronous("migrate", returned);
     before.checkIntact();
     after.checkIntact();
@@ -152,10 +163,10 @@ function refuse(message: string, options?: OracleError["refusal"]): never {
   throw new OracleError("TSO_COMMAND_REFUSED", String(message), { refusal });
 }
 
-function openTables(definition: Definition, scope: Scope): Tables {
+function openTables(definition: Definition, scope: Scope, caller: Caller): Tables {
   const tables: Record<string, TableView> = {};
   for (const name in definition.state) {
-    tables[name] = new TableView(definition.toStoredName(name), scope, definition.indexes);
+    tables[name] = new TableView(definition.toStoredName(name), scope, definition.indexes, caller);
   }
   return tables;
 }

@@ -13,6 +13,7 @@ import { isBytes } from "../base/encoding/bytes.ts";
 import { U64_MAX } from "../base/encoding/u64.ts";
 import { DEPTH_MAX, type Factories, unpack } from "../base/encoding/unpack.ts";
 import { OracleError } from "../base/errors.ts";
+import { warnOnce } from "../unknown-options.ts";
 
 /** The size limit of an encoded value. It is a constant because all replicas must agree on it. */
 export const VALUE_BYTES_MAX = 256 * 1024;
@@ -107,6 +108,7 @@ class Validator {
     // Unlike a subclass, a copy cannot misreport its length.
     if (isBytes(value)) return new Uint8Array(value);
     if (types.isDate(value)) {
+      warnOfSubclass(value);
       const unixMs = LoadedDate.prototype.getTime.call(value);
       return Number.isNaN(unixMs) ? this.#reject("an invalid Date") : new LoadedDate(unixMs);
     }
@@ -154,6 +156,17 @@ class Validator {
       `${this.#what}${path === "" ? "" : ` at ${path}`} is ${found}, which cannot be stored. Use null, undefined, booleans, numbers, bigints, strings, Dates, Uint8Arrays, arrays and plain objects`,
     );
   }
+}
+
+function warnOfSubclass(date: Date): void {
+  const prototype: object | null = Object.getPrototypeOf(date);
+  // Fake timers install a subclass as `Date`, and each realm has a separate `Date.prototype`.
+  if (prototype === null || prototype === Date.prototype) return;
+  if (!("getTime" in Object(Object.getPrototypeOf(prototype)))) return;
+  warnOnce(
+    "TSO_DATE_SUBCLASS",
+    `an instance of ${date.constructor?.name} is stored as a plain Date, which has the same instant but no time zone; pass the zone or the local date in a separate field`,
+  );
 }
 
 function tooLarge(what: string, size: string): OracleError {

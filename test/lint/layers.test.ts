@@ -100,7 +100,7 @@ const HOUSE: House = {
       packages: ["prom-client"],
     },
     machine: {
-      imports: [...JOINT, "oracle/rules"],
+      imports: [...JOINT, "unknown-options.ts", "oracle/rules"],
       packages: ["msgpackr", "sorted-btree"],
     },
     app: {

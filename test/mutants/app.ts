@@ -9,6 +9,8 @@ const EFFECTS = ["test/unit/app/effects.property.test.ts"] as const;
 const ROUNDS = ["test/unit/app/rounds.test.ts"] as const;
 const EDITS = ["test/sim/app/edits.property.test.ts"] as const;
 const RENAMES = ["test/unit/app/renames.test.ts"] as const;
+const QUERIES = ["test/unit/app/values/queries.property.test.ts"] as const;
+const MISTAKES = ["test/unit/app/values/mistakes.test.ts"] as const;
 const EXPIRY = ["test/unit/app/expiry.test.ts"] as const;
 const FAILURES = ["test/unit/app/failures.test.ts"] as const;
 const SWITCHOVER = ["test/unit/app/switchover.test.ts"] as const;
@@ -37,6 +39,27 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "machine/stored-machine.ts",
     "applyMigration(state, migration,",
     "applyMigration(state, { ...migration, tables: Object.keys(Object(this).definition.state) },",
+  ),
+  mutant(
+    "values: a clone forgets the types of its keys",
+    QUERIES,
+    "machine/rows.ts",
+    "this.#typeCounts.slice()",
+    "[]",
+  ),
+  mutant(
+    "values: a page repeats the last row",
+    QUERIES,
+    "machine/queries/pages.ts",
+    ", after: last",
+    "",
+  ),
+  mutant(
+    "values: a replay follows the new rules",
+    MISTAKES,
+    "machine/transaction.ts",
+    "`, isReplay: indexes === undefined",
+    "`, isReplay: false",
   ),
   mutant(
     "restart: a snapshot makes a differing replay permanent",

@@ -8,8 +8,11 @@ import {
   Definition,
   type InputOf,
   type Machine,
+  type ReadonlyState,
   type StateDeclaration,
+  type Tables,
 } from "../../machine/definition.ts";
+import { checkSynchronous } from "../../machine/transaction.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { type Environment, FIRST, runIn, SECOND } from "./environment.ts";
 import {
@@ -32,8 +35,13 @@ export type CommandArbitraries<C> = {
 };
 
 /** The options of {@link checkMachine}. */
-export interface CheckMachineOptions<Commands> {
+export interface CheckMachineOptions<Commands, State = never> {
   readonly commands: Commands;
+  /**
+   * Receives the tables after every command, and fails the check by throwing or returning false. It
+   * must be synchronous. A hand-written machine has no tables.
+   */
+  readonly invariant?: ((tables: State) => unknown) | undefined;
   /**
    * Whether a command must have the same effects each time that it runs. Set it to false for a
    * definition that uses the clock or random values. A hand-written machine cannot.
@@ -54,8 +62,20 @@ interface Case {
   readonly captureAt: number;
 }
 
+type Invariant = (tables: Tables) => unknown;
+
 /** Two runs of the same commands had different effects. */
 class Difference extends Error {}
+
+class BrokenInvariant extends Error {
+  /** The number of commands that had run. */
+  readonly count: number;
+
+  constructor(count: number, reason: string, options?: ErrorOptions) {
+    super(`The invariant failed after command ${count}: ${reason}`, options);
+    this.count = count;
+  }
+}
 
 /**
  * Runs random commands on two replicas that have different clocks, time zones and random numbers.
@@ -64,12 +84,12 @@ class Difference extends Error {}
  *
  * @param machine a definition, or a function that creates a hand-written state machine
  * @throws Error that says what differed, with the shortest sequence of commands and a way to repeat
- * it. It also throws if a command starts a promise, or if it never succeeded, because the check
- * would prove nothing about it.
+ * it. It also throws if the invariant fails, if a command starts a promise, or if a command never
+ * succeeded, because the check would prove nothing about it.
  */
 export function checkMachine<S extends StateDeclaration, C>(
   machine: Machine<S, C>,
-  options: CheckMachineOptions<CommandArbitraries<C>>,
+  options: CheckMachineOptions<CommandArbitraries<C>, ReadonlyState<S>>,
 ): Promise<void>;
 export function checkMachine(
   create: () => StateMachine,
@@ -81,6 +101,7 @@ export async function checkMachine(
 ): Promise<void> {
   const names = {
     commands: true,
+    invariant: true,
     deterministic: true,
     runs: true,
     seed: true,
@@ -90,6 +111,7 @@ export async function checkMachine(
   const { commands, deterministic = true, runs = 100, seed, path } = options;
   if (!deterministic && !(machine instanceof Definition))
     throw invalidOption("deterministic is false, but every node runs a hand-written machine");
+  const invariant = resolveInvariant(machine, options.invariant);
   // It is an optional peer dependency, which the rest of the test kit does not need.
   const fc = await import("fast-check").catch((cause: unknown) => {
     throw invalidOption("checkMachine needs fast-check: npm install --save-dev fast-check", {
@@ -116,7 +138,7 @@ export async function checkMachine(
   };
   const report = await fc.check(
     fc.asyncProperty(cases, (each: Case) =>
-      runDetached(() => checkCase(create, each, onEffect, deterministic)),
+      runDetached(() => checkCase(create, each, onEffect, deterministic, invariant)),
     ),
     {
       numRuns: runs,
@@ -125,7 +147,10 @@ export async function checkMachine(
     },
   );
   if (report.failed) {
-    const steps = report.counterexample?.[0].steps ?? [];
+    // Shrinking can leave commands that never ran.
+    const count =
+      report.errorInstance instanceof BrokenInvariant ? report.errorInstance.count : undefined;
+    const steps = report.counterexample?.[0].steps.slice(0, count) ?? [];
     const lines = [
       messageOf(report.errorInstance),
       "",
@@ -143,6 +168,25 @@ export async function checkMachine(
     throw new Error(
       `Command ${command} never succeeded, so it was not checked: ${failure || "it refused every generated input"}.`,
     );
+}
+
+function resolveInvariant(machine: unknown, invariant: unknown): Invariant | undefined {
+  if (invariant === undefined) return undefined;
+  if (typeof invariant === "function" && machine instanceof Definition) {
+    return (tables) => invariant(tables);
+  }
+  throw invalidOption("invariant must be a function, and needs a definition from defineMachine");
+}
+
+function checkInvariant(replica: Replica, invariant: Invariant, index: number): void {
+  let returned: unknown;
+  try {
+    returned = replica.read?.(invariant);
+  } catch (cause) {
+    throw new BrokenInvariant(index + 1, messageOf(cause), { cause });
+  }
+  checkSynchronous("the invariant", returned);
+  if (returned === false) throw new BrokenInvariant(index + 1, "it returned false.");
 }
 
 function resolveMachine(
@@ -176,17 +220,21 @@ async function checkCase(
   { steps, captureAt }: Case,
   onEffect: (step: Step, effect: Effect) => void,
   isDeterministic: boolean,
+  invariant: Invariant | undefined,
 ): Promise<void> {
   const split = captureAt % (steps.length + 1);
   const run = (replica: Replica, environment: Environment, from: number, to: number): Effect[] =>
     runIn(environment, () =>
       steps.slice(from, to).map((step, offset) => {
+        let effect: Effect;
         try {
-          return replica.apply(step, from + offset);
+          effect = replica.apply(step, from + offset);
         } catch (cause) {
           const what = `Command ${from + offset + 1} threw, which would stop every node`;
           throw new Error(`${what}: ${messageOf(cause)}`, { cause });
         }
+        if (invariant !== undefined) checkInvariant(replica, invariant, from + offset);
+        return effect;
       }),
     );
   const [first, second] = [runIn(FIRST, create), runIn(SECOND, create)];

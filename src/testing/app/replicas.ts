@@ -12,7 +12,7 @@ import { slot } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
 import { envelope } from "../../envelope/envelope.ts";
 import type { AppliedAt, StateMachine } from "../../log.ts";
-import type { Definition } from "../../machine/definition.ts";
+import type { Definition, Tables } from "../../machine/definition.ts";
 import { entryCodec } from "../../machine/entries.ts";
 import { Fork } from "../../machine/fork.ts";
 import { EMPTY_ROUND, type Round, roundCodec } from "../../machine/round.ts";
@@ -40,6 +40,8 @@ export interface Effect {
 export interface Replica {
   readonly machine: StateMachine;
   apply(step: Step, index: number): Effect;
+  /** Passes the current tables to `callback`. A hand-written machine has none. */
+  read?(callback: (tables: Tables) => unknown): unknown;
 }
 
 const EPOCH = epoch(1n);
@@ -86,6 +88,14 @@ export function createDefined(definition: Definition): Replica {
   apply({ ...EMPTY_ROUND, catalog: { indexes: definition.indexes }, activation: { to } }, -1);
   return {
     machine: envelope({ oracle, machine }),
+    read: (callback) => {
+      const { tables, scope } = machine.openTables();
+      try {
+        return callback(tables);
+      } finally {
+        scope.close();
+      }
+    },
     apply: ({ command, input }, index) => {
       const serial = index + 1;
       let encoded: Uint8Array;

@@ -134,3 +134,33 @@ test("a machine can have more sequences than a server allows by default", async 
     runs: 1,
   });
 });
+
+test("an invariant is checked after every command, and its failure is shrunk", async () => {
+  const machine = defineMachine({
+    state: { rows: table<number, { key: number }>().indexed({ byKey: ["key"] }) },
+    commands: { put: ({ rows }, key: number) => rows.set(key, { key }) },
+  });
+  const options = { commands, seed: 1, runs: 20 };
+  await checkMachine(machine, {
+    ...options,
+    invariant: ({ rows }) => expect(rows.index("byKey").keys()).toEqual(rows.keys()),
+  });
+  await expect(
+    checkMachine(machine, {
+      ...options,
+      invariant: ({ rows }) => rows.keys({ from: 6 }).length === 0,
+    }),
+  ).rejects.toThrow("after command 1: it returned false.\n\n  1. put(6)\n\n");
+  await expect(
+    checkMachine(machine, {
+      ...options,
+      invariant: ({ rows }) => expect(rows.size).toBeLessThan(2),
+    }),
+  ).rejects.toThrow("The invariant failed after command 2: expected 2");
+  await expect(checkMachine(machine, { ...options, invariant: async () => false })).rejects.toThrow(
+    "must be synchronous",
+  );
+  await expect(checkMachine(machine, { ...options, invariant: true as never })).rejects.toThrow(
+    "invariant must be a function",
+  );
+});

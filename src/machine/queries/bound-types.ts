@@ -1,0 +1,61 @@
+/**
+ * Recognises a bound that was not converted from text, or the reverse. All strings sort after all
+ * numbers, so such a bound would select every row, or none.
+ */
+import { inspect } from "node:util";
+import { OracleError } from "../../base/errors.ts";
+import { compareKeys, type Position } from "../keys.ts";
+import type { Rows } from "../rows.ts";
+
+/** The text of a number, a date or a boolean. An index stores all three as numbers. */
+const NUMERIC_TEXTS = [
+  /^[+-]?\d+(\.\d+)?(e[+-]?\d+)?$/,
+  /^(\d{4}|[+-]\d{6})-\d\d(-\d\d([T ]\d\d.*)?)?$/,
+  /^(true|false)$/,
+];
+
+/**
+ * Takes constant time, unless no key has the bound's type.
+ * @param subject names the table or the index
+ * @throws OracleError TSO_INVALID_ARGUMENT
+ */
+export function checkBoundType(subject: string, rows: Rows, bound: Position): void {
+  const isTuple = typeof bound === "object";
+  for (const [at, part] of (isTuple ? bound : [bound]).entries()) {
+    if (typeof part === "object" || rows.hasTypeOf(part, isTuple ? at : undefined)) continue;
+    const stored = findExtremes(rows, isTuple ? bound.slice(0, at) : undefined);
+    const text = stored.find(isNumericText);
+    if (text !== undefined) {
+      throw new OracleError(
+        "TSO_INVALID_ARGUMENT",
+        `a bound of ${subject} has a number, a Date or a boolean (${part}) where only strings are stored, such as ${inspect(text)}. Convert it to a string`,
+      );
+    }
+    if (stored.length > 0 && isNumericText(part)) {
+      throw new OracleError(
+        "TSO_INVALID_ARGUMENT",
+        `a bound of ${subject} has the string ${inspect(part)} where only numbers, Dates or booleans are stored. Convert it to the stored type, or use page() to get the next page`,
+      );
+    }
+  }
+}
+
+function isNumericText(part: Position): boolean {
+  return typeof part === "string" && NUMERIC_TEXTS.some((pattern) => pattern.test(part.trim()));
+}
+
+/**
+ * Returns the lowest and the highest element that follows `prefix` in a tuple, or without a prefix,
+ * the lowest and the highest simple key. Tuples with other prefixes say nothing about the type.
+ */
+function findExtremes(rows: Rows, prefix: readonly Position[] | undefined): Position[] {
+  const extend = (part: Position): Position => (prefix === undefined ? part : [...prefix, part]);
+  const low = extend(Number.NEGATIVE_INFINITY);
+  const high = extend([]);
+  const [first] = rows.entries(low);
+  const [last] = rows.entriesReversed(high);
+  if (first === undefined || last === undefined || compareKeys(first[0], high) >= 0) return [];
+  return [first, last].map(([key]) =>
+    typeof key === "object" ? (key[prefix?.length ?? 0] ?? key) : key,
+  );
+}

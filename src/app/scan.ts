@@ -4,7 +4,7 @@ import type { StateDeclaration, TableDeclaration } from "../machine/definition.t
 import { findHead, formatCursor } from "../machine/feed.ts";
 import { decodeRow } from "../machine/indexes.ts";
 import { type Key, toKey } from "../machine/keys.ts";
-import { resolveTableRange, scanRows } from "../machine/ranges.ts";
+import { resolveTableRange, scanRows } from "../machine/queries/ranges.ts";
 import { Rows } from "../machine/rows.ts";
 import type { Range } from "../machine/table.ts";
 import type { DefinedMachine } from "./machine.ts";

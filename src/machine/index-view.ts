@@ -14,7 +14,7 @@ import {
   READER,
   resolveRange,
   scanRows,
-} from "./ranges.ts";
+} from "./queries/ranges.ts";
 import type { Scope } from "./scope.ts";
 
 /** The names of the fields of `Row` that an index can have. */

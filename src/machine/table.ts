@@ -5,7 +5,13 @@ import { IndexView } from "./index-view.ts";
 import { decodeRow } from "./indexes.ts";
 import { type Key, type KeyPart, toKey } from "./keys.ts";
 import { type Page, type PageOptions, readPage } from "./queries/pages.ts";
-import { type Caller, type GivenRange, READER, resolveTableRange, scanRows } from "./ranges.ts";
+import {
+  type Caller,
+  type GivenRange,
+  READER,
+  resolveTableRange,
+  scanRows,
+} from "./queries/ranges.ts";
 import type { Rows } from "./rows.ts";
 import type { Scope } from "./scope.ts";
 import { encodeStored } from "./values.ts";

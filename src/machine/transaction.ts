@@ -11,7 +11,7 @@ import type { Definition, Tables, Transaction } from "./definition.ts";
 import type { Call } from "./entries.ts";
 import { commandOf } from "./features.ts";
 import { type Allocated, Numbers, type SequenceChange } from "./numbers.ts";
-import type { Caller } from "./ranges.ts";
+import type { Caller } from "./queries/ranges.ts";
 import type { Rows, RowsByTable } from "./rows.ts";
 import { type Recorder, Scope } from "./scope.ts";
 import { type CallResult, FAILURE_CODES, type Failure } from "./sessions.ts";

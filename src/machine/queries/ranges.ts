@@ -1,10 +1,10 @@
 /** Selects the rows of a range, in a table or an index. */
-import { OracleError } from "../base/errors.ts";
-import { integerArgument } from "../base/options.ts";
-import { warnOnce } from "../unknown-options.ts";
-import { compareKeys, endOfPrefix, type Position, toKey } from "./keys.ts";
-import { checkBoundType } from "./queries/bound-types.ts";
-import type { Rows } from "./rows.ts";
+import { OracleError } from "../../base/errors.ts";
+import { integerArgument } from "../../base/options.ts";
+import { warnOnce } from "../../unknown-options.ts";
+import { compareKeys, endOfPrefix, type Position, toKey } from "../keys.ts";
+import type { Rows } from "../rows.ts";
+import { checkBoundType } from "./bound-types.ts";
 
 const BOUNDS = ["from", "after", "before", "prefix"] as const;
 const RANGE_FIELDS: readonly string[] = [...BOUNDS, "reverse", "limit"];

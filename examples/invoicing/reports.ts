@@ -2,6 +2,9 @@
  * Keeps a copy of the invoices in PostgreSQL. Every transaction moves the stored cursor together
  * with the rows, and only from the value that this consumer expects. Any number of consumers can
  * therefore run, and be killed at any point, without skipping or repeating a change.
+ *
+ * Only the result of a whole change satisfies the ledger's rules, so constraints are deferred until
+ * the commit. Rows are updated in place, because a deletion would affect the rows that refer to them.
  */
 import { setTimeout } from "node:timers/promises";
 import pg from "pg";
@@ -13,8 +16,11 @@ const SCHEMA = `
   SELECT pg_advisory_xact_lock(hashtext('invoices_cursor'));
   CREATE TABLE IF NOT EXISTS invoices (
     tenant text, "order" text, customer text, cents bigint, year int, number bigint, paid boolean,
-    PRIMARY KEY (tenant, "order"));
+    PRIMARY KEY (tenant, "order"), UNIQUE (tenant, year, number) DEFERRABLE);
   CREATE TABLE IF NOT EXISTS invoices_cursor AS SELECT NULL::text AS cursor`;
+const OR_UPDATE = `ON CONFLICT (tenant, "order") DO UPDATE SET (customer, cents, year, number, paid) =
+  (excluded.customer, excluded.cents, excluded.year, excluded.number, excluded.paid)`;
+const FROM_JSON = "SELECT * FROM json_populate_recordset(NULL::invoices, $1)";
 const BATCH_ROWS = 1000;
 const RETRY_MS = 1000;
 
@@ -53,8 +59,12 @@ async function follow(node: LedgerNode, db: pg.Client, signal: AbortSignal): Pro
     for await (const change of node.changes("ledger", { after: cursor, signal })) {
       if (!(await beginMove(db, cursor, change.cursor))) return;
       for (const write of change.writes) {
-        await db.query(`DELETE FROM invoices WHERE tenant = $1 AND "order" = $2`, write.key);
-        if (write.type === "set") await insert(db, [write.row]);
+        if (write.type === "set") {
+          const rows = JSON.stringify([write.row]);
+          await db.query(`INSERT INTO invoices ${FROM_JSON} ${OR_UPDATE}`, [rows]);
+        } else {
+          await db.query(`DELETE FROM invoices WHERE tenant = $1 AND "order" = $2`, write.key);
+        }
       }
       await db.query("COMMIT");
       cursor = change.cursor;
@@ -69,26 +79,27 @@ async function follow(node: LedgerNode, db: pg.Client, signal: AbortSignal): Pro
 async function rescan(node: LedgerNode, db: pg.Client, from: Cursor, signal: AbortSignal) {
   const scan = await node.scan("ledger", { signal });
   if (!(await beginMove(db, from, scan.cursor))) return;
-  await db.query("DELETE FROM invoices");
+  await db.query("CREATE TEMPORARY TABLE scanned (LIKE invoices) ON COMMIT DROP");
   const batch: Invoice[] = [];
-  for await (const [, invoice] of scan.entries("invoices"))
-    if (batch.push(invoice) === BATCH_ROWS) await insert(db, batch.splice(0));
-  await insert(db, batch);
+  const flush = () =>
+    db.query(`INSERT INTO scanned ${FROM_JSON}`, [JSON.stringify(batch.splice(0))]);
+  for await (const [, invoice] of scan.entries("invoices")) {
+    if (batch.push(invoice) === BATCH_ROWS) await flush();
+  }
+  await flush();
+  await db.query(`
+    DELETE FROM invoices AS old WHERE NOT EXISTS
+      (SELECT FROM scanned WHERE (tenant, "order") = (old.tenant, old."order"));
+    INSERT INTO invoices SELECT * FROM scanned ${OR_UPDATE}`);
   await db.query("COMMIT");
 }
 
 /** Begins a transaction that moves the cursor. Returns false if another consumer has moved it. */
 async function beginMove(db: pg.Client, from: Cursor, to: Cursor): Promise<boolean> {
-  await db.query("BEGIN");
+  await db.query("BEGIN; SET CONSTRAINTS ALL DEFERRED");
   const { rowCount } = await db.query(
     "UPDATE invoices_cursor SET cursor = $2 WHERE cursor IS NOT DISTINCT FROM $1",
     [from, to],
   );
   return rowCount === 1;
-}
-
-async function insert(db: pg.Client, invoices: readonly Invoice[]): Promise<void> {
-  await db.query("INSERT INTO invoices SELECT * FROM json_populate_recordset(NULL::invoices, $1)", [
-    JSON.stringify(invoices),
-  ]);
 }

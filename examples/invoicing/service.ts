@@ -10,6 +10,8 @@ const Ref = z.strictObject({ tenant: Id, order: Id });
 const Order = Ref.extend({ customer: Id, cents: z.int().positive() });
 const After = z.coerce.number().default(0);
 const Lookup = z.strictObject({ tenant: Id, customer: Id, year: After, number: After });
+/** A series ends at midnight in the business's time zone, whatever the zone of the host. */
+const YEAR = new Intl.DateTimeFormat("en", { timeZone: "Europe/Berlin", year: "numeric" });
 
 export type Invoice = z.infer<typeof Order> & { year: number; number: number; paid: boolean };
 export type LedgerNode = AppNode<{ ledger: typeof ledger }>;
@@ -27,7 +29,7 @@ export const ledger = defineMachine({
       const known = invoices.get([tenant, order]);
       if (known?.customer === customer && known.cents === cents) return known; // This is a retry.
       if (known !== undefined) throw tx.refuse(`order ${order} already has a different invoice`);
-      const year = tx.now.getUTCFullYear();
+      const year = Number(YEAR.format(tx.now));
       const number = Number(tx.nextNumber(`invoices/${tenant}/${year}`, { first: 1n }));
       const invoice: Invoice = { ...input, year, number, paid: false };
       invoices.set([tenant, order], invoice);

@@ -1,4 +1,6 @@
 import { expect, test } from "vitest";
+import { ledger } from "../../examples/invoicing/service.ts";
+import { TestCluster } from "../../src/testing/index.ts";
 import { readFile } from "../support/manual.ts";
 import { exampleOutput, nodeOutput } from "../support/processes/examples.ts";
 import { isMissing } from "../support/tools.ts";
@@ -6,6 +8,24 @@ import { isMissing } from "../support/tools.ts";
 test("the service has at most 90 lines", () => {
   expect(readFile("examples/invoicing/service.ts").split("\n").length).toBeLessThanOrEqual(90);
 });
+
+test("a new series begins at midnight in Berlin", async () => {
+  const startDate = new Date("2030-12-31T22:30Z");
+  await using cluster = await TestCluster.start({ machines: { ledger }, nodes: 1, startDate });
+  const issue = (order: string) =>
+    cluster.node(1).machines.ledger.issue({ tenant: "a", order, customer: "ada", cents: 1 });
+  expect(await issue("late")).toMatchObject({ year: 2030, number: 1 });
+  await cluster.skip(60 * 60 * 1000);
+  expect(await issue("early")).toMatchObject({ year: 2031, number: 1 });
+});
+
+test.skipIf(isMissing("postgres"))(
+  "the copy satisfies foreign keys and unique constraints",
+  async () => {
+    const output = await nodeOutput("--import", "tsx", "test/examples/invoicing-constraints.ts");
+    expect(output).toBe("feed\nscan\n");
+  },
+);
 
 test("the demonstration loses no invoice when the leader is killed", async () => {
   const output = await exampleOutput("invoicing/demo");

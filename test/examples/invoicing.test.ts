@@ -1,6 +1,6 @@
+import { TestCluster } from "tsoracle/testing";
 import { expect, test } from "vitest";
 import { ledger } from "../../examples/invoicing/service.ts";
-import { TestCluster } from "../../src/testing/index.ts";
 import { readFile } from "../support/manual.ts";
 import { exampleOutput, nodeOutput } from "../support/processes/examples.ts";
 import { isMissing } from "../support/tools.ts";

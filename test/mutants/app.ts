@@ -16,6 +16,7 @@ const FAILURES = ["test/unit/app/failures.test.ts"] as const;
 const SWITCHOVER = ["test/unit/app/switchover.test.ts"] as const;
 const DATA = ["test/sim/app/data.property.test.ts"] as const;
 const INDEXES = ["test/unit/app/indexes.test.ts"] as const;
+const CHANGES = ["test/unit/app/changes.test.ts"] as const;
 const BUILDS = ["test/unit/app/index-builds.test.ts"] as const;
 const MEMORY = ["test/unit/app/memory.test.ts"] as const;
 const RESTART = ["test/unit/app/restart.test.ts"] as const;
@@ -485,6 +486,20 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "paxos/node/runtime.ts",
     "runDetached(() => this.#parts.timers.soon(() => this.#run()))",
     "this.#parts.timers.soon(() => this.#run())",
+  ),
+  mutant(
+    "feed: loops compete with reads",
+    CHANGES,
+    "app/reads.ts",
+    "checkRoom(this.#loops, max,",
+    "checkRoom(this.#reads, READS_MAX,",
+  ),
+  mutant(
+    "feed: a missing key is deleted",
+    CHANGES,
+    "machine/writes.ts",
+    "skipsMissingKeys = true",
+    "skipsMissingKeys = false",
   ),
   mutant(
     "feed: the hash of a cursor is ignored",

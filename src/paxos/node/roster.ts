@@ -71,9 +71,10 @@ export class Roster {
    * A removed node keeps running, because the others may need its vote until every voter knows of
    * the removal.
    */
-  #noteRemoval({ version, members }: Configuration): void {
+  #noteRemoval({ version, members, nextNodeId }: Configuration): void {
     const { storage, logger } = this.#options;
     if (this.#isRemoved || members.some(({ id }) => id === storage.node)) return;
+    if (storage.node >= nextNodeId) return; // The configuration is older than this member.
     this.#isRemoved = true;
     logger.warn(
       { event: "removed", node: storage.node, configuration: version },

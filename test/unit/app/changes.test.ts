@@ -1,6 +1,7 @@
 /** The loops that follow a feed, on whole nodes in virtual time. */
 import { expect, test } from "vitest";
 import { defineMachine, table } from "../../../src/app/index.ts";
+import { Roster } from "../../../src/paxos/node/roster.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 
 const WAITING_MAX = 16_384;
@@ -118,6 +119,16 @@ test("loops fail on a removed member, also after its restart, but not on a new o
   await cluster.pass(2_000);
   await node.machines.m.put("a");
   expect(await pending).toMatchObject(wrote("a"));
+});
+
+test("a configuration from before a node joined does not count as its removal", () => {
+  const options = { storage: { node: 4 }, peers: [], logger: { warn: () => undefined } };
+  const roster = new Roster(options as never, () => undefined);
+  const removals = [4, 5].map((nextNodeId) => {
+    roster.update({ version: 1, members: [], nextNodeId } as never);
+    return roster.isRemoved;
+  });
+  expect(removals).toEqual([false, true]);
 });
 
 test("a cursor under another name is refused, and a harmless option is not", async () => {

@@ -472,6 +472,8 @@ tests:
       - eval_time: 14m
         alertname: TsoracleMigrationFails
       - eval_time: 14m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 14m
         alertname: TsoracleStateLarge
       - eval_time: 14m
         alertname: TsoracleStateFull
@@ -555,6 +557,78 @@ tests:
                 No data has changed, and the active version is still served, but commands that only the new
                 version has are refused. `tsoracle status` shows the error. Fix `migrate`, and deploy the fix to
                 every node.
+  - name: a consumer whose failing stays at 1
+    interval: 1m
+    input_series:
+      - series: >-
+          tsoracle_machine_consumer_failing{job="tsoracle",instance="a:9551",state_machine="ledger",state_consumer="email"}
+        values: "0+0x3 1+0x10 0+0x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 17m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 10m
+        alertname: TsoracleConsumerStalled
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: tsoracle
+              state_machine: ledger
+              state_consumer: email
+            exp_annotations:
+              summary: Consumer email in tsoracle is failing or far behind
+              description: >-
+                `tsoracle status` shows its error and its lag. Fix it before the feed drops the changes that it
+                has not handled. If no node runs it any more, call `node.removeConsumer`.
+  - name: a consumer whose lag_seconds stays at 300
+    interval: 1m
+    input_series:
+      - series: >-
+          tsoracle_machine_consumer_lag_seconds{job="tsoracle",instance="a:9551",state_machine="ledger",state_consumer="email"}
+        values: "0+0x3 300+0x10 0+0x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 17m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 10m
+        alertname: TsoracleConsumerStalled
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: tsoracle
+              state_machine: ledger
+              state_consumer: email
+            exp_annotations:
+              summary: Consumer email in tsoracle is failing or far behind
+              description: >-
+                `tsoracle status` shows its error and its lag. Fix it before the feed drops the changes that it
+                has not handled. If no node runs it any more, call `node.removeConsumer`.
+  - name: a consumer whose retention_ratio stays at 0.5
+    interval: 1m
+    input_series:
+      - series: >-
+          tsoracle_machine_consumer_retention_ratio{job="tsoracle",instance="a:9551",state_machine="ledger",state_consumer="email"}
+        values: "0+0x3 0.5+0x10 0+0x10"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 17m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 10m
+        alertname: TsoracleConsumerStalled
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: tsoracle
+              state_machine: ledger
+              state_consumer: email
+            exp_annotations:
+              summary: Consumer email in tsoracle is failing or far behind
+              description: >-
+                `tsoracle status` shows its error and its lag. Fix it before the feed drops the changes that it
+                has not handled. If no node runs it any more, call `node.removeConsumer`.
   - name: a state that passes its warning size
     interval: 1m
     input_series:
@@ -601,6 +675,8 @@ tests:
         alertname: TsoracleReplicasDiffer
       - eval_time: 18m
         alertname: TsoracleMigrationFails
+      - eval_time: 18m
+        alertname: TsoracleConsumerStalled
       - eval_time: 18m
         alertname: TsoracleStateLarge
       - eval_time: 18m
@@ -681,6 +757,8 @@ tests:
         alertname: TsoracleReplicasDiffer
       - eval_time: 5m
         alertname: TsoracleMigrationFails
+      - eval_time: 5m
+        alertname: TsoracleConsumerStalled
       - eval_time: 5m
         alertname: TsoracleStateLarge
       - eval_time: 5m
@@ -918,6 +996,8 @@ tests:
       - eval_time: 30m
         alertname: TsoracleMigrationFails
       - eval_time: 30m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 30m
         alertname: TsoracleStateLarge
       - eval_time: 30m
         alertname: TsoracleStateFull
@@ -1030,6 +1110,8 @@ tests:
       - eval_time: 10m
         alertname: TsoracleMigrationFails
       - eval_time: 10m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 10m
         alertname: TsoracleStateLarge
       - eval_time: 10m
         alertname: TsoracleStateFull
@@ -1090,6 +1172,8 @@ tests:
       - eval_time: 39m
         alertname: TsoracleMigrationFails
       - eval_time: 39m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 39m
         alertname: TsoracleStateLarge
       - eval_time: 39m
         alertname: TsoracleStateFull
@@ -1149,6 +1233,8 @@ tests:
         alertname: TsoracleReplicasDiffer
       - eval_time: 70m
         alertname: TsoracleMigrationFails
+      - eval_time: 70m
+        alertname: TsoracleConsumerStalled
       - eval_time: 70m
         alertname: TsoracleStateLarge
       - eval_time: 70m
@@ -1425,6 +1511,8 @@ tests:
       - eval_time: 1m
         alertname: TsoracleMigrationFails
       - eval_time: 1m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 1m
         alertname: TsoracleStateLarge
       - eval_time: 1m
         alertname: TsoracleStateFull
@@ -1485,6 +1573,8 @@ tests:
       - eval_time: 3m
         alertname: TsoracleMigrationFails
       - eval_time: 3m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 3m
         alertname: TsoracleStateLarge
       - eval_time: 3m
         alertname: TsoracleStateFull
@@ -1545,6 +1635,8 @@ tests:
       - eval_time: 10m
         alertname: TsoracleMigrationFails
       - eval_time: 10m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 10m
         alertname: TsoracleStateLarge
       - eval_time: 10m
         alertname: TsoracleStateFull
@@ -1605,6 +1697,8 @@ tests:
       - eval_time: 16m
         alertname: TsoracleMigrationFails
       - eval_time: 16m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 16m
         alertname: TsoracleStateLarge
       - eval_time: 16m
         alertname: TsoracleStateFull
@@ -1665,6 +1759,8 @@ tests:
       - eval_time: 17m
         alertname: TsoracleMigrationFails
       - eval_time: 17m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 17m
         alertname: TsoracleStateLarge
       - eval_time: 17m
         alertname: TsoracleStateFull
@@ -1725,6 +1821,8 @@ tests:
       - eval_time: 21m
         alertname: TsoracleMigrationFails
       - eval_time: 21m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 21m
         alertname: TsoracleStateLarge
       - eval_time: 21m
         alertname: TsoracleStateFull
@@ -1785,6 +1883,8 @@ tests:
       - eval_time: 22m
         alertname: TsoracleMigrationFails
       - eval_time: 22m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 22m
         alertname: TsoracleStateLarge
       - eval_time: 22m
         alertname: TsoracleStateFull
@@ -1845,6 +1945,8 @@ tests:
       - eval_time: 26m
         alertname: TsoracleMigrationFails
       - eval_time: 26m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 26m
         alertname: TsoracleStateLarge
       - eval_time: 26m
         alertname: TsoracleStateFull
@@ -1905,6 +2007,8 @@ tests:
       - eval_time: 27m
         alertname: TsoracleMigrationFails
       - eval_time: 27m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 27m
         alertname: TsoracleStateLarge
       - eval_time: 27m
         alertname: TsoracleStateFull
@@ -1965,6 +2069,8 @@ tests:
       - eval_time: 30m
         alertname: TsoracleMigrationFails
       - eval_time: 30m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 30m
         alertname: TsoracleStateLarge
       - eval_time: 30m
         alertname: TsoracleStateFull
@@ -2024,6 +2130,8 @@ tests:
         alertname: TsoracleReplicasDiffer
       - eval_time: 40m
         alertname: TsoracleMigrationFails
+      - eval_time: 40m
+        alertname: TsoracleConsumerStalled
       - eval_time: 40m
         alertname: TsoracleStateLarge
       - eval_time: 40m

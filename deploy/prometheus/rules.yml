@@ -204,6 +204,19 @@ groups:
             No data has changed, and the active version is still served, but commands that only the new
             version has are refused. `tsoracle status` shows the error. Fix `migrate`, and deploy the fix to
             every node.
+      - alert: TsoracleConsumerStalled
+        expr: >-
+          max by (cluster, namespace, job, state_machine, state_consumer)
+          (tsoracle_machine_consumer_failing == 1 or tsoracle_machine_consumer_lag_seconds >= 300 or
+          tsoracle_machine_consumer_retention_ratio >= 0.5)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Consumer {{ $labels.state_consumer }} in {{ $labels.job }} is failing or far behind"
+          description: >-
+            `tsoracle status` shows its error and its lag. Fix it before the feed drops the changes that it
+            has not handled. If no node runs it any more, call `node.removeConsumer`.
       - alert: TsoracleStateLarge
         expr: "max by (cluster, namespace, job) (tsoracle_state_bytes / tsoracle_state_warning_bytes) >= 1"
         for: 15m

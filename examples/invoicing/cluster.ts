@@ -52,6 +52,7 @@ export async function startCluster(reportsUrl = "") {
       REPORTS_URL: reportsUrl,
     };
     const child = fork(new URL("main.ts", import.meta.url), { env, silent: true });
+    child.stdout?.resume(); // A full pipe would block the node.
     // Warnings about unreachable peers are expected while nodes start and are killed.
     if (child.stderr)
       createInterface(child.stderr).on("line", (line) => {

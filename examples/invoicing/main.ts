@@ -15,6 +15,19 @@ const node = await startNode({
 });
 const server = serve({ fetch: createApi(node).fetch, hostname: "127.0.0.1", port: Number(PORT) });
 
+// One node at a time runs it. A change can arrive twice, so give a mail service the write's key.
+node.consume(
+  "ledger",
+  "receipts",
+  ({ command, writes }) => {
+    for (const write of command === "pay" ? writes : []) {
+      if (write.type === "set")
+        console.log(`receipt for ${write.key.join("/")} to ${write.row.customer}`);
+    }
+  },
+  { from: "now" },
+);
+
 const stopping = new AbortController();
 process.once("SIGTERM", () => {
   stopping.abort();

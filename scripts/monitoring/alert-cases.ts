@@ -216,6 +216,20 @@ export const ALERT_CASES: readonly AlertCase[] = [
     quiet: { at: ["8m"], alerts: ["TsoracleMigrationFails"] },
     fires: { alert: "TsoracleMigrationFails", at: "10m", labels: LEDGER },
   },
+  ...Object.entries({ failing: 1, lag_seconds: 300, retention_ratio: 0.5 }).map(
+    ([metric, limit]): AlertCase => ({
+      title: `a consumer whose ${metric} stays at ${limit}`,
+      series: {
+        [`tsoracle_machine_consumer_${metric}{${A},state_machine="ledger",state_consumer="email"}`]: `0+0x3 ${limit}+0x10 0+0x10`,
+      },
+      quiet: { at: ["8m", "17m"], alerts: ["TsoracleConsumerStalled"] },
+      fires: {
+        alert: "TsoracleConsumerStalled",
+        at: "10m",
+        labels: { ...LEDGER, state_consumer: "email" },
+      },
+    }),
+  ),
   {
     title: "a state that passes its warning size",
     series: {

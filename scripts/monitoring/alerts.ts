@@ -7,7 +7,11 @@
  */
 
 import { EXPIRY_WARNING } from "../../src/server/rpc/diagnosis.ts";
-import { MEMORY_ADVICE, STATE_FULL_SHARE } from "../../src/server/rpc/machine-diagnosis.ts";
+import {
+  CONSUMER_LIMITS,
+  MEMORY_ADVICE,
+  STATE_FULL_SHARE,
+} from "../../src/server/rpc/machine-diagnosis.ts";
 
 export interface Alert {
   readonly name: string;
@@ -234,6 +238,19 @@ export const ALERTS: readonly Alert[] = [
       "No data has changed, and the active version is still served, but commands that only the " +
       "new version has are refused. `tsoracle status` shows the error. Fix `migrate`, and deploy " +
       "the fix to every node.",
+  },
+  {
+    name: "TsoracleConsumerStalled",
+    severity: "warning",
+    for: "5m",
+    query:
+      `max by (${CLUSTER}, state_machine, state_consumer) (tsoracle_machine_consumer_failing == 1 ` +
+      `or tsoracle_machine_consumer_lag_seconds >= ${CONSUMER_LIMITS.lagMs / 1_000} ` +
+      `or tsoracle_machine_consumer_retention_ratio >= ${CONSUMER_LIMITS.retentionUsed})`,
+    summary: "Consumer {{ $labels.state_consumer }} in {{ $labels.job }} is failing or far behind",
+    description:
+      "`tsoracle status` shows its error and its lag. Fix it before the feed drops the changes " +
+      "that it has not handled. If no node runs it any more, call `node.removeConsumer`.",
   },
   {
     name: "TsoracleStateLarge",

@@ -67,13 +67,6 @@ export class Application {
     this.#members = members;
     this.memory = parts.memory;
     this.memory.watchMembers(members);
-    this.machines = new Map(
-      parts.machines.map((machine) => {
-        machine.watchChanges(() => this.#onChange());
-        const session = { disk, boot, nonce };
-        return [machine.name, new HostedMachine(machine, { ...parts, members, session })];
-      }),
-    );
     this.reads = new Reads({ barrier: () => this.#passBarrier() }, timers, () => this.#isMigrating);
     this.#link = new OracleLink({
       nonce,
@@ -86,6 +79,15 @@ export class Application {
     });
     const world = { transport: this.#link, timers, random };
     this.oracle = OracleClient.overLink({ deadlineMs, logger }, world);
+    const { reads, oracle } = this;
+    const shared = { ...parts, members, reads, oracle, stopped: this.#stopped.signal };
+    this.machines = new Map(
+      parts.machines.map((machine) => {
+        machine.watchChanges(() => this.#onChange());
+        const session = { disk, boot, nonce };
+        return [machine.name, new HostedMachine(machine, { ...shared, session })];
+      }),
+    );
     this.#sendProfile();
     this.#stopUpkeep = timers.every(UPKEEP_MS, () => this.#runUpkeep());
     this.#followLeader().catch(onFault);
@@ -106,12 +108,12 @@ export class Application {
   }
 
   /**
-   * Prepares a shutdown. Returns true once no call is waiting and, on a single node, the next
+   * Prepares a shutdown. Returns true once no call or consumer is left and, on a single node, the next
    * start either replays no inputs or can verify all of them.
    */
   settle(): boolean {
     const hosted = [...this.machines.values()];
-    if (hosted.some(({ calls }) => calls.size > 0)) return false;
+    if (hosted.some(({ calls, consumers }) => calls.size > 0 || !consumers.isIdle)) return false;
     const { serving, log } = this.#parts;
     if (serving.state.type !== "serving" || log.hosts().length > 1) return true;
     const unsettled = hosted.filter(({ switchover }) => !switchover.isSettled);
@@ -130,10 +132,15 @@ export class Application {
     this.#deliver(from, message);
   }
 
+  stopConsumers(reason: OracleError): void {
+    for (const { consumers } of this.machines.values()) consumers.stop(reason);
+  }
+
   /** Rejects all calls and reads, and stops the background work. */
   stop(reason: OracleError): void {
     this.#stopped.abort();
     this.#stopUpkeep();
+    this.stopConsumers(reason);
     for (const { calls } of this.machines.values()) calls.fail(reason);
     this.reads.fail(reason);
   }

@@ -5,15 +5,19 @@ import { OracleError } from "../base/errors.ts";
 import { isDropped } from "../base/failpoints.ts";
 import type { Logger } from "../base/logger.ts";
 import type { CallLimits } from "../client/limits.ts";
+import { CURSOR_COMMAND } from "../machine/built-ins/cursors.ts";
 import type { SessionId } from "../machine/entries.ts";
 import { FEATURE_MARK, listNeeded } from "../machine/features.ts";
 import { isInactive } from "../machine/transaction.ts";
+import { encodeValue } from "../machine/values.ts";
 import type { Serving } from "../server/requests/serving.ts";
-import type { PeerTimers } from "../timers.ts";
+import type { Timers } from "../timers.ts";
 import { findLacking, type MemberVersions } from "./activation.ts";
 import { Calls } from "./calls.ts";
 import { describeCatalog, describeRetention, measureTables } from "./catalog-status.ts";
 import { CommandMeter } from "./command-meter.ts";
+import { Consumers, type ConsumersParts } from "./consumers/consumers.ts";
+import { type ConsumerStatus, listProblems } from "./consumers/status.ts";
 import { type Divergence, findDivergence } from "./divergence.ts";
 import { Failures } from "./failures.ts";
 import { encodeInput, findLostSchemas } from "./inputs.ts";
@@ -58,11 +62,14 @@ export interface MachineStatus {
   readonly bytes: Readonly<Record<string, number>>;
   /** The members that have applied other effects than this node. Rows are not compared. */
   readonly differsFrom: readonly number[];
-  /** Messages about a table, an index, the feed, a failed migration, stopped code, or a differing replay or replica. */
+  /** The consumers of the feed, whichever node runs them. */
+  readonly consumers: readonly ConsumerStatus[];
+  /** Messages about a table, an index, the feed, a consumer, a failed migration, stopped code, or a differing replay or replica. */
   readonly problems: readonly string[];
 }
 
-export interface HostParts {
+export interface HostParts
+  extends Pick<ConsumersParts, "reads" | "oracle" | "stopped" | "deadlineMs"> {
   readonly members: Members;
   readonly serving: Serving;
   readonly session: SessionId;
@@ -72,7 +79,7 @@ export interface HostParts {
   readonly random: () => number;
   /** Returns ms since 1970. */
   readonly clock: () => number;
-  readonly timers: PeerTimers;
+  readonly timers: Timers;
   readonly logger: Logger;
   readonly onFault: (error: unknown) => void;
 }
@@ -80,6 +87,7 @@ export interface HostParts {
 export class HostedMachine {
   readonly machine: DefinedMachine;
   readonly calls: Calls;
+  readonly consumers: Consumers;
   readonly meters: readonly CommandMeter[];
   readonly proposer: Proposer;
   readonly switchover: Switchover;
@@ -122,6 +130,11 @@ export class HostedMachine {
           : failures.toError(call, failure);
       },
       isMember: () => members.hasDisk(parts.session.disk),
+    });
+    this.consumers = new Consumers({
+      ...parts,
+      machine,
+      call: (input) => this.callBuiltIn(CURSOR_COMMAND, input),
     });
     const { switchover } = this;
     const pauses = new Pauses(members.log, parts.timers);
@@ -174,9 +187,20 @@ export class HostedMachine {
     return this.calls.call(called, bytes, limits, meter);
   }
 
+  /** The machine must use effects. The call is not counted in the metrics. */
+  async callBuiltIn(
+    command: string,
+    input: unknown,
+    limits: CallLimits = { deadlineMs: this.#parts.deadlineMs, signal: undefined },
+  ): Promise<unknown> {
+    const bytes = new Uint8Array(encodeValue(`the input of ${command}`, input));
+    return this.calls.call(command, bytes, limits, new CommandMeter(this.machine.name, command));
+  }
+
   /** Call it once this node has applied everything that was decided before it started. */
   onCaughtUp(): void {
     this.machine.replay.finish();
+    this.consumers.onCaughtUp();
     this.calls.resend();
   }
 
@@ -226,8 +250,10 @@ export class HostedMachine {
       findLacking(this.#versions, definition.version, command),
     );
     const catalog = describeCatalog(this.machine);
+    const consumers = this.consumers.status();
     const problems = [
       ...catalog.problems,
+      ...consumers.flatMap((each) => listProblems(name, each)),
       describeRetention(this.machine, this.#parts.memory.createQuota()),
       this.proposer.problem,
       this.switchover.problem,
@@ -255,6 +281,7 @@ export class HostedMachine {
       building: catalog.building,
       bytes: measureTables(this.machine),
       differsFrom: this.#divergence?.members ?? [],
+      consumers,
       problems: problems.filter((problem) => problem !== undefined),
     };
   }

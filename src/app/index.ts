@@ -83,6 +83,13 @@ export {
 } from "./backup.ts";
 export type { Change, ChangedRow, ChangesOptions } from "./changes.ts";
 export { command } from "./command.ts";
+export type {
+  ConsumeOptions,
+  Consumer,
+  ConsumerContext,
+  ConsumerHandler,
+} from "./consumers/options.ts";
+export type { ConsumerStatus } from "./consumers/status.ts";
 export type { MachineStatus } from "./hosted-machine.ts";
 export type { MemoryStatus } from "./memory.ts";
 export {

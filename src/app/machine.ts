@@ -64,14 +64,19 @@ export class DefinedMachine extends StoredMachine {
     );
   }
 
+  /** @throws OracleError TSO_INVALID_ARGUMENT */
+  checkFeedDeclared(): void {
+    if (this.definition.feed !== undefined) return;
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `machine ${this.name} has no change feed: add feed: { retentionBytes } to its definition`,
+    );
+  }
+
   /** @throws OracleError TSO_INVALID_ARGUMENT, or TSO_NOT_ACTIVE, which may be a `NotReady` */
   openFeed(): { readonly rows: Rows; readonly seed: number } {
     const [rows, { feed }] = [this.state.tables.get(FEED_TABLE), this.state.catalog];
-    if (this.definition.feed === undefined)
-      throw new OracleError(
-        "TSO_INVALID_ARGUMENT",
-        `machine ${this.name} has no change feed: add feed: { retentionBytes } to its definition`,
-      );
+    this.checkFeedDeclared();
     if (rows !== undefined && feed !== undefined) return { rows, seed: feed.seed };
     if (this.hasInputs) throw new OracleError("TSO_NOT_ACTIVE", NEEDS_EFFECTS);
     if (this.activeDefinition.feed === undefined)

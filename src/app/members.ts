@@ -2,7 +2,10 @@
 import { OracleError } from "../base/errors.ts";
 import type { NodeId } from "../base/ids.ts";
 import type { Leadership } from "../log.ts";
+import { BUILT_INS_FORMAT } from "../machine/built-ins/built-ins.ts";
+import { CONSUMERS_TABLE } from "../machine/catalog.ts";
 import type { Declared } from "../machine/catalog-plan.ts";
+import type { MachineState } from "../machine/state.ts";
 import type { PaxosNode } from "../paxos/node/node.ts";
 import type { MemberVersions } from "./activation.ts";
 import type { ReportedChecks } from "./divergence.ts";
@@ -118,6 +121,14 @@ export class Members {
 
   hasDisk(disk: string): boolean {
     return this.log.hosts().some(({ storageId }) => storageId === disk);
+  }
+
+  /**
+   * Returns the members for which built-in commands must wait. A state that has a cursor already
+   * needs their format, so a member that has been down since this node started no longer counts.
+   */
+  withoutBuiltIns({ tables }: Readonly<MachineState>): readonly NodeId[] {
+    return tables.get(CONSUMERS_TABLE)?.size ? [] : this.log.membersWithoutFormat(BUILT_INS_FORMAT);
   }
 
   versionsOf(machine: string): readonly MemberVersions[] {

@@ -29,6 +29,7 @@ import {
   makeInterruptible,
   toChange,
 } from "./changes.ts";
+import type { ConsumeOptions, Consumer, ConsumerHandler } from "./consumers/options.ts";
 import type { HostedMachine, MachineStatus } from "./hosted-machine.ts";
 import { SchemaPromised } from "./inputs.ts";
 import { DefinedMachine } from "./machine.ts";
@@ -235,6 +236,34 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   /**
+   * Passes each change of a machine's feed to `handler`, in order and at least once. Call it on
+   * every node: one of them runs the consumer at a time, and the cluster stores its cursor under
+   * `name`. A failing handler is retried with the same change. The consumer stops instead of
+   * skipping a change, and `status()` reports why.
+   * @throws OracleError TSO_INVALID_ARGUMENT or TSO_CLOSED
+   */
+  consume<Name extends keyof M & string>(
+    machine: Name,
+    name: string,
+    handler: M[Name] extends Machine<infer S> ? ConsumerHandler<S> : never,
+    options: M[Name] extends Machine<infer S> ? ConsumeOptions<S> : never,
+  ): Consumer {
+    this.#checkRunning();
+    const { consumers } = this.#findHosted(machine);
+    return consumers.start(name, handler as ConsumerHandler, options as ConsumeOptions);
+  }
+
+  /**
+   * Deletes the cursor of a consumer that no node runs any more, and with it its status and metrics.
+   * @returns whether the consumer existed
+   * @throws OracleError TSO_LEASE_HELD if a node still runs it, or as a call
+   */
+  async removeConsumer(machine: keyof M & string, name: string): Promise<boolean> {
+    this.#checkRunning();
+    return this.#findHosted(machine).consumers.remove(name);
+  }
+
+  /**
    * Captures the tables of a machine as `read` would see them, for an iteration of any length.
    * @param options `signal` also aborts the iteration, whereas `deadlineMs` does not limit it.
    * @throws OracleError as `read`
@@ -306,7 +335,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   /**
-   * Rejects new calls, signals the holders of leases, waits briefly for the work in flight, and hands
+   * Rejects new calls, signals consumers and lease holders, waits briefly for the work in flight, and hands
    * the leadership over. It takes a snapshot if that shortens the next start. Until then, `read` and
    * `readStale` keep working. It then closes the ports and the storage. The waits add up to 25
    * seconds at most. It is safe to call this method more than once.
@@ -377,9 +406,13 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   #findDefined(name: string): DefinedMachine {
+    return this.#findHosted(name).machine;
+  }
+
+  #findHosted(name: string): HostedMachine {
     const { machines } = this.parts.application;
     const hosted = machines.get(name);
-    if (hosted !== undefined) return hosted.machine;
+    if (hosted !== undefined) return hosted;
     throw new OracleError(
       "TSO_INVALID_ARGUMENT",
       `the machine is ${typeof name === "string" ? name : kindOf(name)}, but must be the name of a defined one: ${[...machines.keys()].join(", ")}`,
@@ -466,6 +499,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   async #drain(): Promise<void> {
+    if (this.#phase.status === "draining") this.parts.application.stopConsumers(this.#phase.error);
     await this.#finishWork();
     if (this.#phase.status === "draining") this.#stop("closed", this.#phase.error);
     await this.#closeParts();

@@ -1,4 +1,5 @@
 /** Changes the tables of a replica, together with their indexes and the feed. */
+import { isBookkeeping } from "./built-ins/built-ins.ts";
 import { type Catalog, FEED_TABLE, isHidden } from "./catalog.ts";
 import {
   appendItem,
@@ -17,6 +18,7 @@ import { decodeWrites } from "./writes.ts";
 /** Applies a command that has returned, except for its numbers. */
 export function applyCommand(state: MachineState, call: CommandItem): void {
   applyWrites(state, call.writes);
+  if (isBookkeeping(call.command)) return;
   if (state.catalog.feed !== undefined && call.writes.length + call.numbers.length > 0)
     publish(state, { type: "command", ...call });
 }

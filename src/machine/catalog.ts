@@ -38,6 +38,7 @@ export interface Catalog {
 
 export const EMPTY_CATALOG: Catalog = { indexes: [] };
 export const FEED_TABLE = "#changes";
+export const CONSUMERS_TABLE = "#consumers";
 
 export function isHidden(table: string): boolean {
   return table.includes("#");

@@ -78,11 +78,26 @@ export function appendItem(rows: Rows, bytes: Uint8Array, retentionBytes: number
 }
 
 export function trimFeed(rows: Rows, retentionBytes: number): void {
-  while (rows.size > 1 && rows.rowBytes + rows.size * ROW_BYTES > retentionBytes) {
+  while (rows.size > 1 && measureFeed(rows) > retentionBytes) {
     const { position } = toCursor(rows.entries());
     rows.set(position, undefined);
     rows.set(position + 1, rows.get(position + 1)?.slice(0, HASH_LENGTH));
   }
+}
+
+/** Returns the size that the retention limits, in bytes. */
+export function measureFeed(rows: Rows): number {
+  return rows.rowBytes + rows.size * ROW_BYTES;
+}
+
+/** Whether the feed can continue from `cursor`. */
+export function hasCursor(rows: Rows, cursor: Cursor): boolean {
+  return rows.get(cursor.position)?.startsWith(toHex(cursor.hash)) === true;
+}
+
+/** Returns the oldest cursor from which the feed can continue. */
+export function findOldest(rows: Rows): Cursor {
+  return toCursor(rows.entries());
 }
 
 /** Returns the cursor of the item `bytes` if it follows `cursor`. */
@@ -100,8 +115,8 @@ export function findHead(rows: Rows): Cursor {
  * @throws OracleError TSO_CURSOR_LOST
  */
 export function readItem(rows: Rows, after: Cursor): StoredItem | undefined {
-  if (!rows.get(after.position)?.startsWith(toHex(after.hash))) {
-    const oldest = toCursor(rows.entries());
+  if (!hasCursor(rows, after)) {
+    const oldest = findOldest(rows);
     throw new OracleError(
       "TSO_CURSOR_LOST",
       after.position < oldest.position

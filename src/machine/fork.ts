@@ -2,6 +2,7 @@
 import { OracleDraft, type OracleState } from "../oracle/rules/state.ts";
 import { timestamp } from "../oracle/rules/timestamp.ts";
 import { applyWrites } from "./apply.ts";
+import { BUILT_INS, isBookkeeping } from "./built-ins/built-ins.ts";
 import type { Definition } from "./definition.ts";
 import type { Batch, Call } from "./entries.ts";
 import { commandOf, listNeeded } from "./features.ts";
@@ -27,6 +28,8 @@ export interface ForkParts {
   readonly isLate: () => boolean;
   readonly findWriteLimit: () => number;
   readonly quota: Quota;
+  /** Whether every member can apply the built-in commands. */
+  readonly allowsBuiltIns?: boolean;
   /** The wall clock, in ms since 1970. */
   readonly nowMs: number;
 }
@@ -110,8 +113,10 @@ export class Fork {
     });
     const isActive = (each: string) =>
       state.active.commands.includes(each) && definition.provided.includes(each);
-    if (!(command in definition.commands) || !listNeeded(call.command).every(isActive))
-      return skip(createInactive(name, call.command));
+    const mayRun = BUILT_INS.has(command)
+      ? this.#parts.allowsBuiltIns
+      : command in definition.commands && listNeeded(call.command).every(isActive);
+    if (!mayRun) return skip(createInactive(name, call.command));
     const stopped = enter(call);
     if (stopped !== undefined) return skip(toFailure(command, stopped.error));
 
@@ -135,7 +140,9 @@ export class Fork {
     if (result.type === "returned") {
       const created = sequences.filter(({ key }) => this.#oracle.sequence(key) === undefined);
       const growth = measureGrowth(this.#tables, this.#changed) - grown;
-      const full = quota(growth + created.length * SEQUENCE_BYTES);
+      const full = isBookkeeping(command)
+        ? undefined
+        : quota(growth + created.length * SEQUENCE_BYTES);
       if (full !== undefined) {
         this.#rollBack();
         return skip(toFailure(command, full));

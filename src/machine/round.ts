@@ -1,7 +1,7 @@
 /** A round is the effects of the calls that the leader ran together, as the log stores them. */
 import {
   boolean,
-  createCodec,
+  createFormatsCodec,
   list,
   optional,
   record,
@@ -11,6 +11,7 @@ import {
   whole,
 } from "../base/encoding/shape.ts";
 import type { SequenceState } from "../oracle/rules/state.ts";
+import { BUILT_INS } from "./built-ins/built-ins.ts";
 import { type Catalog, catalogShape } from "./catalog.ts";
 import { type Capabilities, capabilitiesShape, type SessionId, sessionIdShape } from "./entries.ts";
 import type { Allocated } from "./numbers.ts";
@@ -79,26 +80,33 @@ const callShape = record<CallEffects>({
   writes: viewedBytes,
 });
 
-export const roundCodec = createCodec(
+const roundShape = record<Round>({
+  sequences: list(
+    record<SequenceEffect>({ key: text, before: sequenceShape, after: sequenceShape }),
+  ),
+  batches: list(
+    record<BatchEffects>({
+      session: sessionIdShape,
+      waitingFrom: whole(),
+      calls: list(callShape),
+    }),
+  ),
+  catalog: optional(catalogShape),
+  activation: optional(
+    record<Activation>({
+      to: capabilitiesShape,
+      migration: optional(record<Migration>({ tables: list(text), writes: viewedBytes })),
+    }),
+  ),
+});
+
+/** Format 2 has the same fields. It stops release 0.2.0, which would publish a cursor as a change. */
+export const roundCodec = createFormatsCodec(
   "a round of effects",
-  1,
-  record<Round>({
-    sequences: list(
-      record<SequenceEffect>({ key: text, before: sequenceShape, after: sequenceShape }),
-    ),
-    batches: list(
-      record<BatchEffects>({
-        session: sessionIdShape,
-        waitingFrom: whole(),
-        calls: list(callShape),
-      }),
-    ),
-    catalog: optional(catalogShape),
-    activation: optional(
-      record<Activation>({
-        to: capabilitiesShape,
-        migration: optional(record<Migration>({ tables: list(text), writes: viewedBytes })),
-      }),
-    ),
-  }),
+  new Map([1, 2].map((format) => [format, roundShape])),
+  ({ batches }) => (batches.some(({ calls }) => calls.some(hasRunBuiltIn)) ? 2 : 1),
 );
+
+function hasRunBuiltIn({ command, result }: CallEffects): boolean {
+  return result.type === "returned" && BUILT_INS.has(command);
+}

@@ -12,7 +12,14 @@ import {
   whole,
 } from "../base/encoding/shape.ts";
 import { OracleError } from "../base/errors.ts";
-import { type Catalog, catalogShape, EMPTY_CATALOG, FEED_TABLE, isHidden } from "./catalog.ts";
+import {
+  type Catalog,
+  CONSUMERS_TABLE,
+  catalogShape,
+  EMPTY_CATALOG,
+  FEED_TABLE,
+  isHidden,
+} from "./catalog.ts";
 import { type Capabilities, capabilitiesShape, type SessionId, sessionIdShape } from "./entries.ts";
 import { decodeKey, decodePosition } from "./keys.ts";
 import { cloneTables, Rows, toRowBytes, toStoredRow } from "./rows.ts";
@@ -75,7 +82,9 @@ export function createState(): MachineState {
 /** Returns an estimate of the heap that the state occupies once its feed is full, in bytes. */
 export function sizeOfState({ tables, catalog }: Readonly<MachineState>): number {
   let size = catalog.feed?.retentionBytes ?? 0;
-  for (const [name, rows] of tables) if (name !== FEED_TABLE) size += rows.bytes;
+  for (const [name, rows] of tables) {
+    if (name !== FEED_TABLE && name !== CONSUMERS_TABLE) size += rows.bytes;
+  }
   return size;
 }
 
@@ -154,9 +163,14 @@ const chunkShape = union<Chunk, "type">("type", {
 
 const chunkCodec = createFormatsCodec(
   "a chunk of a defined machine's snapshot",
-  new Map([1, 2].map((format) => [format, chunkShape])),
-  ({ type }) => (type === "progress" || type === "staged" || type === "catalog" ? 2 : 1),
+  new Map([1, 2, 3].map((format) => [format, chunkShape])),
+  chooseFormat,
 );
+
+function chooseFormat(chunk: Chunk): number {
+  if (chunk.type === "rows" && chunk.table === CONSUMERS_TABLE) return 3;
+  return chunk.type === "progress" || chunk.type === "staged" || chunk.type === "catalog" ? 2 : 1;
+}
 
 /** Encoding a chunk blocks the event loop, so chunks are small. */
 const CHUNK = { items: 1_000, bytes: 256 * 1024 };

@@ -1,10 +1,12 @@
 /** Runs a command or a migration, without changing the state that it reads. */
+
 import { types } from "node:util";
 import { kindOf } from "../base/encoding/bytes.ts";
 import { OracleError } from "../base/errors.ts";
 import { invariant } from "../base/invariant.ts";
 import type { OracleState } from "../oracle/rules/state.ts";
 import { physicalMsOf, type Timestamp } from "../oracle/rules/timestamp.ts";
+import { BUILT_INS } from "./built-ins/built-ins.ts";
 import type { StoredIndex } from "./catalog.ts";
 import { listKept } from "./catalog-plan.ts";
 import type { Definition, Tables, Transaction } from "./definition.ts";
@@ -62,7 +64,8 @@ export function runCommand(
 ): Execution {
   const command = commandOf(called);
   const run = definition.commands[command];
-  invariant(run !== undefined, "only a defined command is run");
+  const builtIn = BUILT_INS.get(command);
+  invariant(run !== undefined || builtIn !== undefined, "only a defined command is run");
   const scope = new Scope(tables, recorder, indexes, changed);
   const caller = { name: `command ${command}`, isReplay: indexes === undefined };
   const numbers = new Numbers(oracle, scope, recorder, caller.isReplay);
@@ -79,7 +82,10 @@ export function runCommand(
   if (caller.isReplay) Object.defineProperty(tx, "now", { value: tx.now, writable: true });
   let result: CallResult;
   try {
-    const returned = run(openTables(definition, scope, caller), decodeValue(input), tx);
+    const returned =
+      builtIn === undefined
+        ? run?.(openTables(definition, scope, caller), decodeValue(input), tx)
+        : builtIn.run(scope, decodeValue(input), tx);
     checkSynchronous(`command ${command}`, returned);
     const value = new Uint8Array(encodeValue(`the result of ${command}`, returned));
     scope.checkIntact();

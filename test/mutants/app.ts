@@ -8,6 +8,8 @@ const CALLS = ["test/unit/app/calls.test.ts"] as const;
 const EFFECTS = ["test/unit/app/effects.property.test.ts"] as const;
 const ROUNDS = ["test/unit/app/rounds.test.ts"] as const;
 const EDITS = ["test/sim/app/edits.property.test.ts"] as const;
+const CONSUMING = ["test/sim/app/consumers.property.test.ts"] as const;
+const CONSUMERS = ["test/unit/app/consumers.test.ts"] as const;
 const RENAMES = ["test/unit/app/renames.test.ts"] as const;
 const QUERIES = ["test/unit/app/values/queries.property.test.ts"] as const;
 const MISTAKES = ["test/unit/app/values/mistakes.test.ts"] as const;
@@ -488,6 +490,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "this.#parts.timers.soon(() => this.#run())",
   ),
   mutant(
+<<<<<<< HEAD
     "feed: loops compete with reads",
     CHANGES,
     "app/reads.ts",
@@ -500,13 +503,41 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "machine/writes.ts",
     "skipsMissingKeys = true",
     "skipsMissingKeys = false",
+=======
+    "consumer: the cursor moves before the handler has finished",
+    CONSUMING,
+    "app/consumers/term.ts",
+    "await this.#invoke(() => handler(",
+    "this.#advance(formatCursor(item.cursor)); await this.#invoke(() => handler(",
+  ),
+  mutant(
+    "consumer: a former runner moves the cursor",
+    CONSUMERS,
+    "machine/built-ins/cursors.ts",
+    "stored?.claim !== claim",
+    "false",
+  ),
+  mutant(
+    "consumer: a cursor is a change",
+    CONSUMERS,
+    "machine/apply.ts",
+    "if (isBookkeeping(call.command)) return;",
+    "",
+  ),
+  mutant(
+    "consumer: any acceptLoss skips changes",
+    CONSUMERS,
+    "app/consumers/term.ts",
+    "cursor === options.acceptLoss",
+    "options.acceptLoss !== undefined",
+>>>>>>> 7e06cf36 (app: run consumers of a feed, with cursors that the cluster stores)
   ),
   mutant(
     "feed: the hash of a cursor is ignored",
     INDEXES,
     "machine/feed.ts",
-    "startsWith(toHex(after.hash))",
-    "length",
+    "startsWith(toHex(cursor.hash))",
+    "startsWith('')",
   ),
   mutant(
     "feed: a new leader trusts an old profile",

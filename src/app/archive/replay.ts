@@ -14,10 +14,9 @@ import {
   type Cursor,
   findHead,
   formatCursor,
+  hasCursor,
   itemCodec,
-  readItem,
 } from "../../machine/feed.ts";
-import type { Rows } from "../../machine/rows.ts";
 import {
   createState,
   encodeState,
@@ -210,16 +209,6 @@ class Replay {
 
 const OTHER_HISTORY =
   "it is from another history than the backup, such as another cluster, a feed that was added again, or changes that a restore has lost";
-
-function hasCursor(feed: Rows, cursor: Cursor): boolean {
-  try {
-    readItem(feed, cursor);
-    return true;
-  } catch (error) {
-    if (error instanceof OracleError) return false;
-    throw error;
-  }
-}
 
 function refusal(path: string, reason: string): OracleError {
   return new OracleError(

@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { Epoch } from "../../base/epoch.ts";
 import type { Logger } from "../../base/logger.ts";
 import { HOUR_MS } from "../../format.ts";
-import { FEED_TABLE } from "../../machine/catalog.ts";
+import { CONSUMERS_TABLE, FEED_TABLE } from "../../machine/catalog.ts";
 import { CatalogPlanner, listKept } from "../../machine/catalog-plan.ts";
 import { addRecord, listOrphans, removeRecord } from "../../machine/declared-tables.ts";
 import { commandOf } from "../../machine/features.ts";
@@ -143,6 +143,7 @@ export class Rounds {
         isLate,
         findWriteLimit,
         quota: memory.createQuota(),
+        allowsBuiltIns: this.#parts.members.withoutBuiltIns(state).length === 0,
         nowMs: Math.floor(clock()),
       });
       const finished: QueuedOffer[] = [];
@@ -197,7 +198,7 @@ export class Rounds {
     const tables = [
       ...new Set([...next.storedNames, ...listOrphans(state, this.#machine.definition)]),
     ];
-    const kept = [FEED_TABLE, ...tables, ...keptIndexes];
+    const kept = [FEED_TABLE, CONSUMERS_TABLE, ...tables, ...keptIndexes];
     for (const [name, rows] of state.tables) {
       if (!kept.includes(name)) growth -= rows.bytes;
     }

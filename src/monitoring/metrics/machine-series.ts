@@ -3,7 +3,11 @@
  * may already attach those, and `registerMetrics` refuses a label that a metric has.
  */
 import { hasFailedMigration } from "../../server/rpc/machine-diagnosis.ts";
-import { type LogMachineStatus, listHandWritten } from "../../server/shared/log-status.ts";
+import {
+  type LogConsumerStatus,
+  type LogMachineStatus,
+  listHandWritten,
+} from "../../server/shared/log-status.ts";
 import type { Series } from "./series-types.ts";
 
 export const MACHINE_SERIES: readonly Series[] = [
@@ -68,6 +72,26 @@ export const MACHINE_SERIES: readonly Series[] = [
         })),
       ),
   },
+  consumerGauge(
+    "tsoracle_machine_consumer_lag_changes",
+    "Number of changes after the stored cursor of a consumer.",
+    ({ lag }) => lag,
+  ),
+  consumerGauge(
+    "tsoracle_machine_consumer_lag_seconds",
+    "Age of the oldest change that a consumer has not handled, in seconds.",
+    ({ lagMs }) => lagMs / 1_000,
+  ),
+  consumerGauge(
+    "tsoracle_machine_consumer_retention_ratio",
+    "Estimated share of the feed's retention that a consumer has not handled; its cursor is lost at 1.",
+    ({ retentionUsed }) => retentionUsed,
+  ),
+  consumerGauge(
+    "tsoracle_machine_consumer_failing",
+    "1 if a consumer's last attempt failed, it cannot start, or its cursor is lost, otherwise 0.",
+    ({ error, isLost }) => Number(error !== undefined || isLost),
+  ),
   {
     name: "tsoracle_machine_hand_written",
     type: "gauge",
@@ -104,6 +128,26 @@ function gauge(name: string, help: string, read: (machine: LogMachineStatus) => 
     labels: ["state_machine"],
     read: ({ server: { log } }) =>
       log?.machines?.map((each) => ({ labels: { state_machine: each.name }, value: read(each) })),
+  };
+}
+
+function consumerGauge(
+  name: string,
+  help: string,
+  read: (consumer: LogConsumerStatus) => number,
+): Series {
+  return {
+    name,
+    type: "gauge",
+    help,
+    labels: ["state_machine", "state_consumer"],
+    read: ({ server: { log } }) =>
+      log?.machines?.flatMap(({ name: machine, consumers = [] }) =>
+        consumers.map((each) => ({
+          labels: { state_machine: machine, state_consumer: each.name },
+          value: read(each),
+        })),
+      ),
   };
 }
 

@@ -1,9 +1,11 @@
 /** Describes an application's machines, for the command and the status page. This module is pure. */
-import type { LogMachineStatus } from "../shared/log-status.ts";
+import type { LogConsumerStatus, LogMachineStatus } from "../shared/log-status.ts";
 import { list } from "./diagnosis.ts";
 
 /** The share of `maxStateBytes` from which the size of the state is urgent. */
 export const STATE_FULL_SHARE = 0.95;
+/** The lag and the share of the retention from which a consumer is a problem. */
+export const CONSUMER_LIMITS = { lagMs: 300_000, retentionUsed: 0.5 };
 export const MEMORY_ADVICE =
   "Delete rows, or restart the nodes one at a time with more memory (--max-old-space-size and any container limit). Raise maxStateBytes if you have set it. The smallest member sets the limit.";
 
@@ -24,7 +26,14 @@ export function describeMachine(machine: MachineState): string {
     ...(upgrade === undefined ? [] : [upgrade]),
     ...(canDropPrevious ? ["`previous` can be deleted"] : []),
   ];
-  return parts.length === 0 ? "active" : parts.join("; ");
+  const consumers = (machine.consumers ?? []).map(describeConsumer);
+  return [...(parts.length === 0 ? ["active"] : parts), ...consumers].join("; ");
+}
+
+function describeConsumer({ name, cursor, lag, isLost, error }: LogConsumerStatus): string {
+  if (isLost) return `consumer ${name} has lost its cursor`;
+  const state = cursor === undefined ? "has not begun" : `is ${lag} behind`;
+  return `consumer ${name} ${state}${error === undefined ? "" : " and failing"}`;
 }
 
 /**
@@ -40,6 +49,9 @@ export function qualifySummary(summary: string, machines: readonly MachineState[
 export function adviseOnMachine(machine: MachineState): string {
   if (machine.differsFrom.length > 0)
     return "The nodes may return different results. Copy their data directories. If the log still has inputs, find the command with checkMachine.";
+  if (machine.problems.every((problem) => problem.startsWith("consumer "))) {
+    return "Commands and reads are not affected. Act before the feed drops the changes that the consumer has not handled.";
+  }
   return hasFailedMigration(machine)
     ? "No data has changed, and the active version is still served. Fix migrate, and deploy the fix to every node."
     : "Take a backup, and then follow the advice in the message.";

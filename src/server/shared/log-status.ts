@@ -92,11 +92,28 @@ export interface LogMachineStatus {
   readonly bytes?: Readonly<Record<string, number>> | undefined;
   /** The members whose replica differs from this node's. */
   readonly differsFrom: readonly number[];
+  readonly consumers?: readonly LogConsumerStatus[] | undefined;
   /**
    * One message if a migration has failed on this leader, and one if replicas differ. They are also
    * in `LogStatus.problems`.
    */
   readonly problems: readonly string[];
+}
+
+/** The state of a consumer of a machine's feed, according to its stored cursor. */
+export interface LogConsumerStatus {
+  readonly name: string;
+  /** The last change that it has handled. It is undefined until the consumer has begun. */
+  readonly cursor?: string | undefined;
+  /** The number of changes after the cursor. */
+  readonly lag: number;
+  /** The age of the oldest of these changes, or 0 if the cursor is lost. */
+  readonly lagMs: number;
+  /** An estimate of their share of the feed's retention. The cursor is lost at 1. */
+  readonly retentionUsed: number;
+  readonly isLost: boolean;
+  /** The last error, until the consumer advances again, or the reason why this node cannot run it. */
+  readonly error?: string | undefined;
 }
 
 /** A member of the cluster's configuration. */
@@ -213,6 +230,7 @@ export function logMessage(log: LogStatus): LogMessage {
       waitingFor: [...machine.waitingFor],
       differsFrom: [...machine.differsFrom],
       problems: [...machine.problems],
+      consumers: [...(machine.consumers ?? [])],
     })),
     handWrittenMachines: listHandWritten(log),
     memory: log.application?.memory,

@@ -58,7 +58,7 @@ describe("three founders, and machines that come and go", () => {
         endpoint: machine(id).endpoint,
       })),
     });
-    expect(formats).toMatch(/^every member reads format 7/m);
+    expect(formats).toMatch(/^every member reads format 8/m);
   });
 
   test("are shown while one of them hangs", async () => {

@@ -289,6 +289,23 @@ export interface MachineStatus {
    * also in `LogStatus.problems`.
    */
   problems: string[];
+  consumers: MachineConsumer[];
+}
+
+/** A consumer of a machine's feed, according to its stored cursor. */
+export interface MachineConsumer {
+  name: string;
+  cursor?:
+    | string
+    | undefined;
+  /** The number of changes after the cursor, and the age of the oldest. */
+  lag: number;
+  lagMs: number;
+  /** An estimate of their share of the feed's retention, from 0 to 1. */
+  retentionUsed: number;
+  isLost: boolean;
+  /** The last error, until the consumer advances again. */
+  error?: string | undefined;
 }
 
 export interface MachineTable {
@@ -1765,6 +1782,7 @@ function createBaseMachineStatus(): MachineStatus {
     tables: [],
     differsFrom: [],
     problems: [],
+    consumers: [],
   };
 }
 
@@ -1804,6 +1822,9 @@ export const MachineStatus: MessageFns<MachineStatus> = {
     }
     for (const v of message.problems) {
       writer.uint32(74).string(v!);
+    }
+    for (const v of message.consumers) {
+      MachineConsumer.encode(v!, writer.uint32(82).fork()).join();
     }
     return writer;
   },
@@ -1911,6 +1932,126 @@ export const MachineStatus: MessageFns<MachineStatus> = {
             }
 
             message.problems.push(reader.string());
+            continue;
+          }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.consumers.push(MachineConsumer.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseMachineConsumer(): MachineConsumer {
+  return { name: "", cursor: undefined, lag: 0, lagMs: 0, retentionUsed: 0, isLost: false, error: undefined };
+}
+
+export const MachineConsumer: MessageFns<MachineConsumer> = {
+  encode(message: MachineConsumer, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.cursor !== undefined) {
+      writer.uint32(18).string(message.cursor);
+    }
+    if (message.lag !== 0) {
+      writer.uint32(25).double(message.lag);
+    }
+    if (message.lagMs !== 0) {
+      writer.uint32(33).double(message.lagMs);
+    }
+    if (message.retentionUsed !== 0) {
+      writer.uint32(41).double(message.retentionUsed);
+    }
+    if (message.isLost !== false) {
+      writer.uint32(48).bool(message.isLost);
+    }
+    if (message.error !== undefined) {
+      writer.uint32(58).string(message.error);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MachineConsumer {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMachineConsumer();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.cursor = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 25) {
+              break;
+            }
+
+            message.lag = reader.double();
+            continue;
+          }
+          case 4: {
+            if (tag !== 33) {
+              break;
+            }
+
+            message.lagMs = reader.double();
+            continue;
+          }
+          case 5: {
+            if (tag !== 41) {
+              break;
+            }
+
+            message.retentionUsed = reader.double();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.isLost = reader.bool();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.error = reader.string();
             continue;
           }
         }

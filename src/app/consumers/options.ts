@@ -1,0 +1,96 @@
+/** The public types of `node.consume`, and the check of its arguments. */
+import { inspect } from "node:util";
+import { OracleError } from "../../base/errors.ts";
+import type { StateDeclaration } from "../../machine/definition.ts";
+import { parseCursor } from "../../machine/feed.ts";
+import type { OptionNames } from "../../unknown-options.ts";
+import type { Change } from "../changes.ts";
+import type { Scan } from "../scan.ts";
+
+/** The second argument of a consumer's callbacks. */
+export interface ConsumerContext {
+  /** Aborted when this node must stop running the consumer. Throw if the work is unfinished. */
+  readonly signal: AbortSignal;
+}
+
+/** Handles one change, which counts as handled once the returned promise has resolved. */
+export type ConsumerHandler<S extends StateDeclaration = StateDeclaration> = (
+  change: Change<S>,
+  context: ConsumerContext,
+) => unknown;
+
+/** The options of `node.consume`. At least one of `from` and `rebuild` is required. */
+export interface ConsumeOptions<S extends StateDeclaration = StateDeclaration> {
+  /**
+   * Where a new consumer begins: `"now"`, `"start"` for the moment at which the feed was added, or
+   * after a cursor. It has no effect once the cluster has stored a cursor under this name.
+   */
+  readonly from?: "now" | "start" | (string & {}) | undefined;
+  /**
+   * Catches up from the tables instead of the feed. It is called for a new consumer without `from`,
+   * at a migration, and if the cursor is lost. The handler then continues after the scan.
+   */
+  readonly rebuild?: ((scan: Scan<S>, context: ConsumerContext) => unknown) | undefined;
+  /** A lost cursor from the status. If it is the stored one, the missing changes are skipped. */
+  readonly acceptLoss?: string | undefined;
+  /** Consumers that this node does not run, and of which this one is not a renamed version. */
+  readonly alongside?: readonly string[] | undefined;
+  /** Stops the consumer on this node, like `close()`. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** A consumer on one node. Its failures are retried, and reported in the node's status. */
+export interface Consumer {
+  /**
+   * Stops the consumer on this node, and waits up to 5 seconds for its handler to end and for its
+   * cursor to be stored. It never rejects. Closing the node does the same.
+   */
+  close(): Promise<void>;
+}
+
+const NAMES: OptionNames<ConsumeOptions> = {
+  from: true,
+  rebuild: true,
+  acceptLoss: true,
+  alongside: true,
+  signal: true,
+};
+
+/** With the machine's name, it fits into the default limit of a lease's holder. */
+const NAME = /^[\w.-]{1,48}$/;
+
+/** @throws OracleError TSO_INVALID_ARGUMENT */
+export function checkName(name: string): void {
+  if (typeof name === "string" && NAME.test(name)) return;
+  throw invalid("the name", name, "have 1 to 48 letters, digits, dots, hyphens or underscores");
+}
+
+/** @throws OracleError TSO_INVALID_ARGUMENT */
+export function checkArguments(handler: ConsumerHandler, options: ConsumeOptions): void {
+  if (typeof handler !== "function") throw invalid("the handler", handler, "be a function");
+  const unknown = Object.keys(options ?? {}).find((each) => !Object.hasOwn(NAMES, each));
+  if (unknown !== undefined) {
+    throw invalid("an option", unknown, `be one of ${Object.keys(NAMES).join(", ")}`);
+  }
+  const { from, rebuild, acceptLoss, alongside = [], signal } = options ?? {};
+  if (rebuild !== undefined && typeof rebuild !== "function") {
+    throw invalid("rebuild", rebuild, "be a function");
+  }
+  const isStart = from === "now" || from === "start" || parseCursor(from) !== undefined;
+  if (from === undefined ? rebuild === undefined : !isStart) {
+    throw invalid("from", from, 'be "now", "start" or a cursor, unless rebuild replaces it');
+  }
+  // An unset environment variable is often an empty string.
+  if (acceptLoss !== undefined && acceptLoss !== "" && parseCursor(acceptLoss) === undefined) {
+    throw invalid("acceptLoss", acceptLoss, "be the lost cursor from the status");
+  }
+  if (!Array.isArray(alongside)) throw invalid("alongside", alongside, "be an array of names");
+  if (signal !== undefined && typeof signal?.addEventListener !== "function") {
+    throw invalid("signal", signal, "be an AbortSignal");
+  }
+}
+
+function invalid(what: string, value: unknown, rule: string): OracleError {
+  const detail = `${what} of a consumer is ${inspect(value).slice(0, 200)}, but must ${rule}`;
+  return new OracleError("TSO_INVALID_ARGUMENT", detail);
+}

@@ -1,0 +1,58 @@
+/** The cursors of a machine's consumers, as a hidden table, and the command that writes them. */
+import { CONSUMERS_TABLE } from "../catalog.ts";
+import type { Transaction } from "../definition.ts";
+import { decodeRow } from "../indexes.ts";
+import type { RowsByTable } from "../rows.ts";
+import type { Scope } from "../scope.ts";
+import { encodeStored } from "../values.ts";
+
+export interface Progress {
+  /** The last change that was handled. It is undefined until a first rebuild has finished. */
+  readonly cursor: string | undefined;
+  /** Why the consumer could not advance from there. */
+  readonly error: string | undefined;
+}
+
+export interface StoredConsumer extends Progress {
+  /** The timestamp of the latest claim. Only the runner that made it can save. */
+  readonly claim: bigint;
+}
+
+/** A claim and a save return the consumer as it is stored afterwards. */
+export type CursorInput = { readonly name: string } & (
+  | { readonly type: "claim"; readonly initial: string | undefined }
+  | ({ readonly type: "save" } & StoredConsumer)
+  | { readonly type: "remove" }
+);
+
+export const CURSOR_COMMAND = "#cursor";
+const CONSUMERS_MAX = 256;
+
+export function runCursorCommand(
+  scope: Scope,
+  input: CursorInput,
+  tx: Transaction,
+): StoredConsumer | undefined {
+  const rows = scope.read(CONSUMERS_TABLE);
+  const stored = decodeRow(rows.get(input.name)) as StoredConsumer | undefined;
+  const store = (next: StoredConsumer | undefined) => {
+    scope.write(CONSUMERS_TABLE, input.name, next && encodeStored("a consumer", next));
+    return next;
+  };
+  if (input.type === "remove") return store(undefined);
+  if (input.type === "save") {
+    const { cursor, error, claim } = input;
+    if (stored?.claim !== claim) throw tx.refuse("another node has taken over", { code: "fenced" });
+    return store({ cursor, error, claim });
+  }
+  if (stored === undefined && rows.size >= CONSUMERS_MAX) {
+    throw tx.refuse(`the machine has ${CONSUMERS_MAX} consumers, which is the limit`);
+  }
+  const cursor = stored?.cursor ?? input.initial;
+  return store({ cursor, error: stored?.error, claim: tx.timestamp });
+}
+
+export function listConsumers(tables: RowsByTable): ReadonlyMap<string, StoredConsumer> {
+  const rows = [...(tables.get(CONSUMERS_TABLE)?.entries() ?? [])];
+  return new Map(rows.map(([name, row]) => [String(name), decodeRow(row) as StoredConsumer]));
+}

@@ -1,0 +1,96 @@
+/** A consumer runs on every node, while nodes are killed, closed and cut off, and a version changes. */
+import fc from "fast-check";
+import { expect } from "vitest";
+import type { AppNode } from "../../../src/app/index.ts";
+import { TestCluster } from "../../../src/testing/index.ts";
+import { property } from "../../support/property.ts";
+import { type Till, till, tillWithMigration } from "../../support/till.ts";
+
+const step = fc.record({
+  fault: fc.constantFrom("kill", "kill", "close", "partition", "throw"),
+  target: fc.constantFrom("leader", "runner"),
+  sales: fc.integer({ min: 1, max: 12 }),
+  afterMs: fc.nat(600),
+});
+
+property(
+  "a consumer sees every change in order, one at a time, through kills and a migration",
+  fc.asyncProperty(
+    fc.nat(),
+    fc.array(step, { minLength: 2, maxLength: 6 }),
+    async (seed, steps) => {
+      await using cluster = await TestCluster.start({
+        machines: { till },
+        core: { snapshotEntries: 25 },
+        seed,
+      });
+      const violations: string[] = [];
+      const subscribed = new Map<number, AppNode<{ till: Till }>>();
+      let handled = 0;
+      let failures = 0;
+      let runner = 1;
+      let busy: AbortSignal | undefined;
+
+      const subscribe = async (id: number): Promise<void> => {
+        const node = await cluster.until(
+          "a restart",
+          () => cluster.isRunning(id) && cluster.node(id),
+        );
+        if (subscribed.get(id) === node) return;
+        subscribed.set(id, node);
+        const previous = new WeakMap<AbortSignal, number>();
+        node.consume(
+          "till",
+          "email",
+          async ({ numbers }, { signal }) => {
+            const number = Number(numbers[0]?.start);
+            if (busy?.aborted === false) violations.push(`${number} overlaps another change`);
+            if (number > handled + 1) violations.push(`${number} skips ${handled + 1}`);
+            if (number !== (previous.get(signal) ?? number - 1) + 1)
+              violations.push(`${number} is out of order`);
+            runner = id;
+            if (failures > 0 && failures-- > 0) throw new Error("the mail server is down");
+            busy = signal;
+            await cluster.pass(40);
+            if (busy === signal) busy = undefined;
+            signal.throwIfAborted();
+            previous.set(signal, number);
+            handled = Math.max(handled, number);
+          },
+          { from: "start" },
+        );
+      };
+
+      for (const id of cluster.ids) await subscribe(id);
+      for (const [at, { fault, target, sales, afterMs }] of steps.entries()) {
+        const leader = await cluster.serves();
+        const { sell } = cluster.node(leader).machines.till;
+        const sold = Promise.allSettled(Array.from({ length: sales }, () => sell()));
+        await cluster.pass(afterMs);
+        const id = target === "leader" ? leader : runner;
+        if (fault === "throw") failures = 2;
+        else if (fault === "partition") cluster.partition(id, 15_000);
+        else {
+          if (fault === "close") await cluster.node(id).close();
+          cluster.kill(id);
+          cluster.restart(id);
+          await subscribe(id);
+        }
+        await sold;
+        for (const each of at === seed % 4 ? cluster.ids : []) {
+          await cluster.deploy(each, { till: tillWithMigration });
+          await subscribe(each);
+        }
+        if (fault === "partition" || afterMs % 2 === 0) await cluster.pass(16_000);
+      }
+      await cluster.pass(30_000);
+      const node = cluster.node(await cluster.serves());
+      const last = Number(await node.machines.till.sell());
+      await cluster.pass(2_000);
+      expect(violations).toEqual([]);
+      expect(handled).toBe(last);
+      expect(node.status().machines[0]?.consumers).toMatchObject([{ lag: 0, error: undefined }]);
+    },
+  ),
+  { runs: 20, timeoutMs: 180_000 },
+);

@@ -490,7 +490,6 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "this.#parts.timers.soon(() => this.#run())",
   ),
   mutant(
-<<<<<<< HEAD
     "feed: loops compete with reads",
     CHANGES,
     "app/reads.ts",
@@ -503,7 +502,8 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "machine/writes.ts",
     "skipsMissingKeys = true",
     "skipsMissingKeys = false",
-=======
+  ),
+  mutant(
     "consumer: the cursor moves before the handler has finished",
     CONSUMING,
     "app/consumers/term.ts",
@@ -530,7 +530,6 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "app/consumers/term.ts",
     "cursor === options.acceptLoss",
     "options.acceptLoss !== undefined",
->>>>>>> 7e06cf36 (app: run consumers of a feed, with cursors that the cluster stores)
   ),
   mutant(
     "feed: the hash of a cursor is ignored",

@@ -40,8 +40,11 @@ export interface RestoreOptions {
    * Pass `{}` only if you are certain that nothing was allocated after the backup.
    */
   readonly sequences?: Readonly<Record<string, bigint>> | undefined;
-  /** Advances each sequence in the backup by at least this many values, which can leave a gap. */
-  readonly skip?: number | undefined;
+  /**
+   * Advances each sequence in the backup by at least this many values, which can leave a gap. Pass 0
+   * only for a drill, or if you are certain that nothing was allocated after the backup.
+   */
+  readonly skip?: number | bigint | undefined;
   /** Accepts new keys that resemble stored ones, such as `Invoices`. @defaultValue false */
   readonly allowSimilarKeys?: boolean | undefined;
   /** The highest timestamp known to have been granted, if the old nodes' clocks were ahead. */
@@ -104,8 +107,8 @@ async function openBackup(log: PaxosNode, limits: CallLimits): Promise<AsyncIter
  *
  * @throws OracleError TSO_INVALID_OPTION, TSO_INVALID_ARGUMENT if the sequences cannot be raised as
  * requested, TSO_WRONG_FORMAT if the file is not an application's backup, the archive does not
- * continue it or the directory has data, TSO_LOCKED or TSO_STORAGE. No node starts on the directory
- * of an interrupted restore: repeat it.
+ * continue it or the directory has data, TSO_LIMIT_REACHED if the heap is too small for an archive,
+ * TSO_LOCKED or TSO_STORAGE. No node starts on the directory of an interrupted restore: repeat it.
  */
 export async function restoreBackup(options: RestoreOptions): Promise<RestoreResult> {
   const since = resolveRestoreOptions(options);
@@ -176,12 +179,17 @@ function resolveRestoreOptions(options: RestoreOptions): GrantedSince {
     integerOption(name, value, { from: 1, through });
   return {
     list: sequences === undefined ? undefined : toList(sequences),
-    ...(skip !== undefined && { skip: upTo("skip", skip, Number.MAX_SAFE_INTEGER) }),
+    ...(skip !== undefined && { skip: toSkip(skip) }),
     ...(above !== undefined && { above: checkU64("above", above) }),
     allowSimilarKeys: options.allowSimilarKeys === true,
     leaseTtlCeiling: upTo("leaseTtlCeilingMs", leaseTtlCeilingMs, 365 * DAY_MS),
     windowAhead: upTo("windowAheadMs", windowAheadMs, HOUR_MS),
   };
+}
+
+function toSkip(skip: number | bigint): number {
+  const value = typeof skip === "bigint" ? Number(skip) : skip;
+  return integerOption("skip", value, { from: 0, through: Number.MAX_SAFE_INTEGER });
 }
 
 function toList(sequences: Readonly<Record<string, bigint>>): GrantedSince["list"] {

@@ -49,6 +49,12 @@ function checkInteger(
   value: number,
   { from, through }: IntegerRange,
 ): number {
+  if (typeof value === "bigint") {
+    throw new OracleError(
+      code,
+      `${name} ${value}n must be a whole number from ${from} to ${through}, and not a bigint`,
+    );
+  }
   // also refuses NaN and values of other types
   const fits = Number.isSafeInteger(value) && value >= from && value <= through;
   if (!fits)

@@ -100,6 +100,8 @@ export class SnapshotReader {
 
   #takeHead(): boolean {
     if (this.#rest.length < HEAD.length) return false;
+    if (this.#rest[0] === 0x1f && this.#rest[1] === 0x8b)
+      throw wrong("it is compressed with gzip. Decompress it first, with gunzip");
     if (Buffer.compare(this.#rest.subarray(0, 6), HEAD.subarray(0, 6)) !== 0)
       throw wrong("it does not start with the snapshot magic");
     const version = (this.#rest[6] ?? 0) + 256 * (this.#rest[7] ?? 0);

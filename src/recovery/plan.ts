@@ -140,7 +140,8 @@ function planSequences(
     const beginsAtLine = next === line && from === first && uncertain?.has(key) !== true;
     const planned = { key, first: beginsAtLine ? next : first, next };
     if (next > from) raised.push({ ...planned, from });
-    const isSkipped = skipped !== undefined;
+    // Skipping 0 values protects nothing, so it must not silence the check for unlisted keys.
+    const isSkipped = skipped !== undefined && skip !== 0;
     if (line === undefined && (list !== undefined || (skip !== undefined && !isSkipped)))
       unlisted.push({ ...planned, isSkipped });
   }

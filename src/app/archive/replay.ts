@@ -17,16 +17,13 @@ import {
   hasCursor,
   itemCodec,
 } from "../../machine/feed.ts";
-import {
-  createState,
-  encodeState,
-  type MachineState,
-  openRows,
-  restoreChunk,
-} from "../../machine/state.ts";
+import { encodeState, type MachineState, openRows } from "../../machine/state.ts";
+import { OracleMachine } from "../../oracle/rules/machine.ts";
 import type { OracleTables } from "../../oracle/rules/state.ts";
 import { physicalMsOf, timestamp } from "../../oracle/rules/timestamp.ts";
 import type { ApplicationBackup } from "../../recovery/restore-application.ts";
+import { TableReader } from "../../recovery/state/table-reader.ts";
+import { HeapGuard } from "../host/heap-guard.ts";
 import { decodeSegment, listSegments, type Segment } from "./segments.ts";
 
 /** The archived commands took `count` of the numbers in `[first, next)`. */
@@ -38,7 +35,8 @@ interface Taken {
 
 /**
  * @param backup the sequences in its `tables` are advanced
- * @throws OracleError TSO_WRONG_FORMAT if the archive does not continue the backup, or TSO_STORAGE
+ * @throws OracleError TSO_WRONG_FORMAT if the archive does not continue the backup,
+ * TSO_LIMIT_REACHED if the heap is too small, or TSO_STORAGE
  */
 export function applyArchive(
   root: string,
@@ -59,8 +57,10 @@ export function applyArchive(
           replay.warnings.push(`machine ${name} has no archive, and is restored as of the backup`);
         continue;
       }
-      const state = createState();
-      for await (const chunk of section?.capture().chunks() ?? []) restoreChunk(state, chunk);
+      const reader = new TableReader(new OracleMachine());
+      replay.guard.add(reader);
+      await reader.load(section);
+      const { state } = reader;
       await replay.applySegments(directory, segments, state);
       const view = { chunks: () => encodeState(state), release: () => undefined };
       machines.set(name, { capture: () => view });
@@ -83,6 +83,7 @@ export function applyArchive(
 class Replay {
   readonly lines: string[] = [];
   readonly warnings: string[] = [];
+  readonly guard = new HeapGuard("tool");
   highWater = 0;
   readonly #disk: Disk;
   readonly #taken = new Map<string, Taken>();
@@ -116,6 +117,7 @@ class Replay {
             `change ${cursor.position} is the migration to version ${item.version}, whose writes are not archived. Use a backup from after the migration`,
           );
         applyCommand(state, item);
+        this.guard.checkGrowth();
         this.#count(directory, item);
         last = item;
       }

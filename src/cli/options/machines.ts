@@ -36,5 +36,6 @@ export async function loadMachines({
       throw usageError(
         `${name} in --machines ${path} is not a machine, or was defined with another installation of tsoracle: run the application's own command, with \`npx tsoracle\``,
       );
-  return instances;
+  const { guardReplay } = await import("../../app/host/heap-guard.ts");
+  return guardReplay(instances);
 }

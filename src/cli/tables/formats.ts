@@ -1,4 +1,4 @@
-/** Formats rows as lossless JSON Lines, or as CSV for spreadsheets. */
+/** Formats rows as lossless JSON Lines, or as CSV for spreadsheets or for programs. */
 import { types } from "node:util";
 import { isBytes } from "../../base/encoding/bytes.ts";
 import { usageError } from "../../base/exit-codes.ts";
@@ -7,7 +7,17 @@ import { type Rows, toRowBytes } from "../../machine/rows.ts";
 import { decodeValue } from "../../machine/values.ts";
 import type { Reporter } from "../../recovery/reporter.ts";
 
-export function* formatJsonLines(rows: Rows, reporter: Reporter): Iterable<string> {
+/** The rows to export, in order. They can be iterated repeatedly. */
+export type Selection = Pick<Rows, "size" | "entries">;
+
+export interface CsvOptions {
+  /** Whether the reader is a program, which needs exact values and has no formulas. */
+  readonly isPlain?: boolean;
+  /** @defaultValue all columns, in the order of their first appearance */
+  readonly columns?: readonly string[] | undefined;
+}
+
+export function* formatJsonLines(rows: Selection, reporter: Reporter): Iterable<string> {
   for (const [key, row] of scan(rows, "exporting", reporter)) yield formatJsonLine(key, row);
 }
 
@@ -44,23 +54,67 @@ const BYTE_ORDER_MARK = "\ufeff";
  */
 const FORMULA = /(?=[-+=@－＋＝＠])(?<=(?:^|[;\t\r\n])[\s"\p{C}]*)/gu;
 /** Digits that a spreadsheet would alter: it drops leading zeros, and keeps only 15 digits. */
-const FRAGILE_DIGITS = /^\s*(?:0\d+|[\d.]{16,}|[\d.]+e[-+]?\d+)\s*$/i;
+const FRAGILE_DIGITS = /^\s*-?(?:0\d+|[\d.]{16,}|[\d.]+e[-+]?\d+)\s*$/i;
+const NEGATIVE_NUMBER = /^-\d*\.?\d+$/;
+const KEY_COLUMN = /^key(\.|$)/;
 
 /** @throws ExitError before the first line if the rows have too many different fields. */
-export function* formatCsv(rows: Rows, reporter: Reporter): Iterable<string> {
-  const names = new Set<string>();
-  for (const [key, row] of scan(rows, "finding the columns", reporter)) {
-    for (const name of splitIntoCells(key, row).keys()) names.add(name);
-    if (names.size > COLUMNS_MAX)
-      throw usageError(`the table needs more than ${COLUMNS_MAX} columns: use --format jsonl`);
-  }
-  const rankOf = (name: string): number => (/^key(\.|$)/.test(name) ? 0 : 1);
-  const columns = [...names].sort((a, b) => rankOf(a) - rankOf(b));
-  yield `${BYTE_ORDER_MARK}${columns.map(formatCell).join()}\r\n`;
+export function* formatCsv(
+  rows: Selection,
+  reporter: Reporter,
+  { isPlain = false, columns: listed }: CsvOptions = {},
+): Iterable<string> {
+  if (listed !== undefined) warnOfAbsentColumns(rows, listed, reporter);
+  const columns = listed ?? findColumns(rows, reporter);
+  const formatLine = (values: readonly unknown[]): string =>
+    isPlain ? `${values.map(formatPlainCell).join()}\n` : `${values.map(formatCell).join()}\r\n`;
+  yield (isPlain ? "" : BYTE_ORDER_MARK) + formatLine(columns);
   for (const [key, row] of scan(rows, "exporting", reporter)) {
     const cells = splitIntoCells(key, row);
-    yield `${columns.map((name) => formatCell(cells.get(name))).join()}\r\n`;
+    yield formatLine(columns.map((name) => cells.get(name)));
   }
+}
+
+/** Warns if the same rows in another order could have given another order of fields. */
+function findColumns(rows: Selection, reporter: Reporter): readonly string[] {
+  const keys = new Set<string>();
+  const fields = new Map<string, number>();
+  let isConsistent = true;
+  for (const [key, row] of scan(rows, "finding the columns", reporter)) {
+    let expected = 0;
+    for (const name of splitIntoCells(key, row).keys()) {
+      if (KEY_COLUMN.test(name)) {
+        keys.add(name);
+        continue;
+      }
+      const position = fields.get(name) ?? fields.size;
+      fields.set(name, position);
+      isConsistent &&= position === expected++;
+    }
+    if (keys.size + fields.size > COLUMNS_MAX) {
+      throw usageError(
+        `the table needs more than ${COLUMNS_MAX} columns: use --columns or --format jsonl`,
+      );
+    }
+  }
+  if (!isConsistent) {
+    reporter.note(
+      "warning: the rows disagree about the positions of their fields, so another export may order its columns differently. Specify the order with --columns",
+    );
+  }
+  return [...keys, ...fields.keys()];
+}
+
+/** This is not an error, because a repeated export must keep the column of an optional field. */
+function warnOfAbsentColumns(rows: Selection, listed: readonly string[], reporter: Reporter): void {
+  const absent = new Set(listed);
+  for (const [key, row] of scan(rows, "finding the columns", reporter)) {
+    for (const name of splitIntoCells(key, row).keys()) absent.delete(name);
+    if (absent.size === 0) return;
+  }
+  reporter.note(
+    `warning: these columns are empty, because no exported row has them: ${[...absent].join(", ")}. Check the spelling in --columns`,
+  );
 }
 
 /** Returns the values by column. A field never takes the column of a key or of a whole row. */
@@ -85,11 +139,25 @@ function formatCell(value: unknown): string {
   if (types.isDate(value)) return formatCell(value.toISOString());
   if (isBytes(value)) return formatCell(Buffer.from(value).toString("base64"));
   const text = typeof value === "string" ? value : formatValue(value);
-  const safe = FRAGILE_DIGITS.test(text) ? `'${text}` : text.replace(FORMULA, "'");
-  return `"${safe.replaceAll('"', '""')}"`;
+  if (FRAGILE_DIGITS.test(text)) return quote(`'${text}`);
+  return quote(NEGATIVE_NUMBER.test(text) ? text : text.replace(FORMULA, "'"));
 }
 
-function* scan(rows: Rows, label: string, reporter: Reporter): Iterable<[Position, string]> {
+/** Follows PostgreSQL's `COPY`: only an unquoted empty cell is null, and bytes are in hex. */
+function formatPlainCell(value: unknown): string {
+  if (value === undefined || value === null) return "";
+  if (typeof value === "string") return quote(value);
+  if (typeof value !== "object") return String(value);
+  if (types.isDate(value)) return value.toISOString();
+  if (isBytes(value)) return `\\x${Buffer.from(value).toString("hex")}`;
+  return quote(formatValue(value));
+}
+
+function quote(text: string): string {
+  return `"${text.replaceAll('"', '""')}"`;
+}
+
+function* scan(rows: Selection, label: string, reporter: Reporter): Iterable<[Position, string]> {
   const progress = reporter.progress(label, "rows");
   let done = 0;
   try {

@@ -1,13 +1,14 @@
 /** Reads an application's tables from a backup, a stopped node or a running node. */
 
+import { guardReplay, HeapGuard } from "../../app/host/heap-guard.ts";
 import { OracleError } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import { frameCodec } from "../../envelope/frame.ts";
 import type { StateMachine } from "../../log.ts";
 import { isHidden } from "../../machine/catalog.ts";
-import { entryCodec, type InputEntry } from "../../machine/entries.ts";
+import { entryCodec } from "../../machine/entries.ts";
 import type { Rows } from "../../machine/rows.ts";
-import { createState, type MachineState, restoreChunk } from "../../machine/state.ts";
+import type { MachineState } from "../../machine/state.ts";
 import { StoredMachine } from "../../machine/stored-machine.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
 import { backUpState } from "../../recovery/backup.ts";
@@ -19,6 +20,7 @@ import {
   type StoppedState,
   type StoppedStateOptions,
 } from "../../recovery/state/stopped-node.ts";
+import { TableReader } from "../../recovery/state/table-reader.ts";
 import { isReadable } from "../../recovery/state/undefined-machines.ts";
 import { checkDataDir, inputName, openImport, statInput } from "../io/input-files.ts";
 import { Progress, stderrReporter } from "../io/progress.ts";
@@ -36,6 +38,8 @@ interface Table {
   readonly machine: string;
   readonly table: string;
   readonly rows: Rows;
+  /** The state of the whole machine, which has the indexes. */
+  readonly state: MachineState;
 }
 
 interface Source {
@@ -50,10 +54,10 @@ export async function readTable(
   flags: SourceFlags,
   machine: string,
   table: string,
-): Promise<{ readonly entry: number; readonly rows: Rows }> {
+): Promise<Table & { readonly entry: number }> {
   const { entry, tables } = await readTables(flags, machine);
-  const rows = tables.find((each) => each.table === table)?.rows;
-  if (rows !== undefined) return { entry, rows };
+  const found = tables.find((each) => each.table === table);
+  if (found !== undefined) return { entry, ...found };
   throw usageError(
     `table ${JSON.stringify(table)} of machine ${machine} does not exist or is empty. Tables with rows: ${tables.map((each) => each.table).join(", ") || "none"}`,
   );
@@ -77,8 +81,9 @@ export async function readTables(
         `the log has a migration of ${machine} that only the application can run: specify --machines MODULE, an ES module that exports the \`machines\` of startNode`,
       );
     if (each instanceof StoredMachine && !(each instanceof TableReader && each.isHandWritten)) {
-      for (const [table, rows] of [...each.state.tables].sort(([a], [b]) => (a < b ? -1 : 1)))
-        if (!isHidden(table) && rows.size > 0) tables.push({ machine, table, rows });
+      const { state } = each;
+      for (const [table, rows] of [...state.tables].sort(([a], [b]) => (a < b ? -1 : 1)))
+        if (!isHidden(table) && rows.size > 0) tables.push({ machine, table, rows, state });
       continue;
     }
     const reason =
@@ -102,20 +107,14 @@ async function readBackup(flags: SourceFlags, only: string | undefined): Promise
   const { application } = await (backup === undefined ? fetchBackup(flags) : openBackup(backup));
   if (application === undefined) throw noApplication(inputName(backup ?? endpoints.join(", ")));
   const machines = new Map<string, StateMachine>();
+  const guard = new HeapGuard("tool");
   for (const name of selectMachines([...application.machines.keys()], only)) {
     const machine = new TableReader(new OracleMachine());
-    const sink = machine.stage();
+    guard.add(machine);
     const progress = new Progress(`loading ${name}`);
-    let bytes = 0;
-    for await (const chunk of application.machines.get(name)?.capture().chunks() ?? []) {
-      await sink.write(chunk);
-      bytes += chunk.length;
-      progress.update(bytes);
-    }
-    progress.end();
-    (await sink.finish()).install();
-    // The snapshot of a defined machine always has a head.
-    machine.isHandWritten ??= true;
+    await machine
+      .load(application.machines.get(name), (bytes) => progress.update(bytes))
+      .finally(() => progress.end());
     machines.set(name, machine);
   }
   return { entry: application.entry, machines };
@@ -193,31 +192,9 @@ async function createReaders(replay: Replay, only: string | undefined): Promise<
   const oracle = new OracleMachine();
   const names = selectMachines(channels, only).filter((name) => !foreign.has(name));
   const readers = names.map((name) => [name, new TableReader(oracle)]);
-  return { oracle, machines: Object.fromEntries(readers) };
+  return guardReplay({ oracle, machines: Object.fromEntries(readers) });
 }
 
 function noApplication(source: string): Error {
   return usageError(`${source} has only an oracle, and no application with tables`);
-}
-
-class TableReader extends StoredMachine {
-  /** Determined by the first chunk of a snapshot. */
-  isHandWritten: boolean | undefined;
-  /** Whether an entry changed rows by running the application's code. */
-  hasInputs = false;
-
-  protected applyInput(_: MachineState, entry: InputEntry): void {
-    this.hasInputs ||=
-      entry.type === "calls" ||
-      (entry.type === "activate" && entry.from !== 0 && entry.from !== entry.to.version);
-  }
-
-  protected checkVersion(): void {
-    // Rows are shown as they are stored, in any version.
-  }
-
-  protected override restoreChunk(state: MachineState, chunk: Uint8Array): void {
-    this.isHandWritten ??= !isReadable(() => restoreChunk(createState(), chunk));
-    if (!this.isHandWritten) super.restoreChunk(state, chunk);
-  }
 }

@@ -1,6 +1,6 @@
 /** The `tables` commands, which read an application's rows without its code. */
 import { existsSync } from "node:fs";
-import { type Command, Option } from "commander";
+import { type Command, InvalidArgumentError, Option } from "commander";
 import { usageError } from "../../base/exit-codes.ts";
 import { silentReporter } from "../../recovery/reporter.ts";
 import { formatColumns } from "../io/columns.ts";
@@ -24,8 +24,23 @@ Examples:
   tsoracle tables get ledger invoices acme 42
   tsoracle tables get ledger invoices '["acme",42]'`;
 
+const EXPORT_HELP = `
+Examples:
+  tsoracle tables export ledger invoices invoices.csv
+  tsoracle tables export ledger invoices --format plain-csv --columns key,net,tax
+  tsoracle tables export ledger invoices --index byShop --prefix acme --prefix 2027`;
+
+const FORMATS = ["jsonl", "csv", "plain-csv"] as const;
+type Format = (typeof FORMATS)[number];
+
+const OTHER_FORMAT =
+  /\.(xls[xmb]?|f?ods|numbers|tsv|tab|parquet|arrow|feather|avro|orc|sql|sqlite3?|db|duckdb|xml|html?|pdf|ya?ml|gz|gzip|tgz|bz2|xz|zst|lz4|br|zip|7z|tar)$/i;
+
 interface ExportFlags extends SourceFlags {
-  readonly format?: "jsonl" | "csv";
+  readonly format?: Format;
+  readonly columns?: readonly string[];
+  readonly index?: string;
+  readonly prefix?: readonly string[];
 }
 
 export function addTables(program: Command): void {
@@ -43,14 +58,22 @@ export function addTables(program: Command): void {
     .addHelpText("after", GET_HELP)
     .action(getRow);
   addTableCommand("export")
-    .description("write all rows of a table as JSON Lines or CSV")
+    .description("write the rows of a table as JSON Lines or CSV")
     .argument("[file]", "file to create, or - for standard output", "-")
     .addOption(
       new Option(
         "--format <format>",
-        "output format; the default is csv for a file named *.csv, and otherwise jsonl",
-      ).choices(["jsonl", "csv"]),
+        "csv is for spreadsheets, and plain-csv for databases; the default is csv for a file named *.csv, and otherwise jsonl",
+      ).choices(FORMATS),
     )
+    .option("--columns <list>", "the columns of a CSV, in order, separated by commas", addColumns)
+    .option("--index <name>", "export the rows of this index, in its order")
+    .option(
+      "--prefix <value>",
+      "only rows with this value in the index's first field; repeat it for the next fields",
+      (value: string, earlier: readonly string[] = []) => [...earlier, value],
+    )
+    .addHelpText("after", EXPORT_HELP)
     .action(exportTable);
 }
 
@@ -73,7 +96,8 @@ async function listTables(flags: SourceFlags): Promise<void> {
   const { readTables } = await import("./source.ts");
   const { entry, tables: found } = await readTables(flags);
   const tables = found.map((each) => ({
-    ...each,
+    machine: each.machine,
+    table: each.table,
     rows: each.rows.size,
     bytes: each.rows.rowBytes,
   }));
@@ -105,15 +129,50 @@ async function exportTable(
   if (file === "") throw usageError("the name of the file is empty");
   if (file !== "-" && existsSync(file))
     throw usageError(`${file} already exists and will not be overwritten`);
+  const format = chooseFormat(file, flags);
+  const { columns, index, prefix = [] } = flags;
+  if (columns !== undefined && format === "jsonl")
+    throw usageError("--columns requires --format csv or --format plain-csv");
+  if (prefix.length > 0 && index === undefined) throw usageError("--prefix requires --index NAME");
   const { readTable } = await import("./source.ts");
   const { formatCsv, formatJsonLines } = await import("./formats.ts");
-  const { entry, rows } = await readTable(flags, machine, table);
-  const { format = /\.csv$/i.test(file) ? "csv" : "jsonl" } = flags;
+  const { selectRows } = await import("./select-rows.ts");
+  const { entry, state, rows: all } = await readTable(flags, machine, table);
+  const rows =
+    index === undefined ? all : selectRows(state, { table, index, prefix }, stderrReporter);
   // Progress would overwrite rows on the same terminal.
-  const reporter = file === "-" && process.stdout.isTTY ? silentReporter : stderrReporter;
-  await writeText(file, (format === "csv" ? formatCsv : formatJsonLines)(rows, reporter));
+  const { progress } = file === "-" && process.stdout.isTTY ? silentReporter : stderrReporter;
+  const reporter = { ...stderrReporter, progress };
+  const lines =
+    format === "jsonl"
+      ? formatJsonLines(rows, reporter)
+      : formatCsv(rows, reporter, { isPlain: format === "plain-csv", columns });
+  await writeText(file, lines);
   if (file !== "-")
     await print(flags, { file, format, rows: rows.size, entry }, [
       `exported ${rows.size} rows of ${table} to ${file}, as of entry ${entry}`,
     ]);
+}
+
+/** @throws ExitError if the name of the file promises a format that an export does not have. */
+function chooseFormat(file: string, { format }: ExportFlags): Format {
+  if (OTHER_FORMAT.test(file)) {
+    throw usageError(
+      `the name ${file} promises another format, but an export is uncompressed CSV or JSON Lines: name it *.csv or *.jsonl, or pipe standard output into a program such as gzip`,
+    );
+  }
+  if (format !== undefined) return format;
+  if (/\.json$/i.test(file)) {
+    throw usageError(
+      `the name ${file} promises one JSON document, but an export has one for each row: name it *.jsonl, or specify --format jsonl`,
+    );
+  }
+  return /\.csv$/i.test(file) ? "csv" : "jsonl";
+}
+
+function addColumns(list: string, earlier: readonly string[] = []): readonly string[] {
+  const columns = [...earlier, ...list.split(",").map((name) => name.trim())];
+  if (columns.includes("") || new Set(columns).size < columns.length)
+    throw new InvalidArgumentError("List each column once, as in key,net,tax.");
+  return columns;
 }

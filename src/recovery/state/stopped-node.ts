@@ -52,6 +52,8 @@ export interface ReplayMachines {
   readonly oracle: OracleMachine;
   /** The application's machines, which allocate their numbers from `oracle`. */
   readonly machines: Readonly<Record<string, StateMachine>>;
+  /** Called after each entry. It throws if the machines have outgrown the heap. */
+  readonly checkMemory?: () => void;
 }
 
 export function describeContents({ sequenceCount, leaseCount, highWater }: OracleTables): string {
@@ -204,6 +206,7 @@ export async function readStoppedState(
     if (kind !== "app") return;
     checkCertain(entry);
     machine.apply(payload, { slot: at, epoch: epochOf(origin), earlier: [] });
+    instances?.checkMemory?.();
   }).catch((error: unknown) => {
     // The envelope reports every exception of a machine as a bug, including a malformed entry.
     const isWrapped = error instanceof InvariantViolation && error.cause instanceof OracleError;

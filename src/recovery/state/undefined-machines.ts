@@ -61,9 +61,15 @@ export class UndefinedMachines implements AbsentMachines {
   }
 }
 
-/** Discards the rows of a snapshot, so that a tool does not need the application's memory. */
+/** Discards all rows, so that a tool does not need the application's memory. */
 class RowlessMachine extends StoredMachine {
   hasInputs = false;
+
+  override apply(bytes: Uint8Array, at: AppliedAt): Uint8Array {
+    const result = super.apply(bytes, at);
+    this.state.tables.clear();
+    return result;
+  }
 
   protected applyInput(_: MachineState, { type }: InputEntry): void {
     this.hasInputs ||= type === "calls";

@@ -128,7 +128,8 @@ test("import restores all machines, and invalid requests change nothing", async 
   writeFileSync(path("cut"), readFileSync(file).subarray(0, -1));
   const refused: [object, string][] = [
     [{}, "TSO_INVALID_OPTION"],
-    [{ skip: 0 }, "TSO_INVALID_OPTION"],
+    [{ skip: -1 }, "TSO_INVALID_OPTION"],
+    [{ skip: 2n ** 53n }, "TSO_INVALID_OPTION"],
     [{ skip: 1, sequence: {} }, "TSO_INVALID_OPTION"],
     [{ sequences: { invoices: 5 } }, "TSO_INVALID_OPTION"],
     [{ sequences: new Map([["invoices", 5n]]) }, "TSO_INVALID_OPTION"],

@@ -119,7 +119,7 @@ describe("wrong input changes nothing", () => {
       ["--skip", "5", "--nothing-is-missing"],
       /--nothing-is-missing cannot be combined with/,
     ],
-    ["no number", ["--skip", "0"], /"0" is not a whole number from 1/],
+    ["no number", ["--skip", ""], /"" is not a whole number from 0/],
     [
       "a time for a timestamp",
       ["--skip", "1", "--above", "1766536659000"],

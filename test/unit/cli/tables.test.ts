@@ -2,9 +2,14 @@ import { parse } from "csv-parse/sync";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { findRow } from "../../../src/cli/tables/find-row.ts";
-import { formatCsv, formatValue } from "../../../src/cli/tables/formats.ts";
+import { type CsvOptions, formatCsv, formatValue } from "../../../src/cli/tables/formats.ts";
+import { selectRows } from "../../../src/cli/tables/select-rows.ts";
+import { createMarker, type StoredIndex } from "../../../src/machine/catalog.ts";
+import { toIndexSpec } from "../../../src/machine/index-view.ts";
+import { writeIndexed } from "../../../src/machine/indexes.ts";
 import type { Key } from "../../../src/machine/keys.ts";
 import { Rows, toStoredRow } from "../../../src/machine/rows.ts";
+import { createState, openRows } from "../../../src/machine/state.ts";
 import { encodeValue } from "../../../src/machine/values.ts";
 import { silentReporter } from "../../../src/recovery/reporter.ts";
 import { property } from "../../support/property.ts";
@@ -61,7 +66,8 @@ property(
   fc.property(texts, texts, texts, (key, name, text) => {
     const csv = toCsv([key, { [name]: text }]);
     const cells: string[] = parse(csv, { bom: true }).flat();
-    for (const cell of [...cells, ...csv.split(/[;\t\r\n]/)])
+    const pieces = csv.replace(/^"-1+",/m, "").split(/[;\t\r\n]/);
+    for (const cell of [...cells.filter((each) => !/^-1+$/.test(each)), ...pieces])
       expect(cell).not.toMatch(/^[\s"]*[-=+@＝]/);
     const strip = (cell: string): string => cell.replaceAll("'", "");
     expect(cells.map(strip)).toEqual(["key", name, key, text].map(strip));
@@ -85,6 +91,83 @@ test("CSV has a column for every field, and keeps long numbers and non-ASCII tex
     ',"a",4,,,,"1970-01-01T00:00:00.000Z"',
     "",
   ]);
+});
+
+test("a negative amount stays a number, unless a spreadsheet would alter or run it", () => {
+  const readCell = (text: string) => parse(toCsv([1, text]), { bom: true })[1]?.[1];
+  for (const text of ["-40.00", "-1", "-0.5", "-.5"]) expect(readCell(text)).toBe(text);
+  for (const text of ["-1+1", "-A1", "-", "--1", "-1e5", "-007", "-1234567890123456"])
+    expect(readCell(text)).toBe(`'${text}`);
+});
+
+function exportCsv(rows: readonly object[], options?: CsvOptions) {
+  const notes: string[] = [];
+  const reporter = { ...silentReporter, note: (text: string) => void notes.push(text) };
+  const lines = [...formatCsv(createRows([...rows.entries()]), reporter, options)];
+  return { header: lines[0], lines, notes };
+}
+
+property(
+  "without a warning, the order of the columns does not depend on the order of the rows",
+  fc.property(fc.array(fc.shuffledSubarray(["a", "b", "c"]), { maxLength: 4 }), (lists) => {
+    const rows = lists.map((names) => Object.fromEntries(names.map((name) => [name, 0])));
+    const { header, notes } = exportCsv(rows);
+    if (notes.length === 0) expect(exportCsv(rows.toReversed()).header).toBe(header);
+  }),
+  { runs: 500 },
+);
+
+test("listed columns keep their order and number, whatever the rows are", () => {
+  const rows = [
+    { net: 1, tax: 2 },
+    { tax: 4, net: 3 },
+  ];
+  expect(exportCsv(rows).notes).toEqual([expect.stringContaining("--columns")]);
+  expect(exportCsv([{ net: 1, tax: 2 }, { net: 3 }]).notes).toEqual([]);
+  expect(exportCsv(rows, { isPlain: true, columns: ["tax", "net"] })).toMatchObject({
+    lines: ['"tax","net"\n', "2,1\n", "4,3\n"],
+    notes: [],
+  });
+  expect(exportCsv(rows.slice(1), { isPlain: true, columns: ["net", "tip"] })).toMatchObject({
+    lines: ['"net","tip"\n', "3,\n"],
+    notes: [expect.stringContaining("tip")],
+  });
+});
+
+const INDEX = toIndexSpec("t", "by", ["value"]);
+
+function select(values: unknown[], prefix: string[], indexes: StoredIndex[] = [INDEX]) {
+  const state = { ...createState(), catalog: { indexes } };
+  for (const [key, value] of values.entries()) {
+    const row = toStoredRow(encodeValue("a row", { value }));
+    writeIndexed((name) => openRows(state, name), indexes, { table: "t", key, row });
+  }
+  const rows = selectRows(state, { table: "t", index: "by", prefix }, silentReporter);
+  return [...rows.entries()].map(([key]) => values[Number(key)]);
+}
+
+test("a prefix is read as the type of the indexed value, and must select a row", () => {
+  const cases: [string, unknown][] = [
+    ["2025", 2025],
+    ["-1.50", -1.5],
+    ["007x", "007x"],
+    ["true", true],
+    ["1", 1],
+    ["9007199254740993", 2n ** 53n + 1n],
+    ["9007199254740992", 2 ** 53],
+    ["1970-01-01T01:00+01:00", new Date(0)],
+  ];
+  const values = cases.map(([, value]) => value);
+  for (const [word, value] of cases) expect(select(values, [word])).toEqual([value]);
+  for (const word of ["", "0", "007", "false", "1970-01-01"])
+    expect(() => select(values, [word])).toThrow("no row matches");
+  expect(() => select([null], [])).toThrow("null or missing");
+});
+
+test("an index that may lack rows is refused", () => {
+  expect(() => select([1], [], [{ ...INDEX, build: {} }])).toThrow("not built");
+  expect(() => select([1], [], [createMarker(INDEX, "a duplicate")])).toThrow("a duplicate");
+  expect(() => select([1], [], [INDEX, toIndexSpec("t", "by", ["x"])])).toThrow("two definitions");
 });
 
 test("CSV refuses more columns than a sheet has", () => {

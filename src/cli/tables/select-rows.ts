@@ -1,0 +1,99 @@
+/** Selects rows through an index, by values from the command line, which are always text. */
+import { types } from "node:util";
+import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
+import { invariant } from "../../base/invariant.ts";
+import { findProblem, type IndexSpec, listSpecs } from "../../machine/catalog.ts";
+import { decodeRow, keyOfEntry } from "../../machine/indexes.ts";
+import type { Position } from "../../machine/keys.ts";
+import { type MachineState, openRows } from "../../machine/state.ts";
+import type { Reporter } from "../../recovery/reporter.ts";
+import { quoteForShell } from "../io/print.ts";
+import type { Selection } from "./formats.ts";
+
+export interface IndexQuery {
+  readonly table: string;
+  readonly index: string;
+  /** The values of the index's first fields. */
+  readonly prefix: readonly string[];
+}
+
+/** A day alone would select only the rows of its midnight, and a local time depends on the host. */
+const INSTANT = /T.*(Z|[-+]\d\d:\d\d)$/;
+
+/** @throws ExitError if the index is unusable, or no row is selected. */
+export function selectRows(state: MachineState, query: IndexQuery, reporter: Reporter): Selection {
+  const { table, prefix } = query;
+  const { id, name, fields } = findIndex(state, query);
+  if (prefix.length > fields.length) {
+    throw usageError(
+      `--prefix has ${prefix.length} values, but index ${name} has only the fields ${fields.join(", ")}`,
+    );
+  }
+  const rows = openRows(state, table);
+  const entries = openRows(state, id);
+  const readRow = (key: Position): string => {
+    const row = rows.get(key);
+    invariant(row !== undefined, "each entry of an index has a row");
+    return row;
+  };
+  // An entry has dates and booleans as numbers, so only the row shows the type of a value.
+  const readValues = (key: Position): unknown[] => {
+    const row = Object(decodeRow(readRow(key)));
+    return fields.slice(0, prefix.length).map((field) => row[field]);
+  };
+  const unindexed = `${rows.size - entries.size} of the ${rows.size} rows of ${table} are not in index ${name}, because ${fields.join(" or ")} is null or missing`;
+  const [first] = entries.entries();
+  if (first === undefined) throw new ExitError(EXIT.failed, unindexed);
+  const keys: Position[] = [];
+  for (const [entry] of entries.entries()) {
+    const key = keyOfEntry(entry);
+    const values = readValues(key);
+    if (prefix.every((word, at) => isValueOf(word, values[at]))) keys.push(key);
+  }
+  if (keys.length === 0) {
+    throw new ExitError(
+      EXIT.failed,
+      `no row matches ${formatPrefix(prefix)} in index ${name} (${fields.join(", ")}). Its first row has ${formatPrefix(readValues(keyOfEntry(first[0])))}`,
+    );
+  }
+  if (entries.size < rows.size) reporter.note(`warning: ${unindexed}. They are not exported`);
+  return {
+    size: keys.length,
+    *entries() {
+      for (const key of keys) yield [key, readRow(key)];
+    },
+  };
+}
+
+function findIndex({ catalog: { indexes } }: MachineState, query: IndexQuery): IndexSpec {
+  const { table, index: name } = query;
+  const all = listSpecs(indexes).filter((each) => each.table === table);
+  const [index, other] = all.filter((each) => each.name === name);
+  if (index === undefined) {
+    throw usageError(
+      `table ${table} has no index ${JSON.stringify(name)}. Indexes: ${all.map((each) => each.name).join(", ") || "none"}`,
+    );
+  }
+  const refuse = (reason: string): Error =>
+    new ExitError(EXIT.failed, `index ${name} of table ${table} ${reason}`);
+  if (other !== undefined) throw refuse("has two definitions: export after the rollout has ended");
+  const problem = findProblem(indexes, index.id);
+  if (problem !== undefined) throw refuse(`could not be built: ${problem}`);
+  if (!indexes.some(({ id, build }) => id === index.id && build === undefined))
+    throw refuse("is not built yet: export a later state, or omit --index");
+  return index;
+}
+
+function isValueOf(word: string, value: unknown): boolean {
+  if (types.isDate(value)) return INSTANT.test(word) && Date.parse(word) === value.getTime();
+  if (typeof value !== "number" && typeof value !== "bigint") return word === String(value);
+  // Integers are not rounded, so a long one never selects its neighbour.
+  const digits = /^(-?\d+)(\.0+)?$/.exec(word)?.[1];
+  if (digits === undefined) return word.trim() !== "" && Number(word) === value;
+  return Number.isInteger(Number(value)) && BigInt(digits) === BigInt(value);
+}
+
+function formatPrefix(values: readonly unknown[]): string {
+  const words = values.map((value) => (types.isDate(value) ? value.toISOString() : String(value)));
+  return words.map((word) => `--prefix ${quoteForShell(word)}`).join(" ");
+}

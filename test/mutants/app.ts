@@ -465,8 +465,8 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "feed: an old cursor skips to the oldest item",
     DATA,
     "machine/feed.ts",
-    "const oldest = toCursor(rows.entries());",
-    "const oldest = toCursor(rows.entries()); if (after.position < oldest.position) return readItem(rows, oldest);",
+    "const oldest = findOldest(rows);",
+    "const oldest = findOldest(rows); if (after.position < oldest.position) return readItem(rows, oldest);",
   ),
   mutant(
     "async context: the context of the import is kept",

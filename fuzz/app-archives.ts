@@ -56,7 +56,7 @@ async function checkSegment(bytes: Uint8Array): Promise<void> {
   await disk.makeDirectory("/archive/m");
   await (await disk.create(`/archive/m/${formatSegmentName(1, after)}`)).write(bytes, 0);
   const backup = { tables: new OracleTables(), application };
-  const restored = await applyArchive("/archive", backup, disk).catch((error: unknown) => {
+  const restored = await applyArchive("/archive", { backup, disk }).catch((error: unknown) => {
     if (error instanceof OracleError && error.code === "TSO_WRONG_FORMAT") return undefined;
     throw error;
   });

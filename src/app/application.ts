@@ -7,11 +7,14 @@ import type { Logger } from "../base/logger.ts";
 import { VERSION } from "../base/version.ts";
 import { OracleClient } from "../client/oracle-client.ts";
 import { runDetached } from "../context.ts";
+import type { ReplacingDisk } from "../disk/disk.ts";
 import type { PaxosNode } from "../paxos/node/node.ts";
 import type { Serving } from "../server/requests/serving.ts";
 import { nodeMethods } from "../server/rpc/node-service.ts";
 import { tsoMethods } from "../server/rpc/tso-service.ts";
 import type { Timers } from "../timers.ts";
+import { Archives, chooseRetention } from "./archive/archives.ts";
+import type { NodeArchiveOptions } from "./archive/keeper.ts";
 import { describeCatalog } from "./catalog-status.ts";
 import { HostedMachine, type HostParts } from "./hosted-machine.ts";
 import type { DefinedMachine } from "./machine.ts";
@@ -24,6 +27,8 @@ import { Reads } from "./reads.ts";
 export interface ApplicationParts
   extends Pick<HostParts, "replication" | "partSizes" | "memory" | "clock"> {
   readonly machines: readonly DefinedMachine[];
+  readonly archive: NodeArchiveOptions | undefined;
+  readonly archiveDisk: ReplacingDisk;
   readonly log: PaxosNode;
   readonly serving: Serving;
   readonly timers: Timers;
@@ -49,6 +54,7 @@ export class Application {
   readonly machines: ReadonlyMap<string, HostedMachine>;
   readonly reads: Reads;
   readonly memory: Memory;
+  readonly archives: Archives;
   readonly oracle: OracleClient;
   readonly #parts: ApplicationParts;
   readonly #members: Members;
@@ -80,7 +86,8 @@ export class Application {
     const world = { transport: this.#link, timers, random };
     this.oracle = OracleClient.overLink({ deadlineMs, logger }, world);
     const { reads, oracle } = this;
-    const shared = { ...parts, members, reads, oracle, stopped: this.#stopped.signal };
+    const holdsCalls = () => this.#startup === "replaying" || this.archives.holdsCalls;
+    const shared = { ...parts, members, reads, oracle, holdsCalls, stopped: this.#stopped.signal };
     this.machines = new Map(
       parts.machines.map((machine) => {
         machine.watchChanges(() => this.#onChange());
@@ -88,6 +95,13 @@ export class Application {
         return [machine.name, new HostedMachine(machine, { ...shared, session })];
       }),
     );
+    const onChange = () => this.#onChange();
+    this.archives = new Archives(parts.archive, {
+      ...parts,
+      disk: parts.archiveDisk,
+      reads,
+      onChange,
+    });
     this.#sendProfile();
     this.#stopUpkeep = timers.every(UPKEEP_MS, () => this.#runUpkeep());
     this.#followLeader().catch(onFault);
@@ -141,6 +155,7 @@ export class Application {
     this.#stopped.abort();
     this.#stopUpkeep();
     this.stopConsumers(reason);
+    this.archives.stop();
     for (const { calls } of this.machines.values()) calls.fail(reason);
     this.reads.fail(reason);
   }
@@ -260,16 +275,16 @@ export class Application {
   }
 
   #sendProfile(): void {
-    const declared = this.#parts.machines.flatMap(({ name: machine, definition }) =>
-      definition.versions
-        .filter(({ indexes, feed }) => indexes.length > 0 || feed !== undefined)
-        .map(({ version, indexes, feed }) => ({
-          machine,
-          version,
-          indexes,
-          retentionBytes: feed?.retentionBytes ?? 0,
-        })),
-    );
+    const { machines, archive } = this.#parts;
+    const { maxStateBytes } = this.memory.own;
+    const forArchive = archive === undefined ? 0 : chooseRetention(maxStateBytes, machines.length);
+    const declared = machines
+      .flatMap(({ name: machine, definition }) =>
+        definition.versions.map(({ version, indexes, feed }) => {
+          return { machine, version, indexes, retentionBytes: feed?.retentionBytes ?? forArchive };
+        }),
+      )
+      .filter(({ indexes, retentionBytes }) => indexes.length > 0 || retentionBytes > 0);
     this.#members.broadcast({ type: "profile", ...this.memory.own, declared });
   }
 

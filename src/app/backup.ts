@@ -4,13 +4,16 @@ import { kindOf } from "../base/encoding/bytes.ts";
 import { U64_MAX } from "../base/encoding/u64.ts";
 import { invalidOption, OracleError } from "../base/errors.ts";
 import { EXIT, ExitError } from "../base/exit-codes.ts";
+import { invariant } from "../base/invariant.ts";
 import { integerOption } from "../base/options.ts";
 import type { CallLimits } from "../client/limits.ts";
 import { DAY_MS, HOUR_MS } from "../format.ts";
 import { LIMIT_RANGES } from "../oracle/rules/limits.ts";
 import type { PaxosNode } from "../paxos/node/node.ts";
 import type { GrantedSince } from "../recovery/plan.ts";
+import type { ApplicationBackup } from "../recovery/restore-application.ts";
 import type { OptionNames } from "../unknown-options.ts";
+import { parsePoint } from "./archive/points.ts";
 
 /** The result of `node.backup`. */
 export interface BackupResult {
@@ -26,13 +29,19 @@ export interface BackupResult {
 
 /** The options of {@link restoreBackup}. At least one of `sequences` and `skip` is required. */
 export interface RestoreOptions {
-  /** A file from `node.backup` or `tsoracle backup`. */
-  readonly file: string;
+  /** A file from `node.backup` or `tsoracle backup`. The archive of the option `archive` needs none. */
+  readonly file?: string | undefined;
   /**
-   * A directory from `node.archive`, whose commands are applied on top of the backup. It can lag, so
-   * `sequences` or `skip` is still required, and `skip` counts from its end.
+   * The directory of the option `archive` or of `node.archive`, whose commands are applied on top of
+   * a backup. It can lag, so `sequences` or `skip` is still required, and `skip` counts from its end.
    */
   readonly archive?: string | undefined;
+  /**
+   * Where all machines stop in the archive: a time, which needs a zone if it is a string, or the
+   * cursor of the first change to leave out. Later numbers in the archive are not issued again.
+   * @defaultValue the end of the archive
+   */
+  readonly until?: Date | string;
   /** The data directory to create. If it exists, it must be empty. */
   readonly directory: string;
   /**
@@ -112,10 +121,31 @@ async function openBackup(log: PaxosNode, limits: CallLimits): Promise<AsyncIter
  */
 export async function restoreBackup(options: RestoreOptions): Promise<RestoreResult> {
   const since = resolveRestoreOptions(options);
-  const { file, directory, archive } = options;
-  const { StateFileReader } = await import("../recovery/backup-file.ts");
   const { restoreApplication } = await import("../recovery/restore-application.ts");
   const { buildRestoreReport } = await import("../recovery/report.ts");
+  const latest = await readLatest(options);
+  const { tables, application } = latest;
+  const restored = await restoreApplication(options.directory, latest, since).catch(rethrowForApi);
+  return {
+    machines: [...application.machines.keys()],
+    sequences: Object.fromEntries([...tables.sequences()].map(([key, { next }]) => [key, next])),
+    report: buildRestoreReport(restored, "the backup").lines,
+  };
+}
+
+async function readLatest({ file, archive, until }: RestoreOptions): Promise<ApplicationBackup> {
+  const point = until === undefined ? undefined : parsePoint("until", until);
+  const backup = file === undefined ? undefined : await readBackupFile(file);
+  if (archive !== undefined) {
+    const { applyArchive } = await import("./archive/replay.ts");
+    return applyArchive(archive, { backup, until: point });
+  }
+  invariant(backup !== undefined, "a restore without an archive has a file");
+  return backup;
+}
+
+async function readBackupFile(file: string) {
+  const { StateFileReader } = await import("../recovery/backup-file.ts");
   const { streamFile } = await import("../recovery/backup-sections.ts");
   // A pipe can be read only once. If the file is missing, reading it reports the error.
   const found = await stat(file).catch(() => undefined);
@@ -124,21 +154,12 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
     path: found?.isFile() ? file : undefined,
   });
   for await (const bytes of streamFile(file)) reader.push(bytes);
-  const { tables, application } = reader.finish();
-  if (application === undefined)
-    throw new OracleError(
-      "TSO_WRONG_FORMAT",
-      `${file} contains only an oracle, and no machines: restore it with \`tsoracle import\``,
-    );
-  const { applyArchive } = await import("./archive/replay.ts");
-  const stored = { tables, application };
-  const latest = archive === undefined ? stored : await applyArchive(archive, stored);
-  const restored = await restoreApplication(directory, latest, since).catch(rethrowForApi);
-  return {
-    machines: [...application.machines.keys()],
-    sequences: Object.fromEntries([...tables.sequences()].map(([key, { next }]) => [key, next])),
-    report: buildRestoreReport(restored, "the backup").lines,
-  };
+  const { head, tables, application } = reader.finish();
+  if (application !== undefined) return { tables, application, exportedAtMs: head.exportedAtMs };
+  throw new OracleError(
+    "TSO_WRONG_FORMAT",
+    `${file} contains only an oracle, and no machines: restore it with \`tsoracle import\``,
+  );
 }
 
 const KEY_BYTES_MAX = LIMIT_RANGES.maxKeyBytes.through;
@@ -146,6 +167,7 @@ const KEY_BYTES_MAX = LIMIT_RANGES.maxKeyBytes.through;
 const NAMES: OptionNames<RestoreOptions> = {
   file: true,
   archive: true,
+  until: true,
   directory: true,
   sequences: true,
   skip: true,
@@ -166,10 +188,18 @@ function resolveRestoreOptions(options: RestoreOptions): GrantedSince {
     throw invalidOption(
       `restoreBackup has no option ${unknown}. It has ${Object.keys(NAMES).join(", ")}`,
     );
-  const optional = options?.archive === undefined ? [] : (["archive"] as const);
-  for (const name of ["file", "directory", ...optional] as const)
-    if (typeof options?.[name] !== "string" || options[name] === "")
-      throw invalidOption(`${name} is ${kindOf(options?.[name])}, but must be a path`);
+  const source = options?.archive === undefined ? "file" : "archive";
+  for (const name of [source, "directory", "file"] as const) {
+    const path = options?.[name];
+    if (name === "file" && source === "archive" && path === undefined) continue;
+    if (typeof path === "string" && path !== "") continue;
+    throw invalidOption(`${name} is ${kindOf(path)}, but must be a path`);
+  }
+  if (options.until !== undefined && source === "file") {
+    throw invalidOption("until needs archive, because a backup alone has only one point in time");
+  }
+  // An unset variable would restore the very mistake that the caller wants to leave out.
+  if (Object.hasOwn(options, "until") && source === "archive") parsePoint("until", options.until);
   const { sequences, skip, above, leaseTtlCeilingMs = 300_000, windowAheadMs = 3_000 } = options;
   if (sequences === undefined && skip === undefined)
     throw invalidOption(

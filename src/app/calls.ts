@@ -114,6 +114,8 @@ export class Calls {
   /** Settles the calls that this node has applied, or found in a snapshot. */
   collect(): void {
     const { machine, session: own, timers, toError, isMember, onFault } = this.#parts;
+    // Whatever kept the calls from being sent may have ended.
+    if (this.#sent === 0 && this.size > 0) this.#schedule();
     const session = machine.state.sessions.get(own.disk);
     if (session === undefined || session.id.boot < own.boot) return;
     if (session.id.nonce !== own.nonce)

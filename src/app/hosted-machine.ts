@@ -73,6 +73,8 @@ export interface HostParts
   readonly members: Members;
   readonly serving: Serving;
   readonly session: SessionId;
+  /** Whether calls must wait, as they do until this release has been checked against the state. */
+  readonly holdsCalls: () => boolean;
   readonly replication: Replication | undefined;
   readonly partSizes: PartSizes;
   readonly memory: Memory;
@@ -117,8 +119,7 @@ export class HostedMachine {
       ...parts,
       machine,
       send: (offer) => {
-        // Until the state is current, it is not known whether this release may run on it.
-        if (machine.replay.isReplaying) return false;
+        if (parts.holdsCalls()) return false;
         if (members.isRetiredByLeader(name)) return false;
         if (isDropped("app/before-forward")) return true;
         return members.sendToLeader({ ...offer, type: this.switchover.offerType, machine: name });

@@ -74,6 +74,7 @@ export type { PeerTls } from "../paxos/transport/peer-certificate.ts";
 export type { AccessFile, AccessRules, AccessUser } from "../server/access/rules.ts";
 export type { ListenOptions, OracleServer } from "../server/server.ts";
 export type { OracleServerOptions } from "../server/shared/options.ts";
+export type { ArchiveStatus, NodeArchiveOptions } from "./archive/keeper.ts";
 export type { ArchiveOptions } from "./archive/writer.ts";
 export {
   type BackupResult,

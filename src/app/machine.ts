@@ -75,15 +75,26 @@ export class DefinedMachine extends StoredMachine {
 
   /** @throws OracleError TSO_INVALID_ARGUMENT, or TSO_NOT_ACTIVE, which may be a `NotReady` */
   openFeed(): { readonly rows: Rows; readonly seed: number } {
-    const [rows, { feed }] = [this.state.tables.get(FEED_TABLE), this.state.catalog];
     this.checkFeedDeclared();
-    if (rows !== undefined && feed !== undefined) return { rows, seed: feed.seed };
-    if (this.hasInputs) throw new OracleError("TSO_NOT_ACTIVE", NEEDS_EFFECTS);
-    if (this.activeDefinition.feed === undefined)
+    const isAbsent = this.state.catalog.feed === undefined && !this.hasInputs;
+    if (isAbsent && this.activeDefinition.feed === undefined) {
       throw new OracleError(
         "TSO_NOT_ACTIVE",
         `the feed of machine ${this.name} ${this.#describeVersions()}`,
       );
+    }
+    return this.openStoredFeed();
+  }
+
+  /**
+   * Opens the feed whether a release declares it or an archive has asked for it.
+   * @throws OracleError TSO_NOT_ACTIVE, which may be a `NotReady`
+   */
+  openStoredFeed(): { readonly rows: Rows; readonly seed: number } {
+    const rows = this.state.tables.get(FEED_TABLE);
+    const { feed } = this.state.catalog;
+    if (rows !== undefined && feed !== undefined) return { rows, seed: feed.seed };
+    if (this.hasInputs) throw new OracleError("TSO_NOT_ACTIVE", NEEDS_EFFECTS);
     throw new NotReady(
       `the leader has not added the feed of machine ${this.name} yet. If this persists, see status().problems`,
     );

@@ -8,7 +8,6 @@ import { type Channel, channel } from "../channels/channel.ts";
 import { CALL_OPTIONS, type CallLimits, type CallOptions, callLimits } from "../client/limits.ts";
 import type { OracleClient } from "../client/oracle-client.ts";
 import { runDetached } from "../context.ts";
-import { nodeDisk } from "../disk/node-disk.ts";
 import type { InputOf, Machine, ReadonlyState } from "../machine/definition.ts";
 import type { Scope } from "../machine/scope.ts";
 import { checkSynchronous } from "../machine/transaction.ts";
@@ -18,7 +17,8 @@ import type { NodeStatus } from "../paxos/node/status.ts";
 import type { OracleServer } from "../server/server.ts";
 import { realTimers } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
-import { type ArchiveOptions, writeArchive } from "./archive/writer.ts";
+import type { ArchiveStatus } from "./archive/keeper.ts";
+import type { ArchiveOptions } from "./archive/writer.ts";
 import { BACKUP_LIMITS, type BackupResult, writeBackup } from "./backup.ts";
 import {
   type Change,
@@ -78,6 +78,8 @@ export type MachineViews<M extends Machines> = {
 export interface AppNodeStatus extends NodeStatus {
   readonly machines: readonly MachineStatus[];
   readonly memory: MemoryStatus;
+  /** Undefined without the option `archive`. */
+  readonly archive?: ArchiveStatus | undefined;
 }
 
 /** A node moves only downwards in this list. `error` is what it refuses work with. */
@@ -136,8 +138,6 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   readonly #world: World;
   readonly #defaults: CallLimits;
   readonly #done = withResolvers<void>();
-  readonly #archivers = new Set<Promise<void>>();
-  readonly #stopArchivers = new AbortController();
   /** Settles when the ports and the storage have been closed. */
   readonly #released = withResolvers<void>();
   #phase: Phase = { status: "running" };
@@ -315,18 +315,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
         `the option directory is ${kindOf(options?.directory)}, but must be a path`,
       );
     warnOfUnknownOptions("archive", options, { directory: true, signal: true });
-    const { logger, deadlineMs } = this.#options;
-    const { signal } = this.#stopArchivers;
-    const running = writeArchive(options.directory, {
-      machine: this.#findDefined(machine),
-      reads: this.parts.application.reads,
-      disk: this.#world.storage?.disk ?? nodeDisk,
-      signal: AbortSignal.any([signal, options.signal ?? signal]),
-      logger,
-      deadlineMs,
-    });
-    this.#archivers.add(running);
-    await running.finally(() => this.#archivers.delete(running));
+    await this.parts.application.archives.archive(this.#findDefined(machine), options);
   }
 
   /** Returns the state of the log and of the defined machines. The call is cheap. */
@@ -525,8 +514,9 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
       Promise.race([this.oracle.close(), this.done.catch(() => undefined)]),
       poll(() => this.parts.application.settle(), CLOSING_MS),
     ]);
-    this.#stopArchivers.abort();
-    await poll(() => this.#archivers.size === 0, CLOSING_MS);
+    const { archives } = this.parts.application;
+    archives.finish();
+    await poll(() => archives.isIdle, CLOSING_MS);
     const resign = () => Promise.race([handOver(this.log, this.#options.logger), wait(CLOSING_MS)]);
     await resign();
     const deadlineMs = Math.floor(snapshotUntil - timers.now());

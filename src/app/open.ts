@@ -2,9 +2,12 @@
 
 import { invalidOption, OracleError } from "../base/errors.ts";
 import type { NodeId } from "../base/ids.ts";
+import type { Logger } from "../base/logger.ts";
 import { INIT_WARNING } from "../base/option-names.ts";
 import type { Prng } from "../base/prng.ts";
 import { channel } from "../channels/channel.ts";
+import type { ReplacingDisk } from "../disk/disk.ts";
+import { nodeDisk } from "../disk/node-disk.ts";
 import { envelopeWithAdvice } from "../envelope/envelope.ts";
 import type { StateMachine } from "../log.ts";
 import { Definition } from "../machine/definition.ts";
@@ -42,6 +45,7 @@ export interface World {
   readonly timers: Timers;
   readonly random?: Prng;
   readonly storage?: Pick<WalOptions, "disk" | "segmentBytes">;
+  readonly archiveDisk?: ReplacingDisk;
   readonly transport?: OpenTransport;
   readonly partBytes?: number | undefined;
   readonly diskRoom?: PaxosNodeOptions["diskRoom"];
@@ -96,6 +100,7 @@ export async function openParts(
     defined.some(({ definition }) => definition.indexes.length > 0 || definition.feed !== undefined)
   )
     throw invalidOption(NEEDS_EFFECTS);
+  if (options.archive !== undefined) warnOfUnarchived(instances.machines, logger);
   const memory = new Memory([...defined, ...Object.values(retired)], options.maxStateBytes, logger);
   let application: Application | undefined;
   const host = {
@@ -146,6 +151,8 @@ export async function openParts(
     application = new Application({
       ...{ log, timers, deadlineMs, logger, onFault },
       machines: defined,
+      archive: options.archive,
+      archiveDisk: world.archiveDisk ?? nodeDisk,
       memory,
       clock: oracle.clock ?? timers.wall,
       replication: options.replication,
@@ -170,8 +177,15 @@ export function readStatus(log: PaxosNode, application: Application | undefined,
     ...status.problems,
     ...machines.flatMap((each) => each.problems),
     memory.problem ?? [],
+    application?.archives.problems ?? [],
   ].flat();
-  return { ...status, problems, machines, memory: memory.status() };
+  return {
+    ...status,
+    problems,
+    machines,
+    memory: memory.status(),
+    archive: application?.archives.status(),
+  };
 }
 
 async function openMonitoring({
@@ -247,6 +261,16 @@ function createTransport(storage: LogStorage, options: ResolvedOptions): OpenTra
   if (options.access !== undefined && options.peerTls === undefined)
     warnOfUnprotectedPeers(options.logger, "set peerTls");
   return grpcTransport({ listen, tls: options.peerTls, implementation: options.peerTransport });
+}
+
+function warnOfUnarchived(machines: Instances["machines"], logger: Logger): void {
+  for (const [machine, each] of Object.entries(machines)) {
+    if (each instanceof DefinedMachine) continue;
+    logger.warn(
+      { event: "archive-incomplete", machine },
+      `machine ${machine} is hand-written, so the archive has it only as of each base backup`,
+    );
+  }
 }
 
 function encodeRelease(machines: readonly DefinedMachine[]): Uint8Array {

@@ -1,5 +1,7 @@
 /** The options of `startNode`, with their defaults and validation. */
 
+import { resolve, sep } from "node:path";
+import { inspect } from "node:util";
 import { kindOf } from "../base/encoding/bytes.ts";
 import { invalidOption } from "../base/errors.ts";
 import { type LogFields, type Logger, silentLogger } from "../base/logger.ts";
@@ -19,6 +21,7 @@ import { type AccessFile, AccessRules } from "../server/access/rules.ts";
 import type { ListenOptions } from "../server/server.ts";
 import type { OracleServerOptions } from "../server/shared/options.ts";
 import type { OptionNames } from "../unknown-options.ts";
+import type { NodeArchiveOptions } from "./archive/keeper.ts";
 
 /** An application's machines, by name. A name has 1 to 32 characters of a-z, 0-9 and -. */
 export type Machines = Readonly<Record<string, Machine | StateMachine>>;
@@ -90,6 +93,11 @@ export interface NodeOptions<M extends Machines = Machines> {
    * @defaultValue every caller may do everything
    */
   readonly access?: AccessFile | AccessRules | undefined;
+  /**
+   * Keeps base backups and all later changes in a directory, for `restoreBackup` and `node.revert`.
+   * A failure never stops commands: the node reports it in `status()`, and repairs the archive.
+   */
+  readonly archive?: NodeArchiveOptions | undefined;
   /** Opens an HTTP port with metrics, health checks and the status page. */
   readonly monitoring?: PortOptions | undefined;
   /** The time limit of a call or a read, in ms (1 to 3600000). @defaultValue 10000 */
@@ -143,6 +151,7 @@ const NAMES: OptionNames<NodeOptions> = {
   allowInsecurePeer: true,
   oracle: true,
   access: true,
+  archive: true,
   monitoring: true,
   deadlineMs: true,
   electionTimeoutMs: true,
@@ -168,6 +177,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   if ("oracle" in machines) throw invalidOption('the machine name "oracle" is reserved');
   checkCopies(machines);
   checkRetired(options);
+  checkArchive(options);
   // An environment variable such as INIT=false would otherwise count as true.
   if (init !== undefined && typeof init !== "boolean")
     throw invalidOption(`init is ${kindOf(init)}, but must be true or false`);
@@ -206,6 +216,29 @@ function checkCopies(machines: Machines): void {
     if ("apply" in machine) continue;
     throw invalidOption(
       `machine ${name} comes from defineMachine of another copy of tsoracle, such as a second installation or bundle. Import defineMachine and startNode from the same copy`,
+    );
+  }
+}
+
+function checkArchive({ archive, directory, replication }: NodeOptions): void {
+  if (archive === undefined) return;
+  const { directory: given, keepDays = 1, ...others } = Object(archive);
+  if (typeof given !== "string" || given === "" || Object.keys(others).length > 0) {
+    throw invalidOption(
+      `archive is ${inspect(archive)}, but must be an object such as { directory: "./archive", keepDays: 7 }`,
+    );
+  }
+  if (typeof keepDays !== "number" || !(keepDays > 0)) {
+    throw invalidOption(`archive.keepDays is ${inspect(keepDays)}, but must be a number above 0`);
+  }
+  if (replication === "inputs")
+    throw invalidOption('archive cannot be combined with replication: "inputs"');
+  if (typeof directory !== "string") return; // The storage reports that.
+  const archivePath = resolve(given) + sep;
+  const dataPath = resolve(directory) + sep;
+  if (archivePath.startsWith(dataPath) || dataPath.startsWith(archivePath)) {
+    throw invalidOption(
+      `archive.directory ${given} overlaps the data directory ${directory}. Put the archive on storage that survives its loss`,
     );
   }
 }

@@ -18,9 +18,13 @@ import { decodeWrites } from "./writes.ts";
 /** Applies a command that has returned, except for its numbers. */
 export function applyCommand(state: MachineState, call: CommandItem): void {
   applyWrites(state, call.writes);
-  if (isBookkeeping(call.command)) return;
-  if (state.catalog.feed !== undefined && call.writes.length + call.numbers.length > 0)
+  if (state.catalog.feed !== undefined && isChange(call))
     publish(state, { type: "command", ...call });
+}
+
+/** Whether a feed gets an item for a command that has returned. */
+export function isChange({ command, writes, numbers }: CommandItem): boolean {
+  return writes.length + numbers.length > 0 && !isBookkeeping(command);
 }
 
 export function applyMigration(

@@ -132,6 +132,12 @@ export function readItem(rows: Rows, after: Cursor): StoredItem | undefined {
   };
 }
 
+/** Returns the newest item, unless there is none or it was too large to keep. */
+export function readNewest(rows: Rows): Uint8Array | undefined {
+  const row = rows.get(findHead(rows).position) ?? "";
+  return row.length > HASH_LENGTH ? toRowBytes(row).subarray(HASH_LENGTH) : undefined;
+}
+
 /** The strings of one feed sort in its order. */
 export function formatCursor({ position, hash }: Cursor): string {
   return `${String(position).padStart(15, "0")}-${toHex(hash)}`;

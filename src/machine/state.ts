@@ -116,7 +116,7 @@ export function cloneState(state: MachineState): MachineState {
   };
 }
 
-type Chunk =
+export type Chunk =
   | ({ readonly type: "head" } & Head)
   | ({ readonly type: "progress" } & Progress)
   | ({ readonly type: "catalog" } & Catalog)
@@ -200,9 +200,14 @@ export function* encodeState(state: MachineState): Generator<Uint8Array> {
       });
 }
 
+/** Decodes a chunk of a snapshot, but not its keys and rows. @throws OracleError TSO_WRONG_FORMAT */
+export function decodeChunk(encoded: Uint8Array): Chunk {
+  return chunkCodec.decode(encoded);
+}
+
 /** Adds one chunk of a snapshot to `state`. @throws OracleError TSO_WRONG_FORMAT */
 export function restoreChunk(state: MachineState, encoded: Uint8Array): void {
-  const chunk = chunkCodec.decode(encoded);
+  const chunk = decodeChunk(encoded);
   if (chunk.type === "head" || chunk.type === "progress") {
     const { type: _, ...head } = chunk;
     Object.assign(state, head);

@@ -5,7 +5,7 @@ import { OracleError } from "../base/errors.ts";
 import type { AppliedAt, RestoreSink, SnapshotView, StateMachine, WorkEstimate } from "../log.ts";
 import type { OracleMachine } from "../oracle/rules/machine.ts";
 import type { OracleState } from "../oracle/rules/state.ts";
-import { applyCatalog, applyCommand, applyMigration } from "./apply.ts";
+import { applyCatalog, applyCommand, applyMigration, isChange } from "./apply.ts";
 import { CapturedState } from "./captured-state.ts";
 import type { Catalog } from "./catalog.ts";
 import { type EffectsEntry, entryCodec, type InputEntry, type SessionId } from "./entries.ts";
@@ -53,6 +53,7 @@ export abstract class StoredMachine implements StateMachine {
   #guard: MemoryGuard | undefined;
   #onChange: (() => void) | undefined;
   #onFailure: FailureListener | undefined;
+  readonly #commandListeners = new Set<(call: CallEffects) => void>();
 
   constructor(oracle: OracleMachine) {
     this.oracle = oracle;
@@ -74,6 +75,15 @@ export abstract class StoredMachine implements StateMachine {
   /** Sets the function that is called for a failed call, while the tables are as that call saw them. */
   watchFailures(onFailure: FailureListener): void {
     this.#onFailure = onFailure;
+  }
+
+  /**
+   * Adds a function that is called just before a command changes the state. It must not throw.
+   * @returns a function that removes it
+   */
+  watchCommands(listener: (call: CallEffects) => void): () => void {
+    this.#commandListeners.add(listener);
+    return () => this.#commandListeners.delete(listener);
   }
 
   /** @throws OracleError TSO_WRONG_FORMAT */
@@ -195,8 +205,12 @@ export abstract class StoredMachine implements StateMachine {
       if (session === undefined || !admitCall(session, call.serial))
         throw new OracleError("TSO_WRONG_FORMAT", `a round has call ${call.serial} out of order`);
       session.results.set(call.serial, call.result);
-      if (call.result.type === "failed") this.#onFailure?.(id, call);
-      else applyCommand(this.#state, call);
+      if (call.result.type === "failed") {
+        this.#onFailure?.(id, call);
+        continue;
+      }
+      for (const listener of this.#commandListeners) if (isChange(call)) listener(call);
+      applyCommand(this.#state, call);
     }
   }
 }

@@ -1,220 +1,257 @@
 /** Applies an archive to a backup, in memory. It needs none of the application's code. */
 import { join } from "node:path";
-import { U64_MAX } from "../../base/encoding/u64.ts";
 import { OracleError } from "../../base/errors.ts";
-import { type Disk, isErrno, listIfExists } from "../../disk/disk.ts";
+import { type Disk, listIfExists } from "../../disk/disk.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { guardStorage } from "../../disk/storage-error.ts";
 import { isoTime } from "../../format.ts";
-import { applyCommand } from "../../machine/apply.ts";
-import { FEED_TABLE } from "../../machine/catalog.ts";
+import { applyCatalog, applyCommand } from "../../machine/apply.ts";
+import { CONSUMERS_TABLE, FEED_TABLE, type StoredIndex } from "../../machine/catalog.ts";
 import {
-  advanceCursor,
   type CommandItem,
   type Cursor,
   findHead,
   formatCursor,
   hasCursor,
   itemCodec,
+  readNewest,
 } from "../../machine/feed.ts";
+import { checkIndexable, decodeRow } from "../../machine/indexes.ts";
+import { Rows } from "../../machine/rows.ts";
 import { encodeState, type MachineState, openRows } from "../../machine/state.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
-import type { OracleTables } from "../../oracle/rules/state.ts";
-import { physicalMsOf, timestamp } from "../../oracle/rules/timestamp.ts";
 import type { ApplicationBackup } from "../../recovery/restore-application.ts";
 import { TableReader } from "../../recovery/state/table-reader.ts";
 import { HeapGuard } from "../host/heap-guard.ts";
-import { decodeSegment, listSegments, type Segment } from "./segments.ts";
+import { BASES_FOLDER, type Base, listBases, readBackup, toBasePath } from "./bases.ts";
+import { type Chain, listDirectory, openBaseChain, readChain, refuseArchive } from "./chain.ts";
+import { ArchivedNumbers } from "./numbers.ts";
+import { chooseBase, findCut, type Point } from "./points.ts";
 
-/** The archived commands took `count` of the numbers in `[first, next)`. */
-interface Taken {
-  first: bigint;
-  next: bigint;
-  count: bigint;
+export interface ReplayOptions {
+  /** A backup of the user's choice. Without it, the archive's own base for `until` is used. */
+  readonly backup?: (ApplicationBackup & { readonly exportedAtMs?: number }) | undefined;
+  /** @defaultValue the end of the archive */
+  readonly until?: Point | undefined;
+  readonly disk?: Disk | undefined;
+}
+
+export interface ReplayedBackup extends ApplicationBackup {
+  /** The machines to which the archive was applied. All others are as in the backup. */
+  readonly states: ReadonlyMap<string, MachineState>;
 }
 
 /**
- * @param backup the sequences in its `tables` are advanced
+ * Returns the state of all machines at one point. Its sequences continue after every number in the
+ * archive, including those of the changes that were left out.
+ * @param options the sequences in the `tables` of its `backup` are advanced
  * @throws OracleError TSO_WRONG_FORMAT if the archive does not continue the backup,
- * TSO_LIMIT_REACHED if the heap is too small, or TSO_STORAGE
+ * TSO_INVALID_ARGUMENT if it does not cover `until`, TSO_LIMIT_REACHED if the heap is too small, or
+ * TSO_STORAGE
  */
-export function applyArchive(
-  root: string,
-  { tables, application }: ApplicationBackup,
-  disk: Disk = nodeDisk,
-): Promise<ApplicationBackup> {
-  return guardStorage(root, async () => {
-    const machines = new Map(application.machines);
-    const replay = new Replay(disk);
-    for (const name of new Set([...machines.keys(), ...(await listIfExists(disk, root))])) {
-      const [directory, section] = [join(root, name), machines.get(name)];
-      const segments = await listSegments(disk, directory).catch((error: unknown) => {
-        if (isErrno(error, "ENOTDIR")) return [];
-        throw error;
-      });
-      if (segments.length === 0) {
-        if (section !== undefined)
-          replay.warnings.push(`machine ${name} has no archive, and is restored as of the backup`);
-        continue;
-      }
-      const reader = new TableReader(new OracleMachine());
-      replay.guard.add(reader);
-      await reader.load(section);
-      const { state } = reader;
-      await replay.applySegments(directory, segments, state);
-      const view = { chunks: () => encodeState(state), release: () => undefined };
-      machines.set(name, { capture: () => view });
-    }
-    if (replay.lines.length === 0)
-      throw refusal(
-        root,
-        "it has no files named MACHINE/*.changes. Specify the directory that was passed to node.archive",
-      );
-    replay.advanceSequences(tables);
-    const { highWater, lines, warnings } = replay;
-    return {
-      tables,
-      application: { ...application, machines },
-      archived: { highWater, lines, warnings },
-    };
-  });
+export function applyArchive(root: string, options: ReplayOptions = {}): Promise<ReplayedBackup> {
+  return guardStorage(root, () => new Replay(root, options).run(options.backup));
 }
 
 class Replay {
-  readonly lines: string[] = [];
-  readonly warnings: string[] = [];
-  readonly guard = new HeapGuard("tool");
-  highWater = 0;
+  readonly #root: string;
   readonly #disk: Disk;
-  readonly #taken = new Map<string, Taken>();
+  readonly #until: Point;
+  readonly #guard = new HeapGuard("tool");
+  readonly #lines: string[] = [];
+  /** A chain is read more than once, and repeats its warnings. */
+  readonly #warnings = new Set<string>();
+  readonly #numbers = new ArchivedNumbers();
 
-  constructor(disk: Disk) {
+  constructor(root: string, { disk = nodeDisk, until = { type: "end" } }: ReplayOptions) {
+    this.#root = root;
     this.#disk = disk;
+    this.#until = until;
   }
 
-  async applySegments(
-    directory: string,
-    segments: readonly Segment[],
-    state: MachineState,
-  ): Promise<void> {
+  async run(given: ReplayOptions["backup"]): Promise<ReplayedBackup> {
+    const { bases, unreadable } = await listBases(this.#disk, this.#root);
+    const { base, backup } = await this.#openBackup(given, bases, unreadable);
+    const { tables, application } = backup;
+    const listed = [
+      ...application.machines.keys(),
+      ...(await listIfExists(this.#disk, this.#root)),
+    ];
+    const names = [...new Set(listed)].filter((name) => name !== BASES_FOLDER);
+    const opened = new Map<string, { readonly state: MachineState; readonly chain: Chain }>();
+    for (const name of names) {
+      const machine = await this.#openMachine(name, backup, base);
+      if (machine !== undefined) opened.set(name, machine);
+    }
+    if (opened.size === 0 && base === undefined) {
+      throw refuseArchive(
+        this.#root,
+        "it has no files named MACHINE/*.changes. Specify the directory that was passed to node.archive",
+      );
+    }
+    const chains = [...opened.values()].map(({ chain }) => chain);
+    const cut = await findCut(chains, this.#until, base !== undefined);
+    const machines = new Map(application.machines);
+    for (const [name, { state, chain }] of opened) {
+      await this.#applyChain(chain, state, cut);
+      this.#dropBrokenIndexes(name, state);
+      const view = { chunks: () => encodeState(state), release: () => undefined };
+      machines.set(name, { capture: () => view });
+    }
+    const notes = { lines: this.#lines, warnings: this.#warnings };
+    this.#numbers.advanceSequences(tables, notes);
+    if (base !== undefined || this.#until.type !== "end") {
+      const rest = { disk: this.#disk, root: this.#root, names, bases, base };
+      await this.#numbers.reserveRest(tables, rest, notes);
+    }
+    const { highWater } = this.#numbers;
+    return {
+      tables,
+      application: { ...application, machines },
+      archived: { highWater, lines: this.#lines, warnings: [...this.#warnings] },
+      states: new Map([...opened].map(([name, { state }]) => [name, state])),
+    };
+  }
+
+  async #openBackup(
+    given: ReplayOptions["backup"],
+    bases: readonly Base[],
+    unreadable: readonly string[],
+  ): Promise<{ readonly base: Base | undefined; readonly backup: ApplicationBackup }> {
+    const until = this.#until;
+    if (given !== undefined) {
+      if (given.exportedAtMs !== undefined) this.#refuseLaterBackup(given.exportedAtMs);
+      return { base: undefined, backup: given };
+    }
+    for (const path of unreadable) this.#warnings.add(`did not use ${path}, which cannot be read`);
+    const base = await chooseBase(this.#disk, this.#root, bases, until);
+    const path = toBasePath(this.#root, base.serial, "backup");
+    this.#lines.push(`used the base backup ${path} of ${isoTime(base.fromMs)}`);
+    const end = `the archive is complete through ${isoTime(base.throughMs)}`;
+    if (until.type === "end") this.#lines.push(end);
+    if (until.type === "time" && until.ms > base.throughMs) {
+      this.#warnings.add(`${end}, which is before ${isoTime(until.ms)}`);
+    }
+    return { base, backup: await readBackup(this.#disk, this.#root, base) };
+  }
+
+  /** Returns undefined for a machine without archived changes. */
+  async #openMachine(name: string, { application }: ApplicationBackup, base: Base | undefined) {
+    const directory = join(this.#root, name);
+    const section = application.machines.get(name);
+    const { segments, others } = await listDirectory(this.#disk, directory);
+    for (const path of others) {
+      if (section === undefined && !path.includes(".changes")) continue;
+      this.#warnings.add(
+        `did not apply ${path}. If it has changes, give it its original name and contents`,
+      );
+    }
+    const listed = base?.machines.find((each) => each.name === name);
+    if (base === undefined ? segments.length === 0 : listed === undefined) {
+      // A machine that is not activated has no entries.
+      if (section !== undefined && (base === undefined || application.used.has(name))) {
+        this.#warnings.add(`machine ${name} has no archive, and is restored as of the backup`);
+      }
+      return undefined;
+    }
+    const reader = new TableReader(new OracleMachine());
+    this.#guard.add(reader);
+    await reader.load(section);
+    const { state } = reader;
     const seed = state.catalog.feed?.seed;
-    if (seed === undefined)
-      throw refusal(
+    if (seed === undefined) {
+      throw refuseArchive(
         directory,
         "the backup has no feed of this machine. Use a backup from after the feed was added",
       );
-    const feed = openRows(state, FEED_TABLE);
-    const start = findHead(feed);
-    let end: Cursor | undefined;
-    let last: CommandItem | undefined;
-    for await (const { cursor, bytes } of this.#read(segments, seed, start)) {
-      end = cursor;
-      if (bytes !== undefined && cursor.position > start.position) {
-        const item = itemCodec.decode(bytes);
-        if (item.type === "migration")
-          throw refusal(
-            directory,
-            `change ${cursor.position} is the migration to version ${item.version}, whose writes are not archived. Use a backup from after the migration`,
-          );
-        applyCommand(state, item);
-        this.guard.checkGrowth();
-        this.#count(directory, item);
-        last = item;
-      }
-      const isKnown = cursor.position > start.position || feed.get(cursor.position) !== undefined;
-      if (isKnown && !hasCursor(feed, cursor)) throw refusal(directory, OTHER_HISTORY);
     }
-    if (end !== undefined && end.position < start.position)
-      this.warnings.push(
-        `${directory} ends at change ${end.position}, before the backup at change ${start.position}. Check whether a newer archive exists`,
+    const feed = openRows(state, FEED_TABLE).clone();
+    const lastMs = findLastTime(feed);
+    if (lastMs !== undefined) this.#refuseLaterBackup(lastMs);
+    if (state.tables.get(CONSUMERS_TABLE)?.size) {
+      this.#warnings.add(
+        `the consumers of machine ${name} have their cursors from the backup, and will receive later changes again`,
       );
-    const head = findHead(feed);
-    const time = last === undefined ? "" : ` at ${isoTime(last.nowMs)}`;
-    this.lines.push(
-      `applied ${head.position - start.position} commands from ${directory}, through ${formatCursor(head)}${time}`,
+    }
+    const chain: Chain = {
+      ...(listed === undefined
+        ? { disk: this.#disk, directory, segments, seed }
+        : openBaseChain(this.#disk, this.#root, listed)),
+      from: findHead(feed),
+      agreesWithBackup: (cursor: Cursor) =>
+        feed.get(cursor.position) === undefined || hasCursor(feed, cursor),
+      onWarning: (warning) => this.#warnings.add(warning),
+    };
+    return { state, chain };
+  }
+
+  #refuseLaterBackup(ms: number): void {
+    if (this.#until.type !== "time" || ms <= this.#until.ms) return;
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `the backup is from ${isoTime(ms)} or later, so it cannot restore ${isoTime(this.#until.ms)}. Use an earlier backup, or a later time`,
     );
   }
 
-  advanceSequences(tables: OracleTables): void {
-    for (const [key, taken] of this.#taken) {
-      const stored = tables.sequence(key);
-      // A sequence that had not granted anything may have been given a lower first value since.
-      const isNew =
-        stored === undefined || (stored.first === stored.next && taken.first < stored.first);
-      const { first, next: from } = isNew ? { first: taken.first, next: taken.first } : stored;
-      let { next } = taken;
-      if (next < from) next = from;
-      tables.change({ type: "sequence", key, first, next });
-      const missing = next - from - taken.count;
-      if (isNew)
-        this.lines.push(`sequence ${JSON.stringify(key)} begins in the archive, at ${first}`);
-      if (missing > 0n)
-        this.warnings.push(
-          `${missing} numbers of ${JSON.stringify(key)} from ${from} to ${next - 1n} are not in the archive. They were skipped, or went to getSeq or another machine, which may also have later numbers`,
-        );
-    }
-  }
-
-  /** Yields an unbroken chain of cursors that begins at or before `start`, with their items. */
-  async *#read(
-    segments: readonly Segment[],
-    seed: number,
-    start: Cursor,
-  ): AsyncGenerator<{ readonly cursor: Cursor; readonly bytes?: Uint8Array }> {
-    const first = segments.findLastIndex(({ after }) => after <= start.position);
-    let cursor: Cursor | undefined;
-    for (const segment of segments.slice(Math.max(first, 0))) {
-      const { path } = segment;
-      const { records, tornBytes } = decodeSegment(path, await this.#disk.read(path));
-      for (const { seed: found, after, items } of records) {
-        if (found !== seed) throw refusal(path, OTHER_HISTORY);
-        const { position } = cursor ?? start;
-        if (after.position > position)
-          throw refusal(
-            path,
-            `changes ${position + 1} to ${after.position} are missing. Add the files that have them, or use a later backup`,
-          );
-        if (cursor !== undefined && formatCursor(cursor) !== formatCursor(after))
-          throw refusal(
-            path,
-            `it does not continue from ${formatCursor(cursor)}. Do not mix the files of different archives`,
-          );
-        cursor = after;
-        yield { cursor };
-        for (const bytes of items) {
-          cursor = advanceCursor(cursor, bytes);
-          yield { cursor, bytes };
-        }
+  /** @param cut the timestamp of the first command to leave out */
+  async #applyChain(chain: Chain, state: MachineState, cut: bigint | undefined): Promise<void> {
+    const { directory, from, through } = chain;
+    const until = this.#until.type === "cursor" ? formatCursor(this.#until.cursor) : undefined;
+    let last: CommandItem | undefined;
+    let migration: string | undefined;
+    for await (const { cursor, item } of readChain(chain)) {
+      if (formatCursor(cursor) === until) break;
+      if (item.type === "command" && cut !== undefined && item.timestamp >= cut) break;
+      if (item.type === "migration") {
+        migration ??= `change ${cursor.position} is the migration to version ${item.version}, whose writes are not archived`;
       }
-      // The archiver has repeated the torn record of any earlier segment.
-      if (tornBytes > 0 && segment === segments.at(-1))
-        this.warnings.push(
-          `ignored an incomplete record of ${tornBytes} bytes at the end of ${path}`,
-        );
+      // A base ends at its migration. Otherwise, it is an error to need anything that follows one.
+      if (migration !== undefined && through !== undefined) break;
+      if (migration !== undefined && (item.type === "command" || this.#until.type === "end")) {
+        throw refuseArchive(directory, `${migration}. Use a backup from after the migration`);
+      }
+      if (item.type === "migration") continue;
+      applyCommand(state, item);
+      this.#guard.checkGrowth();
+      this.#numbers.add(directory, item);
+      last = item;
     }
+    if (migration !== undefined) this.#warnings.add(`stopped in ${directory}, where ${migration}`);
+    const head = findHead(openRows(state, FEED_TABLE));
+    const time = last === undefined ? "" : ` at ${isoTime(last.nowMs)}`;
+    this.#lines.push(
+      `applied ${head.position - from.position} commands from ${directory}, through ${formatCursor(head)}${time}`,
+    );
   }
 
-  #count(directory: string, item: CommandItem): void {
-    this.highWater = Math.max(this.highWater, physicalMsOf(timestamp(item.timestamp)));
-    for (const { key, start, count } of item.numbers) {
-      const next = start + BigInt(count);
-      if (next > U64_MAX)
-        throw refusal(directory, `a sequence reaches ${next}, but the limit is ${U64_MAX}`);
-      const taken = this.#taken.get(key) ?? { first: start, next, count: 0n };
-      if (start < taken.first) taken.first = start;
-      if (next > taken.next) taken.next = next;
-      taken.count += BigInt(count);
-      this.#taken.set(key, taken);
-    }
+  /**
+   * Changes of the catalog are not archived, so no leader may have checked the archived writes
+   * against the backup's indexes. A release that declares a dropped index builds it again.
+   */
+  #dropBrokenIndexes(machine: string, state: MachineState): void {
+    const isSound = (index: StoredIndex): boolean => {
+      if (index.build !== undefined) return false;
+      const entries = state.tables.get(index.id) ?? new Rows();
+      try {
+        for (const [key, row] of state.tables.get(index.table)?.entries() ?? []) {
+          checkIndexable(index, entries, key, decodeRow(row));
+        }
+        return true;
+      } catch (error) {
+        if (!(error instanceof OracleError)) throw error;
+        this.#warnings.add(
+          `dropped the index ${index.table}.${index.name} of machine ${machine}, because archived rows violate it`,
+        );
+        return false;
+      }
+    };
+    applyCatalog(state, { ...state.catalog, indexes: state.catalog.indexes.filter(isSound) });
   }
 }
 
-const OTHER_HISTORY =
-  "it is from another history than the backup, such as another cluster, a feed that was added again, or changes that a restore has lost";
-
-function refusal(path: string, reason: string): OracleError {
-  return new OracleError(
-    "TSO_WRONG_FORMAT",
-    `cannot apply the archive ${path}: ${reason}. Nothing was changed`,
-  );
+/** Returns the time of the newest change, if that is a command which the feed has retained. */
+function findLastTime(feed: Rows): number | undefined {
+  const bytes = readNewest(feed);
+  const item = bytes && itemCodec.decode(bytes);
+  return item?.type === "command" ? item.nowMs : undefined;
 }

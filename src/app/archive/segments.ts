@@ -33,11 +33,12 @@ export interface Segment {
 }
 
 const NONCE = Buffer.from("tsoracle-archive");
-const hash = whole(2 ** 32 - 1);
+export const seedShape = whole(2 ** 32 - 1);
+export const cursorShape = record<Cursor>({ position: whole(), hash: seedShape });
 const metaCodec = createCodec(
   "a record of an archive",
   1,
-  record({ seed: hash, after: record<Cursor>({ position: whole(), hash }) }),
+  record({ seed: seedShape, after: cursorShape }),
 );
 
 export function formatSegmentName(serial: number, { position }: Cursor): string {
@@ -46,11 +47,15 @@ export function formatSegmentName(serial: number, { position }: Cursor): string 
 
 /** Returns the segments, oldest first. */
 export async function listSegments(disk: Disk, directory: string): Promise<readonly Segment[]> {
-  return (await listIfExists(disk, directory)).flatMap((name) => {
-    const [, serial, after] = /^(\d{10})-(\d{15})\.changes$/.exec(name) ?? [];
-    if (serial === undefined) return [];
-    return { path: join(directory, name), serial: Number(serial), after: Number(after) };
-  });
+  const names = await listIfExists(disk, directory);
+  return names.flatMap((name) => parseSegmentName(directory, name) ?? []);
+}
+
+/** Returns undefined if `name` is not that of a segment. */
+export function parseSegmentName(directory: string, name: string): Segment | undefined {
+  const [, serial, after] = /^(\d{10})-(\d{15})\.changes$/.exec(name) ?? [];
+  if (serial === undefined) return undefined;
+  return { path: join(directory, name), serial: Number(serial), after: Number(after) };
 }
 
 export function encodeRecord({ items, ...meta }: ArchiveRecord): Uint8Array {

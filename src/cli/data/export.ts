@@ -173,7 +173,7 @@ export function addImport(program: Command): void {
         archive === undefined
           ? undefined
           : async (backup) =>
-              (await import("../../app/archive/replay.ts")).applyArchive(archive, backup),
+              (await import("../../app/archive/replay.ts")).applyArchive(archive, { backup }),
       );
       const { changes, restored } = imported;
       const sequences = changes.filter((change) => change.type === "sequence");

@@ -149,6 +149,7 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
         timers: extendTimers(timers),
         random: createRandom(),
         storage: { disk, segmentBytes: SEGMENT_BYTES.log },
+        archiveDisk: disk,
         partBytes,
         diskRoom: { lowBytes: isDiskLow ? 2 * LOW_DISK_BYTES : 0, noneBytes: 0 },
       },

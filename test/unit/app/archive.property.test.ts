@@ -138,7 +138,7 @@ property(
       );
       expect(cluster.faults).toEqual([]);
       for (const { tables, application = expect.fail("no machines") } of backups) {
-        const restored = await applyArchive("/archive", { tables, application }, disk);
+        const restored = await applyArchive("/archive", { backup: { tables, application }, disk });
         expect(restored.archived?.warnings).toEqual([]);
         expect(new Map(tables.sequences())).toEqual(
           new Map(cluster.node(1).parts.oracle.state.sequences()),

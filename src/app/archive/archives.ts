@@ -1,0 +1,97 @@
+/** The archives of a node: the one of the option `archive`, and those of `node.archive`. */
+import { messageOf } from "../../base/errors.ts";
+import type { DefinedMachine } from "../machine.ts";
+import {
+  ArchiveKeeper,
+  type ArchiveStatus,
+  type KeeperParts,
+  type NodeArchiveOptions,
+} from "./keeper.ts";
+import { type ArchiveOptions, writeArchive } from "./writer.ts";
+
+export interface ArchivesParts extends KeeperParts {
+  readonly deadlineMs: number;
+}
+
+const HOLD_MS = 2_000;
+/** The retention of a feed that exists only for the archive. It covers a restart of this node. */
+const RETENTION = { minBytes: 1_024, maxBytes: 16 * 1024 * 1024, share: 1 / 16 };
+
+/** Returns the retention for each machine that declares no feed, in bytes. */
+export function chooseRetention(maxStateBytes: number, machines: number): number {
+  const bytes = Math.floor((RETENTION.share * maxStateBytes) / machines);
+  return Math.max(RETENTION.minBytes, Math.min(RETENTION.maxBytes, bytes));
+}
+
+export class Archives {
+  readonly #parts: ArchivesParts;
+  readonly #keeper: ArchiveKeeper | undefined;
+  readonly #running = new Set<Promise<void>>();
+  readonly #finishing = new AbortController();
+  /** Why `node.archive` has stopped, by machine, until it is called again. */
+  readonly #failures = new Map<string, string>();
+  #holdUntil: number | undefined;
+  #hasReleasedCalls = false;
+
+  constructor(options: NodeArchiveOptions | undefined, parts: ArchivesParts) {
+    this.#parts = parts;
+    this.#keeper = options && new ArchiveKeeper(options, parts);
+    if (this.#keeper !== undefined) void this.#track(this.#keeper.done);
+  }
+
+  /** Whether nothing is being archived any more. */
+  get isIdle(): boolean {
+    return this.#running.size === 0;
+  }
+
+  /**
+   * Whether calls should wait for the first base, so that even the first command can be undone. They
+   * wait only in an application that has never had a call, and only briefly.
+   */
+  get holdsCalls(): boolean {
+    if (this.#keeper === undefined || this.#hasReleasedCalls) return false;
+    const { machines, timers } = this.#parts;
+    this.#holdUntil ??= timers.now() + HOLD_MS;
+    const isNew = machines.every(({ state }) => state.sessions.size === 0);
+    this.#hasReleasedCalls = !isNew || !this.#keeper.isStarting || timers.now() >= this.#holdUntil;
+    return !this.#hasReleasedCalls;
+  }
+
+  get problems(): readonly string[] {
+    return [this.status()?.problem ?? [], ...this.#failures.values()].flat();
+  }
+
+  status(): ArchiveStatus | undefined {
+    return this.#keeper?.status();
+  }
+
+  async archive(machine: DefinedMachine, { directory, signal }: ArchiveOptions): Promise<void> {
+    const signals = [this.#finishing.signal, ...(signal === undefined ? [] : [signal])];
+    const parts = { ...this.#parts, machine, signal: AbortSignal.any(signals) };
+    this.#failures.delete(machine.name);
+    try {
+      await this.#track(writeArchive(directory, parts));
+    } catch (error) {
+      const problem = `node.archive has stopped for machine ${machine.name}: ${messageOf(error)}`;
+      // A program may let all nodes compete for one directory, and a caller may have given up.
+      const isExpected = Object(error).code === "TSO_LOCKED" || parts.signal.aborted;
+      if (!isExpected) this.#failures.set(machine.name, problem);
+      throw error;
+    }
+  }
+
+  /** Ends archiving once everything that this node has applied is durable. */
+  finish(): void {
+    this.#finishing.abort();
+    this.#keeper?.finish();
+  }
+
+  stop(): void {
+    this.#keeper?.stop();
+  }
+
+  #track(running: Promise<void>): Promise<void> {
+    this.#running.add(running);
+    return running.finally(() => this.#running.delete(running));
+  }
+}

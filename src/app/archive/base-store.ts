@@ -1,0 +1,171 @@
+/** Writes, checks and prunes the bases of an archive. The caller holds the lock of their folder. */
+import { join } from "node:path";
+import { listIfExists, type ReplacingDisk, removeIfExists } from "../../disk/disk.ts";
+import { stageSections } from "../../envelope/snapshot.ts";
+import type { RestoreSink } from "../../log.ts";
+import { FEED_TABLE } from "../../machine/catalog.ts";
+import { findHead } from "../../machine/feed.ts";
+import { createState, decodeChunk, type MachineState, restoreChunk } from "../../machine/state.ts";
+import type { PaxosNode } from "../../paxos/node/node.ts";
+import { BACKUP_LIMITS } from "../backup.ts";
+import {
+  BASES_FOLDER,
+  type Base,
+  type BaseMachine,
+  encodeBase,
+  listFiles,
+  toBasePath,
+} from "./bases.ts";
+import { findLastSerial, hasSize } from "./segment-writer.ts";
+import { listSegments } from "./segments.ts";
+
+export interface BaseStoreParts {
+  readonly disk: ReplacingDisk;
+  readonly log: Pick<PaxosNode, "snapshot" | "status">;
+  /** Returns ms since 1970. */
+  readonly clock: () => number;
+}
+
+export class BaseStore {
+  readonly #root: string;
+  readonly #directory: string;
+  readonly #parts: BaseStoreParts;
+
+  constructor(root: string, parts: BaseStoreParts) {
+    this.#root = root;
+    this.#directory = join(root, BASES_FOLDER);
+    this.#parts = parts;
+  }
+
+  /** Writes a backup file, and returns its base, which has no segments and is not saved yet. */
+  async writeBackup(names: readonly string[], signal: AbortSignal): Promise<Base> {
+    const { disk, log, clock } = this.#parts;
+    const { encodeBackup } = await import("../../recovery/backup-file.ts");
+    const serial = (await findLastSerial(disk, this.#directory)) + 1;
+    const exportedAtMs = Math.floor(clock());
+    const { slot: entry, chunks } = await log.snapshot({ ...BACKUP_LIMITS, signal });
+    const fromMs = Math.floor(clock());
+    const clusterId = log.status().clusterId ?? "";
+    const feeds = new Map(names.map((name) => [name, createState()]));
+    const backup = encodeBackup(
+      { exportedAtMs, entry, clusterId },
+      keepFeeds(chunks, feeds, signal),
+    );
+    const bytes = await this.#write(toBasePath(this.#root, serial, "backup"), backup);
+    await disk.syncDirectory(this.#directory);
+    const machines = [...feeds].flatMap(([name, { catalog, tables }]): BaseMachine[] => {
+      const rows = tables.get(FEED_TABLE);
+      if (catalog.feed === undefined || rows === undefined) return [];
+      const from = findHead(rows);
+      return [{ name, seed: catalog.feed.seed, from, through: from, files: [] }];
+    });
+    return { serial, clusterId, entry, bytes, fromMs, throughMs: fromMs, machines };
+  }
+
+  /** Creates or replaces the range file atomically. */
+  async save(base: Base): Promise<void> {
+    const { disk } = this.#parts;
+    const path = toBasePath(this.#root, base.serial, "range");
+    await removeIfExists(disk, `${path}.tmp`);
+    await this.#write(`${path}.tmp`, encodeBase(base));
+    await disk.rename(`${path}.tmp`, path);
+    await disk.syncDirectory(this.#directory);
+  }
+
+  /** Returns the path of a file that the base needs, and that is missing or too short. */
+  async findLostFile(base: Base): Promise<string | undefined> {
+    for (const { path, bytes } of listFiles(this.#root, base)) {
+      if (!(await hasSize(this.#parts.disk, path, bytes))) return path;
+    }
+    return undefined;
+  }
+
+  /**
+   * Deletes bases, and the segments that precede all those of the remaining ones. A base goes before
+   * its segments, so an interruption leaves only files that a later call deletes.
+   */
+  async prune(expired: readonly Base[], kept: readonly Base[]): Promise<void> {
+    const { disk } = this.#parts;
+    if (expired.length === 0) return;
+    for (const { serial } of expired)
+      await removeIfExists(disk, toBasePath(this.#root, serial, "range"));
+    await disk.syncDirectory(this.#directory);
+    for (const { serial } of expired) await this.removeBackup(serial);
+    for (const name of new Set(
+      expired.flatMap(({ machines }) => machines.map((each) => each.name)),
+    )) {
+      const listSerials = (bases: readonly Base[]): number[] =>
+        bases
+          .flatMap(({ machines }) => machines.find((each) => each.name === name)?.files ?? [])
+          .map((file) => Number.parseInt(file.name, 10));
+      const lastExpired = listSerials(expired).reduce((a, b) => Math.max(a, b), 0);
+      const before = listSerials(kept).reduce((a, b) => Math.min(a, b), lastExpired + 1);
+      for (const { path, serial } of await listSegments(disk, join(this.#root, name))) {
+        if (serial < before) await removeIfExists(disk, path);
+      }
+    }
+  }
+
+  removeBackup(serial: number): Promise<void> {
+    return removeIfExists(this.#parts.disk, toBasePath(this.#root, serial, "backup"));
+  }
+
+  /** Deletes the backup files that an interruption has left without a range file of any name. */
+  async removeUnfinished(): Promise<void> {
+    const names = await listIfExists(this.#parts.disk, this.#directory);
+    for (const name of names.filter((each) => /^\d{10}\.backup$/.test(each))) {
+      const range = name.replace("backup", "range");
+      if (names.some((each) => each.startsWith(range) && each !== `${range}.tmp`)) continue;
+      await this.removeBackup(Number.parseInt(name, 10));
+    }
+  }
+
+  /** Returns the size. A file that cannot be completed is removed, because the disk may be full. */
+  async #write(path: string, chunks: AsyncIterable<Uint8Array>): Promise<number> {
+    const { disk } = this.#parts;
+    const file = await disk.create(path);
+    let bytes = 0;
+    try {
+      for await (const chunk of chunks) {
+        await file.write(chunk, bytes);
+        bytes += chunk.length;
+      }
+      await file.datasync();
+    } catch (error) {
+      await file.close();
+      await removeIfExists(disk, path);
+      throw error;
+    }
+    await file.close();
+    return bytes;
+  }
+}
+
+/** Passes a snapshot through, and restores the catalog and the end of the feed of each machine. */
+async function* keepFeeds(
+  chunks: AsyncIterable<Uint8Array>,
+  states: ReadonlyMap<string, MachineState>,
+  signal: AbortSignal,
+): AsyncIterable<Uint8Array> {
+  const ignore = (): void => undefined;
+  const createSink = (state: MachineState): RestoreSink => ({
+    write: (bytes) => {
+      const chunk = decodeChunk(bytes);
+      const isFeed = chunk.type === "rows" && chunk.table === FEED_TABLE;
+      if (isFeed) state.tables.clear();
+      if (isFeed || chunk.type === "catalog") restoreChunk(state, bytes);
+    },
+    finish: () => ({ install: ignore, discard: ignore }),
+    discard: ignore,
+  });
+  const machines = new Map(
+    [...states].map(([name, state]) => [name, { stage: () => createSink(state) }]),
+  );
+  const sink = stageSections(machines, { used: new Set(), isPart: true });
+  for await (const chunk of chunks) {
+    signal.throwIfAborted();
+    await sink.write(chunk);
+    yield chunk;
+  }
+  await sink.finish();
+}

@@ -1,0 +1,172 @@
+/**
+ * The base backups of an archive that a node manages. Each is a backup file with a range file, which
+ * lists the segments that continue it. A base exists once its range file does.
+ */
+import { join } from "node:path";
+import { createCodec, list, record, refined, text, whole } from "../../base/encoding/shape.ts";
+import { OracleError } from "../../base/errors.ts";
+import { type Disk, isErrno, LOCK_NAME, listIfExists } from "../../disk/disk.ts";
+import { nodeDisk } from "../../disk/node-disk.ts";
+import { encodeSnapshot, SnapshotReader } from "../../disk/snapshot-format.ts";
+import { DATE_MS_MAX, isoTime } from "../../format.ts";
+import type { Cursor } from "../../machine/feed.ts";
+import type { SegmentFile } from "./segment-writer.ts";
+import { cursorShape, seedShape } from "./segments.ts";
+
+/** Times are in ms since 1970, by the clock of the archiving node. */
+export interface Base {
+  readonly serial: number;
+  readonly clusterId: string;
+  /** The last log entry that the backup includes. */
+  readonly entry: number;
+  /** The size of the backup file. */
+  readonly bytes: number;
+  /** The backup has no command from after this time. */
+  readonly fromMs: number;
+  /** The backup and the segments have every command that was acknowledged before this time. */
+  readonly throughMs: number;
+  /** The machines that have a feed. The cursors of each kind are as of one log entry. */
+  readonly machines: readonly BaseMachine[];
+}
+
+export interface BaseMachine {
+  readonly name: string;
+  readonly seed: number;
+  /** The last change in the backup. */
+  readonly from: Cursor;
+  /** The last change that is known to be durable. */
+  readonly through: Cursor;
+  readonly files: readonly SegmentFile[];
+}
+
+export interface BaseList {
+  /** Oldest first. */
+  readonly bases: readonly Base[];
+  /** The paths of damaged range files, and of files that the archive did not write. */
+  readonly unreadable: readonly string[];
+}
+
+/** No machine can have this name. */
+export const BASES_FOLDER = "_bases";
+const READ_BYTES = 256 * 1024;
+
+/** A name from a file becomes part of a path. */
+const nameShape = refined(text, (name) =>
+  /^[a-z\d-]+(\.changes)?$/.test(name) ? undefined : "expected the name of a machine or a segment",
+);
+
+const baseCodec = createCodec(
+  "the range file of a base backup",
+  1,
+  record<Base>({
+    serial: whole(),
+    clusterId: text,
+    entry: whole(),
+    bytes: whole(),
+    fromMs: whole(DATE_MS_MAX),
+    throughMs: whole(DATE_MS_MAX),
+    machines: list(
+      record<BaseMachine>({
+        name: nameShape,
+        seed: seedShape,
+        from: cursorShape,
+        through: cursorShape,
+        files: list(record<SegmentFile>({ name: nameShape, bytes: whole() })),
+      }),
+    ),
+  }),
+);
+
+export function toBasePath(root: string, serial: number, kind: "backup" | "range"): string {
+  return join(root, BASES_FOLDER, `${String(serial).padStart(10, "0")}.${kind}`);
+}
+
+export function encodeBase(base: Base): AsyncIterable<Uint8Array> {
+  return encodeSnapshot([baseCodec.encode(base)]);
+}
+
+/** @throws OracleError TSO_WRONG_FORMAT */
+export function decodeBase(bytes: Uint8Array): Base {
+  const reader = new SnapshotReader();
+  const [chunk = new Uint8Array()] = [...reader.push(bytes)];
+  reader.end();
+  return baseCodec.decode(chunk);
+}
+
+export async function listBases(disk: Disk, root: string): Promise<BaseList> {
+  const directory = join(root, BASES_FOLDER);
+  const bases: Base[] = [];
+  const unreadable: string[] = [];
+  for (const name of await listIfExists(disk, directory)) {
+    const path = join(directory, name);
+    if (name === LOCK_NAME || /^\d{10}\.(backup|range\.tmp)$/.test(name)) continue;
+    try {
+      const base = /^\d{10}\.range$/.test(name) ? decodeBase(await disk.read(path)) : undefined;
+      if (base?.serial === Number.parseInt(name, 10)) bases.push(base);
+      else unreadable.push(path);
+    } catch (error) {
+      if (error instanceof OracleError) unreadable.push(path);
+      else if (!isErrno(error, "ENOENT")) throw error; // The node has just pruned it.
+    }
+  }
+  return { bases, unreadable };
+}
+
+/** Returns the files that a restore from this base reads, with their minimum sizes. */
+export function listFiles(root: string, base: Base): readonly { path: string; bytes: number }[] {
+  const segments = base.machines.flatMap(({ name: machine, files }) =>
+    files.map(({ name, bytes }) => ({ path: join(root, machine, name), bytes })),
+  );
+  return [{ path: toBasePath(root, base.serial, "backup"), bytes: base.bytes }, ...segments];
+}
+
+/** Yields the bytes of a base's backup file, in chunks. */
+export async function* streamBackup(
+  disk: Disk,
+  root: string,
+  base: Base,
+): AsyncIterable<Uint8Array> {
+  const path = toBasePath(root, base.serial, "backup");
+  for (let at = 0; at < base.bytes; at += READ_BYTES) yield disk.readPart(path, at, READ_BYTES);
+}
+
+/** Reads and verifies the backup file of a base. @throws OracleError TSO_WRONG_FORMAT */
+export async function readBackup(disk: Disk, root: string, base: Base) {
+  const { StateFileReader } = await import("../../recovery/backup-file.ts");
+  const path = toBasePath(root, base.serial, "backup");
+  const reader = new StateFileReader({
+    keepsMachines: true,
+    path: disk === nodeDisk ? path : undefined,
+  });
+  try {
+    for await (const bytes of streamBackup(disk, root, base)) reader.push(bytes);
+    const { tables, application } = reader.finish();
+    if (application?.entry === base.entry) return { tables, application };
+    throw new OracleError("TSO_WRONG_FORMAT", "it is another backup than its range file describes");
+  } catch (cause) {
+    if (!(cause instanceof OracleError) && !isErrno(cause, "ENOENT")) throw cause;
+    const reason = cause instanceof OracleError ? `is damaged: ${cause.detail}` : "is missing";
+    throw new OracleError("TSO_WRONG_FORMAT", `the base backup ${path} ${reason}`, { cause });
+  }
+}
+
+export interface TimeRange {
+  readonly fromMs: number;
+  readonly throughMs: number;
+}
+
+/** Returns the times that the bases cover, oldest first, with overlapping ranges joined. */
+export function listRanges(bases: readonly Base[]): readonly TimeRange[] {
+  const ranges: TimeRange[] = [];
+  for (const { fromMs, throughMs } of bases.toSorted((a, b) => a.fromMs - b.fromMs)) {
+    const last = ranges.at(-1);
+    if (last === undefined || fromMs > last.throughMs) ranges.push({ fromMs, throughMs });
+    else ranges.splice(-1, 1, { ...last, throughMs: Math.max(last.throughMs, throughMs) });
+  }
+  return ranges;
+}
+
+export function formatRanges(bases: readonly Base[]): string {
+  const ranges = listRanges(bases);
+  return ranges.map((each) => `${isoTime(each.fromMs)} to ${isoTime(each.throughMs)}`).join(", ");
+}

@@ -1,0 +1,153 @@
+/** Reads the changes of one machine from its segments, as an unbroken chain of cursors. */
+import { join } from "node:path";
+import { OracleError } from "../../base/errors.ts";
+import { type Disk, isErrno, LOCK_NAME, listIfExists } from "../../disk/disk.ts";
+import {
+  advanceCursor,
+  type Cursor,
+  type FeedItem,
+  formatCursor,
+  itemCodec,
+} from "../../machine/feed.ts";
+import type { BaseMachine } from "./bases.ts";
+import { decodeSegment, parseSegmentName, type Segment } from "./segments.ts";
+
+export interface ArchivedChange {
+  readonly cursor: Cursor;
+  readonly item: FeedItem;
+}
+
+/** Where the changes of one machine are, and where they continue a backup. */
+export interface Chain {
+  readonly disk: Disk;
+  readonly directory: string;
+  /** `bytes` limits a segment to the part that a base lists. */
+  readonly segments: readonly (Segment & { readonly bytes?: number })[];
+  readonly seed: number;
+  /** The last change in the backup. */
+  readonly from: Cursor;
+  /** The change at which the chain must end. Without it, the chain ends with its segments. */
+  readonly through?: Cursor | undefined;
+  /** Returns false if the backup's feed has another change at the position of a cursor. */
+  readonly agreesWithBackup?: ((cursor: Cursor) => boolean) | undefined;
+  readonly onWarning?: ((warning: string) => void) | undefined;
+}
+
+const OTHER_HISTORY =
+  "it is from another history than the backup, such as another cluster, a feed that was added again, or changes that a restore has lost";
+
+export function openBaseChain(disk: Disk, root: string, machine: BaseMachine): Chain {
+  const { name, seed, from, through, files } = machine;
+  const directory = join(root, name);
+  const segments = files.flatMap(({ name, bytes }) => {
+    const segment = parseSegmentName(directory, name);
+    return segment === undefined ? [] : { ...segment, bytes };
+  });
+  return { disk, directory, segments, seed, from, through };
+}
+
+/** Returns the segments in a directory, and the paths of all other files. */
+export async function listDirectory(disk: Disk, directory: string) {
+  const names = await listIfExists(disk, directory).catch((error: unknown) => {
+    if (isErrno(error, "ENOTDIR")) return [];
+    throw error;
+  });
+  const others = names.filter((name) => name !== LOCK_NAME && !parseSegmentName(directory, name));
+  return {
+    segments: names.flatMap((name) => parseSegmentName(directory, name) ?? []),
+    others: others.map((name) => join(directory, name)),
+  };
+}
+
+/**
+ * Yields the changes after `chain.from`. Segments may overlap, if they agree.
+ * @throws OracleError TSO_WRONG_FORMAT when it reaches a gap, damage or another history
+ */
+export async function* readChain(chain: Chain): AsyncGenerator<ArchivedChange> {
+  const { directory, segments, from, through, onWarning } = chain;
+  const first = segments.findLastIndex(({ after }) => after <= from.position);
+  let end = from;
+  let lastRead: Cursor | undefined;
+  for (const segment of segments.slice(Math.max(first, 0))) {
+    const { path } = segment;
+    for (const { seed, after, items } of await readRecords(chain, segment, end)) {
+      if (seed !== chain.seed) throw refuseArchive(path, OTHER_HISTORY);
+      if (after.position > end.position) {
+        throw refuseArchive(
+          path,
+          `${describeGap(end, after.position)}. Add the files that have them, or use a later backup`,
+        );
+      }
+      lastRead = after;
+      checkOverlap(chain, path, lastRead, end);
+      for (const bytes of items) {
+        lastRead = advanceCursor(lastRead, bytes);
+        checkOverlap(chain, path, lastRead, end);
+        if (lastRead.position <= end.position) continue;
+        if (end.position === through?.position) break;
+        end = lastRead;
+        yield { cursor: end, item: itemCodec.decode(bytes) };
+      }
+      if (end.position === through?.position) break;
+    }
+    if (end.position === through?.position) break;
+  }
+  if (through !== undefined && formatCursor(end) !== formatCursor(through)) {
+    throw refuseArchive(
+      directory,
+      `it ends at ${formatCursor(end)} instead of ${formatCursor(through)}`,
+    );
+  }
+  if (through !== undefined || lastRead === undefined || lastRead.position >= end.position) return;
+  const reached = end === from ? "the backup" : "an earlier file";
+  onWarning?.(
+    `${directory} ends at change ${lastRead.position}, before ${reached} at change ${end.position}. Check whether a newer archive exists`,
+  );
+}
+
+async function readRecords(chain: Chain, segment: Chain["segments"][number], end: Cursor) {
+  const { path, after, bytes: listed } = segment;
+  const bytes = await chain.disk.read(path).catch((error: unknown) => {
+    if (isErrno(error, "ENOENT")) return new Uint8Array();
+    throw error;
+  });
+  if (listed !== undefined && bytes.length < listed) {
+    throw refuseArchive(
+      path,
+      `the file is missing or truncated. Put it back, or restore to a point before it, which follows ${formatCursor(end)}`,
+    );
+  }
+  const { records, tornBytes } = decodeSegment(path, bytes.subarray(0, listed));
+  if (listed !== undefined && tornBytes > 0)
+    throw refuseArchive(path, "its last record is damaged");
+  // The archiver has repeated the torn record of any earlier segment.
+  if (tornBytes > 0 && segment === chain.segments.at(-1)) {
+    chain.onWarning?.(`ignored an incomplete record of ${tornBytes} bytes at the end of ${path}`);
+  }
+  if (records.length === 0 && after > end.position) {
+    chain.onWarning?.(`${path} is empty, but its name shows that ${describeGap(end, after)}`);
+  }
+  return records;
+}
+
+function checkOverlap(chain: Chain, path: string, cursor: Cursor, end: Cursor): void {
+  const isOld = cursor.position <= chain.from.position;
+  if (isOld && chain.agreesWithBackup?.(cursor) === false) throw refuseArchive(path, OTHER_HISTORY);
+  if (cursor.position !== end.position || cursor.hash === end.hash) return;
+  if (isOld) throw refuseArchive(path, OTHER_HISTORY);
+  throw refuseArchive(
+    path,
+    `it does not continue from ${formatCursor(end)}. Do not mix the files of different histories`,
+  );
+}
+
+function describeGap(end: Cursor, through: number): string {
+  return `changes ${end.position + 1} to ${through} are missing`;
+}
+
+export function refuseArchive(path: string, reason: string): OracleError {
+  return new OracleError(
+    "TSO_WRONG_FORMAT",
+    `cannot apply the archive ${path}: ${reason}. Nothing was changed`,
+  );
+}

@@ -1,0 +1,129 @@
+/** Advances the sequences of a restored backup past every number that its archive knows of. */
+import { join } from "node:path";
+import { U64_MAX } from "../../base/encoding/u64.ts";
+import { OracleError } from "../../base/errors.ts";
+import type { Disk } from "../../disk/disk.ts";
+import { type CommandItem, itemCodec } from "../../machine/feed.ts";
+import type { OracleTables, SequenceState } from "../../oracle/rules/state.ts";
+import { physicalMsOf, timestamp } from "../../oracle/rules/timestamp.ts";
+import { type Base, listFiles, readBackup } from "./bases.ts";
+import { listDirectory, refuseArchive } from "./chain.ts";
+import { decodeSegment } from "./segments.ts";
+
+/** The commands took `count` of the numbers in `[first, next)`. */
+interface Taken {
+  first: bigint;
+  next: bigint;
+  count: bigint;
+}
+
+/** The report of a restore. */
+interface Notes {
+  readonly lines: string[];
+  readonly warnings: Set<string>;
+}
+
+interface Rest {
+  readonly disk: Disk;
+  readonly root: string;
+  /** The subdirectories that may have segments. */
+  readonly names: readonly string[];
+  readonly bases: readonly Base[];
+  /** The base that was restored, unless the user has chosen a backup. */
+  readonly base: Base | undefined;
+}
+
+export class ArchivedNumbers {
+  readonly #taken = new Map<string, Taken>();
+  #highWater = 0;
+
+  /** The physical time of the newest timestamp, in ms. */
+  get highWater(): number {
+    return this.#highWater;
+  }
+
+  add(path: string, item: CommandItem): void {
+    this.#highWater = Math.max(this.#highWater, physicalMsOf(timestamp(item.timestamp)));
+    for (const { key, start, count } of item.numbers) {
+      const next = start + BigInt(count);
+      if (next > U64_MAX) {
+        throw refuseArchive(path, `a sequence reaches ${next}, but the limit is ${U64_MAX}`);
+      }
+      const taken = this.#taken.get(key) ?? { first: start, next, count: 0n };
+      if (start < taken.first) taken.first = start;
+      if (next > taken.next) taken.next = next;
+      taken.count += BigInt(count);
+      this.#taken.set(key, taken);
+    }
+  }
+
+  /** Continues each sequence after the commands that were added. */
+  advanceSequences(tables: OracleTables, { lines, warnings }: Notes): void {
+    for (const [key, taken] of this.#taken) {
+      const stored = tables.sequence(key);
+      // A sequence that had not granted anything may have been given a lower first value since.
+      const isNew =
+        stored === undefined || (stored.first === stored.next && taken.first < stored.first);
+      const { first, next: from } = isNew ? { first: taken.first, next: taken.first } : stored;
+      let { next } = taken;
+      if (next < from) next = from;
+      tables.change({ type: "sequence", key, first, next });
+      const missing = next - from - taken.count;
+      if (isNew) lines.push(`sequence ${JSON.stringify(key)} begins in the archive, at ${first}`);
+      if (missing <= 0n) continue;
+      warnings.add(
+        `${missing} numbers of ${JSON.stringify(key)} from ${from} to ${next - 1n} are not in the archive. They were skipped, or went to getSeq or another machine, which may also have later numbers`,
+      );
+    }
+  }
+
+  /**
+   * Continues each sequence after the changes that were left out. They count whether or not they
+   * continue the chain, and so does the newest backup, which has the numbers of any gap.
+   */
+  async reserveRest(tables: OracleTables, rest: Rest, { warnings }: Notes): Promise<void> {
+    const { disk, root, names, bases, base } = rest;
+    const noteDamage = (error: unknown): void => {
+      if (!(error instanceof OracleError)) throw error;
+      warnings.add(`later numbers may be missing from this report: ${error.detail}`);
+    };
+    const earlier = bases.filter(({ serial }) => serial < (base?.serial ?? 0));
+    const covered = new Set(
+      earlier.flatMap((each) => listFiles(root, each)).map(({ path }) => path),
+    );
+    for (const { path } of base === undefined ? [] : listFiles(root, base)) covered.delete(path);
+    for (const name of names) {
+      for (const { path } of (await listDirectory(disk, join(root, name))).segments) {
+        if (!covered.has(path)) await this.#addSegment(disk, path).catch(noteDamage);
+      }
+    }
+    const later: [string, SequenceState][] = [...this.#taken];
+    const newest = bases.at(-1);
+    if (newest !== undefined && newest !== base) {
+      const backup = await readBackup(disk, root, newest).catch(noteDamage);
+      for (const each of backup?.tables.sequences() ?? []) later.push([...each]);
+      this.#highWater = Math.max(this.#highWater, backup?.tables.highWater ?? 0);
+    }
+    const unrecordedFrom = new Map<string, bigint>();
+    for (const [key, { first, next }] of later) {
+      const stored = tables.sequence(key) ?? { first, next: first };
+      if (next <= stored.next) continue;
+      if (!unrecordedFrom.has(key)) unrecordedFrom.set(key, stored.next);
+      tables.change({ type: "sequence", key, first: stored.first, next });
+    }
+    for (const [key, from] of unrecordedFrom) {
+      const last = (tables.sequence(key)?.next ?? 0n) - 1n;
+      warnings.add(
+        `the numbers ${from} to ${last} of ${JSON.stringify(key)} were issued later, and now have no record. They will not be issued again`,
+      );
+    }
+  }
+
+  async #addSegment(disk: Disk, path: string): Promise<void> {
+    for (const { items } of decodeSegment(path, await disk.read(path)).records) {
+      for (const item of items.map((bytes) => itemCodec.decode(bytes))) {
+        if (item.type === "command") this.add(path, item);
+      }
+    }
+  }
+}

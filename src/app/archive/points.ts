@@ -1,0 +1,173 @@
+/** Points in an archive's history: how they are specified, and which base and commands precede one. */
+import { inspect, types } from "node:util";
+import { invalidOption, OracleError } from "../../base/errors.ts";
+import type { Disk } from "../../disk/disk.ts";
+import { isoTime } from "../../format.ts";
+import { type Cursor, formatCursor, parseCursor } from "../../machine/feed.ts";
+import { type Base, type BaseMachine, formatRanges } from "./bases.ts";
+import { type ArchivedChange, type Chain, openBaseChain, readChain } from "./chain.ts";
+
+export type Point =
+  | { readonly type: "end" }
+  /** Commands whose `tx.now` is later are left out, together with everything after them. */
+  | { readonly type: "time"; readonly ms: number }
+  /** The first change to leave out. */
+  | { readonly type: "cursor"; readonly cursor: Cursor };
+
+/** A change, and the base from which it can be reached. */
+export interface Located extends ArchivedChange {
+  readonly base: Base;
+  readonly machine: BaseMachine;
+}
+
+const TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?) ?(Z|[+-]\d\d(?::?\d\d)?)$/i;
+
+/**
+ * @param name the option or flag, for the error
+ * @throws OracleError TSO_INVALID_OPTION
+ */
+export function parsePoint(name: string, given: unknown): Point {
+  const cursor = parseCursor(given);
+  if (cursor !== undefined) return { type: "cursor", cursor };
+  const ms = types.isDate(given) ? given.getTime() : parseTime(given);
+  if (!Number.isNaN(ms)) return { type: "time", ms };
+  throw invalidOption(
+    `${name} is ${inspect(given).slice(0, 200)}, but must be the cursor of a change, or a time with its zone, such as 2026-12-28T14:05:00+01:00 or 2026-12-28T13:05:00Z`,
+  );
+}
+
+function parseTime(given: unknown): number {
+  const [, date, time, zone] = (typeof given === "string" && TIME.exec(given)) || [];
+  if (date === undefined || zone === undefined) return Number.NaN;
+  // `Date.parse` takes 30 February for a day in March.
+  const day = Date.parse(date);
+  if (Number.isNaN(day) || !isoTime(day).startsWith(date)) return Number.NaN;
+  const offset = zone.length === 3 ? `${zone}:00` : zone.toUpperCase();
+  return Date.parse(`${date}T${time}${offset}`);
+}
+
+/**
+ * Returns the base from which `point` can be restored. Where two overlap, it is the older one.
+ * @throws OracleError TSO_INVALID_ARGUMENT if the archive does not cover the point
+ */
+export async function chooseBase(
+  disk: Disk,
+  root: string,
+  bases: readonly Base[],
+  point: Point,
+): Promise<Base> {
+  if (point.type === "cursor") return (await locateChange(disk, root, bases, point.cursor)).base;
+  const newest = bases.at(-1);
+  if (newest === undefined) throw refuseEmpty(root);
+  if (point.type === "end") return newest;
+  const found = bases.find(({ fromMs, throughMs }) => fromMs <= point.ms && point.ms <= throughMs);
+  if (found !== undefined) return found;
+  if (point.ms > newest.throughMs) return newest;
+  throw new OracleError(
+    "TSO_INVALID_ARGUMENT",
+    `the archive ${root} cannot restore ${isoTime(point.ms)}. It covers ${formatRanges(bases)}`,
+  );
+}
+
+/**
+ * Finds a change in any machine. It follows its base with no migration in between.
+ * @throws OracleError TSO_INVALID_ARGUMENT if there is none, or TSO_WRONG_FORMAT
+ */
+export async function locateChange(
+  disk: Disk,
+  root: string,
+  bases: readonly Base[],
+  cursor: Cursor,
+): Promise<Located> {
+  if (bases.length === 0) throw refuseEmpty(root);
+  let damage: unknown;
+  for (const base of bases) {
+    for (const machine of base.machines) {
+      if (cursor.position > machine.through.position) continue;
+      try {
+        const change = await findChange(openBaseChain(disk, root, machine), cursor);
+        if (change !== undefined) return { ...change, base, machine };
+      } catch (error) {
+        damage = error; // Another machine or a later base may have the change.
+      }
+    }
+  }
+  if (damage !== undefined) throw damage;
+  throw new OracleError(
+    "TSO_INVALID_ARGUMENT",
+    `the archive ${root} has no change ${formatCursor(cursor)} after a base backup. It covers ${formatRanges(bases)}`,
+  );
+}
+
+/**
+ * Returns the timestamp of the first command to leave out, or undefined if there is none. Timestamps
+ * follow real time across machines, so no command that stays can depend on one that is left out.
+ * @param endsAtMigration whether a migration ends the history, instead of being an error later
+ * @throws OracleError TSO_INVALID_ARGUMENT if no chain has the cursor, or TSO_WRONG_FORMAT
+ */
+export async function findCut(
+  chains: readonly Chain[],
+  point: Point,
+  endsAtMigration: boolean,
+): Promise<bigint | undefined> {
+  if (point.type === "cursor") return findCursorCut(chains, point.cursor);
+  if (point.type === "end" && !endsAtMigration) return undefined;
+  let cut: bigint | undefined;
+  for (const chain of chains) {
+    let isMigrated = false;
+    for await (const { item } of readChain(chain)) {
+      if (item.type === "migration") {
+        isMigrated = endsAtMigration;
+      } else if (isMigrated || (point.type === "time" && item.nowMs > point.ms)) {
+        if (cut === undefined || item.timestamp < cut) cut = item.timestamp;
+        break;
+      }
+    }
+  }
+  return cut;
+}
+
+/** A migration has no timestamp, so the cut follows the command before it. */
+async function findCursorCut(chains: readonly Chain[], wanted: Cursor): Promise<bigint> {
+  let damage: unknown;
+  for (const chain of chains) {
+    try {
+      let last = -1n;
+      const found = await findChange(chain, wanted, (timestamp) => {
+        last = timestamp;
+      });
+      if (found === undefined) continue;
+      return found.item.type === "command" ? found.item.timestamp : last + 1n;
+    } catch (error) {
+      damage = error;
+    }
+  }
+  if (damage !== undefined) throw damage;
+  throw new OracleError(
+    "TSO_INVALID_ARGUMENT",
+    `the archive has no change ${formatCursor(wanted)} between the backup and the next migration. If the backup is later than that change, use an earlier one`,
+  );
+}
+
+async function findChange(
+  chain: Chain,
+  wanted: Cursor,
+  onEarlier?: (timestamp: bigint) => void,
+): Promise<ArchivedChange | undefined> {
+  if (wanted.position <= chain.from.position) return undefined;
+  for await (const change of readChain(chain)) {
+    const { cursor, item } = change;
+    if (cursor.position === wanted.position)
+      return cursor.hash === wanted.hash ? change : undefined;
+    if (item.type === "migration") break;
+    onEarlier?.(item.timestamp);
+  }
+  return undefined;
+}
+
+function refuseEmpty(root: string): OracleError {
+  return new OracleError(
+    "TSO_WRONG_FORMAT",
+    `${root} has no base backup. Specify the directory of the option archive. An archive of node.archive needs a backup file too`,
+  );
+}

@@ -163,8 +163,8 @@ function chooseFormat(file: string, { format }: ExportFlags): Format {
   }
   if (format !== undefined) return format;
   if (/\.json$/i.test(file)) {
-    throw usageError(
-      `the name ${file} promises one JSON document, but an export has one for each row: name it *.jsonl, or specify --format jsonl`,
+    stderrReporter.note(
+      `warning: ${file} will have one JSON document for each row. Name it *.jsonl, or specify --format jsonl`,
     );
   }
   return /\.csv$/i.test(file) ? "csv" : "jsonl";

@@ -87,7 +87,7 @@ test("an export follows an index, and refuses what it cannot deliver", async () 
   expectUsageError(await exportSales("--prefix=b"), ["--index"]);
   expectUsageError(await exportSales("--columns=key"), ["--format"]);
   expectUsageError(await select("--columns=key"), ["once"]);
-  for (const name of ["x.xlsx", "x.TSV", "x.csv.gz", "x.json"])
+  for (const name of ["x.xlsx", "x.TSV", "x.csv.gz"])
     expectUsageError(await exportSales(path(name)), [name]);
 });
 

@@ -1,5 +1,6 @@
 /** Writes, checks and prunes the bases of an archive. The caller holds the lock of their folder. */
 import { join } from "node:path";
+import { OracleError } from "../../base/errors.ts";
 import { listIfExists, type ReplacingDisk, removeIfExists } from "../../disk/disk.ts";
 import { stageSections } from "../../envelope/snapshot.ts";
 import type { RestoreSink } from "../../log.ts";
@@ -13,11 +14,12 @@ import {
   type Base,
   type BaseMachine,
   encodeBase,
-  listFiles,
+  listSerials,
   toBasePath,
 } from "./bases.ts";
-import { findLastSerial, hasSize } from "./segment-writer.ts";
-import { listSegments } from "./segments.ts";
+import { openBaseChain } from "./chain.ts";
+import { findLastSerial } from "./segment-writer.ts";
+import { decodeSegment, listSegments } from "./segments.ts";
 
 export interface BaseStoreParts {
   readonly disk: ReplacingDisk;
@@ -57,7 +59,7 @@ export class BaseStore {
       const rows = tables.get(FEED_TABLE);
       if (catalog.feed === undefined || rows === undefined) return [];
       const from = findHead(rows);
-      return [{ name, seed: catalog.feed.seed, from, through: from, files: [] }];
+      return [{ name, seed: catalog.feed.seed, from, through: from, files: [], consumers: [] }];
     });
     return { serial, clusterId, entry, bytes, fromMs, throughMs: fromMs, machines };
   }
@@ -72,10 +74,23 @@ export class BaseStore {
     await disk.syncDirectory(this.#directory);
   }
 
-  /** Returns the path of a file that the base needs, and that is missing or too short. */
-  async findLostFile(base: Base): Promise<string | undefined> {
-    for (const { path, bytes } of listFiles(this.#root, base)) {
-      if (!(await hasSize(this.#parts.disk, path, bytes))) return path;
+  /** Returns the path of the newest segment of a machine, if it has other contents by now. */
+  async findReplacedFile(base: Base): Promise<string | undefined> {
+    for (const machine of base.machines) {
+      const segment = openBaseChain(this.#parts.disk, this.#root, machine).segments.at(-1);
+      if (segment === undefined) continue;
+      const { path, after, bytes } = segment;
+      const contents = await this.#parts.disk.read(path);
+      try {
+        const { records, tornBytes } = decodeSegment(path, contents.subarray(0, bytes));
+        const [first] = records;
+        if (tornBytes > 0 || first?.seed !== machine.seed || first.after.position !== after) {
+          return path;
+        }
+      } catch (error) {
+        if (error instanceof OracleError) return path;
+        throw error;
+      }
     }
     return undefined;
   }
@@ -87,19 +102,15 @@ export class BaseStore {
   async prune(expired: readonly Base[], kept: readonly Base[]): Promise<void> {
     const { disk } = this.#parts;
     if (expired.length === 0) return;
-    for (const { serial } of expired)
+    for (const { serial } of expired) {
       await removeIfExists(disk, toBasePath(this.#root, serial, "range"));
+    }
     await disk.syncDirectory(this.#directory);
     for (const { serial } of expired) await this.removeBackup(serial);
-    for (const name of new Set(
-      expired.flatMap(({ machines }) => machines.map((each) => each.name)),
-    )) {
-      const listSerials = (bases: readonly Base[]): number[] =>
-        bases
-          .flatMap(({ machines }) => machines.find((each) => each.name === name)?.files ?? [])
-          .map((file) => Number.parseInt(file.name, 10));
-      const lastExpired = listSerials(expired).reduce((a, b) => Math.max(a, b), 0);
-      const before = listSerials(kept).reduce((a, b) => Math.min(a, b), lastExpired + 1);
+    const names = expired.flatMap(({ machines }) => machines.map(({ name }) => name));
+    for (const name of new Set(names)) {
+      const lastExpired = listSerials(expired, name).reduce((a, b) => Math.max(a, b), 0);
+      const before = listSerials(kept, name).reduce((a, b) => Math.min(a, b), lastExpired + 1);
       for (const { path, serial } of await listSegments(disk, join(this.#root, name))) {
         if (serial < before) await removeIfExists(disk, path);
       }

@@ -10,7 +10,7 @@ import { nodeDisk } from "../../disk/node-disk.ts";
 import { encodeSnapshot, SnapshotReader } from "../../disk/snapshot-format.ts";
 import { DATE_MS_MAX, isoTime } from "../../format.ts";
 import type { Cursor } from "../../machine/feed.ts";
-import type { SegmentFile } from "./segment-writer.ts";
+import { hasSize, type SegmentFile } from "./segment-writer.ts";
 import { cursorShape, seedShape } from "./segments.ts";
 
 /** Times are in ms since 1970, by the clock of the archiving node. */
@@ -37,6 +37,13 @@ export interface BaseMachine {
   /** The last change that is known to be durable. */
   readonly through: Cursor;
   readonly files: readonly SegmentFile[];
+  /** How far each consumer had come at `through`. The feed itself does not record that. */
+  readonly consumers: readonly ConsumerCursor[];
+}
+
+export interface ConsumerCursor {
+  readonly name: string;
+  readonly cursor: Cursor;
 }
 
 export interface BaseList {
@@ -72,6 +79,7 @@ const baseCodec = createCodec(
         from: cursorShape,
         through: cursorShape,
         files: list(record<SegmentFile>({ name: nameShape, bytes: whole() })),
+        consumers: list(record<ConsumerCursor>({ name: text, cursor: cursorShape })),
       }),
     ),
   }),
@@ -118,6 +126,25 @@ export function listFiles(root: string, base: Base): readonly { path: string; by
     files.map(({ name, bytes }) => ({ path: join(root, machine, name), bytes })),
   );
   return [{ path: toBasePath(root, base.serial, "backup"), bytes: base.bytes }, ...segments];
+}
+
+/** Returns the path of a file that the base needs, and that is missing or too short. */
+export async function findLostFile(
+  disk: Disk,
+  root: string,
+  base: Base,
+): Promise<string | undefined> {
+  for (const { path, bytes } of listFiles(root, base)) {
+    if (!(await hasSize(disk, path, bytes))) return path;
+  }
+  return undefined;
+}
+
+/** Returns the serials of the segments that the bases list for one machine. */
+export function listSerials(bases: readonly Base[], machine: string): readonly number[] {
+  return bases
+    .flatMap(({ machines }) => machines.find(({ name }) => name === machine)?.files ?? [])
+    .map(({ name }) => Number.parseInt(name, 10));
 }
 
 /** Yields the bytes of a base's backup file, in chunks. */

@@ -6,9 +6,9 @@ import { storageError } from "../../disk/storage-error.ts";
 import { DAY_MS } from "../../format.ts";
 import type { Timers } from "../../timers.ts";
 import { BaseStore } from "./base-store.ts";
-import { BASES_FOLDER, type Base, formatRanges, listBases, listRanges } from "./bases.ts";
+import { BASES_FOLDER, type Base, findLostFile, formatRanges, listBases, listRanges, toBasePath } from "./bases.ts";
 import { lockForWriting } from "./segment-writer.ts";
-import { Session, type SessionParts } from "./session.ts";
+import { BARRIER_MS, Session, type SessionParts } from "./session.ts";
 import { isLate } from "./writer.ts";
 
 /** The option `archive` of `startNode`. */
@@ -48,6 +48,8 @@ const FULL_CHECK_MS = 60_000;
 /** The pause after a failure, in ms. It doubles up to `max`. */
 const RETRY_MS = { min: 200, max: 10_000 };
 const LAG_PROBLEM_MS = 30_000;
+/** The first attempt during a close may only discover a lost file, which the second one repairs. */
+const CLOSING_ATTEMPTS = 2;
 
 export class ArchiveKeeper {
   readonly #root: string;
@@ -63,6 +65,8 @@ export class ArchiveKeeper {
   #bases = new Map<number, Base>();
   /** The first missing file of each base that cannot be restored completely. */
   readonly #lostFiles = new Map<number, string>();
+  /** The files that have the right size, but other contents, by the serial of their base. */
+  readonly #replacedFiles = new Map<number, string>();
   #fullCheckAt = 0;
   /** It is later than the range file if nothing has changed since that was saved. */
   #currentMs: number | undefined;
@@ -99,8 +103,9 @@ export class ArchiveKeeper {
 
   /** Whether a base that has all machines is being taken, and nothing has gone wrong. */
   get isStarting(): boolean {
-    if (this.#isStandby || this.#failure !== undefined || this.#baseFailure !== undefined)
+    if (this.#isStandby || this.#failure !== undefined || this.#baseFailure !== undefined) {
       return false;
+    }
     return ![...this.#bases.values()].some(
       ({ machines }) => machines.length === this.#parts.machines.length,
     );
@@ -118,14 +123,15 @@ export class ArchiveKeeper {
 
   async #run(): Promise<void> {
     const { timers } = this.#parts;
+    let closingAttempts = 0;
     while (!this.#stopped.signal.aborted) {
-      const isLast = this.#finishing.signal.aborted;
+      if (this.#finishing.signal.aborted) closingAttempts++;
       try {
         if ((await this.#runLocked()) === "finished") return;
       } catch (error) {
         if (this.#stopped.signal.aborted) return;
         await this.#onFailure(error);
-        if (isLast) return;
+        if (closingAttempts >= (isLate(error) ? 1 : CLOSING_ATTEMPTS)) return;
         // A wait for the leader has already taken its time.
         if (!isLate(error)) await timers.wait(this.#retryMs, this.#finishing.signal);
         this.#retryMs = Math.min(2 * this.#retryMs, RETRY_MS.max);
@@ -145,11 +151,13 @@ export class ArchiveKeeper {
       },
     });
     try {
-      await this.#store.removeUnfinished();
       await this.#load();
-      const newest = [...this.#bases.values()].at(-1);
-      await session.open(newest && !this.#lostFiles.has(newest.serial) ? newest : undefined);
-      this.#checkOwner(newest);
+      const bases = [...this.#bases.values()];
+      const newest = bases.at(-1);
+      const limits = { deadlineMs: BARRIER_MS, signal: undefined };
+      await this.#parts.reads.startLoop(() => this.#checkOwner(newest), limits);
+      await this.#store.removeUnfinished();
+      await session.open(bases, newest && (await this.#isIntact(newest)) ? newest : undefined);
       return await this.#runSteps(session, lock);
     } finally {
       this.#currentMs = undefined;
@@ -176,6 +184,7 @@ export class ArchiveKeeper {
       const isLast = this.#finishing.signal.aborted;
       if (lock.failure !== undefined) throw lock.failure;
       if (isLast || timers.now() >= checkAt) {
+        await session.check();
         await this.#checkAndPrune(session.base);
         checkAt = timers.now() + CHECK_MS;
       }
@@ -201,9 +210,25 @@ export class ArchiveKeeper {
     const { bases } = await listBases(this.#parts.disk, this.#root);
     this.#bases = new Map(bases.map((base) => [base.serial, base]));
     for (const serial of this.#lostFiles.keys()) {
-      if (!this.#bases.has(serial)) this.#lostFiles.delete(serial);
+      if (!this.#bases.has(serial)) this.#forget(serial);
     }
     await this.#checkFiles(bases.at(-1));
+  }
+
+  #forget(serial: number): void {
+    this.#bases.delete(serial);
+    this.#lostFiles.delete(serial);
+    this.#replacedFiles.delete(serial);
+  }
+
+  /** The last session may have ended because its segment was replaced, which no size reveals. */
+  async #isIntact(base: Base): Promise<boolean> {
+    if (this.#lostFiles.has(base.serial)) return false;
+    const replaced = await this.#store.findReplacedFile(base);
+    if (replaced === undefined) return true;
+    this.#replacedFiles.set(base.serial, replaced);
+    this.#noteLost(base, replaced);
+    return false;
   }
 
   /**
@@ -223,21 +248,32 @@ export class ArchiveKeeper {
   }
 
   async #checkFiles(newest: Base | undefined): Promise<void> {
-    const { timers } = this.#parts;
+    const { timers, disk } = this.#parts;
     const isFull = timers.now() >= this.#fullCheckAt;
     if (isFull) this.#fullCheckAt = timers.now() + FULL_CHECK_MS;
+    const readable = isFull ? (await listBases(disk, this.#root)).bases : [];
     for (const base of this.#bases.values()) {
-      if (!isFull && base.serial !== newest?.serial) continue;
-      const lost = await this.#store.findLostFile(base);
-      if (lost !== undefined && !this.#lostFiles.has(base.serial)) {
-        this.#parts.logger.error(
-          { event: "archive-file-lost", path: lost },
-          `${lost} is missing or truncated, so the archive cannot restore all of ${formatRanges([base])}`,
-        );
+      const { serial } = base;
+      const isNewest = serial === newest?.serial;
+      if (!isFull && !isNewest) continue;
+      let lost = this.#replacedFiles.get(serial) ?? (await findLostFile(disk, this.#root, base));
+      // The range file of the newest base is written again every few seconds.
+      if (!isNewest && !readable.some((each) => each.serial === serial)) {
+        lost ??= toBasePath(this.#root, serial, "range");
       }
-      if (lost === undefined) this.#lostFiles.delete(base.serial);
-      else this.#lostFiles.set(base.serial, lost);
+      if (lost === undefined) this.#lostFiles.delete(serial);
+      else this.#noteLost(base, lost);
     }
+  }
+
+  #noteLost(base: Base, path: string): void {
+    if (!this.#lostFiles.has(base.serial)) {
+      this.#parts.logger.error(
+        { event: "archive-file-lost", path },
+        `${path} is missing or damaged, so the archive cannot restore all of ${formatRanges([base])}`,
+      );
+    }
+    this.#lostFiles.set(base.serial, path);
   }
 
   /** It also runs without a current base, because a full volume may need the room for one. */
@@ -251,10 +287,7 @@ export class ArchiveKeeper {
     const expired = all.filter(
       ({ serial, throughMs }) => serial < newest && throughMs < keptFromMs,
     );
-    for (const { serial } of expired) {
-      this.#bases.delete(serial);
-      this.#lostFiles.delete(serial);
-    }
+    for (const { serial } of expired) this.#forget(serial);
     await this.#store.prune(expired, [...this.#bases.values()]);
   }
 

@@ -79,7 +79,7 @@ export class ArchivedNumbers {
 
   /**
    * Continues each sequence after the changes that were left out. They count whether or not they
-   * continue the chain, and so does the newest backup, which has the numbers of any gap.
+   * continue the chain, and so does the newest intact backup, which has the numbers of any gap.
    */
   async reserveRest(tables: OracleTables, rest: Rest, { warnings }: Notes): Promise<void> {
     const { disk, root, names, bases, base } = rest;
@@ -98,11 +98,13 @@ export class ArchivedNumbers {
       }
     }
     const later: [string, SequenceState][] = [...this.#taken];
-    const newest = bases.at(-1);
-    if (newest !== undefined && newest !== base) {
-      const backup = await readBackup(disk, root, newest).catch(noteDamage);
-      for (const each of backup?.tables.sequences() ?? []) later.push([...each]);
-      this.#highWater = Math.max(this.#highWater, backup?.tables.highWater ?? 0);
+    for (const newer of bases.toReversed()) {
+      if (newer === base) break;
+      const backup = await readBackup(disk, root, newer).catch(noteDamage);
+      if (backup === undefined) continue;
+      for (const each of backup.tables.sequences()) later.push([...each]);
+      this.#highWater = Math.max(this.#highWater, backup.tables.highWater);
+      break;
     }
     const unrecordedFrom = new Map<string, bigint>();
     for (const [key, { first, next }] of later) {

@@ -1,10 +1,10 @@
 /** Points in an archive's history: how they are specified, and which base and commands precede one. */
-import { inspect, types } from "node:util";
+import { inspect, isDeepStrictEqual, types } from "node:util";
 import { invalidOption, OracleError } from "../../base/errors.ts";
 import type { Disk } from "../../disk/disk.ts";
 import { isoTime } from "../../format.ts";
 import { type Cursor, formatCursor, parseCursor } from "../../machine/feed.ts";
-import { type Base, type BaseMachine, formatRanges } from "./bases.ts";
+import { type Base, type BaseMachine, findLostFile, formatRanges } from "./bases.ts";
 import { type ArchivedChange, type Chain, openBaseChain, readChain } from "./chain.ts";
 
 export type Point =
@@ -47,7 +47,8 @@ function parseTime(given: unknown): number {
 }
 
 /**
- * Returns the base from which `point` can be restored. Where two overlap, it is the older one.
+ * Returns the base from which `point` can be restored. Where two overlap, it is the older one,
+ * unless that has lost a file.
  * @throws OracleError TSO_INVALID_ARGUMENT if the archive does not cover the point
  */
 export async function chooseBase(
@@ -60,7 +61,8 @@ export async function chooseBase(
   const newest = bases.at(-1);
   if (newest === undefined) throw refuseEmpty(root);
   if (point.type === "end") return newest;
-  const found = bases.find(({ fromMs, throughMs }) => fromMs <= point.ms && point.ms <= throughMs);
+  const covering = bases.filter((each) => each.fromMs <= point.ms && point.ms <= each.throughMs);
+  const [found] = await putCompleteFirst(disk, root, covering);
   if (found !== undefined) return found;
   if (point.ms > newest.throughMs) return newest;
   throw new OracleError(
@@ -81,7 +83,7 @@ export async function locateChange(
 ): Promise<Located> {
   if (bases.length === 0) throw refuseEmpty(root);
   let damage: unknown;
-  for (const base of bases) {
+  for (const base of await putCompleteFirst(disk, root, bases)) {
     for (const machine of base.machines) {
       if (cursor.position > machine.through.position) continue;
       try {
@@ -110,16 +112,20 @@ export async function findCut(
   point: Point,
   endsAtMigration: boolean,
 ): Promise<bigint | undefined> {
-  if (point.type === "cursor") return findCursorCut(chains, point.cursor);
   if (point.type === "end" && !endsAtMigration) return undefined;
-  let cut: bigint | undefined;
+  const wanted = point.type === "cursor" ? await findInChains(chains, point.cursor) : undefined;
+  // A migration has no timestamp, so the other machines stop at the command that follows it.
+  let cut = wanted?.item.type === "command" ? wanted.item.timestamp : undefined;
   for (const chain of chains) {
     let isMigrated = false;
-    for await (const { item } of readChain(chain)) {
+    for await (const { cursor, item } of readChain(chain)) {
       if (item.type === "migration") {
-        isMigrated = endsAtMigration;
-      } else if (isMigrated || (point.type === "time" && item.nowMs > point.ms)) {
-        if (cut === undefined || item.timestamp < cut) cut = item.timestamp;
+        isMigrated ||= endsAtMigration || isDeepStrictEqual(cursor, wanted?.cursor);
+        continue;
+      }
+      if (cut !== undefined && item.timestamp >= cut) break;
+      if (isMigrated || (point.type === "time" && item.nowMs > point.ms)) {
+        cut = item.timestamp;
         break;
       }
     }
@@ -127,17 +133,12 @@ export async function findCut(
   return cut;
 }
 
-/** A migration has no timestamp, so the cut follows the command before it. */
-async function findCursorCut(chains: readonly Chain[], wanted: Cursor): Promise<bigint> {
+async function findInChains(chains: readonly Chain[], wanted: Cursor): Promise<ArchivedChange> {
   let damage: unknown;
   for (const chain of chains) {
     try {
-      let last = -1n;
-      const found = await findChange(chain, wanted, (timestamp) => {
-        last = timestamp;
-      });
-      if (found === undefined) continue;
-      return found.item.type === "command" ? found.item.timestamp : last + 1n;
+      const found = await findChange(chain, wanted);
+      if (found !== undefined) return found;
     } catch (error) {
       damage = error;
     }
@@ -152,17 +153,27 @@ async function findCursorCut(chains: readonly Chain[], wanted: Cursor): Promise<
 async function findChange(
   chain: Chain,
   wanted: Cursor,
-  onEarlier?: (timestamp: bigint) => void,
 ): Promise<ArchivedChange | undefined> {
   if (wanted.position <= chain.from.position) return undefined;
   for await (const change of readChain(chain)) {
     const { cursor, item } = change;
-    if (cursor.position === wanted.position)
+    if (cursor.position === wanted.position) {
       return cursor.hash === wanted.hash ? change : undefined;
+    }
     if (item.type === "migration") break;
-    onEarlier?.(item.timestamp);
   }
   return undefined;
+}
+
+/** A base that has lost a file can still restore the points before that file. */
+async function putCompleteFirst(disk: Disk, root: string, bases: readonly Base[]): Promise<Base[]> {
+  const complete: Base[] = [];
+  const incomplete: Base[] = [];
+  for (const base of bases) {
+    const lost = await findLostFile(disk, root, base);
+    (lost === undefined ? complete : incomplete).push(base);
+  }
+  return [...complete, ...incomplete];
 }
 
 function refuseEmpty(root: string): OracleError {

@@ -6,7 +6,8 @@ import { nodeDisk } from "../../disk/node-disk.ts";
 import { guardStorage } from "../../disk/storage-error.ts";
 import { isoTime } from "../../format.ts";
 import { applyCatalog, applyCommand } from "../../machine/apply.ts";
-import { CONSUMERS_TABLE, FEED_TABLE, type StoredIndex } from "../../machine/catalog.ts";
+import { listConsumers, restoreConsumer } from "../../machine/built-ins/cursors.ts";
+import { FEED_TABLE, type StoredIndex } from "../../machine/catalog.ts";
 import {
   type CommandItem,
   type Cursor,
@@ -95,6 +96,7 @@ class Replay {
     for (const [name, { state, chain }] of opened) {
       await this.#applyChain(chain, state, cut);
       this.#dropBrokenIndexes(name, state);
+      this.#moveConsumers(name, state, base);
       const view = { chunks: () => encodeState(state), release: () => undefined };
       machines.set(name, { capture: () => view });
     }
@@ -168,11 +170,6 @@ class Replay {
     const feed = openRows(state, FEED_TABLE).clone();
     const lastMs = findLastTime(feed);
     if (lastMs !== undefined) this.#refuseLaterBackup(lastMs);
-    if (state.tables.get(CONSUMERS_TABLE)?.size) {
-      this.#warnings.add(
-        `the consumers of machine ${name} have their cursors from the backup, and will receive later changes again`,
-      );
-    }
     const chain: Chain = {
       ...(listed === undefined
         ? { disk: this.#disk, directory, segments, seed }
@@ -222,6 +219,26 @@ class Replay {
     this.#lines.push(
       `applied ${head.position - from.position} commands from ${directory}, through ${formatCursor(head)}${time}`,
     );
+  }
+
+  /** A consumer that had passed the restored point has handled every change before it. */
+  #moveConsumers(machine: string, state: MachineState, base: Base | undefined): void {
+    const head = findHead(openRows(state, FEED_TABLE));
+    const recorded = base?.machines.find(({ name }) => name === machine)?.consumers ?? [];
+    for (const name of listConsumers(state.tables).keys()) {
+      if (recorded.some((each) => each.name === name)) continue;
+      this.#warnings.add(
+        `consumer ${name} of machine ${machine} has its cursor from the backup, and will receive later changes again`,
+      );
+    }
+    for (const { name, cursor } of recorded) {
+      const isAhead = cursor.position > head.position;
+      restoreConsumer(state, name, formatCursor(isAhead ? head : cursor));
+      if (!isAhead) continue;
+      this.#warnings.add(
+        `consumer ${name} of machine ${machine} has handled changes that were left out. If it keeps a copy, call node.removeConsumer before you start it, so that it rebuilds`,
+      );
+    }
   }
 
   /**

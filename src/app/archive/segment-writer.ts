@@ -3,7 +3,7 @@ import { basename, join } from "node:path";
 import { OracleError } from "../../base/errors.ts";
 import { failpoint } from "../../base/failpoints.ts";
 import type { Logger } from "../../base/logger.ts";
-import { type DirectoryLock, type Disk, type DiskFile, isErrno } from "../../disk/disk.ts";
+import { type DirectoryLock, type Disk, type DiskFile, isErrno, removeIfExists } from "../../disk/disk.ts";
 import { SECTOR } from "../../disk/frame.ts";
 import { advanceCursor, type Cursor } from "../../machine/feed.ts";
 import {
@@ -59,7 +59,7 @@ export class SegmentWriter {
   readonly directory: string;
   readonly #lock: DirectoryLock;
   readonly #parts: SegmentWriterParts;
-  #serial: number | undefined;
+  #serial = 0;
   #open: OpenSegment | undefined;
 
   private constructor(directory: string, lock: DirectoryLock, parts: SegmentWriterParts) {
@@ -85,17 +85,27 @@ export class SegmentWriter {
     return undefined;
   }
 
+  /** Keeps the names of lost segments from being used again, because a range file has them. */
+  reserveSerials(serials: readonly number[]): void {
+    this.#serial = serials.reduce((a, b) => Math.max(a, b), this.#serial);
+  }
+
   /** Makes a record durable, and returns the segment that has it. */
   async append(record: ArchiveRecord): Promise<SegmentFile> {
     if (this.#lock.failure !== undefined) throw this.#lock.failure;
-    if ((this.#open?.bytes ?? 0) >= (this.#parts.segmentBytes ?? SEGMENT_BYTES))
+    if ((this.#open?.bytes ?? 0) >= (this.#parts.segmentBytes ?? SEGMENT_BYTES)) {
       await this.endSegment();
+    }
     // A write after a truncation would restore the size, and leave a hole.
     await this.check();
     this.#open ??= await this.#create(record.after);
     const segment = this.#open;
     const bytes = encodeRecord(record);
-    await segment.file.write(bytes, segment.bytes);
+    await segment.file.write(bytes, segment.bytes).catch(async (error: unknown) => {
+      // On a full volume, each attempt would otherwise leave another file, and take any free room.
+      if (segment.bytes === 0) await removeIfExists(this.#parts.disk, segment.path);
+      throw error;
+    });
     await failpoint("archive/before-flush");
     await segment.file.datasync();
     segment.last = { at: segment.bytes, head: new Uint8Array(bytes.subarray(0, SECTOR)) };
@@ -141,7 +151,7 @@ export class SegmentWriter {
 
   async #create(after: Cursor): Promise<OpenSegment> {
     const { disk } = this.#parts;
-    this.#serial ??= await findLastSerial(disk, this.directory);
+    this.reserveSerials([await findLastSerial(disk, this.directory)]);
     const path = join(this.directory, formatSegmentName(++this.#serial, after));
     const file = await disk.create(path);
     try {

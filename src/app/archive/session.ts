@@ -3,14 +3,17 @@
  * a new one. After any failure, a new session works out the situation from the files again.
  */
 import { join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
+import { OracleError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import type { Logger } from "../../base/logger.ts";
-import { type Cursor, findHead, hasCursor } from "../../machine/feed.ts";
+import { listConsumers } from "../../machine/built-ins/cursors.ts";
+import { type Cursor, findHead, hasCursor, parseCursor } from "../../machine/feed.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { DefinedMachine } from "../machine.ts";
 import type { Reads } from "../reads.ts";
 import { BaseStore, type BaseStoreParts } from "./base-store.ts";
-import type { Base } from "./bases.ts";
+import { type Base, type BaseMachine, type ConsumerCursor, listSerials } from "./bases.ts";
 import { FeedCopier } from "./feed-copier.ts";
 import { type SegmentFile, SegmentWriter, type SegmentWriterParts } from "./segment-writer.ts";
 import { isLate } from "./writer.ts";
@@ -45,6 +48,9 @@ interface Stream {
 /** The segments that were written since some moment, by machine and then by name. */
 type Files = Map<string, Map<string, SegmentFile>>;
 
+/** Where the feed and the consumers of each machine were at one log entry. */
+type Ends = ReadonlyMap<string, Pick<BaseMachine, "through" | "consumers">>;
+
 /** A base whose backup is being written. */
 interface NextBase {
   readonly files: Files;
@@ -53,7 +59,7 @@ interface NextBase {
 }
 
 /** The wait for a quorum, in ms. Without one, changes are still written. */
-const BARRIER_MS = 1_000;
+export const BARRIER_MS = 1_000;
 /** The range file of an idle application is updated at this interval, in ms. */
 const IDLE_SAVE_MS = 10_000;
 /** Below this size, changes do not cause a new base, however small the last one is. */
@@ -83,10 +89,11 @@ export class Session {
   }
 
   /**
+   * @param bases all bases in the archive
    * @param newest the newest base, if its files are complete
    * @throws as `step`, or OracleError TSO_NOT_ACTIVE or TSO_NO_LEADER until all feeds can be read
    */
-  async open(newest: Base | undefined): Promise<void> {
+  async open(bases: readonly Base[], newest: Base | undefined): Promise<void> {
     const { reads } = this.#parts;
     const limits = { deadlineMs: BARRIER_MS, signal: undefined };
     const machines = await reads.startLoop(
@@ -94,16 +101,23 @@ export class Session {
       limits,
     );
     const writers = new Map<DefinedMachine, SegmentWriter>();
+    const archivedEnds = new Map<DefinedMachine, Cursor | undefined>();
     try {
       for (const machine of machines) {
-        writers.set(machine, await SegmentWriter.open(join(this.#root, machine.name), this.#parts));
+        const writer = await SegmentWriter.open(join(this.#root, machine.name), this.#parts);
+        writers.set(machine, writer);
+        writer.reserveSerials(listSerials(bases, machine.name));
+        archivedEnds.set(machine, await writer.findEnd().catch(ignoreDamage));
       }
       this.#base = newest !== undefined && this.#canContinue(newest) ? newest : undefined;
       for (const [machine, writer] of writers) {
         const { rows, seed } = machine.openStoredFeed();
         // Records after `through` are not part of the base, so they are written again.
         const listed = this.#base?.machines.find(({ name }) => name === machine.name);
-        const copier = new FeedCopier(machine, writer, listed?.through ?? findHead(rows));
+        // A new base does not need the changes before it, but a backup of the user's may.
+        const end = archivedEnds.get(machine);
+        const start = end !== undefined && hasCursor(rows, end) ? end : findHead(rows);
+        const copier = new FeedCopier(machine, writer, listed?.through ?? start);
         this.#streams.push({ machine, seed, writer, copier });
         writers.delete(machine);
       }
@@ -122,14 +136,14 @@ export class Session {
     // Its backup precedes the cursors that are captured below.
     const completed = this.#next?.base;
     const confirmedMs = await this.#confirm();
-    if (
-      !this.#hasSameFeeds(this.#streams.map(({ machine, seed }) => ({ name: machine.name, seed })))
-    ) {
-      return { status: "ended" };
-    }
+    const feeds = this.#streams.map(({ machine, seed }) => ({ name: machine.name, seed }));
+    if (!this.#hasSameFeeds(feeds)) return { status: "ended" };
     const migratedAt = this.#findLastMigration();
-    const ends = new Map(
-      this.#streams.map(({ machine, copier }) => [machine.name, copier.capture()]),
+    const ends: Ends = new Map(
+      this.#streams.map(({ machine, copier }) => [
+        machine.name,
+        { through: copier.capture(), consumers: listCursors(machine) },
+      ]),
     );
     const written: Files = new Map();
     for (const { machine, copier } of this.#streams) {
@@ -141,11 +155,14 @@ export class Session {
       // A restore stops at a migration, so the range must not include any later time.
       const hasEnded = migratedAt > this.#base.entry;
       const next = extendBase(this.#base, ends, written, hasEnded ? undefined : confirmedMs);
-      const isIdle = written.size === 0 && next.throughMs - this.#base.throughMs < IDLE_SAVE_MS;
+      const isIdle =
+        next.throughMs - this.#base.throughMs < IDLE_SAVE_MS &&
+        isDeepStrictEqual(next.machines, this.#base.machines);
       if (!isIdle || isLast || completed !== undefined) await this.#save(next);
       if (hasEnded) return { status: "ended" };
     }
-    if (completed !== undefined && this.#next !== undefined) {
+    // Without a quorum, the backup may lack commands that were acknowledged before its time.
+    if (completed !== undefined && this.#next !== undefined && confirmedMs !== undefined) {
       if (migratedAt > completed.entry || !this.#hasSameFeeds(completed.machines)) {
         return { status: "ended" };
       }
@@ -154,6 +171,11 @@ export class Session {
     }
     if (this.#base === undefined || confirmedMs === undefined) return { status: "waiting" };
     return { status: "current", throughMs: confirmedMs };
+  }
+
+  /** @throws OracleError TSO_STORAGE if a segment that is being written has left the archive */
+  async check(): Promise<void> {
+    for (const { writer } of this.#streams) await writer.check();
   }
 
   async close(): Promise<void> {
@@ -243,6 +265,20 @@ export class Session {
   }
 }
 
+function ignoreDamage(error: unknown): undefined {
+  if (error instanceof OracleError && error.code === "TSO_WRONG_FORMAT") return undefined;
+  throw error;
+}
+
+/** A lost cursor is left out, because its position may be one of another feed. */
+function listCursors(machine: DefinedMachine): readonly ConsumerCursor[] {
+  const { rows } = machine.openStoredFeed();
+  return [...listConsumers(machine.state.tables)].flatMap(([name, stored]) => {
+    const cursor = parseCursor(stored.cursor);
+    return cursor !== undefined && hasCursor(rows, cursor) ? { name, cursor } : [];
+  });
+}
+
 function addFiles(all: Files, machine: string, files: readonly SegmentFile[]): void {
   for (const file of files) {
     all.set(machine, (all.get(machine) ?? new Map<string, SegmentFile>()).set(file.name, file));
@@ -251,16 +287,16 @@ function addFiles(all: Files, machine: string, files: readonly SegmentFile[]): v
 
 function extendBase(
   base: Base,
-  ends: ReadonlyMap<string, Cursor>,
+  ends: Ends,
   written: Files,
   confirmedMs: number | undefined,
 ): Base {
   const machines = base.machines.map((machine) => {
     const listed = machine.files.map((file) => [file.name, file] as const);
     const files = new Map([...listed, ...(written.get(machine.name) ?? [])]);
-    const through = ends.get(machine.name);
-    invariant(through !== undefined, "a session copies every feed of its base");
-    return { ...machine, through, files: [...files.values()] };
+    const end = ends.get(machine.name);
+    invariant(end !== undefined, "a session copies every feed of its base");
+    return { ...machine, ...end, files: [...files.values()] };
   });
   return { ...base, machines, throughMs: Math.max(base.throughMs, confirmedMs ?? 0) };
 }

@@ -4,6 +4,7 @@ import type { Transaction } from "../definition.ts";
 import { decodeRow } from "../indexes.ts";
 import type { RowsByTable } from "../rows.ts";
 import type { Scope } from "../scope.ts";
+import { type MachineState, openRows } from "../state.ts";
 import { encodeStored } from "../values.ts";
 
 export interface Progress {
@@ -50,6 +51,12 @@ export function runCursorCommand(
   }
   const cursor = stored?.cursor ?? input.initial;
   return store({ cursor, error: stored?.error, claim: tx.timestamp });
+}
+
+/** Sets a cursor in a state that is being restored. No runner has a claim on it. */
+export function restoreConsumer(state: MachineState, name: string, cursor: string): void {
+  const consumer: StoredConsumer = { cursor, error: undefined, claim: 0n };
+  openRows(state, CONSUMERS_TABLE).set(name, encodeStored("a consumer", consumer));
 }
 
 export function listConsumers(tables: RowsByTable): ReadonlyMap<string, StoredConsumer> {

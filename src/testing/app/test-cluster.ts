@@ -1,7 +1,9 @@
 /** A simulated cluster of the nodes that `startNode` runs. */
+import type { NodeArchiveOptions } from "../../app/archive/keeper.ts";
 import { AppNode } from "../../app/node.ts";
 import type { Machines, NodeOptions } from "../../app/options.ts";
 import { silentLogger } from "../../base/logger.ts";
+import type { ReplacingDisk } from "../../disk/disk.ts";
 import { envelope } from "../../envelope/envelope.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { extendTimers } from "../failover/idle-timers.ts";
@@ -27,6 +29,8 @@ export interface TestClusterOptions<M extends Machines>
   readonly partBytes?: number | undefined;
   /** Makes every disk count as nearly full. @internal */
   readonly isDiskLow?: boolean | undefined;
+  /** Returns the option `archive` and its disk, at each start of a node. @internal */
+  readonly archive?: (id: number) => { options?: NodeArchiveOptions; disk: ReplacingDisk };
 }
 
 const LOW_DISK_BYTES = 2 ** 40;
@@ -67,6 +71,7 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
       replication: true,
       partBytes: true,
       isDiskLow: true,
+      archive: true,
     });
     const cluster = await new TestCluster(options).launch();
     await cluster.heal();
@@ -127,6 +132,7 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
     const { replication } = this.#replications.get(id) ?? this.#options;
     if (isDiskLow) disk.capacityBytes = LOW_DISK_BYTES;
     const release = this.#releases.get(id) ?? this.#options.machines;
+    const archive = this.#options.archive?.(id);
     const peers = founders.map((each) => ({ id: each, address: peerAddress(each) }));
     const join = { through: founders.map(peerAddress), address: peerAddress(id) };
     const node = await AppNode.inWorld(
@@ -136,6 +142,7 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
         machines: (typeof release === "function" ? release() : release) as M,
         retired: this.#retired.get(id) ?? this.#options.retired,
         maxStateBytes: this.#options.maxStateBytes,
+        archive: archive?.options,
         core: { ...CORE, ...core },
         oracle: { ...SHORT_WINDOWS, clock },
       },
@@ -149,7 +156,7 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
         timers: extendTimers(timers),
         random: createRandom(),
         storage: { disk, segmentBytes: SEGMENT_BYTES.log },
-        archiveDisk: disk,
+        archiveDisk: archive?.disk ?? disk,
         partBytes,
         diskRoom: { lowBytes: isDiskLow ? 2 * LOW_DISK_BYTES : 0, noneBytes: 0 },
       },

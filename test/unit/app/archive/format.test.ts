@@ -1,11 +1,11 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { decodeSegment, encodeRecord } from "../../../src/app/archive/segments.ts";
-import { toChange } from "../../../src/app/changes.ts";
-import { DEFINITION } from "../../support/app-replica.ts";
-import { fromHex, toHex } from "../../support/decoding.ts";
+import { decodeSegment, encodeRecord } from "../../../../src/app/archive/segments.ts";
+import { toChange } from "../../../../src/app/changes.ts";
+import { DEFINITION } from "../../../support/app-replica.ts";
+import { fromHex, toHex } from "../../../support/decoding.ts";
 
-const FILE = new URL("../../fixtures/formats/archive.hex", import.meta.url);
+const FILE = new URL("../../../fixtures/formats/archive.hex", import.meta.url);
 const HEX = readFileSync(FILE, "utf8").replaceAll("\n", "");
 
 test("a segment of format 1 is read, and written identically", () => {

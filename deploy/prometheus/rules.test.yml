@@ -128,7 +128,8 @@ tests:
               summary: "a:9551 has no connection to node 2"
               description: >-
                 All scraped nodes are up, so check the path between these two: the network, firewalls, the
-                address in --peers and the certificates. The logs of both nodes contain the error.
+                certificates, and the address in --peers or an application's peers. The logs of both nodes
+                contain the error.
   - name: a peer that is down does not also raise connection alerts
     interval: 1m
     input_series:
@@ -474,6 +475,8 @@ tests:
       - eval_time: 14m
         alertname: TsoracleConsumerStalled
       - eval_time: 14m
+        alertname: TsoracleArchiveFails
+      - eval_time: 14m
         alertname: TsoracleStateLarge
       - eval_time: 14m
         alertname: TsoracleStateFull
@@ -629,6 +632,354 @@ tests:
               description: >-
                 `tsoracle status` shows its error and its lag. Fix it before the feed drops the changes that it
                 has not handled. If no node runs it any more, call `node.removeConsumer`.
+  - name: "an archive that fails on one of two nodes, and is repaired"
+    interval: 1m
+    input_series:
+      - series: 'tsoracle_archive_failing{job="tsoracle",instance="a:9551"}'
+        values: "0+0x3 1+0x10 0+0x10"
+      - series: 'tsoracle_archive_failing{job="tsoracle",instance="b:9551"}'
+        values: "0+0x25"
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: TsoracleNotServing
+      - eval_time: 8m
+        alertname: TsoracleTargetsGone
+      - eval_time: 8m
+        alertname: TsoracleNodeDown
+      - eval_time: 8m
+        alertname: TsoraclePeerNotConnected
+      - eval_time: 8m
+        alertname: TsoraclePeerLags
+      - eval_time: 8m
+        alertname: TsoracleLeaderChangesOften
+      - eval_time: 8m
+        alertname: TsoracleCallsFail
+      - eval_time: 8m
+        alertname: TsoracleWindowWaits
+      - eval_time: 8m
+        alertname: TsoracleFlushesSlow
+      - eval_time: 8m
+        alertname: TsoracleWriteHangs
+      - eval_time: 8m
+        alertname: TsoracleFollowerWriteHangs
+      - eval_time: 8m
+        alertname: TsoracleDiskNearlyFull
+      - eval_time: 8m
+        alertname: TsoracleDiskFullSoon
+      - eval_time: 8m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 8m
+        alertname: TsoracleStoreFails
+      - eval_time: 8m
+        alertname: TsoracleStoreNeedsCare
+      - eval_time: 8m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 8m
+        alertname: TsoracleMigrationFails
+      - eval_time: 8m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 8m
+        alertname: TsoracleArchiveFails
+      - eval_time: 8m
+        alertname: TsoracleStateLarge
+      - eval_time: 8m
+        alertname: TsoracleStateFull
+      - eval_time: 8m
+        alertname: TsoracleSequencesNearLimit
+      - eval_time: 8m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 8m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 8m
+        alertname: TsoracleFileDescriptorsNearLimit
+      - eval_time: 8m
+        alertname: TsoracleEventLoopSlow
+      - eval_time: 8m
+        alertname: TsoracleRestartsOften
+      - eval_time: 8m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 8m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 8m
+        alertname: TsoracleReloadFails
+      - eval_time: 8m
+        alertname: TsoracleLogLinesDropped
+      - eval_time: 17m
+        alertname: TsoracleNotServing
+      - eval_time: 17m
+        alertname: TsoracleTargetsGone
+      - eval_time: 17m
+        alertname: TsoracleNodeDown
+      - eval_time: 17m
+        alertname: TsoraclePeerNotConnected
+      - eval_time: 17m
+        alertname: TsoraclePeerLags
+      - eval_time: 17m
+        alertname: TsoracleLeaderChangesOften
+      - eval_time: 17m
+        alertname: TsoracleCallsFail
+      - eval_time: 17m
+        alertname: TsoracleWindowWaits
+      - eval_time: 17m
+        alertname: TsoracleFlushesSlow
+      - eval_time: 17m
+        alertname: TsoracleWriteHangs
+      - eval_time: 17m
+        alertname: TsoracleFollowerWriteHangs
+      - eval_time: 17m
+        alertname: TsoracleDiskNearlyFull
+      - eval_time: 17m
+        alertname: TsoracleDiskFullSoon
+      - eval_time: 17m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 17m
+        alertname: TsoracleStoreFails
+      - eval_time: 17m
+        alertname: TsoracleStoreNeedsCare
+      - eval_time: 17m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 17m
+        alertname: TsoracleMigrationFails
+      - eval_time: 17m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 17m
+        alertname: TsoracleArchiveFails
+      - eval_time: 17m
+        alertname: TsoracleStateLarge
+      - eval_time: 17m
+        alertname: TsoracleStateFull
+      - eval_time: 17m
+        alertname: TsoracleSequencesNearLimit
+      - eval_time: 17m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 17m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 17m
+        alertname: TsoracleFileDescriptorsNearLimit
+      - eval_time: 17m
+        alertname: TsoracleEventLoopSlow
+      - eval_time: 17m
+        alertname: TsoracleRestartsOften
+      - eval_time: 17m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 17m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 17m
+        alertname: TsoracleReloadFails
+      - eval_time: 17m
+        alertname: TsoracleLogLinesDropped
+      - eval_time: 10m
+        alertname: TsoracleArchiveFails
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: tsoracle
+              instance: "a:9551"
+            exp_annotations:
+              summary: "The archive of a:9551 is failing or far behind"
+              description: >-
+                `tsoracle status` shows the cause. Commands are not affected, but recent ones may be impossible
+                to restore or undo. Check the free space, the mount and the permissions of the archive's
+                directory. With the option `archive`, the node then repairs the archive itself. A stopped
+                `node.archive` must be called again.
+  - name: an archive that repairs itself within minutes
+    interval: 1m
+    input_series:
+      - series: 'tsoracle_archive_failing{job="tsoracle",instance="a:9551"}'
+        values: "0+0x3 1+0x3 0+0x10"
+    alert_rule_test:
+      - eval_time: 7m
+        alertname: TsoracleNotServing
+      - eval_time: 7m
+        alertname: TsoracleTargetsGone
+      - eval_time: 7m
+        alertname: TsoracleNodeDown
+      - eval_time: 7m
+        alertname: TsoraclePeerNotConnected
+      - eval_time: 7m
+        alertname: TsoraclePeerLags
+      - eval_time: 7m
+        alertname: TsoracleLeaderChangesOften
+      - eval_time: 7m
+        alertname: TsoracleCallsFail
+      - eval_time: 7m
+        alertname: TsoracleWindowWaits
+      - eval_time: 7m
+        alertname: TsoracleFlushesSlow
+      - eval_time: 7m
+        alertname: TsoracleWriteHangs
+      - eval_time: 7m
+        alertname: TsoracleFollowerWriteHangs
+      - eval_time: 7m
+        alertname: TsoracleDiskNearlyFull
+      - eval_time: 7m
+        alertname: TsoracleDiskFullSoon
+      - eval_time: 7m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 7m
+        alertname: TsoracleStoreFails
+      - eval_time: 7m
+        alertname: TsoracleStoreNeedsCare
+      - eval_time: 7m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 7m
+        alertname: TsoracleMigrationFails
+      - eval_time: 7m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 7m
+        alertname: TsoracleArchiveFails
+      - eval_time: 7m
+        alertname: TsoracleStateLarge
+      - eval_time: 7m
+        alertname: TsoracleStateFull
+      - eval_time: 7m
+        alertname: TsoracleSequencesNearLimit
+      - eval_time: 7m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 7m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 7m
+        alertname: TsoracleFileDescriptorsNearLimit
+      - eval_time: 7m
+        alertname: TsoracleEventLoopSlow
+      - eval_time: 7m
+        alertname: TsoracleRestartsOften
+      - eval_time: 7m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 7m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 7m
+        alertname: TsoracleReloadFails
+      - eval_time: 7m
+        alertname: TsoracleLogLinesDropped
+      - eval_time: 9m
+        alertname: TsoracleNotServing
+      - eval_time: 9m
+        alertname: TsoracleTargetsGone
+      - eval_time: 9m
+        alertname: TsoracleNodeDown
+      - eval_time: 9m
+        alertname: TsoraclePeerNotConnected
+      - eval_time: 9m
+        alertname: TsoraclePeerLags
+      - eval_time: 9m
+        alertname: TsoracleLeaderChangesOften
+      - eval_time: 9m
+        alertname: TsoracleCallsFail
+      - eval_time: 9m
+        alertname: TsoracleWindowWaits
+      - eval_time: 9m
+        alertname: TsoracleFlushesSlow
+      - eval_time: 9m
+        alertname: TsoracleWriteHangs
+      - eval_time: 9m
+        alertname: TsoracleFollowerWriteHangs
+      - eval_time: 9m
+        alertname: TsoracleDiskNearlyFull
+      - eval_time: 9m
+        alertname: TsoracleDiskFullSoon
+      - eval_time: 9m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 9m
+        alertname: TsoracleStoreFails
+      - eval_time: 9m
+        alertname: TsoracleStoreNeedsCare
+      - eval_time: 9m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 9m
+        alertname: TsoracleMigrationFails
+      - eval_time: 9m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 9m
+        alertname: TsoracleArchiveFails
+      - eval_time: 9m
+        alertname: TsoracleStateLarge
+      - eval_time: 9m
+        alertname: TsoracleStateFull
+      - eval_time: 9m
+        alertname: TsoracleSequencesNearLimit
+      - eval_time: 9m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 9m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 9m
+        alertname: TsoracleFileDescriptorsNearLimit
+      - eval_time: 9m
+        alertname: TsoracleEventLoopSlow
+      - eval_time: 9m
+        alertname: TsoracleRestartsOften
+      - eval_time: 9m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 9m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 9m
+        alertname: TsoracleReloadFails
+      - eval_time: 9m
+        alertname: TsoracleLogLinesDropped
+      - eval_time: 12m
+        alertname: TsoracleNotServing
+      - eval_time: 12m
+        alertname: TsoracleTargetsGone
+      - eval_time: 12m
+        alertname: TsoracleNodeDown
+      - eval_time: 12m
+        alertname: TsoraclePeerNotConnected
+      - eval_time: 12m
+        alertname: TsoraclePeerLags
+      - eval_time: 12m
+        alertname: TsoracleLeaderChangesOften
+      - eval_time: 12m
+        alertname: TsoracleCallsFail
+      - eval_time: 12m
+        alertname: TsoracleWindowWaits
+      - eval_time: 12m
+        alertname: TsoracleFlushesSlow
+      - eval_time: 12m
+        alertname: TsoracleWriteHangs
+      - eval_time: 12m
+        alertname: TsoracleFollowerWriteHangs
+      - eval_time: 12m
+        alertname: TsoracleDiskNearlyFull
+      - eval_time: 12m
+        alertname: TsoracleDiskFullSoon
+      - eval_time: 12m
+        alertname: TsoracleStoreUnavailable
+      - eval_time: 12m
+        alertname: TsoracleStoreFails
+      - eval_time: 12m
+        alertname: TsoracleStoreNeedsCare
+      - eval_time: 12m
+        alertname: TsoracleReplicasDiffer
+      - eval_time: 12m
+        alertname: TsoracleMigrationFails
+      - eval_time: 12m
+        alertname: TsoracleConsumerStalled
+      - eval_time: 12m
+        alertname: TsoracleArchiveFails
+      - eval_time: 12m
+        alertname: TsoracleStateLarge
+      - eval_time: 12m
+        alertname: TsoracleStateFull
+      - eval_time: 12m
+        alertname: TsoracleSequencesNearLimit
+      - eval_time: 12m
+        alertname: TsoracleClaimsNearLimit
+      - eval_time: 12m
+        alertname: TsoracleSessionsNearLimit
+      - eval_time: 12m
+        alertname: TsoracleFileDescriptorsNearLimit
+      - eval_time: 12m
+        alertname: TsoracleEventLoopSlow
+      - eval_time: 12m
+        alertname: TsoracleRestartsOften
+      - eval_time: 12m
+        alertname: TsoracleCertificateExpiresSoon
+      - eval_time: 12m
+        alertname: TsoracleCertificateExpired
+      - eval_time: 12m
+        alertname: TsoracleReloadFails
+      - eval_time: 12m
+        alertname: TsoracleLogLinesDropped
   - name: a state that passes its warning size
     interval: 1m
     input_series:
@@ -677,6 +1028,8 @@ tests:
         alertname: TsoracleMigrationFails
       - eval_time: 18m
         alertname: TsoracleConsumerStalled
+      - eval_time: 18m
+        alertname: TsoracleArchiveFails
       - eval_time: 18m
         alertname: TsoracleStateLarge
       - eval_time: 18m
@@ -759,6 +1112,8 @@ tests:
         alertname: TsoracleMigrationFails
       - eval_time: 5m
         alertname: TsoracleConsumerStalled
+      - eval_time: 5m
+        alertname: TsoracleArchiveFails
       - eval_time: 5m
         alertname: TsoracleStateLarge
       - eval_time: 5m
@@ -864,7 +1219,8 @@ tests:
               summary: "Sessions or their stored responses on a:9551 are at 80% of the limit"
               description: >-
                 The leader is evicting the least recently used sessions. Calls are still served, but error.claim
-                expires sooner. Look for a client that aborts many calls, or raise --sessions-max.
+                expires sooner. Look for a client that aborts many calls, or raise --sessions-max, or an
+                application's oracle.claims.maxSessions.
   - name: TsoracleSessionsNearLimit
     interval: 1m
     input_series:
@@ -888,7 +1244,8 @@ tests:
               summary: "Sessions or their stored responses on a:9551 are at 80% of the limit"
               description: >-
                 The leader is evicting the least recently used sessions. Calls are still served, but error.claim
-                expires sooner. Look for a client that aborts many calls, or raise --sessions-max.
+                expires sooner. Look for a client that aborts many calls, or raise --sessions-max, or an
+                application's oracle.claims.maxSessions.
   - name: TsoracleSessionsNearLimit
     interval: 1m
     input_series:
@@ -912,7 +1269,8 @@ tests:
               summary: "Sessions or their stored responses on a:9551 are at 80% of the limit"
               description: >-
                 The leader is evicting the least recently used sessions. Calls are still served, but error.claim
-                expires sooner. Look for a client that aborts many calls, or raise --sessions-max.
+                expires sooner. Look for a client that aborts many calls, or raise --sessions-max, or an
+                application's oracle.claims.maxSessions.
   - name: sessions that expire after they were turned off
     interval: 1m
     input_series:
@@ -997,6 +1355,8 @@ tests:
         alertname: TsoracleMigrationFails
       - eval_time: 30m
         alertname: TsoracleConsumerStalled
+      - eval_time: 30m
+        alertname: TsoracleArchiveFails
       - eval_time: 30m
         alertname: TsoracleStateLarge
       - eval_time: 30m
@@ -1112,6 +1472,8 @@ tests:
       - eval_time: 10m
         alertname: TsoracleConsumerStalled
       - eval_time: 10m
+        alertname: TsoracleArchiveFails
+      - eval_time: 10m
         alertname: TsoracleStateLarge
       - eval_time: 10m
         alertname: TsoracleStateFull
@@ -1174,6 +1536,8 @@ tests:
       - eval_time: 39m
         alertname: TsoracleConsumerStalled
       - eval_time: 39m
+        alertname: TsoracleArchiveFails
+      - eval_time: 39m
         alertname: TsoracleStateLarge
       - eval_time: 39m
         alertname: TsoracleStateFull
@@ -1235,6 +1599,8 @@ tests:
         alertname: TsoracleMigrationFails
       - eval_time: 70m
         alertname: TsoracleConsumerStalled
+      - eval_time: 70m
+        alertname: TsoracleArchiveFails
       - eval_time: 70m
         alertname: TsoracleStateLarge
       - eval_time: 70m
@@ -1513,6 +1879,8 @@ tests:
       - eval_time: 1m
         alertname: TsoracleConsumerStalled
       - eval_time: 1m
+        alertname: TsoracleArchiveFails
+      - eval_time: 1m
         alertname: TsoracleStateLarge
       - eval_time: 1m
         alertname: TsoracleStateFull
@@ -1575,6 +1943,8 @@ tests:
       - eval_time: 3m
         alertname: TsoracleConsumerStalled
       - eval_time: 3m
+        alertname: TsoracleArchiveFails
+      - eval_time: 3m
         alertname: TsoracleStateLarge
       - eval_time: 3m
         alertname: TsoracleStateFull
@@ -1637,6 +2007,8 @@ tests:
       - eval_time: 10m
         alertname: TsoracleConsumerStalled
       - eval_time: 10m
+        alertname: TsoracleArchiveFails
+      - eval_time: 10m
         alertname: TsoracleStateLarge
       - eval_time: 10m
         alertname: TsoracleStateFull
@@ -1699,6 +2071,8 @@ tests:
       - eval_time: 16m
         alertname: TsoracleConsumerStalled
       - eval_time: 16m
+        alertname: TsoracleArchiveFails
+      - eval_time: 16m
         alertname: TsoracleStateLarge
       - eval_time: 16m
         alertname: TsoracleStateFull
@@ -1761,6 +2135,8 @@ tests:
       - eval_time: 17m
         alertname: TsoracleConsumerStalled
       - eval_time: 17m
+        alertname: TsoracleArchiveFails
+      - eval_time: 17m
         alertname: TsoracleStateLarge
       - eval_time: 17m
         alertname: TsoracleStateFull
@@ -1823,6 +2199,8 @@ tests:
       - eval_time: 21m
         alertname: TsoracleConsumerStalled
       - eval_time: 21m
+        alertname: TsoracleArchiveFails
+      - eval_time: 21m
         alertname: TsoracleStateLarge
       - eval_time: 21m
         alertname: TsoracleStateFull
@@ -1885,6 +2263,8 @@ tests:
       - eval_time: 22m
         alertname: TsoracleConsumerStalled
       - eval_time: 22m
+        alertname: TsoracleArchiveFails
+      - eval_time: 22m
         alertname: TsoracleStateLarge
       - eval_time: 22m
         alertname: TsoracleStateFull
@@ -1947,6 +2327,8 @@ tests:
       - eval_time: 26m
         alertname: TsoracleConsumerStalled
       - eval_time: 26m
+        alertname: TsoracleArchiveFails
+      - eval_time: 26m
         alertname: TsoracleStateLarge
       - eval_time: 26m
         alertname: TsoracleStateFull
@@ -2009,6 +2391,8 @@ tests:
       - eval_time: 27m
         alertname: TsoracleConsumerStalled
       - eval_time: 27m
+        alertname: TsoracleArchiveFails
+      - eval_time: 27m
         alertname: TsoracleStateLarge
       - eval_time: 27m
         alertname: TsoracleStateFull
@@ -2071,6 +2455,8 @@ tests:
       - eval_time: 30m
         alertname: TsoracleConsumerStalled
       - eval_time: 30m
+        alertname: TsoracleArchiveFails
+      - eval_time: 30m
         alertname: TsoracleStateLarge
       - eval_time: 30m
         alertname: TsoracleStateFull
@@ -2132,6 +2518,8 @@ tests:
         alertname: TsoracleMigrationFails
       - eval_time: 40m
         alertname: TsoracleConsumerStalled
+      - eval_time: 40m
+        alertname: TsoracleArchiveFails
       - eval_time: 40m
         alertname: TsoracleStateLarge
       - eval_time: 40m

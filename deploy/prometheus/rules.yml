@@ -46,7 +46,8 @@ groups:
           summary: "{{ $labels.instance }} has no connection to node {{ $labels.peer }}"
           description: >-
             All scraped nodes are up, so check the path between these two: the network, firewalls, the
-            address in --peers and the certificates. The logs of both nodes contain the error.
+            certificates, and the address in --peers or an application's peers. The logs of both nodes
+            contain the error.
       - alert: TsoraclePeerLags
         expr: >-
           min_over_time(tsoracle_peer_lag_entries[5m]) > 10000 and tsoracle_peer_connected == 1 and on
@@ -217,6 +218,18 @@ groups:
           description: >-
             `tsoracle status` shows its error and its lag. Fix it before the feed drops the changes that it
             has not handled. If no node runs it any more, call `node.removeConsumer`.
+      - alert: TsoracleArchiveFails
+        expr: "tsoracle_archive_failing == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The archive of {{ $labels.instance }} is failing or far behind"
+          description: >-
+            `tsoracle status` shows the cause. Commands are not affected, but recent ones may be impossible
+            to restore or undo. Check the free space, the mount and the permissions of the archive's
+            directory. With the option `archive`, the node then repairs the archive itself. A stopped
+            `node.archive` must be called again.
       - alert: TsoracleStateLarge
         expr: "max by (cluster, namespace, job) (tsoracle_state_bytes / tsoracle_state_warning_bytes) >= 1"
         for: 15m
@@ -272,7 +285,8 @@ groups:
           summary: "Sessions or their stored responses on {{ $labels.instance }} are at 80% of the limit"
           description: >-
             The leader is evicting the least recently used sessions. Calls are still served, but error.claim
-            expires sooner. Look for a client that aborts many calls, or raise --sessions-max.
+            expires sooner. Look for a client that aborts many calls, or raise --sessions-max, or an
+            application's oracle.claims.maxSessions.
       - alert: TsoracleFileDescriptorsNearLimit
         expr: "process_open_fds / process_max_fds > 0.8 and on (job, instance) tsoracle_build_info"
         for: 10m

@@ -231,6 +231,20 @@ export const ALERT_CASES: readonly AlertCase[] = [
     }),
   ),
   {
+    title: "an archive that fails on one of two nodes, and is repaired",
+    series: {
+      [`tsoracle_archive_failing{${A}}`]: "0+0x3 1+0x10 0+0x10",
+      [`tsoracle_archive_failing{${B}}`]: "0+0x25",
+    },
+    quiet: { at: ["8m", "17m"] },
+    fires: { alert: "TsoracleArchiveFails", at: "10m", labels: NODE },
+  },
+  {
+    title: "an archive that repairs itself within minutes",
+    series: { [`tsoracle_archive_failing{${A}}`]: "0+0x3 1+0x3 0+0x10" },
+    quiet: { at: ["7m", "9m", "12m"] },
+  },
+  {
     title: "a state that passes its warning size",
     series: {
       [`tsoracle_state_bytes{${A}}`]: "499+0x3 500+0x30",

@@ -6,6 +6,7 @@
  * exists for all targets, so the rules select it by a job name that contains "tsoracle".
  */
 
+import { ARCHIVE_ADVICE } from "../../src/server/rpc/archive-diagnosis.ts";
 import { EXPIRY_WARNING } from "../../src/server/rpc/diagnosis.ts";
 import {
   CONSUMER_LIMITS,
@@ -76,7 +77,8 @@ export const ALERTS: readonly Alert[] = [
     summary: "{{ $labels.instance }} has no connection to node {{ $labels.peer }}",
     description:
       "All scraped nodes are up, so check the path between these two: the network, firewalls, " +
-      "the address in --peers and the certificates. The logs of both nodes contain the error.",
+      "the certificates, and the address in --peers or an application's peers. The logs of both " +
+      "nodes contain the error.",
   },
   {
     name: "TsoraclePeerLags",
@@ -253,6 +255,15 @@ export const ALERTS: readonly Alert[] = [
       "that it has not handled. If no node runs it any more, call `node.removeConsumer`.",
   },
   {
+    name: "TsoracleArchiveFails",
+    severity: "warning",
+    for: "5m",
+    // Each node may have a separate archive, so a healthy one must not hide a failing one.
+    query: "tsoracle_archive_failing == 1",
+    summary: "The archive of {{ $labels.instance }} is failing or far behind",
+    description: `\`tsoracle status\` shows the cause. ${ARCHIVE_ADVICE}`,
+  },
+  {
     name: "TsoracleStateLarge",
     severity: "warning",
     for: "15m",
@@ -304,7 +315,7 @@ export const ALERTS: readonly Alert[] = [
     description:
       "The leader is evicting the least recently used sessions. Calls are still served, but " +
       "error.claim expires sooner. Look for a client that aborts many calls, or raise " +
-      "--sessions-max.",
+      "--sessions-max, or an application's oracle.claims.maxSessions.",
   },
   {
     name: "TsoracleFileDescriptorsNearLimit",

@@ -34,6 +34,8 @@ const NOTES = `
   and \`serve file\` checks after a commit.
 - The \`tsoracle_machine_\` metrics describe the machines of an application. See
   [Monitor an application](../operations/monitoring.md#monitor-an-application).
+- Apart from \`tsoracle_archive_failing\`, the [archive's metrics](../operations/monitoring.md#archive)
+  need the option \`archive\`. The two timestamps are absent while nothing can be restored.
 `;
 
 const ALERT_RULES = `

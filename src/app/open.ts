@@ -131,6 +131,8 @@ export async function openParts(
         isReady: application?.isReady ?? false,
         memory: memory.status(),
         memoryProblem: memory.problem,
+        archive: application?.archives.readState(),
+        archiveProblems: application?.archives.problems,
         commands: [...(application?.machines.values() ?? [])].flatMap(({ meters }) => meters),
       },
     });

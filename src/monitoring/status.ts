@@ -3,6 +3,7 @@
 import { DURATION_BOUNDS_S } from "../base/measures.ts";
 import { formatCount, formatSize, formatSmallSize } from "../format.ts";
 import type { StoreMember } from "../oracle/store-status.ts";
+import { describeArchive, describeRanges } from "../server/rpc/archive-diagnosis.ts";
 import { IN_SYNC_ENTRIES, inSync, type Warning } from "../server/rpc/diagnosis.ts";
 import { describeMachine, qualifySummary } from "../server/rpc/machine-diagnosis.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
@@ -108,6 +109,7 @@ interface Details {
   readonly openDescriptors: number | undefined;
   readonly maxDescriptors: number | undefined;
   readonly memory?: ApplicationReadings["memory"] | undefined;
+  readonly archive?: { readonly state: string; readonly restores: string } | undefined;
   /** The certificate that expires first. */
   readonly certificate?: { readonly use: string; readonly expiresAtMs: number } | undefined;
 }
@@ -134,6 +136,7 @@ export function statusOf({ server, process, history, nowMs }: StatusParts): Stat
     sessionsEvicted: history.lost("sessionsEvicted"),
   });
   const outage = findOutage(server);
+  const archive = log?.application?.archive;
   const isFine = warnings.every(({ severity }) => severity === "note");
   const nodes = log === undefined ? [] : describeNodes(log, leader?.node, serving);
   return {
@@ -177,6 +180,7 @@ export function statusOf({ server, process, history, nowMs }: StatusParts): Stat
       openDescriptors: process.openDescriptors,
       maxDescriptors: process.maxDescriptors,
       memory: log?.application?.memory,
+      archive: archive && { state: describeArchive(archive), restores: describeRanges(archive) },
       certificate: server.certificates?.[0],
     },
   };

@@ -7,6 +7,7 @@ import { nameOption } from "../base/option-names.ts";
 import { formatCount, formatElapsed, formatSmallSize } from "../format.ts";
 import { findDeployment } from "../oracle/limit-options.ts";
 import { NEARLY_FULL } from "../oracle/rules/limits.ts";
+import { ARCHIVE_ADVICE } from "../server/rpc/archive-diagnosis.ts";
 import {
   checkCertificate,
   checkClaims,
@@ -168,6 +169,10 @@ function checkState({ server, nowMs }: WarningInputs): readonly Warning[] {
   if (log !== undefined && log.members.length > 0)
     for (const problem of log.problems) {
       if (problem === log.application?.memoryProblem) continue;
+      if (log.application?.archiveProblems?.includes(problem)) {
+        found.push(warning(problem, ARCHIVE_ADVICE));
+        continue;
+      }
       const machine = log.machines?.find(({ problems }) => problems.includes(problem));
       found.push(
         machine === undefined

@@ -6,6 +6,7 @@ const COMMAND = "{{state_machine}}.{{state_command}}";
 const TABLE = "{{state_machine}}.{{state_table}}";
 const DURATION = "tsoracle_machine_command_duration_seconds";
 const LINES = { type: "lines", width: 8, without: "no application" } satisfies Partial<Panel>;
+const ARCHIVE = { ...LINES, width: 12, without: "no archive", unit: "s" } satisfies Partial<Panel>;
 
 export const application: Row = {
   title: "Application",
@@ -69,6 +70,18 @@ export const application: Row = {
       description: "Number of rows in each table. Rows are kept until a command deletes them.",
       unit: "short",
       queries: [plot("max by (state_machine, state_table) (tsoracle_machine_rows)", TABLE)],
+    },
+    {
+      ...ARCHIVE,
+      title: "Archive lag",
+      description: "Commands of this age or less would be lost together with the data directories.",
+      queries: [plot("tsoracle_archive_lag_seconds", NODE)],
+    },
+    {
+      ...ARCHIVE,
+      title: "Archive history",
+      description: "How far back the archive can restore.",
+      queries: [plot("time() - tsoracle_archive_oldest_timestamp_seconds", NODE)],
     },
   ],
 };

@@ -1,5 +1,6 @@
 /** The archives of a node: the one of the option `archive`, and those of `node.archive`. */
 import { messageOf } from "../../base/errors.ts";
+import type { ArchiveState } from "../../gen/tsoracle/node/v1/node.ts";
 import type { DefinedMachine } from "../machine.ts";
 import {
   ArchiveKeeper,
@@ -63,6 +64,17 @@ export class Archives {
 
   status(): ArchiveStatus | undefined {
     return this.#keeper?.status();
+  }
+
+  /** Returns the status as the monitoring reports it. */
+  readState(): ArchiveState | undefined {
+    const status = this.status();
+    if (status === undefined) return undefined;
+    const ranges = status.ranges.map(({ from, through }) => ({
+      fromMs: from.getTime(),
+      throughMs: through.getTime(),
+    }));
+    return { ...status, ranges };
   }
 
   async archive(machine: DefinedMachine, { directory, signal }: ArchiveOptions): Promise<void> {

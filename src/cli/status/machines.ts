@@ -1,6 +1,7 @@
-/** The table of an application's machines, for `status` and `admin capabilities`. */
+/** The tables of an application's machines and archives, for `status` and `admin capabilities`. */
 import { formatCount, formatSmallSize } from "../../format.ts";
 import type { LogStatus, MachineTable } from "../../gen/tsoracle/node/v1/node.ts";
+import { describeArchive, describeRanges } from "../../server/rpc/archive-diagnosis.ts";
 import { describeMachine } from "../../server/rpc/machine-diagnosis.ts";
 import { formatColumns } from "../io/columns.ts";
 
@@ -47,6 +48,16 @@ export function formatMemory(logs: readonly LogStatus[]): readonly string[] {
   const max = formatSmallSize(Math.min(...all.map((each) => each.maxStateBytes)));
   const warning = formatSmallSize(Math.min(...all.map((each) => each.warningBytes)));
   return ["", `state memory: ${used} of ${max}, with a warning from ${warning}`];
+}
+
+/** Returns an empty line and one row for each node that keeps an archive, or nothing if none does. */
+export function formatArchives(logs: readonly LogStatus[]): readonly string[] {
+  const rows = logs.flatMap(({ node, archive }) => {
+    if (archive === undefined) return [];
+    return [[archive.directory, `${node}`, describeRanges(archive), describeArchive(archive)]];
+  });
+  if (rows.length === 0) return [];
+  return ["", ...formatColumns(["ARCHIVE", "NODE", "RESTORES", "STATE"], rows)];
 }
 
 function formatTableBytes(tables: readonly MachineTable[]): string {

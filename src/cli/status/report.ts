@@ -13,7 +13,7 @@ import {
 } from "../../gen/tsoracle/node/v1/node.ts";
 import { formatColumns } from "../io/columns.ts";
 import { type ClusterReport, isWaiting, type NodeReport, type SeenStore } from "./health.ts";
-import { formatMachines, formatMemory, selectMachines } from "./machines.ts";
+import { formatArchives, formatMachines, formatMemory, selectMachines } from "./machines.ts";
 
 /** Returns the full report for JSON output, with the field names of the protocol. */
 export function reportDocument({ health, summary, findings, nodes }: ClusterReport): object {
@@ -93,6 +93,7 @@ export function reportLines({ summary, findings, nodes, store }: ClusterReport):
     ...formatTable(nodes),
     ...formatMemory(logs),
     ...formatMachines(logs),
+    ...formatArchives(logs),
     ...(store === undefined ? [] : ["", ...formatStore(store)]),
     ...(remarks.length === 0 ? [] : ["", ...remarks]),
   ];

@@ -3,6 +3,7 @@
  * manual are generated. A released name must keep its meaning, because users' dashboards and alerts
  * depend on it.
  */
+import { ARCHIVE_SERIES } from "./archive-series.ts";
 import { LOG_SERIES } from "./log-series.ts";
 import { MACHINE_SERIES } from "./machine-series.ts";
 import { PROCESS_SERIES } from "./process-series.ts";
@@ -18,6 +19,7 @@ export const METRICS: readonly Series[] = [
   ...SERVER_SERIES,
   ...LOG_SERIES,
   ...MACHINE_SERIES,
+  ...ARCHIVE_SERIES,
   ...STORE_SERIES,
   ...RUST_SERIES,
   ...PROCESS_SERIES,

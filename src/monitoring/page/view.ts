@@ -270,6 +270,8 @@ export class View {
       ["Free disk", bytes(freeBytes)],
       ["Memory", bytes(residentBytes)],
       ["State memory", memory && `${bytes(memory.stateBytes)} of ${bytes(memory.maxStateBytes)}`],
+      ["Archive", details.archive?.state],
+      ["Archive restores", details.archive?.restores],
       [
         "Open files",
         openDescriptors === undefined ? undefined : of(openDescriptors, maxDescriptors),

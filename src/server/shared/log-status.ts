@@ -5,6 +5,7 @@
 import type { Epoch } from "../../base/epoch.ts";
 import type { Histogram, LogReadings } from "../../base/measures.ts";
 import {
+  type ArchiveState,
   type LogStatus as LogMessage,
   LogStatus_DiskRoom,
   LogStatus_Role,
@@ -61,6 +62,10 @@ export interface ApplicationReadings {
   /** The entry of `LogStatus.problems` that concerns the memory. */
   readonly memoryProblem: string | undefined;
   readonly commands: readonly CommandReadings[];
+  /** Undefined without the option `archive`. */
+  readonly archive?: Readonly<ArchiveState> | undefined;
+  /** The entries of `LogStatus.problems` that concern that archive or a call of `node.archive`. */
+  readonly archiveProblems?: readonly string[] | undefined;
 }
 
 /** Live counters of the finished calls that this node has made to one command. */
@@ -234,6 +239,7 @@ export function logMessage(log: LogStatus): LogMessage {
     })),
     handWrittenMachines: listHandWritten(log),
     memory: log.application?.memory,
+    archive: log.application?.archive,
   };
 }
 

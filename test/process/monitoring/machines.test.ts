@@ -1,4 +1,6 @@
 /** What an operator sees of the machines of three application nodes, which run in this process. */
+import { rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { type AppNode, defineMachine, startNode, table } from "../../../src/app/index.ts";
 import type { Machines } from "../../../src/app/options.ts";
@@ -140,6 +142,39 @@ test("a node that fills up reports its memory and its failed calls, and stays re
   ]);
 });
 
+test("an archive that cannot be written degrades a ready node until it is repaired", async () => {
+  const volume = join(processes.directory(), "volume");
+  writeFileSync(volume, "");
+  const node = await startAlone({ directory: join(volume, "archive") });
+  await node.machines.ledger.store("a");
+  await expectArchiveProblem("has stopped");
+  expect(await run("status")).toMatch(/archive +1 +nothing +failing/);
+
+  const beganMs = Date.now();
+  rmSync(volume);
+  await expect.poll(() => run("status")).toMatch(/^ok: .*archive +1 +\S+Z to \S+Z +writing/s);
+  const fromMs = node.status().archive?.ranges[0]?.from.getTime() ?? 0;
+  expect(fromMs).toBeGreaterThanOrEqual(beganMs);
+  expect((await get(1, "metrics")).split("\n")).toEqual(
+    expect.arrayContaining([
+      "tsoracle_archive_failing 0",
+      `tsoracle_archive_oldest_timestamp_seconds ${fromMs / 1_000}`,
+    ]),
+  );
+  expect(JSON.parse(await run("status", "--json")).nodes[0].log.archive).toMatchObject({
+    ranges: [{ fromMs }],
+  });
+  expect((await readPage(1)).details.archive?.restores).toContain(new Date(fromMs).toISOString());
+});
+
+test("a stopped node.archive degrades a ready node", async () => {
+  const directory = join(processes.directory(), "file");
+  writeFileSync(directory, "");
+  const node = await startAlone(undefined);
+  await expect(node.archive("ledger", { directory })).rejects.toThrow();
+  await expectArchiveProblem("node.archive has stopped for machine ledger");
+});
+
 test("a cluster without machines has no table and no fields for them", async () => {
   const start = await prepareCluster();
   await Promise.all(IDS.map((id) => start(id, {})));
@@ -149,6 +184,32 @@ test("a cluster without machines has no table and no fields for them", async () 
       expect(await run(...command, ...flags)).not.toMatch(/machine/i);
   expect(await readPage(1)).not.toHaveProperty("machines");
 });
+
+async function startAlone(archive: { readonly directory: string } | undefined) {
+  const ledger = defineMachine({ state, commands: first.commands, feed: { retentionBytes: 4096 } });
+  const node = await startNode({
+    directory: processes.directory(),
+    init: true,
+    machines: { ledger },
+    logger: silentLogger,
+    oracle: { listen: "127.0.0.1:0" },
+    monitoring: { listen: "127.0.0.1:0" },
+    archive,
+  });
+  nodes.set(1, node);
+  return node;
+}
+
+async function expectArchiveProblem(problem: string): Promise<void> {
+  await expect.poll(() => run("status")).toMatch(new RegExp(`^degraded: .*${problem}`, "s"));
+  await expect.poll(() => get(1, "readyz")).toContain("serving");
+  expect((await get(1, "metrics")).split("\n")).toContain("tsoracle_archive_failing 1");
+  const { health, warnings } = await readPage(1);
+  expect(health).toBe("degraded");
+  expect(warnings.filter((each) => each.problem.includes(problem))).toMatchObject([
+    { severity: "warning", advice: expect.stringContaining("free space") },
+  ]);
+}
 
 /** Returns a function that starts a node, or restarts it with other machines. */
 async function prepareCluster(replication?: "inputs") {

@@ -1,8 +1,14 @@
 /** How the command, the status page and the metrics describe an application's machines. */
 import { expect, test } from "vitest";
 import { CommandMeter } from "../../../src/app/command-meter.ts";
-import { formatMachines, selectMachines } from "../../../src/cli/status/machines.ts";
+import {
+  formatArchives,
+  formatMachines,
+  selectMachines,
+} from "../../../src/cli/status/machines.ts";
+import type { ArchiveState } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import { History } from "../../../src/monitoring/history.ts";
+import { ARCHIVE_SERIES } from "../../../src/monitoring/metrics/archive-series.ts";
 import { MACHINE_SERIES } from "../../../src/monitoring/metrics/machine-series.ts";
 import { describeMachine } from "../../../src/server/rpc/machine-diagnosis.ts";
 import {
@@ -79,6 +85,57 @@ test("the metrics describe each machine", () => {
   ]);
 });
 
+test("the metrics describe each consumer", () => {
+  const current = { lag: 0, lagMs: 0, retentionUsed: 0, isLost: false };
+  const consumers = [
+    { name: "slow", lag: 12, lagMs: 4_500, retentionUsed: 0.25, isLost: false },
+    { ...current, name: "failing", error: "no route to host" },
+    { ...current, name: "lost", isLost: true },
+  ];
+  expect(samplesOf(logStatus({ machines: [{ ...LEDGER, consumers }] }))).toEqual(
+    expect.arrayContaining([
+      "tsoracle_machine_consumer_lag_changes ledger,slow 12",
+      "tsoracle_machine_consumer_lag_seconds ledger,slow 4.5",
+      "tsoracle_machine_consumer_retention_ratio ledger,slow 0.25",
+      "tsoracle_machine_consumer_failing ledger,slow 0",
+      "tsoracle_machine_consumer_failing ledger,failing 1",
+      "tsoracle_machine_consumer_failing ledger,lost 1",
+    ]),
+  );
+});
+
+const RANGES = [
+  { fromMs: 1_000, throughMs: 2_000 },
+  { fromMs: 3_000, throughMs: 4_500 },
+];
+
+test("the metrics of an archive span its gaps, and have no times if nothing can be restored", () => {
+  const read = (changes: Partial<ArchiveState>) => {
+    const server = serverReadings({ log: withArchive(changes) });
+    return ARCHIVE_SERIES.map((each) => each.read({ server, process: processReadings() }));
+  };
+  expect(read({ ranges: RANGES })).toEqual([0, 0.25, 1, 4.5, 1]);
+  expect(read({ problem: "the disk is full" })).toEqual([1, 0.25, undefined, undefined, 0]);
+});
+
+test("the table of archives has a row for each node that keeps one", () => {
+  const logs = [
+    withArchive({ ranges: RANGES }),
+    withArchive({ ranges: RANGES.slice(1), isStandby: true }),
+    withArchive({ problem: "the disk is full" }),
+    withArchive({}),
+    logStatus(),
+  ];
+  expect(formatArchives(logs.map(logMessage)).map((line) => line.replace(/ {2,}/g, "|"))).toEqual([
+    "",
+    "ARCHIVE|NODE|RESTORES|STATE",
+    "/a|1|1970-01-01T00:00:01.000Z to 1970-01-01T00:00:04.500Z, with 1 gap|writing, 250 ms behind",
+    "/a|1|1970-01-01T00:00:03.000Z to 1970-01-01T00:00:04.500Z|standby, 250 ms behind",
+    "/a|1|nothing|failing, 250 ms behind",
+    "/a|1|nothing|starting",
+  ]);
+});
+
 test.each([[undefined], [["oracle"]], [["custom-oracle"]]])(
   "a node with the channels %j reports no machines",
   (channels) => {
@@ -110,6 +167,18 @@ test("the page's figures of a command cover the last minute", () => {
     },
   ]);
 });
+
+function withArchive(changes: Partial<ArchiveState>): LogStatus {
+  const application = {
+    isReady: true,
+    memory: { stateBytes: 0, warningBytes: 1, maxStateBytes: 2 },
+    memoryProblem: undefined,
+    commands: [],
+    archive: { directory: "/a", isStandby: false, ranges: [], lagMs: 250, ...changes },
+    archiveProblems: changes.problem === undefined ? [] : [changes.problem],
+  };
+  return logStatus({ application });
+}
 
 function samplesOf(log: LogStatus): readonly string[] {
   const readings = { server: serverReadings({ log }), process: processReadings() };

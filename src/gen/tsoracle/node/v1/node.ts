@@ -213,7 +213,11 @@ export interface LogStatus {
   /** The names of the application's other state machines. */
   handWrittenMachines: string[];
   /** Only the nodes of an application report it. */
-  memory?: StateMemory | undefined;
+  memory?:
+    | StateMemory
+    | undefined;
+  /** Only a node with the option `archive` reports it. */
+  archive?: ArchiveState | undefined;
 }
 
 export const LogStatus_Role = {
@@ -257,6 +261,25 @@ export namespace LogStatus_DiskRoom {
   export type DISK_ROOM_LOW = typeof LogStatus_DiskRoom.DISK_ROOM_LOW;
   export type DISK_ROOM_NONE = typeof LogStatus_DiskRoom.DISK_ROOM_NONE;
   export type UNRECOGNIZED = typeof LogStatus_DiskRoom.UNRECOGNIZED;
+}
+
+/** The archive that an application's node keeps. */
+export interface ArchiveState {
+  directory: string;
+  /** Whether another node writes to the same directory. */
+  isStandby: boolean;
+  /** The times that can be restored, oldest first. */
+  ranges: ArchiveRange[];
+  /** The age of the newest moment that can be restored. */
+  lagMs: number;
+  /** Why the archive is not current. It is also in `LogStatus.problems`. */
+  problem?: string | undefined;
+}
+
+/** Both bounds are inclusive, in ms since 1970. */
+export interface ArchiveRange {
+  fromMs: number;
+  throughMs: number;
 }
 
 /** The estimated memory of an application's tables and sequences, and its limits. */
@@ -1431,6 +1454,7 @@ function createBaseLogStatus(): LogStatus {
     machines: [],
     handWrittenMachines: [],
     memory: undefined,
+    archive: undefined,
   };
 }
 
@@ -1511,6 +1535,9 @@ export const LogStatus: MessageFns<LogStatus> = {
     }
     if (message.memory !== undefined) {
       StateMemory.encode(message.memory, writer.uint32(154).fork()).join();
+    }
+    if (message.archive !== undefined) {
+      ArchiveState.encode(message.archive, writer.uint32(162).fork()).join();
     }
     return writer;
   },
@@ -1688,6 +1715,161 @@ export const LogStatus: MessageFns<LogStatus> = {
             }
 
             message.memory = StateMemory.decode(reader, reader.uint32());
+            continue;
+          }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.archive = ArchiveState.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseArchiveState(): ArchiveState {
+  return { directory: "", isStandby: false, ranges: [], lagMs: 0, problem: undefined };
+}
+
+export const ArchiveState: MessageFns<ArchiveState> = {
+  encode(message: ArchiveState, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.directory !== "") {
+      writer.uint32(10).string(message.directory);
+    }
+    if (message.isStandby !== false) {
+      writer.uint32(16).bool(message.isStandby);
+    }
+    for (const v of message.ranges) {
+      ArchiveRange.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.lagMs !== 0) {
+      writer.uint32(33).double(message.lagMs);
+    }
+    if (message.problem !== undefined) {
+      writer.uint32(42).string(message.problem);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ArchiveState {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseArchiveState();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.directory = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.isStandby = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.ranges.push(ArchiveRange.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 33) {
+              break;
+            }
+
+            message.lagMs = reader.double();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.problem = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseArchiveRange(): ArchiveRange {
+  return { fromMs: 0, throughMs: 0 };
+}
+
+export const ArchiveRange: MessageFns<ArchiveRange> = {
+  encode(message: ArchiveRange, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.fromMs !== 0) {
+      writer.uint32(9).double(message.fromMs);
+    }
+    if (message.throughMs !== 0) {
+      writer.uint32(17).double(message.throughMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ArchiveRange {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseArchiveRange();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 9) {
+              break;
+            }
+
+            message.fromMs = reader.double();
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.throughMs = reader.double();
             continue;
           }
         }

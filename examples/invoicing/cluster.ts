@@ -83,12 +83,12 @@ export async function startCluster(reportsUrl = "") {
   /** Reads all pages of a customer's invoices. */
   async function list(tenant: string, customer: string, only?: number): Promise<Invoice[]> {
     const invoices: Invoice[] = [];
-    for (;;) {
-      const { year = 0, number = 0 } = invoices.at(-1) ?? {};
-      const route = `GET /${tenant}/customers/${customer}/invoices?year=${year}&number=${number}`;
-      const page = await send<Invoice[]>(route, undefined, only);
-      if (page.length === 0) return invoices;
-      invoices.push(...page);
+    for (let query = ""; ; ) {
+      const route = `GET /${tenant}/customers/${customer}/invoices${query}`;
+      const page = await send<{ invoices: Invoice[]; next?: string }>(route, undefined, only);
+      invoices.push(...page.invoices);
+      if (page.next === undefined) return invoices;
+      query = `?token=${page.next}`;
     }
   }
 

@@ -1,14 +1,17 @@
 /** Runs one node of the service. `examples/README.md` lists the environment variables. */
+import { resolve } from "node:path";
 import { serve } from "@hono/node-server";
 import { startNode } from "tsoracle/app";
 import { createApi, ledger } from "./service.ts";
 
 const { NODE_ID, PEERS, DIRECTORY = "./invoicing-data", PORT = "3000", REPORTS_URL } = process.env;
+const { ARCHIVE = `${resolve(DIRECTORY)}-archive` } = process.env;
 
 process.once("disconnect", () => process.exit()); // The demonstration that forked it has ended.
 const node = await startNode({
   directory: DIRECTORY,
   machines: { ledger },
+  archive: { directory: ARCHIVE, keepDays: 7 },
   id: NODE_ID === undefined ? undefined : Number(NODE_ID),
   peers: PEERS,
   init: process.argv.includes("--init"),

@@ -8,8 +8,7 @@ import { z } from "zod";
 const Id = z.string().regex(/^[\w-]{1,64}$/);
 const Ref = z.strictObject({ tenant: Id, order: Id });
 const Order = Ref.extend({ customer: Id, cents: z.int().positive() });
-const After = z.coerce.number().default(0);
-const Lookup = z.strictObject({ tenant: Id, customer: Id, year: After, number: After });
+const Lookup = z.strictObject({ tenant: Id, customer: Id, token: z.string().optional() });
 /** A series ends at midnight in the business's time zone, whatever the zone of the host. */
 const YEAR = new Intl.DateTimeFormat("en", { timeZone: "Europe/Berlin", year: "numeric" });
 
@@ -60,13 +59,11 @@ export function createApi(node: LedgerNode) {
     .put("/:tenant/invoices/:order/payment", async (c) => c.json(await pay(c.req.param())))
     .delete("/:tenant/invoices/:order", async (c) => c.json(await purge(c.req.param())))
     .get("/:tenant/customers/:customer/invoices", async (c) => {
-      const query = Lookup.parse({ ...c.req.query(), ...c.req.param() });
-      const prefix = [query.tenant, query.customer] as const;
-      const after = [...prefix, query.year, query.number] as const;
-      const page = await node.read(({ ledger }) =>
-        ledger.invoices.index("byCustomer").values({ prefix, after, limit: 100 }),
+      const { tenant, customer, token } = Lookup.parse({ ...c.req.query(), ...c.req.param() });
+      const { entries, next } = await node.read(({ ledger }) =>
+        ledger.invoices.index("byCustomer").page({ prefix: [tenant, customer], limit: 100, token }),
       );
-      return c.json(page);
+      return c.json({ invoices: entries.map(([, invoice]) => invoice), next });
     })
     .get("/role", (c) => c.json(node.status().role))
     .onError((error, c) => c.json({ error: error.message }, toStatus(error)));

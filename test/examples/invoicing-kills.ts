@@ -120,7 +120,7 @@ for (const [round, fault] of faults.entries()) {
 for (const [status, route, body] of [
   [400, "PUT /a/invoices/free", { customer: "ada", cents: 0 }],
   [400, "PUT /a/invoices/empty"],
-  [400, "GET /a/customers/ada/invoices?year=soon"],
+  [400, "GET /a/customers/ada/invoices?token=soon"],
   [404, "PUT /ab/invoices/o1/payment"],
   [409, "PUT /a/invoices/o1", { customer: "ada", cents: 1 }],
   [409, "DELETE /a/invoices/o1"],

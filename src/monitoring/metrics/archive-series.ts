@@ -6,7 +6,7 @@ export const ARCHIVE_SERIES: readonly Series[] = [
   {
     name: "tsoracle_archive_failing",
     type: "gauge",
-    help: "1 if an application's archive is failing or lagging, or node.archive has stopped, otherwise 0.",
+    help: "1 if any archive that this node writes is failing, lagging or has stopped, otherwise 0.",
     read: ({ server: { log } }) => {
       const problems = log?.application?.archiveProblems;
       return problems && Number(problems.length > 0);

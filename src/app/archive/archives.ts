@@ -1,6 +1,6 @@
 /** The archives of a node: the one of the option `archive`, and those of `node.archive`. */
 import { messageOf } from "../../base/errors.ts";
-import type { ArchiveState } from "../../gen/tsoracle/node/v1/node.ts";
+import type { ArchiveReadings } from "../../server/shared/log-status.ts";
 import type { DefinedMachine } from "../machine.ts";
 import {
   ArchiveKeeper,
@@ -67,7 +67,7 @@ export class Archives {
   }
 
   /** Returns the status as the monitoring reports it. */
-  readState(): ArchiveState | undefined {
+  readState(): ArchiveReadings | undefined {
     const status = this.status();
     if (status === undefined) return undefined;
     const ranges = status.ranges.map(({ from, through }) => ({

@@ -1,5 +1,5 @@
 /** Metrics for an application's archive. */
-import type { ArchiveState } from "../../gen/tsoracle/node/v1/node.ts";
+import type { ArchiveReadings } from "../../server/shared/log-status.ts";
 import type { Series } from "./series-types.ts";
 
 export const ARCHIVE_SERIES: readonly Series[] = [
@@ -37,7 +37,7 @@ export const ARCHIVE_SERIES: readonly Series[] = [
 function gauge(
   name: string,
   help: string,
-  read: (archive: ArchiveState) => number | undefined,
+  read: (archive: ArchiveReadings) => number | undefined,
 ): Series {
   return {
     name,

@@ -63,10 +63,12 @@ export interface ApplicationReadings {
   readonly memoryProblem: string | undefined;
   readonly commands: readonly CommandReadings[];
   /** Undefined without the option `archive`. */
-  readonly archive?: Readonly<ArchiveState> | undefined;
+  readonly archive?: ArchiveReadings | undefined;
   /** The entries of `LogStatus.problems` that concern that archive or a call of `node.archive`. */
   readonly archiveProblems?: readonly string[] | undefined;
 }
+
+export type ArchiveReadings = Readonly<ArchiveState>;
 
 /** Live counters of the finished calls that this node has made to one command. */
 export interface CommandReadings {

@@ -28,6 +28,7 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Load>>>> = {
     export: async () => (await import("./data/export.ts")).addExport,
     import: async () => (await import("./data/export.ts")).addImport,
     tables: async () => (await import("./tables/tables.ts")).addTables,
+    archive: async () => (await import("./archive/archive.ts")).addArchive,
     doctor: async () => (await import("./data/doctor.ts")).addDoctor,
     snapshot: async () => (await import("./data/doctor.ts")).addSnapshots,
   },

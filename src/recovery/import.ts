@@ -51,7 +51,9 @@ export async function importState(
   source: ImportSource,
   since?: GrantedSince,
   reporter: Reporter = silentReporter,
-  applyArchive?: (backup: ApplicationBackup) => Promise<ApplicationBackup>,
+  applyArchive?: (
+    backup: ApplicationBackup & { exportedAtMs?: number },
+  ) => Promise<ApplicationBackup>,
 ): Promise<Imported> {
   if ("directory" in location) await refuseClusterNode(location.directory);
   const { tables, digest, backup, application } = await readImportable(source, reporter);
@@ -68,15 +70,9 @@ export async function importState(
   if (application !== undefined) {
     if (!("directory" in location)) throw applicationError(source.name, application);
     const stored = { tables, application };
-    const latest = (await applyArchive?.(stored)) ?? stored;
-    const restored = await restoreApplication(location.directory, latest, since);
-    const changes = [
-      ...[...tables.sequences()].map(
-        ([key, each]) => ({ type: "sequence", key, ...each }) as const,
-      ),
-      ...[...tables.leases()].map((lease) => ({ type: "lease", lease }) as const),
-    ];
-    return { changes, restored, machines: [...application.machines.keys()] };
+    const time = backup && { exportedAtMs: backup.exportedAtMs };
+    const latest = (await applyArchive?.({ ...stored, ...time })) ?? stored;
+    return importApplication(location.directory, latest, since);
   }
   const { target, isBlocked } = await readTarget(location);
   const restoredAtMs = Date.now();
@@ -84,6 +80,40 @@ export async function importState(
   if (isBlocked) refuseUnlistedKeys(restored, since);
   const changes = await merge(location, tables, digest, restoredAtMs);
   return { changes, restored, needsNewClients: tables.fence === EPOCH_ZERO };
+}
+
+/**
+ * Restores an archive that has its own base backups.
+ * @throws ExitError, before `read` is called, if `since` has neither `list` nor `skip`.
+ */
+export async function importArchive(
+  location: StateLocation,
+  read: () => Promise<ApplicationBackup>,
+  since: GrantedSince,
+): Promise<Imported> {
+  if (!("directory" in location))
+    throw usageError("an archive can be restored only into a new directory: specify --data-dir");
+  await refuseClusterNode(location.directory);
+  if (since.list === undefined && since.skip === undefined) {
+    throw usageError(
+      "an archive can lag, so it may lack the last values that were issued. Specify --sequences FILE with the next value of each sequence from your own records, or --skip N with more values than any sequence can have issued after the archive's end. --skip 0 is for a drill. Nothing was changed",
+    );
+  }
+  return importApplication(location.directory, await read(), since);
+}
+
+async function importApplication(
+  directory: string,
+  backup: ApplicationBackup,
+  since: GrantedSince,
+): Promise<Imported> {
+  const { tables, application } = backup;
+  const restored = await restoreApplication(directory, backup, since);
+  const changes = [
+    ...[...tables.sequences()].map(([key, each]) => ({ type: "sequence", key, ...each }) as const),
+    ...[...tables.leases()].map((lease) => ({ type: "lease", lease }) as const),
+  ];
+  return { changes, restored, machines: [...application.machines.keys()] };
 }
 
 /** Reads the target's state before the import, without changing it. The state may be empty. */

@@ -70,10 +70,18 @@ export interface RestorePlan {
   readonly leasesEnd: number;
 }
 
+/** Numbers that were issued after the restored point. They will not be issued again. */
+export interface Unrecorded {
+  readonly key: string;
+  readonly from: bigint;
+  readonly through: bigint;
+}
+
 /** The result of applying an archive to an application's backup. */
 export interface Archived {
   /** The physical time of the newest command, in ms. */
   readonly highWater: number;
+  readonly unrecorded: readonly Unrecorded[];
   readonly lines: readonly string[];
   readonly warnings: readonly string[];
 }

@@ -24,7 +24,7 @@ export function buildRestoreReport(restored: Restored, source: string, isLoss = 
       keys: { raised: keysOf(raised), created: keysOf(created), unlisted: keysOf(unlisted) },
       leasesEnd,
       frontierLease: hold && { id: hold.id, boundMs: hold.bound, ttlMs: hold.ttlMs },
-      ...(archived && { archive: archived.lines }),
+      ...(archived && { archive: archived.lines, unrecorded: archived.unrecorded }),
       warnings,
     },
     lines: [

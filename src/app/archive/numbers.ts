@@ -6,6 +6,7 @@ import type { Disk } from "../../disk/disk.ts";
 import { type CommandItem, itemCodec } from "../../machine/feed.ts";
 import type { OracleTables, SequenceState } from "../../oracle/rules/state.ts";
 import { physicalMsOf, timestamp } from "../../oracle/rules/timestamp.ts";
+import type { Unrecorded } from "../../recovery/plan.ts";
 import { type Base, listFiles, readBackup } from "./bases.ts";
 import { listDirectory, refuseArchive } from "./chain.ts";
 import { decodeSegment } from "./segments.ts";
@@ -35,6 +36,8 @@ interface Rest {
 
 export class ArchivedNumbers {
   readonly #taken = new Map<string, Taken>();
+  /** Filled by `reserveRest`. */
+  readonly unrecorded: Unrecorded[] = [];
   #highWater = 0;
 
   /** The physical time of the newest timestamp, in ms. */
@@ -115,6 +118,7 @@ export class ArchivedNumbers {
     }
     for (const [key, from] of unrecordedFrom) {
       const last = (tables.sequence(key)?.next ?? 0n) - 1n;
+      this.unrecorded.push({ key, from, through: last });
       warnings.add(
         `the numbers ${from} to ${last} of ${JSON.stringify(key)} were issued later, and now have no record. They will not be issued again`,
       );

@@ -34,12 +34,18 @@ export interface ReplayOptions {
   readonly backup?: (ApplicationBackup & { readonly exportedAtMs?: number }) | undefined;
   /** @defaultValue the end of the archive */
   readonly until?: Point | undefined;
+  /** The base to use instead of the one for `until`. */
+  readonly base?: Base | undefined;
+  /** Whether the result is only looked at. Its sequences are then not safe to restore. */
+  readonly isReadOnly?: boolean | undefined;
   readonly disk?: Disk | undefined;
 }
 
 export interface ReplayedBackup extends ApplicationBackup {
   /** The machines to which the archive was applied. All others are as in the backup. */
   readonly states: ReadonlyMap<string, MachineState>;
+  /** The `tx.now` of the newest command that was applied, or 0. */
+  readonly lastCommandMs: number;
 }
 
 /**
@@ -63,8 +69,14 @@ class Replay {
   /** A chain is read more than once, and repeats its warnings. */
   readonly #warnings = new Set<string>();
   readonly #numbers = new ArchivedNumbers();
+  readonly #base: Base | undefined;
+  readonly #isReadOnly: boolean;
+  #lastCommandMs = 0;
 
-  constructor(root: string, { disk = nodeDisk, until = { type: "end" } }: ReplayOptions) {
+  constructor(root: string, options: ReplayOptions) {
+    const { disk = nodeDisk, until = { type: "end" }, base, isReadOnly = false } = options;
+    this.#base = base;
+    this.#isReadOnly = isReadOnly;
     this.#root = root;
     this.#disk = disk;
     this.#until = until;
@@ -101,16 +113,17 @@ class Replay {
       machines.set(name, { capture: () => view });
     }
     const notes = { lines: this.#lines, warnings: this.#warnings };
-    this.#numbers.advanceSequences(tables, notes);
-    if (base !== undefined || this.#until.type !== "end") {
+    if (!this.#isReadOnly) this.#numbers.advanceSequences(tables, notes);
+    if (!this.#isReadOnly && (base !== undefined || this.#until.type !== "end")) {
       const rest = { disk: this.#disk, root: this.#root, names, bases, base };
       await this.#numbers.reserveRest(tables, rest, notes);
     }
-    const { highWater } = this.#numbers;
+    const { highWater, unrecorded } = this.#numbers;
     return {
       tables,
       application: { ...application, machines },
-      archived: { highWater, lines: this.#lines, warnings: [...this.#warnings] },
+      lastCommandMs: this.#lastCommandMs,
+      archived: { highWater, unrecorded, lines: this.#lines, warnings: [...this.#warnings] },
       states: new Map([...opened].map(([name, { state }]) => [name, state])),
     };
   }
@@ -126,7 +139,7 @@ class Replay {
       return { base: undefined, backup: given };
     }
     for (const path of unreadable) this.#warnings.add(`did not use ${path}, which cannot be read`);
-    const base = await chooseBase(this.#disk, this.#root, bases, until);
+    const base = this.#base ?? (await chooseBase(this.#disk, this.#root, bases, until));
     const path = toBasePath(this.#root, base.serial, "backup");
     this.#lines.push(`used the base backup ${path} of ${isoTime(base.fromMs)}`);
     const end = `the archive is complete through ${isoTime(base.throughMs)}`;
@@ -212,6 +225,7 @@ class Replay {
       this.#guard.checkGrowth();
       this.#numbers.add(directory, item);
       last = item;
+      this.#lastCommandMs = Math.max(this.#lastCommandMs, item.nowMs);
     }
     if (migration !== undefined) this.#warnings.add(`stopped in ${directory}, where ${migration}`);
     const head = findHead(openRows(state, FEED_TABLE));

@@ -1,11 +1,14 @@
 /** The `export`, `import` and `backup` commands. */
 import type { Command } from "commander";
+import type { ReplayOptions } from "../../app/archive/replay.ts";
 import { usageError } from "../../base/exit-codes.ts";
+import { invariant } from "../../base/invariant.ts";
 import type { Imported } from "../../recovery/import.ts";
 import { sequenceLine } from "../../recovery/lists/lines.ts";
 import type { Restored } from "../../recovery/plan.ts";
 import { buildRestoreReport, type Report } from "../../recovery/report.ts";
 import type { StateLocation } from "../../recovery/state/location.ts";
+import { type ArchiveFlags, createUntilOption } from "../archive/archive.ts";
 import { inputName, openImport } from "../io/input-files.ts";
 import { checkOutput, outputName, printAlongside, writeOutput } from "../io/output-files.ts";
 import { print } from "../io/print.ts";
@@ -60,9 +63,12 @@ backup, so it requires one or both of these options:
                     N must exceed what any sequence can have issued since
 
 The backup of an application is restored with all of its machines. It needs a
-new --data-dir, on which the application then starts as the only node. With
---archive, the commands that node.archive has stored since the backup are applied
-too. An archive can lag, so --sequences or --skip is still required.
+new --data-dir, on which the application then starts as the only node.
+
+--archive restores an application to the end of its archive, or to --until. The
+archive of the option \`archive\` needs no file, and one of node.archive needs a
+backup. No number in the archive is issued again, even after --until. An archive
+can lag, so --sequences or --skip is still required.
 
 A sequence created after the backup starts at 0 unless it is listed in FILE, and
 claims made after the backup are lost. An import only raises values, so you can
@@ -127,7 +133,7 @@ function describeLeftOut(channels: readonly string[]): readonly string[] {
   return [`warning: the file contains only the oracle, and leaves out ${channels.join(", ")}`];
 }
 
-type ImportFlags = LocationFlags & RestoreFlags & ConnectionFlags & { readonly archive?: string };
+type ImportFlags = LocationFlags & RestoreFlags & ConnectionFlags & ArchiveFlags;
 
 const OFFLINE_OPTIONS = ["dataDir", "etcdEndpoints", "sequences", "skip", "above"] as const;
 
@@ -141,13 +147,19 @@ export function addImport(program: Command): void {
   addRestoreOptions(
     addLocationOptions(command, "data directory of the stopped single server; created if missing"),
   );
-  command.option("--archive <dir>", "apply this archive to the backup of an application");
+  command
+    .option("--archive <dir>", "restore an application from this archive")
+    .addOption(createUntilOption());
   addConnectionOptions(command)
     .argument(
-      "<file>",
+      "[file]",
       "a file from `tsoracle export` or `tsoracle backup` (- for standard input), a receipt from `tsoracle takeover`, the directory of a stopped Rust tsoracle server, or the receipt from that server's `export file`",
     )
-    .action(async (file: string, flags: ImportFlags) => {
+    .action(async (file: string | undefined, flags: ImportFlags) => {
+      const source = file ?? flags.archive;
+      if (source === undefined) throw usageError("specify the file to import, or --archive DIR");
+      if (flags.until !== undefined && flags.archive === undefined)
+        throw usageError("--until requires --archive DIR");
       const given = (name: keyof ImportFlags) => command.getOptionValueSource(name) === "cli";
       if (given("endpoints")) {
         if (OFFLINE_OPTIONS.some(given))
@@ -155,26 +167,14 @@ export function addImport(program: Command): void {
             "--endpoints imports into a running server, and cannot be combined with --data-dir, --etcd-endpoints, --sequences, --skip or --above",
           );
         refuseFlags(command, /^--(postgres-|archive)/, "--endpoints");
-        return importRunning(file, flags);
+        return importRunning(source, flags);
       }
       const location = await resolveLocation(command);
       if (file === "-" && flags.sequences === "-")
         throw usageError(
           "the file and --sequences cannot both be standard input: specify a path for one of them",
         );
-      const since = await readGrantedSince(flags);
-      const { importState } = await import("../../recovery/import.ts");
-      const { archive } = flags;
-      const imported = await importState(
-        location,
-        await openImport(file),
-        since,
-        stderrReporter,
-        archive === undefined
-          ? undefined
-          : async (backup) =>
-              (await import("../../app/archive/replay.ts")).applyArchive(archive, { backup }),
-      );
+      const imported = await importStopped(location, file, flags);
       const { changes, restored } = imported;
       const sequences = changes.filter((change) => change.type === "sequence");
       const leases = changes.filter(({ type }) => type === "lease").length;
@@ -182,12 +182,35 @@ export function addImport(program: Command): void {
       const counts = { changes: changes.length, sequences: sequences.length, leases };
       const report = restored && buildImportReport(location, imported, restored, sequences);
       await print(flags, { file, ...named, ...counts, ...report?.value }, [
-        changes.length === 0
-          ? `${describeLocation(location)} already has everything in ${inputName(file)}; nothing was changed`
-          : `imported ${inputName(file)} into ${describeLocation(location)}: ${sequences.length} sequences and ${leases} leases were ${describeEffect(imported)}`,
+        changes.length === 0 && imported.machines === undefined
+          ? `${describeLocation(location)} already has everything in ${inputName(source)}; nothing was changed`
+          : `imported ${inputName(source)} into ${describeLocation(location)}: ${sequences.length} sequences and ${leases} leases were ${describeEffect(imported)}`,
         ...(report?.lines ?? []),
       ]);
     });
+}
+
+async function importStopped(
+  location: StateLocation,
+  file: string | undefined,
+  flags: ImportFlags,
+): Promise<Imported> {
+  const since = await readGrantedSince(flags);
+  const { importArchive, importState } = await import("../../recovery/import.ts");
+  const apply = flags.archive === undefined ? undefined : await openArchive(flags.archive, flags);
+  if (file !== undefined)
+    return importState(location, await openImport(file), since, stderrReporter, apply);
+  invariant(apply !== undefined, "an import without a file has an archive");
+  return importArchive(location, apply, since);
+}
+
+/** Checks the flags, and returns a function that applies the archive. */
+async function openArchive(root: string, flags: ArchiveFlags) {
+  const { checkArchiveDir, parsePointFlag } = await import("../archive/input.ts");
+  const { applyArchive } = await import("../../app/archive/replay.ts");
+  const until = parsePointFlag("--until", flags.until);
+  await checkArchiveDir(root);
+  return (backup?: ReplayOptions["backup"]) => applyArchive(root, { backup, until });
 }
 
 async function importRunning(file: string, flags: ImportFlags): Promise<void> {

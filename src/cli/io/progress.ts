@@ -40,6 +40,12 @@ export class Progress implements ProgressMeter {
     process.stderr.write(isTTY ? `\r${line}\u001b[K` : `${line}\n`);
   };
 
+  /** Erases the line from a terminal, so that other output can follow. */
+  clear(): void {
+    if (this.#wrote && process.stderr.isTTY) process.stderr.write("\r\u001b[K");
+    this.#wrote = false;
+  }
+
   end(): void {
     if (this.#wrote && process.stderr.isTTY) process.stderr.write("\n");
   }

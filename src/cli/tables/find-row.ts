@@ -17,14 +17,10 @@ const MATCHES_SHOWN = 5;
  */
 export function findRow(table: string, rows: Rows, words: readonly string[]): [Position, string] {
   const word = words.length === 1 ? words[0] : undefined;
-  const elements = word === undefined ? words : splitTuple(word);
+  const isMatch = createKeyMatcher(words);
   const found: [Position, string][] = [];
   for (const [key, row] of rows.entries()) {
-    const isMatch =
-      typeof key === "object"
-        ? key.length === elements.length && key.every((part, at) => isSpelled(part, elements[at]))
-        : isSpelled(key, word);
-    if (!isMatch) continue;
+    if (!isMatch(key)) continue;
     if (formatValue(key) === word) return [key, row];
     found.push([key, row]);
   }
@@ -40,6 +36,16 @@ export function findRow(table: string, rows: Rows, words: readonly string[]): [P
     EXIT.failed,
     `table ${table} has no row with the key ${typed}. Its first key is ${formatValue(first?.[0])}`,
   );
+}
+
+/** Returns a test of whether `words` spell a key. */
+export function createKeyMatcher(words: readonly string[]): (key: Position) => boolean {
+  const word = words.length === 1 ? words[0] : undefined;
+  const elements = word === undefined ? words : splitTuple(word);
+  return (key) =>
+    typeof key === "object"
+      ? key.length === elements.length && key.every((part, at) => isSpelled(part, elements[at]))
+      : isSpelled(key, word);
 }
 
 function splitTuple(word: string): readonly string[] {

@@ -30,7 +30,8 @@ export function formatValue(value: unknown): string {
   return JSON.stringify(tag(value));
 }
 
-function tag(value: unknown): unknown {
+/** Replaces each value that JSON lacks by its tag. */
+export function tag(value: unknown): unknown {
   if (value === undefined) return { $undefined: true };
   if (typeof value === "bigint") return { $bigint: String(value) };
   if (Object.is(value, -0)) return { $number: "-0" };

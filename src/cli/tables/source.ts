@@ -1,5 +1,6 @@
-/** Reads an application's tables from a backup, a stopped node or a running node. */
+/** Reads an application's tables from a backup, an archive, a stopped node or a running node. */
 
+import { applyArchive } from "../../app/archive/replay.ts";
 import { guardReplay, HeapGuard } from "../../app/host/heap-guard.ts";
 import { OracleError } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
@@ -12,7 +13,11 @@ import type { MachineState } from "../../machine/state.ts";
 import { StoredMachine } from "../../machine/stored-machine.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
 import { backUpState } from "../../recovery/backup.ts";
-import { type StateFile, StateFileReader } from "../../recovery/backup-file.ts";
+import {
+  type ApplicationState,
+  type StateFile,
+  StateFileReader,
+} from "../../recovery/backup-file.ts";
 import {
   describePosition,
   type ReplayMachines,
@@ -22,13 +27,16 @@ import {
 } from "../../recovery/state/stopped-node.ts";
 import { TableReader } from "../../recovery/state/table-reader.ts";
 import { isReadable } from "../../recovery/state/undefined-machines.ts";
+import type { ArchiveFlags } from "../archive/archive.ts";
+import { checkArchiveDir, parsePointFlag } from "../archive/input.ts";
 import { checkDataDir, inputName, openImport, statInput } from "../io/input-files.ts";
+import { escapeControls } from "../io/print.ts";
 import { Progress, stderrReporter } from "../io/progress.ts";
 import { loadMachines, type MachinesFlags } from "../options/machines.ts";
 import type { ConnectionFlags } from "../remote/connection.ts";
 import { withLeader } from "../remote/leader-calls.ts";
 
-export interface SourceFlags extends ConnectionFlags, MachinesFlags {
+export interface SourceFlags extends ConnectionFlags, MachinesFlags, ArchiveFlags {
   readonly backup?: string;
   readonly dataDir?: string;
   readonly withUndecided?: boolean;
@@ -43,10 +51,10 @@ interface Table {
 }
 
 interface Source {
-  /** The last log entry that the machines include. */
-  readonly entry: number;
+  /** The last log entry that the machines include. An archive does not record it. */
+  readonly entry: number | undefined;
   /** A machine is undefined if it could not be read without its code. */
-  readonly machines: ReadonlyMap<string, StateMachine | undefined>;
+  readonly machines: ReadonlyMap<string, StateMachine | MachineState | undefined>;
 }
 
 /** @throws ExitError with `EXIT.usage` if the machine or the table is unknown. */
@@ -54,7 +62,7 @@ export async function readTable(
   flags: SourceFlags,
   machine: string,
   table: string,
-): Promise<Table & { readonly entry: number }> {
+): Promise<Table & Pick<Source, "entry">> {
   const { entry, tables } = await readTables(flags, machine);
   const found = tables.find((each) => each.table === table);
   if (found !== undefined) return { entry, ...found };
@@ -70,18 +78,16 @@ export async function readTable(
 export async function readTables(
   flags: SourceFlags,
   only?: string,
-): Promise<{ readonly entry: number; readonly tables: readonly Table[] }> {
-  const { entry, machines } = await (flags.dataDir === undefined
-    ? readBackup(flags, only)
-    : readDirectory(flags.dataDir, flags, only));
+): Promise<Pick<Source, "entry"> & { readonly tables: readonly Table[] }> {
+  const { entry, machines } = await readSource(flags, only);
   const tables: Table[] = [];
   for (const [machine, each] of machines) {
     if (each instanceof TableReader && each.hasInputs)
       throw usageError(
         `the log has a migration of ${machine} that only the application can run: specify --machines MODULE, an ES module that exports the \`machines\` of startNode`,
       );
-    if (each instanceof StoredMachine && !(each instanceof TableReader && each.isHandWritten)) {
-      const { state } = each;
+    const state = findState(each);
+    if (state !== undefined) {
       for (const [table, rows] of [...state.tables].sort(([a], [b]) => (a < b ? -1 : 1)))
         if (!isHidden(table) && rows.size > 0) tables.push({ machine, table, rows, state });
       continue;
@@ -96,7 +102,24 @@ export async function readTables(
   return { entry, tables };
 }
 
-function selectMachines(names: readonly string[], only: string | undefined): readonly string[] {
+/** Returns undefined for a machine that has no tables. */
+function findState(machine: StateMachine | MachineState | undefined): MachineState | undefined {
+  if (machine instanceof TableReader && machine.isHandWritten) return undefined;
+  if (machine instanceof StoredMachine) return machine.state;
+  return machine === undefined || "apply" in machine ? undefined : machine;
+}
+
+function readSource(flags: SourceFlags, only: string | undefined): Promise<Source> {
+  if (flags.archive !== undefined) return readArchive(flags.archive, flags, only);
+  if (flags.dataDir !== undefined) return readDirectory(flags.dataDir, flags, only);
+  return readBackup(flags, only);
+}
+
+/** @throws ExitError with `EXIT.usage` if `only` is not one of `names`. */
+export function selectMachines(
+  names: readonly string[],
+  only: string | undefined,
+): readonly string[] {
   if (only === undefined) return names.toSorted();
   if (names.includes(only)) return [only];
   throw usageError(`unknown machine ${JSON.stringify(only)}. Machines: ${names.join(", ")}`);
@@ -109,20 +132,60 @@ async function readBackup(flags: SourceFlags, only: string | undefined): Promise
   const machines = new Map<string, StateMachine>();
   const guard = new HeapGuard("tool");
   for (const name of selectMachines([...application.machines.keys()], only)) {
-    const machine = new TableReader(new OracleMachine());
-    guard.add(machine);
-    const progress = new Progress(`loading ${name}`);
-    await machine
-      .load(application.machines.get(name), (bytes) => progress.update(bytes))
-      .finally(() => progress.end());
-    machines.set(name, machine);
+    machines.set(name, await loadMachine(application, name, guard));
   }
   return { entry: application.entry, machines };
 }
 
+async function readArchive(
+  root: string,
+  flags: SourceFlags,
+  only: string | undefined,
+): Promise<Source> {
+  const until = parsePointFlag("--until", flags.until);
+  await checkArchiveDir(root);
+  const backup = flags.backup === undefined ? undefined : await openApplicationBackup(flags.backup);
+  const { application, archived, states } = await applyArchive(root, {
+    backup,
+    until,
+    isReadOnly: true,
+  });
+  const machines = new Map<string, StateMachine | MachineState>();
+  const guard = new HeapGuard("tool");
+  for (const name of selectMachines([...application.machines.keys()], only)) {
+    machines.set(name, states.get(name) ?? (await loadMachine(application, name, guard)));
+  }
+  const warnings = (archived?.warnings ?? []).map((warning) => `warning: ${warning}`);
+  for (const line of [...(archived?.lines ?? []), ...warnings])
+    stderrReporter.note(escapeControls(line));
+  return { entry: undefined, machines };
+}
+
+/** Loads the rows of one machine from a backup. */
+export async function loadMachine(
+  application: ApplicationState,
+  name: string,
+  guard: HeapGuard,
+): Promise<TableReader> {
+  const machine = new TableReader(new OracleMachine());
+  guard.add(machine);
+  const progress = new Progress(`loading ${name}`);
+  await machine
+    .load(application.machines.get(name), (bytes) => progress.update(bytes))
+    .finally(() => progress.end());
+  return machine;
+}
+
+/** Opens the file of `--backup`, for use with an archive. */
+export async function openApplicationBackup(file: string) {
+  const { head, tables, application } = await openBackup(file);
+  if (application === undefined) throw noApplication(inputName(file));
+  return { tables, application, exportedAtMs: head.exportedAtMs };
+}
+
 async function openBackup(file: string): Promise<StateFile> {
   if (file !== "-" && (await statInput(file)).isDirectory())
-    throw usageError(`--backup ${file} is a directory: use --data-dir`);
+    throw usageError(`--backup ${file} is a directory: use --data-dir or --archive`);
   const { name, path, read } = await openImport(file);
   const reader = new StateFileReader({ keepsMachines: true, path });
   try {

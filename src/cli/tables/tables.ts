@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { usageError } from "../../base/exit-codes.ts";
 import { silentReporter } from "../../recovery/reporter.ts";
+import { createUntilOption } from "../archive/archive.ts";
 import { formatColumns } from "../io/columns.ts";
 import { writeText } from "../io/output-files.ts";
 import { print } from "../io/print.ts";
@@ -10,12 +11,20 @@ import { stderrReporter } from "../io/progress.ts";
 import { refuseFlags } from "../options/location.ts";
 import { addMachinesOption } from "../options/machines.ts";
 import { addConnectionOptions } from "../remote/connection.ts";
+import type { ChangesFlags } from "./changes.ts";
 import type { SourceFlags } from "./source.ts";
 
 const SOURCE_HELP = `
-The source is --backup, --data-dir, or otherwise the running application at
---endpoints. Like \`tsoracle backup\`, each command copies the whole state of a
-running application, and needs the right \`admin\`.`;
+The source is --archive, --backup, --data-dir, or otherwise the running
+application at --endpoints. An archive of node.archive needs --backup too. Like
+\`tsoracle backup\`, each command copies the whole state of a running
+application, and needs the right \`admin\`.`;
+
+const CHANGES_HELP = `
+Examples:
+  tsoracle tables changes --archive archive --since 2027-01-31T09:00:00Z
+  tsoracle tables changes --archive archive ledger --command cleanUp --json
+  tsoracle tables changes --archive archive --table invoices --key order-1`;
 
 const GET_HELP = `
 Examples:
@@ -75,17 +84,41 @@ export function addTables(program: Command): void {
     )
     .addHelpText("after", EXPORT_HELP)
     .action(exportTable);
+  tables
+    .command("changes")
+    .description("list the commands in an archive, or the versions of one row")
+    .argument("[machine]", "name of the machine; the default is all machines")
+    .requiredOption("--archive <dir>", "directory of the archive")
+    .option("--since <point>", "begin at a time with its zone, or at the change with this cursor")
+    .addOption(createUntilOption())
+    .option("--command <name>", "only calls of this command")
+    .option("--table <name>", "only commands that changed this table")
+    .option("--key <key>", "show each version of this row of --table; write a tuple as acme,42")
+    .option("--json", "print JSON Lines")
+    .addHelpText("after", CHANGES_HELP)
+    .action(async (machine: string | undefined, flags: ChangesFlags) =>
+      (await import("./changes.ts")).listChanges(machine, flags),
+    );
 }
 
 function addSourceOptions(command: Command): Command {
   command
     .option("--backup <file>", "read a backup, or - for standard input")
+    .option("--archive <dir>", "read an archive, as of its end or of --until")
+    .addOption(createUntilOption())
     .option("--data-dir <dir>", "read the data directory of a stopped node")
     .option("--with-undecided", "include the directory's last log entries, which may be undecided")
     .addHelpText("after", SOURCE_HELP);
   return addConnectionOptions(addMachinesOption(command)).hook("preAction", () => {
-    const { backup, dataDir } = command.opts<SourceFlags>();
-    if (dataDir !== undefined) refuseFlags(command, /^--(backup|endpoints)$/, "--data-dir");
+    const { archive, until, backup, dataDir } = command.opts<SourceFlags>();
+    if (archive !== undefined)
+      refuseFlags(
+        command,
+        /^--(data-dir|state-dir|endpoints|machines|with-undecided)$/,
+        "--archive",
+      );
+    else if (until !== undefined) throw usageError("--until requires --archive DIR");
+    else if (dataDir !== undefined) refuseFlags(command, /^--(backup|endpoints)$/, "--data-dir");
     else if (backup !== undefined)
       refuseFlags(command, /^--(endpoints|machines|with-undecided)$/, "--backup");
     else refuseFlags(command, /^--(machines|with-undecided)$/, "a running application");
@@ -150,7 +183,7 @@ async function exportTable(
   await writeText(file, lines);
   if (file !== "-")
     await print(flags, { file, format, rows: rows.size, entry }, [
-      `exported ${rows.size} rows of ${table} to ${file}, as of entry ${entry}`,
+      `exported ${rows.size} rows of ${table} to ${file}${entry === undefined ? "" : `, as of entry ${entry}`}`,
     ]);
 }
 

@@ -1,0 +1,72 @@
+/** Checks the archive that the user specifies, and finds out what it contains. */
+import { existsSync } from "node:fs";
+import { basename, dirname, join, resolve } from "node:path";
+import { BASES_FOLDER, type Base, listBases, toBasePath } from "../../app/archive/bases.ts";
+import { listDirectory } from "../../app/archive/chain.ts";
+import { type Point, parsePoint } from "../../app/archive/points.ts";
+import type { Segment } from "../../app/archive/segments.ts";
+import { usageError } from "../../base/exit-codes.ts";
+import { listIfExists } from "../../disk/disk.ts";
+import { nodeDisk } from "../../disk/node-disk.ts";
+import { statInput } from "../io/input-files.ts";
+
+export interface Contents {
+  /** Oldest first. An archive of `node.archive` has none. */
+  readonly bases: readonly Base[];
+  /** The segments of each machine that has any. */
+  readonly segments: ReadonlyMap<string, readonly Segment[]>;
+  /** Files that may hide a part of the archive. */
+  readonly problems: readonly string[];
+  /** Files that no restore needs. */
+  readonly warnings: readonly string[];
+}
+
+/** An empty value is refused, because an unset variable must not mean the end of the archive. */
+export function parsePointFlag(flag: string, given: string | undefined): Point | undefined {
+  return given === undefined ? undefined : parsePoint(flag, given);
+}
+
+/** @throws ExitError with `EXIT.usage` if `root` is not a directory, or is inside an archive. */
+export async function checkArchiveDir(root: string): Promise<void> {
+  if (root === "") throw usageError("the name of the archive's directory is empty");
+  if (!(await statInput(root)).isDirectory())
+    throw usageError(`${root} is not a directory: specify the directory of the archive`);
+  const path = resolve(root);
+  const { segments } = await listDirectory(nodeDisk, root);
+  if (segments.length > 0 || basename(path) === BASES_FOLDER)
+    throw usageError(`${root} is only a part of an archive: specify ${dirname(path)}`);
+}
+
+export async function listContents(root: string): Promise<Contents> {
+  const { bases, unreadable } = await listBases(nodeDisk, root);
+  const strays = [...unreadable];
+  const segments = new Map<string, readonly Segment[]>();
+  for (const name of await listIfExists(nodeDisk, root)) {
+    if (name === BASES_FOLDER) continue;
+    const found = await listDirectory(nodeDisk, join(root, name));
+    if (found.segments.length > 0) segments.set(name, found.segments);
+    strays.push(...found.others);
+  }
+  // A base lists its segments, so it notices a missing one. Nothing lists the other kinds of file.
+  const hidesData = (path: string): boolean => {
+    const pattern = bases.length > 0 ? /^\d{10}\.range/ : /^\d{10}(\.range|-\d{15}\.changes)/;
+    const [name] = pattern.exec(basename(path)) ?? [];
+    return (
+      name === basename(path) || (name !== undefined && !existsSync(join(dirname(path), name)))
+    );
+  };
+  const advice = "If it was renamed or compressed, give it its original name and contents";
+  return {
+    bases,
+    segments,
+    problems: strays.filter(hidesData).map((path) => `${path} cannot be read. ${advice}`),
+    warnings: strays
+      .filter((path) => !hidesData(path))
+      .map((path) => `${path} is not part of the archive. ${advice}`),
+  };
+}
+
+/** A node deletes the range file first, so this explains any other file of the base that is gone. */
+export function isPruned(root: string, { serial }: Base): boolean {
+  return !existsSync(toBasePath(root, serial, "range"));
+}

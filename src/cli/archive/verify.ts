@@ -1,0 +1,117 @@
+/** Verifies an archive by restoring each of its bases in memory. */
+import { type Base, listRanges, type TimeRange } from "../../app/archive/bases.ts";
+import { applyArchive } from "../../app/archive/replay.ts";
+import { OracleError } from "../../base/errors.ts";
+import { EXIT, ExitError } from "../../base/exit-codes.ts";
+import { counted, isoTime } from "../../format.ts";
+import { escapeControls, print } from "../io/print.ts";
+import { Progress } from "../io/progress.ts";
+import { formatDuration } from "../options/values.ts";
+import { openApplicationBackup } from "../tables/source.ts";
+import { type Contents, checkArchiveDir, isPruned, listContents } from "./input.ts";
+
+export interface VerifyFlags {
+  readonly backup?: string;
+  readonly maxLag?: number;
+  readonly json?: boolean;
+}
+
+interface Findings {
+  /** The times that can be restored, oldest first. */
+  readonly ranges: readonly TimeRange[];
+  readonly problems: readonly string[];
+  readonly warnings: readonly string[];
+  /** When the files were listed, so that the duration of the check does not count as lag. */
+  readonly listedMs: number;
+}
+
+/** How often the check starts again if the node prunes even the newest base that it had listed. */
+const ATTEMPTS = 10;
+
+/** @throws ExitError with `EXIT.failed` after the report, if that has a problem. */
+export async function verifyArchive(root: string, flags: VerifyFlags): Promise<void> {
+  const { backup, maxLag } = flags;
+  await checkArchiveDir(root);
+  const found = await (backup === undefined ? verifyBases(root) : verifyBackup(root, backup));
+  const { warnings, listedMs } = found;
+  const newest = found.ranges.at(-1);
+  const lagMs = newest && Math.max(0, listedMs - newest.throughMs);
+  const problems = [...found.problems];
+  if (lagMs !== undefined && maxLag !== undefined && lagMs > maxLag) {
+    problems.push(
+      `the archive is ${Math.ceil(lagMs / 1_000)} s behind, but --max-lag is ${formatDuration(maxLag)}`,
+    );
+  }
+  const ranges = found.ranges.map(({ fromMs, throughMs }) => ({
+    from: isoTime(fromMs),
+    through: isoTime(throughMs),
+  }));
+  const ok = problems.length === 0;
+  const lines = [
+    ...ranges.map(({ from, through }) => `can restore ${from} to ${through}`),
+    ...warnings.map((warning) => `warning: ${warning}`),
+    ...problems.map((problem) => `problem: ${problem}`),
+    ...(ok ? ["ok"] : []),
+  ];
+  await print(flags, { ok, ranges, lagMs, problems, warnings }, lines.map(escapeControls));
+  if (!ok) throw new ExitError(EXIT.failed, `${root} has ${counted(problems.length, "problem")}`);
+}
+
+async function verifyBases(root: string): Promise<Findings> {
+  for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
+    const listedMs = Date.now();
+    const contents = await listContents(root);
+    const problems = [...contents.problems];
+    if (contents.bases.length === 0) problems.push(explainNoBase(root, contents));
+    const sound: Base[] = [];
+    let isOutdated = false;
+    const progress = new Progress("verifying", "base backups");
+    for (const [done, base] of contents.bases.toReversed().entries()) {
+      progress.update(done, contents.bases.length);
+      try {
+        await applyArchive(root, { base, isReadOnly: true });
+        sound.push(base);
+      } catch (error) {
+        if (isPruned(root, base)) isOutdated ||= done === 0;
+        else problems.push(`${describeBase(base, done === 0)}: ${explainDamage(error)}`);
+      }
+    }
+    progress.end();
+    if (!isOutdated)
+      return { ranges: listRanges(sound), problems, listedMs, warnings: contents.warnings };
+  }
+  throw new ExitError(
+    EXIT.failed,
+    `${root} was pruned faster than it could be read, ${ATTEMPTS} times. Raise keepDays`,
+  );
+}
+
+async function verifyBackup(root: string, file: string): Promise<Findings> {
+  const backup = await openApplicationBackup(file);
+  const listedMs = Date.now();
+  const { problems, warnings } = await listContents(root);
+  try {
+    const { archived, lastCommandMs } = await applyArchive(root, { backup, isReadOnly: true });
+    const fromMs = backup.exportedAtMs;
+    const ranges = [{ fromMs, throughMs: Math.max(fromMs, lastCommandMs) }];
+    return { ranges, problems, warnings: [...warnings, ...(archived?.warnings ?? [])], listedMs };
+  } catch (error) {
+    return { ranges: [], problems: [...problems, explainDamage(error)], warnings, listedMs };
+  }
+}
+
+function describeBase({ fromMs, throughMs }: Base, isNewest: boolean): string {
+  const range = `${isoTime(fromMs)} to ${isoTime(throughMs)}`;
+  return `cannot restore all of ${range}, from ${isNewest ? "the newest" : "an older"} base`;
+}
+
+function explainNoBase(root: string, { segments }: Contents): string {
+  if (segments.size === 0) return `${root} has no base backup and no changes`;
+  return `${root} has no base backup. For an archive of node.archive, specify --backup FILE`;
+}
+
+/** A heap that is too small says nothing about the archive. */
+function explainDamage(error: unknown): string {
+  if (error instanceof OracleError && error.code !== "TSO_LIMIT_REACHED") return error.detail;
+  throw error;
+}

@@ -1,0 +1,123 @@
+/** The lines of `tables changes`, as text and as JSON. */
+import type { Base } from "../../app/archive/bases.ts";
+import { unreachable } from "../../base/invariant.ts";
+import { isoTime } from "../../format.ts";
+import { isHidden } from "../../machine/catalog.ts";
+import { type CommandItem, formatCursor } from "../../machine/feed.ts";
+import type { Position } from "../../machine/keys.ts";
+import { toRowBytes } from "../../machine/rows.ts";
+import { decodeValue } from "../../machine/values.ts";
+import { decodeWrites } from "../../machine/writes.ts";
+import type { HistoryEvent } from "../archive/history.ts";
+import { escapeControls, formatJson } from "../io/print.ts";
+import { formatValue, tag } from "./formats.ts";
+
+/** A row as a command or a base has it. It is undefined if the command deleted it. */
+export type Version = readonly [key: Position, row: string | undefined];
+
+export interface Listed {
+  readonly machine: string;
+  readonly event: HistoryEvent;
+  /** Present with `--key`. */
+  readonly versions?: readonly Version[] | undefined;
+}
+
+interface Description {
+  readonly time?: string;
+  readonly fields: object;
+  readonly text: string;
+}
+
+const TIME_LENGTH = isoTime(0).length;
+
+export function formatChange({ machine, event, versions }: Listed, isJson: boolean): string {
+  const { time, fields, text } = describe(event, versions);
+  const cursor = formatCursor(event.cursor);
+  const lines = isJson
+    ? [
+        formatJson({
+          type: event.type,
+          machine,
+          cursor,
+          time,
+          ...fields,
+          rows: versions?.map(toJson),
+        }),
+      ]
+    : [
+        `${(time ?? "-").padEnd(TIME_LENGTH)}  ${cursor}  ${formatName(machine)}  ${text}`,
+        ...(versions ?? []).map(formatVersion),
+      ];
+  return lines.map((line) => `${escapeControls(line)}\n`).join("");
+}
+
+function describe(event: HistoryEvent, versions: Listed["versions"]): Description {
+  switch (event.type) {
+    case "command":
+      return describeCommand(event.item);
+    case "base":
+      return describeBase(event.base, versions?.length === 0);
+    case "migration":
+      return {
+        fields: { version: event.version },
+        text: `(migration to version ${event.version}, whose writes are not archived)`,
+      };
+    case "gap":
+      return {
+        fields: { changes: event.cursor.position - event.after.position },
+        text: `(gap: changes ${event.after.position + 1} to ${event.cursor.position} are missing)`,
+      };
+    case "restore":
+      return { fields: {}, text: "(restore: the history continues from this cursor)" };
+    default:
+      return unreachable(event);
+  }
+}
+
+function describeBase({ fromMs }: Base, isAbsent: boolean): Description {
+  const text = isAbsent ? "(base backup, without this row)" : "(base backup)";
+  return { time: isoTime(fromMs), fields: {}, text };
+}
+
+function describeCommand({ command, nowMs, numbers, writes }: CommandItem): Description {
+  const counts = new Map<string, { table: string; writes: number; deletes: number }>();
+  for (const { table, row } of decodeWrites(writes)) {
+    if (isHidden(table)) continue;
+    const count = counts.get(table) ?? { table, writes: 0, deletes: 0 };
+    count[row === undefined ? "deletes" : "writes"] += 1;
+    counts.set(table, count);
+  }
+  const tables = [...counts.values()];
+  const sum = (field: "writes" | "deletes") => tables.reduce((all, each) => all + each[field], 0);
+  const effects = [
+    ...tables.map(
+      (each) => `${formatName(each.table)}: ${each.writes} written, ${each.deletes} deleted`,
+    ),
+    ...numbers.map(({ key, start, count }) => {
+      const range =
+        count === 1 ? `number ${start}` : `numbers ${start} to ${start + BigInt(count - 1)}`;
+      return `${range} of ${formatName(key)}`;
+    }),
+  ];
+  return {
+    time: isoTime(nowMs),
+    fields: { command, numbers, writes: sum("writes"), deletes: sum("deletes"), tables },
+    text: `${formatName(command)}  ${effects.join("; ")}`.trimEnd(),
+  };
+}
+
+function toJson([key, row]: Version): unknown {
+  return tag(
+    row === undefined ? { key, deleted: true } : { key, row: decodeValue(toRowBytes(row)) },
+  );
+}
+
+function formatVersion([key, row]: Version): string {
+  const value = row === undefined ? "deleted" : formatValue(decodeValue(toRowBytes(row)));
+  return `  ${formatValue(key)}  ${value}`;
+}
+
+/** Quotes a name that could be mistaken for another part of the line. */
+function formatName(name: string): string {
+  return /^[\w./#$-]+$/.test(name) ? name : JSON.stringify(name);
+}

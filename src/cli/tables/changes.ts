@@ -1,0 +1,243 @@
+/** `tables changes`, which selects from the history in an archive. */
+import { type Base, formatRanges, readBackup } from "../../app/archive/bases.ts";
+import type { Point } from "../../app/archive/points.ts";
+import { HeapGuard } from "../../app/host/heap-guard.ts";
+import { OracleError } from "../../base/errors.ts";
+import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
+import { nodeDisk } from "../../disk/node-disk.ts";
+import { counted, HOUR_MS } from "../../format.ts";
+import { type CommandItem, type Cursor, formatCursor } from "../../machine/feed.ts";
+import type { Position } from "../../machine/keys.ts";
+import { decodeWrites } from "../../machine/writes.ts";
+import { History, type Losses, listMachines, reportLoss } from "../archive/history.ts";
+import { type Contents, checkArchiveDir, listContents, parsePointFlag } from "../archive/input.ts";
+import { escapeControls, printChunks } from "../io/print.ts";
+import { Progress, stderrReporter } from "../io/progress.ts";
+import { formatChange, type Listed, type Version } from "./change-lines.ts";
+import { createKeyMatcher } from "./find-row.ts";
+import { loadMachine, selectMachines } from "./source.ts";
+
+export interface ChangesFlags {
+  readonly archive: string;
+  readonly since?: string;
+  readonly until?: string;
+  readonly command?: string;
+  readonly table?: string;
+  readonly key?: string;
+  readonly json?: boolean;
+}
+
+/** A time, or a change together with its place among the commands of all machines. */
+type Bound =
+  | { readonly type: "time"; readonly ms: number }
+  | { readonly type: "change"; readonly cursor: string; readonly timestamp: bigint };
+
+const CHUNK_LENGTH = 64 * 1024;
+/** A base has the time of the archiving node, and a command has that of the leader. */
+const CLOCK_MARGIN_MS = HOUR_MS;
+
+/** @throws ExitError with `EXIT.failed` after the listing, if a part of the archive is damaged. */
+export async function listChanges(only: string | undefined, flags: ChangesFlags): Promise<void> {
+  const { archive: root } = flags;
+  const since = parsePointFlag("--since", flags.since);
+  const until = parsePointFlag("--until", flags.until);
+  if (flags.key !== undefined && flags.table === undefined)
+    throw usageError("--key requires --table NAME");
+  if (since?.type === "time" && until?.type === "time" && since.ms > until.ms)
+    throw usageError(`--since ${flags.since} is later than --until ${flags.until}`);
+  await checkArchiveDir(root);
+  const contents = await listContents(root);
+  const all = listMachines(contents);
+  if (all.length === 0) {
+    const reason = contents.problems[0] ?? "Specify the directory of the archive";
+    throw usageError(escapeControls(`${root} has no base backup and no changes. ${reason}`));
+  }
+  await new Listing(flags, contents).print(selectMachines(all, only), since, until);
+}
+
+class Listing implements Losses {
+  readonly #flags: ChangesFlags;
+  readonly #contents: Contents;
+  readonly #isKey: ((key: Position) => boolean) | undefined;
+  readonly #progress = new Progress("reading the archive", "changes");
+  readonly #problems = new Set<string>();
+  #read = 0;
+
+  constructor(flags: ChangesFlags, contents: Contents) {
+    this.#flags = flags;
+    this.#contents = contents;
+    this.#isKey = flags.key === undefined ? undefined : createKeyMatcher([flags.key]);
+  }
+
+  async print(machines: readonly string[], from?: Point, to?: Point): Promise<void> {
+    for (const problem of this.#contents.problems) this.onDamage(problem);
+    if (this.#isKey !== undefined && this.#contents.bases.length === 0)
+      this.#note("the archive has no base backup, so the row's earlier value is not shown");
+    try {
+      const since = await this.#resolve(from);
+      const until = await this.#resolve(to);
+      const streams = machines.map((machine) => this.#select(machine, since, until));
+      await printChunks(this.#format(mergeByTimestamp(streams)));
+    } finally {
+      this.#progress.clear();
+    }
+    if (this.#problems.size === 0) return;
+    throw new ExitError(
+      EXIT.failed,
+      `the list may be incomplete, because the archive has ${counted(this.#problems.size, "problem")}`,
+    );
+  }
+
+  onDamage(problem: string): void {
+    if (!this.#problems.has(problem)) this.#note(`problem: ${problem}`);
+    this.#problems.add(problem);
+  }
+
+  onPruned(base: Base): void {
+    this.#note(`warning: the node has just pruned ${formatRanges([base])}`);
+  }
+
+  #note(line: string): void {
+    this.#progress.clear();
+    stderrReporter.note(escapeControls(line));
+  }
+
+  /** A cursor can be of any machine. A migration has no timestamp, and follows the last command. */
+  async #resolve(point: Point | undefined): Promise<Bound | undefined> {
+    if (point?.type !== "cursor") return point?.type === "time" ? point : undefined;
+    const cursor = formatCursor(point.cursor);
+    for (const machine of listMachines(this.#contents)) {
+      let timestamp = 0n;
+      for await (const event of this.#readHistory(machine, this.#contents)) {
+        if (event.type === "command") timestamp = event.item.timestamp;
+        else if (event.type === "migration") timestamp += 1n;
+        else continue;
+        if (formatCursor(event.cursor) === cursor) return { type: "change", cursor, timestamp };
+      }
+    }
+    throw usageError(`the archive ${this.#flags.archive} has no change ${cursor}`);
+  }
+
+  async *#readHistory(machine: string, contents: Contents) {
+    for await (const event of new History(this.#flags.archive, machine, this).read(contents)) {
+      this.#progress.update(++this.#read);
+      yield event;
+    }
+  }
+
+  /** Only commands have a time, so any other event is listed unless a command before `since` follows. */
+  async *#select(machine: string, since?: Bound, until?: Bound): AsyncGenerator<Listed> {
+    const sinceMs = since?.type === "time" ? since.ms - CLOCK_MARGIN_MS : 0;
+    const first = this.#contents.bases.findLastIndex(({ fromMs }) => fromMs < sinceMs);
+    const contents = { ...this.#contents, bases: this.#contents.bases.slice(Math.max(first, 0)) };
+    let held: Listed[] = [];
+    for await (const event of this.#readHistory(machine, contents)) {
+      if (event.type === "migration" && isAt(until, event.cursor)) break;
+      if (event.type === "base") {
+        if (until?.type === "time" && event.base.fromMs > until.ms) continue;
+        const versions = await this.#readVersions(machine, event.base);
+        if (versions !== undefined) held.push({ machine, event, versions });
+      } else if (event.type !== "command") {
+        held.push({ machine, event });
+      } else if (until !== undefined && isLeftOut(event.item, until)) {
+        break;
+      } else {
+        const versions = this.#match(event.item);
+        const listed = versions && { machine, event, versions: this.#isKey && versions };
+        if (since !== undefined && isBefore(event.item, since)) {
+          held = listed?.versions === undefined ? keepLastVersion(held) : [listed];
+          continue;
+        }
+        yield* held.splice(0);
+        if (listed !== undefined) yield listed;
+      }
+    }
+    yield* held;
+  }
+
+  /** Returns undefined unless the command passes the filters, and otherwise its writes of `--key`. */
+  #match({ command, writes }: CommandItem): readonly Version[] | undefined {
+    const { command: wanted = command, table } = this.#flags;
+    if (command !== wanted) return undefined;
+    if (table === undefined) return [];
+    const versions: Version[] = [];
+    for (const write of decodeWrites(writes)) {
+      if (write.table !== table) continue;
+      if (this.#isKey === undefined) return [];
+      if (this.#isKey(write.key)) versions.push([write.key, write.row]);
+    }
+    return versions.length > 0 ? versions : undefined;
+  }
+
+  /** Returns the rows of `--key` in a base, or undefined if there is nothing to show. */
+  async #readVersions(machine: string, base: Base): Promise<readonly Version[] | undefined> {
+    const { archive: root, table, command } = this.#flags;
+    if (this.#isKey === undefined || table === undefined || command !== undefined) return undefined;
+    try {
+      const { application } = await readBackup(nodeDisk, root, base);
+      const { state } = await loadMachine(application, machine, new HeapGuard("tool"));
+      const versions: Version[] = [];
+      for (const [key, row] of state.tables.get(table)?.entries() ?? []) {
+        if (this.#isKey(key)) versions.push([key, row]);
+      }
+      return versions;
+    } catch (error) {
+      if (error instanceof OracleError && error.code === "TSO_LIMIT_REACHED") throw error;
+      reportLoss(root, error, base, this);
+      return undefined;
+    }
+  }
+
+  async *#format(changes: AsyncIterable<Listed>): AsyncGenerator<string> {
+    let chunk = "";
+    let isEmpty = true;
+    for await (const change of changes) {
+      isEmpty &&= change.event.type !== "command";
+      chunk += formatChange(change, this.#flags.json === true);
+      if (!process.stdout.isTTY && chunk.length < CHUNK_LENGTH) continue;
+      this.#progress.clear();
+      yield chunk;
+      chunk = "";
+    }
+    yield chunk;
+    if (isEmpty) this.#note("no command in the archive matches");
+  }
+}
+
+/** The history of a row begins with its version at `--since`, and what may have changed that. */
+function keepLastVersion(held: readonly Listed[]): Listed[] {
+  const last = held.findLastIndex(({ versions }) => versions !== undefined);
+  return last < 0 ? [] : held.slice(last);
+}
+
+function isAt(bound: Bound | undefined, cursor: Cursor): boolean {
+  return bound?.type === "change" && bound.cursor === formatCursor(cursor);
+}
+
+function isBefore({ nowMs, timestamp }: CommandItem, since: Bound): boolean {
+  return since.type === "time" ? nowMs < since.ms : timestamp < since.timestamp;
+}
+
+/** Whether a restore to `until` would leave the command out. */
+function isLeftOut({ nowMs, timestamp }: CommandItem, until: Bound): boolean {
+  return until.type === "time" ? nowMs > until.ms : timestamp >= until.timestamp;
+}
+
+/** An event without a timestamp directly follows the one before it in its stream. */
+async function* mergeByTimestamp(
+  streams: readonly AsyncGenerator<Listed>[],
+): AsyncGenerator<Listed> {
+  const heads = new Map<AsyncGenerator<Listed>, Listed>();
+  const advance = async (stream: AsyncGenerator<Listed>): Promise<void> => {
+    const next = await stream.next();
+    if (next.done) heads.delete(stream);
+    else heads.set(stream, next.value);
+  };
+  const orderOf = ({ event }: Listed) => (event.type === "command" ? event.item.timestamp : -1n);
+  for (const stream of streams) await advance(stream);
+  while (heads.size > 0) {
+    const [stream, listed] = [...heads].reduce((a, b) => (orderOf(b[1]) < orderOf(a[1]) ? b : a));
+    yield listed;
+    await advance(stream);
+  }
+}

@@ -73,7 +73,13 @@ async function start(name = "data", options: Pick<NodeOptions, "archive"> = keep
   const common = { directory, init: !existsSync(directory), logger: silentLogger };
   const node = await startNode({ ...common, machines: { shop, notes }, ...options });
   onTestFinished(() => node.close());
+  if (options.archive !== undefined) await waitForBases(1);
   return { node, ...node.machines.shop, note: node.machines.notes.note };
+}
+
+/** A command that precedes a base is part of it, and is not listed. */
+async function waitForBases(count: number): Promise<void> {
+  await expect.poll(readBases, { timeout: 20_000 }).toSatisfy(({ length }) => length >= count);
 }
 
 function keep(keepDays = 7) {
@@ -134,6 +140,7 @@ test("a mistake is found, inspected and left out of a restore, which repeats no 
   const report = JSON.parse((await restore("--until", cursor, "--skip=0", "--json")).stdout);
   expect(report.unrecorded).toEqual([{ key: "receipts", from: "3", through: "4" }]);
   const { node, sell } = await start("new");
+  await waitForBases(2);
   await sell("a");
   await node.close();
   const after = await listChanges(...byKey);

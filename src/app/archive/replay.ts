@@ -108,7 +108,7 @@ class Replay {
     for (const [name, { state, chain }] of opened) {
       await this.#applyChain(chain, state, cut);
       this.#dropBrokenIndexes(name, state);
-      this.#moveConsumers(name, state, base);
+      if (!this.#isReadOnly) this.#moveConsumers(name, state, base);
       const view = { chunks: () => encodeState(state), release: () => undefined };
       machines.set(name, { capture: () => view });
     }

@@ -2,6 +2,7 @@
 import { type Base, formatRanges, readBackup } from "../../app/archive/bases.ts";
 import type { Point } from "../../app/archive/points.ts";
 import { HeapGuard } from "../../app/host/heap-guard.ts";
+import { U64_MAX } from "../../base/encoding/u64.ts";
 import { OracleError } from "../../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
@@ -102,18 +103,19 @@ class Listing implements Losses {
     stderrReporter.note(escapeControls(line));
   }
 
-  /** A cursor can be of any machine. A migration has no timestamp, and follows the last command. */
+  /** A cursor can be of any machine. As in a restore, a migration counts as the next command. */
   async #resolve(point: Point | undefined): Promise<Bound | undefined> {
     if (point?.type !== "cursor") return point?.type === "time" ? point : undefined;
     const cursor = formatCursor(point.cursor);
     for (const machine of listMachines(this.#contents)) {
-      let timestamp = 0n;
+      let isFound = false;
       for await (const event of this.#readHistory(machine, this.#contents)) {
-        if (event.type === "command") timestamp = event.item.timestamp;
-        else if (event.type === "migration") timestamp += 1n;
-        else continue;
-        if (formatCursor(event.cursor) === cursor) return { type: "change", cursor, timestamp };
+        if (event.type !== "command" && event.type !== "migration") continue;
+        isFound ||= formatCursor(event.cursor) === cursor;
+        if (isFound && event.type === "command")
+          return { type: "change", cursor, timestamp: event.item.timestamp };
       }
+      if (isFound) return { type: "change", cursor, timestamp: U64_MAX };
     }
     throw usageError(`the archive ${this.#flags.archive} has no change ${cursor}`);
   }

@@ -23,6 +23,7 @@ import type { Memory } from "./memory.ts";
 import { type AppMessage, messageCodec } from "./messages.ts";
 import { OracleLink } from "./oracle-link.ts";
 import { Reads } from "./reads.ts";
+import { Reverts } from "./revert/reverts.ts";
 
 export interface ApplicationParts
   extends Pick<HostParts, "replication" | "partSizes" | "memory" | "clock"> {
@@ -55,6 +56,7 @@ export class Application {
   readonly reads: Reads;
   readonly memory: Memory;
   readonly archives: Archives;
+  readonly reverts: Reverts;
   readonly oracle: OracleClient;
   readonly #parts: ApplicationParts;
   readonly #members: Members;
@@ -95,6 +97,7 @@ export class Application {
         return [machine.name, new HostedMachine(machine, { ...shared, session })];
       }),
     );
+    this.reverts = new Reverts(shared);
     const onChange = () => this.#onChange();
     this.archives = new Archives(parts.archive, {
       ...parts,

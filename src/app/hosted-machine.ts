@@ -5,11 +5,10 @@ import { OracleError } from "../base/errors.ts";
 import { isDropped } from "../base/failpoints.ts";
 import type { Logger } from "../base/logger.ts";
 import type { CallLimits } from "../client/limits.ts";
-import { CURSOR_COMMAND } from "../machine/built-ins/cursors.ts";
+import { CURSOR_COMMAND, encodeCursorInput } from "../machine/built-ins/cursors.ts";
 import type { SessionId } from "../machine/entries.ts";
 import { FEATURE_MARK, listNeeded } from "../machine/features.ts";
 import { isInactive } from "../machine/transaction.ts";
-import { encodeValue } from "../machine/values.ts";
 import type { Serving } from "../server/requests/serving.ts";
 import type { Timers } from "../timers.ts";
 import { findLacking, type MemberVersions } from "./activation.ts";
@@ -135,7 +134,7 @@ export class HostedMachine {
     this.consumers = new Consumers({
       ...parts,
       machine,
-      call: (input) => this.callBuiltIn(CURSOR_COMMAND, input),
+      call: (input) => this.callBuiltIn(CURSOR_COMMAND, encodeCursorInput(input)),
     });
     const { switchover } = this;
     const pauses = new Pauses(members.log, parts.timers);
@@ -191,11 +190,10 @@ export class HostedMachine {
   /** The machine must use effects. The call is not counted in the metrics. */
   async callBuiltIn(
     command: string,
-    input: unknown,
+    input: Uint8Array,
     limits: CallLimits = { deadlineMs: this.#parts.deadlineMs, signal: undefined },
   ): Promise<unknown> {
-    const bytes = new Uint8Array(encodeValue(`the input of ${command}`, input));
-    return this.calls.call(command, bytes, limits, new CommandMeter(this.machine.name, command));
+    return this.calls.call(command, input, limits, new CommandMeter(this.machine.name, command));
   }
 
   /** Call it once this node has applied everything that was decided before it started. */

@@ -103,4 +103,5 @@ export {
   startNode,
 } from "./node.ts";
 export type { AppOracleOptions, Machines, NodeOptions } from "./options.ts";
+export type { RevertConflict, RevertOptions, RevertResult } from "./revert/result.ts";
 export type { Scan } from "./scan.ts";

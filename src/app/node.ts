@@ -41,6 +41,7 @@ import {
   type ResolvedOptions,
   resolveOptions,
 } from "./options.ts";
+import type { RevertOptions, RevertResult } from "./revert/result.ts";
 import { openScan, type Scan } from "./scan.ts";
 
 /** The options of a call of a command. */
@@ -316,6 +317,25 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
       );
     warnOfUnknownOptions("archive", options, { directory: true, signal: true });
     await this.parts.application.archives.archive(this.#findDefined(machine), options);
+  }
+
+  /**
+   * Undoes one command, by putting back the earlier rows from the archive. Later commands stay: a row
+   * is restored only if it still is as the command left it. A large revert runs in batches, each of
+   * which is an ordinary change. If it stops after some of them, it rejects with TSO_OUTCOME_UNKNOWN,
+   * and is safe to repeat.
+   *
+   * @param cursor that of the command's change
+   * @throws OracleError TSO_COMMAND_REFUSED with the `refusal.code` `conflicts`, `gaps` or `migrated`,
+   * TSO_INVALID_ARGUMENT, TSO_WRONG_FORMAT, TSO_STORAGE, TSO_LIMIT_REACHED, TSO_DEADLINE, or as a call
+   */
+  async revert(
+    machine: keyof M & string,
+    cursor: string,
+    options?: RevertOptions,
+  ): Promise<RevertResult> {
+    this.#checkRunning();
+    return this.parts.application.reverts.revert(this.#findHosted(machine), cursor, options);
   }
 
   /** Returns the state of the log and of the defined machines. The call is cheap. */

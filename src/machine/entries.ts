@@ -89,18 +89,22 @@ export const sessionIdShape: Shape<SessionId> = record({
   nonce: whole(),
 });
 
-const inputShape = refined(bytes, ({ length }) =>
-  length > VALUE_BYTES_MAX ? `expected at most ${VALUE_BYTES_MAX} bytes, got ${length}` : undefined,
+/** The input of a built-in command, whose name has `#`, has room for the largest row and key. */
+export const BUILT_IN_BYTES_MAX = 480 * 1024;
+
+const callShape = refined(
+  record<Call>({ serial: whole(), command: text, input: bytes }),
+  ({ command, input: { length } }) => {
+    const max = command.startsWith("#") ? BUILT_IN_BYTES_MAX : VALUE_BYTES_MAX;
+    return length > max ? `expected at most ${max} bytes, got ${length}` : undefined;
+  },
 );
 
 export const batchShape: Shape<Batch> = record<Batch>({
   session: sessionIdShape,
   waitingFrom: whole(),
   after: whole(),
-  calls: list(
-    record<Call>({ serial: whole(), command: text, input: inputShape }),
-    CALLS_IN_FLIGHT_MAX,
-  ),
+  calls: list(callShape, CALLS_IN_FLIGHT_MAX),
 });
 
 export const inputBatchShape = refined(batchShape, ({ calls }) =>

@@ -66,19 +66,34 @@ export function* listUnbuilt(
  * unique index has its values for another row
  */
 export function checkIndexable(index: IndexSpec, entries: Rows, key: Position, row: unknown): void {
+  if (findDuplicate(index, entries, key, row) === undefined) return;
+  const { table, name } = index;
   const values = readFields(index, row);
-  if (values === undefined || !index.isUnique) return;
+  throw new OracleError(
+    "TSO_COMMAND_REFUSED",
+    `unique index ${name} of table ${table} already has ${inspect(values, { maxStringLength: 100 })}`,
+    { refusal: { code: "unique-violation", data: { table, index: name } } },
+  );
+}
+
+/**
+ * Returns the key of another row for which a unique index has the values of `row`.
+ * @throws OracleError TSO_INVALID_ARGUMENT if a field cannot be indexed
+ */
+export function findDuplicate(
+  index: IndexSpec,
+  entries: Rows,
+  key: Position,
+  row: unknown,
+): Position | undefined {
+  const values = readFields(index, row);
+  if (values === undefined || !index.isUnique) return undefined;
   for (const [entry] of entries.entries(values)) {
     const other = keyOfEntry(entry);
-    if (compareKeys(entry, [...values, other]) !== 0) return;
-    if (compareKeys(other, key) === 0) continue;
-    const { table, name } = index;
-    throw new OracleError(
-      "TSO_COMMAND_REFUSED",
-      `unique index ${name} of table ${table} already has ${inspect(values, { maxStringLength: 100 })}`,
-      { refusal: { code: "unique-violation", data: { table, index: name } } },
-    );
+    if (compareKeys(entry, [...values, other]) !== 0) return undefined;
+    if (compareKeys(other, key) !== 0) return other;
   }
+  return undefined;
 }
 
 export function keyOfEntry(entry: Position): Position {

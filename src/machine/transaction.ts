@@ -85,7 +85,7 @@ export function runCommand(
     const returned =
       builtIn === undefined
         ? run?.(openTables(definition, scope, caller), decodeValue(input), tx)
-        : builtIn.run(scope, decodeValue(input), tx);
+        : builtIn.run(scope, input, tx, definition);
     checkSynchronous(`command ${command}`, returned);
     const value = new Uint8Array(encodeValue(`the result of ${command}`, returned));
     scope.checkIntact();

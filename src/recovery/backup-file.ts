@@ -71,6 +71,11 @@ export async function* encodeBackup(
   yield Buffer.concat(held);
 }
 
+/** Decodes the first chunk of a backup. @throws OracleError TSO_WRONG_FORMAT */
+export function decodeBackupHead(chunk: Uint8Array): BackupHead {
+  return headCodec.decode(chunk);
+}
+
 /** Whether these are the first bytes of a file, as opposed to a chunk of an oracle's snapshot. */
 export function isFileStart(bytes: Uint8Array | undefined): boolean {
   return snapshotHead().every((byte, at) => bytes?.[at] === byte);

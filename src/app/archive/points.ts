@@ -4,6 +4,7 @@ import { invalidOption, OracleError } from "../../base/errors.ts";
 import type { Disk } from "../../disk/disk.ts";
 import { isoTime } from "../../format.ts";
 import { type Cursor, formatCursor, parseCursor } from "../../machine/feed.ts";
+import type { Pace } from "../reads.ts";
 import { type Base, type BaseMachine, findLostFile, formatRanges } from "./bases.ts";
 import { type ArchivedChange, type Chain, openBaseChain, readChain } from "./chain.ts";
 
@@ -80,6 +81,7 @@ export async function locateChange(
   root: string,
   bases: readonly Base[],
   cursor: Cursor,
+  pace?: Pace,
 ): Promise<Located> {
   if (bases.length === 0) throw refuseEmpty(root);
   let damage: unknown;
@@ -87,7 +89,7 @@ export async function locateChange(
     for (const machine of base.machines) {
       if (cursor.position > machine.through.position) continue;
       try {
-        const change = await findChange(openBaseChain(disk, root, machine), cursor);
+        const change = await findChange(openBaseChain(disk, root, machine), cursor, pace);
         if (change !== undefined) return { ...change, base, machine };
       } catch (error) {
         damage = error; // Another machine or a later base may have the change.
@@ -153,6 +155,7 @@ async function findInChains(chains: readonly Chain[], wanted: Cursor): Promise<A
 async function findChange(
   chain: Chain,
   wanted: Cursor,
+  pace?: Pace,
 ): Promise<ArchivedChange | undefined> {
   if (wanted.position <= chain.from.position) return undefined;
   for await (const change of readChain(chain)) {
@@ -161,6 +164,7 @@ async function findChange(
       return cursor.hash === wanted.hash ? change : undefined;
     }
     if (item.type === "migration") break;
+    await pace?.();
   }
   return undefined;
 }

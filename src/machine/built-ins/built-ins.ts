@@ -2,21 +2,23 @@
  * The library's own commands. They travel the path of an ordinary call, but need no activation. No
  * name of a user's command can contain `#`.
  */
-import type { Transaction } from "../definition.ts";
+import type { Definition, Transaction } from "../definition.ts";
 import type { Scope } from "../scope.ts";
 import { CURSOR_COMMAND, runCursorCommand } from "./cursors.ts";
+import { REVERT_COMMAND, runRevertCommand } from "./revert.ts";
 
 export interface BuiltIn {
   /** Whether its writes are left out of the feed and of the memory limit. */
   readonly isBookkeeping: boolean;
-  run(scope: Scope, input: unknown, tx: Transaction): unknown;
+  run(scope: Scope, input: Uint8Array, tx: Transaction, active: Definition): unknown;
 }
 
 /** The format with which a member announces that it can apply the built-in commands. */
 export const BUILT_INS_FORMAT = 8;
 
-export const BUILT_INS: ReadonlyMap<string, BuiltIn> = new Map([
+export const BUILT_INS: ReadonlyMap<string, BuiltIn> = new Map<string, BuiltIn>([
   [CURSOR_COMMAND, { isBookkeeping: true, run: runCursorCommand }],
+  [REVERT_COMMAND, { isBookkeeping: false, run: runRevertCommand }],
 ]);
 
 export function isBookkeeping(command: string): boolean {

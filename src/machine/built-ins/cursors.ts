@@ -5,7 +5,7 @@ import { decodeRow } from "../indexes.ts";
 import type { RowsByTable } from "../rows.ts";
 import type { Scope } from "../scope.ts";
 import { type MachineState, openRows } from "../state.ts";
-import { encodeStored } from "../values.ts";
+import { decodeValue, encodeStored, encodeValue } from "../values.ts";
 
 export interface Progress {
   /** The last change that was handled. It is undefined until a first rebuild has finished. */
@@ -29,11 +29,16 @@ export type CursorInput = { readonly name: string } & (
 export const CURSOR_COMMAND = "#cursor";
 const CONSUMERS_MAX = 256;
 
+export function encodeCursorInput(input: CursorInput): Uint8Array {
+  return new Uint8Array(encodeValue(`the input of ${CURSOR_COMMAND}`, input));
+}
+
 export function runCursorCommand(
   scope: Scope,
-  input: CursorInput,
+  encoded: Uint8Array,
   tx: Transaction,
 ): StoredConsumer | undefined {
+  const input = decodeValue(encoded) as CursorInput;
   const rows = scope.read(CONSUMERS_TABLE);
   const stored = decodeRow(rows.get(input.name)) as StoredConsumer | undefined;
   const store = (next: StoredConsumer | undefined) => {

@@ -4,6 +4,7 @@ import type { AppNode, ConsumeOptions, ConsumerContext } from "../../../src/app/
 import { CURSOR_COMMAND, listConsumers } from "../../../src/machine/built-ins/cursors.ts";
 import { type Round, roundCodec } from "../../../src/machine/round.ts";
 import { createState, encodeState, restoreChunk } from "../../../src/machine/state.ts";
+import { encodeValue } from "../../../src/machine/values.ts";
 import { describeMachine } from "../../../src/server/rpc/machine-diagnosis.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import fixture from "../../fixtures/formats/consumers.json" with { type: "json" };
@@ -156,7 +157,8 @@ test("a former runner cannot move the cursor", async () => {
   await using cluster = await start();
   const node = cluster.node(1);
   await sell(node, 1);
-  const call = (input: object) => hosted(node).callBuiltIn(CURSOR_COMMAND, { name: "a", ...input });
+  const call = (input: object) =>
+    hosted(node).callBuiltIn(CURSOR_COMMAND, encodeValue("input", { name: "a", ...input }));
   const former = Object(await call({ type: "claim", initial: "first" }));
   await call({ type: "claim", initial: "second" });
   await expect(call({ ...former, type: "save", cursor: "third" })).rejects.toMatchObject({
@@ -208,7 +210,10 @@ test("nothing is stored until every member is known to read it, and then a membe
   };
   const { node, seen } = await restartWithoutThird();
   expect(problemsOf(node)).toContain("node 3 must first be started");
-  const claim = hosted(node).callBuiltIn(CURSOR_COMMAND, { type: "claim", name: "a" });
+  const claim = hosted(node).callBuiltIn(
+    CURSOR_COMMAND,
+    encodeValue("input", { type: "claim", name: "a" }),
+  );
   await expect(claim).rejects.toMatchObject({ code: "TSO_NOT_ACTIVE" });
   expect(listConsumers(hosted(node).machine.state.tables).size).toBe(0);
   cluster.restart(3);

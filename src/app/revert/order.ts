@@ -1,0 +1,75 @@
+/** Orders the rows of a revert, so that unique indexes hold after each group, and so between batches. */
+import { OracleError } from "../../base/errors.ts";
+import type { Group, Undo } from "../../machine/built-ins/revert.ts";
+import type { IndexSpec } from "../../machine/catalog.ts";
+import { decodeRow, findDuplicate } from "../../machine/indexes.ts";
+import type { Scope } from "../../machine/scope.ts";
+import type { Pace } from "../reads.ts";
+import { identifyRow } from "./history.ts";
+
+interface Visit {
+  readonly undo: Undo;
+  /** Its position among the rows that have no group yet. */
+  readonly at: number;
+  /** The lowest such position that it depends on. */
+  lowest: number;
+  readonly blockers: Undo[];
+}
+
+/**
+ * A row follows those that now have its earlier unique values. The groups are the strongly
+ * connected components of that relation, by Tarjan's algorithm. A chain can be as long as the
+ * table, so there is no recursion.
+ */
+export async function groupRows(
+  undos: ReadonlyMap<string, Undo>,
+  listBlockers: (undo: Undo) => readonly string[],
+  pace: Pace,
+): Promise<readonly Group[]> {
+  const groups: Group[] = [];
+  const positions = new Map<Undo, number>();
+  const ungrouped: Undo[] = [];
+  const path: Visit[] = [];
+  const enter = (undo: Undo): void => {
+    const at = ungrouped.push(undo) - 1;
+    const blockers = listBlockers(undo).flatMap((id) => undos.get(id) ?? []);
+    positions.set(undo, at);
+    path.push({ undo, at, lowest: at, blockers });
+  };
+  for (const first of undos.values()) {
+    if (!positions.has(first)) enter(first);
+    for (let visit = path.at(-1); visit !== undefined; visit = path.at(-1)) {
+      await pace();
+      const blocker = visit.blockers.pop();
+      if (blocker !== undefined) {
+        const position = positions.get(blocker);
+        if (position === undefined) enter(blocker);
+        else visit.lowest = Math.min(visit.lowest, position);
+        continue;
+      }
+      path.pop();
+      const parent = path.at(-1);
+      if (parent !== undefined) parent.lowest = Math.min(parent.lowest, visit.lowest);
+      if (visit.lowest < visit.at) continue;
+      const group = ungrouped.splice(visit.at);
+      for (const undo of group) positions.set(undo, Number.POSITIVE_INFINITY);
+      groups.push(group);
+    }
+  }
+  return groups;
+}
+
+/** Returns the rows that have a unique value of the earlier row, as `identifyRow` names them. */
+export function findBlockers(scope: Scope, indexes: readonly IndexSpec[], undo: Undo): string[] {
+  const { table, key, row } = undo;
+  return indexes.flatMap((index) => {
+    if (index.table !== table || !index.isUnique) return [];
+    try {
+      const other = findDuplicate(index, scope.read(index.id), key, decodeRow(row));
+      return other === undefined ? [] : identifyRow(table, other);
+    } catch (error) {
+      if (error instanceof OracleError) return []; // The write reports a field that has no index entry.
+      throw error;
+    }
+  });
+}

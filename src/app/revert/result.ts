@@ -1,0 +1,94 @@
+/** The options and the result of a revert. */
+import { inspect } from "node:util";
+import { OracleError } from "../../base/errors.ts";
+import { invariant } from "../../base/invariant.ts";
+import type { CallOptions } from "../../client/limits.ts";
+import { type Group, isConflict, type Outcome } from "../../machine/built-ins/revert.ts";
+import type { Definition } from "../../machine/definition.ts";
+import type { CommandItem } from "../../machine/feed.ts";
+import type { Key } from "../../machine/keys.ts";
+import type { Change } from "../changes.ts";
+
+/** The options of `node.revert`. `deadlineMs` limits the whole revert, and defaults to ten minutes. */
+export interface RevertOptions extends CallOptions {
+  /** Reports what would happen, including conflicts and numbers, and writes nothing. */
+  readonly dryRun?: boolean | undefined;
+  /** Leaves the rows that are in conflict as they are, and restores the others. */
+  readonly skipConflicts?: boolean | undefined;
+  /** Reverts a command that took numbers. They are never issued again. */
+  readonly acceptGaps?: boolean | undefined;
+  /** The directory of an archive. @defaultValue that of this node's option `archive` */
+  readonly archive?: string | undefined;
+}
+
+/** A row that a revert does not put back. */
+export interface RevertConflict {
+  readonly table: string;
+  readonly key: Key;
+  /**
+   * `changed`: a later command has changed the row. `index`: another row has a unique value of the
+   * earlier row, or an index cannot hold one of its fields. `undeclared`: the release lacks the table.
+   */
+  readonly reason: "changed" | "index" | "undeclared";
+}
+
+/** What a revert has done, or in a dry run would do. `command`, `time` and `numbers` describe the change. */
+export interface RevertResult extends Pick<Change, "command" | "time" | "numbers"> {
+  /** The number of rows that were put back, including those that the command had created. */
+  readonly restored: number;
+  /** The number of rows that already were as before the command. */
+  readonly alreadyRestored: number;
+  /** The first 100 conflicts. */
+  readonly conflicts: readonly RevertConflict[];
+  readonly conflictCount: number;
+}
+
+const CONFLICTS_MAX = { listed: 100, inMessage: 5 };
+
+export function createResult({ command, nowMs, numbers }: CommandItem): RevertResult {
+  const counts = { restored: 0, alreadyRestored: 0, conflicts: [], conflictCount: 0 };
+  return { command, time: new Date(nowMs), ...counts, numbers };
+}
+
+export function addOutcomes(
+  result: RevertResult,
+  groups: readonly Group[],
+  outcomes: readonly (Outcome | undefined)[],
+  definition: Definition,
+): RevertResult {
+  const next = { ...result, conflicts: [...result.conflicts] };
+  for (const [at, { table, key }] of groups.flat().entries()) {
+    const reason = outcomes[at];
+    invariant(reason !== undefined, "every row of a revert has an outcome");
+    if (reason === "restored") next.restored += 1;
+    else if (!isConflict(reason)) next.alreadyRestored += 1;
+    else if (next.conflictCount++ < CONFLICTS_MAX.listed) {
+      next.conflicts.push({ table: definition.findTable(table) ?? table, key, reason });
+    }
+  }
+  return next;
+}
+
+export function refuseConflicts(result: RevertResult): OracleError {
+  const { command, conflicts, conflictCount } = result;
+  const format = { maxStringLength: 50, breakLength: Number.POSITIVE_INFINITY };
+  const first = conflicts
+    .slice(0, CONFLICTS_MAX.inMessage)
+    .map(({ table, key, reason }) => `${table} ${inspect(key, format).slice(0, 100)} (${reason})`);
+  return new OracleError(
+    "TSO_COMMAND_REFUSED",
+    `cannot revert ${command}, because ${conflictCount} of its rows cannot be put back: ${first.join(", ")}${conflictCount > first.length ? ", ..." : ""}. To restore only the others, use skipConflicts (--skip-conflicts)`,
+    { refusal: { code: "conflicts", data: { conflicts, conflictCount } } },
+  );
+}
+
+export function refuseGaps({ command, numbers }: RevertResult): OracleError {
+  const first = numbers
+    .slice(0, CONFLICTS_MAX.inMessage)
+    .map(({ key, start, count }) => `${count} from ${start} of ${JSON.stringify(key)}`);
+  return new OracleError(
+    "TSO_COMMAND_REFUSED",
+    `cannot revert ${command}, because it took numbers, which would become gaps: ${first.join(", ")}. Cancel its records with a command instead, or use acceptGaps (--accept-gaps)`,
+    { refusal: { code: "gaps", data: { numbers } } },
+  );
+}

@@ -521,7 +521,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "consumer: a cursor is a change",
     CONSUMERS,
     "machine/apply.ts",
-    "if (isBookkeeping(call.command)) return;",
+    " && !isBookkeeping(command)",
     "",
   ),
   mutant(

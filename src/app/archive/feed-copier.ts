@@ -15,7 +15,7 @@ import type { Rows } from "../../machine/rows.ts";
 import type { DefinedMachine } from "../machine.ts";
 import type { SegmentFile, SegmentWriter } from "./segment-writer.ts";
 
-/** A copy-on-write clone of the feed, which keeps the items that the retention drops meanwhile. */
+/** A copy-on-write clone of the feed, which keeps the items that the retention drops later. */
 interface Captured {
   readonly rows: Rows;
   readonly seed: number;

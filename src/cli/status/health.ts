@@ -28,7 +28,7 @@ import {
   storeWarning,
 } from "../../server/rpc/diagnosis.ts";
 import { qualifySummary } from "../../server/rpc/machine-diagnosis.ts";
-import { CATCHING_UP, describeBehind } from "../../server/shared/log-status.ts";
+import { CATCHING_UP, describeBehind } from "../../server/rpc/sync-diagnosis.ts";
 import type { NodeResponse } from "../remote/leader-calls.ts";
 
 type Responded = Extract<NodeResponse, { type: "responded" }>;

@@ -1,8 +1,8 @@
 import type { Serving } from "../requests/serving.ts";
-import { CATCHING_UP } from "../shared/log-status.ts";
 import { HANGING_WRITE_MS, reaches, storeWarning } from "./diagnosis.ts";
 import type { NodeHealth } from "./health.ts";
 import type { ServerReadings } from "./readings.ts";
+import { CATCHING_UP } from "./sync-diagnosis.ts";
 
 export type ReadinessReadings = Pick<
   ServerReadings,

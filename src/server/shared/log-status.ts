@@ -2,6 +2,7 @@
  * The status of the replicated log or store behind a server, for `tsoracle.node.v1`.
  * `PaxosNode.status()` returns a `LogStatus`; the server itself does not depend on a log.
  */
+
 import type { Epoch } from "../../base/epoch.ts";
 import type { Histogram, LogReadings } from "../../base/measures.ts";
 import {
@@ -15,6 +16,7 @@ import {
   StoreWarning_Severity,
 } from "../../gen/tsoracle/node/v1/node.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
+import { CATCHING_UP, describeBehind } from "../rpc/sync-diagnosis.ts";
 
 /** The status of the replicated log behind a server, as `PaxosNode.status()` returns it. */
 export interface LogStatus {
@@ -176,13 +178,6 @@ const WORK = {
   receiving: SnapshotWork_Type.TYPE_RECEIVING,
   sending: SnapshotWork_Type.TYPE_SENDING,
 } as const;
-
-/** `tsoracle status` recognises this problem and the next by their wording, which must not change. */
-export const CATCHING_UP = "the application on this node is still catching up";
-
-export function describeBehind(node: number): string {
-  return `node ${node} is several seconds behind in applying the log`;
-}
 
 export function logMessage(log: LogStatus): LogMessage {
   return {

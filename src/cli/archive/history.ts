@@ -3,7 +3,7 @@ import { join } from "node:path";
 import type { Base } from "../../app/archive/bases.ts";
 import { type Chain, openBaseChain, readChain } from "../../app/archive/chain.ts";
 import { decodeSegment, type Segment } from "../../app/archive/segments.ts";
-import { OracleError } from "../../base/errors.ts";
+import { isError, OracleError } from "../../base/errors.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { storageError } from "../../disk/storage-error.ts";
 import type { CommandItem, Cursor } from "../../machine/feed.ts";
@@ -120,7 +120,7 @@ export function reportLoss(
   base: Base | undefined,
   losses: Losses,
 ): void {
-  const isFileError = error instanceof Error && "syscall" in error;
+  const isFileError = isError(error) && "syscall" in error;
   if (!(error instanceof OracleError) && !isFileError) throw error;
   if (base !== undefined && isPruned(root, base)) losses.onPruned(base);
   else losses.onDamage(storageError(root, error).detail);

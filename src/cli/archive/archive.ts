@@ -32,11 +32,6 @@ export function addArchive(program: Command): void {
     );
 }
 
-export interface ArchiveFlags {
-  readonly archive?: string;
-  readonly until?: string;
-}
-
 export function createUntilOption(): Option {
   return new Option(
     "--until <point>",

@@ -10,6 +10,11 @@ import { listIfExists } from "../../disk/disk.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { statInput } from "../io/input-files.ts";
 
+export interface ArchiveFlags {
+  readonly archive?: string;
+  readonly until?: string;
+}
+
 export interface Contents {
   /** Oldest first. An archive of `node.archive` has none. */
   readonly bases: readonly Base[];

@@ -27,8 +27,7 @@ import {
 } from "../../recovery/state/stopped-node.ts";
 import { TableReader } from "../../recovery/state/table-reader.ts";
 import { isReadable } from "../../recovery/state/undefined-machines.ts";
-import type { ArchiveFlags } from "../archive/archive.ts";
-import { checkArchiveDir, parsePointFlag } from "../archive/input.ts";
+import { type ArchiveFlags, checkArchiveDir, parsePointFlag } from "../archive/input.ts";
 import { checkDataDir, inputName, openImport, statInput } from "../io/input-files.ts";
 import { escapeControls } from "../io/print.ts";
 import { Progress, stderrReporter } from "../io/progress.ts";

@@ -13,7 +13,7 @@ import {
 } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import { adviseOnClaimLimit } from "../../../src/oracle/claim-limit.ts";
 import { epochOf } from "../../../src/paxos/core/model/ballot.ts";
-import { CATCHING_UP, describeBehind } from "../../../src/server/shared/log-status.ts";
+import { CATCHING_UP, describeBehind } from "../../../src/server/rpc/sync-diagnosis.ts";
 
 const NODES = [1, 2, 3];
 const endpointOf = (node: number): string => `10.0.0.${node}:50551`;

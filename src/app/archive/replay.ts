@@ -88,6 +88,7 @@ class Replay {
     const { tables, application } = backup;
     const listed = [
       ...application.machines.keys(),
+      ...bases.flatMap(({ machines }) => machines.map(({ name }) => name)),
       ...(await listIfExists(this.#disk, this.#root)),
     ];
     const names = [...new Set(listed)].filter((name) => name !== BASES_FOLDER);

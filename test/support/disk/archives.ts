@@ -1,0 +1,66 @@
+/** Reads the archives that simulated clusters write to a `FaultyDisk`. */
+import { BASES_FOLDER, listBases } from "../../../src/app/archive/bases.ts";
+import { type ArchivedChange, openBaseChain, readChain } from "../../../src/app/archive/chain.ts";
+import { parsePoint } from "../../../src/app/archive/points.ts";
+import { applyArchive, type ReplayOptions } from "../../../src/app/archive/replay.ts";
+import { listIfExists } from "../../../src/disk/disk.ts";
+import { decodeRow } from "../../../src/machine/indexes.ts";
+import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
+// The archive imports this on first use, and virtual time would not wait for it.
+import "../../../src/recovery/backup-file.ts";
+
+export const ARCHIVE = "/archive";
+const FOLDERS = [BASES_FOLDER, "a", "b", "c"];
+
+/** Returns the paths of all files of the bases, and of the machines `a`, `b` and `c`. */
+export async function listPaths(disk: FaultyDisk): Promise<readonly string[]> {
+  const paths: string[] = [];
+  for (const folder of FOLDERS) {
+    const names = await listIfExists(disk, `${ARCHIVE}/${folder}`);
+    paths.push(...names.map((name) => `${ARCHIVE}/${folder}/${name}`));
+  }
+  return paths;
+}
+
+export async function writeFile(disk: FaultyDisk, path: string, bytes: Uint8Array): Promise<void> {
+  await disk.makeDirectory(path.slice(0, path.lastIndexOf("/")));
+  await (await disk.create(path)).write(bytes, 0);
+}
+
+/** Returns a copy that no node writes to. */
+export async function copyArchive(disk: FaultyDisk): Promise<FaultyDisk> {
+  const copy = new FaultyDisk();
+  for (const path of await listPaths(disk)) await writeFile(copy, path, await disk.read(path));
+  return copy;
+}
+
+/** Returns the changes of all machines in the bases with the given serials, by default in all. */
+export async function listChanges(
+  disk: FaultyDisk,
+  serials?: readonly number[],
+): Promise<readonly ArchivedChange[]> {
+  const changes: ArchivedChange[] = [];
+  for (const { serial, machines } of (await listBases(disk, ARCHIVE)).bases) {
+    for (const machine of serials?.includes(serial) === false ? [] : machines) {
+      for await (const change of readChain(openBaseChain(disk, ARCHIVE, machine))) {
+        changes.push(change);
+        if (change.item.type === "migration") break; // The base ends there.
+      }
+    }
+  }
+  return changes;
+}
+
+export async function restore(
+  disk: FaultyDisk,
+  until?: Date | string,
+  backup?: ReplayOptions["backup"],
+) {
+  const point = until === undefined ? undefined : parsePoint("until", until);
+  const restored = await applyArchive(ARCHIVE, { disk, until: point, backup });
+  const readTable = (machine: string, table: string) => {
+    const rows = restored.states.get(machine)?.tables.get(table)?.entries() ?? [];
+    return new Map([...rows].map(([key, row]) => [key, decodeRow(row)]));
+  };
+  return { ...restored, readTable, warnings: restored.archived?.warnings ?? [] };
+}

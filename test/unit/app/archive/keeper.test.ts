@@ -1,0 +1,401 @@
+/** The option `archive`, `node.archive` and restores to a point, in virtual time. */
+import { describe, expect, test } from "vitest";
+import { listBases } from "../../../../src/app/archive/bases.ts";
+import { parsePoint } from "../../../../src/app/archive/points.ts";
+import { defineMachine, table } from "../../../../src/app/index.ts";
+import { type NodeOptions, resolveOptions } from "../../../../src/app/options.ts";
+import { DAY_MS } from "../../../../src/format.ts";
+import { listConsumers } from "../../../../src/machine/built-ins/cursors.ts";
+import { formatCursor } from "../../../../src/machine/feed.ts";
+import { encodeBackup, StateFileReader } from "../../../../src/recovery/backup-file.ts";
+import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
+import { TestCluster } from "../../../../src/testing/index.ts";
+import {
+  ARCHIVE,
+  copyArchive,
+  listChanges,
+  listPaths,
+  restore,
+  writeFile,
+} from "../../../support/disk/archives.ts";
+
+const feed = { retentionBytes: 10_000 };
+const plain = defineMachine({
+  state: { rows: table<number, string>() },
+  commands: {
+    put({ rows }, [key, bytes = 1]: [number, number?], tx) {
+      rows.set(key, "x".repeat(bytes));
+      return tx.nextNumber("shared", { first: 1n });
+    },
+  },
+});
+const { state, commands } = plain;
+const fed = defineMachine({ state, commands, feed });
+const migrated = defineMachine({ state, commands, feed, version: 2, previous: fed });
+const machines = { a: fed, b: plain };
+
+/** Starts a cluster whose nodes share the archive's disk. */
+async function start({ disk = new FaultyDisk(), nodes = 1, seed = 0, archivers = [1] } = {}) {
+  const options = { directory: ARCHIVE, keepDays: 2 };
+  const cluster = await TestCluster.start({
+    machines,
+    nodes,
+    seed,
+    archive: (id) => ({ disk, ...(archivers.includes(id) && { options }) }),
+  });
+  const put = async (name: "a" | "b", key: number, bytes?: number) => {
+    await cluster.node(cluster.leader ?? 1).machines[name].put([key, bytes ?? 1]);
+    await cluster.pass(500);
+  };
+  const backUp = async () => {
+    const { slot: entry, chunks } = await cluster.node(1).log.snapshot({ deadlineMs: 1_000 });
+    const exportedAtMs = cluster.date.getTime();
+    const file: Uint8Array[] = [];
+    for await (const bytes of encodeBackup({ entry, exportedAtMs, clusterId: "" }, chunks)) {
+      file.push(bytes);
+    }
+    return () => {
+      const reader = new StateFileReader({ keepsMachines: true });
+      for (const bytes of file) reader.push(bytes);
+      const { tables, application = expect.fail("no machines") } = reader.finish();
+      return { tables, application, exportedAtMs };
+    };
+  };
+  return {
+    ...{ cluster, disk, archivers, put, backUp },
+    listSerials: async () => (await listBases(disk, ARCHIVE)).bases.map(({ serial }) => serial),
+    findSegment: async () =>
+      (await listPaths(disk)).findLast((path) => path.includes("/a/")) ?? expect.fail("no segment"),
+    [Symbol.asyncDispose]: () => cluster.end(),
+  };
+}
+
+/** Returns the restored keys of `a` and of `b`. */
+async function restoreKeys(...[disk, ...rest]: Parameters<typeof restore>) {
+  const { readTable } = await restore(await copyArchive(disk), ...rest);
+  return ["a", "b"].map((name) => [...readTable(name, "rows").keys()]);
+}
+
+const DAMAGE = {
+  removed: (disk: FaultyDisk, path: string) => disk.remove(path),
+  truncated: async (disk: FaultyDisk, path: string) => disk.truncate(path, 100),
+  replaced: async (disk: FaultyDisk, path: string) => {
+    const { length } = await disk.read(path);
+    await disk.remove(path);
+    await writeFile(disk, path, new Uint8Array(length).fill(7));
+  },
+};
+
+describe("a new base", () => {
+  test("precedes the first command of a new application, and a restart continues it", async () => {
+    await using run = await start();
+    await run.put("b", 1);
+    await run.cluster.deploy(1, machines);
+    await run.put("a", 2);
+    expect(await run.listSerials()).toHaveLength(1);
+    const cursors = (await listChanges(run.disk)).map(({ cursor }) => formatCursor(cursor));
+    expect(await restoreKeys(run.disk, cursors[1])).toEqual([[], []]);
+    expect(await restoreKeys(run.disk)).toEqual([[2], [1]]);
+  });
+
+  test.each([
+    ["a migration", { ...machines, a: migrated }],
+    ["a new machine", { ...machines, c: plain }],
+  ])("follows %s", async (_, release) => {
+    await using run = await start();
+    await run.put("a", 1);
+    const before = new Date(run.cluster.date.getTime() - 400);
+    await run.cluster.deploy(1, release);
+    await run.cluster.pass(3_000);
+    await run.put("a", 2);
+    expect(await run.listSerials()).toHaveLength(2);
+    expect(await restoreKeys(run.disk)).toEqual([[1, 2], []]);
+    expect(await restoreKeys(run.disk, before)).toEqual([[1], []]);
+    const [first] = run.cluster.node(1).status().archive?.ranges ?? [];
+    await expect(restore(run.disk, new Date(Number(first?.through) + 1))).rejects.toMatchObject({
+      code: "TSO_INVALID_ARGUMENT",
+      message: expect.stringContaining("It covers"),
+    });
+  });
+
+  test("follows changes that outgrow the last, and either restores the time that both cover", async () => {
+    await using run = await start();
+    for (let count = 0; count < 18; count++) await run.put("a", 1, 1_000_000);
+    const { bases } = await listBases(run.disk, ARCHIVE);
+    expect(bases).toHaveLength(2);
+    expect(run.cluster.node(1).status().archive?.ranges).toHaveLength(1);
+    await run.disk.remove(`${ARCHIVE}/_bases/0000000001.backup`);
+    expect(await restoreKeys(run.disk, new Date(bases[1]?.fromMs ?? 0))).toEqual([[1], []]);
+  });
+
+  test.each(Object.entries(DAMAGE))("follows a segment that was %s", async (_, damage) => {
+    await using run = await start();
+    await run.put("a", 1);
+    await damage(run.disk, await run.findSegment());
+    await run.put("a", 2);
+    await run.cluster.pass(1_000);
+    expect(await run.listSerials()).toEqual([1, 2]);
+    expect(await restoreKeys(run.disk)).toEqual([[1, 2], []]);
+    expect(run.cluster.node(1).status()).toMatchObject({ problems: [], archive: { ranges: [{}] } });
+  });
+
+  test("does not follow a command that is larger than the feed's retention", async () => {
+    await using run = await start();
+    const { put } = run.cluster.node(1).machines.a;
+    await Promise.all([put([1]), put([2, 5 * feed.retentionBytes]), put([3])]);
+    await run.put("a", 4);
+    expect(await run.listSerials()).toEqual([1]);
+    expect(await restoreKeys(run.disk)).toEqual([[1, 2, 3, 4], []]);
+  });
+});
+
+describe("the directory", () => {
+  test("is taken over by a standby", async () => {
+    await using run = await start({ nodes: 3, archivers: [1, 2, 3] });
+    const { cluster } = run;
+    await run.put("a", 1);
+    const listWriters = (ids: readonly number[]) =>
+      ids.filter((id) => cluster.node(id).status().archive?.isStandby === false);
+    const [writer = 0, ...others] = listWriters(cluster.ids);
+    expect(others).toEqual([]);
+    cluster.kill(writer);
+    await cluster.serves();
+    await run.put("b", 2);
+    await cluster.pass(12_000);
+    expect(listWriters(cluster.ids.filter((id) => id !== writer))).toHaveLength(1);
+    expect(await run.listSerials()).toEqual([1]);
+    expect(await restoreKeys(run.disk)).toEqual([[1], [2]]);
+  });
+
+  test("of another cluster is refused and left as it is, also after keepDays", async () => {
+    const old = await start();
+    await old.put("a", 1);
+    const disk = await copyArchive(old.disk);
+    await old.cluster.end();
+    await writeFile(disk, `${ARCHIVE}/_bases/0000000002.backup`, new Uint8Array(1));
+    const writes: string[] = [];
+    disk.before = ({ name, path }) => {
+      if (!/^(read|list)/.test(name) && path !== `${ARCHIVE}/_bases`) writes.push(path);
+    };
+    await using run = await start({ disk, seed: 1 });
+    await run.put("a", 2);
+    await run.cluster.skip(3 * DAY_MS);
+    await run.put("a", 3);
+    expect(run.cluster.node(1).status().problems.join()).toContain("belongs to another cluster");
+    expect(writes).toEqual([]);
+  });
+
+  test("gets no further files while it is full, and is repaired afterwards", async () => {
+    await using run = await start();
+    await run.put("a", 1);
+    const paths = await listPaths(run.disk);
+    run.disk.capacityBytes = 0;
+    await run.put("b", 2);
+    await run.cluster.pass(20_000);
+    expect(run.cluster.node(1).status().problems.join()).toContain("has stopped");
+    expect(await listPaths(run.disk)).toEqual(paths);
+    run.disk.capacityBytes = Number.POSITIVE_INFINITY;
+    await run.cluster.pass(11_000);
+    expect(run.cluster.node(1).status().problems).toEqual([]);
+    expect(await restoreKeys(run.disk)).toEqual([[1], [2]]);
+  });
+
+  test("of node.archive is continued by the option, and kept for keepDays", async () => {
+    await using run = await start({ archivers: [] });
+    const { cluster, disk } = run;
+    await run.put("a", 1);
+    const backup = await run.backUp();
+    await run.put("a", 2);
+    await cluster.node(1).archive("a", { directory: ARCHIVE, signal: AbortSignal.abort() });
+    const old = await run.findSegment();
+    await run.put("a", 3); // No archiver is running.
+    run.archivers.push(1);
+    await cluster.deploy(1, machines);
+    await cluster.pass(3_000);
+    await run.put("a", 4);
+    const age = async (days: number) => {
+      await cluster.skip(days * DAY_MS);
+      await cluster.pass(6_000);
+    };
+    for (const days of [0, 1.9, 0.2, 1.9]) {
+      await age(days);
+      const { readTable } = await restore(await copyArchive(disk), undefined, backup()).catch(
+        (error: unknown) => expect.fail(`after ${days} more days: ${error}`),
+      );
+      expect([...readTable("a", "rows").keys()]).toEqual([1, 2, 3, 4]);
+    }
+    await age(0.2);
+    expect(await listPaths(disk)).not.toContain(old);
+    expect(await run.listSerials()).toEqual([2, 3]);
+    expect(await restoreKeys(disk)).toEqual([[1, 2, 3, 4], []]);
+  });
+});
+
+describe("close()", () => {
+  test.each(["intact", "removed"])("leaves everything restorable if a file is %s", async (kind) => {
+    await using run = await start();
+    const { cluster, disk } = run;
+    await run.put("a", 1);
+    if (kind === "removed") await disk.remove(await run.findSegment());
+    await cluster.node(1).machines.b.put([2]);
+    const startedAt = cluster.now;
+    await cluster.node(1).close();
+    expect(cluster.now - startedAt).toBeLessThan(1_000);
+    const { operations } = disk;
+    await cluster.pass(20_000);
+    expect(disk.operations).toBe(operations);
+    for (const folder of ["_bases", "a", "b"]) await disk.lock(`${ARCHIVE}/${folder}`);
+    expect(await restoreKeys(disk.powerCut())).toEqual([[1], [2]]);
+  });
+
+  test("does not wait for a volume that hangs", async () => {
+    await using run = await start();
+    await run.put("a", 1);
+    run.disk.before = () => new Promise(() => undefined);
+    await run.put("a", 2);
+    const startedAt = run.cluster.now;
+    await run.cluster.node(1).close();
+    expect(run.cluster.now - startedAt).toBeLessThan(6_000);
+  });
+});
+
+describe("node.archive", () => {
+  test.each(Object.entries(DAMAGE))("reports a segment that was %s", async (_, damage) => {
+    await using run = await start({ archivers: [] });
+    const node = run.cluster.node(1);
+    const ended = node.archive("a", { directory: ARCHIVE }).catch((error: unknown) => error);
+    await run.put("a", 1);
+    await damage(run.disk, await run.findSegment());
+    await run.put("a", 2);
+    expect(await ended).toMatchObject({ code: "TSO_STORAGE" });
+    expect(node.status().problems.join()).toContain("node.archive has stopped for machine a");
+  });
+
+  test("keeps a command that is larger than the feed's retention", async () => {
+    await using run = await start({ archivers: [] });
+    await run.put("a", 1);
+    const backup = await run.backUp();
+    const node = run.cluster.node(1);
+    const running = node.archive("a", { directory: ARCHIVE });
+    await run.put("a", 2);
+    await run.put("a", 3, 5 * feed.retentionBytes);
+    await node.close();
+    await running;
+    expect(await restoreKeys(run.disk, undefined, backup())).toEqual([[1, 2, 3], []]);
+  });
+});
+
+describe("a restore", () => {
+  test("leaves out everything from a cursor on, and issues none of its numbers again", async () => {
+    await using run = await start();
+    for (const [key, name] of (["a", "b", "a", "b"] as const).entries()) await run.put(name, key);
+    const [, second = expect.fail("no change")] = await listChanges(run.disk);
+    expect(await restoreKeys(run.disk, formatCursor(second.cursor))).toEqual([[0], [1]]);
+    const { tables, warnings } = await restore(run.disk, formatCursor(second.cursor));
+    expect(tables.sequence("shared")?.next).toBe(5n);
+    expect(warnings.join()).toContain('the numbers 3 to 4 of "shared" were issued later');
+  });
+
+  test("to a migration's cursor keeps the earlier commands of the other machines", async () => {
+    await using run = await start({ nodes: 3 });
+    const { cluster, disk } = run;
+    await run.put("a", 1);
+    await run.put("b", 2);
+    for (const id of cluster.ids) {
+      await cluster.deploy(id, { ...machines, a: migrated });
+      await cluster.pass(3_000);
+    }
+    const found = (await listChanges(disk)).find(({ item }) => item.type === "migration");
+    const cursor = formatCursor(found?.cursor ?? expect.fail("no migration"));
+    expect(await restoreKeys(disk, cursor)).toEqual([[1], [2]]);
+  });
+
+  test("refuses a time before its backup", async () => {
+    await using run = await start();
+    const early = new Date(run.cluster.date.getTime() - 1_000);
+    await run.put("a", 1);
+    const backup = await run.backUp();
+    await expect(restore(run.disk, early)).rejects.toThrow("It covers");
+    await expect(restore(run.disk, early, backup())).rejects.toThrow("Use an earlier backup");
+  });
+
+  test("names the files that it did not apply, and refuses to do without a listed one", async () => {
+    await using run = await start();
+    await run.put("a", 1);
+    const backup = await run.backUp();
+    await run.cluster.deploy(1, machines);
+    await run.put("a", 2);
+    const disk = await copyArchive(run.disk);
+    const path = await run.findSegment();
+    await disk.rename(path, `${path}.gz`);
+    const { warnings } = await restore(disk, undefined, backup());
+    expect(warnings.join()).toContain(`did not apply ${path}.gz`);
+    await expect(restore(disk)).rejects.toThrow(`${path}: the file is missing`);
+  });
+
+  test("drops a unique index that the archived rows violate", async () => {
+    await using run = await start();
+    const define = (indexes: object) =>
+      defineMachine({
+        state: { rows: table<number, { email: string }>().indexed(indexes as never) },
+        commands: { put: ({ rows }, key: number) => void rows.set(key, { email: "same" }) },
+      });
+    const unique = define({ byEmail: { fields: ["email"], unique: true } });
+    await run.cluster.deploy(1, { ...machines, c: unique });
+    await run.cluster.pass(3_000);
+    const node = await run.cluster.deploy(1, { ...machines, c: define({}) });
+    await run.cluster.pass(3_000);
+    for (const key of [1, 2]) await node.machines.c.put(key);
+    await run.cluster.pass(500);
+    const { states, warnings, readTable } = await restore(run.disk);
+    expect(warnings.join()).toContain("dropped the index rows.byEmail");
+    expect(states.get("c")?.catalog.indexes).toEqual([]);
+    expect(readTable("c", "rows").size).toBe(2);
+  });
+
+  test("continues each consumer where it was, but not beyond the restored point", async () => {
+    await using run = await start();
+    await run.put("a", 1);
+    const node = run.cluster.node(1);
+    const consumer = node.consume("a", "email", () => undefined, { from: "start" });
+    await run.put("a", 2);
+    await run.cluster.pass(3_000);
+    await consumer.close();
+    await run.put("a", 3);
+    const cursors = (await listChanges(run.disk)).map(({ cursor }) => formatCursor(cursor));
+    const restoreCursor = async (until?: string) => {
+      const { states, warnings } = await restore(run.disk, until);
+      const stored = listConsumers(states.get("a")?.tables ?? new Map()).get("email");
+      return [stored?.cursor, warnings.join().includes("consumer email")];
+    };
+    expect(await restoreCursor()).toEqual([cursors[1], false]);
+    expect(await restoreCursor(cursors[1])).toEqual([cursors[0], true]);
+  });
+});
+
+test.each(["2026-12-28T14:05:00", "2026-12-28", "2026-02-30T00:00:00Z", undefined, 5, new Date("")])(
+  "the point %s is refused",
+  (until) => {
+    expect(() => parsePoint("until", until)).toThrow("a time with its zone");
+  },
+);
+
+test.each(["2026-12-28T14:05:00+01:00", "2026-12-28 14:05+01", "2026-12-28t13:05:00.0z"])(
+  "the point %s has a zone",
+  (until) => {
+    expect(parsePoint("until", until)).toEqual({ type: "time", ms: Date.UTC(2026, 11, 28, 13, 5) });
+  },
+);
+
+test.each([
+  [{ archive: "/archive" }, "must be an object"],
+  [{ archive: null }, "must be an object"],
+  [{ archive: { directory: ARCHIVE, days: 3 } }, "must be an object"],
+  [{ archive: { directory: ARCHIVE, keepDays: 0 } }, "keepDays is 0"],
+  [{ archive: { directory: ARCHIVE, keepDays: "7" } }, "keepDays is '7'"],
+  [{ archive: { directory: "/data/archive" } }, "overlaps the data directory"],
+  [{ archive: { directory: ARCHIVE }, replication: "inputs" }, "cannot be combined"],
+])("the options %j are refused", (given, message) => {
+  const options = { directory: "/data", machines, ...given } as NodeOptions;
+  expect(() => resolveOptions(options)).toThrow(message);
+});

@@ -1,8 +1,15 @@
 /**
- * Fuzzes the segments of an archive, and the items of a feed with their writes and values. Each
- * input must be rejected with TSO_WRONG_FORMAT, or yield a state that can be read again. Inputs are
- * also wrapped in a valid record, because its checksums would otherwise reject nearly all of them.
+ * Fuzzes the segments and range files of an archive, and the items of a feed with their writes and
+ * values. Each input must be rejected with TSO_WRONG_FORMAT, or yield a state that can be read again.
+ * Inputs are also wrapped in a valid record, because its checksums would reject nearly all of them.
  */
+import {
+  type Base,
+  baseCodec,
+  decodeBase,
+  encodeBase,
+  formatRanges,
+} from "../src/app/archive/bases.ts";
 import { applyArchive } from "../src/app/archive/replay.ts";
 import { encodeRecord, formatSegmentName } from "../src/app/archive/segments.ts";
 import { toChange } from "../src/app/changes.ts";
@@ -31,10 +38,26 @@ const items = roundCodec
   .batches.flatMap(({ calls }) => calls.filter(({ writes }) => writes.length > 0))
   .map((call) => itemCodec.encode({ type: "command", ...call }));
 
+const files = [{ name: formatSegmentName(1, after), bytes: 512 }];
+const consumers = [{ name: "email", cursor: after }];
+const base: Base = {
+  serial: 1,
+  clusterId: "cluster",
+  entry: 1,
+  bytes: 100,
+  fromMs: 1_000,
+  throughMs: 2_000,
+  machines: [{ name: "m", seed, from: after, through: after, files, consumers }],
+};
+const rangeFile: number[] = [];
+for await (const chunk of encodeBase(base)) rangeFile.push(...chunk);
+
 await main({
   name: "app-archives",
   corpus: [
     ...items,
+    baseCodec.encode(base),
+    new Uint8Array(rangeFile),
     itemCodec.encode({ type: "migration", version: 2 }),
     encodeRecord({ seed, after, items: [] }),
     new Uint8Array(
@@ -44,6 +67,8 @@ await main({
     ),
   ],
   run: async (bytes) => {
+    unlessWrongFormat(() => decodeBase(bytes));
+    if (checkDecoder(baseCodec, bytes) !== "refused") formatRanges([baseCodec.decode(bytes)]);
     if (checkDecoder(itemCodec, bytes) === "refused") return checkSegment(bytes);
     if (itemCodec.decode(bytes).type === "command")
       unlessWrongFormat(() => toChange({ cursor: after, bytes }, DEFINITION));

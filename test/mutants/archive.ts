@@ -1,6 +1,8 @@
 import type { Mutant } from "./mutant.ts";
 
 const tests = ["test/unit/app/archive.property.test.ts"] as const;
+const model = ["test/sim/app/archive.property.test.ts"] as const;
+const examples = ["test/unit/app/archive/keeper.test.ts"] as const;
 
 export const ARCHIVE_MUTANTS: readonly Mutant[] = [
   {
@@ -24,5 +26,60 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests,
+  },
+  {
+    name: "a restore to a point issues the later numbers again",
+    edits: [
+      {
+        file: "src/app/archive/replay.ts",
+        find: "await this.#numbers.reserveRest(tables, rest, notes);",
+        replace: "void rest;",
+      },
+    ],
+    tests: model,
+  },
+  {
+    name: "a restore to a point stops only the machine that has the cursor",
+    edits: [
+      {
+        file: "src/app/archive/points.ts",
+        find: 'let cut = wanted?.item.type === "command" ? wanted.item.timestamp : undefined;',
+        replace: "let cut: bigint | undefined;",
+      },
+    ],
+    tests: model,
+  },
+  {
+    name: "an archive prunes a base that keepDays still needs",
+    edits: [
+      {
+        file: "src/app/archive/keeper.ts",
+        find: "serial < newest && throughMs < keptFromMs",
+        replace: "serial < newest && throughMs < keptFromMs + this.#keepMs",
+      },
+    ],
+    tests: model,
+  },
+  {
+    name: "an archive lists a record that is not durable",
+    edits: [
+      {
+        file: "src/app/archive/segment-writer.ts",
+        find: "await segment.file.datasync();",
+        replace: "",
+      },
+    ],
+    tests: model,
+  },
+  {
+    name: "an archive continues a segment that was replaced",
+    edits: [
+      {
+        file: "src/app/archive/keeper.ts",
+        find: "if (replaced === undefined) return true;",
+        replace: "if (replaced === undefined || base.serial > 0) return true;",
+      },
+    ],
+    tests: examples,
   },
 ];

@@ -62,7 +62,7 @@ const nameShape = refined(text, (name) =>
   /^[a-z\d-]+(\.changes)?$/.test(name) ? undefined : "expected the name of a machine or a segment",
 );
 
-const baseCodec = createCodec(
+export const baseCodec = createCodec(
   "the range file of a base backup",
   1,
   record<Base>({

@@ -6,7 +6,15 @@ import { storageError } from "../../disk/storage-error.ts";
 import { DAY_MS } from "../../format.ts";
 import type { Timers } from "../../timers.ts";
 import { BaseStore } from "./base-store.ts";
-import { BASES_FOLDER, type Base, findLostFile, formatRanges, listBases, listRanges, toBasePath } from "./bases.ts";
+import {
+  BASES_FOLDER,
+  type Base,
+  findLostFile,
+  formatRanges,
+  listBases,
+  listRanges,
+  toBasePath,
+} from "./bases.ts";
 import { lockForWriting } from "./segment-writer.ts";
 import { BARRIER_MS, Session, type SessionParts } from "./session.ts";
 import { isLate } from "./writer.ts";

@@ -3,7 +3,13 @@ import { basename, join } from "node:path";
 import { OracleError } from "../../base/errors.ts";
 import { failpoint } from "../../base/failpoints.ts";
 import type { Logger } from "../../base/logger.ts";
-import { type DirectoryLock, type Disk, type DiskFile, isErrno, removeIfExists } from "../../disk/disk.ts";
+import {
+  type DirectoryLock,
+  type Disk,
+  type DiskFile,
+  isErrno,
+  removeIfExists,
+} from "../../disk/disk.ts";
 import { SECTOR } from "../../disk/frame.ts";
 import { advanceCursor, type Cursor } from "../../machine/feed.ts";
 import {

@@ -285,12 +285,7 @@ function addFiles(all: Files, machine: string, files: readonly SegmentFile[]): v
   }
 }
 
-function extendBase(
-  base: Base,
-  ends: Ends,
-  written: Files,
-  confirmedMs: number | undefined,
-): Base {
+function extendBase(base: Base, ends: Ends, written: Files, confirmedMs: number | undefined): Base {
   const machines = base.machines.map((machine) => {
     const listed = machine.files.map((file) => [file.name, file] as const);
     const files = new Map([...listed, ...(written.get(machine.name) ?? [])]);

@@ -180,3 +180,41 @@ test("an archive applies only to backups from after the feed was added and the l
   await expectRefusal("version 2");
   expect((await restore({ file: at("migrated") })).sequences).toEqual({ invoices: 4n });
 });
+
+test("a restored cluster continues the archive of the option, and a new cluster does not", async () => {
+  const open = async (name: string, init: boolean) => {
+    const archive = { directory: at("archive") };
+    const options = { directory: at(name), machines: { ledger }, logger: silentLogger };
+    const node = await startNode({ ...options, init, archive });
+    onTestFinished(() => node.close());
+    return node;
+  };
+  const old = await open("old", true);
+  await old.machines.ledger.issue("kept");
+  const cursor = await old.scan("ledger").then((scan) => scan.cursor);
+  await old.machines.ledger.issue("mistake");
+  let until = "";
+  for await (const change of old.changes("ledger", { after: cursor })) {
+    until = change.cursor;
+    break;
+  }
+  await old.close();
+
+  const empty = await open("empty", true);
+  await expect
+    .poll(() => empty.status().problems.join(), { timeout: 20_000 })
+    .toContain("another cluster");
+  await empty.close();
+
+  await expect(restore({ file: undefined, until: undefined })).rejects.toThrow(
+    "until is undefined",
+  );
+  expect((await restore({ file: undefined, until })).sequences).toEqual({ invoices: 3n });
+  const restored = await open("new", false);
+  expect(await restored.machines.ledger.issue("later")).toBe(3n);
+  await restored.close();
+
+  await restore({ file: undefined, directory: at("third") });
+  const { node } = await start("third");
+  expect(await node.read(({ ledger }) => ledger.invoices.keys())).toEqual(["kept", "later"]);
+});

@@ -8,7 +8,13 @@ import { DAY_MS } from "../../../src/format.ts";
 import { formatCursor } from "../../../src/machine/feed.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
-import { ARCHIVE, copyArchive, listChanges, listPaths, restore } from "../../support/disk/archives.ts";
+import {
+  ARCHIVE,
+  copyArchive,
+  listChanges,
+  listPaths,
+  restore,
+} from "../../support/disk/archives.ts";
 import { property } from "../../support/property.ts";
 
 const KEEP_MS = 150_000;
@@ -88,7 +94,11 @@ class Run {
   #version = 1;
   #hasThird = false;
 
-  constructor(cluster: TestCluster<Record<string, Machine>>, volume: { disk: FaultyDisk }, seed: number) {
+  constructor(
+    cluster: TestCluster<Record<string, Machine>>,
+    volume: { disk: FaultyDisk },
+    seed: number,
+  ) {
     this.#cluster = cluster;
     this.#volume = volume;
     this.#prng = createPrng(seed);
@@ -101,7 +111,7 @@ class Run {
   /** Calls one or two machines concurrently. A call that fails makes the property fail. */
   async call(): Promise<void> {
     const names = this.#hasThird ? ["a", "b", "c"] : ["a", "b"];
-    const machines = new Set([this.#prng.pick(names), this.#prng.pick(names)]);
+    const machines = new Set([this.#pick(names), this.#pick(names)]);
     const calls = [...machines].map(async (machine) => {
       const input = { id: this.#nextId++, bytes: this.#prng.pick([10, 10, 900, 6_000]) };
       const put = Object(this.#cluster.node(CALLER).machines[machine]).put;
@@ -160,7 +170,7 @@ class Run {
       const isInside = (ms: number) => ms >= from.getTime() && ms <= through.getTime();
       const inner = this.#history.flatMap(({ fromMs }) => [fromMs - 1, fromMs]).filter(isInside);
       this.#promised.push(...ends);
-      for (const ms of [this.#prng.pick(ends), this.#prng.pick([...ends, ...inner])]) {
+      for (const ms of [this.#pick(ends), this.#pick([...ends, ...inner])]) {
         this.#compare(await restore(disk, new Date(ms)), archivedMs, {
           isBefore: (event) => event.throughMs < ms,
           isAfter: (event) => event.fromMs > ms,
@@ -170,7 +180,7 @@ class Run {
     const serials = complete.map(({ serial }) => serial);
     const changes = await listChanges(disk, serials);
     if (changes.length === 0) return;
-    const { cursor, item } = this.#prng.pick(changes);
+    const { cursor, item } = this.#pick(changes);
     const first = this.#history.find(({ id, timestamp }) =>
       item.type === "command" ? timestamp === item.timestamp : id === -item.version,
     );
@@ -217,11 +227,17 @@ class Run {
       expect(readTable(name, "rows")).toEqual(rows);
     }
     const lastMs = Math.max(...included.map(({ fromMs }) => fromMs));
-    const skipped = this.#history.filter((each) => each.throughMs < lastMs && !included.includes(each));
+    const skipped = this.#history.filter(
+      (each) => each.throughMs < lastMs && !included.includes(each),
+    );
     expect(skipped, "all machines stop at one point").toEqual([]);
     const archived = this.#history.filter(({ throughMs }) => throughMs < archivedMs);
     const next = tables.sequence("shared")?.next ?? 1n;
     expect([...archived, ...included].filter(({ number }) => number >= next)).toEqual([]);
+  }
+
+  #pick<T>(items: readonly T[]): T {
+    return items[this.#prng.below(items.length)] ?? expect.fail("nothing to pick");
   }
 
   #killArchiver(): void {
@@ -247,7 +263,13 @@ class Run {
       ),
     );
     if (version > this.#version) {
-      this.#history.push({ id: -version, machine: "a", number: 0n, fromMs, throughMs: this.#nowMs });
+      this.#history.push({
+        id: -version,
+        machine: "a",
+        number: 0n,
+        fromMs,
+        throughMs: this.#nowMs,
+      });
     }
     this.#version = version;
     this.#hasThird = hasThird;
@@ -258,7 +280,7 @@ class Run {
     const { disk } = this.#volume;
     const paths = await listPaths(disk);
     if (paths.length === 0) return;
-    const path = this.#prng.pick(paths);
+    const path = this.#pick(paths);
     const { length } = await disk.read(path);
     if (kind === "remove") await disk.remove(path);
     else disk.truncate(path, this.#prng.below(Math.max(1, length)));

@@ -1,12 +1,25 @@
 import { readFileSync } from "node:fs";
+import fc from "fast-check";
 import { expect, test } from "vitest";
+import { type Base, decodeBase, encodeBase } from "../../../../src/app/archive/bases.ts";
 import { decodeSegment, encodeRecord } from "../../../../src/app/archive/segments.ts";
 import { toChange } from "../../../../src/app/changes.ts";
 import { DEFINITION } from "../../../support/app-replica.ts";
 import { fromHex, toHex } from "../../../support/decoding.ts";
+import { property } from "../../../support/property.ts";
 
-const FILE = new URL("../../../fixtures/formats/archive.hex", import.meta.url);
-const HEX = readFileSync(FILE, "utf8").replaceAll("\n", "");
+const HEX = readFixture("archive.hex");
+
+function readFixture(name: string): string {
+  const file = new URL(`../../../fixtures/formats/${name}`, import.meta.url);
+  return readFileSync(file, "utf8").replaceAll("\n", "");
+}
+
+async function encode(base: Base): Promise<Uint8Array> {
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of encodeBase(base)) chunks.push(chunk);
+  return Buffer.concat(chunks);
+}
 
 test("a segment of format 1 is read, and written identically", () => {
   const { records } = decodeSegment("fixture", fromHex(HEX));
@@ -28,3 +41,57 @@ test("an unwritten sector counts as torn only in the last record", () => {
   expect(decodeSegment("fixture", fromHex(HEX).fill(0, 512)).tornBytes).toBe(512);
   expect(() => decodeSegment("fixture", fromHex(HEX).fill(0, 0, 512))).toThrow("byte 0");
 });
+
+test("a range file of format 1 is read, and written identically", async () => {
+  const hex = readFixture("archive-range.hex");
+  const base = decodeBase(fromHex(hex));
+  expect(base).toEqual({
+    serial: 2,
+    clusterId: "cluster",
+    entry: 30,
+    bytes: 4_000,
+    fromMs: 1_800_000_000_000,
+    throughMs: 1_800_000_005_000,
+    machines: [
+      {
+        name: "shop",
+        seed: 7,
+        from: { position: 1, hash: 11 },
+        through: { position: 3, hash: 13 },
+        files: [{ name: "0000000001-000000000000001.changes", bytes: 512 }],
+        consumers: [{ name: "email", cursor: { position: 2, hash: 12 } }],
+      },
+    ],
+  });
+  expect(toHex(await encode(base))).toBe(hex);
+});
+
+const name = fc.stringMatching(/^[a-z0-9-]{1,32}$/);
+const hash = fc.nat(2 ** 32 - 1);
+const cursor = fc.record({ position: fc.maxSafeNat(), hash });
+const machine = fc.record({
+  name,
+  seed: hash,
+  from: cursor,
+  through: cursor,
+  files: fc.array(fc.record({ name: name.map((each) => `${each}.changes`), bytes: fc.nat() })),
+  consumers: fc.array(fc.record({ name, cursor })),
+});
+const base = fc.record({
+  serial: fc.nat(),
+  clusterId: fc.string(),
+  entry: fc.maxSafeNat(),
+  bytes: fc.maxSafeNat(),
+  fromMs: fc.nat(),
+  throughMs: fc.nat(),
+  machines: fc.array(machine, { maxLength: 3 }),
+});
+
+property(
+  "a range file is read as it was written, and refused if it is truncated",
+  fc.asyncProperty(base, fc.nat(), async (written, length) => {
+    const bytes = await encode(written);
+    expect(decodeBase(bytes)).toEqual(written);
+    expect(() => decodeBase(bytes.subarray(0, length % bytes.length))).toThrow("TSO_WRONG_FORMAT");
+  }),
+);

@@ -120,7 +120,7 @@ describe("a new base", () => {
 
   test("follows changes that outgrow the last, and either restores the time that both cover", async () => {
     await using run = await start();
-    for (let count = 0; count < 18; count++) await run.put("a", 1, 1_000_000);
+    for (let count = 0; count < 70; count++) await run.put("a", 1, 250_000);
     const { bases } = await listBases(run.disk, ARCHIVE);
     expect(bases).toHaveLength(2);
     expect(run.cluster.node(1).status().archive?.ranges).toHaveLength(1);
@@ -373,12 +373,16 @@ describe("a restore", () => {
   });
 });
 
-test.each(["2026-12-28T14:05:00", "2026-12-28", "2026-02-30T00:00:00Z", undefined, 5, new Date("")])(
-  "the point %s is refused",
-  (until) => {
-    expect(() => parsePoint("until", until)).toThrow("a time with its zone");
-  },
-);
+test.each([
+  "2026-12-28T14:05:00",
+  "2026-12-28",
+  "2026-02-30T00:00:00Z",
+  undefined,
+  5,
+  new Date(""),
+])("the point %s is refused", (until) => {
+  expect(() => parsePoint("until", until)).toThrow("a time with its zone");
+});
 
 test.each(["2026-12-28T14:05:00+01:00", "2026-12-28 14:05+01", "2026-12-28t13:05:00.0z"])(
   "the point %s has a zone",

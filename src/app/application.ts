@@ -1,5 +1,6 @@
 /** Connects the machines and the oracle's client to a running log and server. */
 
+import { kindOf } from "../base/encoding/bytes.ts";
 import { messageOf, OracleError } from "../base/errors.ts";
 import type { NodeId } from "../base/ids.ts";
 import { unreachable } from "../base/invariant.ts";
@@ -136,6 +137,16 @@ export class Application {
     const unsettled = hosted.filter(({ switchover }) => !switchover.isSettled);
     for (const each of unsettled) each.runUpkeep();
     return unsettled.length === 0;
+  }
+
+  /** @throws OracleError TSO_INVALID_ARGUMENT */
+  findMachine(name: string): HostedMachine {
+    const hosted = this.machines.get(name);
+    if (hosted !== undefined) return hosted;
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `the machine is ${typeof name === "string" ? name.slice(0, 200) : kindOf(name)}, but must be the name of a defined one: ${[...this.machines.keys()].join(", ")}`,
+    );
   }
 
   onMessage(from: NodeId, bytes: Uint8Array): void {

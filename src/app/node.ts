@@ -250,7 +250,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     options: M[Name] extends Machine<infer S> ? ConsumeOptions<S> : never,
   ): Consumer {
     this.#checkRunning();
-    const { consumers } = this.#findHosted(machine);
+    const { consumers } = this.parts.application.findMachine(machine);
     return consumers.start(name, handler as ConsumerHandler, options as ConsumeOptions);
   }
 
@@ -261,7 +261,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
    */
   async removeConsumer(machine: keyof M & string, name: string): Promise<boolean> {
     this.#checkRunning();
-    return this.#findHosted(machine).consumers.remove(name);
+    return this.parts.application.findMachine(machine).consumers.remove(name);
   }
 
   /**
@@ -335,7 +335,11 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     options?: RevertOptions,
   ): Promise<RevertResult> {
     this.#checkRunning();
-    return this.parts.application.reverts.revert(this.#findHosted(machine), cursor, options);
+    return this.parts.application.reverts.revert(
+      this.parts.application.findMachine(machine),
+      cursor,
+      options,
+    );
   }
 
   /** Returns the state of the log and of the defined machines. The call is cheap. */
@@ -415,17 +419,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   #findDefined(name: string): DefinedMachine {
-    return this.#findHosted(name).machine;
-  }
-
-  #findHosted(name: string): HostedMachine {
-    const { machines } = this.parts.application;
-    const hosted = machines.get(name);
-    if (hosted !== undefined) return hosted;
-    throw new OracleError(
-      "TSO_INVALID_ARGUMENT",
-      `the machine is ${typeof name === "string" ? name : kindOf(name)}, but must be the name of a defined one: ${[...machines.keys()].join(", ")}`,
-    );
+    return this.parts.application.findMachine(name).machine;
   }
 
   #createCalls(hosted: HostedMachine): object {

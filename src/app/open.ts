@@ -39,6 +39,7 @@ import { DefinedMachine } from "./machine.ts";
 import { Memory } from "./memory.ts";
 import { releaseCodec } from "./messages.ts";
 import { checkPeerPort, type Machines, type ResolvedOptions } from "./options.ts";
+import { createRevertHandler } from "./revert/remote.ts";
 
 /** What the test cluster replaces with simulations. */
 export interface World {
@@ -145,6 +146,7 @@ export async function openParts(
         logger,
         logStatus,
         readBackup: () => readBackup(log),
+        revert: options.archive && createRevertHandler(() => application),
       },
       world.timers === realTimers ? undefined : timers,
       "application",

@@ -28,7 +28,10 @@ export type Machines = Readonly<Record<string, Machine | StateMachine>>;
 
 /** The oracle's limits and, with `listen`, its gRPC port. */
 export interface AppOracleOptions
-  extends Omit<OracleServerOptions, "access" | "driver" | "logger" | "logStatus" | "readBackup">,
+  extends Omit<
+      OracleServerOptions,
+      "access" | "driver" | "logger" | "logStatus" | "readBackup" | "revert"
+    >,
     ListenOptions {
   /** The HOST:PORT at which clients reach this node's gRPC port. @defaultValue `listen` */
   readonly advertise?: string | undefined;

@@ -41,3 +41,12 @@ test.skipIf(isMissing("postgres")).each(["1", "2"])(
     expect(new Set(output.trim().split("\n"))).toEqual(new Set(["leader", "consumer", "restore"]));
   },
 );
+
+test.skipIf(isMissing("postgres"))(
+  "a revert brings back 100,000 deleted invoices, keeps later sales, and reaches the copy",
+  { timeout: 600_000 },
+  async () => {
+    const output = await nodeOutput("--import", "tsx", "test/examples/invoicing-revert.ts");
+    expect(output).toMatch(/^reverted in \d+ ms/);
+  },
+);

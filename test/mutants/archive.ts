@@ -82,4 +82,15 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     ],
     tests: examples,
   },
+  {
+    name: "a revert overwrites a later write",
+    edits: [
+      {
+        file: "src/machine/built-ins/revert.ts",
+        find: 'return digestRow(current) === undo.left ? "restored" : "changed";',
+        replace: 'return "restored";',
+      },
+    ],
+    tests: ["test/unit/app/values/revert.property.test.ts"],
+  },
 ];

@@ -8,7 +8,7 @@ import { loadTls } from "../../net/certificates.ts";
 import { decodeText } from "../../recovery/lists/text-encoding.ts";
 import { exitCodeOfCall } from "../io/exit-codes.ts";
 import { option, readSwitches, TOKEN } from "../options/config.ts";
-import { parseAddress, parseDurationBetween } from "../options/values.ts";
+import { formatDuration, parseAddress, parseDurationBetween } from "../options/values.ts";
 
 export interface ConnectionFlags {
   /** HOST:PORT, without a scheme. */
@@ -43,7 +43,10 @@ function endpointsOption(): Option {
  */
 export function addConnectionOptions(
   command: Command,
-  { from = false }: { readonly from?: boolean } = {},
+  {
+    from = false,
+    timeoutMs = 5_000,
+  }: { readonly from?: boolean; readonly timeoutMs?: number } = {},
 ): Command {
   const endpoints = (from ? new Option("--from <list>", FROM) : endpointsOption()).argParser(
     parseEndpoints,
@@ -54,7 +57,7 @@ export function addConnectionOptions(
     .addOption(
       option("--timeout <time>", "timeout for each call, including retries")
         .argParser(parseDurationBetween("1ms", "1h"))
-        .default(5_000, "5s"),
+        .default(timeoutMs, formatDuration(timeoutMs)),
     )
     .addOption(
       option("--client-tls-ca <file>", "PEM CA certificates for verifying the server; enables TLS"),

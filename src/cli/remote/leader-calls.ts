@@ -151,13 +151,32 @@ export async function fetchStatus(
   timeoutMs: number,
   signal?: AbortSignal,
 ): Promise<NodeResponse> {
+  const reply = await callNode({ endpoint, credentials, timeoutMs, signal }, "status", {});
+  if (reply.type === "answer") return { type: "responded", endpoint, status: reply.value };
+  const isRefused = reply.type === "status" && reply.code in ACCESS_CODES;
+  return { type: "unreachable", endpoint, problem: describeFailure(reply, timeoutMs), isRefused };
+}
+
+interface NodeCall {
+  readonly endpoint: string;
+  readonly credentials: Credentials | undefined;
+  readonly timeoutMs: number;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Sends one request to one node, without retries. */
+export async function callNode<M extends AdminMethod>(
+  { endpoint, credentials, timeoutMs, signal }: NodeCall,
+  method: M,
+  request: Messages[M]["request"],
+): Promise<Reply<Messages[M]["response"]>> {
   // A single timer covers both connecting and waiting for the response.
   const transport = openTransport(
     credentials ?? { endpoints: [endpoint], tls: undefined, token: undefined },
     DAY_MS,
   );
   const context = { transport, timers: realTimers, metrics: NO_METRICS, timeoutMs: DAY_MS };
-  const asking = attempt(context, endpoint, "status", () => ({}), realTimers.now() + timeoutMs);
+  const asking = attempt(context, endpoint, method, () => request, realTimers.now() + timeoutMs);
   const giveUp = (): void => asking.abandon("the timeout expired", "drop");
   const timer = setTimeout(giveUp, timeoutMs);
   signal?.addEventListener("abort", giveUp);
@@ -165,12 +184,10 @@ export async function fetchStatus(
   signal?.removeEventListener("abort", giveUp);
   clearTimeout(timer);
   transport.close();
-  if (reply.type === "answer") return { type: "responded", endpoint, status: reply.value };
-  const isRefused = reply.type === "status" && reply.code in ACCESS_CODES;
-  return { type: "unreachable", endpoint, problem: describeFailure(reply, timeoutMs), isRefused };
+  return reply;
 }
 
-function describeFailure(
+export function describeFailure(
   reply: Exclude<Reply<unknown>, { type: "answer" }>,
   timeoutMs: number,
 ): string {

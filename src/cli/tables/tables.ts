@@ -12,6 +12,7 @@ import { refuseFlags } from "../options/location.ts";
 import { addMachinesOption } from "../options/machines.ts";
 import { addConnectionOptions } from "../remote/connection.ts";
 import type { ChangesFlags } from "./changes.ts";
+import { addRevert } from "./revert.ts";
 import type { SourceFlags } from "./source.ts";
 
 const SOURCE_HELP = `
@@ -84,6 +85,7 @@ export function addTables(program: Command): void {
     )
     .addHelpText("after", EXPORT_HELP)
     .action(exportTable);
+  addRevert(tables);
   tables
     .command("changes")
     .description("list the commands in an archive, or the versions of one row")

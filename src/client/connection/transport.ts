@@ -47,6 +47,7 @@ export interface AdminMessages {
   readonly listClaims: Exchange<node.ListClaimsRequest, node.ListClaimsResponse>;
   readonly listLeases: Exchange<node.ListLeasesRequest, node.ListLeasesResponse>;
   readonly copyState: Exchange<node.CopyStateRequest, node.CopyStateResponse>;
+  readonly revert: Exchange<node.RevertRequest, node.RevertResponse>;
   readonly initSeq: Exchange<node.InitSeqRequest, node.InitSeqResponse>;
   /** InitSeq with retries, for a caller that reads the sequence after a refusal. */
   readonly ensureSeq: AdminMessages["initSeq"];

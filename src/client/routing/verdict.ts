@@ -22,6 +22,7 @@ const ADMIN_REPEATS: Readonly<Record<keyof AdminMessages, Repeats>> = {
   listClaims: "read",
   listLeases: "read",
   copyState: "read",
+  revert: "once",
   initSeq: "once", // a second attempt is refused if the sequence was used after the first
   ensureSeq: "repeatable",
 };

@@ -215,6 +215,11 @@ export class Serving {
     return this.#options.readBackup;
   }
 
+  /** @internal */
+  get revert(): ServingOptions["revert"] {
+    return this.#options.revert;
+  }
+
   /** What is known about the leader while this node is not serving. */
   get hint(): Hint {
     return this.#gate.hint;

@@ -11,6 +11,8 @@ import {
   ListSeqsRequest,
   PeekSeqRequest,
   PeekSeqResponse,
+  RevertRequest,
+  RevertResponse,
   StatusRequest,
   StatusResponse,
   StatusResponse_Role,
@@ -50,6 +52,7 @@ export const nodeRequests = {
   PeekSeq: strictly(PeekSeqRequest),
   ListSeqs: strictly(ListSeqsRequest),
   CopyState: strictly(CopyStateRequest),
+  Revert: strictly(RevertRequest, undefined, "machine or cursor"),
   ...claimRequests,
   ...leaseRequests,
 };
@@ -136,6 +139,14 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly RuledUna
           Status.RESOURCE_EXHAUSTED,
           `overloaded: ${copyThrottle.max} requests for a part of the state wait already`,
         ),
+    }),
+    unary(serving, {
+      path: `${SERVICE}/Revert`,
+      rule: ADMIN,
+      request: nodeRequests.Revert,
+      response: RevertResponse,
+      answer: async (request) =>
+        ok((await serving.revert?.(request)) ?? { result: undefined, failure: undefined }),
     }),
   ];
 }

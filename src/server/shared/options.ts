@@ -4,6 +4,7 @@ import { type Logger, silentLogger } from "../../base/logger.ts";
 import { integerOption, requireMethods } from "../../base/options.ts";
 import { detachLogger } from "../../context.ts";
 import { DAY_MS, HOUR_MS } from "../../format.ts";
+import type { RevertRequest, RevertResponse } from "../../gen/tsoracle/node/v1/node.ts";
 import { CLAIMS_MAX } from "../../oracle/claim-limit.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import { type Deployment, resolveWantedLimits } from "../../oracle/limit-options.ts";
@@ -99,7 +100,12 @@ export interface OracleServerOptions {
   readonly logStatus?: (() => LogStatus | undefined) | undefined;
   /** Yields a backup file of the whole application, which replaces that of the oracle. @internal */
   readonly readBackup?: (() => AsyncIterable<Uint8Array>) | undefined;
+  /** Set on an application's node that keeps an archive. @internal */
+  readonly revert?: RevertHandler | undefined;
 }
+
+/** @internal */
+export type RevertHandler = (request: RevertRequest) => Promise<RevertResponse>;
 
 /** The `claims` option of `OracleServer.start`. */
 export interface ServerClaimOptions {
@@ -136,10 +142,10 @@ export interface ServerClaimOptions {
 }
 
 export type ServingOptions = {
-  readonly [Name in keyof Omit<OracleServerOptions, "access" | "claims" | "readBackup">]-?: Exclude<
-    OracleServerOptions[Name],
-    undefined
-  >;
+  readonly [Name in keyof Omit<
+    OracleServerOptions,
+    "access" | "claims" | "readBackup" | "revert"
+  >]-?: Exclude<OracleServerOptions[Name], undefined>;
 } & {
   /** The limits with defaults filled in, for the first take-over. */
   readonly limits: OracleLimits;
@@ -150,6 +156,8 @@ export type ServingOptions = {
   readonly dateClaimsOnArrival: boolean;
   readonly access?: AccessRules | undefined;
   readonly readBackup?: (() => AsyncIterable<Uint8Array>) | undefined;
+  /** @internal */
+  readonly revert?: RevertHandler | undefined;
 };
 
 export const SERVER_OPTIONS: OptionNames<OracleServerOptions> = {
@@ -170,6 +178,7 @@ export const SERVER_OPTIONS: OptionNames<OracleServerOptions> = {
   logger: true,
   logStatus: true,
   readBackup: true,
+  revert: true,
 };
 
 /** Fills in defaults and validates the options. @throws OracleError TSO_INVALID_OPTION */
@@ -240,6 +249,7 @@ export function resolveServerOptions(
     logger: detachLogger(options.logger ?? silentLogger),
     logStatus: options.logStatus ?? (() => undefined),
     readBackup: options.readBackup,
+    revert: options.revert,
   };
 }
 

@@ -11,6 +11,7 @@ import {
   table,
 } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
+import { runInProcess } from "../../support/in-process.ts";
 
 type Row = { readonly place?: number; readonly note?: string };
 
@@ -171,4 +172,41 @@ test("after a restore, only the changes that it has kept can be reverted", async
   await expect(node.revert("shop", lost)).rejects.toThrow("not in the history");
   await node.revert("shop", kept);
   expect(await list()).toEqual([[1, {}]]);
+});
+
+test("the command line finds the node with the archive, and reports conflicts", async () => {
+  const oracle = { listen: "127.0.0.1:0" };
+  const plain = (await start("plain", { oracle, archive: undefined })).node.server.address;
+  const { node, write, list } = await start("data", { oracle });
+  await write([0, {}], [1, {}]);
+  const cursor = await write([0, null], [1, null]);
+  await write([1, { note: "later" }]);
+  const run = (...args: string[]) =>
+    runInProcess(["tables", "revert", "--endpoints", `${plain}`, ...args]);
+  const revert = (...args: string[]) => run("--endpoints", `${node.server.address}`, ...args);
+  expect(await run("shop", cursor)).toMatchObject({
+    code: 3,
+    stderr: expect.stringContaining("option archive"),
+  });
+  expect(await revert("shops", cursor)).toMatchObject({ code: 2 });
+  expect(await revert("shop", "42")).toMatchObject({ code: 2 });
+  expect((await revert("shop", cursor, "--dry-run")).stdout).toMatch(
+    /would restore 1 rows.*items +1 +changed.*needs --skip-conflicts/s,
+  );
+  expect(await revert("shop", cursor)).toMatchObject({
+    code: 3,
+    stderr: expect.stringContaining("items 1 (changed)"),
+  });
+  const { stdout } = await revert("shop", cursor, "--skip-conflicts", "--json");
+  expect(JSON.parse(stdout)).toMatchObject({ restored: 1, conflicts: [{ key: 1 }] });
+  expect((await list()).map(([key]) => key)).toEqual([0, 1]);
+});
+
+test("the rows of a table that the release has dropped are conflicts", async () => {
+  const first = await start();
+  const cursor = await first.write([0, {}]);
+  await first.node.close();
+  const next = defineMachine({ state: {}, commands: {}, feed, dropped: ["items"] });
+  const { node } = await start("data", { machines: { shop: next } });
+  await expect(node.revert("shop", cursor)).rejects.toThrow("items 0 (undeclared)");
 });

@@ -91,6 +91,6 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
         replace: 'return "restored";',
       },
     ],
-    tests: ["test/unit/app/values/revert.property.test.ts"],
+    tests: ["test/sim/app/revert.property.test.ts"],
   },
 ];

@@ -18,6 +18,7 @@ import {
 import type { Definition } from "../../machine/definition.ts";
 import { BUILT_IN_BYTES_MAX } from "../../machine/entries.ts";
 import { type Cursor, formatCursor, parseCursor } from "../../machine/feed.ts";
+import { NotReady } from "../../machine/indexes.ts";
 import { measureGrowth } from "../../machine/quota.ts";
 import { cloneTables } from "../../machine/rows.ts";
 import { Scope } from "../../machine/scope.ts";
@@ -137,16 +138,17 @@ export class Reverts {
   async #readArchive({ hosted: { machine }, cursor, archive: root, limits, pace }: Request) {
     const { members, reads, timers, archiveDisk: disk } = this.#parts;
     const open = () => {
+      // A node that has just started may not have heard from every member yet, so this waits.
+      const lacking = members.withoutBuiltIns(machine.state);
+      if (lacking.length > 0) {
+        const detail = `node ${lacking.join(", ")} must first be started with a release of tsoracle that can revert`;
+        throw new NotReady(detail);
+      }
       const { rows, seed } = machine.openStoredFeed();
       const { clusterId } = members.log.status();
       return { name: machine.name, clusterId, seed, feed: rows.clone() };
     };
     const present = await reads.startLoop(open, limits);
-    const lacking = members.withoutBuiltIns(machine.state);
-    if (lacking.length > 0) {
-      const detail = `node ${lacking.join(", ")} must first be started with a release of tsoracle that can revert`;
-      throw new OracleError("TSO_NOT_ACTIVE", detail);
-    }
     const source = { disk, root, timers, pace };
     const read = async () => {
       const located = await findChange(source, present, cursor);

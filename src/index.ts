@@ -322,6 +322,7 @@ export type { CloseOptions, ListenOptions, TlsOptions } from "./server/server.ts
 export { OracleServer } from "./server/server.ts";
 export type { Hint } from "./server/shared/answer.ts";
 export type {
+  LogConsumerStatus,
   LogMachineStatus,
   LogMemberStatus,
   LogPeerStatus,

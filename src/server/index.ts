@@ -50,6 +50,7 @@ export type { ClaimReadings, RequestCounts, ServerReadings } from "./rpc/reading
 export { type CloseOptions, type ListenOptions, OracleServer, type TlsOptions } from "./server.ts";
 export type { Hint } from "./shared/answer.ts";
 export type {
+  LogConsumerStatus,
   LogMachineStatus,
   LogMemberStatus,
   LogPeerStatus,

@@ -38,6 +38,7 @@ export type {
   Machine,
   Machines,
   NodeOptions,
+  ReadonlyState,
   StateDeclaration,
 } from "../app/index.ts";
 export type { Epoch } from "../base/epoch.ts";

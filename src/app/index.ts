@@ -73,6 +73,7 @@ export type { NodeStatus } from "../paxos/node/status.ts";
 export type { PeerTls } from "../paxos/transport/peer-certificate.ts";
 export type { AccessFile, AccessRules, AccessUser } from "../server/access/rules.ts";
 export type { ListenOptions, OracleServer } from "../server/server.ts";
+export type { LogConsumerStatus } from "../server/shared/log-status.ts";
 export type { OracleServerOptions } from "../server/shared/options.ts";
 export type { ArchiveStatus, NodeArchiveOptions } from "./archive/keeper.ts";
 export type { ArchiveOptions } from "./archive/writer.ts";

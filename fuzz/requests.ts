@@ -176,11 +176,12 @@ function hasValidLengths(bytes: Buffer, nested: number): boolean {
 }
 
 /**
- * Allows unsigned 32-bit and 64-bit numbers, strings and bytes that occur in the input, and arrays
- * and objects of these.
+ * Allows booleans, unsigned 32-bit and 64-bit numbers, strings and bytes that occur in the input,
+ * and arrays and objects of these.
  */
 function checkValue(path: string, value: unknown, input: Buffer): void {
   if (value === undefined) return; // an optional field
+  if (typeof value === "boolean") return;
   if (path.endsWith(".extensionNumber")) check(path, value === Number(value) >> 0);
   else if (typeof value === "number")
     check(path, Number.isInteger(value) && value >= 0 && value <= 0xffff_ffff);

@@ -142,8 +142,9 @@ function checkChart(): void {
   const folder = canValidate ? schemas() : undefined;
   if (folder === undefined)
     missing("schemas of Kubernetes", "kubeconform or its schemas are missing");
-  for (const file of readdirSync(join(root, VALUES))) {
-    const values = ["-f", join(VALUES, file)];
+  const files = readdirSync(join(root, VALUES)).map((name) => join(VALUES, name));
+  for (const file of [...files, "examples/invoicing/values.yaml"]) {
+    const values = ["-f", file];
     report(`helm lint, ${file}`, run("helm", ["lint", "--strict", "--quiet", CHART, ...values]));
     const rendered = run("helm", ["template", "tsoracle", CHART, "-n", "prod", ...values]);
     if (!rendered.ok || folder === undefined) report(`helm template, ${file}`, rendered);

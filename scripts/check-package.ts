@@ -42,7 +42,8 @@ const NEEDED: readonly RegExp[] = [
   /^proto\/.+\.proto$/,
   /^docs\/(?!site\/).+\.(md|png|svg)$/, // error messages refer to pages of the manual
   /^examples\/.+\.(ts|md)$/,
-  /^deploy\/(README\.md$|(grafana|helm\/tsoracle|prometheus|systemd)\/)/,
+  /^examples\/invoicing\/(Dockerfile(\.dockerignore)?|values\.yaml)$/,
+  /^deploy\/(README\.md$|docker\/entrypoint\.sh$|(grafana|helm\/tsoracle|prometheus|systemd)\/)/,
 ];
 
 const folder = mkdtempSync(join(tmpdir(), "tsoracle-package-"));

@@ -140,7 +140,15 @@ if [ "${1:-}" = health-check ]; then
     request.on("error", (error) => end(false, error.message));' -- "$metrics" "$listen"
 fi
 
+app=
+if is_set app; then
+  require_value
+  app="$setting"
+fi
 driver="${DRIVER:-}"
+case "${app:+with-app-}$driver" in
+with-app-file | with-app-postgres) fail "$app needs DRIVER paxos for a cluster, or no DRIVER for a single node, but DRIVER is $driver" ;;
+esac
 if [ -z "$driver" ]; then
   # Several single servers behind one service would each grant the same numbers.
   [ -z "${REPLICAS:-}${STATEFULSET_NAME:-}" ] || fail "DRIVER is missing: set it to paxos for a cluster, or to file for a single server"
@@ -157,6 +165,14 @@ openraft)
   ;;
 *) fail "DRIVER is \"$driver\", but must be file, postgres, paxos or openraft" ;;
 esac
+
+# Buffers and short-lived objects are outside this heap. A size in NODE_OPTIONS comes later, and wins.
+if [ -n "${MEMORY_LIMIT_MIB:-}" ]; then
+  case "$MEMORY_LIMIT_MIB" in 0* | *[!0-9]*) fail "MEMORY_LIMIT_MIB is \"$MEMORY_LIMIT_MIB\", but must be a number of MiB, such as 1024" ;; esac
+  [ "$MEMORY_LIMIT_MIB" -ge 512 ] || fail "the memory limit (MEMORY_LIMIT_MIB) is $MEMORY_LIMIT_MIB MiB, but must be at least 512 MiB"
+  outside=$((MEMORY_LIMIT_MIB < 1024 ? 256 : MEMORY_LIMIT_MIB / 4))
+  export NODE_OPTIONS="--max-old-space-size=$((MEMORY_LIMIT_MIB - outside))${NODE_OPTIONS:+ $NODE_OPTIONS}"
+fi
 
 choose window-ahead "${WINDOW_AHEAD:-}"
 choose failover-advance "${FAILOVER_ADVANCE:-}"
@@ -216,10 +232,10 @@ for name in $(awk 'BEGIN { for (name in ENVIRON) if (name ~ /^TSORACLE_[A-Z0-9_]
   POSTGRES_*) [ "$driver" = postgres ] || note "$name has no effect on a server with DRIVER $driver" ;;
   ETCD_*) note "$name has no effect on a server with DRIVER $driver" ;;
   *TLS* | *SSL*) fail "$name is not a known variable, so it would not be enforced (docs/operations/docker.md)" ;;
-  NODE_ID | PEERS | TSO_PEERS | JOIN | MOVE_FROM | STORAGE | PEER_* | ADMIN_LISTEN | TICK_INTERVAL | ELECTION_TIMEOUT | ALLOW_INSECURE_PEER)
-    [ "$driver" = paxos ] || note "$name has no effect on a server with DRIVER $driver"
+  NODE_ID | PEERS | TSO_PEERS | JOIN | MOVE_FROM | STORAGE | PEER_* | ADMIN_LISTEN | TICK_INTERVAL | ELECTION_TIMEOUT | ALLOW_INSECURE_PEER | ARCHIVE_*)
+    [ "$driver" = paxos ] || [ -n "$app" ] || note "$name has no effect on a server with DRIVER $driver"
     ;;
-  ADVERTISE) [ "$driver" != file ] || note "$name has no effect on a server with DRIVER $driver" ;;
+  ADVERTISE) [ "$driver" != file ] || [ -n "$app" ] || note "$name has no effect on a server with DRIVER $driver" ;;
   REQUIRE_DATA) [ "$driver" != paxos ] || note "$name has no effect on a server with DRIVER $driver" ;;
   esac
 done
@@ -280,6 +296,10 @@ fi
 
 if [ "$driver" = file ]; then
   [ -z "${ADMIN_PORT:-}" ] || note "ADMIN_PORT has no effect: a single server has no admin port"
+  if [ -n "$app" ]; then
+    find_in "$in_arguments" state-dir || add --data-dir "$data"
+    serve paxos "$@"
+  fi
   find_in "$in_arguments" data-dir || add --state-dir "$data"
   serve file "$@"
 fi

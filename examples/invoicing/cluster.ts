@@ -7,9 +7,11 @@ import { tmpdir } from "node:os";
 import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { setTimeout } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
 import { freePorts } from "../free-ports.ts";
 import type { Invoice } from "./service.ts";
 
+const COMMAND = new URL("bin/tsoracle.js", import.meta.resolve("tsoracle/package.json"));
 const WAIT_MS = 60_000;
 
 /** Repeats `attempt` until it returns a value. */
@@ -32,7 +34,7 @@ async function call(method: string, url: string, body?: object) {
 /** The processes end, and their files are removed, when this process exits. */
 export async function startCluster(reportsUrl = "") {
   const root = mkdtempSync(`${tmpdir()}/tsoracle-example-`);
-  const ports = await freePorts(6);
+  const ports = await freePorts(9);
   const ids = [1, 2, 3];
   const children = new Map<number, ChildProcess>();
   process.on("SIGINT", () => process.exit(130));
@@ -45,18 +47,24 @@ export async function startCluster(reportsUrl = "") {
   function start(id: number): void {
     const env = {
       ...process.env,
-      NODE_ID: `${id}`,
-      PEERS: ids.map((peer) => `${peer}=127.0.0.1:${ports[peer + 2]}`).join(","),
-      DIRECTORY: `${root}/${id}`,
+      TSORACLE_APP: fileURLToPath(new URL("main.ts", import.meta.url)),
+      TSORACLE_NODE_ID: `${id}`,
+      TSORACLE_PEERS: ids.map((each) => `${each}=127.0.0.1:${ports[each + 2]}`).join(","),
+      TSORACLE_TSO_PEERS: ids.map((each) => `${each}=127.0.0.1:${ports[each + 5]}`).join(","),
+      TSORACLE_DATA_DIR: `${root}/${id}`,
+      TSORACLE_ARCHIVE_DIR: `${root}/${id}-archive`,
+      TSORACLE_NO_METRICS: "true",
+      TSORACLE_LOG: "warn",
+      HOST: "127.0.0.1",
       PORT: `${ports[id - 1]}`,
       REPORTS_URL: reportsUrl,
     };
-    const child = fork(new URL("main.ts", import.meta.url), { env, silent: true });
+    const child = fork(COMMAND, ["serve", "paxos"], { env, silent: true });
     child.stdout?.resume(); // A full pipe would block the node.
     // Warnings about unreachable peers are expected while nodes start and are killed.
     if (child.stderr)
       createInterface(child.stderr).on("line", (line) => {
-        if (!line.endsWith("(peer-problem)")) console.error(line);
+        if (!line.includes('"peer-problem"')) console.error(line);
       });
     child.on("close", (code) => code !== null && process.exit(1)); // It was not killed, but failed.
     children.set(id, child);

@@ -1,43 +1,41 @@
-/** Runs one node of the service. `examples/README.md` lists the environment variables. */
-import { resolve } from "node:path";
+/** One node of the service, for `tsoracle serve paxos --app`. See `examples/README.md`. */
+import { once } from "node:events";
 import { serve } from "@hono/node-server";
-import { startNode } from "tsoracle/app";
+import { defineApplication } from "tsoracle/app";
 import { createApi, ledger } from "./service.ts";
 
-const { NODE_ID, PEERS, DIRECTORY = "./invoicing-data", PORT = "3000", REPORTS_URL } = process.env;
-const { ARCHIVE = `${resolve(DIRECTORY)}-archive` } = process.env;
+const { HOST = "127.0.0.1", PORT = "3000", REPORTS_URL } = process.env;
 
 process.once("disconnect", () => process.exit()); // The demonstration that forked it has ended.
-const node = await startNode({
-  directory: DIRECTORY,
+
+// biome-ignore lint/style/noDefaultExport: the command runs the default export
+export default defineApplication({
   machines: { ledger },
-  archive: { directory: ARCHIVE, keepDays: 7 },
-  id: NODE_ID === undefined ? undefined : Number(NODE_ID),
-  peers: PEERS,
-  init: process.argv.includes("--init"),
-});
-const server = serve({ fetch: createApi(node).fetch, hostname: "127.0.0.1", port: Number(PORT) });
+  async start(node) {
+    const server = serve({ fetch: createApi(node).fetch, hostname: HOST, port: Number(PORT) });
+    await once(server, "listening");
 
-// One node at a time runs it. A change can arrive twice, so give a mail service the write's key.
-node.consume(
-  "ledger",
-  "receipts",
-  ({ command, writes }) => {
-    for (const write of command === "pay" ? writes : []) {
-      if (write.type === "set")
-        console.log(`receipt for ${write.key.join("/")} to ${write.row.customer}`);
+    // One node at a time runs it. A change can arrive twice, so give a mail service the write's key.
+    node.consume(
+      "ledger",
+      "receipts",
+      ({ command, writes }) => {
+        for (const write of command === "pay" ? writes : []) {
+          if (write.type === "set")
+            console.log(`receipt for ${write.key.join("/")} to ${write.row.customer}`);
+        }
+      },
+      { from: "now" },
+    );
+
+    const stopping = new AbortController();
+    if (REPORTS_URL) {
+      const { copyToPostgres } = await import("./reports.ts");
+      void copyToPostgres(node, REPORTS_URL, stopping.signal);
     }
+    return async () => {
+      stopping.abort();
+      await once(server.close(), "close");
+    };
   },
-  { from: "now" },
-);
-
-const stopping = new AbortController();
-process.once("SIGTERM", () => {
-  stopping.abort();
-  server.close(() => void node.close());
 });
-if (REPORTS_URL) {
-  const { copyToPostgres } = await import("./reports.ts");
-  void copyToPostgres(node, REPORTS_URL, stopping.signal);
-}
-await node.done; // It rejects if the node fails, which ends the process.

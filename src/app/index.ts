@@ -92,6 +92,11 @@ export type {
   ConsumerHandler,
 } from "./consumers/options.ts";
 export type { ConsumerStatus } from "./consumers/status.ts";
+export {
+  type ApplicationDefinition,
+  type ApplicationOptions,
+  defineApplication,
+} from "./host/definition.ts";
 export type { MachineStatus } from "./hosted-machine.ts";
 export type { MemoryStatus } from "./memory.ts";
 export {

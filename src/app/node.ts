@@ -30,6 +30,7 @@ import {
   toChange,
 } from "./changes.ts";
 import type { ConsumeOptions, Consumer, ConsumerHandler } from "./consumers/options.ts";
+import { checkMayStart } from "./host/loading.ts";
 import type { HostedMachine, MachineStatus } from "./hosted-machine.ts";
 import { SchemaPromised } from "./inputs.ts";
 import { DefinedMachine } from "./machine.ts";
@@ -97,6 +98,7 @@ const CLOSING_MS = 5_000;
 const CLOSING_READS_MS = 1_000;
 /** Counted from the call of `close()`. The later waits add up to 11 s, so it takes 25 s at most. */
 const CLOSING_SNAPSHOT_UNTIL_MS = 14_000;
+export const CLOSE_MS_MAX = 25_000;
 const FEED_WAIT_MS = 5_000;
 const POLL_MS = 10;
 
@@ -171,6 +173,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   static async #open<M extends Machines>(given: NodeOptions<M>, world: World): Promise<AppNode<M>> {
+    checkMayStart();
     const options = resolveOptions(given);
     const failed = withResolvers<unknown>();
     const node = new AppNode<M>(options, world, await openParts(options, world, failed.resolve));

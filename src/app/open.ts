@@ -41,13 +41,15 @@ import { releaseCodec } from "./messages.ts";
 import { checkPeerPort, type Machines, type ResolvedOptions } from "./options.ts";
 import { createRevertHandler } from "./revert/remote.ts";
 
-/** What the test cluster replaces with simulations. */
+/** What the test cluster replaces with simulations, and what the command provides itself. */
 export interface World {
   readonly timers: Timers;
   readonly random?: Prng;
   readonly storage?: Pick<WalOptions, "disk" | "segmentBytes">;
   readonly archiveDisk?: ReplacingDisk;
   readonly transport?: OpenTransport;
+  /** Replaces the options of the peer port. `address` is this node's address in the cluster. */
+  readonly createTransport?: (address: string) => Promise<OpenTransport>;
   readonly partBytes?: number | undefined;
   readonly diskRoom?: PaxosNodeOptions["diskRoom"];
 }
@@ -210,7 +212,7 @@ async function openLog(
     options.core?.cacheBytes ?? Math.min(resolveCore(options).cacheBytes, findCacheLimit());
   const core = { ...options.core, cacheBytes };
   const isAlone = address === undefined;
-  if (!isAlone && world.transport === undefined)
+  if (!isAlone && world.transport === undefined && world.createTransport === undefined)
     checkPeerPort(options.peerListen ?? address, options);
   const node = isAlone ? ALONE.id : options.id;
   const storage = await openStorage(options, world, { node, join: join !== undefined });
@@ -218,7 +220,7 @@ async function openLog(
   let transport: OpenTransport;
   try {
     checkStorage(storage, options);
-    transport = world.transport ?? createTransport(storage, options);
+    transport = world.transport ?? (await createTransport(storage, options, world));
   } catch (error) {
     await storage.close();
     throw error;
@@ -256,11 +258,17 @@ function checkStorage(storage: LogStorage, { directory, address, init }: Resolve
     );
 }
 
-function createTransport(storage: LogStorage, options: ResolvedOptions): OpenTransport {
+async function createTransport(
+  storage: LogStorage,
+  options: ResolvedOptions,
+  world: World,
+): Promise<OpenTransport> {
   if (options.address === undefined) return new MemoryNetwork().transport(ALONE.address);
   const members = membersOn(storage) ?? [];
   const stored = members.length > 1 ? members.find(({ id }) => id === storage.node) : undefined;
-  const listen = options.peerListen ?? stored?.address ?? options.address;
+  const address = stored?.address ?? options.address;
+  if (world.createTransport !== undefined) return world.createTransport(address);
+  const listen = options.peerListen ?? address;
   checkPeerPort(listen, options);
   if (options.access !== undefined && options.peerTls === undefined)
     warnOfUnprotectedPeers(options.logger, "set peerTls");

@@ -11,6 +11,8 @@ export interface NodeState {
   readonly fault: string | undefined;
   /** Whether the node has been asked to shut down. */
   readonly isStopping: boolean;
+  /** Whether an application is still starting its own servers. */
+  readonly isStarting?: boolean;
 }
 
 export interface Health {
@@ -32,7 +34,7 @@ export function liveness({ fault }: Pick<NodeState, "fault">): Health {
 
 /** Reports whether clients can use this node. With `mustLead`, it must be the serving leader. */
 export function readiness(
-  { readings, fault, isStopping }: NodeState,
+  { readings, fault, isStopping, isStarting }: NodeState,
   { mustLead }: { readonly mustLead: boolean },
 ): Health {
   if (fault !== undefined) return liveness({ fault });
@@ -40,6 +42,7 @@ export function readiness(
   if (readings === undefined) return { isHealthy: false, text: "this node is opening its data" };
   const { isReady, reason } = readinessOf(readings);
   if (!isReady) return { isHealthy: false, text: [reason, ...causes(readings)].join("; ") };
+  if (isStarting) return { isHealthy: false, text: "the application's start has not finished" };
   return { isHealthy: readings.serving || !mustLead, text: reason };
 }
 

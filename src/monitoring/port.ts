@@ -73,6 +73,7 @@ export class MonitoringPort {
   #server: OracleServer | undefined;
   #statusWatch: StatusWatch | undefined;
   #fault: string | undefined;
+  #isStarting = false;
   #isStopping = false;
   #unregister: () => void = () => undefined;
   readonly #metrics = new SharedAnswer(() => this.#readMetrics());
@@ -105,6 +106,11 @@ export class MonitoringPort {
     this.#statusWatch = new StatusWatch({ server, logLinesDropped });
     if (registry === undefined)
       this.#unregister = registerMetrics({ server, registry: this.#ownRegistry, logLinesDropped });
+  }
+
+  /** Keeps the node from being ready while an application starts its own servers. @internal */
+  setStarting(isStarting: boolean): void {
+    this.#isStarting = isStarting;
   }
 
   /** Marks the node as shutting down, so that load balancers stop sending it traffic. */
@@ -145,6 +151,7 @@ export class MonitoringPort {
     return {
       readings: this.#server?.readings(),
       fault: this.#fault,
+      isStarting: this.#isStarting,
       isStopping: this.#isStopping,
     };
   }

@@ -22,6 +22,7 @@ const core = resolveCoreOptions();
 const IMPLIED_DEFAULTS: Readonly<Record<string, number | string>> = {
   "--election-timeout": formatDuration(core.electionTicks * core.tickMs),
   "--tick-interval": formatDuration(core.tickMs),
+  "--archive-keep-days": 7,
   "--max-seq-keys": DEFAULT_LIMITS.maxKeys,
   "--max-seq-count": DEFAULT_LIMITS.maxCount,
   "--max-seq-batch-keys": DEFAULT_LIMITS.maxBatchKeys,

@@ -30,6 +30,20 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: [] # +
 
+# + Runs an application instead of the server. It needs `image` and resources.limits.memory.
+application:
+  # The absolute path, in the image, of the module that exports defineApplication(...).
+  module: ""
+  # The application's own ports by name, such as { web: 3000 }. The Service exposes them, to the
+  # sources in networkPolicy.clientsFrom.
+  ports: {}
+  # A second volume for each pod. An upgrade cannot add, remove or resize it.
+  archive:
+    enabled: true
+    size: 8Gi
+    storageClassName: ""
+    keepDays: 7
+
 # + `0.0.0.0` listens on IPv4. `::` listens on IPv6 and IPv4, which an IPv6-only cluster needs.
 listenAddress: 0.0.0.0
 
@@ -85,6 +99,7 @@ persistence:
   storageClassName: ""
 
 # Must be at least 11 s longer than server.shutdownGrace, or a node can be killed during shutdown.
+# The pods of an application get 20 s more.
 terminationGracePeriodSeconds: 30
 
 resources:

@@ -1,10 +1,16 @@
-/** The `--machines` option, with which an offline command replays an application's log. */
+/**
+ * Loads a user's module: that of `--app`, or that of `--machines`, with which an offline command
+ * replays an application's log.
+ */
+import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { Command } from "commander";
+import type { ApplicationOptions } from "../../app/host/definition.ts";
 import { messageOf } from "../../base/errors.ts";
-import { usageError } from "../../base/exit-codes.ts";
+import { ExitError, usageError } from "../../base/exit-codes.ts";
 import type { ReplayMachines } from "../../recovery/state/stopped-node.ts";
+import { exitCodeOf } from "../io/exit-codes.ts";
 
 export interface MachinesFlags {
   readonly machines?: string;
@@ -22,7 +28,7 @@ export async function loadMachines({
   machines: path,
 }: MachinesFlags): Promise<ReplayMachines | undefined> {
   if (path === undefined) return undefined;
-  const { machines } = await import(pathToFileURL(resolve(path)).href).catch((error: unknown) => {
+  const { machines } = await importFile(path).catch((error: unknown) => {
     throw usageError(`cannot load --machines ${path}: ${messageOf(error)}`);
   });
   if (typeof machines !== "object" || machines === null || "oracle" in machines)
@@ -38,4 +44,27 @@ export async function loadMachines({
       );
   const { guardReplay } = await import("../../app/host/heap-guard.ts");
   return guardReplay(instances);
+}
+
+/** @throws ExitError if the module cannot be loaded, or does not define an application. */
+export async function loadApplication(path: string): Promise<ApplicationOptions> {
+  if (path === "" || !existsSync(path))
+    throw usageError(`--app is "${path}", but must be the path of a module (from ${resolve()})`);
+  const { ApplicationDefinition } = await import("../../app/host/definition.ts");
+  const { loadWithoutStarting } = await import("../../app/host/loading.ts");
+  const module = await loadWithoutStarting(() => importFile(path)).catch((error: unknown) => {
+    throw new ExitError(exitCodeOf(error), `cannot load --app ${path}: ${messageOf(error)}`);
+  });
+  // TypeScript's CommonJS output has the default export as a property of the module's value.
+  const definition = module.default?.default ?? module.default;
+  if (definition instanceof ApplicationDefinition) return definition.options;
+  throw usageError(
+    definition?.options?.machines === undefined
+      ? `--app ${path} must end with: export default defineApplication({ machines, start })`
+      : `--app ${path} uses another copy of tsoracle than this command: run the application's own node_modules/.bin/tsoracle, and do not bundle the package`,
+  );
+}
+
+function importFile(path: string) {
+  return import(pathToFileURL(resolve(path)).href);
 }

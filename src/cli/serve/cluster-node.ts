@@ -5,27 +5,23 @@ import type { NodeId } from "../../base/ids.ts";
 import type { Logger } from "../../base/logger.ts";
 import { channel } from "../../channels/channel.ts";
 import { isErrno } from "../../disk/disk.ts";
-import { nodeDisk } from "../../disk/node-disk.ts";
 import { envelope } from "../../envelope/envelope.ts";
 import { logDriver } from "../../oracle/drivers/log.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
-import { warnOfUnprotectedPeers } from "../../paxos/joining/peer-access.ts";
 import { handOver } from "../../paxos/node/hand-over.ts";
 import { membersOn } from "../../paxos/node/member-addresses.ts";
 import { PaxosNode } from "../../paxos/node/node.ts";
-import { isLogDirectory } from "../../paxos/storage/directory.ts";
 import { openEngine } from "../../paxos/storage/engines.ts";
 import type { LogStorage } from "../../paxos/storage/log-storage.ts";
-import { grpcTransport } from "../../paxos/transport/grpc.ts";
 import type { AccessRules } from "../../server/access/rules.ts";
 import type { LogStatus } from "../../server/shared/log-status.ts";
 import { exitCodeOf } from "../io/exit-codes.ts";
 import { formatStorageFlag } from "../options/engines.ts";
-import { addressOf, checkPeerListen, hostOf } from "../options/node-addresses.ts";
-import { type PeerTlsFiles, readPeerTls, reloadPeerTlsOnChange } from "../options/peer-tls.ts";
+import { addressOf } from "../options/node-addresses.ts";
 import { withAdminPort } from "./admin-port.ts";
 import { listedEndpoint, type Membership, resolveMembership } from "./membership.ts";
 import type { ServePaxosFlags } from "./options.ts";
+import { checkPeerPort, createPeerPort, type PeerPort } from "./peer-port.ts";
 import { type Backend, runServer } from "./run-server.ts";
 
 /** Returns after SIGINT or SIGTERM, once everything is closed. */
@@ -43,21 +39,11 @@ async function openNode(
 ): Promise<Backend> {
   const { peers, endpoints, endpoint, join, dataDir } = membership;
   const machine = new OracleMachine();
-  const { storage, peerListen, tls } = await openStorage(flags, membership, logger);
-  if (access() !== undefined && (tls === undefined || flags.peerTlsOptional === true))
-    warnOfUnprotectedPeers(
-      logger,
-      "use --peer-tls-cert, --peer-tls-key and --peer-tls-ca, without --peer-tls-optional",
-    );
-  const transport = grpcTransport({
-    listen: peerListen,
-    tls: tls?.tls,
-    tlsOptional: flags.peerTlsOptional,
-    implementation: flags.peerTransport,
-  });
+  const hasAccess = access() !== undefined;
+  const { storage, peerPort } = await openStorage(flags, membership, { logger, hasAccess });
   const node = await PaxosNode.start({
     storage,
-    transport,
+    transport: peerPort.transport,
     machine: envelope({ oracle: machine }),
     peers: peers.length === 0 ? undefined : peers,
     join,
@@ -75,7 +61,7 @@ async function openNode(
       `${messageOf(error)}. This is the node's peer address in the cluster. If the nodes have new addresses, stop all of them and run \`tsoracle set-addresses\` on each; if this machine only needs to listen on a different address, add --peer-listen`,
     );
   });
-  const stopReloading = tls && reloadPeerTlsOnChange(tls, transport, logger);
+  const stopReloading = peerPort.reloadOnChange();
   const endpointOf = (peer: NodeId): string | undefined =>
     node.endpointOf(peer) ?? endpoints.get(peer);
   const driver = logDriver({
@@ -109,11 +95,10 @@ async function openNode(
 async function openStorage(
   flags: ServePaxosFlags,
   membership: Membership,
-  logger: Logger,
-): Promise<{ readonly storage: LogStorage } & PeerPort> {
-  const { node, address, join, dataDir } = membership;
-  // Validate the flags first, so that invalid flags do not create a directory.
-  if (!(await isLogDirectory(nodeDisk, dataDir))) await resolvePeerPort(flags, address);
+  { logger, hasAccess }: { readonly logger: Logger; readonly hasAccess: boolean },
+): Promise<{ readonly storage: LogStorage; readonly peerPort: PeerPort }> {
+  const { node, join, dataDir } = membership;
+  await checkPeerPort(flags, membership);
   if (flags.moveFrom !== undefined) {
     const { moveFrom } = await import("../../recovery/move-from.ts");
     await moveFrom({ from: flags.moveFrom, membership, engine: flags.storage, logger });
@@ -126,7 +111,8 @@ async function openStorage(
     logger.warn({ event: "storage-opened", directory: dataDir }, repair);
   try {
     const known = addressOf(membersOn(storage) ?? [], storage.node);
-    return { storage, ...(await resolvePeerPort(flags, known === "" ? address : known)) };
+    const address = known === "" ? membership.address : known;
+    return { storage, peerPort: await createPeerPort(flags, address, { logger, hasAccess }) };
   } catch (error) {
     await storage.close();
     throw error;
@@ -136,16 +122,4 @@ async function openStorage(
 /** Whether listening failed because the address does not belong to this machine. */
 function hasMoved(error: unknown): boolean {
   return error instanceof OracleError && isErrno(error.cause, "EADDRNOTAVAIL");
-}
-
-interface PeerPort {
-  readonly peerListen: string;
-  readonly tls: PeerTlsFiles | undefined;
-}
-
-/** @throws ExitError if peers would reject the certificate, or the port would be unprotected. */
-async function resolvePeerPort(flags: ServePaxosFlags, address: string): Promise<PeerPort> {
-  const { peerListen = address } = flags;
-  checkPeerListen(peerListen, flags);
-  return { peerListen, tls: await readPeerTls(flags, hostOf(address)) };
 }

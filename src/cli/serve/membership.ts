@@ -38,7 +38,7 @@ export function resolveMembership(flags: ServePaxosFlags): Membership {
     address,
     endpoint: requireReachable("--advertise", flags.advertise ?? addresses.endpoint),
     join: through && { through, address },
-    dataDir: required("--data-dir <dir>", flags.dataDir),
+    dataDir: requireFlag("--data-dir <dir>", flags.dataDir),
   };
 }
 
@@ -46,11 +46,11 @@ type Addresses = Omit<Membership, "join" | "dataDir">;
 
 function resolveFounder(flags: ServePaxosFlags): Addresses {
   const form = "1=HOST:PORT,2=HOST:PORT,3=HOST:PORT";
-  const node = required("--node-id <n>", flags.nodeId) as NodeId;
-  const peers = readNodeList("--peers", required(`--peers ${form}`, flags.peers), node);
+  const node = requireFlag("--node-id <n>", flags.nodeId) as NodeId;
+  const peers = readNodeList("--peers", requireFlag(`--peers ${form}`, flags.peers), node);
   const clients = readNodeList(
     "--tso-peers",
-    required(`--tso-peers ${form}`, flags.tsoPeers),
+    requireFlag(`--tso-peers ${form}`, flags.tsoPeers),
     node,
   );
   const ids = (list: readonly ListedNode[]): string => list.map(({ id }) => id).join(", ");
@@ -83,12 +83,12 @@ export function listedEndpoint(
 
 /** A joining node has no lists. It sends its own addresses to the other nodes. */
 function resolveJoiner(flags: ServePaxosFlags): Addresses {
-  const listen = required("--listen HOST:PORT", flags.listen);
+  const listen = requireFlag("--listen HOST:PORT", flags.listen);
   return {
     node: undefined,
     peers: [],
     endpoints: new Map(),
-    address: required("--peer-listen HOST:PORT", flags.peerListen),
+    address: requireFlag("--peer-listen HOST:PORT", flags.peerListen),
     endpoint: listen,
     listen,
   };
@@ -122,7 +122,7 @@ function requireReachable(flag: string, address: string): string {
 }
 
 /** Replaces commander's check of mandatory options, which runs before the config file is read. */
-function required<T>(flag: string, value: T | undefined): T {
+export function requireFlag<T>(flag: string, value: T | undefined): T {
   if (value === undefined) throw usageError(`${flag} is required by \`serve paxos\``);
   return value;
 }

@@ -57,8 +57,12 @@ export interface ServePaxosFlags extends Omit<ServeFlags, "listen">, PeerTlsFlag
   readonly electionTimeout?: number;
   readonly tickInterval?: number;
   readonly allowInsecurePeer?: boolean;
+  readonly app?: string;
+  readonly archiveDir?: string;
+  readonly archiveKeepDays?: number;
 }
 
+export const LISTEN_DEFAULT = "127.0.0.1:50551";
 export const METRICS_LISTEN_DEFAULT = "127.0.0.1:9551";
 
 /** Adds the shared options. Each command passes its own `--listen`, because the defaults differ. */

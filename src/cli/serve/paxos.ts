@@ -83,6 +83,24 @@ export function addServePaxos(serveCommand: Command): void {
     )
     .addOption(
       new Option("--init", "allow a --peers list with a single node to form a new cluster"),
+    )
+    .addOption(
+      option(
+        "--app <module>",
+        "run an application: a module whose default export comes from defineApplication. Without the options of a cluster, it runs as a single node",
+      ),
+    )
+    .addOption(
+      option(
+        "--archive-dir <dir>",
+        "directory for the application's archive (default: no archive)",
+      ),
+    )
+    .addOption(
+      option(
+        "--archive-keep-days <n>",
+        "how many days the archive reaches back (default: 7)",
+      ).argParser(parseWhole(1, 36_500)),
     );
   addPeerTlsOptions(
     command,
@@ -115,6 +133,17 @@ export function addServePaxos(serveCommand: Command): void {
         "--peer-tls-optional does not work with --peer-transport grpc-js: use --peer-transport builtin until all nodes have changed to or from TLS",
       );
     }
+    if (flags.archiveKeepDays !== undefined && flags.archiveDir === undefined)
+      throw usageError("--archive-keep-days requires --archive-dir");
+    if (flags.archiveDir === "")
+      throw usageError("--archive-dir is empty, but must be the path of a directory");
+    if (flags.app !== undefined) {
+      const { runApplication } = await import("./application.ts");
+      await runApplication(flags.app, flags);
+      return;
+    }
+    if (flags.archiveDir !== undefined)
+      throw usageError("--archive-dir requires --app: only an application has an archive");
     const { runNode } = await import("./cluster-node.ts");
     await runNode(flags);
   });

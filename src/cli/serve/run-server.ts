@@ -10,8 +10,9 @@ import type { Logger } from "../../base/logger.ts";
 import type { MonitoringPort } from "../../monitoring/port.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import type { AccessRules } from "../../server/access/rules.ts";
-import { OracleServer, type TlsOptions } from "../../server/server.ts";
+import { type ListenOptions, OracleServer, type TlsOptions } from "../../server/server.ts";
 import type { LogStatus } from "../../server/shared/log-status.ts";
+import type { OracleServerOptions } from "../../server/shared/options.ts";
 import { exitCodeOf } from "../io/exit-codes.ts";
 import { createLogger } from "../io/logger.ts";
 import { exitBy, exitWhenFinished, onReloadSignal, onStopSignals } from "../io/signals.ts";
@@ -45,13 +46,13 @@ interface DirectoryFlags {
   readonly requireData?: boolean;
 }
 
-interface Setup {
+/** What a process has prepared from its flags before it opens its data. */
+export interface Setup {
   readonly flags: ServeFlags;
   readonly tls: TlsOptions | undefined;
   readonly access: WatchedAccess | undefined;
   readonly monitoring: Monitoring | undefined;
   readonly logger: Logger;
-  readonly limit: ShutdownLimit;
 }
 
 /**
@@ -64,6 +65,25 @@ export async function runServer(
   openBackend: (logger: Logger, access: () => AccessRules | undefined) => Promise<Backend>,
 ): Promise<void> {
   tuneHeapGrowth();
+  await withSetup(flags, async (setup) => {
+    const { logger, access } = setup;
+    await checkAddressesBeforeCreating(flags);
+    const backend = await openBackend(logger, () => access?.rules());
+    const limit = createShutdownLimit(flags.shutdownGrace + BEYOND_GRACE_MS, logger);
+    try {
+      await serve(backend, setup, limit);
+    } finally {
+      limit.start();
+      await backend.close().finally(limit.clear);
+    }
+  });
+}
+
+/** Opens the log, the credentials and the monitoring port for the duration of `run`. */
+export async function withSetup(
+  flags: ServeFlags,
+  run: (setup: Setup) => Promise<void>,
+): Promise<void> {
   exitWhenFinished();
   const logger = createLogger(flags.log.level, flags.log.ignored);
   onReloadSignal(() => void reloadCertificates(logger));
@@ -74,15 +94,7 @@ export async function runServer(
   try {
     const disarm = await enableFailpoints(flags, logger);
     try {
-      await checkAddressesBeforeCreating(flags);
-      const backend = await openBackend(logger, () => access?.rules());
-      const limit = createShutdownLimit(flags.shutdownGrace + BEYOND_GRACE_MS, logger);
-      try {
-        await serve(backend, { flags, tls, access, monitoring, logger, limit });
-      } finally {
-        limit.start();
-        await backend.close().finally(limit.clear);
-      }
+      await run({ flags, tls, access, monitoring, logger });
     } finally {
       disarm();
     }
@@ -109,16 +121,28 @@ async function checkAddressesBeforeCreating(flags: ServeFlags & DirectoryFlags):
   }
 }
 
-async function serve(backend: Backend, setup: Setup): Promise<void> {
-  const { flags, tls, access, monitoring, logger } = setup;
+async function serve(backend: Backend, setup: Setup, limit: ShutdownLimit): Promise<void> {
   const server = await OracleServer.start({
+    ...toServerOptions(setup),
     driver: backend.driver,
     logStatus: backend.logStatus,
+    access: setup.access?.rules(),
+    logger: setup.logger,
+  });
+  const stopReloading = attachServer(server, setup);
+  await runUntilEnd(server, backend, setup, limit);
+  stopReloading?.();
+}
+
+export function toServerOptions({
+  flags,
+  tls,
+}: Setup): ListenOptions & Omit<OracleServerOptions, "driver"> {
+  return {
     listen: flags.listen,
     httpListen: flags.httpListen,
     reflection: flags.reflection,
     tls,
-    access: access?.rules(),
     allowTokensWithoutTls: flags.allowTokensWithoutTls,
     windowAheadMs: flags.windowAhead,
     failoverAdvanceMs: flags.failoverAdvance,
@@ -139,8 +163,17 @@ async function serve(backend: Backend, setup: Setup): Promise<void> {
       maxSessions: flags.sessionsMax,
     },
     heartbeatMs: flags.heartbeatInterval,
-    logger,
-  });
+  };
+}
+
+/**
+ * Gives `server` the monitoring port, and renewed access rules and certificates. Returns a function
+ * that stops the renewal of the certificates.
+ */
+export function attachServer(
+  server: OracleServer,
+  { flags, tls, access, monitoring, logger }: Setup,
+): (() => void) | undefined {
   access?.applyTo(server);
   monitoring?.watch(server);
   const { httpAddress } = server;
@@ -149,22 +182,26 @@ async function serve(backend: Backend, setup: Setup): Promise<void> {
       { event: "http", address: httpAddress },
       `HTTP API on ${tls === undefined ? "http" : "https"}://${httpAddress}/`,
     );
-  const stopReloading =
-    tls === undefined ? undefined : reloadTlsOnChange(flags, tls, server, logger);
-  await runUntilEnd(server, backend, setup);
-  stopReloading?.();
+  return tls === undefined ? undefined : reloadTlsOnChange(flags, tls, server, logger);
+}
+
+export function logShutdown(signal: NodeJS.Signals, { flags, logger }: Setup): void {
+  logger.info(
+    { event: "shutdown", signal, graceMs: flags.shutdownGrace },
+    "shutting down; a second signal forces an immediate exit",
+  );
 }
 
 async function runUntilEnd(
   server: OracleServer,
   { handOver }: Backend,
-  { flags: { shutdownGrace: graceMs }, monitoring, logger, limit }: Setup,
+  setup: Setup,
+  limit: ShutdownLimit,
 ): Promise<void> {
+  const { monitoring, logger } = setup;
+  const graceMs = setup.flags.shutdownGrace;
   const stop = (signal: NodeJS.Signals): void => {
-    logger.info(
-      { event: "shutdown", signal, graceMs },
-      "shutting down; a second signal forces an immediate exit",
-    );
+    logShutdown(signal, setup);
     limit.start();
     monitoring?.stopping();
     void (async () => {
@@ -202,7 +239,7 @@ interface ShutdownLimit {
 }
 
 /** Ends the process if a shutdown hangs. That is safe, because the storage tolerates a crash. */
-function createShutdownLimit(timeoutMs: number, logger: Logger): ShutdownLimit {
+export function createShutdownLimit(timeoutMs: number, logger: Logger): ShutdownLimit {
   let timer: NodeJS.Timeout | undefined;
   const exit = (): never => {
     logger.error(
@@ -219,7 +256,7 @@ function createShutdownLimit(timeoutMs: number, logger: Logger): ShutdownLimit {
   };
 }
 
-type Monitoring = Pick<MonitoringPort, "watch" | "stopping" | "close">;
+type Monitoring = Pick<MonitoringPort, "watch" | "setStarting" | "stopping" | "close">;
 
 /**
  * Returns `undefined` with --no-metrics, or if the default address is unavailable. A second server

@@ -3,7 +3,7 @@ import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
 import { CLOCK_JUMP_MS } from "../../recovery/times.ts";
 import { option } from "../options/config.ts";
 import { parseWhole } from "../options/values.ts";
-import { addServeOptions, readServeFlags, type ServeFlags } from "./options.ts";
+import { addServeOptions, LISTEN_DEFAULT, readServeFlags, type ServeFlags } from "./options.ts";
 import { addServePaxos } from "./paxos.ts";
 import { addServeEtcd, addServePostgres } from "./stores.ts";
 
@@ -34,7 +34,7 @@ export function addServe(program: Command): void {
     "--listen <host:port>",
     "address to listen on for clients; port 0 picks a free port",
   );
-  addServeOptions(file, listen.default("127.0.0.1:50551")).action(
+  addServeOptions(file, listen.default(LISTEN_DEFAULT)).action(
     async (_: unknown, command: Command) => {
       const flags = await readServeFlags<ServeFileFlags>(command);
       const { fileDriver } = await import("../../oracle/drivers/file.ts");

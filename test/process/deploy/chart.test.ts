@@ -15,6 +15,7 @@ test("the chart runs the image of this release", () => {
 
 describe.skipIf(isMissing("helm"))("the chart", () => {
   const tls = ["--set", "tls.enabled=true,tls.secretName=oracle-tls"];
+  const example = ["--values", "examples/invoicing/values.yaml"];
   const postgres = ["--values", "deploy/helm/values/postgres.yaml"];
 
   test("gives the nodes names before they are ready, and starts all at once", () => {
@@ -46,6 +47,32 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
     ["PostgreSQL without a URL", ["--set", "driver=postgres"], "needs postgres.secretName"],
     ["a URL that is not used", [...tls, "--set", "postgres.secretName=db"], "but driver is paxos"],
     ["a stale confirmation", [...tls, "--set", "replicas=5,shrinkTo=3"], "shrinkTo is 3"],
+    [
+      "an application on one server",
+      [...example, "--set", "driver=file"],
+      "needs the driver paxos",
+    ],
+    [
+      "an application without a memory limit",
+      [...example, "--set", "resources.limits=null"],
+      "needs resources.limits.memory",
+    ],
+    [
+      "ports without an application",
+      [...tls, "--set", "application.ports.web=80"],
+      "needs application.module",
+    ],
+    ["a relative module", [...example, "--set", "application.module=main.js"], "module"],
+    [
+      "a port of the chart's name",
+      [...example, "--set", "application.ports.http=80"],
+      "has the name http",
+    ],
+    [
+      "a port that is taken",
+      [...example, "--set", "application.ports.web=9551"],
+      "web is 9551, but so is ports.metrics",
+    ],
     ["an unknown driver", ["--set", "driver=etcd"], 'driver is "etcd"'],
     [
       "the Rust tsoracle image",
@@ -146,7 +173,13 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
 
   test("renders without the values that an older chart did not have", () => {
     const newer = ["access", "postgres", "shrinkTo", "listenAddress", "updateStrategy"];
-    const values = [...newer, "admissionPolicy", "server.electionTimeout", "ports.http"];
+    const values = [
+      ...newer,
+      "application",
+      "admissionPolicy",
+      "server.electionTimeout",
+      "ports.http",
+    ];
     const { text } = render(...tls, "--set", values.map((name) => `${name}=null`).join(","));
     expect(text).toBe(render(...tls).text);
     expect(text).toContain("kind: StatefulSet");
@@ -173,6 +206,34 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
       "- port: http",
     ])
       expect(text).toContain(part);
+  });
+
+  test("gives an application its ports, its memory limit, an archive and time to stop", () => {
+    const { text } = render(...example);
+    for (const part of [
+      /name: "web"\s+containerPort: 3000/,
+      /port: 3000\s+targetPort: "web"/,
+      /- port: tso\s+- port: "web"/,
+      /MEMORY_LIMIT_MIB\s+valueFrom:\s+resourceFieldRef:\s+resource: limits.memory\s+divisor: 1Mi/,
+      /name: archive\s+mountPath: \/archive\n/,
+      /name: archive\s+spec:[^-]+storage: 8Gi/,
+      /terminationGracePeriodSeconds: 50/,
+    ])
+      expect(text).toMatch(part);
+    expect(render(...example, "--set", "application.archive.enabled=false").text).not.toMatch(
+      /archive/i,
+    );
+  });
+
+  test("keeps an application and its volumes in an upgrade", async () => {
+    const installed = { pods: 3, isApplication: true };
+    expect((await renderUpgrade(installed, ...example)).text).toMatch(
+      /storage: 2Gi.*storage: 5Gi/s,
+    );
+    expect((await renderUpgrade(installed, ...tls)).error).toContain("set application.module");
+    expect((await renderUpgrade({ pods: 3 }, ...example)).error).toContain(
+      "application.archive.enabled to false",
+    );
   });
 
   test("brings the alert rules and the dashboard", () => {

@@ -10,7 +10,7 @@ import { promisify } from "node:util";
 import type { Command } from "commander";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { createProgram } from "../../../src/cli/main.ts";
-import { commandLine, ENTRYPOINT } from "../../support/processes/pods.ts";
+import { commandLine, ENTRYPOINT, readNodeOptions } from "../../support/processes/pods.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 
 type Variables = Readonly<Record<string, string>>;
@@ -269,4 +269,37 @@ test("the health check follows the addresses, wherever they are set", async () =
   expect(await check({ TSORACLE_LISTEN: closed }, "--no-metrics")).toBe(1);
   status = 503;
   expect(await check({ METRICS_LISTEN: open })).toBe(1);
+});
+
+describe("an application", () => {
+  const APP = { TSORACLE_APP: "/app/main.js" };
+
+  test("runs as a single node without DRIVER, and never initialises a volume by itself", () => {
+    const { args, stderr } = run({ ...APP, TSORACLE_ARCHIVE_DIR: "/archive" });
+    expect(args.join(" ")).toMatch(/^serve paxos .*--data-dir \S+data$/);
+    expect(args).not.toContain("--init");
+    expect(stderr).toBe("");
+  });
+
+  test.each([
+    ["512", "", "--max-old-space-size=256"],
+    ["4096", "--enable-source-maps", "--max-old-space-size=3072 --enable-source-maps"],
+  ])("gets a heap that fits %s MiB", (MEMORY_LIMIT_MIB, NODE_OPTIONS, expected) => {
+    run({ ...POD, ...APP, MEMORY_LIMIT_MIB, NODE_OPTIONS });
+    expect(readNodeOptions(directory)).toBe(expected);
+  });
+
+  test.each([
+    [{ DRIVER: "file" }, "TSORACLE_APP needs DRIVER paxos"],
+    [{ DRIVER: "postgres" }, "TSORACLE_APP needs DRIVER paxos"],
+    [{ REPLICAS: "3" }, "DRIVER is missing"],
+    [{ TSORACLE_APP: "" }, "TSORACLE_APP is empty"],
+    [{ MEMORY_LIMIT_MIB: "1Gi" }, 'MEMORY_LIMIT_MIB is "1Gi"'],
+    [{ MEMORY_LIMIT_MIB: "256" }, "at least 512 MiB"],
+  ])("is refused with %j", (variables, message) => {
+    expect(run({ ...APP, ...variables })).toMatchObject({
+      status: 2,
+      stderr: expect.stringContaining(message),
+    });
+  });
 });

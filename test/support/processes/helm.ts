@@ -38,6 +38,8 @@ interface Installed {
   /** `undefined` if the release was uninstalled, and only its volumes remain. */
   readonly pods: number | undefined;
   readonly driver?: "paxos" | "file" | "postgres";
+  /** Whether it runs an application, whose archives have 5Gi. */
+  readonly isApplication?: boolean;
   /** The pods that are not simply ready, by ordinal. */
   readonly down?: Readonly<Record<number, "unready" | "terminating" | "missing">>;
 }
@@ -61,11 +63,13 @@ function podAnswers({ pods = 0, down = {} }: Installed): readonly (readonly [str
 
 /** What Helm asks of the API server. */
 function answers(installed: Installed): Readonly<Record<string, object | undefined>> {
-  const { pods, driver = "paxos" } = installed;
+  const { pods, driver = "paxos", isApplication = false } = installed;
   const env = [
     { name: "POD_NAME", valueFrom: {} },
     { name: "DRIVER", value: driver },
+    ...(isApplication ? [{ name: "TSORACLE_APP", value: "/app/main.ts" }] : []),
   ];
+  const sizes = { data: "2Gi", ...(isApplication && { archive: "5Gi" }) };
   const groups = Object.keys(KINDS).flatMap((groupVersion) => {
     const [name, version] = groupVersion.split("/");
     const preferredVersion = { groupVersion, version };
@@ -93,7 +97,10 @@ function answers(installed: Installed): Readonly<Record<string, object | undefin
     spec: {
       replicas: pods,
       template: { spec: { containers: [{ env }] } },
-      volumeClaimTemplates: [{ spec: { resources: { requests: { storage: "2Gi" } } } }],
+      volumeClaimTemplates: Object.entries(sizes).map(([name, storage]) => ({
+        metadata: { name },
+        spec: { resources: { requests: { storage } } },
+      })),
     },
   };
   const items = pods === undefined ? [] : [statefulSet];

@@ -3,7 +3,7 @@
  * that the container's entrypoint makes of it, and for each name in it a port of the loopback.
  */
 import { spawnSync } from "node:child_process";
-import { chmodSync, copyFileSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, copyFileSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { render } from "./helm.ts";
@@ -13,6 +13,11 @@ import { type Ended, Processes, type Running } from "./server-process.ts";
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 export const ENTRYPOINT = `${root}deploy/docker/entrypoint.sh`;
 
+/** The NODE_OPTIONS with which the last `commandLine` in `directory` would have run. */
+export function readNodeOptions(directory: string): string {
+  return readFileSync(join(directory, "tsoracle.options"), "utf8");
+}
+
 /** What the entrypoint would run, argument by argument. `directory` is first on its path. */
 export function commandLine(
   directory: string,
@@ -20,7 +25,7 @@ export function commandLine(
   args: readonly string[] = [],
 ) {
   const shows = join(directory, "tsoracle");
-  writeFileSync(shows, "#!/bin/sh\nprintf '%s\\n' \"$@\"\n");
+  writeFileSync(shows, `#!/bin/sh\nprintf '%s\\n' "$@"\nprintf %s "$NODE_OPTIONS" >"$0.options"\n`);
   chmodSync(shows, 0o755);
   const path = [directory, process.env["PATH"]].join(delimiter);
   const { status, stdout, stderr } = spawnSync(ENTRYPOINT, args, {
@@ -37,7 +42,7 @@ function variablesIn(manifest: string): Readonly<Record<string, string>> {
 }
 
 /** Ports that each pod has for itself: here they have one address. */
-const PORTS = { tso: 50551, peer: 51001, metrics: 9551 } as const;
+const PORTS = { tso: 50551, peer: 51001, metrics: 9551, web: 3000 } as const;
 const PODS_MAX = 5;
 
 export class Pods {
@@ -51,6 +56,8 @@ export class Pods {
   readonly #ports: readonly number[];
   /** Further values of the chart, each with a leading comma. */
   #values = "";
+  /** The parent of the pods' archive volumes, if they run the invoicing example. */
+  #archives: string | undefined;
 
   private constructor(ports: readonly number[]) {
     this.#ports = ports;
@@ -74,20 +81,41 @@ export class Pods {
     this.#values = ",tls.clientMtls=true,tls.clientCaSecretName=clients,access.secretName=access";
   }
 
+  /** Runs the invoicing example, with its values for the chart. */
+  runExample(): void {
+    this.#archives = this.#processes.directory();
+  }
+
+  /** The place of the example's archive, which survives `loseVolume`. */
+  archiveOf(pod: number): string {
+    return `${this.#archives}/${pod}${this.#variables(3)["TSORACLE_ARCHIVE_DIR"]}`;
+  }
+
+  /** The URL of the example's own port. */
+  urlOf(pod: number): string {
+    return `http://127.0.0.1:${this.#port("web", pod)}`;
+  }
+
   /** Starts the container of a pod, as the chart with these values has it. */
   start(pod: number, replicas: number, driver = "paxos"): Running {
     const volume = this.#volumes.get(pod) ?? join(this.#processes.directory(), "data");
     this.#volumes.set(pod, volume);
-    const { status, args, stderr } = commandLine(this.#processes.directory(), {
-      ...this.#variables(replicas, driver),
+    const scratch = this.#processes.directory();
+    const variables = { ...this.#variables(replicas, driver), ...this.#exampleVariables(pod) };
+    const { status, args, stderr } = commandLine(scratch, {
+      ...variables,
       DATA_DIR: volume,
       POD_NAME: `oracle-${pod}`,
       POD_NAMESPACE: "prod",
     });
     if (status !== 0) throw new Error(stderr);
     const own = args.map((each) => this.#onLoopback(each, pod));
-    const { TSORACLE_ACCESS } = this.#variables(replicas, driver);
-    const env = { TSORACLE_NO_METRICS: "false", ...(TSORACLE_ACCESS && { TSORACLE_ACCESS }) };
+    const env = {
+      ...this.#forCommand(variables, pod),
+      ...this.#exampleVariables(pod),
+      NODE_OPTIONS: readNodeOptions(scratch),
+      TSORACLE_NO_METRICS: "false",
+    };
     const container = this.#processes.start(own, { env });
     this.#containers.set(pod, container);
     return container;
@@ -95,10 +123,7 @@ export class Pods {
 
   /** `kubectl exec` in any pod. */
   exec(replicas: number, ...args: readonly string[]): Promise<Ended> {
-    const given = Object.entries(this.#variables(replicas))
-      .filter(([name]) => name.startsWith("TSORACLE_"))
-      .map(([name, value]) => [name, this.#onLoopback(value, 0)]);
-    return this.#processes.run(args, { env: Object.fromEntries(given) });
+    return this.#processes.run(args, { env: this.#forCommand(this.#variables(replicas), 0) });
   }
 
   /** The machine of a pod is gone, with what was on it. */
@@ -117,14 +142,34 @@ export class Pods {
     return this.#processes.end();
   }
 
+  #forCommand(variables: Readonly<Record<string, string>>, pod: number): Record<string, string> {
+    const given = Object.entries(variables)
+      .filter(([name]) => name.startsWith("TSORACLE_"))
+      .map(([name, value]) => [name, this.#onLoopback(value, pod)]);
+    return Object.fromEntries(given);
+  }
+
+  /** What Kubernetes fills in or mounts, and what lets any Node run the example from the checkout. */
+  #exampleVariables(pod: number): Readonly<Record<string, string>> {
+    if (this.#archives === undefined) return {};
+    return {
+      MEMORY_LIMIT_MIB: "1024",
+      TSORACLE_ARCHIVE_DIR: this.archiveOf(pod),
+      PORT: `${this.#port("web", pod)}`,
+      NODE_OPTIONS: "--import tsx",
+    };
+  }
+
   #variables(replicas: number, driver = "paxos"): Readonly<Record<string, string>> {
     const values = `driver=${driver},replicas=${replicas},tls.enabled=true,tls.secretName=oracle-tls${this.#values}`;
     const known = this.#rendered.get(values);
     if (known !== undefined) return known;
-    const { text, error } = render("--set", values);
+    const file = this.#archives === undefined ? [] : ["--values", "examples/invoicing/values.yaml"];
+    const { text, error } = render(...file, "--set", values);
     if (text === "") throw new Error(error);
     const variables = variablesIn(
       text
+        .replaceAll("/app/", `${root}examples/invoicing/`)
         .replaceAll("/etc/tsoracle/client-ca/ca.crt", join(this.#tls, "client-ca.crt"))
         .replaceAll(/\/etc\/tsoracle\/(tls|access)/g, this.#tls),
     );

@@ -35,11 +35,42 @@
 {{- if contains "prisma-risk/" .Values.image.repository -}}
 {{- fail (printf "image.repository is %s, which is the Rust tsoracle image: build an image from this package (docs/operations/docker.md)" .Values.image.repository) -}}
 {{- end -}}
+{{- include "tsoracle.checkApplication" . -}}
 {{- if regexMatch "^[0-9]+s$" .Values.server.shutdownGrace -}}
 {{- $least := add 11 (trimSuffix "s" .Values.server.shutdownGrace | int) -}}
 {{- if lt (int .Values.terminationGracePeriodSeconds) (int $least) -}}
 {{- fail (printf "terminationGracePeriodSeconds is %v, but must be at least %v: server.shutdownGrace plus 11 s to transfer leadership and close the storage" .Values.terminationGracePeriodSeconds $least) -}}
 {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "tsoracle.checkApplication" -}}
+{{- $app := .Values.application | default dict -}}
+{{- if $app.module -}}
+{{- if ne (include "tsoracle.driver" .) "paxos" -}}
+{{- fail (printf "application.module needs the driver paxos, but driver is %s" .Values.driver) -}}
+{{- end -}}
+{{- if not ((.Values.resources | default dict).limits | default dict).memory -}}
+{{- fail "application.module needs resources.limits.memory, such as 1Gi: the tables are in memory, and the heap is derived from that limit" -}}
+{{- end -}}
+{{- if .Values.ports.admin -}}
+{{- fail "ports.admin cannot be used with application.module" -}}
+{{- end -}}
+{{- else if $app.ports -}}
+{{- fail "application.ports needs application.module: the path of the application's module in the image" -}}
+{{- end -}}
+{{- $taken := dict -}}
+{{- range $name, $port := .Values.ports -}}
+{{- $_ := set $taken (toString (int $port)) (printf "ports.%s" $name) -}}
+{{- end -}}
+{{- range $name, $port := $app.ports -}}
+{{- if has $name (list "tso" "client" "peer" "metrics" "http" "api") -}}
+{{- fail (printf "application.ports has the name %s, which the chart uses: choose another, such as web" $name) -}}
+{{- end -}}
+{{- with get $taken (toString (int $port)) -}}
+{{- fail (printf "application.ports.%s is %v, but so is %s" $name $port .) -}}
+{{- end -}}
+{{- $_ := set $taken (toString (int $port)) (printf "application.ports.%s" $name) -}}
 {{- end -}}
 {{- end -}}
 
@@ -55,6 +86,9 @@ and `helm rollback` renders nothing: see admission-policy.yaml and rollback-guar
 {{- $before := $driver -}}
 {{- range dig "spec" "template" "spec" "containers" list $installed -}}
 {{- range .env -}}
+{{- if and (eq .name "TSORACLE_APP") (not ($.Values.application).module) -}}
+{{- fail (printf "this release runs the application %v, whose data a server cannot read: set application.module" .value) -}}
+{{- end -}}
 {{- if eq .name "DRIVER" }}{{ $before = toString .value | replace "openraft" "paxos" }}{{ end -}}
 {{- end -}}
 {{- end -}}
@@ -65,6 +99,10 @@ and `helm rollback` renders nothing: see admission-policy.yaml and rollback-guar
 {{- end -}}
 {{- else if ne $before $driver -}}
 {{- fail (printf "driver is %s, but this release runs %s, whose state the new driver cannot read. Move the state to a new release with export and import (docs/operations/backup.md)" $driver $before) -}}
+{{- end -}}
+{{- $hadArchive := include "tsoracle.installedSize" (dict "release" .Release "name" "archive") | empty | not -}}
+{{- if and $installed (ne $hadArchive (include "tsoracle.hasArchive" . | empty | not)) -}}
+{{- fail (printf "an upgrade cannot add or remove the volumes of a StatefulSet: set application.archive.enabled to %t, or install a new release" $hadArchive) -}}
 {{- end -}}
 {{- $volume := printf "data-%s-0" .Release.Name -}}
 {{- if and (eq $driver "postgres") (not $installed) (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $volume) -}}

@@ -36,14 +36,25 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{ join "," $hosts }}
 {{- end -}}
 
-{{- /* The volume template of a StatefulSet is immutable, so an upgrade keeps its size. */ -}}
-{{- define "tsoracle.volumeSize" -}}
-{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name -}}
+{{- /* The size in the installed volume template `name`, or nothing if there is no such template. */ -}}
+{{- define "tsoracle.installedSize" -}}
+{{- $installed := lookup "apps/v1" "StatefulSet" .release.Namespace .release.Name -}}
 {{- range dig "spec" "volumeClaimTemplates" list $installed -}}
-{{ .spec.resources.requests.storage }}
-{{- else -}}
-{{ .Values.persistence.size }}
+{{- if eq .metadata.name $.name }}{{ .spec.resources.requests.storage }}{{ end -}}
 {{- end -}}
+{{- end -}}
+
+{{- /* The volume templates of a StatefulSet are immutable, so an upgrade keeps their sizes. */ -}}
+{{- define "tsoracle.volumeSize" -}}
+{{ include "tsoracle.installedSize" (dict "release" .Release "name" "data") | default .Values.persistence.size }}
+{{- end -}}
+
+{{- define "tsoracle.archiveSize" -}}
+{{ include "tsoracle.installedSize" (dict "release" .Release "name" "archive") | default .Values.application.archive.size }}
+{{- end -}}
+
+{{- define "tsoracle.hasArchive" -}}
+{{ if and (.Values.application).module ((.Values.application).archive).enabled }}true{{ end }}
 {{- end -}}
 
 {{- /* The names of the installed pods that are not ready and that this release keeps. */ -}}

@@ -16,6 +16,9 @@ spec:
         {{- if .Values.ports.http }}
         - port: http
         {{- end }}
+        {{- range $name, $_ := (.Values.application).ports }}
+        - port: {{ $name | quote }}
+        {{- end }}
       {{- with .Values.networkPolicy.clientsFrom }}
       from:
         {{- toYaml . | nindent 8 }}

@@ -22,6 +22,11 @@ spec:
       port: {{ . }}
       targetPort: http
     {{- end }}
+    {{- range $name, $port := (.Values.application).ports }}
+    - name: {{ $name | quote }}
+      port: {{ $port }}
+      targetPort: {{ $name | quote }}
+    {{- end }}
 ---
 # The headless Service that gives each pod a stable DNS name.
 apiVersion: v1

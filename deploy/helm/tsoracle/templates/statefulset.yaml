@@ -6,6 +6,8 @@
 {{- $tls := "/etc/tsoracle/tls" -}}
 {{- /* `helm upgrade --reuse-values` omits values that the installed chart did not have. */ -}}
 {{- $access := (.Values.access).secretName -}}
+{{- $app := (.Values.application).module -}}
+{{- $archive := include "tsoracle.hasArchive" . -}}
 {{- $postgresCa := and $isOnPostgres .Values.postgres.caSecretName -}}
 {{- $isIpv6 := eq (toString .Values.listenAddress) "::" -}}
 {{- $host := $isIpv6 | ternary "[::]" "0.0.0.0" -}}
@@ -53,7 +55,8 @@ spec:
       # The variables for a Service named `tsoracle` would look like server options.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
+      {{- /* An application needs 5 s for the preStop hook, and 15 s more than a server to close. */}}
+      terminationGracePeriodSeconds: {{ add (int .Values.terminationGracePeriodSeconds) ($app | empty | ternary 0 20) }}
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets:
         {{- toYaml . | nindent 8 }}
@@ -134,6 +137,24 @@ spec:
             {{- with .Values.ports.http }}
             - name: TSORACLE_HTTP_LISTEN
               value: "{{ $host }}:{{ . }}"
+            {{- end }}
+            {{- with $app }}
+            - name: TSORACLE_APP
+              value: {{ . | quote }}
+            - name: MEMORY_LIMIT_MIB
+              valueFrom:
+                resourceFieldRef:
+                  resource: limits.memory
+                  divisor: 1Mi
+            {{- end }}
+            {{- if $archive }}
+            # The root of a volume can contain lost+found.
+            - name: TSORACLE_ARCHIVE_DIR
+              value: /archive/node
+            {{- with .Values.application.archive.keepDays }}
+            - name: TSORACLE_ARCHIVE_KEEP_DAYS
+              value: {{ . | quote }}
+            {{- end }}
             {{- end }}
             {{- if $access }}
             - name: TSORACLE_ACCESS
@@ -231,6 +252,17 @@ spec:
             {{- end }}
             - name: metrics
               containerPort: {{ .Values.ports.metrics }}
+            {{- range $name, $port := (.Values.application).ports }}
+            - name: {{ $name | quote }}
+              containerPort: {{ $port }}
+            {{- end }}
+          {{- if $app }}
+          # A Service sends new connections to a pod for a moment after its deletion.
+          lifecycle:
+            preStop:
+              exec:
+                command: [sleep, "5"]
+          {{- end }}
           # Allows ten minutes, because a node may have to read a large state from a slow disk.
           startupProbe:
             httpGet:
@@ -259,6 +291,14 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /data
+            {{- if $app }}
+            - name: tmp
+              mountPath: /tmp
+            {{- end }}
+            {{- if $archive }}
+            - name: archive
+              mountPath: /archive
+            {{- end }}
             {{- if $postgresCa }}
             - name: postgres-ca
               mountPath: /etc/tsoracle/postgres-ca
@@ -279,8 +319,12 @@ spec:
               mountPath: /etc/tsoracle/access
               readOnly: true
             {{- end }}
-      {{- if or .Values.tls.enabled $access $isOnPostgres }}
+      {{- if or .Values.tls.enabled $access $isOnPostgres $app }}
       volumes:
+        {{- if $app }}
+        - name: tmp
+          emptyDir: {}
+        {{- end }}
         {{- if $isOnPostgres }}
         # Stays empty. The image declares /data as a volume.
         - name: data
@@ -327,4 +371,16 @@ spec:
         resources:
           requests:
             storage: {{ include "tsoracle.volumeSize" . }}
+    {{- if $archive }}
+    - metadata:
+        name: archive
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.application.archive.storageClassName }}
+        storageClassName: {{ . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ include "tsoracle.archiveSize" . }}
+    {{- end }}
   {{- end }}

@@ -2,10 +2,13 @@
  * Fuzzes the request decoder of each method. A decoder must never throw. It either rejects a
  * request with a reason, or returns a valid value of its type that survives a round trip.
  */
+
 import { isDeepStrictEqual } from "node:util";
+import { applicationRequests } from "../src/app/remote/service.ts";
 import { HealthDefinition } from "../src/gen/grpc/health/v1/health.ts";
 import { ServerReflectionDefinition } from "../src/gen/grpc/reflection/v1/reflection.ts";
 import { MembershipAdminDefinition } from "../src/gen/tsoracle/admin/v1/admin.ts";
+import { ApplicationServiceDefinition } from "../src/gen/tsoracle/app/v1/app.ts";
 import { NodeServiceDefinition } from "../src/gen/tsoracle/node/v1/node.ts";
 import { TsoServiceDefinition } from "../src/gen/tsoracle/v1/tso.ts";
 import { methodCodecs } from "../src/grpc/method-codec.ts";
@@ -30,6 +33,7 @@ const definitions = {
   ...methodCodecs(TsoServiceDefinition),
   ...methodCodecs(NodeServiceDefinition),
   ...methodCodecs(MembershipAdminDefinition),
+  ...methodCodecs(ApplicationServiceDefinition),
   ...methodCodecs(HealthDefinition),
   ...methodCodecs(ServerReflectionDefinition),
 };
@@ -37,6 +41,7 @@ const methods: readonly Method[] = Object.entries({
   ...tsoRequests,
   ...nodeRequests,
   ...adminRequests,
+  ...applicationRequests,
   ...healthRequests,
   ...reflectionRequests,
 }).map(([name, read]) => {
@@ -49,6 +54,7 @@ if (methods.length < 30) throw new Error(`only ${methods.length} methods were fo
 const NESTED: Readonly<Record<string, number>> = {
   GetSeqBatch: 1,
   ClaimSeq: 1,
+  CallInSession: 3,
   ServerReflectionInfo: 5,
 };
 
@@ -87,6 +93,7 @@ await main({
     join(field(1, "host"), field(4, "tsoracle.v1.TsoService")), // ServerReflectionInfo
     field(5, join(field(1, "tsoracle.v1.GetTsRequest"), field(2, 100))),
     field(7, ""),
+    join(field(2, "#a/1"), field(3, join(field(1, 1), field(2, "issue"), field(4, "vat")))), // CallInSession
     join(
       encodeRequest("GetSeq", { key: "key", count: 1 }),
       field(15, "of a later version"),

@@ -24,11 +24,15 @@ import type { Memory } from "./memory.ts";
 import { type AppMessage, messageCodec } from "./messages.ts";
 import { OracleLink } from "./oracle-link.ts";
 import { Reads } from "./reads.ts";
+import type { ExposedNames } from "./remote/expose.ts";
+import { Exposed } from "./remote/exposed.ts";
+import { SessionCalls } from "./remote/session-calls.ts";
 import { Reverts } from "./revert/reverts.ts";
 
 export interface ApplicationParts
   extends Pick<HostParts, "replication" | "partSizes" | "memory" | "clock"> {
   readonly machines: readonly DefinedMachine[];
+  readonly exposed: ExposedNames;
   readonly archive: NodeArchiveOptions | undefined;
   readonly archiveDisk: ReplacingDisk;
   readonly log: PaxosNode;
@@ -51,6 +55,8 @@ type Startup = "replaying" | "building" | "finished";
 /** The interval of activations, checks and reports, in ms. */
 const UPKEEP_MS = 1_000;
 const BARRIER_RETRY_MS = 200;
+/** A slow command suspends elections until its deadline, so another process cannot choose freely. */
+const REMOTE_DEADLINE_MS = 60_000;
 
 export class Application {
   readonly machines: ReadonlyMap<string, HostedMachine>;
@@ -58,6 +64,8 @@ export class Application {
   readonly memory: Memory;
   readonly archives: Archives;
   readonly reverts: Reverts;
+  readonly exposed: Exposed;
+  readonly sessionCalls: SessionCalls;
   readonly oracle: OracleClient;
   readonly #parts: ApplicationParts;
   readonly #members: Members;
@@ -99,6 +107,12 @@ export class Application {
       }),
     );
     this.reverts = new Reverts(shared);
+    this.exposed = new Exposed(parts.exposed, this.machines, logger);
+    this.sessionCalls = new SessionCalls({
+      ...shared,
+      exposed: this.exposed,
+      deadlineMsMax: Math.max(deadlineMs, REMOTE_DEADLINE_MS),
+    });
     const onChange = () => this.#onChange();
     this.archives = new Archives(parts.archive, {
       ...parts,
@@ -131,7 +145,9 @@ export class Application {
    */
   settle(): boolean {
     const hosted = [...this.machines.values()];
-    if (hosted.some(({ calls, consumers }) => calls.size > 0 || !consumers.isIdle)) return false;
+    if (hosted.some(({ calls, clientBatches }) => calls.size + clientBatches.size > 0))
+      return false;
+    if (hosted.some(({ consumers }) => !consumers.isIdle)) return false;
     const { serving, log } = this.#parts;
     if (serving.state.type !== "serving" || log.hosts().length > 1) return true;
     const unsettled = hosted.filter(({ switchover }) => !switchover.isSettled);
@@ -160,7 +176,9 @@ export class Application {
     this.#deliver(from, message);
   }
 
-  stopConsumers(reason: OracleError): void {
+  /** Stops the consumers, and refuses the commands of other processes. */
+  drain(reason: OracleError): void {
+    this.exposed.drain(reason);
     for (const { consumers } of this.machines.values()) consumers.stop(reason);
   }
 
@@ -168,9 +186,12 @@ export class Application {
   stop(reason: OracleError): void {
     this.#stopped.abort();
     this.#stopUpkeep();
-    this.stopConsumers(reason);
+    this.drain(reason);
     this.archives.stop();
-    for (const { calls } of this.machines.values()) calls.fail(reason);
+    for (const { calls, clientBatches } of this.machines.values()) {
+      calls.fail(reason);
+      clientBatches.stop();
+    }
     this.reads.fail(reason);
   }
 
@@ -213,7 +234,10 @@ export class Application {
         this.#hasChanged = false;
         if (this.#startup !== "replaying") this.#checkTables();
         this.#advanceStartup();
-        for (const { calls } of this.machines.values()) calls.collect();
+        for (const { calls, clientBatches } of this.machines.values()) {
+          calls.collect();
+          clientBatches.collect();
+        }
         this.reads.onChange();
       })
       .catch(this.#parts.onFault);
@@ -276,9 +300,10 @@ export class Application {
       this.#link.onLeaderChange();
       this.#sendProfile();
       if (this.#startup === "replaying") void this.#tryBarrier();
-      for (const { calls, proposer } of this.machines.values()) {
+      for (const { calls, clientBatches, proposer } of this.machines.values()) {
         if (leadership.role === "follower") proposer.clear();
         calls.onLeaderChange();
+        clientBatches.onLeaderChange();
       }
     }
   }

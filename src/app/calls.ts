@@ -3,12 +3,13 @@
  * has applied it. The machine's session makes all copies but one have no effect.
  */
 
-import { Aborts } from "../base/aborts.ts";
 import { OracleError } from "../base/errors.ts";
 import { invariant } from "../base/invariant.ts";
+import { BATCH_BYTES, type WaitingCall, WaitingCalls } from "../client/app/waiting-calls.ts";
 import type { CallLimits } from "../client/limits.ts";
 import { runDetached } from "../context.ts";
 import { CALLS_IN_FLIGHT_MAX, type Call, type SessionId } from "../machine/entries.ts";
+import { removeUser } from "../machine/features.ts";
 import type { Failure } from "../machine/sessions.ts";
 import { decodeValue } from "../machine/values.ts";
 import type { PeerTimers } from "../timers.ts";
@@ -27,31 +28,13 @@ export interface CallsParts {
   readonly onFault: (error: OracleError) => void;
 }
 
-interface Waiting extends Call {
-  readonly deadlineMs: number;
-  readonly beganAt: number;
-  readonly meter: CommandMeter;
-  readonly resolve: (value: unknown) => void;
-  readonly reject: (reason: unknown) => void;
-  forgetSignal: (() => void) | undefined;
-}
-
-export const WAITING_MAX = { calls: 16_384, bytes: 64 * 1024 * 1024 };
 const IN_FLIGHT_BYTES = 4 * 1024 * 1024;
-/** With one more input, a batch still fits into the 1 MiB command of a channel. */
-const BATCH_BYTES = 512 * 1024;
-/** The interval at which deadlines are checked, in ms. */
-const TICK_MS = 50;
 /** The time without progress after which calls are resent, in ms. It doubles up to `max`. */
 const RESEND_MS = { min: 250, max: 2_000 };
 
 export class Calls {
   readonly #parts: CallsParts;
-  readonly #aborts = new Aborts();
-  /** By ascending serial. */
-  readonly #waiting = new Map<number, Waiting>();
-  #waitingBytes = 0;
-  #lastSerial = 0;
+  readonly #waiting: WaitingCalls;
   /** The highest serial that was ever sent. Calls above it have certainly not been applied. */
   #everSent = 0;
   /** The highest serial that was sent since the last decision to resend. */
@@ -61,10 +44,19 @@ export class Calls {
   #resendMs = RESEND_MS.min;
   #resendAt = 0;
   #isScheduled = false;
-  #isTicking = false;
 
   constructor(parts: CallsParts) {
     this.#parts = parts;
+    this.#waiting = new WaitingCalls({
+      machine: parts.machine.name,
+      timers: parts.timers,
+      isSent: ({ serial }) => serial <= this.#everSent,
+      explainDelay,
+      onRemoved: () => {
+        if (this.#sent < this.#waiting.lastSerial) this.#schedule();
+      },
+      onTick: (now) => this.#resendIfDue(now),
+    });
   }
 
   get size(): number {
@@ -75,40 +67,11 @@ export class Calls {
    * The serial is assigned before this returns, so calls take effect in call order.
    * @throws OracleError TSO_OVERLOADED
    */
-  call(
-    command: string,
-    input: Uint8Array,
-    { deadlineMs, signal }: CallLimits,
-    meter: CommandMeter,
-  ): Promise<unknown> {
-    if (this.size === WAITING_MAX.calls || this.#waitingBytes + input.length > WAITING_MAX.bytes)
-      throw new OracleError(
-        "TSO_OVERLOADED",
-        `${this.size} calls with ${this.#waitingBytes} bytes are waiting for machine ${this.#parts.machine.name}; the limits are ${WAITING_MAX.calls} and ${WAITING_MAX.bytes}`,
-      );
-    return new Promise((resolve, reject) => {
-      const now = this.#parts.timers.now();
-      if (this.size === 0) this.#noteProgress(now);
-      const serial = ++this.#lastSerial;
-      const forgetSignal =
-        signal &&
-        this.#aborts.on(signal, () => this.#abandon(call, signal.reason, "it was aborted"));
-      const call = {
-        serial,
-        command,
-        input,
-        deadlineMs,
-        beganAt: now,
-        meter,
-        resolve,
-        reject,
-        forgetSignal,
-      };
-      this.#waiting.set(serial, call);
-      this.#waitingBytes += input.length;
-      this.#schedule();
-      this.#startTicking();
-    });
+  call(call: Omit<Call, "serial">, limits: CallLimits, meter?: CommandMeter): Promise<unknown> {
+    if (this.size === 0) this.#noteProgress(this.#parts.timers.now());
+    const result = this.#waiting.add(call, limits, meter);
+    this.#schedule();
+    return result;
   }
 
   /** Settles the calls that this node has applied, or found in a snapshot. */
@@ -130,16 +93,13 @@ export class Calls {
       if (call.serial > session.applied) break;
       const result = session.results.get(call.serial);
       if (result === undefined && !isMember()) {
-        this.#abandon(call, undefined, "this node was removed from the cluster");
+        this.#waiting.abandon(call, undefined, "this node was removed from the cluster");
         continue;
       }
       invariant(result !== undefined, "an awaited call is never skipped, and its result is kept");
-      this.#remove(call);
       this.#noteProgress(now);
-      if (result.type === "returned") {
-        call.meter.countCall(now - call.beganAt);
-        call.resolve(decodeValue(result.value));
-      } else this.#reject(call, toError(call, result));
+      if (result.type === "returned") this.#waiting.resolve(call, decodeValue(result.value), now);
+      else this.#waiting.reject(call, toError(call, result));
     }
   }
 
@@ -153,12 +113,12 @@ export class Calls {
     const { machine, session, send } = this.#parts;
     const { revision, sessions } = machine.state;
     if (this.size === 0 && revision > 0 && sessions.get(session.disk)?.results.size)
-      send(createRelease(session, this.#lastSerial));
+      send(createRelease(session, this.#waiting.lastSerial));
   }
 
   /** Rejects all waiting calls. */
   fail(error: OracleError): void {
-    for (const call of this.#waiting.values()) this.#abandon(call, error, error.detail);
+    this.#waiting.fail(error);
   }
 
   /** Sends all waiting calls, whether or not they were sent before. */
@@ -177,9 +137,10 @@ export class Calls {
   }
 
   #flush(): void {
-    const [waitingFrom] = this.#waiting.keys();
-    if (waitingFrom === undefined) return;
-    let batch = { after: 0, calls: [] as Waiting[], bytes: 0 };
+    const [oldest] = this.#waiting.values();
+    if (oldest === undefined) return;
+    const waitingFrom = oldest.serial;
+    let batch = { after: 0, calls: [] as WaitingCall[], bytes: 0 };
     const send = (): void => {
       const { after, calls } = batch;
       const last = calls.at(-1)?.serial ?? after;
@@ -210,27 +171,7 @@ export class Calls {
     send();
   }
 
-  #startTicking(): void {
-    if (this.#isTicking || this.size === 0) return;
-    this.#isTicking = true;
-    this.#parts.timers.after(TICK_MS, () => {
-      this.#isTicking = false;
-      this.#tick();
-      this.#startTicking();
-    });
-  }
-
-  #tick(): void {
-    const now = this.#parts.timers.now();
-    for (const call of this.#waiting.values()) {
-      if (call.beganAt + call.deadlineMs > now) continue;
-      const why = `it was not applied on this node within ${call.deadlineMs} ms`;
-      const error = new OracleError(
-        "TSO_DEADLINE",
-        `${call.command} was not sent within ${call.deadlineMs} ms, because no leader was known, this node was catching up, or earlier calls were still in flight`,
-      );
-      this.#abandon(call, error, why);
-    }
+  #resendIfDue(now: number): void {
     if (now < this.#resendAt) return;
     this.#resendMs = Math.min(2 * this.#resendMs, RESEND_MS.max);
     this.#resendAt = now + this.#resendMs;
@@ -241,31 +182,16 @@ export class Calls {
     this.#resendMs = RESEND_MS.min;
     this.#resendAt = now + RESEND_MS.min;
   }
+}
 
-  /** @param unsent the error if no copy of the call has left this process */
-  #abandon(call: Waiting, unsent: unknown, why: string): void {
-    this.#remove(call);
-    this.#reject(
-      call,
-      call.serial > this.#everSent
-        ? unsent
-        : new OracleError("TSO_OUTCOME_UNKNOWN", `${call.command} may take effect: ${why}`, {
-            cause: unsent,
-          }),
-    );
-  }
-
-  #reject(call: Waiting, error: unknown): void {
-    call.meter.countFailure(this.#parts.timers.now() - call.beganAt, error);
-    call.reject(error);
-  }
-
-  #remove(call: Waiting): void {
-    this.#waiting.delete(call.serial);
-    this.#waitingBytes -= call.input.length;
-    call.forgetSignal?.();
-    if (this.#sent < this.#lastSerial) this.#schedule();
-  }
+function explainDelay({ command, deadlineMs }: WaitingCall) {
+  return {
+    why: `it was not applied on this node within ${deadlineMs} ms`,
+    unsent: new OracleError(
+      "TSO_DEADLINE",
+      `${removeUser(command)} was not sent within ${deadlineMs} ms, because no leader was known, this node was catching up, or earlier calls were still in flight`,
+    ),
+  };
 }
 
 /** Returns an offer without calls, which discards the results up to the serial `through`. */

@@ -6,8 +6,14 @@ import { isDropped } from "../base/failpoints.ts";
 import type { Logger } from "../base/logger.ts";
 import type { CallLimits } from "../client/limits.ts";
 import { CURSOR_COMMAND, encodeCursorInput } from "../machine/built-ins/cursors.ts";
-import type { SessionId } from "../machine/entries.ts";
-import { FEATURE_MARK, listNeeded } from "../machine/features.ts";
+import {
+  encodeSessionInput,
+  SESSION_COMMAND,
+  type SessionInput,
+} from "../machine/clients/client-draft.ts";
+import type { Call, SessionId } from "../machine/entries.ts";
+import { formatCalled, listNeeded } from "../machine/features.ts";
+import type { Failure } from "../machine/sessions.ts";
 import { isInactive } from "../machine/transaction.ts";
 import type { Serving } from "../server/requests/serving.ts";
 import type { Timers } from "../timers.ts";
@@ -29,6 +35,10 @@ import { type Replication, Switchover } from "./legacy/switchover.ts";
 import type { DefinedMachine } from "./machine.ts";
 import type { Members } from "./members.ts";
 import type { Memory } from "./memory.ts";
+import type { Offer } from "./messages.ts";
+import { ClientBatches } from "./remote/client-batches.ts";
+import { Queries } from "./remote/queries.ts";
+import { SessionExpiry } from "./remote/session-expiry.ts";
 import { Supervisor } from "./supervisor.ts";
 import { TableCheck } from "./table-check.ts";
 
@@ -85,9 +95,17 @@ export interface HostParts
   readonly onFault: (error: unknown) => void;
 }
 
+/** What a call needs in addition to its input, and on whose behalf it is made. */
+export interface CallTerms {
+  readonly requires?: string | readonly string[] | undefined;
+  readonly user?: string | undefined;
+}
+
 export class HostedMachine {
   readonly machine: DefinedMachine;
   readonly calls: Calls;
+  readonly clientBatches: ClientBatches;
+  readonly queries: Queries;
   readonly consumers: Consumers;
   readonly meters: readonly CommandMeter[];
   readonly proposer: Proposer;
@@ -95,6 +113,8 @@ export class HostedMachine {
   readonly tableCheck: TableCheck;
   readonly #parts: HostParts;
   readonly #supervisor: Supervisor;
+  readonly #failures: Failures;
+  readonly #expiry = new SessionExpiry();
   #divergence: Divergence | undefined;
 
   constructor(machine: DefinedMachine, parts: HostParts) {
@@ -110,6 +130,7 @@ export class HostedMachine {
     const supervisor = new Supervisor(name, parts);
     this.#supervisor = supervisor;
     const failures = new Failures(machine, { ...parts, supervisor });
+    this.#failures = failures;
     this.switchover = new Switchover(machine, {
       ...parts,
       isDiverged: () => this.#divergence !== undefined,
@@ -117,20 +138,16 @@ export class HostedMachine {
     this.calls = new Calls({
       ...parts,
       machine,
-      send: (offer) => {
-        if (parts.holdsCalls()) return false;
-        if (members.isRetiredByLeader(name)) return false;
-        if (isDropped("app/before-forward")) return true;
-        return members.sendToLeader({ ...offer, type: this.switchover.offerType, machine: name });
-      },
-      toError: (call, failure) => {
-        const { code, detail } = failure;
-        return isInactive(failure, name, call.command)
-          ? new OracleError(code, `${detail}: ${this.#explainInactive(call.command)}`)
-          : failures.toError(call, failure);
-      },
+      send: (offer) => this.#send(offer),
+      toError: (call, failure) => this.toError(call, failure),
       isMember: () => members.hasDisk(parts.session.disk),
     });
+    this.clientBatches = new ClientBatches({
+      ...parts,
+      machine,
+      send: (offer) => this.#send(offer),
+    });
+    this.queries = new Queries(machine, parts.reads);
     this.consumers = new Consumers({
       ...parts,
       machine,
@@ -160,31 +177,64 @@ export class HostedMachine {
     );
   }
 
-  /** @throws OracleError TSO_INVALID_ARGUMENT, or TSO_NOT_ACTIVE if a member lacks the machine */
+  meterOf(command: string): CommandMeter | undefined {
+    return this.meters.find((meter) => meter.command === command);
+  }
+
+  /** @throws OracleError as `prepare`, or TSO_OVERLOADED */
   call(
     meter: CommandMeter,
     input: unknown,
     limits: CallLimits,
-    requires: string | readonly string[] = [],
+    terms: CallTerms,
   ): Promise<unknown> {
-    const { name, definition, state } = this.machine;
-    const { command } = meter;
-    const bytes = encodeInput(definition, command, input);
+    return this.calls.call(this.prepare(meter.command, input, terms), limits, meter);
+  }
+
+  /**
+   * Validates and encodes a call.
+   * @throws OracleError TSO_INVALID_ARGUMENT, or TSO_NOT_ACTIVE if a member lacks the machine
+   */
+  prepare(command: string, given: unknown, terms: CallTerms): Omit<Call, "serial"> {
+    const { name, definition } = this.machine;
+    const { requires = [], user } = terms;
+    const input = encodeInput(definition, command, given);
     const features = Array.isArray(requires) ? requires : [requires];
     if (!features.every((each) => definition.features.includes(each)))
       throw new OracleError(
         "TSO_INVALID_ARGUMENT",
         `requires is ${inspect(requires)}, but the features of machine ${name} are ${inspect(definition.features)}`,
       );
-    const lacking =
-      state.active.version === 0 ? this.#parts.members.log.membersWithoutChannel(name) : [];
-    if (lacking.length > 0)
+    this.#checkKnownToMembers();
+    const distinct = features.length < 2 ? features : [...new Set(features)];
+    return { command: formatCalled(command, distinct, user), input };
+  }
+
+  /** Opens or ends client sessions. @throws OracleError TSO_NOT_ACTIVE, or as a call */
+  async changeSessions(input: SessionInput, limits?: CallLimits): Promise<unknown> {
+    this.#checkKnownToMembers();
+    if (!this.switchover.usesEffects) {
       throw new OracleError(
         "TSO_NOT_ACTIVE",
-        `machine ${name} is not active: ${formatWaiting(lacking)}`,
+        `clients of machine ${this.machine.name} need the switch to effects, but the log still has inputs`,
       );
-    const called = features.length === 0 ? command : [command, ...features].join(FEATURE_MARK);
-    return this.calls.call(called, bytes, limits, meter);
+    }
+    return this.callBuiltIn(SESSION_COMMAND, encodeSessionInput(input), limits);
+  }
+
+  toError(call: Call, failure: Failure): OracleError {
+    const { name, state } = this.machine;
+    if (!isInactive(failure, name, call.command)) return this.#failures.toError(call, failure);
+    if (call.command !== SESSION_COMMAND) {
+      const detail = `${failure.detail}: ${this.#explainInactive(call.command)}`;
+      return new OracleError(failure.code, detail);
+    }
+    const lacking = this.#parts.members.withoutBuiltIns(state);
+    const members = lacking.length === 0 ? "every member" : `node ${lacking.join(", ")}`;
+    return new OracleError(
+      failure.code,
+      `machine ${name} accepts no clients yet: ${members} must first be running, with a release of tsoracle after 0.2.0`,
+    );
   }
 
   /** The machine must use effects. The call is not counted in the metrics. */
@@ -193,7 +243,7 @@ export class HostedMachine {
     input: Uint8Array,
     limits: CallLimits = { deadlineMs: this.#parts.deadlineMs, signal: undefined },
   ): Promise<unknown> {
-    return this.calls.call(command, input, limits, new CommandMeter(this.machine.name, command));
+    return this.calls.call({ command, input }, limits);
   }
 
   /** Call it once this node has applied everything that was decided before it started. */
@@ -209,6 +259,35 @@ export class HostedMachine {
     this.switchover.runUpkeep();
     this.proposer.runUpkeep();
     this.calls.releaseResults();
+    this.#endIdleSessions();
+  }
+
+  /** Sends a batch to the leader, which may lose it. Returns false if it cannot be sent yet. */
+  #send(offer: Offer): boolean {
+    const { members, holdsCalls } = this.#parts;
+    const { name } = this.machine;
+    if (holdsCalls()) return false;
+    if (members.isRetiredByLeader(name)) return false;
+    if (isDropped("app/before-forward")) return true;
+    return members.sendToLeader({ ...offer, type: this.switchover.offerType, machine: name });
+  }
+
+  #checkKnownToMembers(): void {
+    const { name, state } = this.machine;
+    if (state.active.version !== 0) return;
+    const lacking = this.#parts.members.log.membersWithoutChannel(name);
+    if (lacking.length === 0) return;
+    throw new OracleError(
+      "TSO_NOT_ACTIVE",
+      `machine ${name} is not active: ${formatWaiting(lacking)}`,
+    );
+  }
+
+  /** If a call fails, the next scan finds its sessions again. */
+  #endIdleSessions(): void {
+    const groups = this.#expiry.runUpkeep(this.machine.state.clients);
+    if (this.#parts.serving.state.type !== "serving") return;
+    for (const ids of groups) this.changeSessions({ type: "end", ids }).catch(() => undefined);
   }
 
   /** A leader that has retired the machine ignores its calls. */

@@ -33,6 +33,12 @@ import "../base/requires-newer-node.ts";
 export { OracleError } from "../base/errors.ts";
 export type { Logger } from "../base/logger.ts";
 export type { Channel } from "../channels/channel.ts";
+export type {
+  CommandCall,
+  CommandOptions,
+  MachineQueries,
+  QueryCall,
+} from "../client/app/call-types.ts";
 export type { CallOptions } from "../client/limits.ts";
 export type { OracleClient } from "../client/oracle-client.ts";
 export type { StateMachine } from "../log.ts";
@@ -44,6 +50,8 @@ export {
   type InputSchema,
   type Machine,
   type MachineOptions,
+  type Queries,
+  type QueryContext,
   type ReadonlyState,
   type SchemaResult,
   type State,
@@ -84,7 +92,7 @@ export {
   restoreBackup,
 } from "./backup.ts";
 export type { Change, ChangedRow, ChangesOptions } from "./changes.ts";
-export { command } from "./command.ts";
+export { command, query } from "./command.ts";
 export type {
   ConsumeOptions,
   Consumer,
@@ -102,8 +110,6 @@ export type { MemoryStatus } from "./memory.ts";
 export {
   type AppNode,
   type AppNodeStatus,
-  type CommandCall,
-  type CommandOptions,
   type MachineCalls,
   type MachineViews,
   startNode,

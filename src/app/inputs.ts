@@ -70,11 +70,17 @@ export function findLostSchemas(definition: Definition): readonly string[] {
   });
 }
 
+export function hasSchema(definition: Definition, name: string): boolean {
+  return findSchema(definition, name) !== undefined;
+}
+
 /** A command that a version has taken over unchanged keeps its schema. */
 function findSchema(
-  { inputs, commands, previous }: Definition,
+  { inputs, commands, queries, previous }: Definition,
   command: string,
 ): InputSchema | undefined {
+  const query = queries[command];
+  if (query !== undefined) return ownSchemas.get(query);
   const isUnchanged = previous !== undefined && previous.commands[command] === commands[command];
   const run = commands[command];
   return (

@@ -124,11 +124,13 @@ export class Members {
   }
 
   /**
-   * Returns the members for which built-in commands must wait. A state that has a cursor already
-   * needs their format, so a member that has been down since this node started no longer counts.
+   * Returns the members for which built-in commands must wait. A state that has a cursor or has had
+   * a client session already needs their format, so a member that has been down since this node
+   * started no longer counts.
    */
-  withoutBuiltIns({ tables }: Readonly<MachineState>): readonly NodeId[] {
-    return tables.get(CONSUMERS_TABLE)?.size ? [] : this.log.membersWithoutFormat(BUILT_INS_FORMAT);
+  withoutBuiltIns({ tables, clients }: Readonly<MachineState>): readonly NodeId[] {
+    if (clients.isUsed || tables.get(CONSUMERS_TABLE)?.size) return [];
+    return this.log.membersWithoutFormat(BUILT_INS_FORMAT);
   }
 
   versionsOf(machine: string): readonly MemberVersions[] {

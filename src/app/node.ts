@@ -5,10 +5,18 @@ import { messageOf, OracleError } from "../base/errors.ts";
 import { InvariantViolation } from "../base/invariant.ts";
 import { withResolvers } from "../base/resolvers.ts";
 import { type Channel, channel } from "../channels/channel.ts";
+import {
+  COMMAND_OPTIONS,
+  type CommandCall,
+  type CommandOptions,
+  createNamespace,
+  type MachineQueries,
+  resolveLimits,
+} from "../client/app/call-types.ts";
 import { CALL_OPTIONS, type CallLimits, type CallOptions, callLimits } from "../client/limits.ts";
 import type { OracleClient } from "../client/oracle-client.ts";
 import { runDetached } from "../context.ts";
-import type { InputOf, Machine, ReadonlyState } from "../machine/definition.ts";
+import type { Machine, ReadonlyState } from "../machine/definition.ts";
 import type { Scope } from "../machine/scope.ts";
 import { checkSynchronous } from "../machine/transaction.ts";
 import { handOver } from "../paxos/node/hand-over.ts";
@@ -45,24 +53,7 @@ import {
 import type { RevertOptions, RevertResult } from "./revert/result.ts";
 import { openScan, type Scan } from "./scan.ts";
 
-/** The options of a call of a command. */
-export interface CommandOptions extends CallOptions {
-  /**
-   * One or more of the machine's `features`. Until every member has them, the call fails with
-   * TSO_NOT_ACTIVE and has no effect.
-   */
-  readonly requires?: string | readonly string[] | undefined;
-}
-
 const CHANGES_OPTIONS = { ...CALL_OPTIONS, after: true, migrations: true };
-const COMMAND_OPTIONS = { ...CALL_OPTIONS, requires: true };
-
-/** Calls a command. The promise resolves once this node has applied it. */
-export type CommandCall<Command> = (
-  ...args: unknown extends InputOf<Command>
-    ? [input?: unknown, options?: CommandOptions]
-    : [input: InputOf<Command>, options?: CommandOptions]
-) => Promise<Command extends (...args: never[]) => infer Result ? Result : never>;
 
 /** The commands of each defined machine, and the channel of each hand-written one. */
 export type MachineCalls<M extends Machines> = {
@@ -122,6 +113,8 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
    * effect, or may still do so. After any other error, it had no effect.
    */
   readonly machines: MachineCalls<M>;
+  /** The named queries of the machines. They are linearizable, like {@link AppNode.read}. */
+  readonly queries: MachineQueries<M>;
   /** A client of this cluster's oracle. It works on any node, and `close()` closes it. */
   readonly oracle: OracleClient;
   /** The replicated log, for membership changes and leadership transfers. */
@@ -160,6 +153,11 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
       return [name, hosted === undefined ? channel(parts.log, name) : this.#createCalls(hosted)];
     });
     this.machines = Object.fromEntries(calls);
+    const queries = [...parts.application.machines].map(([name, hosted]) => [
+      name,
+      this.#createQueries(hosted),
+    ]);
+    this.queries = Object.fromEntries(queries);
     this.done = this.#done.promise;
     this.done.catch(() => undefined); // The failure is logged, and later calls report it.
     parts.log.done.catch((error) => this.abort(error));
@@ -190,16 +188,8 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   async read<T>(read: (machines: MachineViews<M>) => T, options?: CallOptions): Promise<T> {
     this.#checkReadable();
     const limits = this.#resolveLimits("read", options);
-    this.#readsInFlight += 1;
-    try {
-      return await this.parts.application.reads.until(
-        () => this.#read(read),
-        () => true,
-        limits,
-      );
-    } finally {
-      this.#readsInFlight -= 1;
-    }
+    const evaluate = () => this.#read(read);
+    return this.#countRead(this.parts.application.reads.until(evaluate, () => true, limits));
   }
 
   /**
@@ -426,31 +416,41 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   #createCalls(hosted: HostedMachine): object {
-    const { name, definition } = hosted.machine;
-    const commands = Object.keys(definition.commands);
     const calls = hosted.meters.map((meter) => [
       meter.command,
       (input: unknown, options?: CommandOptions) => {
         try {
           this.#checkRunning();
           const limits = this.#resolveLimits(meter.command, options, COMMAND_OPTIONS);
-          return hosted.call(meter, input, limits, options?.requires);
+          return hosted.call(meter, input, limits, { requires: options?.requires });
         } catch (error) {
           meter.countFailure(0, error);
           return error instanceof SchemaPromised ? error.rejectWithCause() : Promise.reject(error);
         }
       },
     ]);
-    const rejectUnknown = (command: string) => async () => {
-      const detail = `machine ${name} has no command ${command}. It has ${commands.join(", ")}`;
-      throw new OracleError("TSO_INVALID_ARGUMENT", detail);
-    };
-    // `await`, `JSON.stringify` and `console.log` look for optional methods, and must find none.
-    const get = (target: object, key: string | symbol): unknown =>
-      typeof key === "symbol" || key in target || key === "then" || key === "toJSON"
-        ? Reflect.get(target, key)
-        : rejectUnknown(key);
-    return Object.setPrototypeOf(Object.fromEntries(calls), new Proxy({}, { get }));
+    return rejectOtherNames(Object.fromEntries(calls), hosted.machine.name, "command");
+  }
+
+  #createQueries({ machine, queries }: HostedMachine): object {
+    const calls = Object.keys(machine.definition.queries).map((name) => [
+      name,
+      async (input: unknown, options?: CallOptions) => {
+        this.#checkReadable();
+        const limits = this.#resolveLimits(name, options);
+        return this.#countRead(queries.run(name, input, undefined, limits));
+      },
+    ]);
+    return rejectOtherNames(Object.fromEntries(calls), machine.name, "query");
+  }
+
+  async #countRead<T>(read: Promise<T>): Promise<T> {
+    this.#readsInFlight += 1;
+    try {
+      return await read;
+    } finally {
+      this.#readsInFlight -= 1;
+    }
   }
 
   #checkRunning(): void {
@@ -462,13 +462,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   #resolveLimits(method: string, options?: CallOptions, names = CALL_OPTIONS): CallLimits {
-    if (options !== undefined && (typeof options !== "object" || options === null))
-      throw new OracleError(
-        "TSO_INVALID_ARGUMENT",
-        `the second argument of ${method} must be options such as { signal }. To pass several values to a command, put them in one object`,
-      );
-    warnOfUnknownOptions(method, options, names);
-    return callLimits(options, this.#defaults);
+    return resolveLimits(method, options, this.#defaults, names);
   }
 
   #read<T>(read: (machines: MachineViews<M>) => T): T {
@@ -505,7 +499,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   async #drain(): Promise<void> {
-    if (this.#phase.status === "draining") this.parts.application.stopConsumers(this.#phase.error);
+    if (this.#phase.status === "draining") this.parts.application.drain(this.#phase.error);
     await this.#finishWork();
     if (this.#phase.status === "draining") this.#stop("closed", this.#phase.error);
     await this.#closeParts();
@@ -570,4 +564,14 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
       monitoring?.close();
     }
   }
+}
+
+/** Makes every other name of `calls` a function that rejects. */
+function rejectOtherNames(calls: object, machine: string, kind: string): object {
+  const known = Object.keys(calls).join(", ") || "none";
+  const others = createNamespace((name) => async () => {
+    const detail = `machine ${machine} has no ${kind} ${name}. It has ${known}`;
+    throw new OracleError("TSO_INVALID_ARGUMENT", detail);
+  });
+  return Object.setPrototypeOf(calls, others);
 }

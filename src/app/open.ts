@@ -39,6 +39,8 @@ import { DefinedMachine } from "./machine.ts";
 import { Memory } from "./memory.ts";
 import { releaseCodec } from "./messages.ts";
 import { checkPeerPort, type Machines, type ResolvedOptions } from "./options.ts";
+import { checkExposedPorts } from "./remote/expose.ts";
+import { applicationMethods } from "./remote/service.ts";
 import { createRevertHandler } from "./revert/remote.ts";
 
 /** What the test cluster replaces with simulations, and what the command provides itself. */
@@ -87,6 +89,8 @@ export async function openParts(
 ): Promise<NodeParts> {
   const { logger, deadlineMs } = options;
   const { timers, random } = world;
+  const { exposed } = options;
+  if (exposed.size > 0 && world.transport === undefined) checkExposedPorts(options);
   const instances = instantiate(options.machines);
   const defined = Object.values(instances.machines).filter(
     (each) => each instanceof DefinedMachine,
@@ -152,11 +156,15 @@ export async function openParts(
       },
       world.timers === realTimers ? undefined : timers,
       "application",
+      exposed.size === 0
+        ? undefined
+        : { createMethods: (serving) => applicationMethods(serving, () => application) },
     );
     monitoring?.watch(server);
     application = new Application({
       ...{ log, timers, deadlineMs, logger, onFault },
       machines: defined,
+      exposed,
       archive: options.archive,
       archiveDisk: world.archiveDisk ?? nodeDisk,
       memory,

@@ -22,6 +22,7 @@ import type { ListenOptions } from "../server/server.ts";
 import type { OracleServerOptions } from "../server/shared/options.ts";
 import type { OptionNames } from "../unknown-options.ts";
 import type { NodeArchiveOptions } from "./archive/keeper.ts";
+import { type ExposedNames, resolveExposed } from "./remote/expose.ts";
 
 /** An application's machines, by name. A name has 1 to 32 characters of a-z, 0-9 and -. */
 export type Machines = Readonly<Record<string, Machine | StateMachine>>;
@@ -91,6 +92,18 @@ export interface NodeOptions<M extends Machines = Machines> {
   /** Options of the oracle. `node.oracle` works without them, and needs no port. */
   readonly oracle?: AppOracleOptions | undefined;
   /**
+   * The commands and queries that other processes may call, by machine, as in
+   * `{ ledger: ["issue", "invoicesOf"] }`. They are served on the ports of `oracle`.
+   * @defaultValue nothing is exposed
+   */
+  readonly expose?: { readonly [Name in keyof M]?: readonly string[] | undefined } | undefined;
+  /**
+   * Allows `expose` without `access` or client certificates on an address other than loopback.
+   * Anyone who can reach that port can then call every exposed name.
+   * @defaultValue false
+   */
+  readonly allowUnauthenticatedCalls?: boolean | undefined;
+  /**
    * The users of the oracle's ports, and their rights. `node.oracle` and `node.machines` are not
    * restricted.
    * @defaultValue every caller may do everything
@@ -131,6 +144,7 @@ export interface NodeOptions<M extends Machines = Machines> {
 
 export interface ResolvedOptions extends NodeOptions {
   readonly access: AccessRules | undefined;
+  readonly exposed: ExposedNames;
   readonly deadlineMs: number;
   readonly logger: Logger;
   /** The address at which peers reach this node, or undefined if it runs alone. */
@@ -153,6 +167,8 @@ const NAMES: OptionNames<NodeOptions> = {
   peerTransport: true,
   allowInsecurePeer: true,
   oracle: true,
+  expose: true,
+  allowUnauthenticatedCalls: true,
   access: true,
   archive: true,
   monitoring: true,
@@ -206,6 +222,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   return {
     ...options,
     access: options.access === undefined ? undefined : AccessRules.from(options.access),
+    exposed: resolveExposed(options),
     deadlineMs: integerOption("deadlineMs", deadlineMs, { from: 1, through: HOUR_MS }),
     logger: detachLogger(logger),
     address,

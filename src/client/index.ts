@@ -1,7 +1,8 @@
 /**
  * The client for a tsoracle server or cluster. `OracleClient` requests timestamps, sequence values
  * and leases, finds the leader, and retries requests when that is safe. `Timestamps` converts
- * timestamps to and from dates and strings.
+ * timestamps to and from dates and strings. `connect` calls the commands and queries of an
+ * application.
  *
  * @example
  * Get a timestamp and a ticket number. The claim is an idempotency key, so repeating the call
@@ -28,8 +29,11 @@
 export type { Epoch } from "../base/epoch.ts";
 export { type AllocatedBlock, type ErrorCode, OracleError, type Outcome } from "../base/errors.ts";
 export type { LogFields, Logger } from "../base/logger.ts";
+export type { InputOf } from "../machine/definition.ts";
 export type { Endpoint } from "../net/endpoint.ts";
 export type { Timestamp } from "../oracle/rules/timestamp.ts";
+export type { CommandCall, CommandOptions, MachineQueries, QueryCall } from "./app/call-types.ts";
+export { type AppClient, type ConnectOptions, connect } from "./app/connect.ts";
 export type { ListClaimsOptions } from "./catalogue.ts";
 export type { CallOptions } from "./limits.ts";
 export type {

@@ -9,7 +9,7 @@ import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { readBound, readLease } from "./answers.ts";
 import { encodeHolder, u64Argument } from "./arguments.ts";
 import { Catalogue, type ListClaimsOptions } from "./catalogue.ts";
-import { GrpcTransport } from "./connection/grpc-transport.ts";
+import { createTransport } from "./connection/grpc-transport.ts";
 import { LeaseShutdown } from "./lease-shutdown.ts";
 import { CALL_OPTIONS, type CallLimits, type CallOptions, callLimits } from "./limits.ts";
 import { createNumbering, type Numbering, type NumberingOptions } from "./numbering/numbering.ts";
@@ -123,13 +123,7 @@ export class OracleClient implements AsyncDisposable {
    */
   static connect(endpoints: readonly string[] | string, options: ClientOptions = {}): OracleClient {
     const resolved = resolveClientOptions(endpoints, options);
-    const transport = new GrpcTransport({
-      tls: resolved.tls,
-      token: resolved.token,
-      configured: resolved.endpoints,
-      connectTimeoutMs: resolved.attemptTimeoutMs,
-      keepaliveMs: resolved.keepaliveMs,
-    });
+    const transport = createTransport(resolved);
     return new OracleClient(resolved, { transport, timers: realTimers, random: Math.random });
   }
 

@@ -71,6 +71,11 @@ export interface Transaction {
    */
   readonly timeMs: number;
   /**
+   * The name in the access rules of the user who made the call from another process. It is undefined
+   * for a call through `node.machines`, and for every call if there are no access rules.
+   */
+  readonly user: string | undefined;
+  /**
    * Allocates the next number of a gapless sequence. If the command throws, the number is not used.
    * @param options `first` is the first number if the sequence does not exist yet (default 0).
    * `count` allocates that many consecutive numbers, of which the lowest is returned (default 1).
@@ -90,6 +95,9 @@ export interface Transaction {
   ): never;
 }
 
+/** What a query receives in addition to the tables and its input. */
+export type QueryContext = Pick<Transaction, "user" | "refuse">;
+
 /** Any value except a promise. */
 export type Synchronous =
   | void
@@ -103,6 +111,11 @@ export type Synchronous =
 /** The commands of a machine, by name. Each is a synchronous function without side effects. */
 export type Commands<S extends StateDeclaration> = Readonly<
   Record<string, (state: State<S>, input: never, tx: Transaction) => Synchronous>
+>;
+
+/** The queries of a machine, by name. Each is a synchronous function that only reads the tables. */
+export type Queries<S extends StateDeclaration> = Readonly<
+  Record<string, (state: ReadonlyState<S>, input: never, context: QueryContext) => Synchronous>
 >;
 
 /** The input that callers of a command pass. It is `unknown` if the command does not declare one. */
@@ -137,7 +150,12 @@ export type SchemaResult<Output> =
     };
 
 /** The argument of {@link defineMachine}. */
-export interface MachineOptions<S extends StateDeclaration, C, Before extends StateDeclaration> {
+export interface MachineOptions<
+  S extends StateDeclaration,
+  C,
+  Before extends StateDeclaration,
+  Q = unknown,
+> {
   /** The tables. All rows are kept in memory on every node. */
   readonly state: S;
   /**
@@ -148,6 +166,11 @@ export interface MachineOptions<S extends StateDeclaration, C, Before extends St
   readonly dropped?: readonly string[] | undefined;
   /** The commands. Editing one changes only later calls, and never the stored data. */
   readonly commands: C;
+  /**
+   * Named reads, for `node.queries` and for other processes. They are linearizable and write nothing
+   * to the log. A result can be any value that a row can have, of at most 256 KiB.
+   */
+  readonly queries?: Q | undefined;
   /**
    * Names for what this release understands, such as a new field of an input. A call with the option
    * `requires` fails with TSO_NOT_ACTIVE until every member lists that name.
@@ -180,14 +203,16 @@ export interface MachineOptions<S extends StateDeclaration, C, Before extends St
 }
 
 /** A machine definition, as returned by {@link defineMachine}. It holds no state. */
-export interface Machine<S extends StateDeclaration = StateDeclaration, C = unknown> {
+export interface Machine<S extends StateDeclaration = StateDeclaration, C = unknown, Q = unknown> {
   readonly version: number;
   readonly state: S;
   readonly commands: C;
+  readonly queries?: Q;
 }
 
 export type Tables = Readonly<Record<string, Table<Key, unknown>>>;
 export type RunCommand = (state: Tables, input: unknown, tx: Transaction) => unknown;
+export type RunQuery = (state: Tables, input: unknown, context: QueryContext) => unknown;
 
 /** The limit for the numbers of tables and commands, and for the length of their names. */
 export const NAMES_MAX = 256;
@@ -197,6 +222,7 @@ const OPTIONS = [
   "state",
   "dropped",
   "commands",
+  "queries",
   "features",
   "feed",
   "inputs",
@@ -218,6 +244,7 @@ export class Definition implements Machine {
   readonly dropped: readonly string[];
   readonly changedTables: readonly string[] | undefined;
   readonly commands: Readonly<Record<string, RunCommand>>;
+  readonly queries: Readonly<Record<string, RunQuery>>;
   readonly inputs: Readonly<Record<string, InputSchema | undefined>>;
   readonly features: readonly string[];
   readonly feed: { readonly retentionBytes: number } | undefined;
@@ -259,6 +286,12 @@ export class Definition implements Machine {
     this.indexes = listIndexes(this.state);
     this.feed = resolveFeed(options.feed);
     this.commands = checkNamed("commands", commands, "a synchronous function", isSynchronous);
+    this.queries = checkNamed(
+      "queries",
+      options.queries ?? {},
+      "a synchronous function, under a name that no command has",
+      (run, name) => isSynchronous(run) && !(name in this.commands),
+    );
     this.inputs = checkNamed(
       "inputs",
       inputs,
@@ -385,9 +418,10 @@ export function defineMachine<
   S extends StateDeclaration,
   C extends Commands<S>,
   Before extends StateDeclaration = Record<never, never>,
->(options: MachineOptions<S, C, Before>): Machine<S, C> {
+  Q extends Queries<S> = Queries<S>,
+>(options: MachineOptions<S, C, Before, Q>): Machine<S, C, Q> {
   // The constructor validates at run time what the types promise.
-  return new Definition(options as object) as Machine as Machine<S, C>;
+  return new Definition(options as object) as Machine as Machine<S, C, Q>;
 }
 
 function listStoredNames(state: StateDeclaration): readonly string[] {

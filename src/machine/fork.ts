@@ -1,15 +1,25 @@
 /** Runs calls on a disposable copy of the state, and collects their effects as a round. */
+
 import { OracleDraft, type OracleState } from "../oracle/rules/state.ts";
 import { timestamp } from "../oracle/rules/timestamp.ts";
 import { applyWrites } from "./apply.ts";
-import { BUILT_INS, isBookkeeping } from "./built-ins/built-ins.ts";
+import { isBookkeeping, isBuiltIn } from "./built-ins/built-ins.ts";
+import { ClientDraft, type DraftSession, SESSION_COMMAND } from "./clients/client-draft.ts";
+import { isClient } from "./clients/client-sessions.ts";
 import type { Definition } from "./definition.ts";
 import type { Batch, Call } from "./entries.ts";
 import { commandOf, listNeeded } from "./features.ts";
 import { measureGrowth, type Quota, SEQUENCE_BYTES } from "./quota.ts";
 import type { BatchEffects, CallEffects, Round } from "./round.ts";
 import { cloneTables, type Rows } from "./rows.ts";
-import { admitBatch, admitCall, type Failure, type Session, sizeOfResult } from "./sessions.ts";
+import {
+  admitBatch,
+  admitCall,
+  type CallResult,
+  type Failure,
+  type Session,
+  sizeOfResult,
+} from "./sessions.ts";
 import type { MachineState } from "./state.ts";
 import { createInactive, runCommand, type Thrown, toFailure } from "./transaction.ts";
 import { NO_WRITES, WriteSet } from "./writes.ts";
@@ -30,6 +40,8 @@ export interface ForkParts {
   readonly quota: Quota;
   /** Whether every member can apply the built-in commands. */
   readonly allowsBuiltIns?: boolean;
+  /** The memory for client sessions, in bytes. */
+  readonly clientRoom?: number;
   /** The wall clock, in ms since 1970. */
   readonly nowMs: number;
 }
@@ -47,6 +59,7 @@ export class Fork {
   /** The writes of the successful commands in `#changed`. */
   #written: Uint8Array[] = [];
   readonly #sessions: Map<string, Session>;
+  readonly #clients: ClientDraft;
   readonly #oracle: OracleDraft;
   readonly #keys = new Set<string>();
   /** See `Scope.violated`. */
@@ -60,12 +73,14 @@ export class Fork {
     this.#parts = parts;
     this.#tables = new Map(tables);
     this.#sessions = new Map([...sessions].map(([disk, session]) => [disk, { ...session }]));
+    this.#clients = new ClientDraft(parts.state.clients, parts.clientRoom ?? 0);
     this.#oracle = new OracleDraft(parts.oracle);
   }
 
   /** Runs the new calls of a batch. Returns false if the round ended before its last call. */
   run(batch: Batch): boolean {
-    const session = admitBatch(this.#sessions, batch);
+    const client = isClient(batch.session) ? this.#clients.admitBatch(batch) : undefined;
+    const session = isClient(batch.session) ? client : admitBatch(this.#sessions, batch);
     if (session === undefined) return true;
     const calls: CallEffects[] = [];
     let isComplete = true;
@@ -74,7 +89,7 @@ export class Fork {
       if (!isComplete) break;
       const { applied } = session;
       if (!admitCall(session, call.serial)) continue;
-      const effects = this.#runCall(call);
+      const effects = client ? this.#runClientCall(call, client) : this.#runCall(call);
       if (effects === undefined) {
         // The rest of the batch counts as lost, so its node sends it again.
         session.applied = applied;
@@ -94,29 +109,47 @@ export class Fork {
       before: this.#parts.oracle.sequence(key),
       after: this.#oracle.sequence(key),
     }));
-    const round = { sequences, batches: this.#batches };
+    const clients = this.#clients.finish();
+    const round = { sequences, batches: this.#batches, ...(clients && { clients }) };
     if (this.#violated.size === 0) return round;
     const { catalog } = this.#parts.state;
     const indexes = catalog.indexes.filter(({ id }) => !this.#violated.has(id));
     return { ...round, catalog: { ...catalog, indexes } };
   }
 
-  /** Returns undefined if the call must wait for an index. */
-  #runCall(call: Call): CallEffects | undefined {
+  /** Returns undefined if the call must wait for an index, or for its client to receive results. */
+  #runClientCall(call: Call, session: DraftSession): CallEffects | undefined {
+    const admission = this.#clients.admitCall(session);
+    if (admission.status === "postponed") return undefined;
+    const effects = this.#runCall(
+      call,
+      admission.status === "refused" ? admission.failure : undefined,
+    );
+    if (effects !== undefined) this.#clients.onResult(session, effects.result);
+    return effects;
+  }
+
+  /**
+   * Returns undefined if the call must wait for an index.
+   * @param refusal becomes the result, and the command does not run
+   */
+  #runCall(call: Call, refusal?: Failure): CallEffects | undefined {
     const { name, definition, state, enter, findWriteLimit, quota, nowMs } = this.#parts;
     const { serial } = call;
     const command = commandOf(call.command);
     const stamp = timestamp(this.#parts.timestamp + BigInt(this.#calls++));
-    const skip = (result: Failure): CallEffects => ({
+    const skip = (result: CallResult): CallEffects => ({
       ...{ serial, command, timestamp: stamp, nowMs, result },
       ...{ isRepeatable: false, numbers: [], writes: NO_WRITES },
     });
     const isActive = (each: string) =>
       state.active.commands.includes(each) && definition.provided.includes(each);
-    const mayRun = BUILT_INS.has(command)
+    if (refusal !== undefined) return skip(refusal);
+    const mayRun = isBuiltIn(command)
       ? this.#parts.allowsBuiltIns
       : command in definition.commands && listNeeded(call.command).every(isActive);
     if (!mayRun) return skip(createInactive(name, call.command));
+    if (command === SESSION_COMMAND) return skip(this.#clients.run(call.input, stamp));
     const stopped = enter(call);
     if (stopped !== undefined) return skip(toFailure(command, stopped.error));
 

@@ -1,4 +1,6 @@
 /** A round is the effects of the calls that the leader ran together, as the log stores them. */
+
+import type { Shape } from "../base/encoding/shape.ts";
 import {
   boolean,
   createFormatsCodec,
@@ -13,6 +15,7 @@ import {
 import type { SequenceState } from "../oracle/rules/state.ts";
 import { BUILT_INS } from "./built-ins/built-ins.ts";
 import { type Catalog, catalogShape } from "./catalog.ts";
+import type { ClientChanges } from "./clients/client-sessions.ts";
 import { type Capabilities, capabilitiesShape, type SessionId, sessionIdShape } from "./entries.ts";
 import type { Allocated } from "./numbers.ts";
 import { type CallResult, resultShape } from "./sessions.ts";
@@ -24,6 +27,7 @@ export interface Round {
   readonly activation?: Activation | undefined;
   /** Replaces the catalog, before anything else in the round is applied. */
   readonly catalog?: Catalog | undefined;
+  readonly clients?: ClientChanges | undefined;
 }
 
 export interface SequenceEffect {
@@ -80,7 +84,7 @@ const callShape = record<CallEffects>({
   writes: viewedBytes,
 });
 
-const roundShape = record<Round>({
+const roundFields = {
   sequences: list(
     record<SequenceEffect>({ key: text, before: sequenceShape, after: sequenceShape }),
   ),
@@ -98,14 +102,33 @@ const roundShape = record<Round>({
       migration: optional(record<Migration>({ tables: list(text), writes: viewedBytes })),
     }),
   ),
+};
+
+const roundShape: Shape<Round> = record<Omit<Round, "clients">>(roundFields);
+
+const clientsShape = record<ClientChanges>({
+  opened: list(record({ id: text, user: text })),
+  ended: list(text),
 });
 
-/** Format 2 has the same fields. It stops release 0.2.0, which would publish a cursor as a change. */
+/**
+ * Format 2 has the fields of format 1. It stops release 0.2.0, which would publish a cursor as a
+ * change. Format 3 opens or ends client sessions.
+ */
 export const roundCodec = createFormatsCodec(
   "a round of effects",
-  new Map([1, 2].map((format) => [format, roundShape])),
-  ({ batches }) => (batches.some(({ calls }) => calls.some(hasRunBuiltIn)) ? 2 : 1),
+  new Map([
+    [1, roundShape],
+    [2, roundShape],
+    [3, record<Round>({ ...roundFields, clients: optional(clientsShape) })],
+  ]),
+  chooseFormat,
 );
+
+function chooseFormat({ batches, clients }: Round): number {
+  if (clients !== undefined) return 3;
+  return batches.some(({ calls }) => calls.some(hasRunBuiltIn)) ? 2 : 1;
+}
 
 function hasRunBuiltIn({ command, result }: CallEffects): boolean {
   return result.type === "returned" && BUILT_INS.has(command);

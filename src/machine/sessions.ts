@@ -2,6 +2,7 @@
 import { bytes, oneOf, optional, record, text, union } from "../base/encoding/shape.ts";
 import type { Batch, SessionId } from "./entries.ts";
 
+/** The codes that a command can fail with. */
 export const FAILURE_CODES = [
   "TSO_COMMAND_REFUSED",
   "TSO_COMMAND_FAILED",
@@ -9,9 +10,12 @@ export const FAILURE_CODES = [
   "TSO_LIMIT_REACHED",
 ] as const;
 
+/** Only a client session is refused for lack of room. Release 0.2.0 cannot read that code. */
+const STORED_CODES = [...FAILURE_CODES, "TSO_OVERLOADED"] as const;
+
 export interface Failure {
   readonly type: "failed";
-  readonly code: (typeof FAILURE_CODES)[number];
+  readonly code: (typeof STORED_CODES)[number];
   readonly detail: string;
   /** The encoded options of `tx.refuse`. */
   readonly refusal?: Uint8Array | undefined;
@@ -19,7 +23,7 @@ export interface Failure {
 
 export type CallResult = { readonly type: "returned"; readonly value: Uint8Array } | Failure;
 
-const plain = { code: oneOf(FAILURE_CODES), detail: text };
+const plain = { code: oneOf(STORED_CODES), detail: text };
 const plainShape = record(plain);
 const refusalShape = record<Omit<Failure, "type">>({ ...plain, refusal: optional(bytes) });
 
@@ -63,7 +67,7 @@ export function admitBatch(sessions: Map<string, Session>, batch: Batch): Sessio
 }
 
 /** Advances the session to a call. Returns false for a duplicate, or if a later call has run. */
-export function admitCall(session: Session, serial: number): boolean {
+export function admitCall(session: Pick<Session, "applied">, serial: number): boolean {
   if (serial <= session.applied) return false;
   session.applied = serial;
   return true;

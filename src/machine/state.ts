@@ -1,4 +1,5 @@
 /** The replicated state of a defined machine, and its snapshot. */
+
 import {
   boolean,
   bytes,
@@ -20,6 +21,7 @@ import {
   FEED_TABLE,
   isHidden,
 } from "./catalog.ts";
+import { ClientSessions } from "./clients/client-sessions.ts";
 import { type Capabilities, capabilitiesShape, type SessionId, sessionIdShape } from "./entries.ts";
 import { decodeKey, decodePosition } from "./keys.ts";
 import { cloneTables, Rows, toRowBytes, toStoredRow } from "./rows.ts";
@@ -60,6 +62,7 @@ export interface MachineState extends Head, Progress {
   tables: Map<string, Rows>;
   /** By disk. The session of a removed member stays, or a delayed call would run again. */
   readonly sessions: Map<string, Session>;
+  readonly clients: ClientSessions;
 }
 
 export function createState(): MachineState {
@@ -76,12 +79,13 @@ export function createState(): MachineState {
     catalog: EMPTY_CATALOG,
     tables: new Map(),
     sessions: new Map(),
+    clients: new ClientSessions(),
   };
 }
 
 /** Returns an estimate of the heap that the state occupies once its feed is full, in bytes. */
-export function sizeOfState({ tables, catalog }: Readonly<MachineState>): number {
-  let size = catalog.feed?.retentionBytes ?? 0;
+export function sizeOfState({ tables, catalog, clients }: Readonly<MachineState>): number {
+  let size = (catalog.feed?.retentionBytes ?? 0) + clients.bytes;
   for (const [name, rows] of tables) {
     if (name !== FEED_TABLE && name !== CONSUMERS_TABLE) size += rows.bytes;
   }
@@ -107,6 +111,7 @@ export function cloneState(state: MachineState): MachineState {
   return {
     ...state,
     tables: cloneTables(state.tables),
+    clients: state.clients.clone(),
     sessions: new Map(
       [...state.sessions].map(([disk, each]) => [
         disk,
@@ -114,6 +119,13 @@ export function cloneState(state: MachineState): MachineState {
       ]),
     ),
   };
+}
+
+interface StoredClient {
+  readonly id: string;
+  readonly user: string;
+  readonly applied: number;
+  readonly results: readonly { readonly serial: number; readonly result: CallResult }[];
 }
 
 export type Chunk =
@@ -128,6 +140,10 @@ export type Chunk =
       readonly results: readonly { readonly serial: number; readonly result: CallResult }[];
     }
   | {
+      readonly type: "clients";
+      readonly sessions: readonly StoredClient[];
+    }
+  | {
       readonly type: "rows";
       readonly table: string;
       readonly rows: readonly { readonly key: Uint8Array; readonly row: Uint8Array }[];
@@ -137,6 +153,15 @@ export const checksShape: Shape<readonly Check[]> = list(
   record<Check>({ slot: whole(), hash: whole() }),
   64,
 );
+
+const resultsShape = list(record({ serial: whole(), result: resultShape }));
+
+const clientShape = record<StoredClient>({
+  id: text,
+  user: text,
+  applied: whole(),
+  results: resultsShape,
+});
 
 const chunkShape = union<Chunk, "type">("type", {
   head: [
@@ -151,14 +176,12 @@ const chunkShape = union<Chunk, "type">("type", {
     }),
   ],
   session: [2, record({ id: sessionIdShape, applied: whole() })],
-  results: [
-    3,
-    record({ disk: text, results: list(record({ serial: whole(), result: resultShape })) }),
-  ],
+  results: [3, record({ disk: text, results: resultsShape })],
   rows: [4, record({ table: text, rows: list(record({ key: viewedBytes, row: viewedBytes })) })],
   progress: [5, record({ revision: whole(), switchedAt: whole() })],
   staged: [6, record({ part: bytes })],
   catalog: [7, catalogShape],
+  clients: [8, record({ sessions: list(clientShape) })],
 });
 
 const chunkCodec = createFormatsCodec(
@@ -168,6 +191,7 @@ const chunkCodec = createFormatsCodec(
 );
 
 function chooseFormat(chunk: Chunk): number {
+  if (chunk.type === "clients") return 3;
   if (chunk.type === "rows" && chunk.table === CONSUMERS_TABLE) return 3;
   return chunk.type === "progress" || chunk.type === "staged" || chunk.type === "catalog" ? 2 : 1;
 }
@@ -191,6 +215,7 @@ export function* encodeState(state: MachineState): Generator<Uint8Array> {
         results: group.map(([serial, result]) => ({ serial, result })),
       });
   }
+  yield* encodeClients(state.clients);
   for (const [table, rows] of [...state.tables].sort(([a], [b]) => (a < b ? -1 : 1)))
     for (const group of split(rows.entries(), ([key, row]) => String(key).length + row.length))
       yield chunkCodec.encode({
@@ -198,6 +223,32 @@ export function* encodeState(state: MachineState): Generator<Uint8Array> {
         table,
         rows: group.map(([key, row]) => ({ key: encodeValue("a key", key), row: toRowBytes(row) })),
       });
+}
+
+/** A chunk without sessions records that there have been some. */
+function* encodeClients(clients: ClientSessions): Generator<Uint8Array> {
+  if (clients.isUsed && clients.size === 0) {
+    yield chunkCodec.encode({ type: "clients", sessions: [] });
+  }
+  const sizeOf = ({ results }: Session) =>
+    [...results.values()].reduce((sum, result) => sum + sizeOfResult(result), 0);
+  for (const group of split(clients.values(), sizeOf)) {
+    const sessions = group.map(({ id, user, applied, results }) => ({
+      id: id.disk,
+      user,
+      applied,
+      results: [...results].map(([serial, result]) => ({ serial, result })),
+    }));
+    yield chunkCodec.encode({ type: "clients", sessions });
+  }
+}
+
+function restoreClients(clients: ClientSessions, sessions: readonly StoredClient[]): void {
+  clients.isUsed = true;
+  for (const { id, user, applied, results } of sessions) {
+    const session = clients.open(id, user, applied);
+    for (const { serial, result } of results) clients.addResult(session, serial, result);
+  }
 }
 
 /** Decodes a chunk of a snapshot, but not its keys and rows. @throws OracleError TSO_WRONG_FORMAT */
@@ -222,6 +273,8 @@ export function restoreChunk(state: MachineState, encoded: Uint8Array): void {
     if (session === undefined)
       throw new OracleError("TSO_WRONG_FORMAT", "a snapshot has results without their session");
     for (const { serial, result } of chunk.results) session.results.set(serial, result);
+  } else if (chunk.type === "clients") {
+    restoreClients(state.clients, chunk.sessions);
   } else {
     const rows = openRows(state, chunk.table);
     const decode = isHidden(chunk.table) ? decodePosition : decodeKey;

@@ -1,4 +1,5 @@
 /** Applies the log of a defined machine. It needs none of the application's code. */
+
 import { crc32 } from "node:zlib";
 import { joined } from "../base/encoding/pieces.ts";
 import { OracleError } from "../base/errors.ts";
@@ -8,6 +9,7 @@ import type { OracleState } from "../oracle/rules/state.ts";
 import { applyCatalog, applyCommand, applyMigration, isChange } from "./apply.ts";
 import { CapturedState } from "./captured-state.ts";
 import type { Catalog } from "./catalog.ts";
+import { isClient } from "./clients/client-sessions.ts";
 import { type EffectsEntry, entryCodec, type InputEntry, type SessionId } from "./entries.ts";
 import {
   type Activation,
@@ -183,6 +185,7 @@ export abstract class StoredMachine implements StateMachine {
     for (const { key, after } of round.sequences)
       if (after !== undefined) this.oracle.state.change({ type: "sequence", key, ...after });
     for (const batch of round.batches) this.#applyBatch(batch);
+    if (round.clients !== undefined) state.clients.apply(round.clients);
     if (this.#guard) this.#captured?.onWritten(bytes.length, this.#guard.mustMoveSnapshot);
     state.revision += 1;
     state.hash = crc32(bytes, state.hash);
@@ -198,13 +201,17 @@ export abstract class StoredMachine implements StateMachine {
   }
 
   #applyBatch({ session: id, waitingFrom, calls }: BatchEffects): void {
-    const session = openSession(this.#state.sessions, id);
-    if (session !== undefined) dropResults(session, waitingFrom);
+    const { sessions, clients } = this.#state;
+    const client = isClient(id) ? clients.get(id.disk) : undefined;
+    const session = isClient(id) ? client : openSession(sessions, id);
+    if (client !== undefined) clients.dropResults(client, waitingFrom);
+    else if (session !== undefined) dropResults(session, waitingFrom);
     this.#replayWork += WORK_PER_CALL * calls.length;
     for (const call of calls) {
       if (session === undefined || !admitCall(session, call.serial))
         throw new OracleError("TSO_WRONG_FORMAT", `a round has call ${call.serial} out of order`);
-      session.results.set(call.serial, call.result);
+      if (client === undefined) session.results.set(call.serial, call.result);
+      else clients.addResult(client, call.serial, call.result);
       if (call.result.type === "failed") {
         this.#onFailure?.(id, call);
         continue;

@@ -11,7 +11,7 @@ import type { StoredIndex } from "./catalog.ts";
 import { listKept } from "./catalog-plan.ts";
 import type { Definition, Tables, Transaction } from "./definition.ts";
 import type { Call } from "./entries.ts";
-import { commandOf } from "./features.ts";
+import { commandOf, removeUser, userOf } from "./features.ts";
 import { type Allocated, Numbers, type SequenceChange } from "./numbers.ts";
 import type { Caller } from "./queries/ranges.ts";
 import type { Rows, RowsByTable } from "./rows.ts";
@@ -75,6 +75,7 @@ export function runCommand(
     get now() {
       return new Date(nowMs);
     },
+    user: userOf(called),
     nextNumber: (key, options) => numbers.allocate(key, options),
     refuse,
   };
@@ -155,7 +156,7 @@ function checkListed(changed: RowsByTable, current: Definition, next: Definition
   );
 }
 
-function refuse(message: string, options?: OracleError["refusal"]): never {
+export function refuse(message: string, options?: OracleError["refusal"]): never {
   // `forEach(tx.refuse)` passes an index.
   if (typeof options !== "object" || options === null)
     throw new OracleError("TSO_COMMAND_REFUSED", String(message));
@@ -189,7 +190,7 @@ export function checkSynchronous(what: string, returned: unknown): void {
 }
 
 export function createInactive(machine: string, command: string): Failure {
-  const detail = `command ${command} of machine ${machine} is not active`;
+  const detail = `command ${removeUser(command)} of machine ${machine} is not active`;
   return { type: "failed", code: "TSO_NOT_ACTIVE", detail };
 }
 

@@ -14,7 +14,12 @@ import type { Deployment } from "../oracle/limit-options.ts";
 import { LIMIT_RANGES } from "../oracle/rules/limits.ts";
 import { createClockTimers, realTimers, type ServerTimers } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
-import { forbidsTaking, openToAll, type RuledMethod } from "./access/method-rules.ts";
+import {
+  forbidsTaking,
+  openToAll,
+  type RuledMethod,
+  type RuledUnaryMethod,
+} from "./access/method-rules.ts";
 import { type AccessFile, AccessRules } from "./access/rules.ts";
 import type { ServingState } from "./leader/gate.ts";
 import { Serving } from "./requests/serving.ts";
@@ -66,6 +71,11 @@ export interface TlsOptions {
   readonly key: Buffer;
   /** If set, clients must present a certificate signed by this CA. */
   readonly clientCa?: Buffer | undefined;
+}
+
+/** What an application that exposes commands or queries adds to the ports. @internal */
+export interface ApplicationService {
+  createMethods(serving: Serving): readonly RuledUnaryMethod[];
 }
 
 /** Options for `OracleServer.close`. */
@@ -160,6 +170,7 @@ export class OracleServer {
     options: OracleServerOptions & ListenOptions,
     timers: ServerTimers | undefined,
     deployment?: Deployment,
+    application?: ApplicationService,
   ): Promise<OracleServer> {
     warnOfUnknownOptions("OracleServer.start", options, {
       ...SERVER_OPTIONS,
@@ -189,10 +200,12 @@ export class OracleServer {
       serving.access.setOwnCertificate(tls.cert);
     }
     const health = new HealthStates(() => nodeHealth(serving), realTimers);
-    const reflection = (options.reflection ?? true) ? new Reflection() : undefined;
+    const port = application === undefined ? "clients" : "application";
+    const reflection = (options.reflection ?? true) ? new Reflection(port) : undefined;
     const methods = [
       ...tsoMethods(serving),
       ...nodeMethods(serving, { version: VERSION, startedAtMs }),
+      ...(application?.createMethods(serving) ?? []),
       ...openToAll(
         metered([...healthMethods(health), ...(reflection?.methods ?? [])], serving.measures),
       ),

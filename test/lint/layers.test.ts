@@ -90,7 +90,7 @@ const HOUSE: House = {
       packages: WIRE,
     },
     client: {
-      imports: [...API, "oracle/rules", "net", "http2", "grpc", "grpc/core", "gen"],
+      imports: [...API, "oracle/rules", "net", "http2", "grpc", "grpc/core", "gen", "machine"],
       packages: [...WIRE, "fastest-levenshtein"],
     },
     // the HTTP API: a client of the gRPC methods that the server gives it
@@ -118,6 +118,7 @@ const HOUSE: House = {
         "monitoring",
         "recovery",
         "machine",
+        "gen",
       ],
     },
     // backups, restores and recovery; it prints nothing, and reports through a `Reporter`

@@ -216,7 +216,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "tables: a call is sent before the check",
     RENAMES,
     "app/hosted-machine.ts",
-    "if (parts.holdsCalls()) return false;",
+    "if (holdsCalls()) return false;",
     "",
   ),
   mutant(

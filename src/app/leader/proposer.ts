@@ -7,7 +7,7 @@ import type { Epoch } from "../../base/epoch.ts";
 import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
 import { unreachable } from "../../base/invariant.ts";
 import type { Logger } from "../../base/logger.ts";
-import { BUILT_INS } from "../../machine/built-ins/built-ins.ts";
+import { isBuiltIn } from "../../machine/built-ins/built-ins.ts";
 import { removeRecord } from "../../machine/declared-tables.ts";
 import type { Call } from "../../machine/entries.ts";
 import { listNeeded } from "../../machine/features.ts";
@@ -107,7 +107,7 @@ export class Proposer {
     const { machine, writer, serving } = this.#parts;
     const { commands } = machine.state.active;
     const isActive = ({ command }: Call) =>
-      BUILT_INS.has(command) || listNeeded(command).every((each) => commands.includes(each));
+      isBuiltIn(command) || listNeeded(command).every((each) => commands.includes(each));
     // A member may have been upgraded since the last upkeep.
     if (!offers.every(({ batch }) => batch.calls.every(isActive))) await this.#activate(servingIn);
     const count = offers.reduce((sum, { batch }) => sum + batch.calls.length, 0);

@@ -6,6 +6,7 @@ import type { Logger } from "../../base/logger.ts";
 import { HOUR_MS } from "../../format.ts";
 import { CONSUMERS_TABLE, FEED_TABLE } from "../../machine/catalog.ts";
 import { CatalogPlanner, listKept } from "../../machine/catalog-plan.ts";
+import { findClientRoom } from "../../machine/clients/client-draft.ts";
 import { addRecord, listOrphans, removeRecord } from "../../machine/declared-tables.ts";
 import { commandOf } from "../../machine/features.ts";
 import { Fork } from "../../machine/fork.ts";
@@ -144,6 +145,7 @@ export class Rounds {
         findWriteLimit,
         quota: memory.createQuota(),
         allowsBuiltIns: this.#parts.members.withoutBuiltIns(state).length === 0,
+        clientRoom: findClientRoom(memory.own.maxStateBytes),
         nowMs: Math.floor(clock()),
       });
       const finished: QueuedOffer[] = [];

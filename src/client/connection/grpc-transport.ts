@@ -2,6 +2,7 @@
 
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { runDetached } from "../../context.ts";
+import { ApplicationServiceDefinition } from "../../gen/tsoracle/app/v1/app.ts";
 import { NodeServiceDefinition } from "../../gen/tsoracle/node/v1/node.ts";
 import { TsoServiceDefinition } from "../../gen/tsoracle/v1/tso.ts";
 import type { Channel, ConnectOptions } from "../../grpc/channel.ts";
@@ -12,6 +13,7 @@ import { createChannel } from "../../grpc/create-channel.ts";
 import { type MethodCodec, methodCodecs } from "../../grpc/method-codec.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import { type ClientSecurity, type ClientTls, clientSecurity } from "../../net/tls.ts";
+import type { ResolvedOptions } from "../options.ts";
 import { findLeaderHint } from "./leader-hint.ts";
 import { createTokenHeaders, mayFollowHint, type TokenSource } from "./token.ts";
 import type { Cancel, Connected, Messages, Method, Reply, Transport } from "./transport.ts";
@@ -161,6 +163,18 @@ export class GrpcTransport implements Transport {
   }
 }
 
+/** @throws OracleError TSO_INVALID_OPTION if the PEM data in `tls` is invalid. */
+export function createTransport(options: ResolvedOptions): GrpcTransport {
+  const { tls, token, endpoints, attemptTimeoutMs, keepaliveMs } = options;
+  return new GrpcTransport({
+    tls,
+    token,
+    configured: endpoints,
+    connectTimeoutMs: attemptTimeoutMs,
+    keepaliveMs,
+  });
+}
+
 function answerSoon<T>(done: (result: T) => void, result: NoInfer<T>): Cancel {
   const answering = setImmediate(done, result);
   return () => clearImmediate(answering);
@@ -171,6 +185,7 @@ type Codec<M extends Method> = MethodCodec<Messages[M]["request"], Messages[M]["
 const nodeMethods = methodCodecs(NodeServiceDefinition);
 const METHODS: { readonly [M in Method]: Codec<M> } = {
   ...methodCodecs(TsoServiceDefinition),
+  ...methodCodecs(ApplicationServiceDefinition),
   ...nodeMethods,
   ensureSeq: nodeMethods.initSeq,
 };

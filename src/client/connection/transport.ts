@@ -3,6 +3,7 @@
  * `grpc-transport.ts` has the real implementation, and tests use a scripted one.
  */
 
+import type * as app from "../../gen/tsoracle/app/v1/app.ts";
 import type * as node from "../../gen/tsoracle/node/v1/node.ts";
 import type {
   ClaimSeqRequest,
@@ -53,8 +54,16 @@ export interface AdminMessages {
   readonly ensureSeq: AdminMessages["initSeq"];
 }
 
+/** The methods of `tsoracle.app.v1`. */
+export interface AppMessages {
+  readonly query: Exchange<app.QueryRequest, app.QueryResponse>;
+  readonly openCallSession: Exchange<app.OpenCallSessionRequest, app.OpenCallSessionResponse>;
+  readonly callInSession: Exchange<app.CallInSessionRequest, app.CallInSessionResponse>;
+  readonly closeCallSession: Exchange<app.CloseCallSessionRequest, app.CloseCallSessionResponse>;
+}
+
 /** The request and the response of each method. */
-export interface Messages extends AdminMessages {
+export interface Messages extends AdminMessages, AppMessages {
   readonly getTs: { readonly request: GetTsRequest; readonly response: GetTsResponse };
   readonly getCurrentMaxSafe: {
     readonly request: GetCurrentMaxSafeRequest;

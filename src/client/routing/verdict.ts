@@ -42,6 +42,10 @@ export const REPEATS: Readonly<Record<Method, Repeats>> = {
   acquireExclusiveLease: "repeatable", // likewise
   renewLease: "repeatable",
   releaseLease: "repeatable",
+  query: "read",
+  openCallSession: "read", // an unused session expires automatically
+  callInSession: "repeatable",
+  closeCallSession: "repeatable",
 };
 
 export type Verdict =

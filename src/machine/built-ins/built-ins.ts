@@ -2,6 +2,7 @@
  * The library's own commands. They travel the path of an ordinary call, but need no activation. No
  * name of a user's command can contain `#`.
  */
+import { SESSION_COMMAND } from "../clients/client-draft.ts";
 import type { Definition, Transaction } from "../definition.ts";
 import type { Scope } from "../scope.ts";
 import { CURSOR_COMMAND, runCursorCommand } from "./cursors.ts";
@@ -20,6 +21,11 @@ export const BUILT_INS: ReadonlyMap<string, BuiltIn> = new Map<string, BuiltIn>(
   [CURSOR_COMMAND, { isBookkeeping: true, run: runCursorCommand }],
   [REVERT_COMMAND, { isBookkeeping: false, run: runRevertCommand }],
 ]);
+
+/** `SESSION_COMMAND` changes no table, so the fork runs it by itself. */
+export function isBuiltIn(command: string): boolean {
+  return BUILT_INS.has(command) || command === SESSION_COMMAND;
+}
 
 export function isBookkeeping(command: string): boolean {
   return BUILT_INS.get(command)?.isBookkeeping === true;

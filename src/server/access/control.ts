@@ -45,6 +45,7 @@ const NEEDS: Readonly<Record<Exclude<RuleName, "open" | "user">, string>> = {
   read: '"read" or "take"',
   leases: '"leases"',
   "list-leases": '"leases" or "admin"',
+  call: '"call"',
   admin: '"admin"',
 };
 

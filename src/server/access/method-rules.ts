@@ -15,6 +15,9 @@ export interface Rule<Request> {
 export const ANY_USER: Rule<unknown> = { name: "user" };
 export const ADMIN: Rule<unknown> = { name: "admin" };
 
+/** The application checks each machine and name. */
+export const ANY_CALL: Rule<unknown> = { name: "call" };
+
 export const TAKE_ALL: Rule<{ readonly entries: readonly { readonly key: string }[] }> = {
   name: "take",
   forbids: (user, { entries }) => forbidsTaking(user, entries),

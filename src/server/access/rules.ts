@@ -3,7 +3,7 @@ import { createHash, randomBytes } from "node:crypto";
 import { decodeUtf8Strict, isBytes, kindOf } from "../../base/encoding/bytes.ts";
 import { invalidOption } from "../../base/errors.ts";
 import { parseJson } from "./json.ts";
-import { User } from "./user.ts";
+import { type Rights, User } from "./user.ts";
 
 /** The content of an access file: users by name. */
 export type AccessFile = Readonly<Record<string, AccessUser>>;
@@ -22,6 +22,11 @@ export interface AccessUser {
   readonly read?: readonly string[] | undefined;
   /** Prefixes of the holders whose leases the user may acquire, renew, release and list. */
   readonly leases?: readonly string[] | undefined;
+  /**
+   * The exposed commands and queries that the user may call, by machine, as in
+   * `{ "ledger": ["issue"] }`. `true` instead of a list allows all that the machine exposes.
+   */
+  readonly call?: Readonly<Record<string, readonly string[] | true>> | undefined;
   /** Whether the user may read everything, set first values, and change the cluster's members. */
   readonly admin?: boolean | undefined;
   /** Whether the user's certificates may act as any other user, as a node that forwards does. */
@@ -46,7 +51,9 @@ export interface CreatedToken {
 
 const TOKEN_PREFIX = "tso_";
 const USER_NAME = /^[A-Za-z0-9][\w.@-]{0,63}$/;
-const FIELDS = "tokens certificates timestamps take read leases admin forward".split(" ");
+const MACHINE_NAME = /^[a-z0-9-]{1,32}$/;
+const CALLED_NAME = /^[A-Za-z][\w$]{0,63}$/;
+const FIELDS = "tokens certificates timestamps take read leases call admin forward".split(" ");
 const EVERYTHING = 'to grant everything, write [""]';
 
 /** Creates a token of 256 random bits. */
@@ -134,6 +141,7 @@ export class AccessRules {
       take: entry.readPrefixes("take"),
       read: entry.readPrefixes("read"),
       leases: entry.readPrefixes("leases"),
+      call: entry.readCalls(),
       admin: entry.readFlag("admin"),
       forward: entry.readFlag("forward"),
     });
@@ -196,6 +204,28 @@ class UserEntry {
         ? item
         : this.fail(`${field}[${index}] must be a string of valid Unicode`),
     );
+  }
+
+  readCalls(): Rights["call"] {
+    const { call = {} } = this.fields;
+    const example = 'as in { "ledger": ["issue"] }, or { "ledger": true } for all that is exposed';
+    if (!isPlainObject(call)) {
+      this.fail(`call is ${describeType(call)}, but must list names by machine, ${example}`);
+    }
+    const calls = new Map<string, readonly string[] | true>();
+    for (const [index, [machine, names]] of Object.entries(call).entries()) {
+      const isList =
+        Array.isArray(names) &&
+        names.every((name) => typeof name === "string" && CALLED_NAME.test(name));
+      if (!MACHINE_NAME.test(machine) || (names !== true && !isList)) {
+        this.fail(
+          `call ${quoteName(machine, index)} must be a machine with exact names, ${example}`,
+        );
+      }
+      if (names === true) calls.set(machine, true);
+      else if (isList && names.length > 0) calls.set(machine, [...names]);
+    }
+    return calls;
   }
 
   readPrefixes(field: string): readonly string[] {

@@ -7,6 +7,8 @@ export interface Rights {
   readonly take: readonly string[];
   readonly read: readonly string[];
   readonly leases: readonly string[];
+  /** The commands and queries by machine. `true` stands for all that are exposed. */
+  readonly call: ReadonlyMap<string, readonly string[] | true>;
   readonly admin: boolean;
   readonly forward: boolean;
 }
@@ -21,6 +23,7 @@ export type RuleName =
   | "read"
   | "leases"
   | "list-leases"
+  | "call"
   | "admin";
 
 export class User {
@@ -48,6 +51,7 @@ export class User {
       read: this.readable.length > 0,
       leases: leases.length > 0,
       "list-leases": admin || leases.length > 0,
+      call: rights.call.size > 0,
       admin,
     };
   }
@@ -58,6 +62,16 @@ export class User {
 
   mayRead(key: string): boolean {
     return hasPrefix(key, this.readable);
+  }
+
+  /** Whether this user may call anything of `machine`. */
+  mayUse(machine: string): boolean {
+    return this === UNRESTRICTED || this.rights.call.has(machine);
+  }
+
+  mayCall(machine: string, name: string): boolean {
+    const names = this.rights.call.get(machine);
+    return this === UNRESTRICTED || names === true || names?.includes(name) === true;
   }
 
   mayHold(holder: Uint8Array): boolean {
@@ -80,6 +94,7 @@ export const UNRESTRICTED: User = new User("(unrestricted)", {
   take: [""],
   read: [""],
   leases: [""],
+  call: new Map(),
   admin: true,
   forward: false,
 });

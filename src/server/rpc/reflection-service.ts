@@ -22,11 +22,15 @@ const readRequest = strictly(ServerReflectionRequest, 5, "name");
 
 export const reflectionRequests = { ServerReflectionInfo: readRequest };
 
-/** A server has up to two gRPC ports: `listen` for clients and `--admin-listen` for admin tools. */
-type DescribedPort = "clients" | "administrators";
+/**
+ * A server has up to two gRPC ports: `listen` for clients and `--admin-listen` for admin tools. The
+ * first has another service if an application exposes anything.
+ */
+type DescribedPort = "clients" | "application" | "administrators";
 
 const PACKAGES: Readonly<Record<DescribedPort, RegExp>> = {
   clients: /^(grpc|tsoracle\/(v1|node))\//,
+  application: /^(grpc|tsoracle\/(v1|node|app))\//,
   administrators: /^(grpc\/reflection|tsoracle\/admin)\//,
 };
 

@@ -1,0 +1,126 @@
+/** The only way from a port to an application's machines. It checks each name and each right. */
+import { OracleError } from "../../base/errors.ts";
+import type { Logger } from "../../base/logger.ts";
+import type { CallLimits } from "../../client/limits.ts";
+import { UNRESTRICTED } from "../../server/access/user.ts";
+import type { Admitted } from "../../server/rpc/unary.ts";
+import type { CommandMeter } from "../command-meter.ts";
+import type { HostedMachine } from "../hosted-machine.ts";
+import { hasSchema } from "../inputs.ts";
+import type { ExposedNames } from "./expose.ts";
+
+export type NameKind = "command" | "query";
+
+/** A call without a session. */
+export interface SingleCall {
+  readonly machine: string;
+  /** A command or a query. */
+  readonly name: string;
+  readonly input: unknown;
+  readonly requires: readonly string[];
+}
+
+export class Exposed {
+  readonly #names: ExposedNames;
+  readonly #machines: ReadonlyMap<string, HostedMachine>;
+  #closing: OracleError | undefined;
+
+  constructor(names: ExposedNames, machines: ReadonlyMap<string, HostedMachine>, logger: Logger) {
+    this.#names = names;
+    this.#machines = machines;
+    for (const [machine, hosted] of machines) {
+      const { definition } = hosted.machine;
+      for (const name of names.get(machine) ?? []) {
+        const run = definition.commands[name] ?? definition.queries[name];
+        if ((run?.length ?? 0) < 2 || hasSchema(definition, name)) continue;
+        logger.warn(
+          { event: "exposed-without-schema", machine, name },
+          `${name} of machine ${machine} is exposed, and will receive any input that a caller sends. Give it a schema with command(schema, run) or query(schema, run)`,
+        );
+      }
+    }
+  }
+
+  /** Refuses later commands. Queries work until the node has stopped. */
+  drain(reason: OracleError): void {
+    this.#closing = reason;
+  }
+
+  /** @throws OracleError TSO_CLOSED */
+  checkRunning(): void {
+    if (this.#closing !== undefined) throw this.#closing;
+  }
+
+  /** @throws OracleError TSO_DENIED or TSO_INVALID_ARGUMENT, unless the caller may call something */
+  findMachine(machine: string, { user, deny }: Admitted): HostedMachine {
+    if (!user.mayUse(machine)) throw toDenied(deny(`call machine ${quote(machine)}`));
+    const hosted = this.#names.has(machine) ? this.#machines.get(machine) : undefined;
+    if (hosted !== undefined) return hosted;
+    const allowed = [...this.#names.keys()].filter((each) => user.mayUse(each));
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `no machine ${quote(machine)} is exposed. The exposed machines are: ${allowed.join(", ")}`,
+    );
+  }
+
+  /**
+   * The error does not tell a hidden name from one that does not exist.
+   * @param expected the kind that the caller asked for, if it did
+   * @throws OracleError TSO_DENIED or TSO_INVALID_ARGUMENT
+   */
+  checkName(
+    hosted: HostedMachine,
+    name: string,
+    admitted: Admitted,
+    expected?: NameKind,
+  ): NameKind {
+    const { user, deny } = admitted;
+    const { name: machine, definition } = hosted.machine;
+    if (!user.mayCall(machine, name)) {
+      throw toDenied(deny(`call ${quote(name)} of machine ${machine}`));
+    }
+    const names = this.#names.get(machine) ?? [];
+    if (!names.includes(name)) {
+      const allowed = names.filter((each) => user.mayCall(machine, each));
+      throw new OracleError(
+        "TSO_INVALID_ARGUMENT",
+        `machine ${machine} does not expose ${quote(name)}. It exposes: ${allowed.join(", ")}`,
+      );
+    }
+    const kind = name in definition.commands ? "command" : "query";
+    if (expected === undefined || kind === expected) return kind;
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `${name} is a ${kind}: call it as ${kind === "query" ? "queries" : "machines"}.${machine}.${name}`,
+    );
+  }
+
+  /**
+   * Runs a query, or a command as one call of this node. A repeated request runs again.
+   * @throws OracleError as a call on a node, or TSO_DENIED
+   */
+  async call(call: SingleCall, admitted: Admitted, limits: CallLimits): Promise<unknown> {
+    const { name, input, requires } = call;
+    const hosted = this.findMachine(call.machine, admitted);
+    const user = nameUser(admitted);
+    if (this.checkName(hosted, name, admitted) === "query") {
+      return hosted.queries.run(name, input, user, limits);
+    }
+    this.checkRunning();
+    const meter = hosted.meterOf(name) as CommandMeter;
+    return hosted.call(meter, input, limits, { requires, user });
+  }
+}
+
+/** Returns the caller's name as commands and queries see it. */
+export function nameUser({ user }: Admitted): string | undefined {
+  return user === UNRESTRICTED ? undefined : user.name;
+}
+
+export function toDenied({ failure }: ReturnType<Admitted["deny"]>): OracleError {
+  return new OracleError("TSO_DENIED", failure.details);
+}
+
+function quote(name: string): string {
+  return JSON.stringify(name.length > 80 ? `${name.slice(0, 80).toWellFormed()}...` : name);
+}

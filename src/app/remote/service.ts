@@ -1,0 +1,130 @@
+/** The methods of `tsoracle.app.v1` that `connect` uses. */
+import { type ErrorCode, OracleError } from "../../base/errors.ts";
+import type { CallLimits } from "../../client/limits.ts";
+import {
+  CallInSessionRequest,
+  CallInSessionResponse,
+  CloseCallSessionRequest,
+  CloseCallSessionResponse,
+  OpenCallSessionRequest,
+  OpenCallSessionResponse,
+  type Outcome,
+  QueryRequest,
+  QueryResponse,
+} from "../../gen/tsoracle/app/v1/app.ts";
+import { Status } from "../../grpc/core/status.ts";
+import { NotReady } from "../../machine/indexes.ts";
+import { encodeValue } from "../../machine/values.ts";
+import { ANY_CALL, type RuledUnaryMethod } from "../../server/access/method-rules.ts";
+import type { Serving } from "../../server/requests/serving.ts";
+import { strictly } from "../../server/rpc/request.ts";
+import { type Admitted, unary } from "../../server/rpc/unary.ts";
+import { type Answer, failed, ok } from "../../server/shared/answer.ts";
+import type { Application } from "../application.ts";
+import { nameUser } from "./exposed.ts";
+import { decodeInput, toFailedOutcome, toReturnedOutcome } from "./outcomes.ts";
+
+const SERVICE = "/tsoracle.app.v1.ApplicationService";
+const WAIT_MS_MAX = 300_000;
+
+export const applicationRequests = {
+  Query: strictly(QueryRequest, undefined, "name"),
+  OpenCallSession: strictly(OpenCallSessionRequest, undefined, "name"),
+  CallInSession: strictly(CallInSessionRequest, 3, "name"),
+  CloseCallSession: strictly(CloseCallSessionRequest, undefined, "name"),
+};
+
+/** The errors that are about this node, and not about the request. */
+const TRANSIENT: readonly ErrorCode[] = [
+  "TSO_NO_LEADER",
+  "TSO_DEADLINE",
+  "TSO_OUTCOME_UNKNOWN",
+  "TSO_CLOSED",
+];
+
+/** @param findApplication returns undefined while the node is starting */
+export function applicationMethods(
+  serving: Serving,
+  findApplication: () => Application | undefined,
+): readonly RuledUnaryMethod[] {
+  const answerWith =
+    <Request extends { readonly waitMs: number }, Response>(
+      run: (
+        application: Application,
+        ...args: [Request, Admitted, CallLimits]
+      ) => Promise<Response>,
+    ) =>
+    async (request: Request, admitted: Admitted): Promise<Answer<Response>> => {
+      const application = findApplication();
+      if (application === undefined) return failed(Status.UNAVAILABLE, "the node is starting");
+      const deadlineMs = Math.min(request.waitMs || 1_000, WAIT_MS_MAX);
+      try {
+        return ok(await run(application, request, admitted, { deadlineMs, signal: undefined }));
+      } catch (error) {
+        if (!(error instanceof OracleError)) throw error;
+        return failed(toStatus(error.code), error.detail);
+      }
+    };
+  return [
+    unary(serving, {
+      path: `${SERVICE}/Query`,
+      rule: ANY_CALL,
+      request: applicationRequests.Query,
+      response: QueryResponse,
+      answer: answerWith(async ({ exposed }, request: QueryRequest, admitted, limits) => {
+        const { machine, query, input } = request;
+        const hosted = exposed.findMachine(machine, admitted);
+        exposed.checkName(hosted, query, admitted, "query");
+        const user = nameUser(admitted);
+        const encoded = hosted.queries.runEncoded(query, decodeInput(query, input), user, limits);
+        return { outcome: await toOutcome(encoded) };
+      }),
+    }),
+    unary(serving, {
+      path: `${SERVICE}/OpenCallSession`,
+      rule: ANY_CALL,
+      request: applicationRequests.OpenCallSession,
+      response: OpenCallSessionResponse,
+      answer: answerWith(async (application, request: OpenCallSessionRequest, admitted, limits) => {
+        const id = application.sessionCalls.open(request.machine, admitted, limits);
+        return { outcome: await toOutcome(id.then((each) => encodeValue("a session", each))) };
+      }),
+    }),
+    unary(serving, {
+      path: `${SERVICE}/CallInSession`,
+      rule: ANY_CALL,
+      request: applicationRequests.CallInSession,
+      response: CallInSessionResponse,
+      answer: answerWith(({ sessionCalls }, request: CallInSessionRequest, admitted, limits) =>
+        sessionCalls.call(request, admitted, limits),
+      ),
+    }),
+    unary(serving, {
+      path: `${SERVICE}/CloseCallSession`,
+      rule: ANY_CALL,
+      request: applicationRequests.CloseCallSession,
+      response: CloseCallSessionResponse,
+      answer: answerWith(
+        async (application, request: CloseCallSessionRequest, admitted, limits) => {
+          await application.sessionCalls.close(request.machine, request.session, admitted, limits);
+          return {};
+        },
+      ),
+    }),
+  ];
+}
+
+async function toOutcome(encoded: Promise<Uint8Array>): Promise<Outcome> {
+  try {
+    return toReturnedOutcome(await encoded);
+  } catch (error) {
+    if (!(error instanceof OracleError) || error instanceof NotReady) throw error;
+    if (TRANSIENT.includes(error.code)) throw error;
+    return toFailedOutcome(error);
+  }
+}
+
+function toStatus(code: ErrorCode): Status {
+  if (code === "TSO_DENIED") return Status.PERMISSION_DENIED;
+  return code === "TSO_INVALID_ARGUMENT" ? Status.INVALID_ARGUMENT : Status.UNAVAILABLE;
+}

@@ -1,0 +1,187 @@
+/** Opens, uses and ends the sessions of `connect` clients, on the node that receives their requests. */
+import { OracleError } from "../../base/errors.ts";
+import { BATCH_BYTES } from "../../client/app/waiting-calls.ts";
+import type { CallLimits } from "../../client/limits.ts";
+import type {
+  CallInSessionRequest,
+  CallInSessionResponse,
+  SessionCall,
+  SessionResult,
+} from "../../gen/tsoracle/app/v1/app.ts";
+import {
+  type ClientSession,
+  toClientPrefix,
+  toSessionId,
+} from "../../machine/clients/client-sessions.ts";
+import { CALLS_IN_FLIGHT_MAX, type Call } from "../../machine/entries.ts";
+import { commandOf } from "../../machine/features.ts";
+import type { CallResult } from "../../machine/sessions.ts";
+import type { Admitted } from "../../server/rpc/unary.ts";
+import type { PeerTimers } from "../../timers.ts";
+import type { HostedMachine } from "../hosted-machine.ts";
+import type { Members } from "../members.ts";
+import type { Reads } from "../reads.ts";
+import { type Exposed, nameUser, toDenied } from "./exposed.ts";
+import { decodeInput, toFailedOutcome, toReturnedOutcome } from "./outcomes.ts";
+
+export interface SessionCallsParts {
+  readonly exposed: Exposed;
+  readonly members: Members;
+  readonly reads: Reads;
+  readonly timers: PeerTimers;
+  /** The longest time for which a caller can make the leader wait for a command, in ms. */
+  readonly deadlineMsMax: number;
+}
+
+const NO_RESULTS = { results: [], isSessionEnded: false, isConfirmed: false };
+
+export class SessionCalls {
+  readonly #parts: SessionCallsParts;
+  #clusterId: string | undefined;
+
+  constructor(parts: SessionCallsParts) {
+    this.#parts = parts;
+  }
+
+  /** Returns the ID of a new session. */
+  async open(machine: string, admitted: Admitted, limits: CallLimits): Promise<unknown> {
+    const { exposed } = this.#parts;
+    const hosted = exposed.findMachine(machine, admitted);
+    exposed.checkRunning();
+    const clusterId = this.#findClusterId();
+    if (clusterId === undefined) throw new OracleError("TSO_NO_LEADER", "the cluster is forming");
+    const user = nameUser(admitted) ?? "";
+    return hosted.changeSessions({ type: "open", clusterId, user }, limits);
+  }
+
+  async close(machine: string, id: string, admitted: Admitted, limits: CallLimits): Promise<void> {
+    const hosted = this.#parts.exposed.findMachine(machine, admitted);
+    if (!(await this.#isOpen(hosted, id, admitted, limits))) return;
+    await hosted.changeSessions({ type: "end", ids: [id] }, limits);
+  }
+
+  /** An error with TSO_DENIED or TSO_INVALID_ARGUMENT means that no call has been offered. */
+  async call(
+    request: CallInSessionRequest,
+    admitted: Admitted,
+    limits: CallLimits,
+  ): Promise<CallInSessionResponse> {
+    const { exposed, reads, timers, deadlineMsMax } = this.#parts;
+    const { session: id, isResent } = request;
+    const beganAt = timers.now();
+    const hosted = exposed.findMachine(request.machine, admitted);
+    checkSerials(request.calls);
+    exposed.checkRunning();
+    const [first] = request.calls;
+    if (first === undefined)
+      await reads.until(
+        () => undefined,
+        () => true,
+        limits,
+      );
+    if (!(await this.#isOpen(hosted, id, admitted, limits))) {
+      return { ...NO_RESULTS, isSessionEnded: true };
+    }
+    if (first === undefined) return { ...NO_RESULTS, isConfirmed: true };
+
+    const { calls, refused } = this.#prepare(hosted, request.calls, admitted);
+    const batch = { session: toSessionId(id), waitingFrom: Number(first.serial), after: 0, calls };
+    const deadlineMs = Math.min(Math.max(1, request.deadlineMs), deadlineMsMax);
+    const waitMs = Math.max(1, beganAt + limits.deadlineMs - timers.now());
+    await hosted.clientBatches.run({ batch, deadlineMs, isResent }, waitMs);
+    const session = this.#find(hosted, id);
+    if (session === undefined) return { ...NO_RESULTS, results: refused, isSessionEnded: true };
+    const applied = calls
+      .filter(({ serial }) => serial <= session.applied)
+      .map((call) =>
+        toResult(hosted, call, session.results.get(call.serial), timers.now() - beganAt),
+      );
+    return { ...NO_RESULTS, results: [...refused, ...applied] };
+  }
+
+  /** A schema can enlarge an input, so the calls at the end may have to wait for the next request. */
+  #prepare(hosted: HostedMachine, received: readonly SessionCall[], admitted: Admitted) {
+    const user = nameUser(admitted);
+    const calls: Call[] = [];
+    const refused: SessionResult[] = [];
+    let bytes = 0;
+    for (const { serial, command, input, requires } of received) {
+      if (bytes >= BATCH_BYTES) break;
+      try {
+        this.#parts.exposed.checkName(hosted, command, admitted, "command");
+        const call = hosted.prepare(command, decodeInput(command, input), { requires, user });
+        calls.push({ serial: Number(serial), ...call });
+        bytes += call.command.length + call.input.length;
+      } catch (error) {
+        if (!(error instanceof OracleError)) throw error;
+        hosted.meterOf(command)?.countFailure(0, error);
+        refused.push({ serial, outcome: toFailedOutcome(error), isLocal: true });
+      }
+    }
+    return { calls, refused };
+  }
+
+  /** This node may be behind, so only a barrier shows that a session has ended. */
+  async #isOpen(hosted: HostedMachine, id: string, admitted: Admitted, limits: CallLimits) {
+    const find = () => this.#find(hosted, id);
+    const session = find() ?? (await this.#parts.reads.until(find, () => true, limits));
+    if (session === undefined) return false;
+    if (session.user === (nameUser(admitted) ?? "")) return true;
+    throw toDenied(admitted.deny("use the session of another user"));
+  }
+
+  #find({ machine }: HostedMachine, id: string): ClientSession | undefined {
+    const clusterId = this.#findClusterId();
+    if (clusterId === undefined || !id.startsWith(toClientPrefix(clusterId))) return undefined;
+    return machine.state.clients.get(id);
+  }
+
+  #findClusterId(): string | undefined {
+    this.#clusterId ??= this.#parts.members.log.status().clusterId;
+    return this.#clusterId;
+  }
+}
+
+function checkSerials(calls: readonly SessionCall[]): void {
+  if (calls.length > CALLS_IN_FLIGHT_MAX) {
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `the request has ${calls.length} calls, but the limit is ${CALLS_IN_FLIGHT_MAX}`,
+    );
+  }
+  let previous = 0n;
+  for (const { serial } of calls) {
+    if (serial <= previous || serial > Number.MAX_SAFE_INTEGER) {
+      throw new OracleError(
+        "TSO_INVALID_ARGUMENT",
+        `a serial is ${serial}, but must be above ${previous} and at most ${Number.MAX_SAFE_INTEGER}`,
+      );
+    }
+    previous = serial;
+  }
+}
+
+/** @param result is missing if the node that received an earlier copy has left the call out */
+function toResult(
+  hosted: HostedMachine,
+  call: Call,
+  result: CallResult | undefined,
+  ms: number,
+): SessionResult {
+  const serial = BigInt(call.serial);
+  const command = commandOf(call.command);
+  const meter = hosted.meterOf(command);
+  if (result?.type === "returned") {
+    meter?.countCall(ms);
+    return { serial, outcome: toReturnedOutcome(result.value), isLocal: false };
+  }
+  const error =
+    result === undefined
+      ? new OracleError(
+          "TSO_NOT_ACTIVE",
+          `${command} had no effect, because a node with other code or other access rules refused it`,
+        )
+      : hosted.toError(call, result);
+  meter?.countFailure(ms, error);
+  return { serial, outcome: toFailedOutcome(error), isLocal: false };
+}

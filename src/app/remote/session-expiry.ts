@@ -1,0 +1,41 @@
+/**
+ * Finds the client sessions that are no longer used. Every node watches them, so that leader changes
+ * do not prolong their life. Only the log ends one, so no replica depends on its own clock.
+ */
+import type { ClientSessions } from "../../machine/clients/client-sessions.ts";
+
+/** Upkeeps are counted instead of time, so that a suspended node does not find all sessions idle. */
+const UPKEEPS_PER_SCAN = 60;
+/** These scans take ten minutes. */
+const IDLE_SCANS = 10;
+/** The IDs of this many sessions fit into the input of one call. */
+const IDS_PER_CALL = 2_000;
+
+interface Seen {
+  readonly applied: number;
+  readonly idleScans: number;
+}
+
+export class SessionExpiry {
+  #seen = new Map<string, Seen>();
+  #upkeeps = 0;
+
+  /** Returns the IDs of the sessions that should end, in groups. */
+  runUpkeep(clients: ClientSessions): readonly (readonly string[])[] {
+    this.#upkeeps += 1;
+    if (this.#upkeeps % UPKEEPS_PER_SCAN !== 0) return [];
+    const seen = new Map<string, Seen>();
+    const groups: string[][] = [];
+    for (const { id, applied } of clients.values()) {
+      const before = this.#seen.get(id.disk);
+      const idleScans = before?.applied === applied ? before.idleScans + 1 : 0;
+      seen.set(id.disk, { applied, idleScans });
+      if (idleScans < IDLE_SCANS) continue;
+      const group = groups.at(-1);
+      if (group === undefined || group.length === IDS_PER_CALL) groups.push([id.disk]);
+      else group.push(id.disk);
+    }
+    this.#seen = seen;
+    return groups;
+  }
+}

@@ -1,0 +1,70 @@
+/** The types and options of a call, which are the same on a node and in a client. */
+import { OracleError } from "../../base/errors.ts";
+import type { InputOf } from "../../machine/definition.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
+import { CALL_OPTIONS, type CallLimits, type CallOptions, callLimits } from "../limits.ts";
+
+/** The options of a call of a command. */
+export interface CommandOptions extends CallOptions {
+  /**
+   * One or more of the machine's `features`. Until every member has them, the call fails with
+   * TSO_NOT_ACTIVE and has no effect.
+   */
+  readonly requires?: string | readonly string[] | undefined;
+}
+
+export const COMMAND_OPTIONS = { ...CALL_OPTIONS, requires: true };
+
+/** Calls a command. The promise resolves once the node that received the call has applied it. */
+export type CommandCall<Command> = (
+  ...args: unknown extends InputOf<Command>
+    ? [input?: unknown, options?: CommandOptions]
+    : [input: InputOf<Command>, options?: CommandOptions]
+) => Promise<Command extends (...args: never[]) => infer Result ? Result : never>;
+
+/** Calls a query. It sees every command that was acknowledged to anyone before the call began. */
+export type QueryCall<Query> = (
+  ...args: unknown extends InputOf<Query>
+    ? [input?: unknown, options?: CallOptions]
+    : [input: InputOf<Query>, options?: CallOptions]
+) => Promise<Query extends (...args: never[]) => infer Result ? Result : never>;
+
+/** The queries of each machine. */
+export type MachineQueries<M> = {
+  readonly [Name in keyof M]: M[Name] extends { readonly queries?: infer Q }
+    ? { readonly [Query in keyof NonNullable<Q>]: QueryCall<NonNullable<Q>[Query]> }
+    : Record<never, never>;
+};
+
+/** @throws OracleError TSO_INVALID_ARGUMENT, or the reason of a signal that is already aborted */
+export function resolveLimits(
+  method: string,
+  options: CallOptions | undefined,
+  defaults: CallLimits,
+  names = CALL_OPTIONS,
+): CallLimits {
+  if (options !== undefined && (typeof options !== "object" || options === null)) {
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `the second argument of ${method} must be options such as { signal }. To pass several values to a command, put them in one object`,
+    );
+  }
+  warnOfUnknownOptions(method, options, names);
+  return callLimits(options, defaults);
+}
+
+/**
+ * Returns an object that has `create(name)` under every name. `await`, `JSON.stringify` and
+ * `console.log` look for optional methods, and must find none.
+ */
+export function createNamespace(create: (name: string) => unknown): object {
+  return new Proxy(
+    {},
+    {
+      get: (target, key) =>
+        typeof key === "symbol" || key in target || key === "then" || key === "toJSON"
+          ? Reflect.get(target, key)
+          : create(key),
+    },
+  );
+}

@@ -1,0 +1,207 @@
+/** A client of an application, for processes that are not members of its cluster. */
+import { inspect } from "node:util";
+import { kindOf } from "../../base/encoding/bytes.ts";
+import { invalidOption, OracleError } from "../../base/errors.ts";
+import { formatCalled } from "../../machine/features.ts";
+import { encodeValue } from "../../machine/values.ts";
+import { realTimers } from "../../timers.ts";
+import type { OptionNames } from "../../unknown-options.ts";
+import { createTransport } from "../connection/grpc-transport.ts";
+import type { CallLimits, CallOptions } from "../limits.ts";
+import { type ClientOptions, type ResolvedOptions, resolveClientOptions } from "../options.ts";
+import type { ClientWorld } from "../routing/retry.ts";
+import {
+  COMMAND_OPTIONS,
+  type CommandCall,
+  type CommandOptions,
+  createNamespace,
+  type MachineQueries,
+  resolveLimits,
+} from "./call-types.ts";
+import { MachineSession } from "./machine-session.ts";
+import { Nodes } from "./nodes.ts";
+import { RemoteQueries } from "./remote-queries.ts";
+
+/** The options of {@link connect}. */
+export interface ConnectOptions
+  extends Pick<
+    ClientOptions,
+    "deadlineMs" | "keepaliveMs" | "tls" | "token" | "allowTokensWithoutTls" | "logger"
+  > {
+  /**
+   * The `oracle.listen` addresses of the nodes, as an array or a comma-separated string. List every
+   * node, because the client uses no others.
+   */
+  readonly endpoints: readonly string[] | string;
+  /**
+   * Time limit for connecting to a node, and again for its response, before the client tries
+   * another node, in ms (1 to 600000). It does not limit a command.
+   * @defaultValue 2000
+   */
+  readonly attemptTimeoutMs?: number | undefined;
+}
+
+/** A client of an application, as returned by {@link connect}. */
+export interface AppClient<M> extends AsyncDisposable {
+  /**
+   * The exposed commands. A call takes effect exactly once, even if the node that received it
+   * fails. The calls of one client to one machine take effect in call order.
+   *
+   * A call rejects with an `OracleError`. After TSO_OUTCOME_UNKNOWN the command may have taken
+   * effect, or may still do so. After any other error, it had no effect.
+   */
+  readonly machines: {
+    readonly [Name in keyof M]: M[Name] extends { readonly commands: infer C }
+      ? { readonly [Command in keyof C]: CommandCall<C[Command]> }
+      : never;
+  };
+  /** The exposed queries. They are linearizable. */
+  readonly queries: MachineQueries<M>;
+  /**
+   * Rejects new calls, waits up to 5 seconds for those in flight, and ends the client's sessions. It
+   * is safe to call this method more than once.
+   */
+  close(): Promise<void>;
+}
+
+const NAMES: OptionNames<ConnectOptions> = {
+  endpoints: true,
+  deadlineMs: true,
+  attemptTimeoutMs: true,
+  keepaliveMs: true,
+  tls: true,
+  token: true,
+  allowTokensWithoutTls: true,
+  logger: true,
+};
+
+const CLOSING_MS = 5_000;
+const POLL_MS = 10;
+/** A name that a node could accept. Marks such as `+` would change the meaning of a call. */
+const NAME = /^[\w$.-]{1,64}$/;
+const FEATURES_MAX = 256;
+
+/**
+ * Creates a client for the commands and queries that an application exposes, and returns
+ * immediately. Connections are opened on first use. An idle client does not keep the process alive.
+ *
+ * @typeParam M the type of the `machines` of `startNode`, such as `{ ledger: typeof ledger }`
+ * @throws OracleError TSO_INVALID_OPTION
+ */
+export function connect<M>(options: ConnectOptions): AppClient<M> {
+  const resolved = resolveConnectOptions(options);
+  const world = { transport: createTransport(resolved), timers: realTimers, random: Math.random };
+  return new RemoteApplication(resolved, world);
+}
+
+/** Like `connect`, with a simulated network and clock. */
+export function connectInWorld<M>(options: ConnectOptions, world: ClientWorld): AppClient<M> {
+  return new RemoteApplication(resolveConnectOptions(options), world);
+}
+
+function resolveConnectOptions(given: ConnectOptions): ResolvedOptions {
+  const { endpoints, ...options } = Object(given) as ConnectOptions;
+  if (typeof endpoints !== "string" && !Array.isArray(endpoints)) {
+    throw invalidOption(
+      `endpoints is ${kindOf(endpoints)}. Pass the nodes' addresses, as in connect({ endpoints: "app-1:50551,app-2:50551,app-3:50551" })`,
+    );
+  }
+  const unknown = Object.keys(options).find((name) => !Object.hasOwn(NAMES, name));
+  if (unknown !== undefined) {
+    throw invalidOption(
+      `connect has no option ${unknown}. It has ${Object.keys(NAMES).join(", ")}`,
+    );
+  }
+  return resolveClientOptions(endpoints, options);
+}
+
+class RemoteApplication<M> implements AppClient<M> {
+  readonly machines: AppClient<M>["machines"];
+  readonly queries: MachineQueries<M>;
+  readonly #world: ClientWorld;
+  readonly #defaults: CallLimits;
+  readonly #nodes: Nodes;
+  readonly #queries: RemoteQueries;
+  readonly #sessions = new Map<string, MachineSession>();
+  #closing: Promise<void> | undefined;
+
+  constructor(options: ResolvedOptions, world: ClientWorld) {
+    this.#world = world;
+    this.#defaults = { deadlineMs: options.deadlineMs, signal: undefined };
+    this.#nodes = new Nodes(options, world);
+    this.#queries = new RemoteQueries(this.#nodes, world.timers);
+    this.machines = createNamespace((machine) =>
+      createNamespace((command) => this.#call.bind(this, machine, command)),
+    ) as AppClient<M>["machines"];
+    this.queries = createNamespace((machine) =>
+      createNamespace((query) => this.#query.bind(this, machine, query)),
+    ) as MachineQueries<M>;
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  async #call(machine: string, command: string, input: unknown, options?: CommandOptions) {
+    this.#checkCall(machine, command);
+    const limits = resolveLimits(command, options, this.#defaults, COMMAND_OPTIONS);
+    const called = formatCalled(command, listFeatures(options?.requires ?? []), undefined);
+    const encoded = encodeValue(`the input of ${command}`, input);
+    let session = this.#sessions.get(machine);
+    if (session === undefined) {
+      session = new MachineSession({ machine, nodes: this.#nodes, timers: this.#world.timers });
+      this.#sessions.set(machine, session);
+    }
+    return session.call(called, encoded, limits);
+  }
+
+  async #query(machine: string, query: string, given: unknown, options?: CallOptions) {
+    this.#checkCall(machine, query);
+    const limits = resolveLimits(query, options, this.#defaults);
+    const input = encodeValue(`the input of ${query}`, given);
+    return this.#queries.run({ machine, query, input, waitMs: this.#nodes.waitMs }, limits);
+  }
+
+  #checkCall(machine: string, name: string): void {
+    if (this.#closing !== undefined) throw createClosed();
+    if (NAME.test(machine) && NAME.test(name)) return;
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `${inspect(`${machine}.${name}`.slice(0, 200))} cannot be the name of a machine and its command or query`,
+    );
+  }
+
+  async #close(): Promise<void> {
+    const { timers } = this.#world;
+    const sessions = [...this.#sessions.values()];
+    const endsAt = timers.now() + CLOSING_MS;
+    while ([this.#queries, ...sessions].some(({ size }) => size > 0) && timers.now() < endsAt) {
+      await new Promise<void>((resolve) => timers.afterKeepingAlive(POLL_MS, resolve));
+    }
+    this.#queries.fail(createClosed());
+    // A connection attempt alone would let the process exit before this promise has settled.
+    const release = timers.afterKeepingAlive(4 * this.#nodes.waitMs, () => undefined);
+    await Promise.all(sessions.map((session) => session.close(createClosed())));
+    release();
+    this.#nodes.close();
+  }
+}
+
+function listFeatures(requires: string | readonly string[]): readonly string[] {
+  const features: readonly string[] = Array.isArray(requires) ? requires : [requires];
+  const isName = (each: unknown) => typeof each === "string" && NAME.test(each);
+  if (features.length <= FEATURES_MAX && features.every(isName)) return features;
+  throw new OracleError(
+    "TSO_INVALID_ARGUMENT",
+    `requires is ${inspect(requires)}, but must be one or more of the machine's features`,
+  );
+}
+
+function createClosed(): OracleError {
+  return new OracleError("TSO_CLOSED", "the client was closed");
+}

@@ -1,0 +1,216 @@
+/**
+ * A client's calls to one machine. One request is in flight at a time, and begins with the oldest
+ * waiting call. Its calls are sent again, to any node, until they have results.
+ */
+import { OracleError } from "../../base/errors.ts";
+import { runDetached } from "../../context.ts";
+import type { CallInSessionResponse, SessionCall } from "../../gen/tsoracle/app/v1/app.ts";
+import { CALLS_IN_FLIGHT_MAX } from "../../machine/entries.ts";
+import { FEATURE_MARK } from "../../machine/features.ts";
+import type { ClientTimers } from "../../timers.ts";
+import type { CallLimits } from "../limits.ts";
+import { type Nodes, readOutcome } from "./nodes.ts";
+import { BATCH_BYTES, type WaitingCall, WaitingCalls } from "./waiting-calls.ts";
+
+export interface MachineSessionParts {
+  readonly machine: string;
+  readonly nodes: Nodes;
+  readonly timers: ClientTimers;
+}
+
+interface Session {
+  readonly id: string;
+  /** A time before the session's last use, by the monotonic clock and by the wall clock. */
+  usedAt: number;
+  usedAtWall: number;
+}
+
+/** Half of the time after which the cluster ends an unused session, in ms. */
+const IDLE_MS = 300_000;
+
+export class MachineSession {
+  readonly #parts: MachineSessionParts;
+  readonly #waiting: WaitingCalls;
+  /** The number of copies of each call that have been sent, and were not refused. */
+  readonly #copies = new WeakMap<WaitingCall, number>();
+  #session: Session | undefined;
+  /** The consecutive requests that have brought no progress. */
+  #failures = 0;
+  #isRunning = false;
+
+  constructor(parts: MachineSessionParts) {
+    const { machine, timers, nodes } = parts;
+    this.#parts = parts;
+    this.#waiting = new WaitingCalls({
+      machine,
+      timers: { now: () => timers.now(), after: (ms, run) => timers.afterKeepingAlive(ms, run) },
+      isSent: (call) => this.#isSent(call),
+      explainDelay: ({ command, deadlineMs }) => ({
+        why: `no node reported its result within ${deadlineMs} ms (${nodes.lastProblem})`,
+        unsent: new OracleError(
+          "TSO_DEADLINE",
+          `${command} was not sent within ${deadlineMs} ms, because no node could reach a leader, or earlier calls were still in flight (${nodes.lastProblem})`,
+        ),
+      }),
+    });
+  }
+
+  get size(): number {
+    return this.#waiting.size;
+  }
+
+  /** @throws OracleError TSO_OVERLOADED */
+  call(command: string, input: Uint8Array, limits: CallLimits): Promise<unknown> {
+    const result = this.#waiting.add({ command, input }, limits);
+    if (!this.#isRunning) {
+      this.#isRunning = true;
+      void runDetached(() => this.#run());
+    }
+    return result;
+  }
+
+  /** Rejects the waiting calls, and tries once to end the session, which would otherwise expire. */
+  async close(error: OracleError): Promise<void> {
+    this.#waiting.fail(error);
+    const { machine, nodes } = this.#parts;
+    const session = this.#session?.id;
+    this.#session = undefined;
+    if (session === undefined) return;
+    await nodes.exchange("closeCallSession", () => ({ machine, session, waitMs: nodes.waitMs }));
+  }
+
+  async #run(): Promise<void> {
+    const { nodes } = this.#parts;
+    for (;;) {
+      // The callers that have just received their results join the next request.
+      await new Promise((resolve) => process.nextTick(resolve));
+      if (this.#waiting.size === 0) break;
+      if (this.#isIdle()) this.#session = undefined;
+      const hasProgressed = await (this.#session ? this.#send(this.#session) : this.#open());
+      this.#failures = hasProgressed ? 0 : this.#failures + 1;
+      await nodes.backOff(this.#failures);
+    }
+    this.#isRunning = false;
+  }
+
+  /** A frozen process does not advance its monotonic clock. A sent call must stay in its session. */
+  #isIdle(): boolean {
+    if (this.#session === undefined) return false;
+    const { timers } = this.#parts;
+    const { usedAt, usedAtWall } = this.#session;
+    if (Math.max(timers.now() - usedAt, timers.wall() - usedAtWall) < IDLE_MS) return false;
+    return ![...this.#waiting.values()].some((call) => this.#isSent(call));
+  }
+
+  async #open(): Promise<boolean> {
+    const { machine, nodes, timers } = this.#parts;
+    const began = { usedAt: timers.now(), usedAtWall: timers.wall() };
+    const request = { machine, waitMs: nodes.waitMs };
+    const exchanged = await nodes.exchange("openCallSession", () => request);
+    if (exchanged.status === "failed") return false;
+    if (exchanged.status === "refused") {
+      this.#waiting.fail(exchanged.error);
+      return true;
+    }
+    const outcome = readOutcome(exchanged.response.outcome);
+    if (outcome.status === "failed") this.#waiting.fail(outcome.error);
+    else this.#session = { id: String(outcome.value), ...began };
+    return true;
+  }
+
+  async #send(session: Session): Promise<boolean> {
+    const { machine, nodes, timers } = this.#parts;
+    let calls: readonly WaitingCall[] = [];
+    const exchanged = await nodes.exchange("callInSession", () => {
+      calls = this.#select();
+      this.#countCopies(calls, 1);
+      const endsAt = Math.max(0, ...calls.map(({ beganAt, deadlineMs }) => beganAt + deadlineMs));
+      return {
+        machine,
+        session: session.id,
+        calls: calls.map(toSessionCall),
+        waitMs: nodes.waitMs,
+        deadlineMs: Math.max(1, Math.ceil(endsAt - timers.now())),
+        isResent: this.#failures > 0,
+      };
+    });
+    if (exchanged.status === "failed") {
+      if (!exchanged.mayBeApplied) this.#countCopies(calls, -1);
+      return false;
+    }
+    if (exchanged.status === "refused") {
+      this.#countCopies(calls, -1);
+      this.#waiting.fail(exchanged.error);
+      // After a change of the token, the session may belong to another user.
+      this.#session = undefined;
+      return true;
+    }
+    const { response, from } = exchanged;
+    if (response.isSessionEnded) {
+      this.#onSessionEnded();
+      return true;
+    }
+    this.#settle(session, response);
+    if (response.isConfirmed || response.results.length > 0) return true;
+    nodes.leave(from, `it had no result after ${nodes.waitMs} ms`);
+    return false;
+  }
+
+  /** After a failure, new calls are held back, so that their outcome stays known during an outage. */
+  #select(): readonly WaitingCall[] {
+    const calls: WaitingCall[] = [];
+    let bytes = 0;
+    for (const call of this.#waiting.values()) {
+      if (calls.length === CALLS_IN_FLIGHT_MAX || bytes >= BATCH_BYTES) break;
+      if (this.#failures > 0 && !this.#isSent(call)) break;
+      calls.push(call);
+      bytes += call.input.length + call.command.length;
+    }
+    return calls;
+  }
+
+  #settle(session: Session, { results }: CallInSessionResponse): void {
+    const { timers } = this.#parts;
+    const now = timers.now();
+    const wallOffset = timers.wall() - now;
+    for (const { serial, outcome: encoded, isLocal } of results) {
+      const call = this.#waiting.get(Number(serial));
+      if (call === undefined) continue;
+      const outcome = readOutcome(encoded);
+      if (outcome.status === "failed" && isLocal) {
+        // The node that received an earlier copy may have had other code or other access rules.
+        this.#countCopies([call], -1);
+        const why = `it was sent again, and then refused: ${outcome.error.detail}`;
+        this.#waiting.abandon(call, outcome.error, why);
+        continue;
+      }
+      session.usedAt = Math.max(session.usedAt, call.beganAt);
+      session.usedAtWall = session.usedAt + wallOffset;
+      if (outcome.status === "returned") this.#waiting.resolve(call, outcome.value, now);
+      else this.#waiting.reject(call, outcome.error);
+    }
+  }
+
+  /** The calls that were never sent move to the next session. */
+  #onSessionEnded(): void {
+    this.#session = undefined;
+    for (const call of this.#waiting.values()) {
+      if (!this.#isSent(call)) continue;
+      const why = "its session has expired, or belongs to a cluster that has been replaced";
+      this.#waiting.abandon(call, undefined, why);
+    }
+  }
+
+  #isSent(call: WaitingCall): boolean {
+    return (this.#copies.get(call) ?? 0) > 0;
+  }
+
+  #countCopies(calls: readonly WaitingCall[], change: number): void {
+    for (const call of calls) this.#copies.set(call, (this.#copies.get(call) ?? 0) + change);
+  }
+}
+
+function toSessionCall({ serial, command: called, input }: WaitingCall): SessionCall {
+  const [command = "", ...requires] = called.split(FEATURE_MARK);
+  return { serial: BigInt(serial), command, input: input as Buffer, requires };
+}

@@ -1,0 +1,141 @@
+/** Sends an application client's requests to one node, and moves to the next one when that fails. */
+import { ERROR_OUTCOMES, type ErrorCode, OracleError } from "../../base/errors.ts";
+import type { Outcome } from "../../gen/tsoracle/app/v1/app.ts";
+import { Status, statusName } from "../../grpc/core/status.ts";
+import { decodeValue } from "../../machine/values.ts";
+import type { Endpoint } from "../../net/endpoint.ts";
+import type { AppMessages, Messages, Reply } from "../connection/transport.ts";
+import type { ResolvedOptions } from "../options.ts";
+import { type Attempt, type AttemptContext, attempt } from "../routing/attempt.ts";
+import type { ClientWorld } from "../routing/retry.ts";
+
+type AppMethod = keyof AppMessages;
+
+export type Exchanged<Response> =
+  | { readonly status: "answered"; readonly response: Response; readonly from: Endpoint }
+  /** The request had no effect, and every node would refuse it. */
+  | { readonly status: "refused"; readonly error: OracleError }
+  /** Another node may answer. */
+  | { readonly status: "failed"; readonly mayBeApplied: boolean };
+
+const FINAL_CODES = new Map<number, ErrorCode>([
+  [Status.UNAUTHENTICATED, "TSO_UNAUTHENTICATED"],
+  [Status.PERMISSION_DENIED, "TSO_DENIED"],
+  [Status.INVALID_ARGUMENT, "TSO_INVALID_ARGUMENT"],
+]);
+
+export class Nodes {
+  /** How long a node may wait before it answers, in ms. */
+  readonly waitMs: number;
+  readonly #options: ResolvedOptions;
+  readonly #world: ClientWorld;
+  readonly #context: AttemptContext;
+  readonly #attempts = new Set<Attempt<unknown>>();
+  /** The nodes that have said, since the last answer of any, that they expose nothing. */
+  readonly #withoutService = new Set<Endpoint>();
+  /** Any node can serve, so clients spread over them. */
+  #current: number;
+  #lastProblem = "no node has answered yet";
+
+  constructor(options: ResolvedOptions, world: ClientWorld) {
+    const { attemptTimeoutMs: timeoutMs, metrics, endpoints } = options;
+    this.#options = options;
+    this.#world = world;
+    this.#context = { ...world, metrics, timeoutMs };
+    this.waitMs = Math.ceil(timeoutMs / 2);
+    this.#current = Math.floor(world.random() * endpoints.length);
+  }
+
+  /** Why the latest request has failed, or that none has since the last answer. */
+  get lastProblem(): string {
+    return this.#lastProblem;
+  }
+
+  /**
+   * Sends one request, once.
+   * @param createRequest is called when a connection is ready
+   */
+  async exchange<M extends AppMethod>(
+    method: M,
+    createRequest: () => Messages[M]["request"],
+  ): Promise<Exchanged<Messages[M]["response"]>> {
+    const endpoint = this.#options.endpoints[this.#current] as Endpoint;
+    const running = attempt(this.#context, endpoint, method, createRequest, Infinity);
+    this.#attempts.add(running);
+    const reply = await running.reply;
+    this.#attempts.delete(running);
+    return this.#classify(reply, endpoint);
+  }
+
+  /** Makes later requests go to the node after `endpoint`, unless they already go elsewhere. */
+  leave(endpoint: Endpoint, problem: string): void {
+    const { endpoints, logger } = this.#options;
+    this.#lastProblem = `${endpoint}: ${problem}`;
+    if (endpoints[this.#current] !== endpoint) return;
+    this.#current = (this.#current + 1) % endpoints.length;
+    logger.debug({ event: "node-left", endpoint }, problem);
+  }
+
+  /** Waits for a random time whenever every node has failed once more. */
+  async backOff(failures: number): Promise<void> {
+    const { endpoints, backoff } = this.#options;
+    if (failures === 0 || failures % endpoints.length !== 0) return;
+    const doublings = failures / endpoints.length - 1;
+    const boundMs = Math.min(backoff.maxMs, backoff.baseMs * 2 ** doublings);
+    const { timers, random } = this.#world;
+    await new Promise<void>((resolve) => timers.after(random() * boundMs, resolve));
+  }
+
+  close(): void {
+    for (const running of this.#attempts) running.abandon("the client was closed", "keep");
+    this.#world.transport.close();
+  }
+
+  #classify<T>(reply: Reply<T>, endpoint: Endpoint): Exchanged<T> {
+    if (reply.type === "answer") {
+      this.#withoutService.clear();
+      this.#lastProblem = "no request has failed since the last answer";
+      return { status: "answered", response: reply.value, from: endpoint };
+    }
+    if (reply.type === "lost") {
+      this.leave(endpoint, reply.details);
+      return { status: "failed", mayBeApplied: reply.sent };
+    }
+    const code = FINAL_CODES.get(reply.code);
+    if (code !== undefined) {
+      return { status: "refused", error: new OracleError(code, reply.details) };
+    }
+    if (reply.code !== Status.UNIMPLEMENTED) {
+      this.leave(endpoint, `${statusName(reply.code)}: ${reply.details}`);
+      return { status: "failed", mayBeApplied: true };
+    }
+    this.leave(endpoint, "it exposes no application");
+    this.#withoutService.add(endpoint);
+    if (this.#options.endpoints.some((each) => !this.#withoutService.has(each))) {
+      return { status: "failed", mayBeApplied: false };
+    }
+    this.#withoutService.clear();
+    const detail = `no application is exposed at ${this.#options.endpoints.join(", ")}. Pass expose to startNode, and connect to its oracle.listen`;
+    return { status: "refused", error: new OracleError("TSO_NOT_ACTIVE", detail) };
+  }
+}
+
+export type ReadOutcome =
+  | { readonly status: "returned"; readonly value: unknown }
+  | { readonly status: "failed"; readonly error: OracleError };
+
+/** An outcome that cannot be read says nothing about the effect of its call. */
+export function readOutcome(outcome: Outcome | undefined): ReadOutcome {
+  try {
+    if (outcome === undefined) throw new Error("it is missing");
+    const { errorCode, errorDetail, refusal } = outcome;
+    if (errorCode === "") return { status: "returned", value: decodeValue(outcome.value) };
+    if (!Object.hasOwn(ERROR_OUTCOMES, errorCode)) throw new Error(`${errorCode}: ${errorDetail}`);
+    const options = refusal.length === 0 ? {} : { refusal: Object(decodeValue(refusal)) };
+    const error = new OracleError(errorCode as ErrorCode, errorDetail, options);
+    return { status: "failed", error };
+  } catch (cause) {
+    const detail = "this client cannot read the result that the node has sent";
+    return { status: "failed", error: new OracleError("TSO_OUTCOME_UNKNOWN", detail, { cause }) };
+  }
+}

@@ -110,6 +110,7 @@ export {
   type SequenceSummary,
   type SequenceViolation,
 } from "../checkers/sequences.ts";
+export type { AppClient, ConnectOptions } from "../client/app/connect.ts";
 export type { ClientOptions } from "../client/options.ts";
 export type { OracleClient } from "../client/oracle-client.ts";
 export type { DirectoryLock, DiskFile, DurableFile, ReplacingDisk } from "../disk/disk.ts";
@@ -183,6 +184,7 @@ export type {
   TurnInput,
 } from "../paxos/turn/actions.ts";
 export type { SnapshotPiece, SnapshotWork } from "../paxos/turn/snapshot-transfer.ts";
+export type { AccessFile } from "../server/access/rules.ts";
 export type { OracleServerOptions, ServerClaimOptions } from "../server/shared/options.ts";
 export {
   type Arbitrary,
@@ -190,7 +192,13 @@ export {
   type CommandArbitraries,
   checkMachine,
 } from "./app/check-machine.ts";
-export { TestCluster, type TestClusterOptions, type TestRelease } from "./app/test-cluster.ts";
+export {
+  TestCluster,
+  type TestClusterOptions,
+  type TestConnectOptions,
+  type TestRelease,
+  type TestReleaseOptions,
+} from "./app/test-cluster.ts";
 export type { DiskSettings } from "./cluster/disk.ts";
 export type { Fault, FaultKind, FaultSettings, ScheduledFault } from "./cluster/fault.ts";
 export {

@@ -37,6 +37,8 @@ export type CommandArbitraries<C> = {
 /** The options of {@link checkMachine}. */
 export interface CheckMachineOptions<Commands, State = never> {
   readonly commands: Commands;
+  /** A generator of `tx.user` for each command. @defaultValue no user, as in a call on a node */
+  readonly user?: Arbitrary<string | undefined> | undefined;
   /**
    * Receives the tables after every command, and fails the check by throwing or returning false. It
    * must be synchronous. A hand-written machine has no tables.
@@ -101,6 +103,7 @@ export async function checkMachine(
 ): Promise<void> {
   const names = {
     commands: true,
+    user: true,
     invariant: true,
     deterministic: true,
     runs: true,
@@ -119,8 +122,12 @@ export async function checkMachine(
     });
   });
   const { create, inputs } = resolveMachine(machine, commands);
+  const user = (options.user ?? fc.constant(undefined)) as Generator<string | undefined>;
+  if (typeof user.generate !== "function") {
+    throw invalidOption('user must be a generator of fast-check, such as fc.constant("shop")');
+  }
   const step = fc.oneof(
-    ...inputs.map(([command, input]) => fc.record({ command: fc.constant(command), input })),
+    ...inputs.map(([command, input]) => fc.record({ command: fc.constant(command), input, user })),
   );
   const cases = fc.record({
     steps: fc.array(step, { minLength: 1, maxLength: 40, size: "max" }),
@@ -154,7 +161,7 @@ export async function checkMachine(
     const lines = [
       messageOf(report.errorInstance),
       "",
-      ...steps.map(({ command, input }, index) => `  ${index + 1}. ${command}(${show(input)})`),
+      ...steps.map((each, index) => `  ${index + 1}. ${formatStep(each)}`),
       "",
       `To repeat this, pass { seed: ${report.seed}, path: "${report.counterexamplePath}" } to checkMachine.`,
     ];
@@ -168,6 +175,10 @@ export async function checkMachine(
     throw new Error(
       `Command ${command} never succeeded, so it was not checked: ${failure || "it refused every generated input"}.`,
     );
+}
+
+function formatStep({ command, input, user }: Step): string {
+  return `${command}(${show(input)})${user === undefined ? "" : ` as ${user}`}`;
 }
 
 function resolveInvariant(machine: unknown, invariant: unknown): Invariant | undefined {

@@ -14,6 +14,7 @@ import { envelope } from "../../envelope/envelope.ts";
 import type { AppliedAt, StateMachine } from "../../log.ts";
 import type { Definition, Tables } from "../../machine/definition.ts";
 import { entryCodec } from "../../machine/entries.ts";
+import { formatCalled } from "../../machine/features.ts";
 import { Fork } from "../../machine/fork.ts";
 import { EMPTY_ROUND, type Round, roundCodec } from "../../machine/round.ts";
 import { decodeValue } from "../../machine/values.ts";
@@ -26,6 +27,7 @@ import { START_MS } from "./environment.ts";
 export interface Step {
   readonly command: string;
   readonly input: unknown;
+  readonly user?: string | undefined;
 }
 
 /** What one step did. Two replicas must agree on `result` and `writes`. */
@@ -96,7 +98,7 @@ export function createDefined(definition: Definition): Replica {
         scope.close();
       }
     },
-    apply: ({ command, input }, index) => {
+    apply: ({ command, input, user }, index) => {
       const serial = index + 1;
       let encoded: Uint8Array;
       try {
@@ -105,7 +107,7 @@ export function createDefined(definition: Definition): Replica {
         if (!(error instanceof OracleError)) throw error;
         return { result: error.code, failure: error.detail };
       }
-      const calls = [{ serial, command, input: encoded }];
+      const calls = [{ serial, command: formatCalled(command, [], user), input: encoded }];
       const batch = { session: SESSION, waitingFrom: serial, after: 0, calls };
       const timestamp = packTimestamp({ physicalMs: START_MS + 1_000 * serial, logical: 0 });
       const fork = new Fork({

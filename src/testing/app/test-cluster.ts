@@ -2,12 +2,25 @@
 import type { NodeArchiveOptions } from "../../app/archive/keeper.ts";
 import { AppNode } from "../../app/node.ts";
 import type { Machines, NodeOptions } from "../../app/options.ts";
+import { applicationMethods } from "../../app/remote/service.ts";
+import { invalidOption } from "../../base/errors.ts";
 import { silentLogger } from "../../base/logger.ts";
+import { type AppClient, type ConnectOptions, connectInWorld } from "../../client/app/connect.ts";
+import type { ClientWorld } from "../../client/routing/retry.ts";
 import type { ReplacingDisk } from "../../disk/disk.ts";
 import { envelope } from "../../envelope/envelope.ts";
+import { type AccessFile, AccessRules, createToken } from "../../server/access/rules.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
+import { toCaller } from "../failover/client-wire.ts";
 import { extendTimers } from "../failover/idle-timers.ts";
-import { CORE, DIRECTORY, peerAddress, SEGMENT_BYTES, SHORT_WINDOWS } from "../failover/node.ts";
+import {
+  CORE,
+  DIRECTORY,
+  endpointOf,
+  peerAddress,
+  SEGMENT_BYTES,
+  SHORT_WINDOWS,
+} from "../failover/node.ts";
 import {
   SimulatedCluster,
   type SimulatedOptions,
@@ -18,10 +31,27 @@ import {
 /** A release's machines. Pass a function if one is hand-written, because each start needs a new instance. */
 export type TestRelease<M extends Machines> = M | (() => M);
 
+/** The options of a node that can differ between releases. */
+export interface TestReleaseOptions<M extends Machines = Machines>
+  extends Pick<NodeOptions<M>, "expose" | "retired"> {
+  /** As in `startNode`. A user needs no credentials for {@link TestConnectOptions.user}. */
+  readonly access?: AccessFile | undefined;
+}
+
+/** The options of {@link TestCluster.connect}. */
+export interface TestConnectOptions
+  extends Pick<ConnectOptions, "attemptTimeoutMs" | "deadlineMs" | "logger" | "token"> {
+  /** Calls as this user of `access`, without a `token`. */
+  readonly user?: string | undefined;
+  /** Changes the client's network or clocks. @internal */
+  readonly adapt?: (world: ClientWorld) => ClientWorld;
+}
+
 /** The options of {@link TestCluster.start}. */
 export interface TestClusterOptions<M extends Machines>
   extends SimulatedOptions,
-    Pick<NodeOptions, "deadlineMs" | "logger" | "maxStateBytes" | "replication" | "retired"> {
+    TestReleaseOptions<NoInfer<M>>,
+    Pick<NodeOptions, "deadlineMs" | "logger" | "maxStateBytes" | "replication"> {
   readonly machines: TestRelease<M>;
   /** @defaultValue an election timeout of one second, and `snapshotEntries: 200` */
   readonly core?: NodeOptions["core"];
@@ -43,7 +73,9 @@ const LOW_DISK_BYTES = 2 ** 40;
 export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>> {
   readonly #options: TestClusterOptions<M>;
   readonly #releases = new Map<number, TestRelease<Machines>>();
-  readonly #retired = new Map<number, NodeOptions["retired"]>();
+  readonly #releaseOptions = new Map<number, TestReleaseOptions>();
+  /** The token that the kit has added to each user of the access rules. */
+  readonly #tokens = new Map<string, ReturnType<typeof createToken>>();
   readonly #replications = new Map<number, Pick<NodeOptions, "replication">>();
 
   private constructor(options: TestClusterOptions<M>) {
@@ -60,6 +92,8 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
     warnOfUnknownOptions("TestCluster.start", options, {
       machines: true,
       retired: true,
+      expose: true,
+      access: true,
       seed: true,
       nodes: true,
       startDate: true,
@@ -79,6 +113,29 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
   }
 
   /**
+   * Connects a client of the exposed commands and queries to the nodes `ids`, like `connect`. Its
+   * deadlines are in virtual time, and `end()` closes it.
+   * @throws OracleError TSO_INVALID_OPTION
+   */
+  connect<Exposed = M>(
+    options: TestConnectOptions = {},
+    ids: readonly number[] = this.ids,
+  ): AppClient<Exposed> {
+    const { user, adapt = (world) => world, ...others } = options;
+    if (user !== undefined && options.token !== undefined) {
+      throw invalidOption("connect has both user and token: pass one of them");
+    }
+    if (user !== undefined && !this.#tokens.has(user)) {
+      const users = [...this.#tokens.keys()].join(", ") || "none";
+      throw invalidOption(`user is ${user}, but the users of the option access are: ${users}`);
+    }
+    const token = user === undefined ? options.token : this.#tokens.get(user)?.token;
+    const given = { ...others, endpoints: ids.map(endpointOf), allowTokensWithoutTls: true };
+    const create = (world: ClientWorld) => connectInWorld<Exposed>(given, adapt(world));
+    return this.addClient(create, () => toCaller(token));
+  }
+
+  /**
    * Drops all traffic between a node and the others for `ms` milliseconds. The node keeps running
    * and accepting calls.
    */
@@ -88,15 +145,16 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
 
   /**
    * Kills a node and restarts it with another release, which it keeps for later restarts.
-   * @param options `retired` lists the retired machines of that release, by default none
+   * @param options those of that release. `retired` defaults to none, and `expose` and `access` to
+   * what the cluster started with.
    * @returns the restarted node, with the types of that release
    */
   async deploy<Next extends Machines>(
     id: number,
     machines: TestRelease<Next>,
-    options: Pick<NodeOptions, "retired"> = {},
+    options: TestReleaseOptions<NoInfer<Next>> = {},
   ): Promise<AppNode<Next>> {
-    this.#retired.set(id, options.retired ?? []);
+    this.#releaseOptions.set(id, { ...options, retired: options.retired ?? [] });
     this.#releases.set(id, machines);
     this.kill(id);
     return (await this.#startAndWait(id)) as AppNode as AppNode<Next>;
@@ -106,15 +164,15 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
    * Starts one more node, which joins as a learner. Use `node(leader).log.changeMembers` to promote
    * it.
    * @param machines its release, by default the one that the cluster started with
-   * @param options `retired` defaults to the list that the cluster started with
+   * @param options each defaults to what the cluster started with
    * @returns the ID of the node in this cluster
    */
   async join(
     machines: TestRelease<Machines> = this.#options.machines,
-    options: Pick<NodeOptions, "retired"> = {},
+    options: TestReleaseOptions = {},
   ): Promise<number> {
     const id = this.ids.length + 1;
-    this.#retired.set(id, options.retired);
+    this.#releaseOptions.set(id, options);
     this.#releases.set(id, machines);
     await this.#startAndWait(id);
     return id;
@@ -132,6 +190,11 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
     const { replication } = this.#replications.get(id) ?? this.#options;
     if (isDiskLow) disk.capacityBytes = LOW_DISK_BYTES;
     const release = this.#releases.get(id) ?? this.#options.machines;
+    const {
+      retired: retiredNames = this.#options.retired,
+      expose = this.#options.expose,
+      access = this.#options.access,
+    } = this.#releaseOptions.get(id) ?? {};
     const archive = this.#options.archive?.(id);
     const peers = founders.map((each) => ({ id: each, address: peerAddress(each) }));
     const join = { through: founders.map(peerAddress), address: peerAddress(id) };
@@ -140,7 +203,9 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
         ...(founders.includes(id) ? { id, peers, init: true } : { join }),
         ...{ directory: DIRECTORY, deadlineMs, logger, replication },
         machines: (typeof release === "function" ? release() : release) as M,
-        retired: this.#retired.get(id) ?? this.#options.retired,
+        retired: retiredNames,
+        expose: expose as NodeOptions<M>["expose"],
+        access: access && this.#addTokens(access),
         maxStateBytes: this.#options.maxStateBytes,
         archive: archive?.options,
         core: { ...CORE, ...core },
@@ -163,14 +228,28 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
     );
     node.done.catch(onFault);
     onEnd(() => node.abort(new Error(`node ${id} was killed`)));
-    const { log, driver, server, oracle, machines, retired } = node.parts;
+    const { log, driver, server, oracle, machines, retired, application } = node.parts;
+    const isExposing = Object.values(expose ?? {}).some((names) => Number(names?.length) > 0);
     return {
       node,
       log,
       driver,
       serving: server.serving,
       machine: envelope({ oracle, ...machines, ...retired }),
+      ownMethods: isExposing ? applicationMethods(server.serving, () => application) : [],
     };
+  }
+
+  #addTokens(access: AccessFile): AccessFile {
+    if (access instanceof AccessRules) {
+      throw invalidOption("access must be the object that parseAccess reads, not its result");
+    }
+    const users = Object.entries(access).map(([name, user]) => {
+      const created = this.#tokens.get(name) ?? createToken();
+      this.#tokens.set(name, created);
+      return [name, { ...user, tokens: [...(user.tokens ?? []), created.hash] }];
+    });
+    return Object.fromEntries(users);
   }
 
   async #startAndWait(id: number): Promise<AppNode<M>> {

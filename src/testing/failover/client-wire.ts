@@ -5,6 +5,7 @@
 
 import { AsyncResource } from "node:async_hooks";
 import { codecOf, replyOf } from "../../client/connection/grpc-transport.ts";
+import type { TokenSource } from "../../client/connection/token.ts";
 import type {
   Cancel,
   Connected,
@@ -14,12 +15,7 @@ import type {
   Transport,
 } from "../../client/connection/transport.ts";
 import type { CallEnd } from "../../grpc/core/client-call.ts";
-import {
-  ANONYMOUS_CALLER,
-  type Field,
-  type UnaryCall,
-  type UnaryMethod,
-} from "../../grpc/core/service.ts";
+import type { Caller, Field, UnaryCall, UnaryMethod } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import type { PeerTimers } from "../../timers.ts";
@@ -36,6 +32,15 @@ export interface ClientWireOptions {
   readonly at: (endpoint: Endpoint) => ListeningNode | undefined;
   /** Returns a random one-way delay in milliseconds. */
   readonly delayMs: () => number;
+  /** Returns the credentials of the next request. */
+  readonly findCaller: () => Caller;
+}
+
+/** The simulated network is private, like a connection with TLS. */
+export function toCaller(token: TokenSource | undefined): Caller {
+  if (token === undefined) return { isPrivate: true };
+  const current = typeof token === "function" ? token() : token;
+  return { isPrivate: true, authorization: `Bearer ${current.trim()}` };
 }
 
 export class ClientWire implements Transport {
@@ -65,13 +70,13 @@ export class ClientWire implements Transport {
     request: Messages[M]["request"],
     done: (reply: Reply<Messages[M]["response"]>) => void,
   ): Cancel {
-    const { timers, at, delayMs } = this.#options;
+    const { timers, at, delayMs, findCaller } = this.#options;
     const { path, encodeRequest, decodeResponse } = codecOf(method);
     const bytes = encodeRequest(request);
     const isConnected = this.isReady(endpoint);
     // The node's code delivers the response, but the callback must run in the client's context.
     const context = new AsyncResource("tsoracle-call");
-    const call: WireCall = new WireCall((end, message) =>
+    const call: WireCall = new WireCall(findCaller(), (end, message) =>
       context.runInAsyncScope(() => {
         timers.after(delayMs(), () => {
           if (call.isAwaited) done(replyOf(end, message, decodeResponse));
@@ -103,13 +108,14 @@ export class ClientWire implements Transport {
 }
 
 class WireCall implements UnaryCall {
-  readonly caller = ANONYMOUS_CALLER;
+  readonly caller: Caller;
   isAwaited = true;
   readonly #onEnd: (end: CallEnd, message: Uint8Array | undefined) => void;
   #isOver = false;
   #forget = (): void => undefined;
 
-  constructor(onEnd: (end: CallEnd, message: Uint8Array | undefined) => void) {
+  constructor(caller: Caller, onEnd: (end: CallEnd, message: Uint8Array | undefined) => void) {
+    this.caller = caller;
     this.#onEnd = onEnd;
   }
 

@@ -9,7 +9,9 @@ import type { FailpointName } from "../../base/failpoint-sites.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
 import type { ClientOptions } from "../../client/options.ts";
 import { OracleClient } from "../../client/oracle-client.ts";
+import type { ClientWorld } from "../../client/routing/retry.ts";
 import { DAY_MS } from "../../format.ts";
+import { type Caller, TRUSTED_CALLER, type UnaryMethod } from "../../grpc/core/service.ts";
 import type { StateMachine } from "../../log.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
@@ -22,7 +24,7 @@ import { tsoMethods } from "../../server/rpc/tso-service.ts";
 import type { PeerTimers } from "../../timers.ts";
 import { FailurePlan, parseFailures, type ScheduledFailure } from "../failpoints/schedule.ts";
 import { FaultyDisk } from "../faulty-disk.ts";
-import { ClientWire, type ListeningNode } from "./client-wire.ts";
+import { ClientWire, type ListeningNode, toCaller } from "./client-wire.ts";
 import { ProcessFailures } from "./failures.ts";
 import { extendTimers, IdleTimers, WALL_MS } from "./idle-timers.ts";
 import { endpointOf, peerAddress } from "./node.ts";
@@ -60,6 +62,8 @@ export interface StartedNode<Node> {
   /** The log and the envelope that it drives. Both are undefined for a node with a file. */
   readonly log: PaxosNode | undefined;
   readonly machine: StateMachine | undefined;
+  /** The methods that the node serves in addition to the oracle's. @internal */
+  readonly ownMethods?: readonly UnaryMethod[];
 }
 
 /**
@@ -118,7 +122,7 @@ export abstract class SimulatedCluster<Node> {
   readonly #silenced = new Set<number>();
   /** Processes that have failed and are about to exit. */
   readonly #ending = new Set<VirtualProcess>();
-  readonly #clients = new Set<OracleClient>();
+  readonly #clients = new Set<{ close(): Promise<void> }>();
   readonly #disarm: () => void;
   readonly #startMs: number;
   #skippedMs = 0;
@@ -374,7 +378,7 @@ export abstract class SimulatedCluster<Node> {
     this.#timers.skip(ms);
     await this.pass(0);
     // A timestamp stores the new time, so that several skips do not add up to one clock jump.
-    const client = this.client();
+    const client = this.#connect({}, this.ids, this.#timers, () => TRUSTED_CALLER);
     await client.getTs().catch((error: unknown) => {
       // A test may also skip time while the cluster has no majority.
       if (!(error instanceof OracleError)) throw error;
@@ -442,19 +446,37 @@ export abstract class SimulatedCluster<Node> {
     if (this.#phase === "abandoned") throw new OracleError("TSO_CLOSED", ABANDONED);
   }
 
-  #connect(options: ClientOptions, ids: readonly number[], timers: PeerTimers): OracleClient {
+  #connect(
+    options: ClientOptions,
+    ids: readonly number[],
+    timers: PeerTimers,
+    findCaller = () => toCaller(options.token),
+  ): OracleClient {
+    const allowed = { ...options, allowTokensWithoutTls: true };
+    const create = (world: ClientWorld) =>
+      OracleClient.inWorld(ids.map(endpointOf), allowed, world);
+    return this.addClient(create, findCaller, timers);
+  }
+
+  /** Creates a client on the simulated network, which `end()` closes. @internal */
+  protected addClient<Client extends { close(): Promise<void> }>(
+    create: (world: ClientWorld) => Client,
+    findCaller: () => Caller,
+    timers: PeerTimers = this.#timers,
+  ): Client {
     this.#checkNotAbandoned();
     const wire = new ClientWire({
       timers,
       at: (endpoint) => this.#listeningAt(endpoint),
       delayMs: () => 0.1 + this.#prng.next(),
+      findCaller,
     });
     const world = {
       transport: wire,
       timers: extendTimers(timers),
       random: () => this.#prng.next(),
     };
-    const client = OracleClient.inWorld(ids.map(endpointOf), options, world);
+    const client = create(world);
     this.#clients.add(client);
     return client;
   }
@@ -476,7 +498,9 @@ export abstract class SimulatedCluster<Node> {
     });
     if (process.isOver) return;
     const all = [tsoMethods, claimMethods, leaseMethods].flatMap((of) => of(started.serving));
-    const methods = new Map(all.map((method) => [method.path, method]));
+    const methods = new Map(
+      [...all, ...(started.ownMethods ?? [])].map((method) => [method.path, method]),
+    );
     this.#running.set(id, { ...started, process, methods });
   }
 

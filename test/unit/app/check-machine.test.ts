@@ -164,3 +164,19 @@ test("an invariant is checked after every command, and its failure is shrunk", a
     "invariant must be a function",
   );
 });
+
+test("commands run as the generated users, and queries need no generator", async () => {
+  const machine = defineMachine({
+    state: { owners: table<number, string>() },
+    commands: {
+      own: ({ owners }, key: number, tx) => owners.set(key, tx.user ?? tx.refuse("anonymous")),
+    },
+    queries: { count: ({ owners }) => owners.size },
+  });
+  const options = { commands: { own: fc.nat(3) }, seed: 1, runs: 5 };
+  await expect(checkMachine(machine, options)).rejects.toThrow("own never succeeded");
+  await checkMachine(machine, { ...options, user: fc.constantFrom("shop", undefined) });
+  await expect(
+    checkMachine(machine, { ...options, user: fc.constant("shop"), invariant: () => false }),
+  ).rejects.toThrow("1. own(0) as shop");
+});

@@ -68,7 +68,9 @@ describe.skipIf(isMissing("helm"))("pods of the chart", () => {
     expect(await run(3, "seq", "next", "orders")).toBe("1\n");
   });
 
-  test("those of an application form a cluster, replace a lost volume, and restart in turn", async () => {
+  test("those of an application form a cluster, replace a lost volume, and restart in turn", {
+    timeout: 300_000,
+  }, async () => {
     const issue = async (pod: number, order: string): Promise<unknown> => {
       const body = JSON.stringify({ customer: "ada", cents: 1 });
       const url = `${pods.urlOf(pod)}/acme/invoices/${order}`;

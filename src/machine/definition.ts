@@ -74,7 +74,7 @@ export interface Transaction {
    * The name in the access rules of the user who made the call from another process. It is undefined
    * for a call through `node.machines`, and for every call if there are no access rules.
    */
-  readonly user: string | undefined;
+  readonly user?: string | undefined;
   /**
    * Allocates the next number of a gapless sequence. If the command throws, the number is not used.
    * @param options `first` is the first number if the sequence does not exist yet (default 0).

@@ -9,7 +9,7 @@ WORKDIR /app
 RUN echo '{ "type": "module" }' >package.json \
     && npm install --ignore-scripts --no-audit --no-fund ./tsoracle-*.tgz $(node -p ' \
         const versions = require("/checkout/package.json").devDependencies; \
-        ["hono", "@hono/node-server", "zod", "pg"].map((name) => `${name}@${versions[name]}`).join(" ")')
+        ["zod", "pg"].map((name) => `${name}@${versions[name]}`).join(" ")')
 
 FROM node:24-bookworm-slim
 # With tini as process 1, a SIGTERM during startup is not lost.
@@ -21,12 +21,12 @@ COPY --from=package /app /app
 COPY examples/invoicing/main.ts examples/invoicing/service.ts examples/invoicing/reports.ts /app/
 RUN install -m 755 /app/node_modules/tsoracle/deploy/docker/entrypoint.sh /usr/local/bin/
 # The command must come from the installation that the application imports.
-ENV PATH=/app/node_modules/.bin:$PATH NODE_ENV=production TSORACLE_APP=/app/main.ts HOST=0.0.0.0
+ENV PATH=/app/node_modules/.bin:$PATH NODE_ENV=production TSORACLE_APP=/app/main.ts
 
 USER 10001:10001
 WORKDIR /data
 VOLUME /data
-EXPOSE 3000 50551 51001 9551
+EXPOSE 50551 51001 9551
 HEALTHCHECK --interval=10s --timeout=5s --start-period=10m \
     CMD xargs -0 -a /proc/1/cmdline entrypoint.sh health-check || exit 1
 ENTRYPOINT ["/usr/bin/tini", "--", "entrypoint.sh"]

@@ -1,15 +1,14 @@
-/** Runs the service on three local processes, and calls it as a client would. */
+/** Runs the service on three local processes, and connects a client to them. */
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
-import { type IncomingMessage, request } from "node:http";
 import { tmpdir } from "node:os";
 import { createInterface } from "node:readline";
-import { text } from "node:stream/consumers";
 import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import { connect, OracleClient } from "tsoracle/client";
 import { freePorts } from "../free-ports.ts";
-import type { Invoice } from "./service.ts";
+import type { Invoice, ledger } from "./service.ts";
 
 const COMMAND = new URL("bin/tsoracle.js", import.meta.resolve("tsoracle/package.json"));
 const WAIT_MS = 60_000;
@@ -23,19 +22,17 @@ export async function poll<T>(what: string, attempt: () => Promise<T | undefined
   throw new Error(`waited ${WAIT_MS} ms for ${what}`);
 }
 
-/** Uses `node:http`, because `fetch` does not work under Wine, where this example is tested too. */
-async function call(method: string, url: string, body?: object) {
-  const response = await new Promise<IncomingMessage>((resolve, reject) => {
-    request(url, { method }, resolve).on("error", reject).end(JSON.stringify(body));
-  });
-  return { status: response.statusCode, text: await text(response) };
+function connectTo(endpoints: string[]) {
+  return connect<{ ledger: typeof ledger }>({ endpoints, deadlineMs: WAIT_MS });
 }
 
 /** The processes end, and their files are removed, when this process exits. */
 export async function startCluster(reportsUrl = "") {
   const root = mkdtempSync(`${tmpdir()}/tsoracle-example-`);
-  const ports = await freePorts(9);
+  const ports = await freePorts(6);
   const ids = [1, 2, 3];
+  const endpointOf = (id: number) => `127.0.0.1:${ports[id - 1]}`;
+  const endpoints = ids.map(endpointOf);
   const children = new Map<number, ChildProcess>();
   process.on("SIGINT", () => process.exit(130));
   process.on("SIGTERM", () => process.exit(143));
@@ -50,13 +47,11 @@ export async function startCluster(reportsUrl = "") {
       TSORACLE_APP: fileURLToPath(new URL("main.ts", import.meta.url)),
       TSORACLE_NODE_ID: `${id}`,
       TSORACLE_PEERS: ids.map((each) => `${each}=127.0.0.1:${ports[each + 2]}`).join(","),
-      TSORACLE_TSO_PEERS: ids.map((each) => `${each}=127.0.0.1:${ports[each + 5]}`).join(","),
+      TSORACLE_TSO_PEERS: ids.map((each) => `${each}=${endpointOf(each)}`).join(","),
       TSORACLE_DATA_DIR: `${root}/${id}`,
       TSORACLE_ARCHIVE_DIR: `${root}/${id}-archive`,
       TSORACLE_NO_METRICS: "true",
       TSORACLE_LOG: "warn",
-      HOST: "127.0.0.1",
-      PORT: `${ports[id - 1]}`,
       REPORTS_URL: reportsUrl,
     };
     const child = fork(COMMAND, ["serve", "paxos"], { env, silent: true });
@@ -75,38 +70,25 @@ export async function startCluster(reportsUrl = "") {
     if (child?.kill("SIGKILL")) await once(child, "exit");
   }
 
-  let turn = 0;
-  /** Sends a request to the nodes in turn, or just to the node `only`, until one handles it. */
-  function send<T>(route: string, body?: object, only?: number): Promise<T> {
-    const [method = "", path] = route.split(" ");
-    return poll(route, async () => {
-      const url = `http://127.0.0.1:${ports[(only ?? (turn++ % 3) + 1) - 1]}${path}`;
-      const answer = await call(method, url, body).catch(() => undefined);
-      if (answer === undefined || answer.status === 503) return undefined;
-      if (answer.status !== 200) throw new Error(`${answer.status} ${answer.text}`);
-      return JSON.parse(answer.text);
-    });
-  }
-
-  /** Reads all pages of a customer's invoices. */
+  /** Reads all pages of a customer's invoices, from any node or just from the node `only`. */
   async function list(tenant: string, customer: string, only?: number): Promise<Invoice[]> {
+    await using reader = connectTo(only === undefined ? endpoints : [endpointOf(only)]);
     const invoices: Invoice[] = [];
-    for (let query = ""; ; ) {
-      const route = `GET /${tenant}/customers/${customer}/invoices${query}`;
-      const page = await send<{ invoices: Invoice[]; next?: string }>(route, undefined, only);
+    let token: string | undefined;
+    do {
+      const page = await reader.queries.ledger.invoicesOf({ tenant, customer, token });
       invoices.push(...page.invoices);
-      if (page.next === undefined) return invoices;
-      query = `?token=${page.next}`;
-    }
+      token = page.next;
+    } while (token !== undefined);
+    return invoices;
   }
 
-  function findLeader(): Promise<number> {
-    return poll("a leader", async () => {
-      const roles = await Promise.all(ids.map((id) => send("GET /role", undefined, id)));
-      return ids[roles.indexOf("leader")];
-    });
+  async function findLeader(): Promise<number> {
+    await using oracle = OracleClient.connect(endpoints, { deadlineMs: WAIT_MS });
+    await oracle.getTs();
+    return endpoints.indexOf(`${oracle.cachedLeader?.endpoint}`) + 1;
   }
 
   for (const id of ids) start(id);
-  return { ids, start, kill, send, list, findLeader };
+  return { app: connectTo(endpoints), ids, start, kill, list, findLeader };
 }

@@ -3,6 +3,7 @@
  *
  *     npx tsx examples/invoicing/demo.ts
  */
+import { setImmediate } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
 import { startCluster } from "./cluster.ts";
 import type { Invoice } from "./service.ts";
@@ -10,13 +11,12 @@ import type { Invoice } from "./service.ts";
 const ORDERS = 200;
 
 console.log("Starting an invoicing service on three processes.");
-const { ids, start, kill, send, list, findLeader } = await startCluster();
-const leader = await findLeader();
+const { app, ids, start, kill, list, findLeader } = await startCluster();
 const responses: Invoice[] = [];
 
-async function issue(order: number): Promise<Invoice> {
-  const body = { customer: "ada", cents: 1000 + order };
-  const invoice = await send<Invoice>(`PUT /acme/invoices/order-${order}`, body);
+async function issue(id: number): Promise<Invoice> {
+  const order = { tenant: "acme", order: `order-${id}`, customer: "ada", cents: 1000 + id };
+  const invoice = await app.machines.ledger.issue(order); // It needs no retry after the kill.
   responses.push(invoice);
   return invoice;
 }
@@ -27,9 +27,10 @@ function show({ order, year, number }: Invoice): void {
 
 for (const order of [1, 2]) show(await issue(order));
 
+const leader = await findLeader();
 const orders = Array.from({ length: ORDERS }, (_, index) => index + 1);
 const issuing = orders.slice(2, -1).map(issue);
-await Promise.race(issuing);
+await setImmediate(); // The client sends them.
 const [inFlight, killedAt] = [ORDERS - 1 - responses.length, Date.now()];
 await kill(leader);
 console.log(`Killed the leader, node ${leader}, with SIGKILL and ${inFlight} orders in flight.`);

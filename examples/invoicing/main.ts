@@ -1,20 +1,17 @@
 /** One node of the service, for `tsoracle serve paxos --app`. See `examples/README.md`. */
-import { once } from "node:events";
-import { serve } from "@hono/node-server";
 import { defineApplication } from "tsoracle/app";
-import { createApi, ledger } from "./service.ts";
+import { ledger } from "./service.ts";
 
-const { HOST = "127.0.0.1", PORT = "3000", REPORTS_URL } = process.env;
+const { REPORTS_URL, TRUSTED_NETWORK } = process.env;
 
 process.once("disconnect", () => process.exit()); // The demonstration that forked it has ended.
 
 // biome-ignore lint/style/noDefaultExport: the command runs the default export
 export default defineApplication({
   machines: { ledger },
+  expose: { ledger: ["issue", "pay", "purge", "invoicesOf"] },
+  allowUnauthenticatedCalls: TRUSTED_NETWORK === "true",
   async start(node) {
-    const server = serve({ fetch: createApi(node).fetch, hostname: HOST, port: Number(PORT) });
-    await once(server, "listening");
-
     // One node at a time runs it. A change can arrive twice, so give a mail service the write's key.
     node.consume(
       "ledger",
@@ -33,9 +30,6 @@ export default defineApplication({
       const { copyToPostgres } = await import("./reports.ts");
       void copyToPostgres(node, REPORTS_URL, stopping.signal);
     }
-    return async () => {
-      stopping.abort();
-      await once(server.close(), "close");
-    };
+    return () => stopping.abort();
   },
 });

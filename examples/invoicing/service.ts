@@ -1,8 +1,5 @@
-/** Multi-tenant invoicing: the ledger and its HTTP API. Each tenant has a gapless series per year. */
-import { Hono } from "hono";
-import { bodyLimit } from "hono/body-limit";
-import { HTTPException } from "hono/http-exception";
-import { type AppNode, command, defineMachine, OracleError, table } from "tsoracle/app";
+/** A multi-tenant ledger. Each tenant has a gapless series of invoices per year. */
+import { type AppNode, command, defineMachine, query, table } from "tsoracle/app";
 import { z } from "zod";
 
 const Id = z.string().regex(/^[\w-]{1,64}$/);
@@ -47,33 +44,11 @@ export const ledger = defineMachine({
       return { purged: invoices.delete([tenant, order]) };
     }),
   },
+  queries: {
+    invoicesOf: query(Lookup, ({ invoices }, { tenant, customer, token }) => {
+      const range = { prefix: [tenant, customer] as const, limit: 100, token };
+      const { entries, next } = invoices.index("byCustomer").page(range);
+      return { invoices: entries.map(([, invoice]) => invoice), next };
+    }),
+  },
 });
-
-export function createApi(node: LedgerNode) {
-  const { issue, pay, purge } = node.machines.ledger;
-  return new Hono()
-    .use(bodyLimit({ maxSize: 4096 }))
-    .put("/:tenant/invoices/:order", async (c) =>
-      c.json(await issue({ ...(await c.req.json()), ...c.req.param() })),
-    )
-    .put("/:tenant/invoices/:order/payment", async (c) => c.json(await pay(c.req.param())))
-    .delete("/:tenant/invoices/:order", async (c) => c.json(await purge(c.req.param())))
-    .get("/:tenant/customers/:customer/invoices", async (c) => {
-      const { tenant, customer, token } = Lookup.parse({ ...c.req.query(), ...c.req.param() });
-      const { entries, next } = await node.read(({ ledger }) =>
-        ledger.invoices.index("byCustomer").page({ prefix: [tenant, customer], limit: 100, token }),
-      );
-      return c.json({ invoices: entries.map(([, invoice]) => invoice), next });
-    })
-    .get("/role", (c) => c.json(node.status().role))
-    .onError((error, c) => c.json({ error: error.message }, toStatus(error)));
-}
-
-function toStatus(error: Error) {
-  if (error instanceof HTTPException) return error.status;
-  if (error instanceof SyntaxError || error instanceof z.ZodError) return 400;
-  if (!(error instanceof OracleError) || error.code === "TSO_COMMAND_FAILED") return 500;
-  if (error.code === "TSO_INVALID_ARGUMENT") return 400;
-  if (error.code === "TSO_COMMAND_REFUSED") return error.refusal?.code === "not-found" ? 404 : 409;
-  return error.code === "TSO_LIMIT_REACHED" ? 507 : 503; // After 503, retry on any node.
-}

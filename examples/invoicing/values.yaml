@@ -4,8 +4,6 @@ image:
   tag: "1"
 application:
   module: /app/main.ts
-  ports:
-    web: 3000
 resources:
   requests:
     cpu: 500m
@@ -15,3 +13,4 @@ resources:
 tls:
   enabled: true
   secretName: invoicing-tls
+  clientMtls: true # Only holders of a certificate can call what is exposed.

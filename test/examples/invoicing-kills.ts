@@ -17,7 +17,8 @@ const [TENANTS, CUSTOMERS] = [
 const ORDERS = 20;
 
 const { url } = await startLocalPostgres();
-const { start, kill, send, list, findLeader } = await startCluster(url);
+const { app, start, kill, list, findLeader } = await startCluster(url);
+const { issue, pay, purge } = app.machines.ledger;
 const db = new pg.Pool({ connectionString: url });
 const select = async (sql: string) => (await db.query(sql)).rows.map((row) => row.value);
 const byOrder = (rows: Invoice[]) => new Map(rows.map((row) => [row.order, row]));
@@ -37,10 +38,10 @@ await db.query(`
 
 let orders = 0;
 async function place(tenant: string, customer: string, fate: string): Promise<Invoice> {
-  const path = `/${tenant}/invoices/o${++orders}`;
-  const invoice = await send<Invoice>(`PUT ${path}`, { customer, cents: 2 ** 40 + orders });
-  if (fate !== "open") await send(`PUT ${path}/payment`);
-  if (fate === "purged") await send(`DELETE ${path}`);
+  const ref = { tenant, order: `o${++orders}` };
+  const invoice = await issue({ ...ref, customer, cents: 2 ** 40 + orders });
+  if (fate !== "open") await pay(ref);
+  if (fate === "purged") await purge(ref);
   else expected.set(invoice.order, { ...invoice, paid: fate === "paid" });
   return invoice;
 }
@@ -117,15 +118,13 @@ for (const [round, fault] of faults.entries()) {
   process.stdout.write(`${fault}\n`);
 }
 
-for (const [status, route, body] of [
-  [400, "PUT /a/invoices/free", { customer: "ada", cents: 0 }],
-  [400, "PUT /a/invoices/empty"],
-  [400, "GET /a/customers/ada/invoices?token=soon"],
-  [404, "PUT /ab/invoices/o1/payment"],
-  [409, "PUT /a/invoices/o1", { customer: "ada", cents: 1 }],
-  [409, "DELETE /a/invoices/o1"],
-  [413, "PUT /a/invoices/large", { customer: "a".repeat(5000), cents: 1 }],
-] as const)
-  await assert.rejects(send(route, body), { message: new RegExp(`^${status} `) });
+const first = { tenant: "a", order: "o1", customer: "ada" };
+const invalid = { code: "TSO_INVALID_ARGUMENT" };
+await assert.rejects(issue({ ...first, order: "free", cents: 0 }), invalid);
+await assert.rejects(issue({ ...first, cents: 1 }), { code: "TSO_COMMAND_REFUSED" });
+await assert.rejects(purge({ tenant: "a", order: "o1" }), { code: "TSO_COMMAND_REFUSED" });
+await assert.rejects(pay({ tenant: "ab", order: "o1" }), /no such invoice/);
+const lookup = { tenant: "a", customer: "ada", token: "soon" };
+await assert.rejects(app.queries.ledger.invoicesOf(lookup), invalid);
 await compare();
 process.exit();

@@ -1,5 +1,5 @@
 /** Runs the named queries of one machine, as linearizable reads of this node's state. */
-import { OracleError } from "../../base/errors.ts";
+import { type ErrorCode, OracleError } from "../../base/errors.ts";
 import type { CallLimits } from "../../client/limits.ts";
 import type { RunQuery } from "../../machine/definition.ts";
 import { checkSynchronous, describeThrown, refuse } from "../../machine/transaction.ts";
@@ -7,6 +7,13 @@ import { decodeValue, encodeValue } from "../../machine/values.ts";
 import { encodeInput, SchemaPromised } from "../inputs.ts";
 import type { DefinedMachine } from "../machine.ts";
 import type { Reads } from "../reads.ts";
+
+/** An invalid argument, such as a damaged page token, usually comes from the caller's input. */
+const PASSED_ON: readonly ErrorCode[] = [
+  "TSO_COMMAND_REFUSED",
+  "TSO_INVALID_ARGUMENT",
+  "TSO_NOT_ACTIVE",
+];
 
 export class Queries {
   readonly #machine: DefinedMachine;
@@ -43,17 +50,17 @@ export class Queries {
   #evaluate(name: string, input: Uint8Array, user: string | undefined): Uint8Array {
     const run = this.#machine.definition.queries[name] as RunQuery;
     const { tables, scope } = this.#machine.openTables();
+    let hasReturned = false;
     try {
       const returned = run(tables, decodeValue(input), { user, refuse });
+      hasReturned = true;
       checkSynchronous(`query ${name}`, returned);
       const result = encodeValue(`the result of ${name}`, returned);
       scope.checkIntact();
       return result;
     } catch (error) {
-      const isPassedOn =
-        error instanceof OracleError &&
-        (error.code === "TSO_COMMAND_REFUSED" || error.code === "TSO_NOT_ACTIVE");
-      if (isPassedOn) throw error;
+      if (!hasReturned && error instanceof OracleError && PASSED_ON.includes(error.code))
+        throw error;
       const detail = `query ${name} failed: ${describeThrown(error)}`;
       throw new OracleError("TSO_COMMAND_FAILED", detail, { cause: error });
     } finally {

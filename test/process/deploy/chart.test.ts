@@ -209,7 +209,7 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
   });
 
   test("gives an application its ports, its memory limit, an archive and time to stop", () => {
-    const { text } = render(...example);
+    const { text } = render(...example, "--set", "application.ports.web=3000");
     for (const part of [
       /name: "web"\s+containerPort: 3000/,
       /port: 3000\s+targetPort: "web"/,

@@ -1,6 +1,8 @@
 /** The pods of the Helm chart: one command line for each start, whatever the volume has. */
 
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import type { ledger } from "../../../examples/invoicing/service.ts";
+import { connect } from "../../../src/client/index.ts";
 import { pathsOf } from "../../support/member-certificates.ts";
 import { Pods } from "../../support/processes/pods.ts";
 import { logLines, type Running } from "../../support/processes/server-process.ts";
@@ -72,9 +74,8 @@ describe.skipIf(isMissing("helm"))("pods of the chart", () => {
     timeout: 300_000,
   }, async () => {
     const issue = async (pod: number, order: string): Promise<unknown> => {
-      const body = JSON.stringify({ customer: "ada", cents: 1 });
-      const url = `${pods.urlOf(pod)}/acme/invoices/${order}`;
-      return (await fetch(url, { method: "PUT", body })).json();
+      await using app = connect<{ ledger: typeof ledger }>(pods.clientOptionsOf(pod));
+      return await app.machines.ledger.issue({ tenant: "acme", order, customer: "ada", cents: 1 });
     };
     pods.runExample();
     const containers = FOUNDERS.map((pod) => pods.start(pod, 3));

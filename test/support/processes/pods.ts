@@ -42,7 +42,7 @@ function variablesIn(manifest: string): Readonly<Record<string, string>> {
 }
 
 /** Ports that each pod has for itself: here they have one address. */
-const PORTS = { tso: 50551, peer: 51001, metrics: 9551, web: 3000 } as const;
+const PORTS = { tso: 50551, peer: 51001, metrics: 9551 } as const;
 const PODS_MAX = 5;
 
 export class Pods {
@@ -91,9 +91,11 @@ export class Pods {
     return `${this.#archives}/${pod}${this.#variables(3)["TSORACLE_ARCHIVE_DIR"]}`;
   }
 
-  /** The URL of the example's own port. */
-  urlOf(pod: number): string {
-    return `http://127.0.0.1:${this.#port("web", pod)}`;
+  /** The options of a client of one pod, which presents the pods' own certificate. */
+  clientOptionsOf(pod: number) {
+    const read = (name: string) => readFileSync(join(this.#tls, name));
+    const tls = { cert: read("tls.crt"), key: read("tls.key"), ca: read("ca.crt") };
+    return { endpoints: `127.0.0.1:${this.#port("tso", pod)}`, tls };
   }
 
   /** Starts the container of a pod, as the chart with these values has it. */
@@ -155,7 +157,6 @@ export class Pods {
     return {
       MEMORY_LIMIT_MIB: "1024",
       TSORACLE_ARCHIVE_DIR: this.archiveOf(pod),
-      PORT: `${this.#port("web", pod)}`,
       NODE_OPTIONS: "--import tsx",
     };
   }

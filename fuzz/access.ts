@@ -24,10 +24,11 @@ await main({
       operator: { certificates: ["ops.internal"], admin: true },
     },
     { node: { certificates: ["spiffe://example.org/node", "Node.internal"], forward: true } },
+    { shop: { tokens: [HASH], call: { ledger: ["issue", "pay"], stock: true } } },
     { pasted: { tokens: [TOKEN] } },
   ].map((file) => utf8(JSON.stringify(file))),
   words: [
-    ..."tokens certificates timestamps take read leases admin forward __proto__ constructor"
+    ..."tokens certificates timestamps take read leases call admin forward __proto__ constructor"
       .split(" ")
       .map((field) => `"${field}":`),
     ...["null", "true", "false", "[]", "{}", '""', "*", ",", ":", '"', "\\ud800", "\ufeff"],
@@ -44,6 +45,14 @@ await main({
         deepStrictEqual(rules.findByCertificate({ names }), [rules.findByName(name)]);
         deepStrictEqual(rules.isAdmin({ names }), admin);
       }
+    for (const [name, { call = {} }] of Object.entries(file)) {
+      const granted = new Map(Object.entries(call));
+      for (const machine of ["ledger", ...granted.keys()]) {
+        const names = granted.get(machine) ?? [];
+        const isAllowed = names === true || names.includes("issue");
+        deepStrictEqual(rules.findByName(name)?.mayCall(machine, "issue"), isAllowed);
+      }
+    }
     const owner = Object.keys(file).find((name) =>
       file[name]?.tokens?.some((hash) => hash.toLowerCase() === HASH),
     );

@@ -53,10 +53,42 @@ test.each([
   ['{"a": {"take": ["x", 1]}}', "take[1]"],
   ['{"a": {"take": ["\\ud83d"]}}', "take[0]"],
   ['{"a": {"timestamps": false, "leases": ["x"]}}', "leases include timestamps"],
+  ['{"a": {"call": true}}', "must list names by machine"],
+  ['{"a": {"call": ["issue"]}}', "call is a list"],
+  ['{"a": {"call": null}}', "call is null"],
+  ['{"a": {"call": {"ledger": "issue"}}}', 'call "ledger"'],
+  ['{"a": {"call": {"ledger": false}}}', 'call "ledger"'],
+  ['{"a": {"call": {"ledger": ["*"]}}}', "exact names"],
+  ['{"a": {"call": {"ledger": [""]}}}', "exact names"],
+  ['{"a": {"call": {"*": true}}}', "exact names"],
+  ['{"a": {"call": {"__proto__": true}}}', "exact names"],
+  ['{"a": {"call": {"ledger": [], "ledger": true}}}', "listed twice"],
+  [`{"a": {"call": {"${token}": true}}}`, "call number 1"],
 ])("a mistake is reported with its place, and without the token (%#)", (text, expected) => {
   expect(problemOf(text)).toContain(expected);
   expect(problemOf(text)).not.toContain(token.slice(4, 10));
 });
+
+const MACHINES = ["ledger", "ledger-2", "constructor"];
+const NAMES = ["issue", "issueAll", "Issue", "toString"];
+
+property(
+  "the right to call covers exactly the listed machines and names, whatever the other rights",
+  fc.property(
+    fc.dictionary(fc.constantFrom(...MACHINES), fc.oneof(fc.constant(true), fc.subarray(NAMES))),
+    fc.boolean(),
+    (call, admin) => {
+      const user = parseAccess(JSON.stringify({ a: { call, admin, take: [""] } })).findByName("a");
+      const granted = new Map(Object.entries(call));
+      for (const machine of MACHINES) {
+        const listed = granted.get(machine) ?? [];
+        const allowed = listed === true ? NAMES : listed;
+        expect(NAMES.filter((name) => user?.mayCall(machine, name))).toEqual(allowed);
+        expect(user?.mayUse(machine)).toBe(allowed.length > 0);
+      }
+    },
+  ),
+);
 
 test("a byte order mark is accepted in UTF-8, and UTF-16 is rejected", () => {
   const text = `\ufeff{"constructor": {"tokens": ["${hash}"]}}`;

@@ -38,7 +38,11 @@ beforeAll(() => {
   const compilerOptions = { strict: true, module: "nodenext", target: "es2023", types: ["node"] };
   writeFileSync(join(project, "package.json"), JSON.stringify({ type: "module" }));
   writeFileSync(join(project, "tsconfig.json"), JSON.stringify({ compilerOptions }));
-  for (const { file, source } of samples) writeFileSync(join(project, `${file}.ts`), source);
+  for (const { file, source } of samples) {
+    writeFileSync(join(project, `${file}.ts`), source);
+    const name = /^\/\/ (\w+\.mts)\n/.exec(source)?.[1];
+    if (name !== undefined) writeFileSync(join(project, name), source, { flag: "wx" });
+  }
   const tsc = join(modules, "typescript/bin/tsc");
   compiled = spawnSync(process.execPath, [tsc, "--skipLibCheck"], {
     cwd: project,

@@ -40,7 +40,7 @@ import { Memory } from "./memory.ts";
 import { releaseCodec } from "./messages.ts";
 import { checkPeerPort, type Machines, type ResolvedOptions } from "./options.ts";
 import { checkExposedPorts } from "./remote/expose.ts";
-import { applicationMethods } from "./remote/service.ts";
+import { createApplicationService } from "./remote/service.ts";
 import { createRevertHandler } from "./revert/remote.ts";
 
 /** What the test cluster replaces with simulations, and what the command provides itself. */
@@ -156,9 +156,7 @@ export async function openParts(
       },
       world.timers === realTimers ? undefined : timers,
       "application",
-      exposed.size === 0
-        ? undefined
-        : { createMethods: (serving) => applicationMethods(serving, () => application) },
+      exposed.size === 0 ? undefined : createApplicationService(exposed, () => application),
     );
     monitoring?.watch(server);
     application = new Application({

@@ -15,6 +15,7 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Load>>>> = {
     seq: async () => (await import("./client/sequence-commands.ts")).addSequences,
     lease: async () => (await import("./client/lease-commands.ts")).addLeases,
     frontier: async () => (await import("./client/lease-commands.ts")).addFrontier,
+    call: async () => (await import("./client/call-command.ts")).addCall,
   },
   "Operate a deployment:": {
     status: async () => (await import("./status/status.ts")).addStatus,

@@ -139,7 +139,8 @@ function parseJson(bytes: Uint8Array): unknown {
   }
 }
 
-function checkFields<F extends Fields>(body: object, fields: F): asserts body is Values<F> {
+/** @throws Problem unless the body has exactly these fields. */
+export function checkFields<F extends Fields>(body: object, fields: F): asserts body is Values<F> {
   for (const name of Object.keys(body)) {
     if (Object.hasOwn(fields, name)) continue;
     const known = Object.keys(fields).join(", ") || "no fields";

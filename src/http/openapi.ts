@@ -44,7 +44,14 @@ const PROBLEM = {
     outcome: {
       type: "string",
       enum: ["not-applied", "unknown"],
-      description: "Whether this request may have taken effect. If it is unknown, send it again.",
+      description:
+        "Whether this request may have taken effect. If it is unknown, send it again, unless it calls a command.",
+    },
+    refusal: {
+      ...EXTENSIBLE,
+      type: "object",
+      description: "What a command or a query passed to refuse.",
+      properties: { code: { type: "string" }, data: {} },
     },
   },
 };

@@ -24,14 +24,17 @@ import {
 } from "../net/tls-listener.ts";
 import { type CallParts, Calls } from "./calls.ts";
 import { Forwarder, type ForwarderOptions } from "./forwarder.ts";
+import { callMachine, describeMachines, isMachinePath, type Machines } from "./machines.ts";
 import { invalid, PROBLEM_TYPE, Problem } from "./problem.ts";
-import { findRoute } from "./routes.ts";
+import { findRoute, readPath } from "./routes.ts";
 
 export interface HttpPortOptions extends ForwarderOptions, Pick<CallParts, "refuseTaking"> {
   readonly host: string;
   /** 0 picks a free port. */
   readonly port: number;
   readonly methods: readonly UnaryMethod[];
+  /** Set if an application exposes commands or queries. */
+  readonly machines?: Machines | undefined;
   /** Further connections are closed immediately. */
   readonly connectionsMax: number;
   readonly logger: Logger;
@@ -209,11 +212,18 @@ export class HttpPort {
         "requests with an Origin header are refused: web pages must not call this API",
         403,
       );
-    const [route, parameter] = findRoute(method, url);
+    const path = readPath(url);
     if (authorization !== connection.caller.authorization)
       connection.caller = { ...connection.caller, authorization };
-    const oracle = new Calls(this.#parts, connection.caller, socket);
-    return await route.run(body, { oracle, parameter, request });
+    const { caller } = connection;
+    const { machines, reportBug } = this.#options;
+    if (machines !== undefined && isMachinePath(path)) {
+      return await callMachine(machines, { path, request, body, caller }, reportBug);
+    }
+    const [route, parameter] = findRoute(method, path);
+    const oracle = new Calls(this.#parts, caller, socket);
+    const listMachines = () => (machines === undefined ? [] : describeMachines(machines, caller));
+    return await route.run(body, { oracle, parameter, request, listMachines });
   }
 
   #toProblem(error: unknown): Problem {

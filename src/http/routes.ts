@@ -47,6 +47,8 @@ interface Context<M extends Method = Method> {
   /** The part of the path that matches `{key}` or `{id}`, still encoded. */
   readonly parameter: string;
   readonly request: IncomingMessage;
+  /** Returns the application's operations that the caller may use. */
+  readonly listMachines: () => readonly Operation[];
 }
 
 export interface Route extends Operation {
@@ -275,19 +277,23 @@ export const ROUTES: readonly Route[] = [
     calls: [],
     body: {},
     answer: { openapi: text("The version of OpenAPI.") },
-    run: async () => describeApi(ROUTES),
+    run: async (_, { listMachines }) => describeApi([...ROUTES, ...listMachines()]),
   }),
 ];
 
-/** Returns the route of a request, and its encoded parameter. @throws Problem if there is none. */
-export function findRoute(method: string, url: string): readonly [Route, string] {
+/** Returns the path of a request's target, still encoded. @throws Problem */
+export function readPath(url: string): string {
   // The query is not quoted, because it may contain a token.
   if (/[?#]/.test(url))
     throw invalid(
       `the URL must not have a query or a fragment: send fields in the body, as in curl -d '{"count":2}', and write ? and # in a key as %3F and %23`,
     );
   // A target may be absolute (RFC 9112, section 3.2.2). `URL` would resolve dot segments in a key.
-  const path = url.replace(/^https?:\/\/[^/]+/i, "");
+  return url.replace(/^https?:\/\/[^/]+/i, "");
+}
+
+/** Returns the route of a request, and its encoded parameter. @throws Problem if there is none. */
+export function findRoute(method: string, path: string): readonly [Route, string] {
   for (const each of ROUTES) {
     const match = each.pattern.exec(path);
     if (match === null) continue;

@@ -14,15 +14,11 @@ import type { Deployment } from "../oracle/limit-options.ts";
 import { LIMIT_RANGES } from "../oracle/rules/limits.ts";
 import { createClockTimers, realTimers, type ServerTimers } from "../timers.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
-import {
-  forbidsTaking,
-  openToAll,
-  type RuledMethod,
-  type RuledUnaryMethod,
-} from "./access/method-rules.ts";
+import { forbidsTaking, openToAll, type RuledMethod } from "./access/method-rules.ts";
 import { type AccessFile, AccessRules } from "./access/rules.ts";
 import type { ServingState } from "./leader/gate.ts";
 import { Serving } from "./requests/serving.ts";
+import { type ApplicationService, guardApplication } from "./rpc/application-service.ts";
 import { mountOnGrpcJs } from "./rpc/grpc-js.ts";
 import { HealthStates } from "./rpc/health.ts";
 import { healthMethods } from "./rpc/health-service.ts";
@@ -71,11 +67,6 @@ export interface TlsOptions {
   readonly key: Buffer;
   /** If set, clients must present a certificate signed by this CA. */
   readonly clientCa?: Buffer | undefined;
-}
-
-/** What an application that exposes commands or queries adds to the ports. @internal */
-export interface ApplicationService {
-  createMethods(serving: Serving): readonly RuledUnaryMethod[];
 }
 
 /** Options for `OracleServer.close`. */
@@ -212,7 +203,7 @@ export class OracleServer {
     ];
     const room = findConnectionRoom();
     const httpMax = httpAt === undefined ? 0 : Math.min(HTTP_CONNECTIONS_MAX, Math.ceil(room / 2));
-    const parts = { tls, options: resolved, serving, methods };
+    const parts = { tls, options: resolved, serving, methods, application };
     const connectionsMax = Math.max(1, Math.min(CONNECTIONS_MAX, room - httpMax));
     const http =
       httpAt && (await openPort(httpAt, { ...parts, connectionsMax: httpMax }, listenForHttp));
@@ -388,6 +379,7 @@ interface ListenParts {
   readonly options: ServingOptions;
   readonly serving: Serving;
   readonly methods: readonly RuledMethod[];
+  readonly application: ApplicationService | undefined;
   readonly connectionsMax: number;
 }
 
@@ -440,12 +432,13 @@ function listen(at: Address, parts: ListenParts): Promise<Listener> {
 }
 
 async function listenForHttp(at: Address, parts: ListenParts): Promise<HttpPort> {
-  const { tls, options, serving, methods, connectionsMax } = parts;
+  const { tls, options, serving, methods, application, connectionsMax } = parts;
   const { HttpPort } = await import("../http/port.ts");
   return HttpPort.listen({
     ...at,
     tls,
     methods: methods.filter((method) => "handle" in method),
+    machines: application && guardApplication(serving, application),
     connectionsMax,
     logger: options.logger,
     allowTokensWithoutTls: options.allowTokensWithoutTls,

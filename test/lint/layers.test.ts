@@ -94,7 +94,9 @@ const HOUSE: House = {
       packages: [...WIRE, "fastest-levenshtein"],
     },
     // the HTTP API: a client of the gRPC methods that the server gives it
-    http: { imports: [...API, "oracle/rules", "net", "grpc", "grpc/core", "client", "gen"] },
+    http: {
+      imports: [...API, "oracle/rules", "net", "grpc", "grpc/core", "client", "gen", "machine"],
+    },
     monitoring: {
       imports: [...API, "oracle", "oracle/rules", "net", "server"],
       packages: ["prom-client"],

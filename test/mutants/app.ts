@@ -552,4 +552,11 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "fits ? longest",
     "true ? longest",
   ),
+  mutant(
+    "remote: a hidden command is callable through HTTP",
+    ["test/process/http/application.test.ts"],
+    "app/remote/exposed.ts",
+    'if (this.checkName(hosted, name, admitted) === "query") {',
+    "if (name in hosted.machine.definition.queries) {",
+  ),
 ];

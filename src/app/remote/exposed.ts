@@ -6,7 +6,7 @@ import { UNRESTRICTED } from "../../server/access/user.ts";
 import type { Admitted } from "../../server/rpc/unary.ts";
 import type { CommandMeter } from "../command-meter.ts";
 import type { HostedMachine } from "../hosted-machine.ts";
-import { hasSchema } from "../inputs.ts";
+import { hasSchema, SchemaPromised } from "../inputs.ts";
 import type { ExposedNames } from "./expose.ts";
 
 export type NameKind = "command" | "query";
@@ -104,11 +104,17 @@ export class Exposed {
     const hosted = this.findMachine(call.machine, admitted);
     const user = nameUser(admitted);
     if (this.checkName(hosted, name, admitted) === "query") {
-      return hosted.queries.run(name, input, user, limits);
+      if (requires.length === 0) return hosted.queries.run(name, input, user, limits);
+      throw new OracleError("TSO_INVALID_ARGUMENT", `${name} is a query, which takes no requires`);
     }
     this.checkRunning();
     const meter = hosted.meterOf(name) as CommandMeter;
-    return hosted.call(meter, input, limits, { requires, user });
+    try {
+      return hosted.call(meter, input, limits, { requires, user });
+    } catch (error) {
+      if (error instanceof SchemaPromised) return error.rejectWithCause();
+      throw error;
+    }
   }
 }
 

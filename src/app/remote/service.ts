@@ -1,9 +1,10 @@
-/** The methods of `tsoracle.app.v1` that `connect` uses. */
+/** The methods of `tsoracle.app.v1` that an application adds to its ports. */
 import { type ErrorCode, OracleError } from "../../base/errors.ts";
 import type { CallLimits } from "../../client/limits.ts";
 import {
   CallInSessionRequest,
   CallInSessionResponse,
+  CallRequest,
   CloseCallSessionRequest,
   CloseCallSessionResponse,
   OpenCallSessionRequest,
@@ -17,17 +18,23 @@ import { NotReady } from "../../machine/indexes.ts";
 import { encodeValue } from "../../machine/values.ts";
 import { ANY_CALL, type RuledUnaryMethod } from "../../server/access/method-rules.ts";
 import type { Serving } from "../../server/requests/serving.ts";
+import type { ApplicationService } from "../../server/rpc/application-service.ts";
 import { strictly } from "../../server/rpc/request.ts";
 import { type Admitted, unary } from "../../server/rpc/unary.ts";
 import { type Answer, failed, ok } from "../../server/shared/answer.ts";
 import type { Application } from "../application.ts";
+import type { ExposedNames } from "./expose.ts";
 import { nameUser } from "./exposed.ts";
+import { createCallMethod } from "./json-call.ts";
 import { decodeInput, toFailedOutcome, toReturnedOutcome } from "./outcomes.ts";
 
 const SERVICE = "/tsoracle.app.v1.ApplicationService";
 const WAIT_MS_MAX = 300_000;
+/** The time limit of a call without a session, in ms. */
+const DEADLINE_MS = { usual: 10_000, max: 60_000 };
 
 export const applicationRequests = {
+  Call: strictly(CallRequest, undefined, "name or input"),
   Query: strictly(QueryRequest, undefined, "name"),
   OpenCallSession: strictly(OpenCallSessionRequest, undefined, "name"),
   CallInSession: strictly(CallInSessionRequest, 3, "name"),
@@ -43,6 +50,37 @@ const TRANSIENT: readonly ErrorCode[] = [
 ];
 
 /** @param findApplication returns undefined while the node is starting */
+export function createApplicationService(
+  exposed: ExposedNames,
+  findApplication: () => Application | undefined,
+): ApplicationService {
+  const call: ApplicationService["call"] = async (request, admitted) => {
+    const { deadlineMs = DEADLINE_MS.usual } = request;
+    if (deadlineMs > DEADLINE_MS.max) {
+      throw new OracleError(
+        "TSO_INVALID_ARGUMENT",
+        `the deadline is ${deadlineMs} ms, but the limit is ${DEADLINE_MS.max}`,
+      );
+    }
+    const application = findApplication();
+    if (application === undefined) throw new OracleError("TSO_NO_LEADER", "the node is starting");
+    return application.exposed.call(request, admitted, { deadlineMs, signal: undefined });
+  };
+  return {
+    exposed,
+    call,
+    createMethods: (serving) => [
+      createCallMethod(
+        serving,
+        { path: `${SERVICE}/Call`, request: applicationRequests.Call },
+        call,
+      ),
+      ...applicationMethods(serving, findApplication),
+    ],
+  };
+}
+
+/** Returns the methods that `connect` uses. */
 export function applicationMethods(
   serving: Serving,
   findApplication: () => Application | undefined,

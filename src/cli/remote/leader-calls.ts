@@ -203,7 +203,7 @@ export function describeFailure(
 }
 
 /** Keepalive pings are disabled, so that a busy server is not dropped for a late ping response. */
-function openTransport(
+export function openTransport(
   { endpoints, tls, token }: Pick<ResolvedOptions, "endpoints" | "tls" | "token">,
   connectTimeoutMs: number,
 ): Transport {

@@ -4,13 +4,13 @@ import { unreachable } from "../../base/invariant.ts";
 import { isoTime } from "../../format.ts";
 import { isHidden } from "../../machine/catalog.ts";
 import { type CommandItem, formatCursor } from "../../machine/feed.ts";
+import { formatValue, tag } from "../../machine/json/format.ts";
 import type { Position } from "../../machine/keys.ts";
 import { toRowBytes } from "../../machine/rows.ts";
 import { decodeValue } from "../../machine/values.ts";
 import { decodeWrites } from "../../machine/writes.ts";
 import type { HistoryEvent } from "../archive/history.ts";
 import { escapeControls, formatJson } from "../io/print.ts";
-import { formatValue, tag } from "./formats.ts";
 
 /** A row as a command or a base has it. It is undefined if the command deleted it. */
 export type Version = readonly [key: Position, row: string | undefined];

@@ -1,10 +1,10 @@
 /** Finds a row by a key from the command line, where strings and numbers look the same. */
 
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
+import { formatValue } from "../../machine/json/format.ts";
 import type { Position } from "../../machine/keys.ts";
 import type { Rows } from "../../machine/rows.ts";
 import { quoteForShell } from "../io/print.ts";
-import { formatValue } from "./formats.ts";
 
 /** A JSON string, or the characters up to the next comma. */
 const ELEMENT = /"(?:\\.|[^"\\])*"|[^,\s][^,]*/g;

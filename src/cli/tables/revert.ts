@@ -53,7 +53,7 @@ async function revert(machine: string, cursor: string, flags: RevertFlags): Prom
   const request = { machine, cursor, dryRun, skipConflicts, acceptGaps, deadlineMs };
   const { timeMs, ...result } = await sendToArchiver(request, flags);
   const { decodeKey } = await import("../../machine/keys.ts");
-  const { formatValue } = await import("./formats.ts");
+  const { formatValue } = await import("../../machine/json/format.ts");
   const { command, restored, alreadyRestored, conflictCount, numbers } = result;
   const time = isoTime(Number(timeMs));
   const conflicts = result.conflicts.map((each) => ({

@@ -14,6 +14,7 @@ import { type MethodCodec, methodCodecs } from "../../grpc/method-codec.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import { type ClientSecurity, type ClientTls, clientSecurity } from "../../net/tls.ts";
 import type { ResolvedOptions } from "../options.ts";
+import { findCallFailure } from "./call-failure.ts";
 import { findLeaderHint } from "./leader-hint.ts";
 import { createTokenHeaders, mayFollowHint, type TokenSource } from "./token.ts";
 import type { Cancel, Connected, Messages, Method, Reply, Transport } from "./transport.ts";
@@ -210,8 +211,10 @@ export function replyOf<T>(
     };
   }
   const hint = findLeaderHint(end.trailers);
-  if (end.code !== Status.OK || message === undefined)
-    return { type: "status", code: end.code, details: end.details, hint };
+  if (end.code !== Status.OK || message === undefined) {
+    const failure = findCallFailure(end.trailers);
+    return { type: "status", code: end.code, details: end.details, hint, failure };
+  }
   try {
     return { type: "answer", value: read(message), hint };
   } catch (error) {

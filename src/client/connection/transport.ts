@@ -34,6 +34,7 @@ import type {
 import type { Connected } from "../../grpc/channel.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import type { RetryReason } from "../metrics.ts";
+import type { CallFailure } from "./call-failure.ts";
 
 interface Exchange<Request, Response> {
   readonly request: Request;
@@ -56,6 +57,7 @@ export interface AdminMessages {
 
 /** The methods of `tsoracle.app.v1`. */
 export interface AppMessages {
+  readonly call: Exchange<app.CallRequest, app.CallResponse>;
   readonly query: Exchange<app.QueryRequest, app.QueryResponse>;
   readonly openCallSession: Exchange<app.OpenCallSessionRequest, app.OpenCallSessionResponse>;
   readonly callInSession: Exchange<app.CallInSessionRequest, app.CallInSessionResponse>;
@@ -119,6 +121,8 @@ export type Reply<T> =
       readonly code: number;
       readonly details: string;
       readonly hint: Uint8Array | undefined;
+      /** Only from the method `call`. */
+      readonly failure?: CallFailure | undefined;
     }
   /** No usable response. `sent` is false only if the request provably never left this process. */
   | {

@@ -42,6 +42,7 @@ export const REPEATS: Readonly<Record<Method, Repeats>> = {
   acquireExclusiveLease: "repeatable", // likewise
   renewLease: "repeatable",
   releaseLease: "repeatable",
+  call: "once",
   query: "read",
   openCallSession: "read", // an unused session expires automatically
   callInSession: "repeatable",

@@ -114,6 +114,13 @@ export class AccessControl {
     return found instanceof User ? found.name : undefined;
   }
 
+  /** Returns the caller's user, without counting or logging a refusal. */
+  findUser(caller: Caller): User | undefined {
+    if (this.#rules === undefined) return UNRESTRICTED;
+    const found = this.#identify(this.#rules, caller);
+    return found instanceof User ? found : undefined;
+  }
+
   #identify(rules: AccessRules, caller: Caller): User | Rejection {
     let found = this.#known.get(caller);
     if (found === undefined) {

@@ -10,6 +10,7 @@ test.each([
   ["imports", 2_000],
   ["requests", 500],
   ["app-commands", 1_000],
+  ["app-json", 20_000],
   ["app-archives", 2_000],
   ["app-backups", 1_500],
 ])("the fuzz target %s passes %i inputs", async (name, executions) => {

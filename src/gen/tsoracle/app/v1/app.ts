@@ -13,6 +13,23 @@ export const protobufFileName = "tsoracle/app/v1/app.proto";
 
 /** Calls to the commands and queries that an application exposes. Any node accepts them. */
 
+export interface CallRequest {
+  machine: string;
+  /** An exposed command or query. */
+  name: string;
+  /** JSON, with tags such as {"$bigint":"1"}. Empty for no input. */
+  input: string;
+  /** The features that every member must have. Only for a command. */
+  requires: string[];
+  /** The time limit in milliseconds, at most 60,000. 0 stands for 10,000. */
+  deadlineMs: number;
+}
+
+export interface CallResponse {
+  /** JSON, with the same tags as the input. */
+  result: string;
+}
+
 /** What a command or a query returned or threw. */
 export interface Outcome {
   /** The result as MessagePack, unless `error_code` is set. */
@@ -101,6 +118,142 @@ export interface CloseCallSessionRequest {
 
 export interface CloseCallSessionResponse {
 }
+
+function createBaseCallRequest(): CallRequest {
+  return { machine: "", name: "", input: "", requires: [], deadlineMs: 0 };
+}
+
+export const CallRequest: MessageFns<CallRequest> = {
+  encode(message: CallRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.machine !== "") {
+      writer.uint32(10).string(message.machine);
+    }
+    if (message.name !== "") {
+      writer.uint32(18).string(message.name);
+    }
+    if (message.input !== "") {
+      writer.uint32(26).string(message.input);
+    }
+    for (const v of message.requires) {
+      writer.uint32(34).string(v!);
+    }
+    if (message.deadlineMs !== 0) {
+      writer.uint32(40).uint32(message.deadlineMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CallRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCallRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.machine = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.input = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.requires.push(reader.string());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.deadlineMs = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseCallResponse(): CallResponse {
+  return { result: "" };
+}
+
+export const CallResponse: MessageFns<CallResponse> = {
+  encode(message: CallResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.result !== "") {
+      writer.uint32(10).string(message.result);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CallResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCallResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.result = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
 
 function createBaseOutcome(): Outcome {
   return { value: Buffer.alloc(0), errorCode: "", errorDetail: "", refusal: Buffer.alloc(0) };
@@ -843,6 +996,19 @@ export const ApplicationServiceDefinition = {
   name: "ApplicationService",
   fullName: "tsoracle.app.v1.ApplicationService",
   methods: {
+    /**
+     * Runs one command or query, with JSON values and without a session. A repeated request runs
+     * again. Every failure is a status, with a code such as TSO_COMMAND_REFUSED in the trailer
+     * `tsoracle-code`. After UNKNOWN, or a status without that trailer, a command may take effect.
+     */
+    call: {
+      name: "Call",
+      requestType: CallRequest as typeof CallRequest,
+      requestStream: false,
+      responseType: CallResponse as typeof CallResponse,
+      responseStream: false,
+      options: {},
+    },
     /** Runs a query on the receiving node, linearizably. It is safe to retry. */
     query: {
       name: "Query",

@@ -1,0 +1,53 @@
+/** The command that calls an exposed command or query of an application. */
+import type { Command } from "commander";
+import { decodeUtf8Strict } from "../../base/encoding/bytes.ts";
+import { messageOf, OracleError } from "../../base/errors.ts";
+import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
+import { JSON_BYTES_MAX, parseValue } from "../../machine/json/parse.ts";
+import { printOnce } from "../io/print.ts";
+import { addConnectionOptions, type ConnectionFlags, errorOfCall } from "../remote/connection.ts";
+
+interface CallFlags extends ConnectionFlags {
+  readonly requires?: readonly string[];
+}
+
+export function addCall(program: Command): void {
+  addConnectionOptions(program.command("call"), { timeoutMs: 10_000 })
+    .description("call a command or query that an application exposes, and print its result")
+    .argument("<machine>", "name of the machine")
+    .argument("<name>", "name of the command or query")
+    .argument("[json]", `input, such as '{"order":"17"}', or - for standard input`)
+    .option(
+      "--requires <features>",
+      "features that every member must have, separated by commas",
+      (text: string, previous: readonly string[] = []) => [...previous, ...text.split(",")],
+    )
+    .action(async (machine: string, name: string, json: string | undefined, flags: CallFlags) => {
+      const input = json === undefined ? "" : await readJson(json);
+      const { callOnce } = await import("../remote/call-once.ts");
+      const call = { machine, name, input, requires: [...(flags.requires ?? [])] };
+      const result = await callOnce(flags, call).catch((error: unknown) => {
+        throw error instanceof OracleError ? errorOfCall(error, flags.endpoints) : error;
+      });
+      // The result is JSON with or without --json.
+      await printOnce({ json: false }, {}, [result], (reason) => {
+        const problem = `the call succeeded, but its result could not be printed: ${messageOf(reason)}`;
+        return new ExitError(EXIT.unknown, problem);
+      });
+    });
+}
+
+/** Returns the text once it is known to be valid, so that a mistake needs no server. */
+async function readJson(argument: string): Promise<string> {
+  let text: string | undefined = argument;
+  if (argument === "-") {
+    const { readInput } = await import("../io/input-files.ts");
+    text = decodeUtf8Strict(await readInput("-", JSON_BYTES_MAX));
+  }
+  // Node replaces the invalid bytes of an argument, which would merge distinct keys.
+  if (text === undefined || argument.includes("\ufffd")) {
+    throw usageError("the input is not valid UTF-8");
+  }
+  parseValue("the input", text);
+  return text;
+}

@@ -1,0 +1,76 @@
+/** Sends a call to an application. It is sent again only if it is known to have had no effect. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { type ErrorCode, OracleError } from "../../base/errors.ts";
+import type { Reply } from "../../client/connection/transport.ts";
+import { NO_METRICS } from "../../client/metrics.ts";
+import { resolveClientOptions } from "../../client/options.ts";
+import { attempt } from "../../client/routing/attempt.ts";
+import { DAY_MS } from "../../format.ts";
+import type { CallRequest } from "../../gen/tsoracle/app/v1/app.ts";
+import { Status, statusName } from "../../grpc/core/status.ts";
+import { realTimers } from "../../timers.ts";
+import { type ConnectionFlags, readCredentials } from "./connection.ts";
+import { openTransport } from "./leader-calls.ts";
+
+/** The longest deadline that a node accepts, in ms. */
+const DEADLINE_MS_MAX = 60_000;
+/** How long the node has to report that its deadline has passed, in ms. */
+const GRACE_MS = 1_000;
+const PAUSE_MS = 200;
+/** Failures without an effect, after which another node or a later attempt may succeed. */
+const TRANSIENT: readonly ErrorCode[] = ["TSO_NO_LEADER", "TSO_DEADLINE", "TSO_CLOSED"];
+
+/** Returns the result as JSON. @throws OracleError */
+export async function callOnce(
+  flags: ConnectionFlags,
+  call: Omit<CallRequest, "deadlineMs">,
+): Promise<string> {
+  const { endpoints, ...credentials } = await readCredentials(flags);
+  const options = resolveClientOptions(endpoints, credentials);
+  const transport = openTransport(options, Math.ceil(flags.timeout / options.endpoints.length));
+  const endsAt = realTimers.now() + flags.timeout;
+  const findLeftMs = () => Math.max(1, Math.ceil(endsAt - realTimers.now()));
+  const createRequest = () => ({ ...call, deadlineMs: Math.min(findLeftMs(), DEADLINE_MS_MAX) });
+  // A connection attempt alone would let the process exit.
+  const release = realTimers.afterKeepingAlive(DAY_MS, () => undefined);
+  try {
+    for (;;) {
+      const errors: OracleError[] = [];
+      for (const endpoint of options.endpoints) {
+        const timeoutMs = findLeftMs() + GRACE_MS;
+        const context = { transport, timers: realTimers, metrics: NO_METRICS, timeoutMs };
+        const reply = await attempt(context, endpoint, "call", createRequest, endsAt).reply;
+        if (reply.type === "answer") return reply.value.result;
+        const error = toError(reply, endpoint);
+        const isLacking = reply.type === "status" && reply.code === Status.UNIMPLEMENTED;
+        const mayRepeat = isLacking || TRANSIENT.includes(error.code);
+        if (!mayRepeat || realTimers.now() >= endsAt) throw error;
+        errors.push(error);
+      }
+      const transient = errors.find(({ code }) => TRANSIENT.includes(code));
+      if (transient === undefined || findLeftMs() <= 2 * PAUSE_MS) throw transient ?? errors[0];
+      await sleep(PAUSE_MS);
+    }
+  } finally {
+    release();
+    transport.close();
+  }
+}
+
+function toError(reply: Exclude<Reply<unknown>, { type: "answer" }>, endpoint: string) {
+  if (reply.type === "lost") {
+    const code = reply.sent ? "TSO_OUTCOME_UNKNOWN" : "TSO_NO_LEADER";
+    return new OracleError(code, `the call to ${endpoint} failed: ${reply.details}`);
+  }
+  const { failure, details } = reply;
+  if (failure !== undefined) {
+    const refusal = failure.refusal === undefined ? "" : ` ${failure.refusal}`;
+    return new OracleError(failure.code, `${details}${refusal}`);
+  }
+  if (reply.code === Status.UNIMPLEMENTED) {
+    const detail = `no application is exposed at ${endpoint}. Pass expose to startNode, and connect to its oracle.listen`;
+    return new OracleError("TSO_NOT_ACTIVE", detail);
+  }
+  // A proxy may have sent this status after it had passed the request on.
+  return new OracleError("TSO_OUTCOME_UNKNOWN", `${statusName(reply.code)}: ${details}`);
+}

@@ -1,0 +1,93 @@
+/** The lossless JSON of exports and of calls from other languages. */
+import { deepStrictEqual } from "node:assert";
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { formatValue } from "../../../../src/machine/json/format.ts";
+import { JSON_BYTES_MAX, parseValue } from "../../../../src/machine/json/parse.ts";
+import { property } from "../../../support/property.ts";
+
+const parse = (text: string) => parseValue("the input", text);
+const name = fc.oneof(
+  fc.string({ unit: "binary" }),
+  fc.constantFrom("$", "$$", "$date", "$$bigint", "constructor", "toJSON", "7"),
+);
+const { value } = fc.letrec((tie) => ({
+  value: fc.oneof(
+    { maxDepth: 4 },
+    fc.constantFrom(null, undefined, true, false, -0, 2 ** 60, 2 ** -44),
+    fc.double(),
+    fc.bigInt(-(2n ** 63n), 2n ** 64n - 1n),
+    name,
+    fc.date({ noInvalidDate: true }),
+    fc.uint8Array(),
+    fc.array(tie("value")),
+    fc.array(fc.tuple(name, tie("value"))).map(Object.fromEntries),
+  ),
+}));
+
+property(
+  "parsing a formatted value returns that value",
+  fc.property(value, (each) => deepStrictEqual(parse(formatValue(each)), each)),
+  { runs: 2_000 },
+);
+
+property(
+  "an integer is either refused or comes back with its digits",
+  fc.property(fc.bigInt(2n ** 52n, 2n ** 55n), (integer) => {
+    const rounded = Number(integer);
+    const isKept = BigInt(rounded) === integer || `${rounded}` === `${integer}`;
+    if (isKept) expect(parse(`${integer}`)).toBe(rounded);
+    else expect(() => parse(`${integer}`)).toThrow("would be rounded");
+  }),
+);
+
+test.each([
+  ["0.10000000000000001", 0.1],
+  ["1.50E+2", 150],
+  ["0.000", 0],
+  ['{"$date":"2027-01-31T09:30:00Z"}', new Date("2027-01-31T09:30:00Z")],
+])("%s, as other languages write it, is accepted", (text, expected) => {
+  expect(parse(text)).toEqual(expected);
+});
+
+test("a tag may be inside the deepest value that can be stored", () => {
+  const text = `${"[".repeat(64)}{"$bigint":"1"}${"]".repeat(64)}`;
+  expect(formatValue(parse(text))).toBe(text);
+});
+
+test.each([
+  ["", "expected a value"],
+  ["[1,]", "line 1, column 4"],
+  ["1 2", "expected the end"],
+  ['{"a":1,"\\u0061":2}', 'the field "a" appears twice'],
+  ['[{"__proto__":{}}]', "__proto__"],
+  ["9007199254740993", "rounded to 9007199254740992"],
+  ["9007199254740993.0", "rounded"],
+  ["12345678901234567.89", "rounded"],
+  ["1e999", "rounded to Infinity"],
+  ["1e-999", "rounded to 0"],
+  ['{"$ref":1}', "double its first $"],
+  ['{"a":1,"$bigint":"1"}', "only field"],
+  ['{"$bigint":1}', "$bigint needs"],
+  ['{"$bigint":"0x10"}', "$bigint needs"],
+  ['{"$bigint":""}', "$bigint needs"],
+  ['{"$number":"1"}', "$number needs"],
+  ['{"$undefined":false}', "$undefined needs"],
+  ['{"$date":"2027-02-30T00:00:00.000Z"}', "$date needs"],
+  ['{"$date":"2027-01-31T09:30:00"}', "$date needs"],
+  ['{"$bytes":"A!QI="}', "$bytes needs"],
+])("%s is refused", (text, problem) => {
+  const message = expect.stringContaining(problem);
+  expect(() => parse(text)).toThrow(
+    expect.objectContaining({ code: "TSO_INVALID_ARGUMENT", message }),
+  );
+});
+
+test.each([
+  ["oversized", `"${"é".repeat(JSON_BYTES_MAX / 2)}"`, `the limit is ${JSON_BYTES_MAX}`],
+  ["deep", "[".repeat(JSON_BYTES_MAX), "nested more than 64"],
+  ["unterminated", `"${"\\n".repeat(JSON_BYTES_MAX / 2 - 1)}`, "expected a value"],
+  ["long numeric", `1${"0".repeat(JSON_BYTES_MAX - 1)}`, "rounded"],
+])("%s text is refused", (_, text, problem) => {
+  expect(() => parse(text)).toThrow(problem);
+});

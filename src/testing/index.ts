@@ -110,6 +110,7 @@ export {
   type SequenceSummary,
   type SequenceViolation,
 } from "../checkers/sequences.ts";
+export type { CommandCall, MachineQueries } from "../client/app/call-types.ts";
 export type { AppClient, ConnectOptions } from "../client/app/connect.ts";
 export type { ClientOptions } from "../client/options.ts";
 export type { OracleClient } from "../client/oracle-client.ts";

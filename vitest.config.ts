@@ -25,7 +25,7 @@ const ALONE = [
   ...["cluster/raised-limits", "cluster/replace-members", "cluster/stalled-lane"],
   ...["cluster/rolling-restart", "cluster/rolling-tls", "cluster/slow-commands"],
   ...["cluster/full-heap", "cluster/rocksdb-grpc-js"],
-  "compat/rolling-update",
+  ...["compat/rolling-update", "remote/connect"],
   ...["serve/closing", "serve/failpoints", "serve/floods", "serve/kill", "serve/serve-file"],
   ...["etcd/chaos", "postgres/chaos"],
   ...["log/kill", "log/snapshots", "monitoring/prometheus", "wire/client"],

@@ -1,6 +1,6 @@
 /**
- * The packages of earlier releases, to run alongside the present build. That of 417c71f9 contains
- * only what the command needs: no sources, types, comments or `dist/testing`.
+ * The packages of earlier releases, to run alongside the present build. Those after 4bad028 contain
+ * only what is needed to run them: no sources, types or `dist/testing`.
  */
 
 import { existsSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
@@ -18,7 +18,7 @@ const INSTALLED = fileURLToPath(new URL("../../../node_modules", import.meta.url
  */
 export function unpackReleasedBuild(
   directory: string,
-  release: "4bad028" | "417c71f9" = "4bad028",
+  release: "4bad028" | "417c71f9" | "f2cea179" = "4bad028",
 ): string {
   unpack(join(RELEASES, release, "tsoracle.tgz"), directory);
   const root = join(directory, "package");

@@ -1,0 +1,37 @@
+/**
+ * An application node whose command is not idempotent. Its arguments are the URL of a build of
+ * `tsoracle/app`, the options of `startNode` as JSON, and optionally an order to issue at the start.
+ */
+import type * as App from "../../../../src/app/index.ts";
+
+const [library = "", json = "", firstOrder] = process.argv.slice(2);
+const { defineMachine, startNode, table }: typeof App = await import(library);
+const options: Omit<App.NodeOptions, "machines"> = JSON.parse(json);
+
+const PAGE_ROWS = 2_000;
+
+const ledger = defineMachine({
+  state: { orders: table<number, string>() },
+  commands: {
+    issue({ orders }, order: string, tx) {
+      const number = Number(tx.nextNumber("invoices", { first: 1n }));
+      orders.set(number, order);
+      return number;
+    },
+    identify: (_state, _input, tx) => tx.user,
+  },
+  // Release 0.2.0 has no queries.
+  ...(options.expose && {
+    queries: {
+      list: ({ orders }, from: number) => orders.entries({ from, limit: PAGE_ROWS }),
+      findUser: (_state, _input, context) => context.user,
+    },
+  }),
+});
+export type Ledger = typeof ledger;
+
+const node = await startNode({ ...options, machines: { ledger } });
+process.once("SIGTERM", () => void node.close());
+if (firstOrder !== undefined) await node.machines.ledger.issue(firstOrder, { deadlineMs: 60_000 });
+process.stdout.write(`serving on ${node.server.address}\nrole ${node.status().role}\n`);
+await node.done;

@@ -1,18 +1,21 @@
 /**
  * An application node that calls commands from its own process. Runs as a child process of the
- * benchmark. Once there is a leader, reports whether this node is the leader. Replies to each task
- * with its results.
+ * benchmark. Once there is a leader, reports whether this node is the leader, and its address for
+ * clients. Replies to each task with its results.
  *
  *     node --import tsx bench/support/app-node.ts NODE PEERS DIRECTORY [SNAPSHOT_ENTRIES]
  */
 import { silentLogger } from "tsoracle";
 import { defineMachine, startNode, table } from "tsoracle/app";
+import { processCpuUs } from "./figures.ts";
 import { type Load, type RunFigures, runCalls } from "./sides.ts";
 
 export type CallName = keyof typeof CALLS;
 
 export type Task =
   | (Load & { readonly call?: CallName })
+  /** Returns the CPU time of this process. */
+  | { readonly counters: true }
   /** Stores this many rows. */
   | { readonly fill: number }
   /** Runs this many callers until this node has stored its first snapshot. */
@@ -65,10 +68,14 @@ const ledger = defineMachine({
   },
 });
 
+export type Ledger = typeof ledger;
+
 const [id = "", peers = "", directory = "", snapshotEntries] = process.argv.slice(2);
 const node = await startNode({
   ...{ id: Number(id), peers, directory, machines: { store, ledger }, deadlineMs: 60_000 },
   logger: silentLogger,
+  oracle: { listen: "127.0.0.1:0" },
+  expose: { ledger: ["issue"] },
   core: snapshotEntries === undefined ? {} : { snapshotEntries: Number(snapshotEntries) },
 });
 let calls = 0;
@@ -87,10 +94,11 @@ process.on("disconnect", () => process.exit());
 
 await put();
 const leads = node.status().role === "leader";
-process.send?.({ leads });
+process.send?.({ leads, address: node.server.address });
 
 async function run(task: Task): Promise<RunFigures | SnapshotFigures | object> {
   if ("snapshotCallers" in task) return runUntilSnapshot(task.snapshotCallers);
+  if ("counters" in task) return { cpuUs: processCpuUs() };
   if ("fill" in task) {
     for (let from = 0; from < task.fill; from += FILL_ROWS) await node.machines.store.fill(from);
     return {};

@@ -9,6 +9,7 @@ import { randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import type * as Client from "tsoracle/client";
+import type { Ledger } from "./app-node.ts";
 import { AwaitingCaller } from "./awaiting-caller.ts";
 import { EtcdCounter } from "./etcd-counter.ts";
 import { http1Caller } from "./http1-caller.ts";
@@ -25,7 +26,7 @@ const CLAIMS_MAX = 10_000_000;
 const GET_TS = { path: "/tsoracle.v1.TsoService/GetTs", request: Buffer.of(0x08, 1) };
 
 const [side = "", address = "", checkout] = process.argv.slice(2);
-const { OracleClient }: typeof Client = await import(
+const { OracleClient, connect }: typeof Client = await import(
   checkout ? pathToFileURL(join(checkout, "dist/client/index.js")).href : "tsoracle/client"
 );
 const caller = callerOf(side);
@@ -65,6 +66,17 @@ function callerOf(name: string): Caller {
       return new AwaitingCaller(
         async () => (await client.getSeq("k", 1, options(orders++))).start,
         () => client.close(),
+      );
+    }
+    case "invoice": {
+      const app = connect<{ ledger: Ledger }>({ endpoints: address, deadlineMs: 60_000 });
+      const random = (before: number): string => String(Math.floor(Math.random() * before));
+      return new AwaitingCaller(
+        async () => {
+          const order = { id: random(1e15), customer: random(1_000), cents: 1_200 };
+          return (await app.machines.ledger.issue(order)).number;
+        },
+        () => app.close(),
       );
     }
     case "http":

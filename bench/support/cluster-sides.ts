@@ -9,7 +9,7 @@ import { type Child, type Served, startChild } from "./served.ts";
 import { type Load, type RunFigures, type Side, servedSide } from "./sides.ts";
 
 /** A node that replies to each load with its results. */
-export type LoadedNode = Child<{ readonly leads: boolean }>;
+export type LoadedNode = Child<{ readonly leads: boolean; readonly address?: string }>;
 
 /** Calls the leader from this process. */
 export async function clusterSide(cluster: BenchCluster, method: Method): Promise<Side> {

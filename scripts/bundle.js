@@ -31,6 +31,7 @@ const CHUNKS = [
   { name: "base", usedBy: ["cli/main", "cli/client/timestamp-commands", "cli/serve/serve"] },
   { name: "protocol", usedBy: ["cli/status/status", "cli/client/sequence-commands"] },
   { name: "client", usedBy: ["client/oracle-client"] },
+  { name: "connect", usedBy: ["client/app/connect"] },
 ];
 
 /** @param {string} name */

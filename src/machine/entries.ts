@@ -14,7 +14,7 @@ import {
 } from "../base/encoding/shape.ts";
 import { U64_MAX } from "../base/encoding/u64.ts";
 import { NAMES_MAX } from "./definition.ts";
-import { VALUE_BYTES_MAX } from "./values.ts";
+import { CALLS_IN_FLIGHT_MAX, VALUE_BYTES_MAX } from "./encoding/limits.ts";
 
 /** Identifies one start of one node. */
 export interface SessionId {
@@ -79,9 +79,6 @@ export interface Hashes {
   /** Covers only the allocated numbers, and the calls that received them, in a log of inputs. */
   readonly numbersHash: number;
 }
-
-/** The maximum number of calls that one node has in flight for one machine. */
-export const CALLS_IN_FLIGHT_MAX = 1_024;
 
 export const sessionIdShape: Shape<SessionId> = record({
   disk: text,

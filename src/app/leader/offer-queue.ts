@@ -1,5 +1,5 @@
 /** The offers that wait for the leader. It may drop one at any time, because callers resend. */
-import { CALLS_IN_FLIGHT_MAX } from "../../machine/entries.ts";
+import { CALLS_IN_FLIGHT_MAX } from "../../machine/encoding/limits.ts";
 import { QUEUED_MS_MAX } from "../../server/requests/pending-requests.ts";
 import type { Offer } from "../messages.ts";
 

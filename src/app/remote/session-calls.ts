@@ -13,7 +13,8 @@ import {
   toClientPrefix,
   toSessionId,
 } from "../../machine/clients/client-sessions.ts";
-import { CALLS_IN_FLIGHT_MAX, type Call } from "../../machine/entries.ts";
+import { CALLS_IN_FLIGHT_MAX } from "../../machine/encoding/limits.ts";
+import type { Call } from "../../machine/entries.ts";
 import { commandOf } from "../../machine/features.ts";
 import type { CallResult } from "../../machine/sessions.ts";
 import type { Admitted } from "../../server/rpc/unary.ts";

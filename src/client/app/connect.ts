@@ -1,9 +1,11 @@
 /** A client of an application, for processes that are not members of its cluster. */
 import { inspect } from "node:util";
 import { kindOf } from "../../base/encoding/bytes.ts";
+import { pack } from "../../base/encoding/pack.ts";
+import { joined } from "../../base/encoding/pieces.ts";
 import { invalidOption, OracleError } from "../../base/errors.ts";
+import { encodeWith } from "../../machine/encoding/plain-values.ts";
 import { formatCalled } from "../../machine/features.ts";
-import { encodeValue } from "../../machine/values.ts";
 import { realTimers } from "../../timers.ts";
 import type { OptionNames } from "../../unknown-options.ts";
 import { createTransport } from "../connection/grpc-transport.ts";
@@ -151,7 +153,7 @@ class RemoteApplication<M> implements AppClient<M> {
     this.#checkCall(machine, command);
     const limits = resolveLimits(command, options, this.#defaults, COMMAND_OPTIONS);
     const called = formatCalled(command, listFeatures(options?.requires ?? []), undefined);
-    const encoded = encodeValue(`the input of ${command}`, input);
+    const encoded = encodeInput(command, input);
     let session = this.#sessions.get(machine);
     if (session === undefined) {
       session = new MachineSession({ machine, nodes: this.#nodes, timers: this.#world.timers });
@@ -163,7 +165,7 @@ class RemoteApplication<M> implements AppClient<M> {
   async #query(machine: string, query: string, given: unknown, options?: CallOptions) {
     this.#checkCall(machine, query);
     const limits = resolveLimits(query, options, this.#defaults);
-    const input = encodeValue(`the input of ${query}`, given);
+    const input = encodeInput(query, given);
     return this.#queries.run({ machine, query, input, waitMs: this.#nodes.waitMs }, limits);
   }
 
@@ -190,6 +192,12 @@ class RemoteApplication<M> implements AppClient<M> {
     release();
     this.#nodes.close();
   }
+}
+
+/** The node decodes and validates an input again, so these bytes never reach the log. */
+function encodeInput(name: string, input: unknown): Buffer {
+  const bytes = encodeWith(`the input of ${name}`, input, (plain) => joined(pack(plain)));
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
 function listFeatures(requires: string | readonly string[]): readonly string[] {

@@ -5,7 +5,7 @@
 import { OracleError } from "../../base/errors.ts";
 import { runDetached } from "../../context.ts";
 import type { CallInSessionResponse, SessionCall } from "../../gen/tsoracle/app/v1/app.ts";
-import { CALLS_IN_FLIGHT_MAX } from "../../machine/entries.ts";
+import { CALLS_IN_FLIGHT_MAX } from "../../machine/encoding/limits.ts";
 import { FEATURE_MARK } from "../../machine/features.ts";
 import type { ClientTimers } from "../../timers.ts";
 import type { CallLimits } from "../limits.ts";

@@ -2,7 +2,7 @@
 import { ERROR_OUTCOMES, type ErrorCode, OracleError } from "../../base/errors.ts";
 import type { Outcome } from "../../gen/tsoracle/app/v1/app.ts";
 import { Status, statusName } from "../../grpc/core/status.ts";
-import { decodeValue } from "../../machine/values.ts";
+import { decodeValue } from "../../machine/encoding/plain-values.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import type { AppMessages, Messages, Reply } from "../connection/transport.ts";
 import type { ResolvedOptions } from "../options.ts";

@@ -45,7 +45,7 @@ function writeInputPart(out: PiecesWriter, value: unknown): void {
   } else if (value === undefined) {
     out.uint8(0xd4);
     out.uint16(0);
-  } else if (value instanceof Map) {
+  } else if (isMap(value)) {
     writeHead(out, value.size, MAP);
     for (const [name, field] of value) {
       write(out, name);
@@ -57,8 +57,11 @@ function writeInputPart(out: PiecesWriter, value: unknown): void {
   }
 }
 
-/** Fake timers replace the class. */
-function isDate(value: unknown): value is Date {
+function isMap(value: unknown): value is ReadonlyMap<unknown, unknown> {
+  return Object.prototype.toString.call(value) === "[object Map]";
+}
+
+function isDate(value: unknown): value is { getTime(): number } {
   return Object.prototype.toString.call(value) === "[object Date]";
 }
 

@@ -10,7 +10,13 @@ const options: Omit<App.NodeOptions, "machines"> = JSON.parse(json);
 
 const PAGE_ROWS = 2_000;
 
-const ledger = defineMachine({
+/** Release 0.2.0 has no queries. */
+const define: typeof defineMachine = (definition) => {
+  if (options.expose === undefined) Reflect.deleteProperty(definition, "queries");
+  return defineMachine(definition);
+};
+
+const ledger = define({
   state: { orders: table<number, string>() },
   commands: {
     issue({ orders }, order: string, tx) {
@@ -20,13 +26,10 @@ const ledger = defineMachine({
     },
     identify: (_state, _input, tx) => tx.user,
   },
-  // Release 0.2.0 has no queries.
-  ...(options.expose && {
-    queries: {
-      list: ({ orders }, from: number) => orders.entries({ from, limit: PAGE_ROWS }),
-      findUser: (_state, _input, context) => context.user,
-    },
-  }),
+  queries: {
+    list: ({ orders }, from: number) => orders.entries({ from, limit: PAGE_ROWS }),
+    findUser: (_state, _input, context) => context.user,
+  },
 });
 export type Ledger = typeof ledger;
 

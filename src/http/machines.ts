@@ -10,7 +10,7 @@ import { tag } from "../machine/json/format.ts";
 import { parseValue } from "../machine/json/parse.ts";
 import { checkFields, type Field, integer, optional } from "./fields.ts";
 import type { Operation } from "./openapi.ts";
-import { invalid, Problem } from "./problem.ts";
+import { APPLICATION_STATUSES, invalid, Problem } from "./problem.ts";
 
 /** The application behind the port. It checks all names and rights. */
 export interface Machines {
@@ -96,7 +96,8 @@ class CallProblem extends Problem {
   readonly #refusal: OracleError["refusal"];
 
   constructor({ code, detail, outcome, refusal }: OracleError) {
-    super(code, detail, outcome === "unknown" ? UNKNOWN_OUTCOME_STATUS : undefined);
+    const status = outcome === "unknown" ? UNKNOWN_OUTCOME_STATUS : APPLICATION_STATUSES[code];
+    super(code, detail, status);
     this.#refusal = refusal;
   }
 

@@ -2,7 +2,7 @@
 import { VERSION } from "../base/version.ts";
 import { CLAIM_BYTES_MAX } from "../oracle/rules/limits.ts";
 import { type Fields, limitedName, u64 } from "./fields.ts";
-import { PROBLEM_TYPE, STATUSES } from "./problem.ts";
+import { APPLICATION_STATUSES, PROBLEM_TYPE, STATUSES } from "./problem.ts";
 
 export interface Operation {
   readonly id: string;
@@ -32,6 +32,8 @@ const CLAIM_HEADER = {
 /** Without this, generated clients reject a response to which a later release has added a field. */
 const EXTENSIBLE = { additionalProperties: true };
 
+const CODES = Object.keys({ ...STATUSES, ...APPLICATION_STATUSES });
+
 const PROBLEM = {
   ...EXTENSIBLE,
   type: "object",
@@ -40,7 +42,7 @@ const PROBLEM = {
     title: { type: "string" },
     status: { type: "integer" },
     detail: { type: "string", description: "For humans. It may change in any release." },
-    code: { type: "string", description: `Currently one of ${Object.keys(STATUSES).join(", ")}.` },
+    code: { type: "string", description: `Currently one of ${CODES.join(", ")}.` },
     outcome: {
       type: "string",
       enum: ["not-applied", "unknown"],

@@ -15,15 +15,19 @@ export const STATUSES: Readonly<Partial<Record<ErrorCode, number>>> = {
   TSO_CLAIM_FORGOTTEN: 410,
   TSO_LEASE_LOST: 410,
   TSO_CLAIM_DIFFERS: 422,
-  TSO_COMMAND_REFUSED: 422,
-  TSO_COMMAND_FAILED: 500,
   TSO_SERVER_ERROR: 500,
-  TSO_CLOSED: 503,
-  TSO_NOT_ACTIVE: 503,
   TSO_DEADLINE: 503,
   TSO_NO_LEADER: 503,
   TSO_OUTCOME_UNKNOWN: 503,
   TSO_OVERLOADED: 503,
+};
+
+/** The further codes that only the routes of an application report. */
+export const APPLICATION_STATUSES: typeof STATUSES = {
+  TSO_COMMAND_REFUSED: 422,
+  TSO_COMMAND_FAILED: 500,
+  TSO_CLOSED: 503,
+  TSO_NOT_ACTIVE: 503,
 };
 
 const HEADERS: Readonly<Record<number, Readonly<Record<string, string>>>> = {

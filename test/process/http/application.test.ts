@@ -2,7 +2,7 @@
 import { execFile } from "node:child_process";
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
-import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { Client, credentials, Metadata, type ServiceError, status } from "@grpc/grpc-js";
 import { loadSync, type MethodDefinition } from "@grpc/proto-loader";
@@ -10,7 +10,6 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vit
 import { defineMachine, startNode, table } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
 import { createToken } from "../../../src/server/access/rules.ts";
-import { ROOT } from "../../support/manual.ts";
 import { reservePort, reservePorts } from "../../support/processes/ports.ts";
 import { COMMAND, commandEnvironment, Processes } from "../../support/processes/server-process.ts";
 import { CURL_ENV, isMissing } from "../../support/tools.ts";
@@ -30,6 +29,7 @@ const counter = defineMachine({
 });
 
 const [writer, reader] = [createToken(), createToken()];
+const PROTO = fileURLToPath(new URL("../../../proto", import.meta.url));
 const TAGGED = '[{"$bigint":"18446744073709551615"},{"$bytes":"AQI="},{"$$a":"é"}]';
 const ECHO = `{"input":${TAGGED},"user":"writer"}`;
 const BAD_INPUTS = [
@@ -243,7 +243,7 @@ function readTotal(): Promise<number> {
 }
 
 function load(file: string, service: string, name: string) {
-  const definition = loadSync(file, { includeDirs: [join(ROOT, "proto")] });
+  const definition = loadSync(file, { includeDirs: [PROTO] });
   const method: MethodDefinition<object, object> = Object(definition[service])[name];
   const client = new Client(`${target.server.address}`, credentials.createInsecure(), {
     "grpc.enable_http_proxy": 0,

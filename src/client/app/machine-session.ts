@@ -18,11 +18,22 @@ export interface MachineSessionParts {
   readonly timers: ClientTimers;
 }
 
+/** A frozen process does not advance its monotonic clock, so both clocks are read. */
+interface Moment {
+  readonly now: number;
+  readonly wall: number;
+}
+
 interface Session {
   readonly id: string;
-  /** A time before the session's last use, by the monotonic clock and by the wall clock. */
-  usedAt: number;
-  usedAtWall: number;
+  /** A time before the session's last use. A response may be read long after it was sent. */
+  usedAt: Moment;
+}
+
+/** The copies of a call that have been sent, and were not refused. */
+interface Copies {
+  readonly count: number;
+  readonly firstSentAt: Moment;
 }
 
 /** Half of the time after which the cluster ends an unused session, in ms. */
@@ -31,8 +42,7 @@ const IDLE_MS = 300_000;
 export class MachineSession {
   readonly #parts: MachineSessionParts;
   readonly #waiting: WaitingCalls;
-  /** The number of copies of each call that have been sent, and were not refused. */
-  readonly #copies = new WeakMap<WaitingCall, number>();
+  readonly #copies = new WeakMap<WaitingCall, Copies>();
   #session: Session | undefined;
   /** The consecutive requests that have brought no progress. */
   #failures = 0;
@@ -93,18 +103,18 @@ export class MachineSession {
     this.#isRunning = false;
   }
 
-  /** A frozen process does not advance its monotonic clock. A sent call must stay in its session. */
+  /** A sent call must stay in its session. */
   #isIdle(): boolean {
     if (this.#session === undefined) return false;
-    const { timers } = this.#parts;
-    const { usedAt, usedAtWall } = this.#session;
-    if (Math.max(timers.now() - usedAt, timers.wall() - usedAtWall) < IDLE_MS) return false;
+    const { usedAt } = this.#session;
+    const { now, wall } = this.#readClocks();
+    if (Math.max(now - usedAt.now, wall - usedAt.wall) < IDLE_MS) return false;
     return ![...this.#waiting.values()].some((call) => this.#isSent(call));
   }
 
   async #open(): Promise<boolean> {
-    const { machine, nodes, timers } = this.#parts;
-    const began = { usedAt: timers.now(), usedAtWall: timers.wall() };
+    const { machine, nodes } = this.#parts;
+    const usedAt = this.#readClocks();
     const request = { machine, waitMs: nodes.waitMs };
     const exchanged = await nodes.exchange("openCallSession", () => request);
     if (exchanged.status === "failed") return false;
@@ -114,7 +124,7 @@ export class MachineSession {
     }
     const outcome = readOutcome(exchanged.response.outcome);
     if (outcome.status === "failed") this.#waiting.fail(outcome.error);
-    else this.#session = { id: String(outcome.value), ...began };
+    else this.#session = { id: String(outcome.value), usedAt };
     return true;
   }
 
@@ -170,9 +180,7 @@ export class MachineSession {
   }
 
   #settle(session: Session, { results }: CallInSessionResponse): void {
-    const { timers } = this.#parts;
-    const now = timers.now();
-    const wallOffset = timers.wall() - now;
+    const now = this.#parts.timers.now();
     for (const { serial, outcome: encoded, isLocal } of results) {
       const call = this.#waiting.get(Number(serial));
       if (call === undefined) continue;
@@ -184,8 +192,7 @@ export class MachineSession {
         this.#waiting.abandon(call, outcome.error, why);
         continue;
       }
-      session.usedAt = Math.max(session.usedAt, call.beganAt);
-      session.usedAtWall = session.usedAt + wallOffset;
+      session.usedAt = this.#copies.get(call)?.firstSentAt ?? session.usedAt;
       if (outcome.status === "returned") this.#waiting.resolve(call, outcome.value, now);
       else this.#waiting.reject(call, outcome.error);
     }
@@ -202,11 +209,21 @@ export class MachineSession {
   }
 
   #isSent(call: WaitingCall): boolean {
-    return (this.#copies.get(call) ?? 0) > 0;
+    return this.#copies.has(call);
   }
 
   #countCopies(calls: readonly WaitingCall[], change: number): void {
-    for (const call of calls) this.#copies.set(call, (this.#copies.get(call) ?? 0) + change);
+    const none = { count: 0, firstSentAt: this.#readClocks() };
+    for (const call of calls) {
+      const { count, firstSentAt } = this.#copies.get(call) ?? none;
+      if (count + change > 0) this.#copies.set(call, { count: count + change, firstSentAt });
+      else this.#copies.delete(call);
+    }
+  }
+
+  #readClocks(): Moment {
+    const { timers } = this.#parts;
+    return { now: timers.now(), wall: timers.wall() };
   }
 }
 

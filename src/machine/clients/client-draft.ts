@@ -25,6 +25,8 @@ export function encodeSessionInput(input: SessionInput): Uint8Array {
 export const HELD_BYTES_MAX = 1024 * 1024;
 
 const MIB = 1024 * 1024;
+/** New sessions leave the rest of a user's room to the calls of the sessions that are open. */
+const OPENING_SHARE = 3 / 4;
 
 /** Returns the memory for the client sessions of one machine, in bytes. */
 export function findClientRoom(maxStateBytes: number): number {
@@ -80,7 +82,7 @@ export class ClientDraft {
   /** A refusal is a result too, so a user without room gets only one at a time in each session. */
   admitCall({ user, heldBytes }: DraftSession): Admission {
     if (heldBytes >= HELD_BYTES_MAX) return { status: "postponed" };
-    const failure = this.#checkRoom(user);
+    const failure = this.#checkRoom(user, 1);
     if (failure === undefined) return { status: "admitted" };
     return heldBytes > 0 ? { status: "postponed" } : { status: "refused", failure };
   }
@@ -98,7 +100,7 @@ export class ClientDraft {
       return toResult(undefined);
     }
     const { clusterId, user } = input;
-    const failure = this.#checkRoom(user);
+    const failure = this.#checkRoom(user, OPENING_SHARE);
     if (failure !== undefined) return failure;
     const id = createClientId(clusterId, timestamp);
     this.#opened.push({ id, user });
@@ -113,10 +115,10 @@ export class ClientDraft {
   }
 
   /** A user may take half of what the others leave, so there is always room for another one. */
-  #checkRoom(user: string): Failure | undefined {
+  #checkRoom(user: string, usable: number): Failure | undefined {
     const own = this.#stored.bytesOf(user) + (this.#growthByUser.get(user) ?? 0);
     const others = this.#stored.bytes + this.#growth - own;
-    const share = Math.max(0, Math.floor((this.#roomBytes - others) / 2));
+    const share = Math.max(0, Math.floor((usable * (this.#roomBytes - others)) / 2));
     if (own < share) return undefined;
     const detail = `the sessions and waiting results of this user's clients take ${own} bytes, and the limit is ${share}. Share one client, and close it. An unused session ends after ten minutes`;
     return { type: "failed", code: "TSO_OVERLOADED", detail };

@@ -27,6 +27,7 @@ import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { APP_MUTANTS } from "../test/mutants/app.ts";
 import { ARCHIVE_MUTANTS } from "../test/mutants/archive.ts";
+import { CLIENT_MUTANTS } from "../test/mutants/clients.ts";
 import { ENVELOPE_MUTANTS } from "../test/mutants/envelope.ts";
 import { FAILOVER_MUTANTS } from "../test/mutants/failover.ts";
 import { LEASE_MUTANTS } from "../test/mutants/leases.ts";
@@ -87,6 +88,7 @@ try {
     ...LEASE_MUTANTS,
     ...APP_MUTANTS,
     ...ARCHIVE_MUTANTS,
+    ...CLIENT_MUTANTS,
   ].filter(({ name }) => name.includes(values.only))) {
     console.log(mutant.name);
     count += 1;

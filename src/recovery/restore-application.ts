@@ -1,4 +1,5 @@
 /** Turns the backup of an application into the directory of a new cluster's only node. */
+import type { Disk } from "../disk/disk.ts";
 import { nodeDisk } from "../disk/node-disk.ts";
 import { guardStorage } from "../disk/storage-error.ts";
 import { OracleTables } from "../oracle/rules/state.ts";
@@ -26,22 +27,23 @@ export async function restoreApplication(
   directory: string,
   backup: ApplicationBackup,
   since: GrantedSince,
+  { disk, nowMs }: { disk: Disk; nowMs: number } = { disk: nodeDisk, nowMs: Date.now() },
 ): Promise<Restored> {
   const { tables, application, archived } = backup;
-  const restored = raiseBackup(tables, new OracleTables(), since, Date.now());
+  const restored = raiseBackup(tables, new OracleTables(), since, nowMs);
   // This follows `raiseBackup`, which must hold the safe frontier at the backup's high water.
   const highWater = Math.max(restored.highWater, archived?.highWater ?? 0);
   tables.change({ type: "high-water", highWater });
   if (archived !== undefined) tables.change({ type: "limits", limits: restored.limits });
   const node = { clusterId: randomId(), node: ALONE.id, address: ALONE.address };
-  await guardStorage(directory, () => nodeDisk.makeDirectory(directory));
-  const lock = await nodeDisk.lock(directory);
+  await guardStorage(directory, () => disk.makeDirectory(directory));
+  const lock = await disk.lock(directory);
   try {
-    await buildDirectory(nodeDisk, directory, {
+    await buildDirectory(disk, directory, {
       command: "restoreBackup, or tsoracle import",
       ...firstNode(node, tables, application),
     });
-    await completeDirectory(nodeDisk, directory);
+    await completeDirectory(disk, directory);
   } finally {
     await lock.release();
   }

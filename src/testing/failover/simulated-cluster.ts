@@ -101,7 +101,7 @@ const ABANDONED =
 export abstract class SimulatedCluster<Node> {
   /** The errors that caused nodes to exit. */
   readonly faults: string[] = [];
-  readonly #founders: readonly number[];
+  #founders: readonly number[];
   readonly #timers = new IdleTimers();
   readonly #prng: Prng;
   readonly #network: MemoryNetwork;
@@ -295,6 +295,19 @@ export abstract class SimulatedCluster<Node> {
   /** Silently drops all traffic between two nodes, until the cluster ends. @internal */
   cutLink(id: number, other: number): void {
     this.#network.hold(peerAddress(id), peerAddress(other), true);
+  }
+
+  /**
+   * Kills all nodes, and gives node 1 the disk of a new cluster. The others lose their data, and
+   * join that cluster when they are restarted.
+   * @internal
+   */
+  replaceDisks(restored: FaultyDisk): void {
+    for (const id of this.ids) {
+      this.kill(id);
+      this.#disks.set(id, id === 1 ? restored : new FaultyDisk());
+    }
+    this.#founders = [1];
   }
 
   /** Starts a node from the contents of its disk, unless it is already running. */

@@ -1,0 +1,371 @@
+/** Clients of `connect` under failures. What they were told is compared with the machine's log. */
+import fc from "fast-check";
+import { expect } from "vitest";
+import { readBackup } from "../../../src/app/backup.ts";
+import type { State, Transaction } from "../../../src/app/index.ts";
+import { command, defineMachine, type Machine, table } from "../../../src/app/index.ts";
+import { OracleError } from "../../../src/base/errors.ts";
+import { createPrng, type Prng } from "../../../src/base/prng.ts";
+import type { AppClient } from "../../../src/client/app/connect.ts";
+import type { Transport } from "../../../src/client/connection/transport.ts";
+import type { ClientWorld } from "../../../src/client/routing/retry.ts";
+import { decodeValue } from "../../../src/machine/values.ts";
+import type { Endpoint } from "../../../src/net/endpoint.ts";
+import { StateFileReader } from "../../../src/recovery/backup-file.ts";
+import { restoreApplication } from "../../../src/recovery/restore-application.ts";
+import { DIRECTORY, endpointOf, peerAddress } from "../../../src/testing/failover/node.ts";
+import { FaultyDisk, TestCluster } from "../../../src/testing/index.ts";
+import {
+  ageSessions,
+  findClients,
+  openWire,
+  replaceSend,
+  type SessionReply,
+  type SessionRequest,
+  sendOnce,
+} from "../../support/client/app-wires.ts";
+import { ARCHIVE, copyArchive, restore } from "../../support/disk/archives.ts";
+import { property } from "../../support/property.ts";
+
+interface Row {
+  readonly id: number;
+  readonly user: string | undefined;
+}
+
+const state = { log: table<number, Row>() };
+
+/** It is not idempotent, and returns the number of rows. */
+function append({ log }: State<typeof state>, id: number, tx: Transaction): number {
+  log.set(log.size, { id, user: tx.user });
+  return id % 13 === 0 ? tx.refuse("unlucky") : log.size;
+}
+
+function defineLog(accepts: (id: number) => boolean) {
+  const validate = (id: unknown) =>
+    accepts(Number(id)) ? { value: Number(id) } : { issues: [{ message: "not accepted" }] };
+  return defineMachine({
+    state,
+    commands: { append: command({ "~standard": { validate } }, append), note: append },
+    queries: { count: ({ log }) => log.size },
+  });
+}
+
+const machines = { a: defineLog(() => true) };
+type Machines = typeof machines;
+
+const ALL = { call: { a: true } } as const;
+const READER = { call: { a: ["count"] } } as const;
+const expose = { a: ["append", "note", "count"] };
+/** No release lets `guest` call a command. `intruder` only repeats the requests of others. */
+const access = { shop: ALL, blog: ALL, guest: READER, intruder: ALL };
+
+const RELEASES = {
+  original: { machines, options: {} },
+  "another schema": { machines: { a: defineLog((id) => id % 2 === 0) }, options: {} },
+  "fewer names": { machines, options: { expose: { a: ["append", "count"] } } },
+  "no names": { machines, options: { expose: {} } },
+  "fewer rights": { machines, options: { access: { ...access, blog: READER } } },
+  "fewer users": { machines, options: { access: { shop: ALL, guest: READER } } },
+} satisfies Record<string, { machines: Record<string, Machine>; options: object }>;
+
+const step = fc.record({
+  failure: fc.constantFrom(
+    "kill",
+    "kill the leader",
+    "partition",
+    "lag",
+    "expire",
+    "deploy",
+    "deploy",
+  ),
+  node: fc.integer({ min: 1, max: 3 }),
+  release: fc.constantFrom(...(Object.keys(RELEASES) as (keyof typeof RELEASES)[])),
+});
+type Step = typeof step extends fc.Arbitrary<infer T> ? T : never;
+
+interface Call {
+  readonly client: number;
+  readonly user: string;
+  /** Whether it began after the restore. */
+  readonly isRestored: boolean;
+  /** The sessions in which it was sent. */
+  readonly sessions: Set<string>;
+  outcome:
+    | { readonly status: "waiting" | "unknown" | "not applied" }
+    | { readonly status: "applied"; readonly count: number };
+}
+
+class Run {
+  readonly #cluster: TestCluster<Machines>;
+  readonly #prng: Prng;
+  readonly #clients: readonly { user: string; app: AppClient<Machines> }[];
+  readonly #readers: readonly AppClient<Machines>[];
+  readonly #intruder: Transport;
+  /** By ID, which is also the call order. */
+  readonly #calls: Call[] = [];
+  readonly #pending: Promise<unknown>[] = [];
+  readonly #violations: string[] = [];
+  #network: "faulty" | "loses replies" | "healthy" = "faulty";
+  /** The highest count that a command has returned in the current cluster. */
+  #acknowledged = 0;
+  /** The log of the cluster that the restore has replaced. */
+  #replaced: { readonly log: readonly Row[] } | undefined;
+
+  constructor(cluster: TestCluster<Machines>, seed: number) {
+    this.#cluster = cluster;
+    this.#prng = createPrng(seed);
+    const options = { attemptTimeoutMs: 300, deadlineMs: 3_000 };
+    this.#clients = ["shop", "shop", "blog", "guest"].map((user) => ({
+      user,
+      app: cluster.connect({ ...options, user, adapt: (world) => this.#addFaults(world) }),
+    }));
+    this.#readers = cluster.ids.map((id) =>
+      cluster.connect({ user: "guest", deadlineMs: 300 }, [id]),
+    );
+    this.#intruder = openWire(cluster, "intruder");
+  }
+
+  async work(ms: number): Promise<void> {
+    const endsAt = this.#cluster.now + ms;
+    while (this.#cluster.now < endsAt) {
+      const client = this.#prng.below(this.#clients.length);
+      for (let left = this.#prng.below(3); left >= 0; left--)
+        this.#pending.push(this.#call(client));
+      await this.#cluster.pass(this.#prng.pick([2, 30, 120]));
+    }
+  }
+
+  async inject({ failure, node, release }: Step): Promise<void> {
+    const cluster = this.#cluster;
+    if (failure === "kill" || failure === "lag") cluster.kill(node);
+    if (failure === "kill the leader") cluster.kill(await cluster.serves());
+    if (failure === "partition") cluster.partition(node, 2_000);
+    if (failure === "expire") ageSessions(cluster.node(node), "a");
+    if (failure === "deploy") {
+      await cluster.deploy(node, RELEASES[release].machines, RELEASES[release].options);
+    }
+    // The others compact their logs meanwhile, so the node needs a snapshot.
+    await this.work(failure === "lag" ? 2_500 : 1_000);
+    await cluster.heal();
+  }
+
+  /** Calls continue after the backup, and the last of them are still waiting for their results. */
+  async restore(
+    archive: { disk: FaultyDisk } | undefined,
+    forgetArchive: () => void,
+  ): Promise<void> {
+    const cluster = this.#cluster;
+    await cluster.node(1).read(() => undefined);
+    const reader = new StateFileReader({ keepsMachines: true });
+    for await (const bytes of readBackup(cluster.node(1).log)) reader.push(bytes);
+    const { tables, application = expect.fail("the backup has no machines") } = reader.finish();
+    await this.work(300);
+    this.#network = "loses replies";
+    await this.work(1_200);
+    const backup = { tables, application };
+    const latest = archive
+      ? await restore(await copyArchive(archive.disk), undefined, backup)
+      : backup;
+    const disk = new FaultyDisk();
+    const since = { skip: 0, leaseTtlCeiling: 1_000, windowAhead: 400 };
+    await restoreApplication(DIRECTORY, latest, since, { disk, nowMs: cluster.date.getTime() });
+    const logs = cluster.ids.map((id) =>
+      cluster.node(id).readStale(({ a }) => [...a.log.values()]),
+    );
+    this.#replaced = { log: logs.reduce((a, b) => (a.length < b.length ? b : a)) };
+    this.#acknowledged = 0;
+    cluster.replaceDisks(disk);
+    forgetArchive();
+    this.#network = "faulty";
+    await this.#formRestoredCluster();
+  }
+
+  async check(): Promise<void> {
+    const cluster = this.#cluster;
+    this.#network = "healthy";
+    for (const id of cluster.ids) await cluster.deploy(id, machines);
+    await cluster.heal();
+    await Promise.all(this.#pending);
+    // The first call of a client may find that its session has ended.
+    for (const [client, { app, user }] of this.#clients.entries()) {
+      await this.#call(client, { deadlineMs: 30_000 });
+      const last = app.machines.a.append(0, { deadlineMs: 30_000 });
+      await expect(last).rejects.toThrow(user === "guest" ? "TSO_DENIED" : "unlucky");
+    }
+    const log = await cluster.node(1).read(({ a }) => [...a.log.values()]);
+    this.#checkLog(log, true);
+    if (this.#replaced !== undefined) this.#checkLog(this.#replaced.log, false);
+    expect(this.#violations).toEqual([]);
+    expect(new Set(await cluster.states()).size, "all replicas are equal").toBe(1);
+
+    ageSessions(cluster.node(await cluster.serves()), "a");
+    const hasNone = (id: number) => findClients(cluster.node(id), "a").bytes === 0;
+    await cluster.until("no session is left", () => cluster.ids.every(hasNone));
+    expect(cluster.faults).toEqual([]);
+  }
+
+  #checkLog(log: readonly Row[], isCurrent: boolean): void {
+    const ids = log.map(({ id }) => id);
+    expect(
+      ids.filter((id, at) => ids.indexOf(id) !== at),
+      "applied twice",
+    ).toEqual([]);
+    const lastOf = new Map<string | number, number>();
+    for (const { id, user } of log) {
+      const { sessions, client, outcome, user: caller } = this.#calls[id] as Call;
+      expect(outcome.status, `call ${id} is in the log`).not.toBe("not applied");
+      expect(user, `the user of call ${id}`).toBe(caller);
+      expect(user).not.toBe("guest");
+      for (const order of outcome.status === "applied" ? [...sessions, client] : sessions) {
+        expect(id, `the order within ${order}`).toBeGreaterThan(lastOf.get(order) ?? -1);
+        lastOf.set(order, id);
+      }
+    }
+    if (!isCurrent) return;
+    for (const [id, { outcome, isRestored }] of this.#calls.entries()) {
+      if (outcome.status !== "applied" || ids[outcome.count - 1] === id) continue;
+      const mayBeLost = !isRestored && this.#replaced?.log[outcome.count - 1]?.id === id;
+      expect(mayBeLost, `call ${id} returned ${outcome.count}, but is not there`).toBe(true);
+    }
+  }
+
+  async #call(client: number, options = this.#drawLimits()): Promise<void> {
+    const { app, user } = this.#clients[client] ?? expect.fail("no such client");
+    const isRestored = this.#replaced !== undefined;
+    const call: Call = {
+      client,
+      user,
+      isRestored,
+      sessions: new Set(),
+      outcome: { status: "waiting" },
+    };
+    const id = this.#calls.push(call) - 1;
+    try {
+      const count = await app.machines.a[this.#prng.pick(["append", "note"] as const)](id, options);
+      call.outcome = { status: "applied", count };
+      if (isRestored !== (this.#replaced !== undefined)) return;
+      this.#acknowledged = Math.max(this.#acknowledged, count);
+    } catch (error) {
+      if (!(error instanceof OracleError)) this.#violations.push(`call ${id} threw ${error}`);
+      const isUnknown = Object(error).code === "TSO_OUTCOME_UNKNOWN";
+      call.outcome = { status: isUnknown ? "unknown" : "not applied" };
+      return;
+    }
+    await this.#query();
+  }
+
+  #drawLimits(): { deadlineMs?: number } {
+    return this.#prng.chance(0.15) ? { deadlineMs: 1 + this.#prng.below(400) } : {};
+  }
+
+  async #query(): Promise<void> {
+    const atLeast = this.#acknowledged;
+    const replaced = this.#replaced;
+    const reader = this.#readers[this.#prng.below(this.#readers.length)];
+    const count = await reader?.queries.a.count().catch(() => undefined);
+    if (count === undefined || count >= atLeast || replaced !== this.#replaced) return;
+    this.#violations.push(`a query saw ${count} rows, after ${atLeast} had been acknowledged`);
+  }
+
+  #addFaults(world: ClientWorld): ClientWorld {
+    const { transport, timers } = world;
+    return replaceSend(world, (endpoint, method, request, done) => {
+      const inSession = method === "callInSession" ? (request as SessionRequest) : undefined;
+      for (const { input } of inSession?.calls ?? []) {
+        this.#calls[Number(decodeValue(input))]?.sessions.add(inSession?.session ?? "");
+      }
+      let isAwaited = true;
+      timers.after(this.#isFaulty(0.08) ? this.#prng.below(1_500) : 0, () => {
+        transport.send(endpoint, method, request, (reply) => {
+          const isLost = !isAwaited || this.#network === "loses replies" || this.#isFaulty(0.12);
+          if (!isLost) done(reply);
+          if (inSession === undefined || !this.#isFaulty(0.3)) return;
+          if (isLost || !isRefusedLocally(reply as SessionReply)) this.#repeat(world, inSession);
+        });
+      });
+      return () => {
+        isAwaited = false;
+      };
+    });
+  }
+
+  /** Any node receives a copy of the request later, from its client or from another user. */
+  #repeat({ transport, timers }: ClientWorld, request: SessionRequest): void {
+    const endpoint = endpointOf(1 + this.#prng.below(3)) as Endpoint;
+    const isStolen = this.#prng.chance(0.3);
+    timers.after(this.#prng.pick([0, 100, 1_000, 3_000]) * this.#prng.next(), async () => {
+      const wire = isStolen ? this.#intruder : transport;
+      const reply = await sendOnce(wire, endpoint, "callInSession", request);
+      if (!isStolen || reply.type !== "answer" || reply.value.isSessionEnded) return;
+      this.#violations.push(`another user has used the session ${request.session}`);
+    });
+  }
+
+  #isFaulty(probability: number): boolean {
+    return this.#network !== "healthy" && this.#prng.chance(probability);
+  }
+
+  async #formRestoredCluster(): Promise<void> {
+    const cluster = this.#cluster;
+    cluster.restart(1);
+    const { log } = cluster.node(await cluster.serves());
+    await cluster.until(
+      "node 1 has moved",
+      () => log.status().members[0]?.address === peerAddress(1),
+    );
+    await this.work(300);
+    await cluster.heal();
+    for (const id of [2, 3]) {
+      await cluster.until(`node ${id} votes`, async () => {
+        const { type } = await log.changeMembers({
+          type: "promote",
+          id: cluster.node(id).log.node,
+        });
+        return type === "changed";
+      });
+    }
+  }
+}
+
+/** The client relies on such an answer, so only a proxy that hides a retry could repeat its request. */
+function isRefusedLocally(reply: SessionReply): boolean {
+  if (reply.type === "lost") return !reply.sent;
+  return reply.type === "status" || reply.value.results.some(({ isLocal }) => isLocal);
+}
+
+property(
+  "calls take effect once and in order, queries are current, and rights hold",
+  fc.asyncProperty(
+    fc.nat(999_999),
+    fc.noBias(fc.array(step, { minLength: 3, maxLength: 6 })),
+    fc.noBias(fc.constantFrom("none", "backup", "archive")),
+    async (seed, steps, source) => {
+      const archive = { disk: new FaultyDisk() };
+      let isArchiving = source === "archive";
+      await using cluster = await TestCluster.start({
+        machines,
+        expose,
+        access,
+        seed,
+        core: { snapshotEntries: 10 },
+        archive: (id) => {
+          // The lock of the node's previous process is released.
+          if (id === 1) archive.disk = archive.disk.kill();
+          const options = isArchiving && id === 1 && { options: { directory: ARCHIVE } };
+          return { disk: archive.disk, ...options };
+        },
+      });
+      const run = new Run(cluster, seed);
+      await run.work(2_000);
+      for (const [index, each] of steps.entries()) {
+        await run.inject(each);
+        if (index !== 1 || source === "none") continue;
+        await run.restore(isArchiving ? archive : undefined, () => {
+          isArchiving = false;
+        });
+      }
+      await run.check();
+    },
+  ),
+  { runs: 16, timeoutMs: 180_000 },
+);

@@ -5,7 +5,8 @@
 // This build never loads the native add-on, and does not see the extensions that a program
 // registers with "msgpackr".
 import { Packr } from "msgpackr/index-no-eval";
-import { encodeWith } from "./encoding/plain-values.ts";
+import { VALUE_BYTES_MAX } from "./encoding/limits.ts";
+import { copyValue, tooLarge } from "./encoding/plain-values.ts";
 
 export { VALUE_BYTES_MAX } from "./encoding/limits.ts";
 export { decodeValue } from "./encoding/plain-values.ts";
@@ -22,7 +23,14 @@ let isPacking = false;
  * @throws OracleError TSO_INVALID_ARGUMENT with the path of the unsupported part, or the size limit
  */
 export function encodeValue(what: string, value: unknown): Buffer {
-  return encodeWith(what, value, pack);
+  return encodeCopy(what, copyValue(what, value));
+}
+
+/** The second half of `encodeValue`, for the result of `copyValue`. */
+export function encodeCopy(what: string, copy: unknown): Buffer {
+  const bytes = pack(copy);
+  if (bytes.length > VALUE_BYTES_MAX) throw tooLarge(what, `${bytes.length} bytes`);
+  return bytes;
 }
 
 /** Like `encodeValue`, but returns the Latin-1 string that a table stores. */

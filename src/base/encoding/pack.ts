@@ -1,9 +1,9 @@
 /**
- * Encodes the output of shapes, and the inputs of remote calls, as msgpack. The result is a list of
- * buffers, so that long values are not copied.
+ * Encodes the output of shapes as msgpack. The result is a list of buffers, so that long values are
+ * not copied.
  */
 import { invariant } from "../invariant.ts";
-import { encodeUtf8, isBytes } from "./bytes.ts";
+import { isBytes } from "./bytes.ts";
 import { type Pieces, PiecesWriter } from "./pieces.ts";
 
 /** A value that has already been encoded. */
@@ -31,56 +31,9 @@ function write(out: PiecesWriter, value: unknown): void {
     writeHead(out, value.length, BYTES);
     return out.bytes(value);
   }
-  if (!Array.isArray(value)) return writeInputPart(out, value);
+  invariant(Array.isArray(value), "a shape writes only lists, integers, bytes, booleans and null");
   writeHead(out, value.length, LIST);
   for (let index = 0; index < value.length; index++) write(out, value[index]);
-}
-
-/** Writes the types that no shape uses. */
-function writeInputPart(out: PiecesWriter, value: unknown): void {
-  if (typeof value === "string") {
-    const bytes = encodeUtf8(value);
-    writeHead(out, bytes.length, STRING);
-    out.bytes(bytes);
-  } else if (value === undefined) {
-    out.uint8(0xd4);
-    out.uint16(0);
-  } else if (isMap(value)) {
-    writeHead(out, value.size, MAP);
-    for (const [name, field] of value) {
-      write(out, name);
-      write(out, field);
-    }
-  } else {
-    invariant(isDate(value), "only validated values are packed");
-    writeTimestamp(out, value.getTime());
-  }
-}
-
-function isMap(value: unknown): value is ReadonlyMap<unknown, unknown> {
-  return Object.prototype.toString.call(value) === "[object Map]";
-}
-
-function isDate(value: unknown): value is { getTime(): number } {
-  return Object.prototype.toString.call(value) === "[object Date]";
-}
-
-/** Uses the shortest of msgpack's three forms. */
-function writeTimestamp(out: PiecesWriter, unixMs: number): void {
-  const ms = ((unixMs % 1_000) + 1_000) % 1_000;
-  const seconds = (unixMs - ms) / 1_000;
-  if (seconds < 0 || seconds >= 2 ** 32) {
-    out.uint8(0xc7);
-    out.uint16(0x0cff);
-    out.uint32(ms * 1e6);
-    out.uint32(Math.floor(seconds / 2 ** 32));
-  } else if (ms > 0) {
-    out.uint16(0xd7ff);
-    out.uint32(ms * 4e6);
-  } else {
-    out.uint16(0xd6ff);
-  }
-  out.uint32(seconds);
 }
 
 /** `value` must fit in 64 bits, signed or unsigned. */
@@ -125,8 +78,6 @@ interface Heads {
 }
 
 const BYTES: Heads = { fixed: 0, fixedBefore: 0, uint8: 0xc4, uint16: 0xc5, uint32: 0xc6 };
-const STRING: Heads = { fixed: 0xa0, fixedBefore: 32, uint8: 0xd9, uint16: 0xda, uint32: 0xdb };
-const MAP: Heads = { fixed: 0x80, fixedBefore: 16, uint8: undefined, uint16: 0xde, uint32: 0xdf };
 const LIST: Heads = {
   fixed: 0x90,
   fixedBefore: 16,

@@ -1,10 +1,8 @@
 /** A client of an application, for processes that are not members of its cluster. */
 import { inspect } from "node:util";
 import { kindOf } from "../../base/encoding/bytes.ts";
-import { pack } from "../../base/encoding/pack.ts";
-import { joined } from "../../base/encoding/pieces.ts";
 import { invalidOption, OracleError } from "../../base/errors.ts";
-import { encodeWith } from "../../machine/encoding/plain-values.ts";
+import { copyValue } from "../../machine/encoding/plain-values.ts";
 import { formatCalled } from "../../machine/features.ts";
 import { realTimers } from "../../timers.ts";
 import type { OptionNames } from "../../unknown-options.ts";
@@ -66,6 +64,11 @@ export interface AppClient<M> extends AsyncDisposable {
   close(): Promise<void>;
 }
 
+/** It is loaded on demand, so that programs which only use the oracle start faster. */
+interface Encoder {
+  readonly encodeCopy: (what: string, copy: unknown) => Buffer;
+}
+
 const NAMES: OptionNames<ConnectOptions> = {
   endpoints: true,
   deadlineMs: true,
@@ -93,12 +96,18 @@ const FEATURES_MAX = 256;
 export function connect<M>(options: ConnectOptions): AppClient<M> {
   const resolved = resolveConnectOptions(options);
   const world = { transport: createTransport(resolved), timers: realTimers, random: Math.random };
-  return new RemoteApplication(resolved, world);
+  const encoder = import("../../machine/values.ts");
+  encoder.catch(() => undefined); // Each call reports it.
+  return new RemoteApplication(resolved, world, encoder);
 }
 
 /** Like `connect`, with a simulated network and clock. */
-export function connectInWorld<M>(options: ConnectOptions, world: ClientWorld): AppClient<M> {
-  return new RemoteApplication(resolveConnectOptions(options), world);
+export function connectInWorld<M>(
+  options: ConnectOptions,
+  world: ClientWorld,
+  encoder: Encoder,
+): AppClient<M> {
+  return new RemoteApplication(resolveConnectOptions(options), world, Promise.resolve(encoder));
 }
 
 function resolveConnectOptions(given: ConnectOptions): ResolvedOptions {
@@ -121,14 +130,16 @@ class RemoteApplication<M> implements AppClient<M> {
   readonly machines: AppClient<M>["machines"];
   readonly queries: MachineQueries<M>;
   readonly #world: ClientWorld;
+  readonly #encoder: Promise<Encoder>;
   readonly #defaults: CallLimits;
   readonly #nodes: Nodes;
   readonly #queries: RemoteQueries;
   readonly #sessions = new Map<string, MachineSession>();
   #closing: Promise<void> | undefined;
 
-  constructor(options: ResolvedOptions, world: ClientWorld) {
+  constructor(options: ResolvedOptions, world: ClientWorld, encoder: Promise<Encoder>) {
     this.#world = world;
+    this.#encoder = encoder;
     this.#defaults = { deadlineMs: options.deadlineMs, signal: undefined };
     this.#nodes = new Nodes(options, world);
     this.#queries = new RemoteQueries(this.#nodes, world.timers);
@@ -153,7 +164,8 @@ class RemoteApplication<M> implements AppClient<M> {
     this.#checkCall(machine, command);
     const limits = resolveLimits(command, options, this.#defaults, COMMAND_OPTIONS);
     const called = formatCalled(command, listFeatures(options?.requires ?? []), undefined);
-    const encoded = encodeInput(command, input);
+    const encoded = await this.#encode(command, input);
+    limits.signal?.throwIfAborted();
     let session = this.#sessions.get(machine);
     if (session === undefined) {
       session = new MachineSession({ machine, nodes: this.#nodes, timers: this.#world.timers });
@@ -165,8 +177,16 @@ class RemoteApplication<M> implements AppClient<M> {
   async #query(machine: string, query: string, given: unknown, options?: CallOptions) {
     this.#checkCall(machine, query);
     const limits = resolveLimits(query, options, this.#defaults);
-    const input = encodeInput(query, given);
+    const input = await this.#encode(query, given);
+    limits.signal?.throwIfAborted();
     return this.#queries.run({ machine, query, input, waitMs: this.#nodes.waitMs }, limits);
+  }
+
+  /** It copies the input immediately. Calls resume in their order, because all await one promise. */
+  #encode(name: string, input: unknown): Promise<Buffer> {
+    const what = `the input of ${name}`;
+    const copy = copyValue(what, input);
+    return this.#encoder.then(({ encodeCopy }) => encodeCopy(what, copy));
   }
 
   #checkCall(machine: string, name: string): void {
@@ -180,6 +200,8 @@ class RemoteApplication<M> implements AppClient<M> {
 
   async #close(): Promise<void> {
     const { timers } = this.#world;
+    // The calls that are waiting for the encoder resume first.
+    await this.#encoder.catch(() => undefined);
     const sessions = [...this.#sessions.values()];
     const endsAt = timers.now() + CLOSING_MS;
     while ([this.#queries, ...sessions].some(({ size }) => size > 0) && timers.now() < endsAt) {
@@ -192,12 +214,6 @@ class RemoteApplication<M> implements AppClient<M> {
     release();
     this.#nodes.close();
   }
-}
-
-/** The node decodes and validates an input again, so these bytes never reach the log. */
-function encodeInput(name: string, input: unknown): Buffer {
-  const bytes = encodeWith(`the input of ${name}`, input, (plain) => joined(pack(plain)));
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
 function listFeatures(requires: string | readonly string[]): readonly string[] {

@@ -23,18 +23,12 @@ const COPIES: Factories = {
 const LoadedDate = Date;
 
 /**
+ * Returns a validated copy for `encodeCopy`, in which objects are Maps.
  * @param what identifies the value in error messages
- * @param pack receives a validated copy, in which objects are Maps
  * @throws OracleError TSO_INVALID_ARGUMENT with the path of the unsupported part, or the size limit
  */
-export function encodeWith<Bytes extends Uint8Array>(
-  what: string,
-  value: unknown,
-  pack: (plain: unknown) => Bytes,
-): Bytes {
-  const bytes = pack(new Validator(what).copy(value));
-  if (bytes.length > VALUE_BYTES_MAX) throw tooLarge(what, `${bytes.length} bytes`);
-  return bytes;
+export function copyValue(what: string, value: unknown): unknown {
+  return new Validator(what).copy(value);
 }
 
 /**
@@ -148,7 +142,7 @@ function warnOfSubclass(date: Date): void {
   );
 }
 
-function tooLarge(what: string, size: string): OracleError {
+export function tooLarge(what: string, size: string): OracleError {
   return new OracleError(
     "TSO_INVALID_ARGUMENT",
     `${what} has ${size} when encoded, but the limit is ${VALUE_BYTES_MAX}`,

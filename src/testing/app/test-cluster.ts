@@ -9,6 +9,7 @@ import { type AppClient, type ConnectOptions, connectInWorld } from "../../clien
 import type { ClientWorld } from "../../client/routing/retry.ts";
 import type { ReplacingDisk } from "../../disk/disk.ts";
 import { envelope } from "../../envelope/envelope.ts";
+import { encodeCopy } from "../../machine/values.ts";
 import { type AccessFile, AccessRules, createToken } from "../../server/access/rules.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { toCaller } from "../failover/client-wire.ts";
@@ -131,7 +132,8 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
     }
     const token = user === undefined ? options.token : this.#tokens.get(user)?.token;
     const given = { ...others, endpoints: ids.map(endpointOf), allowTokensWithoutTls: true };
-    const create = (world: ClientWorld) => connectInWorld<Exposed>(given, adapt(world));
+    const create = (world: ClientWorld) =>
+      connectInWorld<Exposed>(given, adapt(world), { encodeCopy });
     return this.addClient(create, () => toCaller(token));
   }
 

@@ -6,9 +6,7 @@ import { runInNewContext } from "node:vm";
 import fc from "fast-check";
 import { addExtension, Packr } from "msgpackr";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { pack as packInput } from "../../../src/base/encoding/pack.ts";
 import { createCodec, whole } from "../../../src/base/encoding/shape.ts";
-import { encodeWith } from "../../../src/machine/encoding/plain-values.ts";
 import { decodeValue, encodeValue, VALUE_BYTES_MAX } from "../../../src/machine/values.ts";
 import { property } from "../../support/property.ts";
 
@@ -20,8 +18,6 @@ const ROW = { id: 1n, text: "é".repeat(80), lines: [{ at: new Date(1), cents: -
 function check(value: unknown, bytes = encode(value)): void {
   expect(bytes.toString("hex")).toBe(packer.pack(value).toString("hex"));
   deepStrictEqual(decodeValue(bytes), value);
-  const ofClient = encodeWith("an input", value, (plain) => Buffer.concat(packInput(plain)));
-  expect(ofClient.toString("hex")).toBe(bytes.toString("hex"));
 }
 
 // Release 0.2.0 wrote these bytes. Never regenerate them: logs hold hashes of encoded values.

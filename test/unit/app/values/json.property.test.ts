@@ -8,7 +8,7 @@ import { property } from "../../../support/property.ts";
 
 const parse = (text: string) => parseValue("the input", text);
 const name = fc.oneof(
-  fc.string({ unit: "binary" }),
+  fc.string({ unit: "binary" }).filter((text) => text !== "__proto__"), // No row has that field.
   fc.constantFrom("$", "$$", "$date", "$$bigint", "constructor", "toJSON", "7"),
 );
 const { value } = fc.letrec((tie) => ({

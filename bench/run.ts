@@ -17,7 +17,6 @@ const SUITES = new Map([
   ["keys", "time and memory with up to a million sequences"],
   ["startup", "CPU time of short commands and of importing the client"],
   ["log", "the replicated log, compared with etcd"],
-  ["app", "how a snapshot delays the commands of `startNode`"],
   ["connect", "commands through `connect`, compared with a follower and with PostgreSQL"],
   ["tenants", "latency while an application on the same log misbehaves"],
   ["soak", "whether memory grows while clients come and go"],

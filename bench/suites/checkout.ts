@@ -5,6 +5,7 @@
  *
  *     npm run bench -- checkout DIRECTORY [--only seq]
  */
+
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { inProcessSide, startNodes } from "../support/cluster-sides.ts";
@@ -17,12 +18,15 @@ import {
 import { startPostgres } from "../support/postgres.ts";
 import { type Bench, type Place, runBenches } from "../support/rounds.ts";
 import { remoteSide, type Side } from "../support/sides.ts";
+import { RATES } from "../support/table/latency-rows.ts";
 
 type Subject =
   | `${"" | "cluster-"}${"ts" | "seq"}`
   | "leader-seq"
   | "postgres-seq"
-  | `app-${"leader" | "follower"}`;
+  | `app-${"leader" | "follower"}${"" | "-invoice" | "-read"}`
+  /** Invoices on the leader, with a delay between the nodes. */
+  | `app-${1 | 10}ms`;
 type SideName = `${"other" | "this"}-${Subject}`;
 
 const [given = ""] = process.argv.splice(2, 1);
@@ -43,6 +47,16 @@ const benches = (subject: Subject, counts: readonly number[]): Bench<SideName>[]
     warmSeconds: 2,
   }));
 
+const atRates = (subject: Subject): Bench<SideName>[] =>
+  RATES.map((perSecond) => ({
+    name: `rate-${subject}-${perSecond}`,
+    parts: [
+      { side: `other-${subject}`, callers: 1, perSecond },
+      { side: `this-${subject}`, callers: 1, perSecond },
+    ],
+    warmSeconds: 2,
+  }));
+
 await runBenches(
   [
     ...(["", "cluster-"] as const).flatMap((prefix) => [
@@ -53,6 +67,9 @@ await runBenches(
     ...benches("postgres-seq", [1, 64]),
     ...benches("app-leader", [1, 64, 256]),
     ...benches("app-follower", [1, 64, 256]),
+    ...benches("app-follower-invoice", [1, 64, 256]),
+    ...benches("app-follower-read", [1, 256]),
+    ...(["app-leader-invoice", "app-1ms", "app-10ms"] as const).flatMap(atRates),
   ],
   openSide,
 );
@@ -62,8 +79,14 @@ async function openSide(side: SideName, place: Place): Promise<Side> {
   if (side.includes("app")) {
     const script =
       checkout === undefined ? "app-node.ts" : join(checkout, "bench/support/app-node.ts");
-    const nodes = await startNodes(script, place);
-    return inProcessSide("commands", nodes, side.endsWith("leader") ? "leader" : "follower");
+    const delayMs = Number(/(\d+)ms$/.exec(side)?.[1] ?? 0);
+    const nodes = await startNodes(script, place, delayMs);
+    const call = delayMs > 0 ? "invoice" : (/invoice|read/.exec(side)?.[0] ?? "put");
+    const role = side.includes("follower") ? "follower" : "leader";
+    const opened = await inProcessSide("commands", nodes, role, { call });
+    // Most code runs once per round, and is compiled only after thousands of them.
+    await opened.measure({ callers: 1, perSecond: 1_000, seconds: 12 });
+    return opened;
   }
   const options = { ...place, checkout };
   const cluster = await (side.includes("postgres")

@@ -4,11 +4,9 @@
  *
  *     npm run bench -- connect --rounds 5
  */
-import type { Task } from "../support/app-node.ts";
-import { inProcessSide, startNodes } from "../support/cluster-sides.ts";
+import { inProcessSide, servedByNodes, startNodes } from "../support/cluster-sides.ts";
 import { postgresSide, startReplicated } from "../support/postgres.ts";
 import { type Bench, type Place, runBenches } from "../support/rounds.ts";
-import type { Counters } from "../support/served.ts";
 import { remoteSide, type Side } from "../support/sides.ts";
 
 type SideName = "follower" | "postgres" | "connect";
@@ -33,13 +31,8 @@ async function openSide(side: SideName, place: Place): Promise<Side> {
   const nodes = await startNodes("app-node.ts", place);
   if (side === "follower") return inProcessSide("commands", nodes, side, { call: "invoice" });
   const served = {
-    address: nodes.find(({ first }) => !first.leads)?.first.address ?? "",
+    ...servedByNodes(nodes),
     profile: place.profile,
-    counters: async () => {
-      const task: Task = { counters: true };
-      const all = await Promise.all(nodes.map((node) => node.ask<Pick<Counters, "cpuUs">>(task)));
-      return { cpuUs: all.reduce((sum, { cpuUs }) => sum + cpuUs, 0), flushes: Number.NaN };
-    },
     close: async () => void (await Promise.all(nodes.map((node) => node.close()))),
   };
   return remoteSide("commands", served, "invoice");

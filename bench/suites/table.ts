@@ -1,12 +1,14 @@
 /**
- * Measures the main table of `docs/reference/benchmarks.md`: this project compared with Rust
- * tsoracle, etcd and PostgreSQL, with the floor of each row. Prints JSON lines, and then the table
+ * Measures the tables of `docs/reference/benchmarks.md`: the throughput and the latency of this
+ * project, compared with Rust tsoracle, etcd and PostgreSQL. Prints JSON lines, and then the tables
  * on stderr. `bench/README.md` explains the rows and the prerequisites.
  *
- *     npm run bench -- table --write > results.jsonl      # also writes the page and its chart
+ *     npm run bench -- table --write > results.jsonl      # also writes the page and its charts
  *     npm run bench -- table --only cluster-seq --rounds 9
+ *     npm run bench -- table --only latency
  *     npm run bench -- table --write --from results.jsonl # measures nothing
  */
+
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -18,15 +20,19 @@ import { parseArgs } from "node:util";
 import { describeMachine, type Settings, select } from "../support/rounds.ts";
 import { buildRustPrograms, requireTools } from "../support/rust/programs.ts";
 import { drawChart } from "../support/table/chart.ts";
+import { drawLatencyChart } from "../support/table/latency-chart.ts";
+import { formatLatencyTable, formatSnapshotTable } from "../support/table/latency-results.ts";
+import { LATENCY_ROWS, SNAPSHOT_ROW } from "../support/table/latency-rows.ts";
 import type { Task } from "../support/table/measure.ts";
 import { formatConditions, formatTable, parseLines, resultsOf } from "../support/table/results.ts";
 import { ROWS } from "../support/table/rows.ts";
 
 const MEASURE = fileURLToPath(new URL("../support/table/measure.ts", import.meta.url));
 const PAGE = new URL("../../docs/reference/benchmarks.md", import.meta.url);
-const CHART = new URL("../../docs/images/benchmarks.svg", import.meta.url);
-const IMAGE = "![A bar chart of the ratios in the table below](../images/benchmarks.svg)";
-const GENERATED = /(?<=<!-- table:start -->\n).*(?=<!-- table:end -->)/s;
+const IMAGES = new URL("../../docs/images/", import.meta.url);
+/** Each is written to the page between `<!-- NAME:start -->` and `<!-- NAME:end -->`. */
+const SECTIONS = ["conditions", "invoice", "put", "snapshot", "table"] as const;
+const ALL = [...ROWS, ...LATENCY_ROWS, SNAPSHOT_ROW];
 /** How long a process may take to stop PostgreSQL before it is killed. */
 const STOP_MS = 5_000;
 
@@ -44,15 +50,20 @@ const settings: Settings = {
   rounds: Number(flags.rounds),
   quiet: false,
 };
-const rows = select(ROWS, flags.only);
+const rows = select(ALL, flags.only);
+const throughputRows = select(ROWS, flags.only);
 if (!(settings.seconds > 0) || !(settings.rounds >= 1) || rows.length === 0)
   refuse(
-    `nothing to measure with ${process.argv.slice(2).join(" ")}: the rows are ${ROWS.map(({ name }) => name).join(", ")}`,
+    `nothing to measure with ${process.argv.slice(2).join(" ")}: the rows are ${ALL.map(({ name }) => name).join(", ")}`,
   );
-if (flags.write && rows.length < ROWS.length)
-  refuse("--write replaces the whole table, so it cannot be combined with --only");
-if (flags.write && !GENERATED.test(readFileSync(PAGE, "utf8")))
-  refuse(`${fileURLToPath(PAGE)} lacks the markers <!-- table:start --> and <!-- table:end -->`);
+if (flags.write && rows.length < ALL.length)
+  refuse("--write replaces all tables, so it cannot be combined with --only");
+for (const name of SECTIONS) {
+  if (!flags.write || toPattern(name).test(readFileSync(PAGE, "utf8"))) continue;
+  refuse(
+    `${fileURLToPath(PAGE)} lacks the markers <!-- ${name}:start --> and <!-- ${name}:end -->`,
+  );
+}
 
 let output = "";
 const interrupted = new AbortController();
@@ -61,16 +72,28 @@ if (flags.from === undefined) await measureAll();
 else output = readFileSync(resolve(process.env["INIT_CWD"] ?? "", flags.from), "utf8");
 
 const lines = parseLines(output);
-const results = resultsOf(lines).filter(({ row }) => rows.includes(row));
-const missing = results.filter(({ figures }) => figures === undefined).map(({ row }) => row.name);
-console.error(formatTable(results));
-if (flags.write && !interrupted.signal.aborted && missing.length < results.length) {
-  const section = `\n${[IMAGE, formatConditions(lines), formatTable(results)].join("\n\n")}\n\n`;
-  writeFileSync(CHART, drawChart(results));
-  writeFileSync(
-    PAGE,
-    readFileSync(PAGE, "utf8").replace(GENERATED, () => section),
-  );
+const results = resultsOf(lines).filter(({ row }) => throughputRows.includes(row));
+const missing = rows
+  .map(({ name }) => name)
+  .filter((name) => !lines.some(({ line, bench }) => line === "ratio" && bench === name));
+const sections = {
+  conditions: formatConditions(lines),
+  invoice: formatLatencyTable(lines, "invoice"),
+  put: formatLatencyTable(lines, "put"),
+  snapshot: formatSnapshotTable(lines),
+  table: formatTable(results),
+};
+if (throughputRows.length > 0) console.error(sections.table);
+if (throughputRows.length < rows.length) {
+  console.error([sections.invoice, sections.put, sections.snapshot].join("\n\n"));
+}
+if (flags.write && !interrupted.signal.aborted && missing.length < rows.length) {
+  writeFileSync(new URL("benchmarks.svg", IMAGES), drawChart(results));
+  writeFileSync(new URL("latency.svg", IMAGES), drawLatencyChart(lines));
+  let page = readFileSync(PAGE, "utf8");
+  for (const name of SECTIONS)
+    page = page.replace(toPattern(name), () => `\n${sections[name]}\n\n`);
+  writeFileSync(PAGE, page);
 }
 if (missing.length > 0) {
   console.error(`not measured: ${missing.join(", ")}`);
@@ -79,8 +102,8 @@ if (missing.length > 0) {
 
 /** After a row has failed, a new process continues with the next one. */
 async function measureAll(): Promise<void> {
-  if (rows.some(({ other }) => other.includes("h2load"))) requireTools(["h2load"]);
-  if (rows.some(({ other }) => other.startsWith("rust"))) buildRustPrograms();
+  if (throughputRows.some(({ other }) => other.includes("h2load"))) requireTools(["h2load"]);
+  if (throughputRows.some(({ other }) => other.startsWith("rust"))) buildRustPrograms();
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"])
     process.on(signal, () => interrupted.abort());
   const directory = mkdtempSync(join(tmpdir(), "tsoracle-bench-"));
@@ -119,7 +142,7 @@ async function runTask(task: Task): Promise<number> {
     killer ??= setTimeout(() => signalGroup("SIGKILL"), STOP_MS);
   };
   let measured = 0;
-  const limitSeconds = 60 + (30 + 6 * settings.rounds) * settings.seconds;
+  const limitSeconds = 120 + (60 + 30 * settings.rounds) * settings.seconds;
   const deadline = setTimeout(() => {
     console.error(`${task.names[measured]} did not finish within ${limitSeconds} s`);
     stop();
@@ -137,6 +160,10 @@ async function runTask(task: Task): Promise<number> {
   clearTimeout(killer);
   interrupted.signal.removeEventListener("abort", stop);
   return measured;
+}
+
+function toPattern(section: string): RegExp {
+  return new RegExp(`(?<=<!-- ${section}:start -->\n).*(?=<!-- ${section}:end -->)`, "s");
 }
 
 function record(line: string): void {

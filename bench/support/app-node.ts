@@ -3,10 +3,13 @@
  * benchmark. Once there is a leader, reports whether this node is the leader, and its address for
  * clients. Replies to each task with its results.
  *
- *     node --import tsx bench/support/app-node.ts NODE PEERS DIRECTORY [SNAPSHOT_ENTRIES]
+ *     node --import tsx bench/support/app-node.ts NODE PEERS DIRECTORY LISTEN
  */
+import { setTimeout as delay } from "node:timers/promises";
 import { silentLogger } from "tsoracle";
 import { defineMachine, startNode, table } from "tsoracle/app";
+import { readClock } from "./arrivals/alarm.ts";
+import { runArrivals } from "./arrivals/arrivals.ts";
 import { processCpuUs } from "./figures.ts";
 import { type Load, type RunFigures, runCalls } from "./sides.ts";
 
@@ -18,13 +21,15 @@ export type Task =
   | { readonly counters: true }
   /** Stores this many rows. */
   | { readonly fill: number }
-  /** Runs this many callers until this node has stored its first snapshot. */
-  | { readonly snapshotCallers: number };
+  /** Waits until this node is not writing a snapshot. */
+  | { readonly settle: true }
+  /** Puts rows for `seconds` before a snapshot, during it, and for as long after it. */
+  | { readonly aroundSnapshot: { readonly perSecond: number; readonly seconds: number } };
 
-/** The durations of the calls that overlapped a snapshot, and the length of that period. */
+/** The durations of the calls that overlapped a snapshot, and of the others. */
 export interface SnapshotFigures {
-  readonly latenciesUs: readonly number[];
-  readonly seconds: number;
+  readonly duringUs: readonly number[];
+  readonly outsideUs: readonly number[];
 }
 
 const ROW = "v".repeat(100);
@@ -70,13 +75,13 @@ const ledger = defineMachine({
 
 export type Ledger = typeof ledger;
 
-const [id = "", peers = "", directory = "", snapshotEntries] = process.argv.slice(2);
+const [id = "", peers = "", directory = "", peerListen] = process.argv.slice(2);
 const node = await startNode({
   ...{ id: Number(id), peers, directory, machines: { store, ledger }, deadlineMs: 60_000 },
   logger: silentLogger,
   oracle: { listen: "127.0.0.1:0" },
   expose: { ledger: ["issue"] },
-  core: snapshotEntries === undefined ? {} : { snapshotEntries: Number(snapshotEntries) },
+  peerListen,
 });
 let calls = 0;
 const random = (before: number): string => String(Math.floor(Math.random() * before));
@@ -97,7 +102,11 @@ const leads = node.status().role === "leader";
 process.send?.({ leads, address: node.server.address });
 
 async function run(task: Task): Promise<RunFigures | SnapshotFigures | object> {
-  if ("snapshotCallers" in task) return runUntilSnapshot(task.snapshotCallers);
+  if ("aroundSnapshot" in task) return runAroundSnapshot(task.aroundSnapshot);
+  if ("settle" in task) {
+    while (node.status().work.length > 0) await delay(POLL_MS);
+    return {};
+  }
   if ("counters" in task) return { cpuUs: processCpuUs() };
   if ("fill" in task) {
     for (let from = 0; from < task.fill; from += FILL_ROWS) await node.machines.store.fill(from);
@@ -113,29 +122,22 @@ function put(): Promise<void> {
   return node.machines.store.put({ key: `k${calls++ % KEYS}`, row: ROW });
 }
 
-async function runUntilSnapshot(callers: number): Promise<SnapshotFigures> {
-  if (node.status().snapshot !== undefined)
-    throw new Error("the snapshot was taken before the measurement: raise SNAPSHOT_ENTRIES");
-  const giveUpAt = performance.now() + SNAPSHOT_WAIT_MS;
-  let latenciesUs: number[] = [];
-  let began = performance.now();
+async function runAroundSnapshot(load: {
+  perSecond: number;
+  seconds: number;
+}): Promise<SnapshotFigures> {
   let isOver = false;
-  // The period starts at the last poll without a snapshot, so it includes a pause at the start.
-  const poll = setInterval(() => {
-    const { work, snapshot } = node.status();
-    if (work.length > 0) return;
-    isOver = snapshot !== undefined;
-    if (!isOver) [latenciesUs, began] = [[], performance.now()];
-  }, POLL_MS);
-  const caller = async (): Promise<void> => {
-    while (!isOver) {
-      const before = performance.now();
-      if (before > giveUpAt) throw new Error(`no snapshot was taken in ${SNAPSHOT_WAIT_MS} ms`);
-      await put();
-      latenciesUs.push((performance.now() - before) * 1000);
-    }
-  };
-  await Promise.all(Array.from({ length: callers }, caller));
-  clearInterval(poll);
-  return { latenciesUs, seconds: (performance.now() - began) / 1000 };
+  const running = runArrivals(put, load.perSecond, () => isOver);
+  await delay(load.seconds * 1000);
+  const fromMs = readClock();
+  await node.log.snapshot({ deadlineMs: SNAPSHOT_WAIT_MS });
+  const untilMs = readClock();
+  await delay(load.seconds * 1000);
+  isOver = true;
+  const figures = { duringUs: [] as number[], outsideUs: [] as number[] };
+  for (const { dueMs, latencyUs } of await running) {
+    const overlaps = dueMs < untilMs && dueMs + latencyUs / 1000 > fromMs;
+    (overlaps ? figures.duringUs : figures.outsideUs).push(latencyUs);
+  }
+  return figures;
 }

@@ -2,7 +2,7 @@
  * Callers that behave like an application: each awaits one timestamp or sequence number at a time.
  * The same code calls both sides of a ratio.
  */
-import type { Caller, CallFigures, Load } from "./sides.ts";
+import { type Caller, type CallFigures, type Load, runAtRate } from "./sides.ts";
 
 /**
  * At most this many callers time their calls and check that the numbers increase. At millions of
@@ -21,8 +21,9 @@ export class AwaitingCaller implements Caller {
   }
 
   /** @throws the error of the first failed call, or RangeError if the numbers do not increase */
-  async run({ callers, seconds }: Load): Promise<CallFigures> {
+  async run({ callers, seconds, perSecond }: Load): Promise<CallFigures> {
     const ask = this.#ask;
+    if (perSecond !== undefined) return runAtRate(ask, perSecond, seconds);
     const latenciesUs = new Float64Array(Math.ceil(TIMED_PER_SECOND_MAX * seconds));
     let calls = 0;
     let timedCalls = 0;

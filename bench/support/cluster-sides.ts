@@ -1,12 +1,14 @@
 /** Sides that consist of three nodes, whose callers are in this process or in one of the nodes. */
+
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { freePorts } from "../../examples/free-ports.ts";
+import { startLinks } from "./arrivals/links.ts";
 import { type BenchCluster, clusterCpuUs } from "./clusters.ts";
 import { type Method, RawCaller } from "./raw-caller.ts";
 import type { Place } from "./rounds.ts";
-import { type Child, type Served, startChild } from "./served.ts";
-import { type Load, type RunFigures, type Side, servedSide } from "./sides.ts";
+import { type Child, type Counters, type Served, startChild } from "./served.ts";
+import { type Load, type RunFigures, type Side, servedSide, toWarmUp } from "./sides.ts";
 
 /** A node that replies to each load with its results. */
 export type LoadedNode = Child<{ readonly leads: boolean; readonly address?: string }>;
@@ -22,21 +24,38 @@ export async function clusterSide(cluster: BenchCluster, method: Method): Promis
   return servedSide("rpc", served, (address) => new RawCaller(address, method));
 }
 
-/** Starts three processes of `script`, with the arguments NODE PEERS DIRECTORY and then `more`. */
+/**
+ * Starts three processes of `script`, with the arguments NODE PEERS DIRECTORY LISTEN.
+ * @param delayMs between the nodes, in each direction
+ */
 export async function startNodes(
   script: string,
   { directory, profile }: Place,
-  more: readonly string[] = [],
+  delayMs = 0,
 ): Promise<readonly LoadedNode[]> {
   const ports = await freePorts(3);
-  const peers = ports.map((port, index) => `${index + 1}=127.0.0.1:${port}`).join(",");
+  const links = await startLinks(ports, delayMs);
+  const peers = links.ports.map((port, index) => `${index + 1}=127.0.0.1:${port}`).join(",");
   mkdirSync(directory);
   return Promise.all(
-    ["1", "2", "3"].map(
-      (id): Promise<LoadedNode> =>
-        startChild({ script, args: [id, peers, join(directory, id), ...more], profile }),
-    ),
+    ports.map(async (port, index): Promise<LoadedNode> => {
+      const id = String(index + 1);
+      const args = [id, peers, join(directory, id), `127.0.0.1:${port}`];
+      const node: LoadedNode = await startChild({ script, args, profile });
+      return { ...node, close: () => node.close().then(() => links.close()) };
+    }),
   );
+}
+
+/** Returns the nodes as a server for callers in another process, at the address of a follower. */
+export function servedByNodes(nodes: readonly LoadedNode[]): Omit<Served, "close"> {
+  return {
+    address: nodes.find(({ first }) => !first.leads)?.first.address ?? "",
+    counters: async () => {
+      const all = await Promise.all(nodes.map((node) => node.ask<Counters>({ counters: true })));
+      return { cpuUs: all.reduce((sum, { cpuUs }) => sum + cpuUs, 0), flushes: Number.NaN };
+    },
+  };
 }
 
 /** Runs the callers in the process of the leader or of a follower. Returns once it is warm. */
@@ -54,12 +73,13 @@ export async function inProcessSide(
   return {
     unit,
     measure: async (asked) => {
-      await load({ ...asked, seconds: asked.seconds / 4 });
-      const { calls, seconds, p50Us, p99Us } = await load(asked);
+      await load(toWarmUp(asked));
+      const { calls, seconds, p50Us, p99Us, latenciesUs } = await load(asked);
       return {
         perSecond: calls / seconds,
         p50Us,
         p99Us,
+        latenciesUs,
         flushesPerRequest: Number.NaN,
         otherCores: Number.NaN,
       };

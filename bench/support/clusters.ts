@@ -1,4 +1,5 @@
 /** Clusters of processes on this machine, for benchmarks that compare replicated logs. */
+
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, readFileSync } from "node:fs";
@@ -6,6 +7,7 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { freePorts } from "../../examples/free-ports.ts";
+import { startLinks } from "./arrivals/links.ts";
 import { programsOf } from "./installed.ts";
 
 export interface ClusterNode {
@@ -61,15 +63,16 @@ export async function startMap(directory: string): Promise<BenchCluster> {
 
 /**
  * Starts three nodes of Debian's etcd, or of the binary in ETCD, with default settings.
+ * @param delayMs between the nodes, in each direction
  * @returns undefined, after printing the reason, if etcd cannot be installed.
  */
-export async function startEtcd(directory: string): Promise<BenchCluster | undefined> {
+export async function startEtcd(directory: string, delayMs = 0): Promise<BenchCluster | undefined> {
   if (programsOf("etcd", ["etcd", "etcdctl"], ["etcd-server", "etcd-client"]) === undefined)
     return undefined;
   const ports = await freePorts(6);
-  const cluster = NODES.map((index) => `etcd-${index + 1}=http://127.0.0.1:${ports[index]}`).join(
-    ",",
-  );
+  const links = await startLinks(ports.slice(0, 3), delayMs);
+  const advertised = links.ports.map((port) => `http://127.0.0.1:${port}`);
+  const cluster = advertised.map((url, index) => `etcd-${index + 1}=${url}`).join(",");
   const isNew = new Set(NODES);
   mkdirSync(directory, { recursive: true });
   const start = (index: number): ClusterNode => {
@@ -87,7 +90,7 @@ export async function startEtcd(directory: string): Promise<BenchCluster | undef
         "--listen-peer-urls",
         peer,
         "--initial-advertise-peer-urls",
-        peer,
+        advertised[index] ?? peer,
       ],
       ...[
         "--listen-client-urls",
@@ -110,7 +113,8 @@ export async function startEtcd(directory: string): Promise<BenchCluster | undef
     return { name, address: `127.0.0.1:${ports[index + 3]}`, process: child };
   };
   const endpoints = NODES.map((index) => `127.0.0.1:${ports[index + 3]}`).join(",");
-  return clusterOf("etcd", start, () => etcdLeader(endpoints, ports));
+  const members = await clusterOf("etcd", start, () => etcdLeader(endpoints, ports));
+  return { ...members, close: () => members.close().then(() => links.close()) };
 }
 
 /**

@@ -5,8 +5,8 @@ export interface Measurement {
   readonly perSecond: number;
   readonly p50Us: number;
   readonly p99Us: number;
-  /** The duration of the slowest call, if the benchmark is about a pause. */
-  readonly longestMs?: number;
+  /** The duration of every call, if the load has a fixed arrival rate. */
+  readonly latenciesUs?: readonly number[] | undefined;
   /** The CPU time per call, if the client and the server are separate processes. */
   readonly clientCpuUs?: number;
   readonly serverCpuUs?: number;
@@ -20,10 +20,15 @@ export function percentiles(latenciesUs: Float64Array): {
   readonly p99Us: number;
 } {
   const sorted = latenciesUs.sort();
-  const at = (part: number): number =>
-    sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * part))] ?? Number.NaN;
-  return { p50Us: at(0.5), p99Us: at(0.99) };
+  return { p50Us: findPercentile(sorted, 0.5), p99Us: findPercentile(sorted, 0.99) };
 }
+
+export function findPercentile(sorted: Float64Array, part: number): number {
+  return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * part))] ?? Number.NaN;
+}
+
+/** The name of a figure that is a number. */
+export type Figure = Exclude<keyof Measurement, "latenciesUs">;
 
 export function median(values: readonly number[]): number {
   const sorted = [...values].sort((a, b) => a - b);
@@ -34,13 +39,11 @@ export function median(values: readonly number[]): number {
 
 /** The median of each figure. */
 export function medians(list: readonly Measurement[]): Measurement {
-  const of = (name: keyof Measurement): number =>
-    median(list.map((each) => each[name] ?? Number.NaN));
+  const of = (name: Figure): number => median(list.map((each) => each[name] ?? Number.NaN));
   return {
     perSecond: of("perSecond"),
     p50Us: of("p50Us"),
     p99Us: of("p99Us"),
-    longestMs: of("longestMs"),
     clientCpuUs: of("clientCpuUs"),
     serverCpuUs: of("serverCpuUs"),
     flushesPerRequest: of("flushesPerRequest"),
@@ -52,16 +55,13 @@ export function medians(list: readonly Measurement[]): Measurement {
  * Returns the median ratio of the second side to the first. Each ratio is computed within one
  * round, so that a temporary slowdown of the machine affects both sides.
  */
-export function medianRatio(
-  figure: keyof Measurement,
-  rounds: readonly (readonly Measurement[])[],
-): number {
+export function medianRatio(figure: Figure, rounds: readonly (readonly Measurement[])[]): number {
   return median(ratios(figure, rounds));
 }
 
 /** Returns the ratio of the second side to the first for each round. */
 export function ratios(
-  figure: keyof Measurement,
+  figure: Figure,
   rounds: readonly (readonly Measurement[])[],
 ): readonly number[] {
   return rounds.map(

@@ -1,3 +1,4 @@
+import { promisify } from "node:util";
 import { type ConsensusDriver, type Disk, fileDriver, memoryDriver, nodeDisk } from "tsoracle";
 import { OracleServer } from "tsoracle/server";
 import { answerWithCounters } from "./counters.ts";
@@ -24,8 +25,18 @@ answerWithCounters(flushes);
 
 for await (const state of server.states()) {
   if (state.type !== "serving") continue;
-  process.send?.({ address: server.httpAddress ?? server.address });
+  const address = option === "attach" ? await attach() : (server.httpAddress ?? server.address);
+  process.send?.({ address });
   break;
+}
+
+/** Serves the same methods on grpc-js too. */
+async function attach(): Promise<string> {
+  const { Server, ServerCredentials } = await import("@grpc/grpc-js");
+  const other = new Server();
+  server.attach(other);
+  const bind = promisify(other.bindAsync.bind(other));
+  return `127.0.0.1:${await bind("127.0.0.1:0", ServerCredentials.createInsecure())}`;
 }
 
 /** The memory driver does not flush, so commits are counted instead. */

@@ -3,12 +3,14 @@
  * is acknowledged. The client is PostgreSQL's `pgbench`, which is written in C, so that no client
  * code of this project limits the result.
  */
+
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { startLocalPostgres } from "../../examples/local-postgres.ts";
 import { PostgresServer } from "../../test/support/postgres/postgres-server.ts";
+import { startLinks } from "./arrivals/links.ts";
 import { type Measurement, percentiles } from "./figures.ts";
 import { programsOf } from "./installed.ts";
 import type { Load, Side } from "./sides.ts";
@@ -56,12 +58,33 @@ export async function startPostgres(): Promise<string | undefined> {
   return (await startLocalPostgres(`-c max_connections=${CONNECTIONS_MAX}`)).url;
 }
 
-/** Starts a server whose commits wait for the flush of one replica. */
-export async function startReplicated(): Promise<{ url: string; close(): Promise<void> }> {
+/**
+ * Starts a server whose commits wait for the flush of one replica.
+ * @param delayMs between the two, in each direction
+ */
+export async function startReplicated(
+  delayMs = 0,
+): Promise<{ url: string; close(): Promise<void> }> {
   const defaults = { settings: { shared_buffers: "128MB" }, walSegmentMib: 16 };
   const primary = await PostgresServer.start(defaults);
   const replica = await primary.replica({ isSynchronous: true });
-  return { url: primary.url, close: () => replica.close().then(() => primary.close()) };
+  const links = await startLinks([primary.port], delayMs);
+  const [port] = links.ports;
+  const { name } = await primary.untilRow(
+    "select application_name as name from pg_stat_replication",
+  );
+  await replica.set(
+    "primary_conninfo",
+    `host=127.0.0.1 port=${port} user=postgres application_name=${name}`,
+  );
+  await replica.untilRow(
+    "select from pg_stat_wal_receiver where sender_port = $1 and status = 'streaming'",
+    [port],
+  );
+  const close = async (): Promise<void> => {
+    for (const each of [replica, primary, links]) await each.close();
+  };
+  return { url: primary.url, close };
 }
 
 /** Creates the tables in the database at `url`. pgbench keeps its files in `directory`. */
@@ -88,7 +111,7 @@ async function runPgbench(
   pgbench: string,
   url: string,
   directory: string,
-  { callers, seconds }: Load,
+  { callers, seconds, perSecond }: Load,
 ): Promise<Measurement> {
   const logs = join(directory, "log");
   rmSync(logs, { recursive: true, force: true });
@@ -101,6 +124,8 @@ async function runPgbench(
     "--protocol",
     "prepared",
     "--no-vacuum",
+    // The logged latency then counts from when the transaction was due.
+    ...(perSecond === undefined ? [] : ["--rate", String(perSecond)]),
   ];
   const child = spawn(pgbench, ["--file", join(directory, SCRIPT), ...load, "--log", url], {
     cwd: logs,
@@ -123,11 +148,13 @@ async function runPgbench(
   const [first, last] = [all[0]?.endedAt ?? 0, all.at(-1)?.endedAt ?? 0];
   const from = first + (last - first) / 4;
   const counted = all.filter(({ endedAt }) => endedAt > from);
-  if (last - first < seconds)
+  const latenciesUs = counted.map(({ latencyUs }) => latencyUs);
+  if (perSecond === undefined && last - first < seconds)
     throw new Error(`pgbench needed too long to connect to measure for ${seconds} s: ${printed}`);
   return {
     perSecond: counted.length / (last - from),
-    ...percentiles(Float64Array.from(counted, ({ latencyUs }) => latencyUs)),
+    ...percentiles(Float64Array.from(latenciesUs)),
+    latenciesUs: perSecond === undefined ? undefined : latenciesUs,
     flushesPerRequest: Number.NaN,
     otherCores: Number.NaN,
   };

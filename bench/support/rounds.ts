@@ -7,15 +7,23 @@ import { cpus, loadavg, tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { parseArgs } from "node:util";
-import { type Measurement, machineCpuUs, medianRatio, medians, ratios, round3 } from "./figures.ts";
+import {
+  type Figure,
+  type Measurement,
+  machineCpuUs,
+  medianRatio,
+  medians,
+  ratios,
+  round3,
+} from "./figures.ts";
 import type { Side } from "./sides.ts";
-
-type Figure = "perSecond" | "p50Us";
 
 /** One side under the load of `callers`. */
 export interface Part<SideName extends string> {
   readonly side: SideName;
   readonly callers: number;
+  /** See `Load`. */
+  readonly perSecond?: number | undefined;
 }
 
 export interface Bench<SideName extends string> {
@@ -137,14 +145,14 @@ async function measureRounds<SideName extends string>(
   { seconds, rounds, quiet }: Settings,
 ): Promise<Measurement[][]> {
   if (warmSeconds > 0)
-    for (const { side, callers } of parts)
-      await sideOf(sides, side).measure({ callers, seconds: warmSeconds });
+    for (const { side, ...load } of parts)
+      await sideOf(sides, side).measure({ ...load, seconds: warmSeconds });
   const measured: Measurement[][] = [];
   while (measured.length < rounds) {
     if (quiet) await quietMachine();
     const found: Measurement[] = [];
-    for (const { side, callers } of parts)
-      found.push(await sideOf(sides, side).measure({ callers, seconds }));
+    for (const { side, ...load } of parts)
+      found.push(await sideOf(sides, side).measure({ ...load, seconds }));
     const counts = !quiet || found.every(({ otherCores }) => otherCores <= QUIET_CORES);
     if (counts) measured.push(found);
     const line = counts ? "measurement" : "disturbed";
@@ -183,8 +191,7 @@ function conclude<SideName extends string>(
   }
   const [over, of] = parts;
   if (of === undefined) return;
-  const ratio = (figure: keyof Measurement): number | undefined =>
-    round3(medianRatio(figure, measured));
+  const ratio = (figure: Figure): number | undefined => round3(medianRatio(figure, measured));
   const reached = aim === undefined ? undefined : medianRatio(aim.figure, measured);
   const met =
     aim === undefined || reached === undefined
@@ -204,6 +211,7 @@ function conclude<SideName extends string>(
     lowest: round3(Math.min(...ratios("perSecond", measured))),
     highest: round3(Math.max(...ratios("perSecond", measured))),
     p50: ratio("p50Us"),
+    p99: ratio("p99Us"),
     clientCpu: ratio("clientCpuUs"),
     serverCpu: ratio("serverCpuUs"),
     aim,
@@ -225,7 +233,6 @@ function shown({ unit }: Side, figures: Measurement | undefined): object {
     [`${unit}PerSecond`]: Math.round(perSecond),
     p50Us: Math.round(p50Us),
     p99Us: Math.round(p99Us),
-    longestMs: round3(figures.longestMs),
     clientCpuUs: round3(clientCpuUs),
     serverCpuUs: round3(serverCpuUs),
     flushesPerRequest: round3(flushesPerRequest),

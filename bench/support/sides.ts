@@ -1,4 +1,5 @@
 /** The sides of a ratio: the subject of a benchmark and its baseline. */
+import { runArrivals } from "./arrivals/arrivals.ts";
 import { type Measurement, machineCpuUs, percentiles, processCpuUs } from "./figures.ts";
 import { type ChildProgram, type Served, start, startChild } from "./served.ts";
 
@@ -6,6 +7,8 @@ export interface Load {
   /** Each caller has one call at a time. */
   readonly callers: number;
   readonly seconds: number;
+  /** Starts calls at this average rate instead, however many are in flight. */
+  readonly perSecond?: number | undefined;
 }
 
 export interface CallFigures {
@@ -22,6 +25,8 @@ export interface RunFigures {
   readonly cpuUs: number;
   readonly p50Us: number;
   readonly p99Us: number;
+  /** Only with a fixed arrival rate. */
+  readonly latenciesUs?: readonly number[] | undefined;
 }
 
 /** A client in this or in another process. */
@@ -58,17 +63,34 @@ export async function servedSide(
   });
 }
 
-export async function runCaller(caller: Caller, load: Load): Promise<RunFigures> {
+export async function runCaller(caller: Pick<Caller, "run">, load: Load): Promise<RunFigures> {
   const before = processCpuUs();
   const { calls, seconds, latenciesUs } = await caller.run(load);
-  return { calls, seconds, cpuUs: processCpuUs() - before, ...percentiles(latenciesUs) };
+  const figures = { calls, seconds, cpuUs: processCpuUs() - before, ...percentiles(latenciesUs) };
+  return load.perSecond === undefined ? figures : { ...figures, latenciesUs: [...latenciesUs] };
+}
+
+/** Makes calls at a fixed arrival rate. */
+export async function runAtRate(
+  call: () => Promise<unknown>,
+  perSecond: number,
+  seconds: number,
+): Promise<CallFigures> {
+  const began = performance.now();
+  const timings = await runArrivals(call, perSecond, (elapsedMs) => elapsedMs > seconds * 1000);
+  return {
+    calls: timings.length,
+    seconds: Math.max(seconds, (performance.now() - began) / 1000),
+    latenciesUs: Float64Array.from(timings, ({ latencyUs }) => latencyUs),
+  };
 }
 
 /** Runs `callers` in this process, each with one call in flight. */
-export async function runCalls(
-  call: () => Promise<unknown>,
-  { callers, seconds }: Load,
-): Promise<RunFigures> {
+export async function runCalls(call: () => Promise<unknown>, load: Load): Promise<RunFigures> {
+  const { callers, seconds, perSecond } = load;
+  if (perSecond !== undefined) {
+    return runCaller({ run: () => runAtRate(call, perSecond, seconds) }, load);
+  }
   const latenciesUs = new Float64Array(Math.ceil(1_000_000 * seconds));
   const cpuUs = processCpuUs();
   const began = performance.now();
@@ -126,15 +148,16 @@ export async function openSide(
     unit,
     measure: async (load) => {
       // The other side's turn has evicted the caches.
-      await caller.run({ ...load, seconds: load.seconds / 4 });
+      await caller.run(toWarmUp(load));
       const before = { server: await served.counters(), machineUs: machineCpuUs() };
-      const { calls, seconds, cpuUs: clientUs, p50Us, p99Us } = await caller.run(load);
+      const { calls, seconds, cpuUs: clientUs, p50Us, p99Us, latenciesUs } = await caller.run(load);
       const after = { machineUs: machineCpuUs(), server: await served.counters() };
       const serverUs = after.server.cpuUs - before.server.cpuUs;
       return {
         perSecond: calls / seconds,
         p50Us,
         p99Us,
+        latenciesUs,
         clientCpuUs: clientUs / calls,
         serverCpuUs: serverUs / calls,
         flushesPerRequest: (after.server.flushes - before.server.flushes) / calls,
@@ -146,6 +169,11 @@ export async function openSide(
       await served.close();
     },
   };
+}
+
+/** Returns the load that precedes a measurement. */
+export function toWarmUp(load: Load): Load {
+  return { ...load, seconds: Math.min(1, load.seconds / 4) };
 }
 
 /** Linux counts CPU time in ticks of 10 ms, so a small difference may come out negative. */

@@ -1,7 +1,7 @@
 /** Draws the ratios of the table as bars on a logarithmic scale, in SVG. */
 import { formatNumber, formatRatio, type Result, startsGroup } from "./results.ts";
 
-const WIDTH = 760;
+export const WIDTH = 760;
 const MARGIN = 20;
 /** The right edge of the column of callers. */
 const CALLERS_X = 310;
@@ -9,7 +9,7 @@ const CALLERS_X = 310;
 const PLOT = { left: 365, right: 690, top: 76 };
 const ROW_HEIGHT = 20;
 const GROUP_HEIGHT = 30;
-const COLOURS = {
+export const COLOURS = {
   ground: "#f6f8fa",
   text: "#1f2328",
   muted: "#59636e",
@@ -38,13 +38,7 @@ export function drawChart(results: readonly Result[]): string {
       ...[PLOT.top - 6, y + 20].map((at) => text(x, at, label, "middle", COLOURS.muted)),
     );
   }
-  const height = y + 36;
-  return [
-    `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" width="${WIDTH}" height="${height}" role="img" font-family="system-ui, sans-serif" font-size="13">`,
-    "<title>The throughput of tsoracle, relative to the other system</title>",
-    "<!-- The opaque background keeps the chart legible on light and dark pages. -->",
-    `<rect x="0.5" y="0.5" width="${WIDTH - 1}" height="${height - 1}" rx="10" fill="${COLOURS.ground}" stroke="${COLOURS.grid}"/>`,
-    `<g font-size="16" font-weight="600">${text(MARGIN, 28, "The throughput of tsoracle, relative to the other system")}</g>`,
+  return drawFrame("The throughput of tsoracle, relative to the other system", y + 36, [
     text(
       MARGIN,
       47,
@@ -55,6 +49,17 @@ export function drawChart(results: readonly Result[]): string {
     text(CALLERS_X, PLOT.top - 6, "Callers", "end", COLOURS.muted),
     ...grid,
     ...rows,
+  ]);
+}
+
+export function drawFrame(title: string, height: number, content: readonly string[]): string {
+  return [
+    `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" width="${WIDTH}" height="${height}" role="img" font-family="system-ui, sans-serif" font-size="13">`,
+    `<title>${title}</title>`,
+    "<!-- The opaque background keeps the chart legible on light and dark pages. -->",
+    `<rect x="0.5" y="0.5" width="${WIDTH - 1}" height="${height - 1}" rx="10" fill="${COLOURS.ground}" stroke="${COLOURS.grid}"/>`,
+    `<g font-size="16" font-weight="600">${text(MARGIN, 28, title)}</g>`,
+    ...content,
     "</svg>\n",
   ].join("\n");
 }
@@ -90,7 +95,7 @@ function drawRow({ row, figures }: Result, y: number, xOf: (ratio: number) => nu
   ];
 }
 
-function text(
+export function text(
   x: number,
   y: number,
   content: string,

@@ -4,11 +4,14 @@
  *
  *     node --import tsx bench/support/table/measure.ts TASK
  */
+
 import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { floorSide } from "../floor.ts";
 import { runBench, type Settings } from "../rounds.ts";
-import type { Side } from "../sides.ts";
+import type { Load, Side } from "../sides.ts";
+import { LATENCY_ROWS, SNAPSHOT_ROW } from "./latency-rows.ts";
+import { measureLatency, measureSnapshot } from "./measure-latency.ts";
 import { ROWS, type Row, type SideName } from "./rows.ts";
 import { type System, type SystemName, startSystem } from "./systems.ts";
 
@@ -28,13 +31,15 @@ const WARM_UP = 20;
 const { names, settings, directory }: Task = JSON.parse(process.argv[2] ?? "");
 const running = new Map<SystemName, { system: System; sides: Map<SideName, Side> }>();
 const floors = new Map<string, Side>();
+/** The delay between the nodes of the running systems. */
+let delayMs = 0;
 
 for (const row of ROWS.filter(({ name }) => names.includes(name))) {
   await stopSystems([systemOf(row.other), systemOf(row.ours)]);
   const { name, callers } = row;
   const sides = new Map([
-    [row.other, await openSide(row.other, 0)],
-    [row.ours, await openSide(row.ours, WARM_UP * settings.seconds)],
+    [row.other, await openSide(row.other)],
+    [row.ours, await openSide(row.ours, { callers: 1, seconds: WARM_UP * settings.seconds })],
     ["floor", await openFloor(row)],
   ]);
   const parts = [
@@ -44,8 +49,21 @@ for (const row of ROWS.filter(({ name }) => names.includes(name))) {
   ] as const;
   await runBench({ name, parts, warmSeconds: settings.seconds }, sides, settings);
 }
-await stopSystems([]);
 for (const floor of floors.values()) await floor.close();
+await stopSystems([]);
+for (const row of LATENCY_ROWS.filter(({ name }) => names.includes(name))) {
+  await stopSystems(row.delayMs === delayMs ? row.sides.map(systemOf) : []);
+  delayMs = row.delayMs;
+  const sides = new Map<SideName, Side>();
+  // With a delay, a single caller would need too long to warm a side up.
+  const warmUp = { callers: 1, perSecond: 1_000, seconds: (WARM_UP / 3) * settings.seconds };
+  for (const name of row.sides) {
+    sides.set(name, await openSide(name, systemOf(name) === "app" ? warmUp : undefined));
+  }
+  await measureLatency(row, sides, settings);
+}
+await stopSystems([]);
+if (names.includes(SNAPSHOT_ROW.name)) await measureSnapshot(newDirectory(), settings);
 
 /** Idle servers still send heartbeats and compact their logs, so only those of one row run. */
 async function stopSystems(except: readonly SystemName[]): Promise<void> {
@@ -57,10 +75,10 @@ async function stopSystems(except: readonly SystemName[]): Promise<void> {
   }
 }
 
-async function openSide(name: SideName, warmSeconds: number): Promise<Side> {
+async function openSide(name: SideName, warmUp?: Load): Promise<Side> {
   const systemName = systemOf(name);
   const { system, sides } = running.get(systemName) ?? {
-    system: await startSystem(systemName, newDirectory()),
+    system: await startSystem(systemName, newDirectory(), delayMs),
     sides: new Map<SideName, Side>(),
   };
   running.set(systemName, { system, sides });
@@ -68,7 +86,7 @@ async function openSide(name: SideName, warmSeconds: number): Promise<Side> {
   if (side === undefined) {
     side = await system.open(name.slice(systemName.length + 1));
     sides.set(name, side);
-    if (warmSeconds > 0) await side.measure({ callers: 1, seconds: warmSeconds });
+    if (warmUp !== undefined) await side.measure(warmUp);
   }
   return side;
 }

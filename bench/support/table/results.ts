@@ -18,7 +18,7 @@ export interface Result {
   readonly figures: Figures | undefined;
 }
 
-type Line = Readonly<Record<string, unknown>>;
+export type Line = Readonly<Record<string, unknown>>;
 
 /** Ignores lines that are not JSON. If a row was measured twice, the later result counts. */
 export function parseLines(text: string): readonly Line[] {

@@ -63,6 +63,10 @@ export const ROWS: readonly Row[] = [
   ]),
   ...group("An application, compared with PostgreSQL and a synchronous replica", [
     ["app-invoice", "An invoice on a follower", "replicated/invoice", "app/follower-invoice", ECHOES_FLUSH, [1, 64]],
+    ["app-connect", "An invoice through `connect`", "replicated/invoice", "app/connect-invoice", ECHOES_FLUSH, [64]],
+  ]),
+  ...group("This project's gRPC server (listen), compared with grpc-js (attach)", [
+    ["grpc-server", "`GetTs`, one request for each call", "memory/attach", "memory/listen", ECHO, [1, 64]],
   ]),
 ];
 

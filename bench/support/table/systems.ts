@@ -1,7 +1,7 @@
 /** The systems that the table compares, and the clients that can call each. */
 import { join } from "node:path";
 import type { CallName } from "../app-node.ts";
-import { inProcessSide, startNodes } from "../cluster-sides.ts";
+import { inProcessSide, servedByNodes, startNodes } from "../cluster-sides.ts";
 import { type BenchCluster, startEtcd } from "../clusters.ts";
 import {
   type OracleNodesOptions,
@@ -24,7 +24,9 @@ export interface Clients {
   readonly paxos: OracleClientName;
   /** `serve postgres`, on the same database as the counter row. */
   readonly store: OracleClientName;
-  readonly app: `${"leader" | "follower"}-${CallName}`;
+  readonly app: `${"leader" | "follower"}-${CallName}` | "connect-invoice";
+  /** One server in memory, on this project's gRPC server or attached to one of grpc-js. */
+  readonly memory: "listen" | "attach";
   readonly "rust-file": OracleClientName;
   readonly "rust-raft": OracleClientName;
   readonly etcd: "put" | "get" | "counter";
@@ -46,7 +48,12 @@ const FLAGS = ["--no-metrics", "--heartbeat-interval", "100ms"];
 /** Runs until this process exits, and uses no processor time while it is idle. */
 let database: Promise<string> | undefined;
 
-export async function startSystem(name: SystemName, directory: string): Promise<System> {
+/** @param delayMs between the nodes of `app`, `etcd` and `replicated`, in each direction */
+export async function startSystem(
+  name: SystemName,
+  directory: string,
+  delayMs: number,
+): Promise<System> {
   switch (name) {
     case "file":
       return startOracle(startSingleOracle, directory);
@@ -61,17 +68,32 @@ export async function startSystem(name: SystemName, directory: string): Promise<
     case "rust-raft":
       return startOracle(startRustCluster, directory);
     case "app": {
-      const nodes = await startNodes("app-node.ts", { directory, profile: undefined });
+      const nodes = await startNodes("app-node.ts", { directory, profile: undefined }, delayMs);
       return {
         open: (client) => {
-          const [role, call] = client.split("-");
+          const [role, call = ""] = client.split("-");
+          if (role === "connect") {
+            const endpoints = nodes.map(({ first }) => first.address).join(",");
+            const served = {
+              ...servedByNodes(nodes),
+              address: endpoints,
+              close: async () => undefined,
+            };
+            return remoteSide("commands", served, call);
+          }
           return inProcessSide("commands", nodes, role === "leader" ? role : "follower", { call });
         },
         close: async () => void (await Promise.all(nodes.map((node) => node.close()))),
       };
     }
+    case "memory":
+      return {
+        open: (client) =>
+          remoteSide("rpc", { script: "node.ts", args: ["memory", "", client] }, "get-ts"),
+        close: async () => undefined,
+      };
     case "etcd": {
-      const members = required("etcd", await startEtcd(directory));
+      const members = required("etcd", await startEtcd(directory, delayMs));
       return {
         open: async (client) => remoteSide("rpc", await leaderOf(members), `etcd-${client}`),
         close: () => members.close(),
@@ -82,7 +104,7 @@ export async function startSystem(name: SystemName, directory: string): Promise<
       return { open: () => postgresSide("counter", url, directory), close: async () => undefined };
     }
     case "replicated": {
-      const { url, close } = await startReplicated();
+      const { url, close } = await startReplicated(delayMs);
       return { open: () => postgresSide("invoice", url, directory), close };
     }
     default:

@@ -1,0 +1,78 @@
+/** Measures the rows with a fixed arrival rate, and prints JSON lines. */
+import type { SnapshotFigures, Task } from "../app-node.ts";
+import { startNodes } from "../cluster-sides.ts";
+import { findPercentile, median } from "../figures.ts";
+import type { Settings } from "../rounds.ts";
+import type { Side } from "../sides.ts";
+import { type LatencyRow, SNAPSHOT_ROW } from "./latency-rows.ts";
+import type { SideName } from "./rows.ts";
+
+/** The connections of pgbench. The other callers need only one. */
+const CONNECTIONS = 64;
+
+/** The sides alternate. The percentiles are those of all rounds together. */
+export async function measureLatency(
+  { name, perSecond, length }: LatencyRow,
+  sides: ReadonlyMap<SideName, Side>,
+  { seconds, rounds }: Settings,
+): Promise<void> {
+  const load = { callers: CONNECTIONS, seconds: length * seconds, perSecond };
+  const found = [...sides].map(([label, side]) => ({
+    label,
+    side,
+    latenciesUs: [] as (readonly number[])[],
+    rates: [] as number[],
+  }));
+  for (let round = 0; round < rounds; round++) {
+    for (const { side, latenciesUs, rates } of found) {
+      const measured = await side.measure(load);
+      latenciesUs.push(measured.latenciesUs ?? []);
+      rates.push(measured.perSecond);
+    }
+  }
+  printLines(
+    name,
+    found.map(({ label, latenciesUs, rates }) =>
+      summarise(label, latenciesUs.flat(), median(rates)),
+    ),
+  );
+}
+
+export async function measureSnapshot(directory: string, { seconds }: Settings): Promise<void> {
+  const { name, rows, perSecond } = SNAPSHOT_ROW;
+  const nodes = await startNodes("app-node.ts", { directory, profile: undefined });
+  const leader = nodes.find(({ first }) => first.leads);
+  if (leader === undefined) throw new Error("leadership changed while the nodes started");
+  await leader.ask({ fill: rows } satisfies Task);
+  await leader.ask({ callers: 1, perSecond, seconds: 5 * seconds } satisfies Task);
+  for (const node of nodes) await node.ask({ settle: true } satisfies Task);
+  const task: Task = { aroundSnapshot: { perSecond, seconds: 8 * seconds } };
+  const { duringUs, outsideUs } = await leader.ask<SnapshotFigures>(task);
+  for (const node of nodes) await node.close();
+  printLines(name, [
+    summarise("outside", outsideUs, perSecond),
+    summarise("during", duringUs, perSecond),
+  ]);
+}
+
+function summarise(side: string, latenciesUs: readonly number[], perSecond: number) {
+  const sorted = Float64Array.from(latenciesUs).sort();
+  return {
+    side,
+    calls: sorted.length,
+    completedPerSecond: Math.round(perSecond),
+    p50Us: Math.round(findPercentile(sorted, 0.5)),
+    p99Us: Math.round(findPercentile(sorted, 0.99)),
+    p999Us: Math.round(findPercentile(sorted, 0.999)),
+  };
+}
+
+function printLines(bench: string, sides: readonly ReturnType<typeof summarise>[]): void {
+  for (const side of sides) console.log(JSON.stringify({ line: "latency", bench, ...side }));
+  const [over, of] = sides;
+  if (over === undefined || of === undefined) return;
+  const divide = (figure: "p50Us" | "p99Us" | "p999Us") =>
+    Number((of[figure] / over[figure]).toPrecision(3));
+  const ratios = { p50: divide("p50Us"), p99: divide("p99Us"), p999: divide("p999Us") };
+  console.log(JSON.stringify({ line: "ratio", bench, of: of.side, over: over.side, ...ratios }));
+}

@@ -196,7 +196,10 @@ export class Application {
   }
 
   get #isMigrating(): boolean {
-    return [...this.machines.values()].some((each) => each.isAboutToMigrate);
+    for (const each of this.machines.values()) {
+      if (each.isAboutToMigrate) return true;
+    }
+    return false;
   }
 
   #deliver(from: NodeId, message: AppMessage): void {

@@ -44,13 +44,15 @@ export class DefinedMachine extends StoredMachine {
       undefined,
       this.hasInputs ? undefined : this.#listIndexes(),
     );
-    const tables = {};
+    const tables: Record<string, TableView> = {};
     for (const name in definition.state) {
-      const get = (): TableView => {
-        this.checkReadable(name, activeDefinition);
-        return new TableView(definition.toStoredName(name), scope, definition.indexes);
-      };
-      Object.defineProperty(tables, name, { get, enumerable: true });
+      if (definition.canRead(name, activeDefinition)) {
+        tables[name] = new TableView(definition.toStoredName(name), scope, definition.indexes);
+      } else {
+        // Only the reads that use this table fail.
+        const get = (): void => this.checkReadable(name, activeDefinition);
+        Object.defineProperty(tables, name, { get, enumerable: true });
+      }
     }
     return { tables, scope };
   }

@@ -41,7 +41,7 @@ import type { ConsumeOptions, Consumer, ConsumerHandler } from "./consumers/opti
 import { checkMayStart } from "./host/loading.ts";
 import type { HostedMachine, MachineStatus } from "./hosted-machine.ts";
 import { SchemaPromised } from "./inputs.ts";
-import { DefinedMachine } from "./machine.ts";
+import type { DefinedMachine } from "./machine.ts";
 import type { MemoryStatus } from "./memory.ts";
 import { type NodeParts, openParts, readStatus, type World } from "./open.ts";
 import {
@@ -467,14 +467,14 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
 
   #read<T>(read: (machines: MachineViews<M>) => T): T {
     const scopes: Scope[] = [];
-    const views = Object.entries(this.parts.machines).map(([name, each]) => {
-      if (!(each instanceof DefinedMachine)) return [name, each];
-      const { tables, scope } = each.openTables();
+    const views: Record<string, unknown> = { ...this.parts.machines };
+    for (const { machine } of this.parts.application.machines.values()) {
+      const { tables, scope } = machine.openTables();
       scopes.push(scope);
-      return [name, tables];
-    });
+      views[machine.name] = tables;
+    }
     try {
-      const value = read(Object.fromEntries(views));
+      const value = read(views as MachineViews<M>);
       checkSynchronous("the callback of a read", value);
       for (const scope of scopes) scope.checkIntact();
       return value;

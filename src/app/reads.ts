@@ -4,7 +4,7 @@ import { Aborts } from "../base/aborts.ts";
 import { OracleError } from "../base/errors.ts";
 import { withResolvers } from "../base/resolvers.ts";
 import type { CallLimits } from "../client/limits.ts";
-import { captureContext } from "../context.ts";
+import { captureContext, runDetached } from "../context.ts";
 import type { ReplicatedLog } from "../log.ts";
 import { NotReady } from "../machine/indexes.ts";
 import type { PeerTimers } from "../timers.ts";
@@ -30,6 +30,16 @@ interface Read {
   reject(reason: unknown): void;
 }
 
+/** Reads with the same time limit that began in one turn. They share a barrier and a timer. */
+interface Group {
+  readonly reads: Set<TimedRead>;
+  readonly stopTimer: () => void;
+}
+
+interface TimedRead extends Read {
+  expire(): void;
+}
+
 export class Reads {
   readonly #log: Pick<ReplicatedLog, "barrier">;
   readonly #timers: PeerTimers;
@@ -38,6 +48,8 @@ export class Reads {
   readonly #reads = new Set<Read>();
   /** The waits of feeds and archivers, which do not compete with reads for room. */
   readonly #loops = new Set<Read>();
+  /** The groups whose barrier has not begun, by their time limit. */
+  readonly #gathering = new Map<number, Group>();
   #failure: OracleError | undefined;
   #removal: OracleError | undefined;
 
@@ -48,8 +60,9 @@ export class Reads {
   }
 
   /** Calls `read` once the state is current, and after each later change until `accepts` is true. */
-  async until<T>(read: () => T, accepts: (value: T) => boolean, limits: CallLimits): Promise<T> {
-    checkRoom(this.#reads, READS_MAX, "reads");
+  until<T>(read: () => T, accepts: (value: T) => boolean, limits: CallLimits): Promise<T> {
+    if (this.#reads.size >= READS_MAX)
+      return Promise.reject(createOverloaded(this.#reads, "reads", READS_MAX));
     return this.#wait(this.#reads, read, accepts, limits);
   }
 
@@ -59,17 +72,23 @@ export class Reads {
     return this.#wait(this.#loops, read, () => true, limits);
   }
 
-  async #wait<T>(
+  #wait<T>(
     room: Set<Read>,
     read: () => T,
     accepts: (value: T) => boolean,
-    limits: CallLimits,
+    { deadlineMs, signal }: CallLimits,
   ): Promise<T> {
     let notReady: NotReady | undefined;
-    const { deadlineMs, signal } = limits;
     const runAsCaller = captureContext();
     const { promise, resolve, reject } = withResolvers<T>();
-    const waiting: Read = {
+    const group = this.#gathering.get(deadlineMs) ?? this.#openGroup(deadlineMs);
+    const leave = (): void => {
+      room.delete(waiting);
+      group.reads.delete(waiting);
+      if (group.reads.size === 0 && this.#gathering.get(deadlineMs) !== group) group.stopTimer();
+      forgetSignal?.();
+    };
+    const waiting: TimedRead = {
       isCurrent: false,
       evaluate: () => {
         if (this.#isMigrating()) return;
@@ -77,7 +96,7 @@ export class Reads {
           notReady = undefined;
           const value = runAsCaller(read);
           if (!accepts(value)) return;
-          room.delete(waiting);
+          leave();
           resolve(value);
         } catch (error) {
           if (error instanceof NotReady) notReady = error;
@@ -85,33 +104,43 @@ export class Reads {
         }
       },
       reject: (reason) => {
-        room.delete(waiting);
+        leave();
         reject(reason);
       },
+      expire: () => waiting.reject(notReady ?? this.#explainDelay(waiting, deadlineMs)),
     };
-    const stopTimer = this.#timers.after(deadlineMs, () =>
-      waiting.reject(
-        waiting.isCurrent
-          ? (notReady ??
-              new OracleError(
-                "TSO_DEADLINE",
-                `${this.#isMigrating() ? "a migration did not finish" : "the condition did not hold"} within ${deadlineMs} ms`,
-              ))
-          : new OracleError(
-              "TSO_NO_LEADER",
-              `no leader confirmed the read within ${deadlineMs} ms`,
-            ),
-      ),
-    );
     const forgetSignal = signal && this.#aborts.on(signal, () => waiting.reject(signal.reason));
     room.add(waiting);
-    this.#passBarrier(room, waiting);
-    try {
-      return await promise;
-    } finally {
-      stopTimer();
-      forgetSignal?.();
+    group.reads.add(waiting);
+    return promise;
+  }
+
+  /** The barrier begins after the group's last read has, so it is valid for all of them. */
+  #openGroup(deadlineMs: number): Group {
+    return runDetached(() => {
+      const reads = new Set<TimedRead>();
+      const stopTimer = this.#timers.after(deadlineMs, () => {
+        for (const read of reads) read.expire();
+      });
+      const group = { reads, stopTimer };
+      this.#gathering.set(deadlineMs, group);
+      process.nextTick(() => {
+        this.#gathering.delete(deadlineMs);
+        this.#passBarrier(group);
+      });
+      return group;
+    });
+  }
+
+  #explainDelay({ isCurrent }: Read, deadlineMs: number): OracleError {
+    if (!isCurrent) {
+      return new OracleError(
+        "TSO_NO_LEADER",
+        `no leader confirmed the read within ${deadlineMs} ms`,
+      );
     }
+    const what = this.#isMigrating() ? "a migration did not finish" : "the condition did not hold";
+    return new OracleError("TSO_DEADLINE", `${what} within ${deadlineMs} ms`);
   }
 
   /** Resolves after the next change. It has no deadline, because an idle feed is not a failure. */
@@ -162,7 +191,7 @@ export class Reads {
   #checkLoop(signal: AbortSignal | undefined, max: number): void {
     this.#checkWanted(signal);
     if (this.#removal !== undefined) throw this.#removal;
-    checkRoom(this.#loops, max, "loops over a feed");
+    if (this.#loops.size >= max) throw createOverloaded(this.#loops, "loops over a feed", max);
   }
 
   #checkWanted(signal: AbortSignal | undefined): void {
@@ -170,27 +199,29 @@ export class Reads {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  #passBarrier(room: Set<Read>, read: Read): void {
-    if (!room.has(read)) return;
+  #passBarrier(group: Group): void {
+    const { reads, stopTimer } = group;
+    if (reads.size === 0) return stopTimer();
     this.#log.barrier().then(
       () => {
-        read.isCurrent = true;
-        if (room.has(read)) read.evaluate();
+        for (const read of reads) {
+          read.isCurrent = true;
+          read.evaluate();
+        }
       },
       (error: unknown) => {
         // Reads and loops share the log's limit of barriers, and each has its own bound here.
         const isTransient =
           error instanceof OracleError && ["TSO_NO_LEADER", "TSO_OVERLOADED"].includes(error.code);
-        if (isTransient) this.#timers.after(RETRY_MS, () => this.#passBarrier(room, read));
-        else read.reject(error);
+        if (isTransient) this.#timers.after(RETRY_MS, () => this.#passBarrier(group));
+        else for (const read of reads) read.reject(error);
       },
     );
   }
 }
 
-function checkRoom(room: ReadonlySet<Read>, max: number, what: string): void {
-  if (room.size < max) return;
-  throw new OracleError(
+function createOverloaded(room: ReadonlySet<Read>, what: string, max: number): OracleError {
+  return new OracleError(
     "TSO_OVERLOADED",
     `${room.size} ${what} are waiting, and the limit is ${max}`,
   );

@@ -33,7 +33,7 @@ interface Circumstances extends Pick<CallEffects, "timestamp" | "nowMs" | "numbe
 export class Failures {
   readonly #machine: DefinedMachine;
   readonly #parts: FailuresParts;
-  /** The failures of the last round that this node ran, by timestamp. */
+  /** The failures of the rounds that this node has run and is appending, by timestamp. */
   readonly #ranHere = new Map<bigint, Failure>();
   readonly #circumstances = new WeakMap<CallResult, Circumstances>();
 
@@ -47,7 +47,6 @@ export class Failures {
 
   /** Logs the failures of a round that this node has run, and keeps their exceptions. */
   onRun({ batches }: Round): void {
-    this.#ranHere.clear();
     for (const { calls } of batches)
       for (const call of calls) {
         if (call.result.type === "returned") continue;
@@ -55,6 +54,13 @@ export class Failures {
         if (call.result.code === "TSO_COMMAND_FAILED" || call.result.code === "TSO_LIMIT_REACHED")
           this.#parts.supervisor.report("command-failed", call, call.result.detail);
       }
+  }
+
+  onOutcome({ batches }: Round): void {
+    if (this.#ranHere.size === 0) return;
+    for (const { calls } of batches) {
+      for (const { timestamp } of calls) this.#ranHere.delete(timestamp);
+    }
   }
 
   /** The error has no `cause` if the exception cannot be reproduced. */

@@ -1,6 +1,6 @@
 /** Runs calls on a disposable copy of the state, and collects their effects as a round. */
 
-import { OracleDraft, type OracleState } from "../oracle/rules/state.ts";
+import { OracleDraft, type OracleState, type SequenceState } from "../oracle/rules/state.ts";
 import { timestamp } from "../oracle/rules/timestamp.ts";
 import { applyWrites } from "./apply.ts";
 import { isBookkeeping, isBuiltIn } from "./built-ins/built-ins.ts";
@@ -9,20 +9,22 @@ import { isClient } from "./clients/client-sessions.ts";
 import type { Definition } from "./definition.ts";
 import type { Batch, Call } from "./entries.ts";
 import { commandOf, listNeeded } from "./features.ts";
+import { writeIndexed } from "./indexes.ts";
 import { measureGrowth, type Quota, SEQUENCE_BYTES } from "./quota.ts";
 import type { BatchEffects, CallEffects, Round } from "./round.ts";
-import { cloneTables, type Rows } from "./rows.ts";
+import { cloneTables, Rows } from "./rows.ts";
 import {
   admitBatch,
   admitCall,
   type CallResult,
   type Failure,
+  openSession,
   type Session,
   sizeOfResult,
 } from "./sessions.ts";
 import type { MachineState } from "./state.ts";
 import { createInactive, runCommand, type Thrown, toFailure } from "./transaction.ts";
-import { NO_WRITES, WriteSet } from "./writes.ts";
+import { decodeWrites, NO_WRITES, WriteSet } from "./writes.ts";
 
 export interface ForkParts {
   readonly name: string;
@@ -61,6 +63,8 @@ export class Fork {
   readonly #sessions: Map<string, Session>;
   readonly #clients: ClientDraft;
   readonly #oracle: OracleDraft;
+  /** The sequences as the assumed rounds leave them. */
+  readonly #assumed = new Map<string, SequenceState>();
   readonly #keys = new Set<string>();
   /** See `Scope.violated`. */
   readonly #violated = new Set<string>();
@@ -75,6 +79,33 @@ export class Fork {
     this.#sessions = new Map([...sessions].map(([disk, session]) => [disk, { ...session }]));
     this.#clients = new ClientDraft(parts.state.clients, parts.clientRoom ?? 0);
     this.#oracle = new OracleDraft(parts.oracle);
+  }
+
+  /** Continues from a round that is not applied yet. Call it before `run`, in the order of the log. */
+  assume({ sequences, batches }: Round): void {
+    const { state, quota } = this.#parts;
+    const open = (table: string): Rows => {
+      const rows = this.#tables.get(table);
+      if (rows !== undefined && rows !== state.tables.get(table)) return rows;
+      const copy = rows?.clone() ?? new Rows();
+      this.#tables.set(table, copy);
+      return copy;
+    };
+    let growth = -measureGrowth(state.tables, this.#tables);
+    for (const batch of batches) {
+      this.#assumeResults(batch);
+      for (const { writes } of batch.calls) {
+        for (const write of decodeWrites(writes)) writeIndexed(open, state.catalog.indexes, write);
+      }
+    }
+    growth += measureGrowth(state.tables, this.#tables);
+    for (const { key, before, after } of sequences) {
+      if (after === undefined) continue;
+      this.#oracle.change({ type: "sequence", key, ...after });
+      this.#assumed.set(key, after);
+      if (before === undefined) growth += SEQUENCE_BYTES;
+    }
+    quota(growth);
   }
 
   /** Runs the new calls of a batch. Returns false if the round ended before its last call. */
@@ -106,7 +137,7 @@ export class Fork {
   finish(): Round {
     const sequences = [...this.#keys].map((key) => ({
       key,
-      before: this.#parts.oracle.sequence(key),
+      before: this.#assumed.get(key) ?? this.#parts.oracle.sequence(key),
       after: this.#oracle.sequence(key),
     }));
     const clients = this.#clients.finish();
@@ -115,6 +146,17 @@ export class Fork {
     const { catalog } = this.#parts.state;
     const indexes = catalog.indexes.filter(({ id }) => !this.#violated.has(id));
     return { ...round, catalog: { ...catalog, indexes } };
+  }
+
+  #assumeResults({ session: id, waitingFrom, calls }: BatchEffects): void {
+    const client = isClient(id)
+      ? this.#clients.admitBatch({ session: id, waitingFrom })
+      : undefined;
+    const session = isClient(id) ? client : openSession(this.#sessions, id);
+    for (const { serial, result } of calls) {
+      if (session !== undefined) admitCall(session, serial);
+      if (client !== undefined) this.#clients.onResult(client, result);
+    }
   }
 
   /** Returns undefined if the call must wait for an index, or for its client to receive results. */

@@ -23,6 +23,7 @@ const BUILDS = ["test/unit/app/index-builds.test.ts"] as const;
 const MEMORY = ["test/unit/app/memory.test.ts"] as const;
 const RESTART = ["test/unit/app/restart.test.ts"] as const;
 const CONTEXT = ["test/unit/app/async-context.test.ts"] as const;
+const PIPELINE = ["test/sim/app/pipeline.property.test.ts"] as const;
 const RELEASES = ["test/unit/app/releases.test.ts"] as const;
 
 function mutant(
@@ -558,5 +559,54 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "app/remote/exposed.ts",
     'if (this.checkName(hosted, name, admitted) === "query") {',
     "if (name in hosted.machine.definition.queries) {",
+  ),
+  mutant(
+    "pipeline: a round misses the writes in flight",
+    PIPELINE,
+    "machine/fork.ts",
+    "for (const write of decodeWrites(writes)) writeIndexed(open, state.catalog.indexes, write);",
+    "",
+  ),
+  mutant(
+    "pipeline: a round misses the index entries in flight",
+    PIPELINE,
+    "machine/fork.ts",
+    "writeIndexed(open, state.catalog.indexes, write);",
+    "writeIndexed(open, [], write);",
+  ),
+  mutant(
+    "pipeline: a round misses the calls in flight",
+    PIPELINE,
+    "machine/fork.ts",
+    "      this.#assumeResults(batch);\n",
+    "",
+  ),
+  mutant(
+    "pipeline: a round misses the numbers in flight",
+    PIPELINE,
+    "machine/fork.ts",
+    'this.#oracle.change({ type: "sequence", key, ...after });',
+    "",
+  ),
+  mutant(
+    "pipeline: a round misses the growth in flight",
+    PIPELINE,
+    "machine/fork.ts",
+    "    quota(growth);\n",
+    "",
+  ),
+  mutant(
+    "pipeline: a round is applied after a void one",
+    PIPELINE,
+    "machine/stored-machine.ts",
+    "part.base !== state.revision || ",
+    "",
+  ),
+  mutant(
+    "a read joins a barrier that began before it",
+    ["test/unit/app/reads/groups.test.ts"],
+    "app/reads.ts",
+    "this.#gathering.delete(deadlineMs);",
+    "",
   ),
 ];

@@ -13,10 +13,13 @@ const QUEUE_MAX = { batches: 4_096, bytes: 32 * 1024 * 1024 };
 export class OfferQueue {
   /** In order of arrival. An offer stays until all of its calls have run. */
   readonly #offers = new Set<QueuedOffer>();
+  /** The offers whose last calls are in a round that has no outcome yet. */
+  readonly #inFlight = new Set<QueuedOffer>();
   #bytes = 0;
 
+  /** Whether no offer is waiting for a round. */
   get isEmpty(): boolean {
-    return this.#offers.size === 0;
+    return this.#offers.size === this.#inFlight.size;
   }
 
   add(offer: Offer, now: number): void {
@@ -33,6 +36,7 @@ export class OfferQueue {
     const offers: QueuedOffer[] = [];
     let calls = 0;
     for (const offer of this.#offers) {
+      if (this.#inFlight.has(offer)) continue;
       if (hasExpired(offer, now)) {
         this.remove([offer]);
         continue;
@@ -44,14 +48,28 @@ export class OfferQueue {
     return offers;
   }
 
+  /** Hides offers from `select`, until they are removed or returned. */
+  markInFlight(offers: readonly QueuedOffer[]): void {
+    for (const offer of offers) {
+      if (this.#offers.has(offer)) this.#inFlight.add(offer);
+    }
+  }
+
+  /** Makes offers wait again, in their original place. */
+  putBack(offers: readonly QueuedOffer[]): void {
+    for (const offer of offers) this.#inFlight.delete(offer);
+  }
+
   remove(offers: readonly QueuedOffer[]): void {
     for (const offer of offers) {
+      this.#inFlight.delete(offer);
       if (this.#offers.delete(offer)) this.#bytes -= sizeOf(offer);
     }
   }
 
   clear(): void {
     this.#offers.clear();
+    this.#inFlight.clear();
     this.#bytes = 0;
   }
 }

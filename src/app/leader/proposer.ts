@@ -21,7 +21,7 @@ import type { Offer } from "../messages.ts";
 import type { TableCheck } from "../table-check.ts";
 import { OfferQueue, type QueuedOffer } from "./offer-queue.ts";
 import { PAUSE_MS } from "./pauses.ts";
-import type { CallsResult, Writer } from "./writer.ts";
+import type { AppendResult, CallsResult, Writer } from "./writer.ts";
 
 export interface ProposerParts {
   readonly machine: DefinedMachine;
@@ -95,12 +95,41 @@ export class Proposer {
       if (this.#keptUpIn !== epoch) await this.#keepUp(epoch);
       else if (this.#isBuilding) await this.#updateCatalog(epoch);
       else if (this.#queue.isEmpty) break;
+      if (this.#queue.isEmpty) continue;
+      await this.#parts.writer.waitForTurn();
       const offers = this.#queue.select(this.#parts.timers.now());
-      if (offers.length === 0) continue;
-      const result = await this.#proposeCalls(offers, epoch);
-      this.#queue.remove(listFinished(offers, result));
+      if (offers.length === 0 || this.#epoch !== epoch) continue;
+      this.#onResult(offers, await this.#proposeCalls(offers, epoch));
     }
     this.#isRunning = false;
+  }
+
+  /** An offer is removed once it needs no further round. Its caller resends any call that has not run. */
+  #onResult(offers: readonly QueuedOffer[], result: CallsResult): void {
+    switch (result.status) {
+      case "applied":
+      case "unchanged":
+      case "lost":
+        return this.#queue.remove(offers);
+      case "partial":
+        return this.#queue.remove(result.finished);
+      case "void":
+        return this.#queue.putBack(offers);
+      case "appended":
+        return this.#follow(result.finished, result.outcome);
+      default:
+        return unreachable(result);
+    }
+  }
+
+  #follow(offers: readonly QueuedOffer[], outcome: Promise<AppendResult>): void {
+    this.#queue.markInFlight(offers);
+    outcome
+      .then((result) => {
+        this.#onResult(offers, result);
+        if (!this.#queue.isEmpty) this.#start();
+      })
+      .catch(this.#parts.onFault);
   }
 
   async #proposeCalls(offers: readonly QueuedOffer[], servingIn: Epoch): Promise<CallsResult> {
@@ -146,6 +175,7 @@ export class Proposer {
       if (plan === undefined) return;
       const began = timers.now();
       const result = await writer.activate(plan, epoch);
+      if (result.status === "outdated") continue;
       if (result.status === "failed") {
         const waitMs = Math.max(MIGRATION_RETRY_MS, MIGRATION_WAIT_FACTOR * (timers.now() - began));
         this.#onMigrationFailed(plan.to.version, `failed: ${result.reason}`, waitMs);
@@ -187,21 +217,5 @@ export class Proposer {
     const problem = `machine ${machine.name} stays at version ${machine.state.active.version}, because the migration to version ${version} ${outcome}. The next attempt is at ${next}`;
     this.#failedMigration = { problem, retryAt: timers.now() + waitMs };
     logger.error({ event: "migration-failed", machine: machine.name, version }, problem);
-  }
-}
-
-/** Returns the offers that need no further round. Their callers resend any call that has not run. */
-function listFinished(offers: readonly QueuedOffer[], result: CallsResult): readonly QueuedOffer[] {
-  switch (result.status) {
-    case "applied":
-    case "unchanged":
-    case "lost":
-      return offers;
-    case "partial":
-      return result.finished;
-    case "void":
-      return [];
-    default:
-      return unreachable(result);
   }
 }

@@ -1,4 +1,4 @@
-/** Runs one round at a time on the leader: calls, an activation or a change of the catalog. */
+/** Runs the rounds of the leader: calls, an activation or a change of the catalog. */
 
 import { isDeepStrictEqual } from "node:util";
 import type { Epoch } from "../../base/epoch.ts";
@@ -26,6 +26,7 @@ import { COMMAND_LIMIT_MS, type Supervisor, type TimeLimit } from "../supervisor
 import type { Appender, Propose } from "./appender.ts";
 import { hasExpired, type QueuedOffer } from "./offer-queue.ts";
 import type { Pauses } from "./pauses.ts";
+import { canPipeline, Pipeline } from "./pipeline.ts";
 import type { ActivationResult, CallsResult, CatalogResult, Timestamps } from "./writer.ts";
 
 export interface RoundsParts {
@@ -41,6 +42,13 @@ export interface RoundsParts {
   readonly clock: () => number;
   readonly timers: PeerTimers;
   readonly logger: Logger;
+}
+
+interface Conditions {
+  readonly limit: TimeLimit;
+  /** Whether no other round may be in flight together with this one. */
+  readonly isAlone: boolean;
+  readonly propose: Propose | undefined;
 }
 
 type MigrationResult =
@@ -60,14 +68,20 @@ export class Rounds {
   readonly #parts: RoundsParts;
   readonly #planner = new CatalogPlanner();
   readonly #slowCommands = new Set<string>();
+  readonly #pipeline: Pipeline;
   #holdUntil: number | undefined;
 
   constructor(machine: DefinedMachine, parts: RoundsParts) {
     this.#machine = machine;
     this.#parts = parts;
+    this.#pipeline = new Pipeline(parts.timers);
   }
 
-  runCalls(offers: readonly QueuedOffer[], timestamps: Timestamps): Promise<CallsResult> {
+  waitForTurn(): Promise<void> {
+    return this.#pipeline.waitForTurn();
+  }
+
+  async runCalls(offers: readonly QueuedOffer[], timestamps: Timestamps): Promise<CallsResult> {
     const { members, pauses, timers } = this.#parts;
     const deadlines = offers.map(({ deadlineMs }) => Math.min(deadlineMs, HOUR_MS));
     const isSuspect = offers.some(
@@ -75,8 +89,12 @@ export class Rounds {
         isResent || batch.calls.some(({ command }) => this.#slowCommands.has(commandOf(command))),
     );
     const limit = { ms: Math.max(COMMAND_LIMIT_MS, ...deadlines), isRequired: isSuspect };
-    const run = (propose?: Propose) => this.#runCalls(offers, timestamps, limit, propose);
     const isHeld = this.#holdUntil !== undefined && timers.now() < this.#holdUntil;
+    // A hold and a pause must last until their round has been applied.
+    const isAlone = isHeld || isSuspect;
+    if (isAlone) await this.#pipeline.drain();
+    const run = (propose?: Propose) =>
+      this.#runCalls(offers, timestamps, { limit, isAlone, propose });
     const start = () => (isHeld ? members.log.hold(run) : run());
     return isSuspect ? pauses.run(timestamps.epoch, limit.ms, start) : start();
   }
@@ -91,8 +109,12 @@ export class Rounds {
     return isDeepStrictEqual(to, state.active) ? undefined : toPlan(active, to);
   }
 
-  activate({ to, isMigration }: PlannedActivation, epoch: Epoch): Promise<ActivationResult> {
+  async activate({ to, isMigration }: PlannedActivation, epoch: Epoch): Promise<ActivationResult> {
     const { appender, pauses } = this.#parts;
+    if (!this.#pipeline.isEmpty) {
+      await this.#pipeline.drain();
+      return { status: "outdated" };
+    }
     const { revision: base, catalog: before } = this.#machine.state;
     if (!isMigration)
       return appender.append({ ...EMPTY_ROUND, activation: { to } }, { base, epoch });
@@ -119,20 +141,26 @@ export class Rounds {
       nowMs: timers.now(),
     });
     if (catalog === undefined) return { status: "unchanged" };
+    if (!this.#pipeline.isEmpty) {
+      // The plan has not seen the rows that are in flight.
+      await this.#pipeline.drain();
+      return this.updateCatalog(epoch);
+    }
     return appender.append({ ...EMPTY_ROUND, catalog }, { base: state.revision, epoch });
   }
 
   async #runCalls(
     offers: readonly QueuedOffer[],
     { epoch, first: timestamp }: Timestamps,
-    limit: TimeLimit,
-    propose: Propose | undefined,
+    { limit, isAlone, propose }: Conditions,
   ): Promise<CallsResult> {
     const { appender, supervisor, failures, memory, clock, timers } = this.#parts;
     const began = timers.now();
     const isLate = (): boolean => timers.now() - began >= ROUND_MS;
-    const { round, base, finished } = await supervisor.run(limit, (enter) => {
+    const ran = await supervisor.run(limit, (enter) => {
       const { name, activeDefinition: definition, state } = this.#machine;
+      const footing = this.#pipeline.findFooting(state.revision);
+      if (footing === undefined) return undefined;
       const oracle = this.#machine.oracle.state;
       const fork = new Fork({
         name,
@@ -148,20 +176,34 @@ export class Rounds {
         clientRoom: findClientRoom(memory.own.maxStateBytes),
         nowMs: Math.floor(clock()),
       });
+      for (const round of footing.pending) fork.assume(round);
       const finished: QueuedOffer[] = [];
       for (const offer of offers) {
         // A migration, a hold or another machine's round may have delayed this round.
         if (!hasExpired(offer, began) && !fork.run(offer.batch)) break;
         finished.push(offer);
       }
-      return { round: fork.finish(), base: state.revision, finished };
+      return { round: fork.finish(), base: footing.base, finished };
     });
+    if (ran === undefined) {
+      await this.#pipeline.drain();
+      return { status: "void" };
+    }
+    const { round, base, finished } = ran;
     failures.onRun(round);
     this.#noteDuration(round, timers.now() - began);
     if (round.batches.length === 0) return { status: "unchanged" };
-    const result = await appender.append(round, { base, epoch, propose });
-    if (result.status === "applied") this.#planner.onRound(round, this.#machine.state.catalog);
-    if (result.status === "void") this.#onConflict(round);
+    const appended = appender.append(round, { base, epoch, propose });
+    const outcome = this.#pipeline.add(round, base, appended).then((result) => {
+      failures.onOutcome(round);
+      if (result.status === "applied") this.#planner.onRound(round, this.#machine.state.catalog);
+      if (result.status === "void") this.#onConflict(round);
+      return result;
+    });
+    if (!isAlone && canPipeline(round, this.#machine.state.catalog)) {
+      return { status: "appended", finished, outcome };
+    }
+    const result = await outcome;
     const isPartial = result.status === "applied" && finished.length < offers.length;
     return isPartial ? { status: "partial", finished } : result;
   }

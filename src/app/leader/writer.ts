@@ -5,9 +5,11 @@ import type { QueuedOffer } from "./offer-queue.ts";
 
 /** Its caller awaits each method before it calls the next one. */
 export interface Writer {
+  /** Resolves once `runCalls` should be called again. Until then, more offers can accumulate. */
+  waitForTurn(): Promise<void>;
   /** Runs the new calls of the unexpired offers in order, and appends their effects. */
   runCalls(offers: readonly QueuedOffer[], timestamps: Timestamps): Promise<CallsResult>;
-  /** Resolves once the machine's state includes every entry that this writer has appended. */
+  /** Resolves once the machine's state includes every input that this writer has appended. */
   drain(): Promise<unknown>;
   /** Returns the next version or commands that all members have. Call `drain` first. */
   planActivation(): PlannedActivation | undefined;
@@ -37,6 +39,12 @@ export type CallsResult =
   | AppendResult
   /** The round was applied, but ended early. Only the offers in `finished` have no calls left. */
   | { readonly status: "partial"; readonly finished: readonly QueuedOffer[] }
+  /** The round is in flight, and has all remaining calls of the offers in `finished`. */
+  | {
+      readonly status: "appended";
+      readonly finished: readonly QueuedOffer[];
+      readonly outcome: Promise<AppendResult>;
+    }
   /** No call could run: each had expired, was a duplicate, or must wait for an earlier call or an index. */
   | { readonly status: "unchanged" };
 
@@ -44,6 +52,8 @@ export type ActivationResult =
   | AppendResult
   /** The migration failed, and nothing was appended. */
   | { readonly status: "failed"; readonly reason: string }
+  /** Rounds were in flight, and have now been applied, so the activation must be planned again. */
+  | { readonly status: "outdated" }
   /** The writer is not ready for this activation yet. */
   | { readonly status: "postponed" };
 

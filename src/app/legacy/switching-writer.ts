@@ -40,6 +40,10 @@ export class SwitchingWriter implements Writer {
     this.#inputs = new InputWriter(machine, parts.members.log, parts.onFault);
   }
 
+  waitForTurn(): Promise<void> {
+    return this.#parts.rounds.waitForTurn();
+  }
+
   async runCalls(offers: readonly QueuedOffer[], timestamps: Timestamps): Promise<CallsResult> {
     const { rounds, switchover, timers } = this.#parts;
     if (!switchover.usesEffects) {
@@ -50,8 +54,9 @@ export class SwitchingWriter implements Writer {
     return rounds.runCalls(offers, timestamps);
   }
 
-  drain(): Promise<unknown> {
-    return this.#inputs.drain();
+  /** After the first round, only checks can be in flight, and no round depends on one. */
+  async drain(): Promise<unknown> {
+    return this.#machine.state.revision > 0 ? undefined : this.#inputs.drain();
   }
 
   planActivation(): PlannedActivation | undefined {
@@ -98,7 +103,7 @@ export class SwitchingWriter implements Writer {
     return this.#check(epoch);
   }
 
-  /** Waits for the entries in flight, so that the check has the hashes of the state before it. */
+  /** Waits for the inputs in flight, so that the check has the hashes of the state before it. */
   async #check(epoch: Epoch): Promise<void> {
     await this.drain();
     const { isChecked, hash, numbersHash, switchedAt } = this.#machine.state;

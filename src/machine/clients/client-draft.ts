@@ -65,7 +65,10 @@ export class ClientDraft {
    * Returns undefined if the session has ended. Opening it here would let a delayed copy of a batch
    * run again.
    */
-  admitBatch({ session: { disk: id }, waitingFrom }: Batch): DraftSession | undefined {
+  admitBatch({
+    session: { disk: id },
+    waitingFrom,
+  }: Pick<Batch, "session" | "waitingFrom">): DraftSession | undefined {
     const known = this.#sessions.get(id);
     if (known !== undefined) return known;
     const stored = this.#stored.get(id);

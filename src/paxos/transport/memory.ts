@@ -21,6 +21,8 @@ export interface MemoryNetworkOptions {
    * @defaultValue 0: frames arrive in the next turn of the event loop
    */
   readonly delayMaxMs?: number | undefined;
+  /** Added to the delay of every frame, in milliseconds. @internal */
+  readonly addedDelayMs?: number | undefined;
   /**
    * The probability, from 0 to 1, that sending a frame breaks the connection. As on a real
    * connection, this is the only way in which messages are lost.
@@ -63,6 +65,7 @@ export class MemoryNetwork {
   readonly #timers: PeerTimers;
   readonly #prng: Prng;
   readonly #delayMaxMs: number;
+  readonly #addedDelayMs: number;
   readonly #breakChance: number;
   readonly #places = new Map<string, Place>();
   readonly #connections = new Set<Connection>();
@@ -74,6 +77,7 @@ export class MemoryNetwork {
     warnOfUnknownOptions("MemoryNetwork", options, {
       seed: true,
       delayMaxMs: true,
+      addedDelayMs: true,
       breakChance: true,
       timers: true,
     });
@@ -90,6 +94,7 @@ export class MemoryNetwork {
     this.#timers = timers;
     this.#prng = createPrng(seed);
     this.#delayMaxMs = delayMaxMs;
+    this.#addedDelayMs = options.addedDelayMs ?? 0;
     this.#breakChance = breakChance;
   }
 
@@ -190,6 +195,7 @@ export class MemoryNetwork {
       timers: this.#timers,
       listener: () => (from.isDead ? undefined : this.#places.get(to)),
       isHeld: () => this.#held.has(pair),
+      addedDelayMs: this.#addedDelayMs,
       delayMs: () => (this.#delayMaxMs === 0 ? 0 : this.#prng.next() * this.#delayMaxMs),
       breaks: () => this.#breakChance > 0 && this.#prng.chance(this.#breakChance),
       ended: () => this.#connections.delete(connection),
@@ -204,6 +210,7 @@ interface ConnectionContext {
   /** Returns the process at the dialled address. It is called when the first frame arrives. */
   readonly listener: () => Place | undefined;
   readonly isHeld: () => boolean;
+  readonly addedDelayMs: number;
   readonly delayMs: () => number;
   readonly breaks: () => boolean;
   readonly ended: () => void;
@@ -250,15 +257,17 @@ class Connection {
 
   /** The end that writes in this direction. */
   stream(direction: Direction): PeerStream {
-    const { timers, breaks } = this.#context;
+    const { timers, breaks, addedDelayMs } = this.#context;
     return {
       write: (frame, done) => {
         const context = new AsyncResource("tsoracle-write");
         if (breaks()) timers.soon(() => this.break());
         const copy = joined(frame).slice();
+        // A long link holds many frames, so its writer does not wait for each one to arrive.
+        if (addedDelayMs > 0) timers.soon(done);
         this.#put(direction, () => {
           this.#pipes[direction].handler?.onFrame(copy);
-          context.runInAsyncScope(() => timers.soon(done));
+          if (addedDelayMs === 0) context.runInAsyncScope(() => timers.soon(done));
         });
       },
       end: () =>
@@ -318,8 +327,14 @@ class Connection {
 
   #put(direction: Direction, arrival: () => void): void {
     if (this.#hasEnded) return;
-    this.#pipes[direction].waiting.push(arrival);
-    this.#move(direction);
+    const { timers, addedDelayMs } = this.#context;
+    const enter = (): void => {
+      this.#pipes[direction].waiting.push(arrival);
+      this.#move(direction);
+    };
+    // A pipe moves one frame at a time, whereas any number can be in transit during this delay.
+    if (addedDelayMs === 0) enter();
+    else timers.after(addedDelayMs, enter);
   }
 
   #move(direction: Direction): void {

@@ -105,6 +105,7 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
       maxStateBytes: true,
       replication: true,
       partBytes: true,
+      linkDelayMs: true,
       isDiskLow: true,
       archive: true,
     });

@@ -40,6 +40,8 @@ export interface SimulatedOptions {
   readonly startDate?: Date | undefined;
   /** The clock offset of each node, in milliseconds. @defaultValue 0 */
   readonly clocksOffMs?: readonly number[] | undefined;
+  /** Added to the random delay of each message between nodes, in ms. @internal */
+  readonly linkDelayMs?: number | undefined;
 }
 
 /** What a simulated process offers to the node that starts in it. */
@@ -133,6 +135,7 @@ export abstract class SimulatedCluster<Node> {
     seed = 0,
     nodes = 3,
     clocksOffMs = [],
+    linkDelayMs = 0,
     startDate = new Date(WALL_MS),
   }: SimulatedOptions) {
     if (!Number.isInteger(nodes) || nodes < 1 || nodes > 9)
@@ -146,7 +149,12 @@ export abstract class SimulatedCluster<Node> {
     this.#founders = Array.from({ length: nodes }, (_, index) => index + 1);
     this.#clocksOffMs = [...clocksOffMs];
     this.#prng = createPrng(seed);
-    this.#network = new MemoryNetwork({ seed, timers: this.#timers, delayMaxMs: 2 });
+    this.#network = new MemoryNetwork({
+      seed,
+      timers: this.#timers,
+      delayMaxMs: 2,
+      addedDelayMs: linkDelayMs,
+    });
     // This comes last, because it displaces any other cluster in this process.
     this.#disarm = armProcesses(this.#clientProcess, () => this.#abandon());
   }

@@ -293,12 +293,13 @@ class Run {
   #repeat({ transport, timers }: ClientWorld, request: SessionRequest): void {
     const endpoint = endpointOf(1 + this.#prng.below(3)) as Endpoint;
     const isStolen = this.#prng.chance(0.3);
-    timers.after(this.#prng.pick([0, 100, 1_000, 3_000]) * this.#prng.next(), async () => {
+    const repeat = async () => {
       const wire = isStolen ? this.#intruder : transport;
       const reply = await sendOnce(wire, endpoint, "callInSession", request);
       if (!isStolen || reply.type !== "answer" || reply.value.isSessionEnded) return;
       this.#violations.push(`another user has used the session ${request.session}`);
-    });
+    };
+    timers.after(this.#prng.pick([0, 100, 1_000, 3_000]) * this.#prng.next(), () => void repeat());
   }
 
   #isFaulty(probability: number): boolean {
@@ -347,6 +348,7 @@ property(
         expose,
         access,
         seed,
+        linkDelayMs: seed % 2 === 0 ? 0 : 10, // With a delay, rounds overlap.
         core: { snapshotEntries: 10 },
         archive: (id) => {
           // The lock of the node's previous process is released.

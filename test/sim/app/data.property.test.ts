@@ -263,6 +263,7 @@ property(
       await using cluster = await TestCluster.start({
         machines: builds.of(0),
         seed,
+        linkDelayMs: seed % 2 === 0 ? 0 : 10, // With a delay, rounds overlap.
         core: { snapshotEntries: 20 },
         deadlineMs: 4_000,
       });

@@ -58,6 +58,8 @@ export interface TestClusterOptions<M extends Machines>
   readonly core?: NodeOptions["core"];
   /** The size at which a round is cut into parts. @internal */
   readonly partBytes?: number | undefined;
+  /** Added to the random delay of each message between nodes, in ms. @internal */
+  readonly linkDelayMs?: number | undefined;
   /** Makes every disk count as nearly full. @internal */
   readonly isDiskLow?: boolean | undefined;
   /** Returns the option `archive` and its disk, at each start of a node. @internal */

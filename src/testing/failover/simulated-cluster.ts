@@ -40,8 +40,6 @@ export interface SimulatedOptions {
   readonly startDate?: Date | undefined;
   /** The clock offset of each node, in milliseconds. @defaultValue 0 */
   readonly clocksOffMs?: readonly number[] | undefined;
-  /** Added to the random delay of each message between nodes, in ms. @internal */
-  readonly linkDelayMs?: number | undefined;
 }
 
 /** What a simulated process offers to the node that starts in it. */
@@ -137,7 +135,7 @@ export abstract class SimulatedCluster<Node> {
     clocksOffMs = [],
     linkDelayMs = 0,
     startDate = new Date(WALL_MS),
-  }: SimulatedOptions) {
+  }: SimulatedOptions & { readonly linkDelayMs?: number | undefined }) {
     if (!Number.isInteger(nodes) || nodes < 1 || nodes > 9)
       throw invalidOption(`nodes is ${nodes}, but must be an integer from 1 to 9`);
     const year = types.isDate(startDate) ? startDate.getUTCFullYear() : Number.NaN;

@@ -61,8 +61,9 @@ export class Reads {
 
   /** Calls `read` once the state is current, and after each later change until `accepts` is true. */
   until<T>(read: () => T, accepts: (value: T) => boolean, limits: CallLimits): Promise<T> {
-    if (this.#reads.size >= READS_MAX)
+    if (this.#reads.size >= READS_MAX) {
       return Promise.reject(createOverloaded(this.#reads, "reads", READS_MAX));
+    }
     return this.#wait(this.#reads, read, accepts, limits);
   }
 

@@ -494,8 +494,8 @@ export const APP_MUTANTS: readonly Mutant[] = [
     "feed: loops compete with reads",
     CHANGES,
     "app/reads.ts",
-    "checkRoom(this.#loops, max,",
-    "checkRoom(this.#reads, READS_MAX,",
+    "this.#loops.size >= max",
+    "this.#reads.size >= READS_MAX",
   ),
   mutant(
     "feed: a missing key is deleted",

@@ -122,7 +122,9 @@ describe.skipIf(await isRocksdbMissing())("on RocksDB with grpc-js peers", () =>
     expectDense(numbers);
     for (const machine of [leader, added]) {
       await machine.stop();
-      const { stdout } = await machines.run(["seq", "list", "--data-dir", machine.directory]);
+      // A node may stop before it has stored that its last entry is decided (rule W5).
+      const source = ["--data-dir", machine.directory, "--with-undecided"];
+      const { stdout } = await machines.run(["seq", "list", ...source]);
       expect(stdout).toBe(`invoices\t0\t${numbers.length}\n`);
       expectRocksdb(machine.directory);
     }

@@ -97,7 +97,8 @@ async function demonstrate(): Promise<void> {
   console.log("three workers start:");
   const a = start("A");
   await until(/^A is active/);
-  const [b, c] = [start("B"), start("C")];
+  const b = start("B");
+  const c = start("C");
   await Promise.all([until(/^B has started/), until(/^C has started/)]);
 
   console.log("A is paused between assertHeld() and its write, until its lease has expired:");

@@ -53,7 +53,8 @@ function findPgCtl(): string {
 function handOver(directory: string): { readonly uid?: number; readonly gid?: number } {
   if (process.getuid?.() !== 0) return {};
   const id = (flag: string): number => Number(execFileSync("id", [flag, "postgres"]).toString());
-  const [uid, gid] = [id("-u"), id("-g")];
+  const uid = id("-u");
+  const gid = id("-g");
   chownSync(directory, uid, gid);
   return { uid, gid };
 }

@@ -43,7 +43,8 @@ function start(command: string, args: readonly string[]): ChildProcess {
 }
 
 function startMember(member: number): ChildProcess {
-  const [client, peer] = [url(member), url(member + 3)];
+  const client = url(member);
+  const peer = url(member + 3);
   return start(process.env["ETCD"] ?? "etcd", [
     ...["--name", `m${member}`, "--data-dir", `${directory}/m${member}`],
     ...["--listen-client-urls", client, "--advertise-client-urls", client],

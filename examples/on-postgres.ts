@@ -68,6 +68,7 @@ await Promise.all(callers);
 await client.close();
 const distinct = new Set(numbers).size;
 const highest = numbers.reduce((a, b) => Math.max(a, b));
-const [duplicates, missing] = [numbers.length - distinct, highest + 1 - distinct];
+const duplicates = numbers.length - distinct;
+const missing = highest + 1 - distinct;
 console.log(`invoice numbers 0 to ${highest}: ${duplicates} duplicates, ${missing} missing`);
 process.exit(duplicates === 0 && missing === 0 ? 0 : 1);

@@ -57,14 +57,13 @@ let order = -1n;
  */
 async function takeHundred() {
   for (let count = 0; count < 100; count++) {
-    const [nextTimestamp, { start: nextOrder }] = [
-      await client.getTs(),
-      await client.getSeq("orders"),
-    ];
+    const nextTimestamp = await client.getTs();
+    const { start: nextOrder } = await client.getSeq("orders");
     if (nextTimestamp <= timestamp)
       throw new Error(`timestamp ${nextTimestamp} came after ${timestamp}`);
     if (nextOrder !== order + 1n) throw new Error(`order ${nextOrder} came after ${order}`);
-    [timestamp, order] = [nextTimestamp, nextOrder];
+    timestamp = nextTimestamp;
+    order = nextOrder;
   }
   const leader = nodes.find(({ server }) => server.address === client.cachedLeader?.endpoint);
   if (leader === undefined) throw new Error("the client does not know the leader");

@@ -77,7 +77,8 @@ class Ledger implements StateMachine {
   }
 
   capture() {
-    const [customers, invoices] = [this.customers.freeze(), this.invoices.freeze()];
+    const customers = this.customers.freeze();
+    const invoices = this.invoices.freeze();
     function* chunks() {
       for (const customer of customers) yield json.to({ customer });
       for (const invoice of invoices) yield json.to({ invoice });
@@ -110,7 +111,8 @@ class Ledger implements StateMachine {
  * service of the application.
  */
 async function serve(id: number, directory: string, ports: readonly string[]): Promise<void> {
-  const [oracle, ledger] = [new OracleMachine(), new Ledger()];
+  const oracle = new OracleMachine();
+  const ledger = new Ledger();
   const node = await PaxosNode.start({
     machine: envelope({ oracle, ledger }),
     storage: await openWal({ directory, node: id }),

@@ -158,7 +158,8 @@ function client(addresses: readonly string[]) {
 
 async function demo(): Promise<void> {
   const root = mkdtempSync(`${tmpdir()}/replicated-map-`);
-  const [peerPorts, ports] = [await freePorts(3), await freePorts(3)];
+  const peerPorts = await freePorts(3);
+  const ports = await freePorts(3);
   const peers = peerPorts.map((port, index) => `${index + 1}=127.0.0.1:${port}`).join(",");
   const nodes: ChildProcess[] = [];
   let leader = 0;

@@ -76,7 +76,9 @@ function simulate(seed: number, create: () => Warehouse) {
 }
 
 const seeds = Number(process.argv[2] ?? 1_000);
-let [commands, leaders, crashes] = [0, 0, 0];
+let commands = 0;
+let leaders = 0;
+let crashes = 0;
 for (let seed = 1; seed <= seeds; seed++) {
   const { applied, leaderChanges, faults } = await simulate(seed, () => new Warehouse());
   commands += applied;

@@ -25,7 +25,8 @@ const counts = { transfers: 0, conflicts: 0, snapshots: 0, wrongSums: 0 };
 let isOver = false;
 
 async function transfer(): Promise<void> {
-  const [from, to] = [pickAccount(), pickAccount()];
+  const from = pickAccount();
+  const to = pickAccount();
   if (from === to) return;
   try {
     await store.transact(async (tx) => {
@@ -88,7 +89,8 @@ async function observe(): Promise<string> {
 async function startCluster() {
   const directory = mkdtempSync(`${tmpdir()}/snapshot-isolation-`);
   const addresses = (await freePorts(6)).map((port) => `127.0.0.1:${port}`);
-  const [endpoints, peers] = [addresses.slice(0, 3), addresses.slice(3)];
+  const endpoints = addresses.slice(0, 3);
+  const peers = addresses.slice(3);
   const list = (all: string[]) => all.map((address, index) => `${index + 1}=${address}`).join(",");
   const bin = new URL("bin/tsoracle.js", import.meta.resolve("tsoracle/package.json"));
   const serve = [fileURLToPath(bin), "serve", "paxos", "--no-metrics"];

@@ -80,7 +80,8 @@ function checkChunk(chunk: Uint8Array): void {
 /** Takes the steps of `restoreBackup` and of the first start, without a disk. */
 function checkRestore(file: StateFile): void {
   const { tables, application } = file;
-  const [sequences, { highWater }] = [new Map(tables.sequences()), tables];
+  const sequences = new Map(tables.sequences());
+  const { highWater } = tables;
   try {
     buildRestoreReport(raiseBackup(tables, new OracleTables(), SINCE, NOW_MS), "the backup");
     firstNode(NODE, tables, application);

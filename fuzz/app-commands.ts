@@ -138,7 +138,8 @@ function checkParts(parts: readonly Uint8Array[]): void {
 
 /** Returns whether the entry was applied. */
 function checkEntry(entry: Uint8Array): boolean {
-  const [replayed, restored] = [new AppReplica(), new AppReplica(SNAPSHOT)];
+  const replayed = new AppReplica();
+  const restored = new AppReplica(SNAPSHOT);
   const isApplied = apply(replayed, entry);
   deepStrictEqual(apply(restored, entry), isApplied);
   const after = replayed.snapshot();

@@ -146,7 +146,8 @@ async function checkFile(
   const after = command.opts<Record<string, unknown>>();
   for (const option of command.options) {
     const name = option.attributeName();
-    const [was, is] = [before[name], after[name]];
+    const was = before[name];
+    const is = after[name];
     const expected = was !== undefined ? typeof was : option.isBoolean() ? "boolean" : "string";
     const isKnown = was !== undefined || option.parseArg === undefined;
     if (is !== undefined && isKnown && typeof is !== expected)

@@ -83,7 +83,8 @@ function newNode(): StateMachine {
  * the same error.
  */
 function checkEntry(bytes: Uint8Array): void {
-  const [here, there] = [newNode(), newNode()];
+  const here = newNode();
+  const there = newNode();
   const [outcome, other] = [here, there].map((node) => {
     try {
       return toHex(node.apply(bytes, at(leader)));

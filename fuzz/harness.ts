@@ -58,9 +58,11 @@ export async function fuzz(
   const random = createPrng(seed);
   for (let executions = 0; shouldContinue(executions); executions++) {
     const input = target.corpus[executions] ?? mutate(random, target);
-    const [startedAt, before] = [performance.now(), memoryMb()];
+    const startedAt = performance.now();
+    const before = memoryMb();
     let error = await errorOf(target, input);
-    const [ms, mb] = [performance.now() - startedAt, memoryMb() - before];
+    const ms = performance.now() - startedAt;
+    const mb = memoryMb() - before;
     if (mb > limits.mb) error ??= excess("MB", mb, limits.mb);
     if (ms > limits.ms) error ??= await slownessOf(target, input, limits.ms);
     if (error !== undefined)

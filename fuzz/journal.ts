@@ -239,7 +239,8 @@ async function makeDriverDirectory(): Promise<Files> {
   for (let process = 1; process <= 3; process++) {
     const driver = await fileDriver({ directory: DIRECTORY, segmentBytes: SEGMENT_BYTES, disk });
     const { value } = await driver.leadership()[Symbol.asyncIterator]().next();
-    const [epoch, now] = [value?.role === "leader" ? value.epoch : EPOCH_ZERO, 1_000 * process];
+    const epoch = value?.role === "leader" ? value.epoch : EPOCH_ZERO;
+    const now = 1_000 * process;
     await driver.submit({
       type: "take-over",
       epoch,

@@ -43,7 +43,8 @@ function filesBelow(folder: string): string[] {
 
 function firstDifference(name: string, wanted: Buffer, found: Buffer): string[] {
   if (wanted.equals(found)) return [];
-  const [wantedLines, foundLines] = [wanted.toString().split("\n"), found.toString().split("\n")];
+  const wantedLines = wanted.toString().split("\n");
+  const foundLines = found.toString().split("\n");
   const at = wantedLines.findIndex((line, i) => line !== foundLines[i]);
   const line = at === -1 ? wantedLines.length : at; // src/gen has extra lines at the end
   return [

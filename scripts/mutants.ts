@@ -76,7 +76,8 @@ try {
     ["checkers", copyOfSources("checkers")],
   ];
   silenceAssertions(join(copies, "checkers"));
-  let [count, survivors] = [0, 0];
+  let count = 0;
+  let survivors = 0;
   for (const mutant of [
     ...PROTOCOL_MUTANTS,
     ...MEMBER_MUTANTS,

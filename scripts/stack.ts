@@ -47,7 +47,8 @@ const FIGURES = {
   unanswered: ({ granted, invoices }) => granted.uncertain + invoices.unknown,
 } satisfies Record<string, (report: StackReport) => number>;
 const figures = new Map(Object.keys(FIGURES).map((name) => [name, [] as number[]]));
-let [runs, unjudged] = [0, 0];
+let runs = 0;
+let unjudged = 0;
 
 // As in `npm run sim`: seed 1 of all profiles, then seed 2 of all profiles.
 for (let seed = first; seed <= last && performance.now() < endsAt; seed++) {

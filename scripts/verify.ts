@@ -215,7 +215,8 @@ function countTests(): string {
     readReport(path).flatMap(({ assertionResults }) => assertionResults.filter(counts)),
   );
   const count = (wanted: string): number => all.filter(({ status }) => status === wanted).length;
-  const [passed, failed] = [count("passed"), count("failed")];
+  const passed = count("passed");
+  const failed = count("failed");
   const skipped = all.length - passed - failed;
   return `${passed} passed, ${failed} failed${skipped === 0 ? "" : `, ${skipped} skipped`}`;
 }

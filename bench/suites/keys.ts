@@ -132,7 +132,8 @@ async function worstCall(
   load: (client: OracleClient) => Promise<void>,
 ): Promise<number> {
   const client = OracleClient.connect([address], { deadlineMs: 120_000 });
-  let [worst, isOver] = [0, false];
+  let worst = 0;
+  let isOver = false;
   const probe = async (): Promise<void> => {
     while (!isOver) {
       const began = performance.now();
@@ -154,7 +155,8 @@ async function list(
   began: number,
 ): Promise<{ readonly first: string; readonly lines: number }> {
   const child = run(["seq", "list", "--endpoint", address, "--timeout", "1m"]);
-  let [first, lines] = ["", 0];
+  let first = "";
+  let lines = 0;
   if (child.stdout === null) throw new Error("the standard output of seq list is not a pipe");
   for await (const _ of createInterface({ input: child.stdout })) {
     if (lines === 0) first = seconds(began);

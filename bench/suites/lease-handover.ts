@@ -29,14 +29,16 @@ const { values } = parseArgs({
 const { driver } = values;
 if (driver !== "file" && driver !== "paxos")
   throw new RangeError(`--driver ${driver} is not file or paxos`);
-const [waiters, rounds] = [parseCount("waiters"), parseCount("rounds")];
+const waiters = parseCount("waiters");
+const rounds = parseCount("rounds");
 
 const directory = mkdtempSync(join(tmpdir(), "tsoracle-bench-"));
 const start = driver === "file" ? startSingleOracle : startOracleCluster;
 const cluster = await start({ directory: join(directory, "nodes") });
 try {
   const timesMs = await measureHandovers(cluster.nodes.map(({ address }) => address));
-  const [medianMs, worstMs] = [round3(median(timesMs)), round3(Math.max(...timesMs))];
+  const medianMs = round3(median(timesMs));
+  const worstMs = round3(Math.max(...timesMs));
   const met = timesMs.every((ms) => ms <= AIM_MS);
   console.log(JSON.stringify({ line: "handovers", driver, waiters, rounds, medianMs, worstMs }));
   console.log(JSON.stringify({ line: "aim", figure: "worstMs", atMost: AIM_MS, met }));

@@ -106,7 +106,8 @@ try {
 async function serve(name: string): Promise<Server> {
   const command = fileURLToPath(new URL("../../bin/tsoracle.js", import.meta.url));
   const [port, metricsPort = 0, peerPort] = await freePorts(3);
-  const [address, directory] = [`127.0.0.1:${port}`, join(place, name)];
+  const address = `127.0.0.1:${port}`;
+  const directory = join(place, name);
   const founders = ["--peers", `1=127.0.0.1:${peerPort}`, "--tso-peers", `1=${address}`];
   const own =
     name === "file"

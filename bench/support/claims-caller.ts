@@ -49,7 +49,8 @@ process.send?.("ready");
 
 async function repeat(name: keyof typeof calls): Promise<void> {
   for (;;) {
-    const [phase, began] = [longest, { atMs: performance.now(), workedMs: workedMs() }];
+    const phase = longest;
+    const began = { atMs: performance.now(), workedMs: workedMs() };
     await calls[name]();
     const { waited, worked } = phase[name]; // harmless if the phase has already been reported
     phase[name] = {

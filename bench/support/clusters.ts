@@ -76,10 +76,8 @@ export async function startEtcd(directory: string, delayMs = 0): Promise<BenchCl
   const isNew = new Set(NODES);
   mkdirSync(directory, { recursive: true });
   const start = (index: number): ClusterNode => {
-    const [peer, client] = [
-      `http://127.0.0.1:${ports[index]}`,
-      `http://127.0.0.1:${ports[index + 3]}`,
-    ];
+    const peer = `http://127.0.0.1:${ports[index]}`;
+    const client = `http://127.0.0.1:${ports[index + 3]}`;
     const name = `etcd-${index + 1}`;
     const args = [
       ...[

@@ -84,7 +84,8 @@ function read(reply: Uint8Array): {
   readonly found: Seen;
 } {
   const fields = fieldsOf(reply);
-  const [header, responses] = [fieldsOf(bytesOf(fields.get(1))), fieldsOf(bytesOf(fields.get(3)))];
+  const header = fieldsOf(bytesOf(fields.get(1)));
+  const responses = fieldsOf(bytesOf(fields.get(3)));
   const range = fieldsOf(bytesOf(responses.get(1)));
   const pair = fieldsOf(bytesOf(range.get(2))); // KeyValue: mod_revision 3, value 5
   return {

@@ -57,7 +57,8 @@ export function http2Method(address: string, path: string, metadata: Metadata = 
 
 function connect(address: string): Promise<ClientSocket> {
   const at = address.lastIndexOf(":");
-  const [host, port] = [address.slice(0, at), Number(address.slice(at + 1))];
+  const host = address.slice(0, at);
+  const port = Number(address.slice(at + 1));
   return new Promise((resolve, reject) => {
     dial({ host, port, tls: undefined, proxy: undefined }, (result) => {
       if (result.type === "failed") return reject(new Error(`${address}: ${result.details}`));

@@ -145,7 +145,8 @@ async function runPgbench(
     const [, , latencyUs = 0, , second = 0, microsecond = 0] = line.split(" ").map(Number);
     return { latencyUs, endedAt: second + microsecond / 1e6 };
   });
-  const [first, last] = [all[0]?.endedAt ?? 0, all.at(-1)?.endedAt ?? 0];
+  const first = all[0]?.endedAt ?? 0;
+  const last = all.at(-1)?.endedAt ?? 0;
   const from = first + (last - first) / 4;
   const counted = all.filter(({ endedAt }) => endedAt > from);
   const latenciesUs = counted.map(({ latencyUs }) => latencyUs);

@@ -59,7 +59,8 @@ class Tenant implements StateMachine {
 const [id = "", peers = "", directory = ""] = process.argv.slice(2);
 const listen =
   new Map(peers.split(",").map((peer) => peer.split("=") as [string, string])).get(id) ?? "";
-const [oracle, tenant] = [new OracleMachine(), new Tenant()];
+const oracle = new OracleMachine();
+const tenant = new Tenant();
 const node = await PaxosNode.start({
   machine: envelope({ oracle, tenant }),
   peers,

@@ -12,7 +12,9 @@ import { LogNode, SharedLog } from "./log.ts";
 
 const log = new SharedLog();
 const addresses = new Map<number, string>();
-const [first, second, third] = [await start(1), await start(2), await start(3)];
+const first = await start(1);
+const second = await start(2);
+const third = await start(3);
 const client = OracleClient.connect([...addresses.values()]);
 let last = 0n;
 let next = 0n;

@@ -31,7 +31,8 @@ const leader = await findLeader();
 const orders = Array.from({ length: ORDERS }, (_, index) => index + 1);
 const issuing = orders.slice(2, -1).map(issue);
 await setImmediate(); // The client sends them.
-const [inFlight, killedAt] = [ORDERS - 1 - responses.length, Date.now()];
+const inFlight = ORDERS - 1 - responses.length;
+const killedAt = Date.now();
 await kill(leader);
 console.log(`Killed the leader, node ${leader}, with SIGKILL and ${inFlight} orders in flight.`);
 await Promise.all(issuing);

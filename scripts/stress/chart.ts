@@ -19,7 +19,12 @@ interface Panel {
   readonly lines: readonly Line[];
 }
 
-const [WIDTH, LEFT, RIGHT, TOP, GAP, BOTTOM] = [1_040, 52, 16, 22, 34, 24];
+const WIDTH = 1_040;
+const LEFT = 52;
+const RIGHT = 16;
+const TOP = 22;
+const GAP = 34;
+const BOTTOM = 24;
 /** The minimum distance between two fault numbers of up to three digits. */
 const NUMBER_PX = 28;
 const STEPS_S = [1, 2, 5, 10, 30, 60, 120, 300, 600, 1_800, 3_600];
@@ -74,7 +79,8 @@ function drawBands(
 ): readonly string[] {
   let free = 0;
   return bands.map(({ name, fromS, toS }, index) => {
-    const [x, end] = [xAt(fromS), xAt(toS)];
+    const x = xAt(fromS);
+    const end = xAt(toS);
     const middle = (x + end) / 2;
     const hasRoom = middle >= free;
     if (hasRoom) free = middle + NUMBER_PX;

@@ -157,7 +157,8 @@ export class Calls {
       }
       batch = { after: last, calls: [], bytes: 0 };
     };
-    let [count, bytes] = [0, 0];
+    let count = 0;
+    let bytes = 0;
     for (const call of this.#waiting.values()) {
       if (++count > CALLS_IN_FLIGHT_MAX || bytes >= IN_FLIGHT_BYTES) break;
       bytes += call.input.length;

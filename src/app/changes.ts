@@ -139,7 +139,8 @@ export function isMigration({ bytes }: StoredItem): boolean {
 
 /** @throws OracleError TSO_CURSOR_LOST for a migration, with its `cursor` */
 export function toChange(stored: StoredItem, definition: Definition): Change {
-  const [item, cursor] = [itemCodec.decode(stored.bytes), formatCursor(stored.cursor)];
+  const item = itemCodec.decode(stored.bytes);
+  const cursor = formatCursor(stored.cursor);
   if (item.type === "migration")
     throw new OracleError(
       "TSO_CURSOR_LOST",

@@ -96,7 +96,8 @@ function findExcerpt(
   const ends = operations
     .flatMap(({ returnedAt }) => (returnedAt === undefined ? [] : [returnedAt]))
     .toSorted((a, b) => a - b);
-  let [low, high] = [0, ends.length - 1];
+  let low = 0;
+  let high = ends.length - 1;
   while (low < high) {
     const middle = (low + high) >> 1;
     if (violates(asOf(operations, ends[middle] ?? 0))) high = middle;

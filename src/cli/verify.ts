@@ -120,7 +120,8 @@ async function run(flags: VerifyFlags): Promise<void> {
     });
     const named = (wanted: string): readonly string[] =>
       findings.filter(({ result }) => result === wanted).map(({ name }) => name);
-    const [broken, unchecked] = [named("broken"), named("unchecked")];
+    const broken = named("broken");
+    const unchecked = named("unchecked");
     const report = {
       holds: broken.length === 0 && unchecked.length === 0,
       interrupted: stop.signal.aborted,

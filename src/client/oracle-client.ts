@@ -174,7 +174,8 @@ export class OracleClient implements AsyncDisposable {
    */
   getTs(options?: CallOptions): Promise<Timestamp> {
     const promise = new Promise<Timestamp>(captureSettlers);
-    const [resolve, reject] = [latestResolve, latestReject];
+    const resolve = latestResolve;
+    const reject = latestReject;
     try {
       this.#timestamps.add(1, this.#limitsOf("getTs", options), resolve, reject);
     } catch (error) {

@@ -64,7 +64,8 @@ export class LockSocket {
   static async publish({ path, place, boot }: SocketPlace): Promise<LockSocket> {
     for (let attempt = 1; attempt <= ATTEMPTS; attempt++) {
       const server = createServer((socket) => socket.destroy());
-      const [unfinished, name] = [newName(boot), newName(boot)];
+      const unfinished = newName(boot);
+      const name = newName(boot);
       try {
         await listen(server, join(place, unfinished));
         server.unref();

@@ -119,7 +119,8 @@ export class SnapshotReader {
     }
     if (this.#rest.length < CHUNK_HEAD) return undefined;
     const view = new DataView(this.#rest.buffer, this.#rest.byteOffset);
-    const [length, crc] = [view.getUint32(0, true), view.getUint32(4, true)];
+    const length = view.getUint32(0, true);
+    const crc = view.getUint32(4, true);
     if (length === END) {
       if (crc !== this.#chunks)
         throw wrong(`it should have ${crc} chunks, but has ${this.#chunks}`);

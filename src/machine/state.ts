@@ -296,7 +296,8 @@ function* split<T>(items: Iterable<T>, sizeOf: (item: T) => number): Generator<T
     size += sizeOf(item);
     if (group.push(item) < CHUNK.items && size < CHUNK.bytes) continue;
     yield group;
-    [group, size] = [[], 0];
+    group = [];
+    size = 0;
   }
   if (group.length > 0) yield group;
 }

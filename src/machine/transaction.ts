@@ -116,10 +116,8 @@ export function runMigration(
   recorder: Recorder,
   indexes?: readonly StoredIndex[],
 ): RowsByTable {
-  const [before, after] = [
-    new Scope(tables, undefined, indexes),
-    new Scope(tables, recorder, indexes && listKept(indexes, next.indexes)),
-  ];
+  const before = new Scope(tables, undefined, indexes);
+  const after = new Scope(tables, recorder, indexes && listKept(indexes, next.indexes));
   const caller = { name: "migrate", isReplay: indexes === undefined };
   try {
     const returned = next.migrate?.(

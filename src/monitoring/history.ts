@@ -189,7 +189,8 @@ export class History {
 
   /** The commands that this node has called since it started. */
   get commands(): readonly CommandTraffic[] {
-    const [first, last] = [this.#minute[0], this.#minute.at(-1)];
+    const first = this.#minute[0];
+    const last = this.#minute.at(-1);
     if (first === undefined || last === undefined || first.atMs === last.atMs) return [];
     return [...last.commands].map(([name, { durations, failures }]) => {
       const before = first.commands.get(name);

@@ -172,7 +172,8 @@ function findMismatch(
   if (at === 0) return undefined;
   if (at > 0)
     return `${use.cert} is in the wrong order: the certificate for ${use.key} is number ${at + 1}, but must come first, before its CAs`;
-  const [wanted, given] = [chain[0]?.publicKey.asymmetricKeyType, key.asymmetricKeyType];
+  const wanted = chain[0]?.publicKey.asymmetricKeyType;
+  const given = key.asymmetricKeyType;
   const types = wanted === given ? "" : ` (its type is ${given}, not ${wanted})`;
   return `${use.key} is not the key of ${use.cert}${types}: use the key for which the certificate was issued`;
 }

@@ -60,13 +60,15 @@ export async function* encodeBackup(
     yield headCodec.encode(head);
     yield* snapshot;
   }
-  let [held, length]: [Uint8Array[], number] = [[], 0];
+  let held: Uint8Array[] = [];
+  let length: number = 0;
   for await (const bytes of encodeSnapshot(chunks())) {
     held.push(bytes);
     length += bytes.length;
     if (length < WRITE_BYTES) continue;
     yield Buffer.concat(held);
-    [held, length] = [[], 0];
+    held = [];
+    length = 0;
   }
   yield Buffer.concat(held);
 }

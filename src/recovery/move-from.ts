@@ -90,7 +90,8 @@ interface MovePaths {
 export async function moveFrom(options: MoveOptions): Promise<void> {
   const { membership, engine, logger, disk = nodeDisk } = options;
   if (options.from === "") throw usageError("--move-from is empty: specify a directory");
-  const [from, to] = [resolve(options.from), resolve(membership.dataDir)];
+  const from = resolve(options.from);
+  const to = resolve(membership.dataDir);
   const paths = { disk, from, to, allowedFiles: await namesInside(from, to) };
   if (await isLogDirectory(disk, to)) return checkEarlierMove(paths);
   if (engine !== "wal")
@@ -203,10 +204,8 @@ async function checkInterrupted({ disk, from, to }: MovePaths, earlier: Move): P
 
 /** On a start after the move, checks that the node's directory contains the data of `from`. */
 async function checkEarlierMove({ disk, from, to, allowedFiles }: MovePaths): Promise<void> {
-  const [sealed, own] = [
-    await readMove(disk, from, MOVED_TO),
-    await readMove(disk, to, MOVED_FROM),
-  ];
+  const sealed = await readMove(disk, from, MOVED_TO);
+  const own = await readMove(disk, to, MOVED_FROM);
   const isSame = sealed !== undefined && sealed.clusterId === own?.clusterId;
   // The operator may have deleted the old directory, which is no longer needed.
   const isGone = async (): Promise<boolean> =>

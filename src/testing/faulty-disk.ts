@@ -214,7 +214,8 @@ export class FaultyDisk implements ReplacingDisk {
   async rename(from: string, to: string): Promise<void> {
     await this.#operation("rename", to);
     const inode = this.#find(from);
-    const [old, next] = [this.#locate(from), this.#locate(to)];
+    const old = this.#locate(from);
+    const next = this.#locate(to);
     old.names.delete(old.name);
     next.names.set(next.name, inode);
   }

@@ -10,10 +10,8 @@ import { poll, startCluster } from "../../examples/invoicing/cluster.ts";
 import type { Invoice } from "../../examples/invoicing/service.ts";
 import { startLocalPostgres } from "../../examples/local-postgres.ts";
 
-const [TENANTS, CUSTOMERS] = [
-  ["a", "ab"],
-  ["ada", "bob"],
-];
+const TENANTS = ["a", "ab"];
+const CUSTOMERS = ["ada", "bob"];
 const ORDERS = 20;
 
 const { url } = await startLocalPostgres();

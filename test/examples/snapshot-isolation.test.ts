@@ -33,7 +33,8 @@ describe("while the response with a commit timestamp is delayed", () => {
     let delay: Promise<void> | undefined;
     const store = new MvccStore({
       async getTs() {
-        const [granted, delivered] = [++last, delay];
+        const granted = ++last;
+        const delivered = delay;
         delay = undefined;
         await delivered;
         return Timestamps.of(granted);

@@ -101,7 +101,8 @@ export function readModule(source: string): Module {
     imports.push({ specifier: literalText(target), isDynamic, line: lineOf(target) });
   };
   const addName = (text: string, node: Span): void => {
-    const [isMember, member] = [memberStarts.has(node.start), memberAfter.get(node.end)];
+    const isMember = memberStarts.has(node.start);
+    const member = memberAfter.get(node.end);
     names.set(node.start, { text, isMember, member, line: lineOf(node) });
   };
   const addDot = (left: Span, right: Span & { readonly name: string }): void => {

@@ -50,7 +50,8 @@ property(
             await cluster.pass(40 * prng.next());
           }
         };
-        const [a, b] = [cluster.client(), cluster.client()];
+        const a = cluster.client();
+        const b = cluster.client();
         await Promise.all([
           ...[a, a, a, b].map(abortAtRandom),
           ...[a, cluster.client(), cluster.client()].map(takePatiently),

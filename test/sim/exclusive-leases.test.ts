@@ -17,7 +17,8 @@ describe("on one server", () => {
       nodes: 1,
       server: { windowAheadMs: 10_000 },
     });
-    [a, b] = [cluster.client(), cluster.client()];
+    a = cluster.client();
+    b = cluster.client();
   });
   afterEach(() => cluster.end());
 

@@ -311,7 +311,8 @@ describe("the newest frame is written again before a caller relies on it", () =>
       const disk = await filledDisk(new FaultyDisk(), 30);
       const { journal } = await reopen(disk);
       await journal.append(contentOf(31), { roll: true, firstSegment: journal.segment + 1 });
-      const [first, last] = [journal.firstSegment, journal.segment];
+      const first = journal.firstSegment;
+      const last = journal.segment;
       const cut = disk.powerCut(createPrng(seed));
       expect(await entriesOn(cut)).toEqual([31]);
       expect(await cut.list(DIRECTORY)).toEqual(

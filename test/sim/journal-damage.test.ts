@@ -210,7 +210,8 @@ describe("refused with file and offset, without writing anything:", () => {
 
   test("an earlier copy of a segment of this directory", async () => {
     const past = await filledDisk(new FaultyDisk(), 7);
-    const [one, two] = [past.powerCut("keeps"), past.powerCut("keeps")];
+    const one = past.powerCut("keeps");
+    const two = past.powerCut("keeps");
     for (const disk of [one, two]) {
       const { journal } = await reopen(disk);
       await journal.append(contentOf(8, { bytes: disk === one ? 1 : 2 }));

@@ -401,7 +401,8 @@ describe("a failure while opening", () => {
       };
       await refusalOf(journal.append(contentOf(2), { roll: true, firstSegment: 3 }));
       await journal.close();
-      const [open, first] = [{ files: 0 }, faulty.operations];
+      const open = { files: 0 };
+      const first = faulty.operations;
       faulty.before = ({ number, name, path }) => {
         if (number !== first + failing || name === "close") return;
         if (name === "remove" && path.endsWith(".seg")) dropped += 1;

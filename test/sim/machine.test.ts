@@ -52,7 +52,8 @@ const simulate = (
   });
 
 test("a correct machine passes crashes, snapshots and changes of leader", async () => {
-  let [applied, leaders] = [0, 0];
+  let applied = 0;
+  let leaders = 0;
   for (let seed = 1; seed <= 20; seed++) {
     const report = await simulate(() => new Sum(), seed);
     applied += report.applied;

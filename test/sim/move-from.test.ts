@@ -21,8 +21,10 @@ import { dyingDisk, isDeath } from "../support/disk/crashes.ts";
 import { range } from "../support/disk/journals.ts";
 import { drawRun, printView } from "../support/oracle/oracle-runs.ts";
 
-const [OLD, NEW] = ["/old", "/new"];
-const [node, address] = [1 as NodeId, "127.0.0.1:7001"];
+const OLD = "/old";
+const NEW = "/new";
+const node = 1 as NodeId;
+const address = "127.0.0.1:7001";
 const MEMBERSHIP = { node, address, peers: [{ id: node, address }], join: undefined, dataDir: NEW };
 const LIMITS = resolveLimits({ maxKeys: 50_000, maxHolderBytes: 1_000 });
 const SEED = 3;

@@ -21,7 +21,9 @@ import { type Log, Logs, prefix, runsOf } from "../support/scopes/logs.ts";
 import { membersOf } from "../support/scopes/members.ts";
 import { SCOPES } from "../support/scopes/scopes.ts";
 
-const [one, two, three] = [1, 2, 3] as NodeId[];
+const one = 1 as NodeId;
+const two = 2 as NodeId;
+const three = 3 as NodeId;
 
 test.each([
   ["one-ballot", 50_000],

@@ -16,11 +16,9 @@ describe("a simulated single node", () => {
   });
 
   test("leaves the same trace for the same seed, and another for another", async () => {
-    const [first, again, other] = [
-      await simulateSingleNode(7),
-      await simulateSingleNode(7),
-      await simulateSingleNode(8),
-    ];
+    const first = await simulateSingleNode(7);
+    const again = await simulateSingleNode(7);
+    const other = await simulateSingleNode(8);
     expect(again.trace).toBe(first.trace);
     expect(other.trace).not.toBe(first.trace);
   });

@@ -9,7 +9,9 @@ import { simulateStack } from "../../src/testing/stack/simulation.ts";
 import { isQuick, SEEDED, seedsUpTo } from "../support/seeds.ts";
 
 test.each(PROFILES)("keeps every guarantee in spite of faults: %s", SEEDED, async (profile) => {
-  let [sequences, timestamps, invoices] = [0, 0, 0];
+  let sequences = 0;
+  let timestamps = 0;
+  let invoices = 0;
   for (const seed of seedsUpTo(4)) {
     const { granted, invoices: asked } = await simulateStack({ seed, profile });
     sequences += granted.sequences;
@@ -35,7 +37,8 @@ test("limits are raised and claims forgotten in some runs, with old and new rele
 });
 
 test("the same seed leaves the same trace", async () => {
-  const [one, other] = [await simulateStack({ seed: 7 }), await simulateStack({ seed: 7 })];
+  const one = await simulateStack({ seed: 7 });
+  const other = await simulateStack({ seed: 7 });
   expect(one.traceHash).toBe(other.traceHash);
   expect(one.granted).toEqual(other.granted);
 });

@@ -9,7 +9,8 @@ const END = "<!-- end of generated table -->";
 
 /** @returns the page with an up-to-date table. @throws Error if the page lacks its markers */
 export function withTable(page: string): string {
-  const [begin, end] = [page.indexOf(BEGIN), page.indexOf(END)];
+  const begin = page.indexOf(BEGIN);
+  const end = page.indexOf(END);
   if (begin < 0 || end < begin)
     throw new Error(`${PAGE.pathname} must have the lines ${BEGIN} and ${END}`);
   const rows = Object.entries(FAILPOINT_SITES).map(

@@ -26,7 +26,8 @@ export function runInProcess(args: readonly string[], options: Options = {}): Pr
 }
 
 async function run(args: readonly string[], { env, cwd }: Options): Promise<Ended> {
-  const [stdout, stderr] = [new PassThrough(), new PassThrough()];
+  const stdout = new PassThrough();
+  const stderr = new PassThrough();
   const output = Promise.all([text(stdout), text(stderr)]);
   const before = { env: process.env, cwd: process.cwd() };
   const listeners = SIGNALS.flatMap((signal) => process.listeners(signal));

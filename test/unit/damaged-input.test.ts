@@ -102,7 +102,8 @@ test.each([
   ["round 18446744073709551615", 1, 2n ** 64n - 1n],
 ])("a backup at %s is rejected, because no log can continue it", async (found, entry, round) => {
   const replica = new AppReplica();
-  const [tables, reader] = [new OracleTables(), new StateFileReader({ keepsMachines: true })];
+  const tables = new OracleTables();
+  const reader = new StateFileReader({ keepsMachines: true });
   tables.change({ type: "fence", fence: epochFromParts(round, 0n) });
   const snapshot = envelope({ oracle: new OracleMachine(tables), ledger: replica.machine });
   const head = { exportedAtMs: NOW_MS, entry, clusterId: "" };
@@ -112,7 +113,8 @@ test.each([
 
 test("a truncated round is rejected, and changes nothing", () => {
   const replica = new AppReplica();
-  const [before, round] = [replica.snapshot(), replica.run(createBatch(100, INPUTS.slice(0, 1)))];
+  const before = replica.snapshot();
+  const round = replica.run(createBatch(100, INPUTS.slice(0, 1)));
   for (let length = 0; length < round.length; length++)
     for (const part of toParts(round.subarray(0, length)))
       expect(() => replica.apply(part)).toThrow("TSO_WRONG_FORMAT");

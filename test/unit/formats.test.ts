@@ -85,8 +85,10 @@ const CHANGED =
   "released builds read and write the frozen form: leave it as it is, and give the new one a format " +
   'number of its own, with a row here and in "Stored formats" of docs/internals/storage.md';
 
-const [ONE, TWO] = [1 as NodeId, 2 as NodeId];
-const [DISK_1, DISK_2] = ["d1".repeat(16), "d2".repeat(16)];
+const ONE = 1 as NodeId;
+const TWO = 2 as NodeId;
+const DISK_1 = "d1".repeat(16);
+const DISK_2 = "d2".repeat(16);
 const low = { round: 1, prio: 0, node: ONE };
 const high = { round: 2 ** 40, prio: 3, node: TWO };
 

@@ -70,7 +70,8 @@ process.send?.("ready");
 
 async function comeAndGo(address: string, caller: string, endsAt: number): Promise<void> {
   while (performance.now() < endsAt) {
-    const [ask, end] = [oneOf(ASKS), oneOf(ENDS)];
+    const ask = oneOf(ASKS);
+    const end = oneOf(ENDS);
     await using client = OracleClient.connect(address, { deadlineMs: PATIENCE_MS });
     // Open the session first. If opening it were cancelled, it would remain for two hours.
     if (ask === getSeq) await ask(client, {}, caller);

@@ -20,7 +20,8 @@ export const COLOURS = {
 
 export function drawChart(results: readonly Result[]): string {
   const ends = results.flatMap(({ figures }) => (figures ? [figures.lowest, figures.highest] : []));
-  const [from, to] = [Math.log10(Math.min(0.1, ...ends)), Math.log10(Math.max(10, ...ends))];
+  const from = Math.log10(Math.min(0.1, ...ends));
+  const to = Math.log10(Math.max(10, ...ends));
   const xOf = (ratio: number): number =>
     Math.round(PLOT.left + ((Math.log10(ratio) - from) / (to - from)) * (PLOT.right - PLOT.left));
 
@@ -32,7 +33,8 @@ export function drawChart(results: readonly Result[]): string {
   });
   const grid: string[] = [];
   for (let power = Math.ceil(from); power <= to; power++) {
-    const [x, label] = [xOf(10 ** power), `${formatNumber(10 ** power, 1)}×`];
+    const x = xOf(10 ** power);
+    const label = `${formatNumber(10 ** power, 1)}×`;
     grid.push(
       `<path d="M${x} ${PLOT.top}V${y + 4}" stroke="${power === 0 ? COLOURS.muted : COLOURS.grid}"/>`,
       ...[PLOT.top - 6, y + 20].map((at) => text(x, at, label, "middle", COLOURS.muted)),
@@ -81,7 +83,8 @@ function drawRow({ row, figures }: Result, y: number, xOf: (ratio: number) => nu
   if (figures === undefined)
     return [...labels, text(xOf(1) + 6, baseline, "not measured", "start", COLOURS.muted)];
   const { ratio, lowest, highest } = figures;
-  const [left, right] = [xOf(Math.min(1, ratio)), xOf(Math.max(1, ratio))];
+  const left = xOf(Math.min(1, ratio));
+  const right = xOf(Math.max(1, ratio));
   const value = `${formatRatio(ratio)}×`;
   return [
     ...labels,

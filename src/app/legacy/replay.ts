@@ -75,7 +75,8 @@ export class InputReplay {
     const next = this.#machine.findVersion(to.version);
     const { version } = state.active;
     if (version !== 0 && version !== to.version) {
-      const [current, hasher] = [this.#machine.findVersion(version), new Hasher(state)];
+      const current = this.#machine.findVersion(version);
+      const hasher = new Hasher(state);
       try {
         const changed = runMigration(state.tables, [current, next], hasher);
         state.tables = new Map(

@@ -54,7 +54,8 @@ export function encodeUtf8(text: string): Uint8Array {
 export function compareUtf8(a: string, b: string): number {
   const shared = Math.min(a.length, b.length);
   for (let i = 0; i < shared; i++) {
-    const [inA, inB] = [a.charCodeAt(i), b.charCodeAt(i)];
+    const inA = a.charCodeAt(i);
+    const inB = b.charCodeAt(i);
     if (inA === inB) continue;
     return isSurrogate(inA) === isSurrogate(inB) ? inA - inB : isSurrogate(inA) ? 1 : -1;
   }

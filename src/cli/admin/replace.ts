@@ -152,7 +152,8 @@ async function awaitCurrentView(
  * because it counts towards the quorum size but cannot vote.
  */
 function planNextStep(view: ClusterView, { old, fresh }: Replacement): Step {
-  const [leaving, joining] = [findMember(view, old), findMember(view, fresh)];
+  const leaving = findMember(view, old);
+  const joining = findMember(view, fresh);
   invariant(joining !== undefined, "the view includes the new member");
   if (leaving === undefined) return joining.isVoter ? { type: "done" } : planPromotion(joining);
   if (joining.isVoter || !leaving.isVoter) return { type: "remove", id: old };

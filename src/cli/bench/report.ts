@@ -121,12 +121,10 @@ export function buildReport(
 }
 
 function summariseLatency(measured: RecordableHistogram): NonNullable<Report["latency"]> {
-  const [p50Us, p90Us, p99Us, p999Us] = [
-    measured.percentile(50),
-    measured.percentile(90),
-    measured.percentile(99),
-    measured.percentile(99.9),
-  ];
+  const p50Us = measured.percentile(50);
+  const p90Us = measured.percentile(90);
+  const p99Us = measured.percentile(99);
+  const p999Us = measured.percentile(99.9);
   return { p50Us, p90Us, p99Us, p999Us, maxUs: measured.max };
 }
 

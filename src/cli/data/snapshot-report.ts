@@ -74,7 +74,8 @@ async function inspectFile(path: string): Promise<Inspection> {
   const hash = createHash("sha256");
   const reader = new SnapshotReader();
   const exported = new StateFileReader({ keepsMachines: false });
-  let [bytes, largest] = [0, 0];
+  let bytes = 0;
+  let largest = 0;
   let isExport = true;
   await readChunks(path, (data) => {
     hash.update(data);

@@ -64,7 +64,8 @@ export async function printAlongside(
 }
 
 async function writeStream(chunks: Chunks): Promise<number> {
-  let [bytes, hasBegun] = [0, false];
+  let bytes = 0;
+  let hasBegun = false;
   async function* readAhead(): AsyncIterable<Uint8Array> {
     const held: Uint8Array[] = [];
     for await (const chunk of chunks) {

@@ -109,7 +109,8 @@ export function addDirectoryAlias(command: Command): void {
     );
     if (command.getOptionValue(own.attributeName()) === "" && !isElsewhere)
       throw usageError(`${given.size === 0 ? own.envVar : own.long} ${EMPTY_DIRECTORY}`);
-    const [first, second] = [given.get(own), given.get(alias)];
+    const first = given.get(own);
+    const second = given.get(alias);
     if (first !== undefined && second !== undefined && resolve(first) !== resolve(second))
       throw usageError(
         `${own.long} ${first} and ${alias.long} ${second} are the same option but refer to different directories: specify only one`,

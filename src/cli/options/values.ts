@@ -53,7 +53,8 @@ export function formatDuration(ms: number): string {
 
 /** Creates a parser for durations within inclusive bounds, which are written like `250ms`. */
 export function parseDurationBetween(from: string, through: string): (text: string) => number {
-  const [fromMs, throughMs] = [parseDuration(from), parseDuration(through)];
+  const fromMs = parseDuration(from);
+  const throughMs = parseDuration(through);
   return (text) => {
     const ms = parseDuration(text);
     if (ms >= fromMs && ms <= throughMs) return ms;

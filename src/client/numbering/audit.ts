@@ -117,7 +117,8 @@ function checkRows(
 ): Omit<AuditReport, "status" | "problems"> & { readonly problems: AuditProblem[] } {
   const problems: AuditProblem[] = [];
   const pending: AuditReport["pending"][number][] = [];
-  let [verified, unverified] = [0, 0];
+  let verified = 0;
+  let unverified = 0;
   for (const { id, number } of rows) {
     const claimed = claims.get(id);
     if (number === undefined) pending.push({ id, claimed });

@@ -72,7 +72,8 @@ function codeTree(): Int32Array {
   );
   const tree = new Int32Array(2 * END_OF_STRING);
   let nodes = 1;
-  let [code, codeLength] = [2 ** 30, 30];
+  let code = 2 ** 30;
+  let codeLength = 30;
   for (const { length, symbol } of symbols) {
     code = (code >> (codeLength - length)) - 1;
     codeLength = length;
@@ -90,7 +91,8 @@ function codeTree(): Int32Array {
 /** The steps of all states: see `STEPS`. */
 function tabulate(tree: Int32Array): Int32Array {
   return Int32Array.from({ length: 16 * END_OF_STRING }, (_, index) => {
-    let [node, completed] = [index >> 4, 0];
+    let node = index >> 4;
+    let completed = 0;
     for (let bit = 3; bit >= 0; bit--) {
       const next = tree[2 * node + ((index >> bit) & 1)] ?? 0;
       if (next === ~END_OF_STRING) return FORBIDDEN;

@@ -216,7 +216,8 @@ export class StoreHealth {
   }
 
   #stepDownIfStalled(): void {
-    const [leadership, problem] = [this.#leadership, this.problem];
+    const leadership = this.#leadership;
+    const problem = this.problem;
     const requests = this.#options.store.stepDownRequests;
     if (requests === undefined || problem === undefined || leadership?.isEnding !== false) return;
     const calls = [...this.#inFlight];

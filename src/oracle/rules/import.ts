@@ -49,7 +49,8 @@ function* claimChanges(
   imported: OracleTables,
   clock: number,
 ): Iterable<ClaimChange> {
-  const [ours, theirs] = [current.claims, imported.claims];
+  const ours = current.claims;
+  const theirs = imported.claims;
   if (ours.settings === undefined && theirs.settings !== undefined) {
     const { settings, undatedUntilMs } = theirs;
     yield { type: "claim-settings", settings, undatedUntilMs };

@@ -157,7 +157,10 @@ function evaluate(replica: ReplicaState, role: Candidate): void {
       best === undefined
         ? 1
         : compareBallots(info.accepted, best.accepted) || info.last - best.last;
-    if (order > 0) [source, best] = [id, info];
+    if (order > 0) {
+      source = id;
+      best = info;
+    }
   }
   if (best === undefined || mostDecided === undefined) return;
   if (best.last < mostDecided.decidedThrough) return endOutdatedCampaign(replica);

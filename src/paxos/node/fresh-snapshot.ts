@@ -38,7 +38,8 @@ export async function takeSnapshot(
     signal,
   }: { readonly deadlineMs: number; readonly signal?: AbortSignal | undefined },
 ): Promise<FreshSnapshot> {
-  const [through, { failed }] = [turn.appliedThrough, store.counts];
+  const through = turn.appliedThrough;
+  const { failed } = store.counts;
   const endsAt = timers.now() + deadlineMs;
   turn.wantSnapshot();
   for (;;) {

@@ -326,7 +326,8 @@ export class PaxosNode implements ReplicatedLog {
    * leader.
    */
   async changeMembers(change: MemberChange): Promise<ChangeOutcome> {
-    const [runtime, transport] = [this.#runtime, this.#transport];
+    const runtime = this.#runtime;
+    const transport = this.#transport;
     if (runtime?.turn.replica.state.role.type !== "leader" || transport === undefined)
       return { type: "not-changed", reason: this.#isStopping ? "closed" : "not-leader" };
     const inForce = this.#configurationInForce(runtime);
@@ -400,7 +401,8 @@ export class PaxosNode implements ReplicatedLog {
    * @internal
    */
   async snapshot(limits: Parameters<typeof takeSnapshot>[1]): Promise<FreshSnapshot> {
-    const [runtime, store] = [this.#runtime, this.#snapshots];
+    const runtime = this.#runtime;
+    const store = this.#snapshots;
     if (runtime === undefined || store === undefined) throw createReadError("not-leader");
     const isStopping = (): boolean => this.#isStopping;
     return takeSnapshot({ ...this.#options, turn: runtime.turn, store, isStopping }, limits);

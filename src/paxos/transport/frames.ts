@@ -357,7 +357,8 @@ function encodeIdentity({
 function decodeIdentity(raw: Claim | undefined): PeerIdentity | undefined {
   if (raw === undefined) return undefined;
   const { node, storageId, clusterId, channels, formats, address, endpoint, predecessors } = raw;
-  const [boot, nonce] = [Number(raw.boot), Number(raw.nonce)];
+  const boot = Number(raw.boot);
+  const nonce = Number(raw.nonce);
   const isKnown =
     Number.isSafeInteger(boot) && Number.isSafeInteger(nonce) && node >= 1 && ID.test(storageId);
   if (!isKnown || !(clusterId === "" || ID.test(clusterId)) || !areChannelNames(channels))

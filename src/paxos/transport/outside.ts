@@ -132,7 +132,8 @@ export async function identify(
 /** Implements `Wire.isOpen` for TCP. */
 export function isPortOpen(address: string): Promise<boolean> {
   const at = address.lastIndexOf(":");
-  const [host, port] = [address.slice(0, at), Number(address.slice(at + 1))];
+  const host = address.slice(0, at);
+  const port = Number(address.slice(at + 1));
   return new Promise((resolve) => {
     const cancel = dial({ host, port, tls: undefined, proxy: undefined }, (result) => {
       clearTimeout(timer);

@@ -46,7 +46,8 @@ export class SortedStrings {
   /** The index of the run to which `text` belongs. */
   #findRun(text: string): number {
     const compare = selectComparator(text);
-    let [from, to] = [0, this.#runs.length - 1];
+    let from = 0;
+    let to = this.#runs.length - 1;
     while (from < to) {
       const middle = (from + to + 1) >>> 1;
       if (compare(text, this.#runs[middle]?.from ?? "") < 0) to = middle - 1;
@@ -86,7 +87,8 @@ export class Smallest<Item> {
     if (compare(name, this.#after) <= 0) return;
     const last = names.at(-1);
     if (names.length === this.#count && last !== undefined && compare(name, last) > 0) return;
-    let [from, to] = [0, names.length];
+    let from = 0;
+    let to = names.length;
     while (from < to) {
       const middle = (from + to) >>> 1;
       if (compare(name, names[middle] ?? "") > 0) from = middle + 1;

@@ -105,7 +105,9 @@ async function findDue(claims: ClaimView, times: Times): Promise<Due> {
   const { pause } = new TimeSlice();
   const sessions: number[] = [];
   const due: { readonly key: string; readonly name: string }[] = [];
-  let [scanned, units, kept] = [0, 0, 0];
+  let scanned = 0;
+  let units = 0;
+  let kept = 0;
   const isFull = (): boolean =>
     due.length + sessions.length >= PART_ITEMS || units >= BATCH_MAX.units;
   for (const [id, { usedAtMs }] of claims.sessions()) {

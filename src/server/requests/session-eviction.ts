@@ -100,7 +100,8 @@ export class SessionEviction {
 
   #chooseBatch(claims: ClaimView, opening: number): number[] {
     const ids: number[] = [];
-    let [sessions, answers] = [claims.sessionCount + opening, claims.answerCount];
+    let sessions = claims.sessionCount + opening;
+    let answers = claims.answerCount;
     while (ids.length < BATCH && this.#isCrowded(sessions, answers)) {
       if (this.#candidates.length === 0 && ids.length === 0) this.#candidates = scan(claims);
       const candidate = this.#candidates.pop();

@@ -56,11 +56,14 @@ export class Audit {
 
   /** Must be called once, after the last key has been added. */
   finish(): Contents {
-    const [leader, fence, head] = [this.#leader, this.#fence, this.#head];
+    const leader = this.#leader;
+    const fence = this.#fence;
+    const head = this.#head;
     const tables = new OracleTables();
     for (const change of head?.value.changes ?? []) tables.change(change);
     const order = [...this.#items.keys()].sort((a, b) => {
-      const [first = 0n, second = 0n] = [this.#made[a], this.#made[b]];
+      const first = this.#made[a] ?? 0n;
+      const second = this.#made[b] ?? 0n;
       return first < second ? -1 : first > second ? 1 : a - b;
     });
     for (const at of order) {
@@ -75,7 +78,8 @@ export class Audit {
 
   /** Every commit writes the head, so no item can be newer than the head. */
   #checkOrder(): void {
-    const [head, newest] = [this.#head, this.#newest];
+    const head = this.#head;
+    const newest = this.#newest;
     if (newest.revision === 0n) return;
     if (head === undefined)
       this.#fault(`${this.#keys.head} is missing, although ${newest.value} exists`);
@@ -86,7 +90,9 @@ export class Audit {
   }
 
   #checkEpochOrder(): void {
-    const [leader, fence, head] = [this.#leader, this.#fence, this.#head];
+    const leader = this.#leader;
+    const fence = this.#fence;
+    const head = this.#head;
     if (fence === undefined) {
       if (head !== undefined || leader !== undefined)
         this.#fault(`${this.#keys.fence} is missing: a server could reuse an earlier epoch`);

@@ -95,7 +95,9 @@ export class Chain {
   async commit(changes: readonly OracleChange[], leadership: HeldLeadership): Promise<Committed> {
     const place = this.#place;
     if (place?.head.value.reign !== leadership.epoch) return "fenced";
-    const [keys, history, before] = [this.#keys, this.#history, place.head];
+    const keys = this.#keys;
+    const history = this.#history;
+    const before = place.head;
     const writes = buildWrites(keys, changes, before.value.changes);
     const head = { ...before.value, commit: this.#nextNumber(), changes: writes.inHead };
     const request = transaction(

@@ -146,7 +146,8 @@ export class Election {
         }
         found = outcome;
       }
-      [this.#succeededAt, this.#isFailing] = [performance.now(), false];
+      this.#succeededAt = performance.now();
+      this.#isFailing = false;
       this.#wait = (waking) => this.#change(found, waking);
       const leadership = this.#follow(found);
       return deferral ?? leadership;

@@ -169,7 +169,8 @@ function isBehind(found: Found, before: Found | undefined): boolean {
 /** Looks for a rollback that the head does not reveal. */
 function findEvidence(found: Found, before: Found | undefined): string | undefined {
   if (before?.fence === undefined) return undefined;
-  const [fence, { reign, instance }] = [found.fence?.value, before.fence.value];
+  const fence = found.fence?.value;
+  const { reign, instance } = before.fence.value;
   if (fence === undefined || fence.reign < reign)
     return `its fence has epoch ${fence?.reign ?? "none"}, but had epoch ${reign} earlier`;
   if (fence.reign === reign && fence.instance !== instance) return `epoch ${reign} began twice`;

@@ -71,7 +71,8 @@ export function transaction(
   failure: RequestOp[],
 ): TxnRequest {
   if (success.length <= OPERATIONS_MAX) return { compare, success: [...success], failure };
-  const [first, rest] = [success.slice(0, 1), success.slice(1)];
+  const first = success.slice(0, 1);
+  const rest = success.slice(1);
   return { compare, success: [...first, ...nested(rest, OPERATIONS_MAX - 1)], failure };
 }
 

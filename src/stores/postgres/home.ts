@@ -49,7 +49,8 @@ export function describeMove(
   losslessFailover: boolean,
 ): string | undefined {
   if (home === undefined) return undefined;
-  const [before, now] = [parseHome(home), parseHome(currentHome)];
+  const before = parseHome(home);
+  const now = parseHome(currentHome);
   if (differs(before.cluster, now.cluster) || before.database !== now.database)
     return "the state was copied from another database";
   if (before.head !== now.head || before.items !== now.items)
@@ -61,7 +62,8 @@ export function describeMove(
 /** Whether only the items were replaced. The token in the head then says nothing about them. */
 export function hasReplacedItems(home: string, currentHome: string): boolean {
   if (home === currentHome) return false;
-  const [before, now] = [parseHome(home), parseHome(currentHome)];
+  const before = parseHome(home);
+  const now = parseHome(currentHome);
   return (
     !differs(before.cluster, now.cluster) && before.head === now.head && before.items !== now.items
   );

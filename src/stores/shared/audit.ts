@@ -26,7 +26,8 @@ export function findStateFaults(tables: OracleTables, head: Head | undefined): s
         `lease ${id} has the bound ${bound}, which is above the high water ${tables.highWater}`,
       );
   for (const { key, name, first, count } of tables.claims.claims()) {
-    const [end, next] = [first + BigInt(count), tables.sequence(key)?.next ?? 0n];
+    const end = first + BigInt(count);
+    const next = tables.sequence(key)?.next ?? 0n;
     if (end > next)
       faults.push(
         `claim ${JSON.stringify(name)} has values ${first} to ${end - 1n} of sequence ${JSON.stringify(key)}, but the next value of that sequence is ${next}`,

@@ -58,7 +58,8 @@ async function repeat(
     while (!signal.aborted) {
       try {
         report(await steps.step());
-        [failure, isSilent] = [undefined, false];
+        failure = undefined;
+        isSilent = false;
         clearInterval(silence);
         silence = setInterval(onSilence, steps.leaseMs);
       } catch (error) {

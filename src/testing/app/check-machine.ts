@@ -248,7 +248,8 @@ async function checkCase(
         return effect;
       }),
     );
-  const [first, second] = [runIn(FIRST, create), runIn(SECOND, create)];
+  const first = runIn(FIRST, create);
+  const second = runIn(SECOND, create);
   const expected = run(first, FIRST, 0, split);
   const view = first.machine.capture();
   expected.push(...run(first, FIRST, split, steps.length));
@@ -261,10 +262,8 @@ async function checkCase(
   found.push(...run(second, SECOND, split, steps.length));
   const other = "on a replica with another clock, time zone and random numbers";
   compare(expected, found, 0, other);
-  const [end, otherEnd] = [
-    await readView(first.machine.capture()),
-    await readView(second.machine.capture()),
-  ];
+  const end = await readView(first.machine.capture());
+  const otherEnd = await readView(second.machine.capture());
   if (!isDeepStrictEqual(end, otherEnd))
     throw new Difference(`The final state was different ${other}.`);
   if (!isDeepStrictEqual(snapshot, prompt))

@@ -49,7 +49,9 @@ export class ListMachine implements RestorableMachine {
 
   apply(command: Uint8Array, { slot }: AppliedAt): Uint8Array {
     const view = new DataView(command.buffer, command.byteOffset, command.byteLength);
-    const [type, key, value] = [view.getUint8(0), view.getUint32(1), view.getUint32(5)];
+    const type = view.getUint8(0);
+    const key = view.getUint32(1);
+    const value = view.getUint32(5);
     this.#hash = mix(mix(mix(mix(this.#hash, slot), type), key), value);
     this.#applied += 1;
     const list = this.#lists.get(key);

@@ -154,7 +154,8 @@ export class Nemesis {
   #drawTransfer(): Fault {
     const { leader, nodes } = this.#cluster;
     const prng = this.#transferPrng;
-    const [any, to] = [prng.below(nodes.length), 1 + prng.below(nodes.length)];
+    const any = prng.below(nodes.length);
+    const to = 1 + prng.below(nodes.length);
     const node = 1 + (leader !== undefined && prng.chance(0.9) ? leader.index : any);
     return { type: "transfer", node, ...(prng.chance(0.3) ? { to } : {}) };
   }

@@ -427,7 +427,8 @@ export class Run<Users extends ClusterUsers> {
     // node and a lagging one may both lack decided entries. The other nodes together have them all.
     const indexesOf = (isWithout: boolean): number[] =>
       nodes.filter(({ disk }) => disk.lacksSnapshot === isWithout).map(({ index }) => index);
-    const [candidates, without] = [indexesOf(false), indexesOf(true)];
+    const candidates = indexesOf(false);
+    const without = indexesOf(true);
     const size = Math.floor(nodes.length / 2) + 1;
     return Array.from({ length: size }, () => {
       const from = candidates.length > 0 ? candidates : without;

@@ -67,7 +67,8 @@ export function storageConformance(make: () => Promise<StoragePlace>): readonly 
 }
 
 async function newPlace(fixture: StorageFixture): Promise<void> {
-  const [one, other] = [await fixture.open(), await fixture.open({ place: await fixture.place() })];
+  const one = await fixture.open();
+  const other = await fixture.open({ place: await fixture.place() });
   assert.match(one.storageId, /^[0-9a-f]{32}$/, `storageId is "${one.storageId}"`);
   assert.notEqual(
     one.storageId,

@@ -150,7 +150,8 @@ async function severalPeers(fixture: TransportFixture): Promise<void> {
   const c = await fixture.open({ place: "c", node: 3 });
   a.setPeers([2, "b"], [3, "c"]);
   await fixture.until("a reaches both", () => a.reaches(2) && a.reaches(3));
-  const [one, other] = [bulk(1, 100), bulk(2, 100)];
+  const one = bulk(1, 100);
+  const other = bulk(2, 100);
   const later = { ...one, decidedThrough: 1 as Slot };
   for (const [first, second] of [
     [one, { ...one }],

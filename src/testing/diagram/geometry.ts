@@ -104,7 +104,8 @@ export class Geometry {
   }
 
   #distance(point: Point, from: Point, to: Point): number {
-    const [dx, dy] = [to.x - from.x, to.y - from.y];
+    const dx = to.x - from.x;
+    const dy = to.y - from.y;
     const share = Math.min(
       1,
       Math.max(

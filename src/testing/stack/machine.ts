@@ -30,7 +30,8 @@ export class StackMachine extends WrappedMachine {
   readonly #onApplied: OnApplied;
 
   constructor(onApplied: OnApplied) {
-    const [oracle, ledger] = [new OracleMachine(), new Ledger()];
+    const oracle = new OracleMachine();
+    const ledger = new Ledger();
     super(envelope({ oracle, ledger }));
     this.oracle = oracle;
     this.ledger = ledger;

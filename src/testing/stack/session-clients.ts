@@ -73,7 +73,8 @@ export class SessionClients {
     if (answer?.ok !== true) return;
     this.counts.opened += 1;
     this.#parts.note("session", answer.value.id);
-    [this.#session, this.#serial] = [answer.value.id, 0];
+    this.#session = answer.value.id;
+    this.#serial = 0;
   }
 
   #create(): Request {

@@ -10,7 +10,9 @@ import { logLines, Processes, type Running } from "../../support/processes/serve
 const processes = new Processes();
 afterAll(() => processes.end());
 
-const [operator, reader, stranger] = [createToken(), createToken(), createToken()];
+const operator = createToken();
+const reader = createToken();
+const stranger = createToken();
 const RULES = {
   operator: { tokens: [operator.hash], admin: true, take: [""], leases: [""] },
   reader: { tokens: [reader.hash], read: [""] },

@@ -141,7 +141,8 @@ test("each node has a port for metrics, which the next start takes again if it i
 test("a cluster that an earlier release has made keeps its ports, and gets some for metrics", async () => {
   const directory = processes.directory();
   const ports = await reservePorts(6);
-  const [clients, peers] = [ports.slice(0, 3), ports.slice(3)];
+  const clients = ports.slice(0, 3);
+  const peers = ports.slice(3);
   writeFileSync(join(directory, "cluster.json"), `${JSON.stringify({ clients, peers })}\n`);
   const plan = await planCluster(directory, undefined);
   expect(plan).toEqual({ directory, clients, peers, metrics: expect.any(Array) });

@@ -41,7 +41,8 @@ async function listOf(endpoints: string | readonly string[]): Promise<string> {
 
 describe("a file of sequences", () => {
   test("moves them to another server, once, whatever they grant there", async () => {
-    const [old, next] = [await serve(), await serve()];
+    const old = await serve();
+    const next = await serve();
     const keys = ["orders", "-late", "a\tb\\n\r\n", "münchen"];
     for (const key of keys) {
       await seq(["init", "--first", "7", "--", key], old.address);

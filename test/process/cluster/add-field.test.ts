@@ -46,7 +46,8 @@ test("a field is added to 100,000 rows under load, and only calls that require i
   const refused: string[] = [];
   const failures: unknown[] = [];
   const members = new Map<number, { node: Node; served: number; drain(): Promise<unknown> }>();
-  let [orders, upgraded] = [0, 0];
+  let orders = 0;
+  let upgraded = 0;
   onTestFinished(async () => {
     await Promise.all([...members.values()].flatMap(({ node, drain }) => [drain(), node.close()]));
     await processes.end();

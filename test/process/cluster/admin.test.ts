@@ -227,7 +227,8 @@ describe("nodes that use TLS", () => {
     const cluster = await machines(2);
     cluster.found(1, certificate("node"));
     await cluster.leader();
-    const [founder, fresh] = [cluster.machine(1), cluster.machine(2)];
+    const founder = cluster.machine(1);
+    const fresh = cluster.machine(2);
     // it names another host
     expect(await fresh.join(founder.address, certificate("elsewhere")).ended).toMatchObject({
       code: 2,

@@ -130,7 +130,8 @@ test(`${ROUNDS * 3} nodes are replaced, one after another, while processes are k
   const { all } = changes.machines;
   const victims = Array.from({ length: ROUNDS * 3 }, (_, turn) => VICTIMS[turn % VICTIMS.length]);
   for (const [turn, victim = "command"] of shuffled(victims).entries()) {
-    const [old, fresh] = [all[turn % 6], all[(turn + 3) % 6]];
+    const old = all[turn % 6];
+    const fresh = all[(turn + 3) % 6];
     if (old === undefined || fresh === undefined) throw new RangeError("there are six machines");
     await replace(changes, { old, fresh, victim });
   }

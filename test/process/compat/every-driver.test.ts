@@ -30,7 +30,8 @@ const sorted = (values: Iterable<bigint>): bigint[] => [...values].sort((a, b) =
 
 for (const { name, deploy, tools } of DRIVERS)
   describe.skipIf(isMissing(...tools))(name, () => {
-    const [resources, processes] = [new Resources(), new Processes()];
+    const resources = new Resources();
+    const processes = new Processes();
     let oracle: Deployment;
     beforeAll(async () => {
       oracle = await deploy(resources, processes.directory());

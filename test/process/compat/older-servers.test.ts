@@ -39,7 +39,8 @@ const NODE_CALLS: Readonly<Record<string, Call>> = {
   audit: (client) => new Orders(KEY, 1).audit(client),
 };
 
-const [resources, processes] = [new Resources(), new Processes()];
+const resources = new Resources();
+const processes = new Processes();
 let released: string;
 beforeAll(() => {
   released = unpackReleasedBuild(processes.directory(), "417c71f9");
@@ -95,7 +96,8 @@ describe("release 417c71f9", () => {
 
   test("shares a cluster with this release, and a lease survives leaders of both", async () => {
     const cluster = await resources.add(MixedCluster.start());
-    const [one, other] = [await connect(cluster.endpoints), await connect(cluster.endpoints)];
+    const one = await connect(cluster.endpoints);
+    const other = await connect(cluster.endpoints);
     await cluster.elect("present");
     expect(await one.getSeq("tenant", 1, { first: 1n })).toMatchObject({ start: 1n });
     const holder = new Holder(one, "held", "fail");

@@ -90,7 +90,8 @@ test("a follower's backup under load is consistent, and starts a cluster that ca
   await Promise.all(loads);
   expect(backup).toMatchObject({ machines: ["ledger", "notes"] });
   const last = await leader.machines.ledger.issue({ order: "lost" });
-  const [timestamp, epoch] = [await leader.oracle.getTs(), leader.oracle.epoch ?? 0n];
+  const timestamp = await leader.oracle.getTs();
+  const epoch = leader.oracle.epoch ?? 0n;
   await Promise.all(old.map((node) => node.close()));
 
   const file = path("one");
@@ -116,7 +117,8 @@ test("a follower's backup under load is consistent, and starts a cluster that ca
 
 test("import restores all machines, and invalid requests change nothing", async () => {
   const path = createRoot();
-  const [file, directory] = [path("backup"), path("new")];
+  const file = path("backup");
+  const directory = path("new");
   const node = await start({ directory: path("old"), init: true });
   await node.backup(path("earlier"));
   await node.machines.ledger.issue({ order: "a" });
@@ -204,7 +206,8 @@ test("tsoracle backup copies all machines, in several parts", async () => {
   await node.machines.ledger.issue({ order: "a" });
   for (let at = 0; at < 12; at++)
     await node.machines.notes.propose(new Uint8Array(250_000).fill(at));
-  const [file, directory] = [path("backup"), path("new")];
+  const file = path("backup");
+  const directory = path("new");
   const { stdout } = await runInProcess([
     "backup",
     file,
@@ -224,7 +227,8 @@ test("tsoracle backup copies all machines, in several parts", async () => {
 
 test("rows are streamed from the file, and are not mixed with those of a replacement", async () => {
   const path = createRoot();
-  const [file, directory] = [path("backup"), path("new")];
+  const file = path("backup");
+  const directory = path("new");
   const node = await start({ directory: path("old"), init: true });
   for (const order of ["a", "b"]) {
     await node.machines.ledger.issue({ order });

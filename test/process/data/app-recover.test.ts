@@ -60,7 +60,9 @@ test("offline commands read effects without any code, and an earlier release ref
 
 test("a log of inputs switches in one short run, after which its command can be edited", async () => {
   const root = createRoot();
-  const [directory, restored, file] = [unpackInputs(root), join(root, "new"), join(root, "backup")];
+  const directory = unpackInputs(root);
+  const restored = join(root, "new");
+  const file = join(root, "backup");
   {
     await using node = await startNode({ ...common, directory });
     expect(await node.machines.ledger.issue({ order: "d" })).toBe(4n);
@@ -90,7 +92,8 @@ test("a log of inputs switches in one short run, after which its command can be 
 test("offline commands replay inputs with the application's code, or refuse the log", async () => {
   const root = createRoot();
   const directory = unpackInputs(root);
-  const [other, none] = [join(root, "other.mjs"), join(root, "none.mjs")];
+  const other = join(root, "other.mjs");
+  const none = join(root, "none.mjs");
   writeFileSync(other, "export const machines = {};");
   writeFileSync(none, "export const ledger = {};");
   const list = ["seq", "list", "--data-dir", directory];

@@ -166,7 +166,9 @@ describe.skipIf(await isRocksdbMissing())("with RocksDB installed", () => {
   });
 
   test("a backup is restored to wal, and a joining node takes the data back to RocksDB", async () => {
-    const [file, directory, storage] = [createPath(), createPath(), "rocksdb"] as const;
+    const file = createPath();
+    const directory = createPath();
+    const storage = "rocksdb";
     const old = await start({ directory: createPath(), init: true, storage });
     await old.machines.ledger.issue("a");
     await old.backup(file);

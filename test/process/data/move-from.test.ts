@@ -29,7 +29,8 @@ interface Places {
 async function places(name = "new"): Promise<Places> {
   const root = processes.directory();
   const [peer, port] = await reservePorts(2);
-  const [old, endpoint] = [join(root, "old"), `127.0.0.1:${port}`];
+  const old = join(root, "old");
+  const endpoint = `127.0.0.1:${port}`;
   const node = ["serve", "paxos", "--node-id", "1", "--peers", `1=127.0.0.1:${peer}`];
   return {
     old,

@@ -154,7 +154,8 @@ for (const [kind, start] of [
       });
 
       const directory = processes.directory();
-      const [copy, plain] = [join(directory, "copy"), join(directory, "plain")];
+      const copy = join(directory, "copy");
+      const plain = join(directory, "plain");
       expect(parse(await run("export", copy, "--json")).loss).toContain(reason);
       const elsewhere = ["--data-dir", join(directory, "single")];
       expectUsageError(await runInProcess(["import", copy, ...elsewhere]), ["--sequences"]);

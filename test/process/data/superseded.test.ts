@@ -6,7 +6,8 @@ import { Machines } from "../../support/processes/machines.ts";
 test("an old node ends, does not start again, and its data can still be read", async () => {
   const cluster = await Machines.of(2);
   onTestFinished(() => cluster.end());
-  const [survivor, old] = [cluster.machine(1), cluster.machine(2)];
+  const survivor = cluster.machine(1);
+  const old = cluster.machine(2);
   cluster.found(2);
   await cluster.leader();
   await Promise.all([survivor.kill(), old.kill()]);

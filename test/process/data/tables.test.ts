@@ -163,7 +163,8 @@ test("a migration in a log of inputs is not skipped", async () => {
 
 test("an unusable source is refused without any output", async () => {
   const { node, path, listen } = await start();
-  const [file, directory] = [path("backup"), path("data")];
+  const file = path("backup");
+  const directory = path("data");
   await node.backup(file);
   writeFileSync(file, readFileSync(file).subarray(0, -1));
   for (const [code, named, ...source] of [

@@ -251,7 +251,8 @@ test("the health check follows the addresses, wherever they are set", async () =
   onTestFinished(() => void server.close());
   await once(server, "listening");
   const { port } = server.address() as AddressInfo;
-  const [open, closed] = [`127.0.0.1:${port}`, `127.0.0.1:${(await reservePorts(1))[0]}`];
+  const open = `127.0.0.1:${port}`;
+  const closed = `127.0.0.1:${(await reservePorts(1))[0]}`;
   const check = (variables: Variables, ...args: readonly string[]): Promise<number> =>
     promisify(execFile)(ENTRYPOINT, ["health-check", "tini", "--", "entrypoint.sh", ...args], {
       env: { PATH: process.env["PATH"], METRICS_LISTEN: closed, ...variables },

@@ -28,7 +28,8 @@ const at = (name: string): string => join(folder, name);
  */
 function watching(everyMs = NEVER_MS): { readonly files: WatchedFiles; readonly said: string[] } {
   const said: string[] = [];
-  const [cert, key] = [at("cert"), at("key")];
+  const cert = at("cert");
+  const key = at("key");
   const one = Buffer.from("1");
   const files = new WatchedFiles({
     files: new Map([cert, key].map((path) => [path, one])),

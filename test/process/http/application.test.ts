@@ -28,7 +28,8 @@ const counter = defineMachine({
   queries: { total: ({ totals }) => totals.get("all") ?? 0 },
 });
 
-const [writer, reader] = [createToken(), createToken()];
+const writer = createToken();
+const reader = createToken();
 const PROTO = fileURLToPath(new URL("../../../proto", import.meta.url));
 const TAGGED = '[{"$bigint":"18446744073709551615"},{"$bytes":"AQI="},{"$$a":"é"}]';
 const ECHO = `{"input":${TAGGED},"user":"writer"}`;

@@ -88,7 +88,8 @@ test("the outcome is unknown if the leader is lost during the call", async () =>
 test.each(["this node", "a third node"])(
   "requests leave a silent leader when %s has replaced it",
   async (successor) => {
-    const [silent, third] = [await listenSilently(), await startApi()];
+    const silent = await listenSilently();
+    const third = await startApi();
     const follower = await startApi({}, silent.address);
     const timestamp = follower.send("POST /v1/timestamps");
     const number = follower.send(NEXT, claimed("a"));

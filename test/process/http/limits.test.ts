@@ -140,7 +140,8 @@ test("a request does not wait for a leader if its client may have left", async (
 
 test("a lease does not go to a waiting client that may have left", async () => {
   const { server, send } = await startApi();
-  const [line, body] = ["POST /v1/leases/exclusive", { holder: "a", ttlMs: 60_000, waitMs: 1_000 }];
+  const line = "POST /v1/leases/exclusive";
+  const body = { holder: "a", ttlMs: 60_000, waitMs: 1_000 };
   const { id } = (await send(line, { body })).body;
   const json = JSON.stringify(body);
   const request = `${line} HTTP/1.1\r\nhost: a\r\ncontent-length: ${json.length}\r\n\r\n${json}`;

@@ -161,7 +161,8 @@ async function goesOnWith(nodes: readonly LogProcess[]): Promise<void> {
 }
 
 test("lists that differ form no cluster, both sides say both lists, and the right list forms it later", async () => {
-  const [one, two] = [start(1), start(2)];
+  const one = start(1);
+  const two = start(2);
   const wrong = start(3, { peers: listOf([1, 3, 4]) });
   await processes.until("node 1 says so", () => one.said(/has a different peer list/));
   await processes.until("node 3 says so", () => wrong.said(/has a different peer list/));

@@ -85,11 +85,9 @@ describe("a node that is not admitted, with the reason on both sides, while the 
     ],
     ["it does not use TLS", {}, /it does not speak TLS/, /it does not speak TLS/],
   ])("%s", async (_, options, here, there) => {
-    const [one, two, bad] = [
-      await opened(1, { tls: tlsOf("node") }),
-      await opened(2, { tls: tlsOf("node") }),
-      await opened(3, options),
-    ];
+    const one = await opened(1, { tls: tlsOf("node") });
+    const two = await opened(2, { tls: tlsOf("node") });
+    const bad = await opened(3, options);
     connect(one, two, bad);
     await whole(one, two);
     for (const good of [one, two])
@@ -119,7 +117,8 @@ describe("a node on grpc-js", () => {
     ["no TLS", { implementation: "grpc-js" }, /it does not speak TLS/],
   ])("refuses a peer with %s, in both directions", async (_, options, reason) => {
     for (const isDialling of [true, false]) {
-      const [good, bad] = [await opened(1, onGrpcJs("node")), await opened(2, options)];
+      const good = await opened(1, onGrpcJs("node"));
+      const bad = await opened(2, options);
       const [from, to] = isDialling ? [good, bad] : [bad, good];
       from.transport.setPeers(new Map([[to.id, to.transport.address]]));
       to.transport.setPeers(new Map([[from.id, `127.0.0.1:${await reservePort()}`]]));
@@ -154,10 +153,8 @@ test("a refused certificate is reported although the peer was unreachable at fir
 });
 
 test("a node that is not in the list of peers is refused, whatever its certificate", async () => {
-  const [one, nine] = [
-    await opened(1, { tls: tlsOf("node") }),
-    await opened(9, { tls: tlsOf("node") }),
-  ];
+  const one = await opened(1, { tls: tlsOf("node") });
+  const nine = await opened(9, { tls: tlsOf("node") });
   one.transport.setPeers(new Map([[2 as NodeId, "127.0.0.1:1"]]));
   nine.transport.setPeers(new Map([[one.id, one.transport.address]]));
   await until(
@@ -198,11 +195,9 @@ test("a process without a certificate is refused, also when it resumes its sessi
 
 describe("where TLS is optional", () => {
   test("nodes with and without it connect, and the connections without it are told", async () => {
-    const [one, two, plain] = [
-      await opened(1, { tls: tlsOf("node"), tlsOptional: true }),
-      await opened(2, { tls: tlsOf("node"), tlsOptional: true }),
-      await opened(3, {}),
-    ];
+    const one = await opened(1, { tls: tlsOf("node"), tlsOptional: true });
+    const two = await opened(2, { tls: tlsOf("node"), tlsOptional: true });
+    const plain = await opened(3, {});
     connect(one, two, plain);
     await whole(one, two);
     await whole(one, plain);
@@ -216,10 +211,8 @@ describe("where TLS is optional", () => {
   });
 
   test("a node that demands it is reached with it", async () => {
-    const [one, strict] = [
-      await opened(1, { tls: tlsOf("node"), tlsOptional: true }),
-      await opened(2, { tls: tlsOf("node") }),
-    ];
+    const one = await opened(1, { tls: tlsOf("node"), tlsOptional: true });
+    const strict = await opened(2, { tls: tlsOf("node") });
     connect(one, strict);
     await whole(one, strict);
     expect([...one.received.notices, ...strict.received.notices]).toEqual([]);
@@ -228,7 +221,8 @@ describe("where TLS is optional", () => {
 
 describe("M10: a node believes that its cluster was recovered", () => {
   const OLD = "01d0".repeat(8);
-  const [strict, optional] = [{ tls: tlsOf("node") }, { tls: tlsOf("node"), tlsOptional: true }];
+  const strict = { tls: tlsOf("node") };
+  const optional = { tls: tlsOf("node"), tlsOptional: true };
 
   test.each<[string, boolean, Partial<GrpcPeerOptions>, Partial<GrpcPeerOptions>]>([
     ["without TLS", true, {}, {}],
@@ -256,10 +250,8 @@ describe("M10: a node believes that its cluster was recovered", () => {
 
 describe("another certificate", () => {
   test("is used for new connections, and the open ones stay", async () => {
-    const [one, two] = [
-      await opened(1, { tls: tlsOf("node") }),
-      await opened(2, { tls: tlsOf("node") }),
-    ];
+    const one = await opened(1, { tls: tlsOf("node") });
+    const two = await opened(2, { tls: tlsOf("node") });
     connect(one, two);
     await whole(one, two);
     const attempts = one.transport.links()[0]?.attempts;

@@ -103,12 +103,10 @@ async function pair(options: PeerTransportOptions = {}): Promise<{
   readonly toB: PeerProxy;
   readonly toA: PeerProxy;
 }> {
-  const [a, b, toB, toA] = [
-    await opened(1, options),
-    await opened(2, options),
-    proxied(),
-    proxied(),
-  ];
+  const a = await opened(1, options);
+  const b = await opened(2, options);
+  const toB = proxied();
+  const toA = proxied();
   toB.open(b.transport.address);
   toA.open(a.transport.address);
   peersOf(a.transport, 2, toB.address);
@@ -249,7 +247,8 @@ describe("a slow connection", () => {
     a.transport.send(2 as NodeId, heartbeat(1));
     await until(() => passed.length === PIECES);
     expect(waited[0]).toBeGreaterThan(12 * MIB);
-    const [first = 0, last = 0] = [passed[0], passed.at(-1)];
+    const first = passed[0] ?? 0;
+    const last = passed.at(-1) ?? 0;
     expect(last - first, "round trips on the control lane while bulk arrived").toBeGreaterThan(
       PIECES,
     );
@@ -781,7 +780,8 @@ test("the shortest pause is kept between all attempts, even if the peer accepts 
 
 describe("with certificates", () => {
   test("nodes exchange messages on every lane", async () => {
-    const [a, b] = [await opened(1, certified("server")), await opened(2, certified("server"))];
+    const a = await opened(1, certified("server"));
+    const b = await opened(2, certified("server"));
     peersOf(a.transport, 2, b.transport.address);
     peersOf(b.transport, 1, a.transport.address);
     await until(

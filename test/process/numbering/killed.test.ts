@@ -54,7 +54,8 @@ describe.skipIf(isMissing("postgres"))("orders from processes that are killed", 
     const numbers = client.numbering({ pending: () => [], store: () => undefined });
     const audit = () => Promise.all(KEYS.map((key) => numbers.audit(key, () => read(key))));
 
-    let [kills, rejected] = [0, 0];
+    let kills = 0;
+    let rejected = 0;
     const keepRunning = async (): Promise<void> => {
       while (!isOver) {
         const args = [recipe, address, postgres.url, String(orders), seed];
@@ -81,7 +82,8 @@ describe.skipIf(isMissing("postgres"))("orders from processes that are killed", 
     await keepRunning();
 
     const misplaced: string[] = [];
-    let [rows, granted] = [0, 0];
+    let rows = 0;
+    let granted = 0;
     for await (const { key, first, next } of client.listSeqs()) {
       const stored = (await read(key)).map(({ number }) => number);
       rows += stored.length;

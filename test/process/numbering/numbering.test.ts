@@ -263,7 +263,8 @@ describe("sweepEvery", () => {
 
   test("stops after the rows in flight, and starts no others", async () => {
     for (let id = 0; id < 100; id++) table.insert(id);
-    const [entered, released] = [deferred<void>(), deferred<void>()];
+    const entered = deferred<void>();
+    const released = deferred<void>();
     const store: NumberingOptions["store"] = async (id, number) => {
       entered.resolve();
       await released.promise;

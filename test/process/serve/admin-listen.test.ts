@@ -223,7 +223,8 @@ describe("a node alone", () => {
   });
 
   test("has no such port unless it is asked for, and describes none with --no-reflection", async () => {
-    const [plain, silent] = [await start([]), await start([...ADMIN_ANYWHERE, "--no-reflection"])];
+    const plain = await start([]);
+    const silent = await start([...ADMIN_ANYWHERE, "--no-reflection"]);
     await plain.running.serving();
     expect(plain.running.stderr).not.toContain("tsoracle.admin.v1");
     const address = await adminAddress(silent.running);

@@ -38,7 +38,8 @@ test("while it starts, and that takes long: it ends with 0 nevertheless, and a s
     await running.until("it starts", () => running.stdout.includes("starting\n") || undefined);
     return running;
   };
-  const [patient, hasty] = [await start(), await start()];
+  const patient = await start();
+  const hasty = await start();
   patient.signal("SIGTERM");
   hasty.signal("SIGTERM");
   hasty.signal("SIGINT");

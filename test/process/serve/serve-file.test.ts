@@ -453,7 +453,8 @@ describe.concurrent("TLS", () => {
   test("a renewed certificate is served without a restart, once its key is there as well; calls under way go on", async () => {
     const folder = processes.directory();
     mkdirSync(folder, { recursive: true });
-    const [cert, secret] = [join(folder, "tls.pem"), join(folder, "tls.key")];
+    const cert = join(folder, "tls.pem");
+    const secret = join(folder, "tls.key");
     const put = (name: string): void => copyFileSync(pem(name), cert);
     put("server");
     copyFileSync(key("server"), secret);

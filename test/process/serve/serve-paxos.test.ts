@@ -318,7 +318,8 @@ test("--allow-insecure-peer lets it listen where others may reach it", async () 
 test("a renewed certificate for the other nodes is used without a restart, once its key is there", async () => {
   const folder = processes.directory();
   mkdirSync(folder, { recursive: true });
-  const [cert, key] = [join(folder, "node.pem"), join(folder, "node.key")];
+  const cert = join(folder, "node.pem");
+  const key = join(folder, "node.key");
   copyFileSync(fixture("node.pem"), cert);
   copyFileSync(fixture("node.key"), key);
   const { flags } = await alone();

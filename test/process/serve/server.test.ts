@@ -281,7 +281,8 @@ describe("closing", () => {
 
   test("is safe twice, at once and later, and by `await using`", async () => {
     const server = await started(LISTEN);
-    const [first, second] = [server.close(), server.close({ graceMs: 0 })];
+    const first = server.close();
+    const second = server.close({ graceMs: 0 });
     await Promise.all([first, second]);
     await server.close();
     let left: OracleServer;

@@ -55,7 +55,8 @@ test("passes electionTimeoutMs to the log", async () => {
 });
 
 test("a single node continues after a restart, grows by join, and cannot then run alone", async () => {
-  const [directory, other] = [processes.directory(), processes.directory()];
+  const directory = processes.directory();
+  const other = processes.directory();
   const [address, joining] = (await reservePorts(2)).map((port) => `127.0.0.1:${port}`);
   const alone = await start({ directory, machines, init: true });
   await alone.machines.ledger.issue({ id: 1 });

@@ -68,18 +68,17 @@ describe.skipIf(isMissing("chromium"))("a diagram in a browser", () => {
         [at.campaigns, at.leads, "candidate"],
         [at.leads, at.end, "leader"],
       ] as const) {
-        const [above, below] = [await pointOf(from), await pointOf(to)];
+        const above = await pointOf(from);
+        const below = await pointOf(to);
         for (const share of [0.3, 0.7])
           expect(
             shows(role, { x: above.x, y: above.y + share * (below.y - above.y) }, 0),
             `${role} ${share}`,
           ).toBe(true);
       }
-      const [paused, fenced, down] = [
-        await pointOf(at.paused),
-        await pointOf(at.fenced),
-        await pointOf(at.down),
-      ];
+      const paused = await pointOf(at.paused);
+      const fenced = await pointOf(at.fenced);
+      const down = await pointOf(at.down);
       expect(shows("paused", { x: paused.x, y: paused.y + 10 }, 4), "paused").toBe(true);
       expect(shows("fenced", { x: fenced.x, y: fenced.y + 12 }, 4), "fenced").toBe(true);
       expect(shows("leader", { x: down.x, y: down.y + 12 }, 4), "no longer").toBe(false);
@@ -102,7 +101,8 @@ describe.skipIf(isMissing("chromium"))("a diagram in a browser", () => {
       const [dead] = await arrowsOf(at.dead);
       expect(shows("violation", along(dead, 1), 3), "a cross where nothing runs").toBe(true);
 
-      const [begun, ended] = [await pointOf(at.begun), await pointOf(at.ended)];
+      const begun = await pointOf(at.begun);
+      const ended = await pointOf(at.ended);
       const beside = { x: begun.x - 10, y: (begun.y + ended.y) / 2 };
       expect(shows("write", beside, 2), "a write").toBe(true);
       expect(shows("write", { ...beside, y: begun.y - 8 }, 2), "not before").toBe(false);
@@ -224,8 +224,10 @@ describe.skipIf(isMissing("chromium"))("a diagram in a browser", () => {
     await page.keyboard.press("t");
     // A millisecond of it has the height that it is said to have: nothing else is between them in
     // time.
-    const [begun, ended] = [await pointOf(at.begun), await pointOf(at.ended)];
-    const [sent, received] = [await pointOf(at.sent), await pointOf(at.received)];
+    const begun = await pointOf(at.begun);
+    const ended = await pointOf(at.ended);
+    const sent = await pointOf(at.sent);
+    const received = await pointOf(at.received);
     expect((ended.y - begun.y) / (received.y - sent.y)).toBeCloseTo(3);
   });
 

@@ -9,12 +9,10 @@ import { createToken } from "../../../src/server/access/rules.ts";
 import { InvoiceTable } from "../../support/client/invoice-table.ts";
 import { addressOf, type Served, serve } from "../../support/oracle/served.ts";
 
-const [shop, rotated, nobody, stranger] = [
-  createToken(),
-  createToken(),
-  createToken(),
-  createToken(),
-];
+const shop = createToken();
+const rotated = createToken();
+const nobody = createToken();
+const stranger = createToken();
 const RIGHTS = { timestamps: true, take: ["shop/"], leases: ["shop-"] };
 
 let served: Served;

@@ -22,8 +22,12 @@ import type { Field } from "../../../src/http2/hpack/field.ts";
 import { STATIC_TABLE } from "../../../src/http2/hpack/static-table.ts";
 
 const PREFACE = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-const [HEADERS, SETTINGS] = [1, 4];
-const [END_STREAM, END_HEADERS, PADDED, PRIORITY] = [1, 4, 8, 0x20];
+const HEADERS = 1;
+const SETTINGS = 4;
+const END_STREAM = 1;
+const END_HEADERS = 4;
+const PADDED = 8;
+const PRIORITY = 0x20;
 
 interface Frame {
   readonly type: number;

@@ -286,11 +286,13 @@ property(
               .catch((error) => builds.tolerate(error, "TSO_CLOSED"));
         }
       };
-      const [consumer, prng] = [new Consumer(), createPrng(seed)];
+      const consumer = new Consumer();
+      const prng = createPrng(seed);
       let isConsuming = true;
       const consume = async () => {
         for (; isConsuming; await cluster.pass(prng.pick([1, 1, 500]))) {
-          const [id, abort] = [prng.pick([1, 2, 3, 4]), new AbortController()];
+          const id = prng.pick([1, 2, 3, 4]);
+          const abort = new AbortController();
           if (!cluster.isRunning(id)) continue;
           void cluster.pass(300).then(() => abort.abort());
           const node = cluster.node(id);

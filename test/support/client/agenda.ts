@@ -35,7 +35,8 @@ export class Agenda {
 
   #swapIfBefore(one: number, other: number): boolean {
     if (!this.#isBefore(one, other)) return false;
-    const [a, b] = [this.#heap[one], this.#heap[other]];
+    const a = this.#heap[one];
+    const b = this.#heap[other];
     if (a === undefined || b === undefined) return false;
     this.#heap[one] = b;
     this.#heap[other] = a;
@@ -43,7 +44,8 @@ export class Agenda {
   }
 
   #isBefore(one: number, other: number): boolean {
-    const [a, b] = [this.#heap[one], this.#heap[other]];
+    const a = this.#heap[one];
+    const b = this.#heap[other];
     return (
       a !== undefined && b !== undefined && (a.at < b.at || (a.at === b.at && a.order < b.order))
     );

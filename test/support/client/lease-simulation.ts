@@ -121,7 +121,8 @@ class Competition {
   }
 
   async #work(client: OracleClient, name: Name): Promise<void> {
-    const [cluster, prng] = [this.#cluster, this.#prng];
+    const cluster = this.#cluster;
+    const prng = this.#prng;
     while (!this.#isOver) {
       const ifHeld = prng.pick(["wait", "wait", name === "mixed" ? "take-over" : "fail"] as const);
       const abort = new AbortController();
@@ -182,7 +183,8 @@ class Competition {
   }
 
   #injectFault(): void {
-    const [cluster, prng] = [this.#cluster, this.#prng];
+    const cluster = this.#cluster;
+    const prng = this.#prng;
     const { leader = 1 } = cluster;
     const ms = prng.pick([700, 2_500, 4_000]);
     const nth = 1 + prng.below(4);

@@ -13,8 +13,11 @@ export function unpack(archive: string, directory: string): void {
   for (let at = 0; at < tar.length && tar[at] !== 0; ) {
     const field = (offset: number, length: number): string =>
       tar.toString("utf8", at + offset, at + offset + length).replace(/\0.*/s, "");
-    const [name, type, prefix] = [field(0, 100), field(156, 1), field(345, 155)];
-    const [mode, size] = [Number.parseInt(field(100, 8), 8), Number.parseInt(field(124, 12), 8)];
+    const name = field(0, 100);
+    const type = field(156, 1);
+    const prefix = field(345, 155);
+    const mode = Number.parseInt(field(100, 8), 8);
+    const size = Number.parseInt(field(124, 12), 8);
     if (!["0", "5"].includes(type) || prefix !== "")
       throw new Error(`${archive}: cannot unpack ${name}, of type ${type}`);
     const path = join(directory, name);

@@ -181,7 +181,8 @@ async function playTape(
  * death.
  */
 function isMetByCrash(events: readonly TapeEvent[], index: number): boolean {
-  const [next, afterNext] = [events[index + 1]?.type, events[index + 2]?.type];
+  const next = events[index + 1]?.type;
+  const afterNext = events[index + 2]?.type;
   return next === "stop" || (next === "written" && afterNext === "stop");
 }
 

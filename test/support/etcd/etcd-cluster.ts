@@ -72,7 +72,8 @@ export class EtcdCluster {
     const url = (port: number | undefined): string => `http://127.0.0.1:${port}`;
     const all = Array.from({ length: count }, (_, at) => `m${at}=${url(ports[count + at])}`);
     const members = Array.from({ length: count }, (_, at) => {
-      const [own, peer] = [url(ports[at]), url(ports[count + at])];
+      const own = url(ports[at]);
+      const peer = url(ports[count + at]);
       const client = isSecure ? own.replace("http:", "https:") : own;
       return new EtcdMember(`127.0.0.1:${ports[at]}`, [
         ...["--name", `m${at}`, "--data-dir", join(directory, `m${at}`)],

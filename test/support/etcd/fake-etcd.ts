@@ -85,7 +85,9 @@ export class FakeEtcd {
 
   /** Takes a snapshot, and returns a function that restores it. Its leases start again. */
   copy(): (how?: Restore) => void {
-    const [keys, leases, revision] = [new Map(this.#keys), [...this.#leases], this.#revision];
+    const keys = new Map(this.#keys);
+    const leases = [...this.#leases];
+    const revision = this.#revision;
     return ({ isBumped = false, isNewCluster = false } = {}) => {
       this.#keys.clear();
       for (const [name, stored] of keys) this.#keys.set(name, stored);
@@ -312,7 +314,8 @@ export class FakeEtcd {
 
 /** Whether a key is in the range, or is the one that is named. */
 function isIn(range: { readonly key: Buffer; readonly rangeEnd: Buffer }) {
-  const [from, to] = [range.key.toString(), range.rangeEnd.toString()];
+  const from = range.key.toString();
+  const to = range.rangeEnd.toString();
   return (name: string): boolean => (to === "" ? name === from : name >= from && name < to);
 }
 

@@ -99,7 +99,8 @@ export const onPaxos: Deploy = async (resources, directory) => {
   const network = new MemoryNetwork();
   const logs = await Promise.all(
     addresses.map(async (address, at) => {
-      const [node, machine] = [at + 1, new OracleMachine()];
+      const node = at + 1;
+      const machine = new OracleMachine();
       const log = await servers.add(
         PaxosNode.start({
           storage: await openWal({ directory: join(directory, `${node}`), node }),

@@ -124,7 +124,8 @@ function takeOver(
       "maxLeases",
       "maxHolderBytes",
     ] as const) {
-      const [kept, asked] = [state.limits[name], command.limits[name]];
+      const kept = state.limits[name];
+      const asked = command.limits[name];
       if (kept !== asked) return refuse({ reason: "limits-differ", name, kept, asked });
     }
   }

@@ -120,7 +120,8 @@ class Drawing {
   #command(): OracleCommand {
     const prng = this.#prng;
     this.#now += prng.below(300);
-    const [now, epochNow] = [this.#now, this.#epoch];
+    const now = this.#now;
+    const epochNow = this.#epoch;
     const block = (key: string) => ({ key, count: 1 + prng.below(20) });
     const lease = this.#model.state.leases[prng.below(this.#model.state.leases.length + 1)];
     const draws: readonly [() => OracleCommand, ...(() => OracleCommand)[]] = [

@@ -110,7 +110,8 @@ export class SharedWorld {
   #latestMs = START_MS;
 
   constructor() {
-    const [first, second] = [this.#start(), this.#start()];
+    const first = this.#start();
+    const second = this.#start();
     this.#nodes = [first, second];
     this.#newest = second;
   }

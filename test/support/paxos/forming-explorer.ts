@@ -110,7 +110,8 @@ class Explorer {
     const start = NODES.map((node) => this.#begin(node));
     const seen = new Set([keyOf(start)]);
     const states: (readonly Local[])[] = [start];
-    let [transitions, formed] = [0, 0];
+    let transitions = 0;
+    let formed = 0;
     for (let at = 0; at < states.length; at++) {
       const state = states[at] ?? start;
       if (state.every(({ disk }) => disk.founding.type === "formed")) formed += 1;

@@ -132,10 +132,8 @@ export class Machines implements ServedNodes {
     const processes = new Processes();
     const ports = await reservePorts(2 * count);
     const machines = Array.from({ length: count }, (_, index) => {
-      const [endpoint, address] = [
-        `127.0.0.1:${ports[index]}`,
-        `127.0.0.1:${ports[count + index]}`,
-      ];
+      const endpoint = `127.0.0.1:${ports[index]}`;
+      const address = `127.0.0.1:${ports[count + index]}`;
       const directory = join(processes.directory(), "data");
       return new Machine(index + 1, [endpoint, address], directory, (own) =>
         processes.start([...own, ...args]),

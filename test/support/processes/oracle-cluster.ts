@@ -201,7 +201,8 @@ export class OracleCluster {
   /** What `tsoracle status` would say. */
   async report(): Promise<ClusterReport> {
     const answers = NODES.map(async (node): Promise<NodeResponse> => {
-      const [{ address: endpoint }, status] = [this.#node(node), await this.status(node)];
+      const { address: endpoint } = this.#node(node);
+      const status = await this.status(node);
       return status === undefined
         ? { type: "unreachable", endpoint, problem: "no answer" }
         : { type: "responded", endpoint, status };

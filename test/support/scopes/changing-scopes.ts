@@ -15,7 +15,9 @@ interface Changing {
 }
 
 const HINTS = ["reject", "nack", "heartbeat"] as const;
-const [one, two, three] = [1, 2, 3] as [NodeId, NodeId, NodeId];
+const one = 1 as NodeId;
+const two = 2 as NodeId;
+const three = 3 as NodeId;
 const VOTERS: Founders = ["voter", "voter", "voter"];
 const WITH_LEARNER: Founders = ["voter", "voter", "learner"];
 

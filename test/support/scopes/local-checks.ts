@@ -67,7 +67,8 @@ export function assertFollows(node: NodeId, before: Frozen, after: Frozen): void
       node,
       through: before.memory.decidedThrough,
     });
-  const [was, is] = [before.role, after.role];
+  const was = before.role;
+  const is = after.role;
   if (
     was.type === "leader" &&
     is.type === "leader" &&

@@ -99,7 +99,8 @@ export function configAt(log: Log, at: Slot): Configuration {
 
 /** The longest common beginning of both logs. */
 export function common(a: Log, b: Log): Log {
-  let [left, right] = [prefix(a, b.last), prefix(b, a.last)];
+  let left = prefix(a, b.last);
+  let right = prefix(b, a.last);
   while (left !== right) {
     left = left.parent ?? EMPTY;
     right = right.parent ?? EMPTY;
@@ -125,7 +126,8 @@ export function clash(
   b: Log,
 ): { readonly slot: Slot; readonly origin: Ballot } | undefined {
   for (let at = 0; at < Math.min(a.last, b.last); at++) {
-    const [left, right] = [a.entries[at], b.entries[at]];
+    const left = a.entries[at];
+    const right = b.entries[at];
     if (
       left !== undefined &&
       right !== undefined &&

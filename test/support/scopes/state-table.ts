@@ -107,7 +107,9 @@ export class PairMap {
   }
 
   #grow(): void {
-    const [keys, others, values] = [this.#keys, this.#others, this.#values];
+    const keys = this.#keys;
+    const others = this.#others;
+    const values = this.#values;
     this.#keys = new Uint32Array(keys.length * 2);
     this.#others = new Uint32Array(keys.length * 2);
     this.#values = new Uint32Array(keys.length * 2);

@@ -224,8 +224,10 @@ export function realTraffic(): {
   readonly fromClient: Uint8Array;
   readonly fromServer: Uint8Array;
 } {
-  const [client, server] = [createClientEnd(), createServerEnd()];
-  const [fromClient, fromServer]: [Uint8Array[], Uint8Array[]] = [[], []];
+  const client = createClientEnd();
+  const server = createServerEnd();
+  const fromClient: Uint8Array[] = [];
+  const fromServer: Uint8Array[] = [];
   for (let turn = 0; turn < 4; turn++) {
     const said = joined(client.http.take());
     fromClient.push(said);

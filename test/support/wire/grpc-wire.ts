@@ -181,7 +181,8 @@ export class Joined {
 
   /** Until neither has anything to say. Returns how many octets each said. */
   exchange(): { readonly fromClient: number; readonly fromServer: number } {
-    let [fromClient, fromServer] = [0, 0];
+    let fromClient = 0;
+    let fromServer = 0;
     for (let isAny = true; isAny; ) {
       const asked = joined(this.client.http.take());
       this.server.http.receive(asked);

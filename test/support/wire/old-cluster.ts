@@ -145,7 +145,9 @@ export class OldCluster {
         "lease format not yet activated (cluster at write version 6, requires 7)",
       );
     this.highWater += 1n + ttlMs;
-    const [leaseId, tsUpperBound, expiresAtMs] = [this.highWater, this.highWater, this.highWater];
+    const leaseId = this.highWater;
+    const tsUpperBound = this.highWater;
+    const expiresAtMs = this.highWater;
     call.reply(
       AcquireLeaseResponse.encode({
         ...{ leaseId, tsUpperBound, expiresAtMs, epoch: epochParts(epoch) },

@@ -144,7 +144,8 @@ property(
           new Map(cluster.node(1).parts.oracle.state.sequences()),
         );
         for (const [name, section] of restored.application.machines) {
-          const [state, expected] = [createState(), findMachine(1, name).state];
+          const state = createState();
+          const expected = findMachine(1, name).state;
           for await (const chunk of section.capture().chunks()) restoreChunk(state, chunk);
           applyCatalog(state, expected.catalog);
           expect(listRows(state)).toEqual(listRows(expected));

@@ -89,7 +89,8 @@ test.each([0, 100])("return(), throw() and the signal end a wait of %i ms", asyn
   const { cluster, node, after } = scene;
   const leave = new AbortController();
   const open = () => node.changes("m", { after, signal: leave.signal });
-  const [returned, thrown] = [open(), open()];
+  const returned = open();
+  const thrown = open();
   const waits = [returned.next(), thrown.next(), open().next()];
   if (ms > 0) await cluster.pass(ms);
   expect(await returned.return?.()).toEqual(DONE);

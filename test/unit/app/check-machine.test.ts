@@ -61,7 +61,8 @@ test("a command that never succeeds, or has no generator, fails the check", asyn
 });
 
 test("`deterministic: false` accepts random values, but only in a definition", async () => {
-  const [machine, options] = [storing(() => Math.random()), { commands, seed: 1, runs: 5 }];
+  const machine = storing(() => Math.random());
+  const options = { commands, seed: 1, runs: 5 };
   await expect(checkMachine(machine, options)).rejects.toThrow("{ deterministic: false }");
   await checkMachine(machine, { ...options, deterministic: false });
   await expect(

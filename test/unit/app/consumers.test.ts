@@ -132,7 +132,8 @@ test("a copy is rebuilt at first, after a loss and at a migration", async () => 
 
 test("a renamed consumer waits, and only one that no node runs can be removed", async () => {
   await using cluster = await start(3);
-  const [old, renamed] = [cluster.node(1), cluster.node(2)];
+  const old = cluster.node(1);
+  const renamed = cluster.node(2);
   const { consumer } = record(old, { from: "start" });
   await sell(old, 1);
   await cluster.pass(1_000);
@@ -238,7 +239,8 @@ test("wrong arguments are refused immediately", async () => {
 });
 
 test("the frozen round and snapshot have formats that release 0.2.0 refuses", () => {
-  const [round, chunk] = [Buffer.from(fixture.round, "hex"), Buffer.from(fixture.chunk, "hex")];
+  const round = Buffer.from(fixture.round, "hex");
+  const chunk = Buffer.from(fixture.chunk, "hex");
   const decoded: Round = roundCodec.decode(round);
   const state = createState();
   restoreChunk(state, chunk);

@@ -54,7 +54,8 @@ interface Model {
 }
 
 function predict(model: Model, orders: readonly Order[], timestamp: bigint) {
-  const [after, touched] = [structuredClone(model), new Set<string>()];
+  const after = structuredClone(model);
+  const touched = new Set<string>();
   const { rows, sequences } = after;
   after.applied += orders.length;
   after.results = orders.map(({ key, row, action }, index) => {
@@ -139,7 +140,8 @@ property(
     let model = observe(leader);
 
     for (const [position, { orders, delivery, rival, parts, restoresAt }] of steps.entries()) {
-      const [base, timestamp] = [leader.state.revision, BigInt(100 * position + 1)];
+      const base = leader.state.revision;
+      const timestamp = BigInt(100 * position + 1);
       const fork = new Fork({
         quota: () => undefined,
         nowMs: 1_798_000_000_000,

@@ -10,7 +10,8 @@ describe("the old generation", () => {
     maxYoungGenerationSizeMb: young,
     maxOldGenerationSizeMb: old,
   });
-  const [SIZE, PERCENT] = ["--max-old-space-size", "--max-old-space-size-percentage"];
+  const SIZE = "--max-old-space-size";
+  const PERCENT = "--max-old-space-size-percentage";
 
   test.each([
     [20, "", {}, 4144, 4096, "V8"],

@@ -90,7 +90,8 @@ const key = fc.constantFrom(1, 1n, 0.5, "a", "円", [1], [1n]);
 property(
   "the size of a table does not depend on its history",
   fc.property(fc.array(fc.tuple(key, fc.constantFrom(undefined, "a", "abc"))), (writes) => {
-    const [rows, copy] = [new Rows(), new Rows()];
+    const rows = new Rows();
+    const copy = new Rows();
     for (const write of writes) rows.set(...write);
     for (const pair of rows.entries()) copy.set(...pair);
     expect(rows.clone().bytes).toBe(copy.bytes);
@@ -100,7 +101,8 @@ property(
 test.each([0, 1, 2, 3])("a snapshot that leaves the heap after chunk %i is unchanged", (last) => {
   const state = createState();
   for (let key = 0; key < 2_500; key++) openRows(state, "t").set(key, "a");
-  const [expected, captured] = [[...encodeState(state)], new CapturedState(state)];
+  const expected = [...encodeState(state)];
+  const captured = new CapturedState(state);
   const chunks = Array.from(captured.chunks(), (chunk, index) => {
     openRows(state, "t").set(2_499 - index, "b");
     captured.onWritten(1, (written) => written > last);

@@ -126,7 +126,8 @@ property(
 
 test("changing a row or a key that was stored or read does not change the table", () => {
   const view = new TableView("t", new Scope(new Map(), new WriteSet(() => 0)));
-  const [at, row] = [["a"], { bytes: Uint8Array.of(1) }];
+  const at = ["a"];
+  const row = { bytes: Uint8Array.of(1) };
   view.set(at, row);
   at[0] = "b";
   for (const each of [row, view.get(["a"]) as typeof row]) each.bytes.fill(9);

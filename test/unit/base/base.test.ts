@@ -18,7 +18,8 @@ describe("an epoch", () => {
   property(
     "has two 64-bit halves, and the upper one is compared first",
     fc.property(anyHalf, anyHalf, anyHalf, anyHalf, (hi, lo, otherHi, otherLo) => {
-      const [one, other] = [epochFromParts(hi, lo), epochFromParts(otherHi, otherLo)];
+      const one = epochFromParts(hi, lo);
+      const other = epochFromParts(otherHi, otherLo);
       expect(epochParts(one)).toEqual({ hi, lo });
       expect(one < other).toBe(hi < otherHi || (hi === otherHi && lo < otherLo));
       expect(one === other).toBe(hi === otherHi && lo === otherLo);

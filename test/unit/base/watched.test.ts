@@ -97,7 +97,8 @@ describe("an abort", () => {
     const aborted = watched.values(controller.signal);
     const other = watched.values();
     await Promise.all([aborted.next(), other.next()]);
-    const [ended, next] = [aborted.next(), other.next()];
+    const ended = aborted.next();
+    const next = other.next();
     controller.abort();
     expect(await ended).toEqual({ value: undefined, done: true });
     watched.set(2);
@@ -117,10 +118,8 @@ describe("an abort", () => {
     const watched = new Watched(0);
     const { signal } = new AbortController();
     const counts = { added: 0, removed: 0 };
-    const [add, remove] = [
-      signal.addEventListener.bind(signal),
-      signal.removeEventListener.bind(signal),
-    ];
+    const add = signal.addEventListener.bind(signal);
+    const remove = signal.removeEventListener.bind(signal);
     signal.addEventListener = (...listener: Parameters<typeof add>) => {
       counts.added += 1;
       add(...listener);

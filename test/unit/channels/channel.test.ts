@@ -52,10 +52,8 @@ test("the caller may reuse its buffers at once, also while the proposal waits", 
 describe("whatever a tenant does, another one finds room in the log", () => {
   test("it floods its channel", async () => {
     const log = new ScriptedLog();
-    const [loud, calm] = [
-      channel(log, "loud", { windowEntries: 4, maxWaiting: 100 }),
-      channel(log, "calm"),
-    ];
+    const loud = channel(log, "loud", { windowEntries: 4, maxWaiting: 100 });
+    const calm = channel(log, "calm");
     const flood = Array.from({ length: 1_000 }, () => loud.propose(encodeUtf8("a")));
     void calm.propose(encodeUtf8("a"));
     await turnOver();

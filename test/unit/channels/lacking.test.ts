@@ -13,7 +13,8 @@ import { deferred } from "../../support/deferred.ts";
 test.each(["membersWithoutChannel", "lacking"])(
   "a member that %s begins to list never receives entries that waited",
   async (name) => {
-    const [asked, decided] = [deferred<void>(), deferred<void>()];
+    const asked = deferred<void>();
+    const decided = deferred<void>();
     const lacking: NodeId[] = [];
     let appended = 0;
     /** A host's own log, which decides when the test says so. */

@@ -47,7 +47,8 @@ const admin: AdminCluster = {
 
 async function found(nodes = 3): Promise<void> {
   world = new NodeWorld(nodes);
-  [said, onAnswer] = [[], ignore];
+  said = [];
+  onAnswer = ignore;
   transport = world.network.open({
     address: "operator",
     claim: {

@@ -81,7 +81,8 @@ test("calls with deadlines and signals of their own share a request, and end one
   const first = client.getSeq("a", 1, { claim: "finds the leader" });
   await world.run(100);
   await first;
-  const [early, late] = [new AbortController(), new AbortController()];
+  const early = new AbortController();
+  const late = new AbortController();
   const limits = [
     { deadlineMs: 50 },
     { signal: early.signal },

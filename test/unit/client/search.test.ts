@@ -140,7 +140,9 @@ property(
       const prng = createPrng(seed);
       const { search } = createSearches({ random: () => prng.next() });
       const searched = search();
-      let [inPass, inAll, names] = [0, 0, 0];
+      let inPass = 0;
+      let inAll = 0;
+      let names = 0;
       for (const withHint of followsHint) {
         const endpoint = searched.next();
         if (endpoint === undefined) {
@@ -148,7 +150,10 @@ property(
           inPass = 0;
           continue;
         }
-        if (endpoint.startsWith("hinted")) [inPass, inAll] = [inPass + 1, inAll + 1];
+        if (endpoint.startsWith("hinted")) {
+          inPass = inPass + 1;
+          inAll = inAll + 1;
+        }
         // the leader that the last pass believed in is asked by this one
         expect(inPass).toBeLessThanOrEqual(REDIRECTS_PER_PASS + 1);
         expect(inAll).toBeLessThanOrEqual(

@@ -110,7 +110,8 @@ test.each([
   const { take, methods, events } = watchedClient((method) =>
     method === "claimSeq" ? REFUSALS[why] : undefined,
   );
-  const [first, second] = [await take(), await take()];
+  const first = await take();
+  const second = await take();
   expect(second.start).toBe(first.start + 1n);
   expect(methods.filter((method) => method === "openSession")).toHaveLength(opened);
   expect(events.filter((event) => event === "session-unavailable")).toHaveLength(1);

@@ -30,7 +30,9 @@ type Answer = "granted" | "lost" | "unreachable" | "silent";
 function leased(script: readonly { readonly answer: Answer; readonly takesMs: number }[] = []) {
   const world = new ScriptedWorld({ nodes: [], script: [], random: () => 0.5 });
   const events: string[] = [];
-  let [calls, bound, expiresAt] = [0, 1_000, -1];
+  let calls = 0;
+  let bound = 1_000;
+  let expiresAt = -1;
   const answer = async (
     name: string,
     signal: AbortSignal | undefined,

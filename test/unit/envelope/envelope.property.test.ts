@@ -55,7 +55,8 @@ property(
 property(
   "bytes that are no entry are refused alike on every node, or stop each of them, and change nothing",
   fc.property(anyEntries, fc.uint8Array({ maxLength: 60 }), (entries, bytes) => {
-    const [here, there] = [newWorld(), newWorld()];
+    const here = newWorld();
+    const there = newWorld();
     for (const entry of entries) for (const world of [here, there]) world.apply(entry);
     const before = here.sums();
     const met = whatComesOf(here.whole, bytes);
@@ -113,7 +114,8 @@ property(
       for (const entry of entries) world.apply(entry);
       const pieces: Uint8Array[] = [];
       for await (const piece of world.whole.capture().chunks()) pieces.push(piece);
-      const [from, to] = [one % pieces.length, other % pieces.length];
+      const from = one % pieces.length;
+      const to = other % pieces.length;
       const [piece = new Uint8Array()] = pieces.splice(from, 1);
       if (damage === "doubled") pieces.splice(from, 0, piece, piece);
       if (damage === "moved")

@@ -137,7 +137,9 @@ describe("a machine that throws, or returns no bytes, stops the node with an err
 });
 
 function newWorld() {
-  const [first, plain, last] = [new TallyMachine(), new TallyMachine(), new TallyMachine()];
+  const first = new TallyMachine();
+  const plain = new TallyMachine();
+  const last = new TallyMachine();
   const whole = envelope({
     first,
     plain: Object.assign(plain, { check: undefined, draft: undefined }),

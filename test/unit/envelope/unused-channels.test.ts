@@ -55,7 +55,8 @@ async function restore(from: Release, to: Release): Promise<void> {
 }
 
 test("a snapshot is read without the machines that were not used", async () => {
-  const [from, to] = [newer(), older()];
+  const from = newer();
+  const to = older();
   await restore(from, to);
   expect(to.app.commands).toEqual([]);
   from.all.apply(entry("app"), AT);
@@ -78,7 +79,8 @@ describe("a snapshot is refused by a release that lacks a used machine", () => {
   });
 
   test("before the last snapshot", async () => {
-    const [from, restarted] = [newer(), newer()];
+    const from = newer();
+    const restarted = newer();
     from.all.apply(entry("audit"), AT);
     await restore(from, restarted);
     restarted.all.apply(entry("app"), AT);

@@ -232,7 +232,8 @@ class World {
   }
 
   #check(): void {
-    const [{ http: client, calls, budget }, { http: server }] = [this.#client, this.#server];
+    const { http: client, calls, budget } = this.#client;
+    const { http: server } = this.#server;
     const faults = [client.fault, server.fault].filter((fault) => fault !== undefined);
     invariant(this.#hasFailed || faults.length === 0, "two ends of ours understand each other", {
       faults,

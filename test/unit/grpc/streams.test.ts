@@ -33,7 +33,9 @@ function begin(
   { client }: Joined,
   onSent: () => void = () => undefined,
 ): Side<ClientStream> & { readonly ends: CallEnd[] } {
-  const [messages, events, ends]: [string[], string[], CallEnd[]] = [[], [], []];
+  const messages: string[] = [];
+  const events: string[] = [];
+  const ends: CallEnd[] = [];
   const stream = client.stream(headOf("/t.T/Chat"), {
     onMessage: (message) => messages.push(`${message[0]} ${message.length}`),
     onSent,

@@ -105,11 +105,9 @@ describe("what we send", () => {
 
   test("an end without data, headers and trailers leave while nothing else may", () => {
     const client = opened({ role: "client" });
-    const [large, small, empty] = [
-      client.connection.open(),
-      client.connection.open(),
-      client.connection.open(),
-    ];
+    const large = client.connection.open();
+    const small = client.connection.open();
+    const empty = client.connection.open();
     for (const stream of [large, small, empty])
       client.connection.sendBlock(stream, encodeFields(REQUEST), false);
     client.connection.sendData(large, [new Uint8Array(100_000)], false);

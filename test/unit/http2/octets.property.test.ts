@@ -96,7 +96,8 @@ property(
 );
 
 test("real traffic is understood", () => {
-  const [server, client] = [createServerEnd(), createClientEnd()];
+  const server = createServerEnd();
+  const client = createClientEnd();
   server.http.receive(fromClient);
   client.http.receive(fromServer);
   expect(server.log).toEqual([

@@ -44,7 +44,8 @@ test("a histogram has cumulative buckets, a sum and a count", async () => {
 
 test("two servers share a registry if their labels differ", async () => {
   const registry = new Registry();
-  const [orders, users] = [await started(), await started()];
+  const orders = await started();
+  const users = await started();
   register({ server: orders, registry, labels: { oracle: "orders" } });
   expect(() => register({ server: users, registry, labels: { oracle: "orders" } })).toThrow(
     /already has the metrics of another server with the labels {oracle="orders"}/,

@@ -12,7 +12,8 @@ import {
 } from "../../support/readings.ts";
 
 function status(server: ServerReadings): Status {
-  const [process, history] = [processReadings(), new History()];
+  const process = processReadings();
+  const history = new History();
   history.record({ server, process }, START_MS);
   return statusOf({ server, process, history, nowMs: START_MS });
 }

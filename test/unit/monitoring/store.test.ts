@@ -39,7 +39,8 @@ const ETCD: StoreStatus = {
 };
 
 function status(server: ServerReadings): Status {
-  const [process, history] = [processReadings(), new History()];
+  const process = processReadings();
+  const history = new History();
   history.record({ server, process }, START_MS);
   return statusOf({ server, process, history, nowMs: START_MS });
 }

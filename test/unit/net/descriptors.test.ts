@@ -34,7 +34,8 @@ test.runIf(process.platform === "linux")(
     // has the same entries, and like /proc/self/fd before Linux 6.2 no size
     const listed = new DescriptorWatch("/proc/self/fdinfo");
     const open = (watch: DescriptorWatch): number => watch.read()?.open ?? 0;
-    const [exactBefore, before] = [open(exact), open(listed)];
+    const exactBefore = open(exact);
+    const before = open(listed);
     expect(before).toBeGreaterThan(2);
     const opened = Array.from({ length: 200 }, () => openSync("/dev/null", "r"));
     try {

@@ -201,7 +201,9 @@ function callsOf(start: number, steps: readonly Step[]): readonly Call[] {
   const allocator = new Allocator();
   const calls: Call[] = [];
   const late: { readonly due: number; readonly epoch: Epoch; readonly highWater: number }[] = [];
-  let [now, durable, epochNumber] = [start, 0, 0n];
+  let now = start;
+  let durable = 0;
+  let epochNumber = 0n;
   // Consecutive epochs differ only in the upper 64 bits.
   const epochOf = (number: bigint): Epoch => epoch(number << 64n);
   const extend = (leadership: Epoch, highWater: number): void => {
@@ -264,7 +266,8 @@ function callsOf(start: number, steps: readonly Step[]): readonly Call[] {
         allocator.clear();
         calls.push({ type: "clear", now, durable });
         if (highWater > PHYSICAL_MS_MAX) break; // refused
-        [durable, epochNumber] = [highWater, epochNumber + 1n];
+        durable = highWater;
+        epochNumber = epochNumber + 1n;
         allocator.lead({ epoch: epochOf(epochNumber), floor, highWater });
         calls.push({ type: "lead", now, durable, epoch: epochOf(epochNumber), floor, highWater });
         break;

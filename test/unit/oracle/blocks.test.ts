@@ -203,7 +203,8 @@ function refusalOf(outcome: EntryOutcome): readonly [string, readonly bigint[]] 
 }
 
 function newWorld() {
-  const [oracle, register] = [new OracleMachine(), new Register()];
+  const oracle = new OracleMachine();
+  const register = new Register();
   const whole = envelope({ oracle, register });
   const takeOver = {
     type: "take-over",

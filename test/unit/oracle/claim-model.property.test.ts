@@ -148,7 +148,8 @@ class Replicas {
       await this.apply({ type: "session-open", ...under });
       model.open();
     } else if (step.act === "tidy") {
-      const [claims, sessions] = [[...model.claims.values()], [...model.sessions.keys()]];
+      const claims = [...model.claims.values()];
+      const sessions = [...model.sessions.keys()];
       await this.apply({ type: "claims-tidy", ...under, claims, sessions });
       model.tidy();
     } else if (step.act === "reopen") {

@@ -30,7 +30,9 @@ property(
 
 describe("numbers at the end of what can be written", () => {
   const most = Number.MAX_SAFE_INTEGER;
-  const [leader, now, holder] = [epoch(1n), 1_000, Uint8Array.of(1)];
+  const leader = epoch(1n);
+  const now = 1_000;
+  const holder = Uint8Array.of(1);
   const limits = {
     maxKeys: 1,
     maxKeyBytes: 1,

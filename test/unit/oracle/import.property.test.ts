@@ -102,7 +102,8 @@ describe("bounds only go up", () => {
       type: "limits",
       limits: { ...DEFAULT_LIMITS, maxKeys, maxLeases },
     });
-    const [ours, theirs] = [tablesOf(limits(5, 9)), tablesOf(limits(6, 8))];
+    const ours = tablesOf(limits(5, 9));
+    const theirs = tablesOf(limits(6, 8));
     expect(importChanges(ours, theirs)).toEqual([limits(6, 9)]);
     expect(importChanges(theirs, ours)).toEqual([limits(6, 9)]);
     expect(importChanges(tablesOf(limits(6, 9)), theirs)).toEqual([]);

@@ -215,7 +215,10 @@ test.each<readonly [string, clock: (step: number) => number]>([
 ])(
   "10,000 renewals leave the high water at most a ttl and a window ahead of a clock that %s",
   (_, clock) => {
-    const [start, ttlMs, windowAheadMs, holders] = [1_700_000_000_000, 10_000, 3_000, 100];
+    const start = 1_700_000_000_000;
+    const ttlMs = 10_000;
+    const windowAheadMs = 3_000;
+    const holders = 100;
     const oracle = new OracleMachine();
     const takeOver = {
       type: "take-over",

@@ -23,10 +23,8 @@ test("a sequence begins at 0 and is dense: each block begins where the last one 
 
 test("blocks are returned in the order of the group, and groups of one command see each other's effects", () => {
   const oracle = ledOracle();
-  const [a, b] = [
-    { key: "a", count: 2 },
-    { key: "b", count: 5 },
-  ] as const;
+  const a = { key: "a", count: 2 };
+  const b = { key: "b", count: 5 };
   expect(
     ask(oracle, [
       [a, b],

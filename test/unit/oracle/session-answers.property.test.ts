@@ -75,7 +75,8 @@ class Model {
 property(
   "a draft and the tables keep the answers of sessions, and a capture shows those of its moment",
   fc.property(fc.array(step, { maxLength: 60, size: "max" }), (steps) => {
-    const [model, tables] = [new Model(), new ClaimTables()];
+    const model = new Model();
+    const tables = new ClaimTables();
     for (const id of IDS)
       tables.change({ type: "session", id, session: { done: BASE, usedAtMs: 0 } });
     let draft = new ClaimDraft(tables);
@@ -84,7 +85,8 @@ property(
     for (const next of [...steps, { type: "commit", id: 1 }]) {
       if (next.type === "commit" || next.type === "capture") {
         for (const change of changes) tables.change(change);
-        [draft, changes] = [new ClaimDraft(tables), []];
+        draft = new ClaimDraft(tables);
+        changes = [];
         model.expectIn(tables);
         if (next.type === "capture") captures.push([tables.capture(), model.lines]);
         continue;

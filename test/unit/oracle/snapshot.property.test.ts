@@ -53,7 +53,8 @@ property(
   fc.property(anyLife, anyLife, fc.nat(3), (steps, other, written) => {
     const { machine } = new OracleLife().live(steps);
     const chunks = snapshotOf(new OracleLife().live(other).machine);
-    const [seen, before] = [observe(machine.state), snapshotOf(machine)];
+    const seen = observe(machine.state);
+    const before = snapshotOf(machine);
 
     const unfinished = machine.stage();
     for (const chunk of chunks.slice(0, written)) atOnce(unfinished.write(chunk));

@@ -44,7 +44,8 @@ property(
   "packed timestamps are ordered as their parts are: first by physical, then by logical",
   fc.property(anyParts, anyParts, (a, b) => {
     const expected = a.physicalMs - b.physicalMs || a.logical - b.logical;
-    const [packedA, packedB] = [packTimestamp(a), packTimestamp(b)];
+    const packedA = packTimestamp(a);
+    const packedB = packTimestamp(b);
     expect(packedA < packedB).toBe(expected < 0);
     expect(packedA === packedB).toBe(expected === 0);
   }),

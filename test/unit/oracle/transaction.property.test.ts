@@ -21,7 +21,8 @@ import { property } from "../../support/property.ts";
 property(
   "apply is deterministic: the same commands give the same bytes, outcome by outcome and in the snapshot",
   fc.property(anyLife, (steps) => {
-    const [one, other] = [new OracleMachine(), new OracleMachine()];
+    const one = new OracleMachine();
+    const other = new OracleMachine();
     for (const { command, epoch } of issuedIn(steps)) {
       const encoded = commandCodec.encode(command);
       expect(other.apply(encoded, at(epoch))).toEqual(one.apply(encoded, at(epoch)));
@@ -80,7 +81,8 @@ property(
     // A transaction is of one epoch.
     const rest = issued.slice(skipped, skipped + most);
     const run = rest.filter(({ epoch }) => epoch === rest[0]?.epoch);
-    const [apart, together] = [new OracleMachine(), new OracleMachine()];
+    const apart = new OracleMachine();
+    const together = new OracleMachine();
     for (const { command, epoch } of first) {
       commitOne(apart, { command, epoch });
       commitOne(together, { command, epoch });
@@ -123,7 +125,8 @@ property(
   "the changes of all commands build the state, and applying each twice is applying it once",
   fc.property(anyLife, (steps) => {
     const machine = new OracleMachine();
-    const [once, twice] = [new OracleTables(), new OracleTables()];
+    const once = new OracleTables();
+    const twice = new OracleTables();
     for (const one of issuedIn(steps)) {
       const transaction = machine.begin(at(one.epoch));
       transaction.apply(one.command);
@@ -143,7 +146,9 @@ property(
   "a draft reads, after each change, as the state will once it has that change",
   fc.property(anyLife, fc.nat(60), (steps, kept) => {
     const { early, late } = changesOf(issuedIn(steps), kept);
-    const [base, built, expected] = [new OracleTables(), new OracleTables(), new OracleTables()];
+    const base = new OracleTables();
+    const built = new OracleTables();
+    const expected = new OracleTables();
     for (const change of early) for (const each of [base, built, expected]) each.change(change);
     const draft = new OracleDraft(base);
     for (const change of late) {
@@ -167,7 +172,8 @@ test("a state and a draft over it agree on a holder's lease between its superses
     bound: 7,
     expiresAtMs: 9,
   };
-  const [base, tables] = [new OracleTables(), new OracleTables()];
+  const base = new OracleTables();
+  const tables = new OracleTables();
   for (const each of [base, tables]) each.change({ type: "lease", lease });
   const draft = new OracleDraft(base);
   for (const each of [draft, tables])

@@ -28,7 +28,8 @@ function singleState(): OracleTables {
 
 test("each machine that joins gets all of it, and keeps it when the first node has left", async () => {
   const tables = singleState();
-  const [disk, address] = [world.disk(1), "node-1:7000"];
+  const disk = world.disk(1);
+  const address = "node-1:7000";
   await importIntoFileDirectory({ directory: "/old", disk }, tables);
   const node = 1 as NodeId;
   await moveFrom({

@@ -50,7 +50,8 @@ function directory(): string {
 
 test("a copy is begun again at the new leader, and never put together from two", async () => {
   const file = join(directory(), "backup");
-  const [first, second] = [leader(1n), leader(9n)];
+  const first = leader(1n);
+  const second = leader(9n);
   // a copy has three parts
   const { head } = await backUp(
     callsTo((call) => (call < 2 ? first : second)),
@@ -76,7 +77,8 @@ test("while no leader lasts, the backup ends with the reason, and leaves nothing
 test("a copy whose last part took so long that the server may have released it is begun again", async () => {
   vi.useFakeTimers({ toFake: ["performance"] });
   onTestFinished(() => void vi.useRealTimers());
-  const [first, second] = [leader(1n), leader(9n)];
+  const first = leader(1n);
+  const second = leader(9n);
   const calls = callsTo((call) => {
     if (call === 2) vi.advanceTimersByTime(KEPT_MS);
     return call < 3 ? first : second;

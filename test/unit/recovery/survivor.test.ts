@@ -35,7 +35,8 @@ class Orders extends ListMachine {
 }
 
 async function start(id: number, snapshotEntries: number) {
-  const [oracle, orders] = [new OracleMachine(), new Orders()];
+  const oracle = new OracleMachine();
+  const orders = new Orders();
   const core = { snapshotEntries, snapshotBytes: 2 ** 30 };
   await world.start(id, { machine: envelope({ oracle, orders }), core });
   return { oracle, orders };
@@ -57,7 +58,8 @@ test.each([
   if (epoch === undefined) throw new Error("it leads no more");
   const timing = { now: 1_000, failoverAdvanceMs: 1_000, maxClockJumpMs: 1_000 };
   const takeOver = { type: "take-over", epoch, ...timing, limits: DEFAULT_LIMITS } as const;
-  const [numbers, orders] = [channel(node, "oracle"), channel(node, "orders")];
+  const numbers = channel(node, "oracle");
+  const orders = channel(node, "orders");
   await numbers.propose(commandCodec.encode(takeOver));
   const settings = { maxClaims: 10, retentionMs: 0, maxSessions: 10 };
   await numbers.propose(

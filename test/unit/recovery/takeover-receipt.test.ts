@@ -65,7 +65,8 @@ test("whatever a killed run has left, the next one goes on, and names what was l
 
 test("two runs cannot mix their answers", async () => {
   const path = place();
-  const [one, other] = [await Receipt.open(path), await Receipt.open(path)];
+  const one = await Receipt.open(path);
+  const other = await Receipt.open(path);
   await fill(one);
   other.add({ asked: "a" });
   await expect(other.flush()).rejects.toThrow(`another process has written to ${path}`);

@@ -144,7 +144,8 @@ test("the order of the claims is kept while it is being made, however long that 
 test("claims that are taken and dropped meanwhile are listed as they are then", async () => {
   const claims = new ManyClaims(12_000);
   await claims.list(1_000);
-  let [pages, dropped] = [0, ""];
+  let pages = 0;
+  let dropped = "";
   const listed = await claims.list(1_000, (page) => {
     pages += 1;
     const last = page.at(-1);

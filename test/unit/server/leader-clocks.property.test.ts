@@ -28,7 +28,9 @@ const anyEvent = fc.oneof(
 property(
   "however the wall clock jumps, leases end neither early nor late, over any number of leaders",
   fc.property(fc.array(anyEvent, { maxLength: 60 }), (events) => {
-    let [now, wallOffset, epoch] = [0, START_MS, 0n];
+    let now = 0;
+    let wallOffset = START_MS;
+    let epoch = 0n;
     const recorded = { clock: 0, leaseCount: 0 };
     const readings: LeaseClockReading[] = [];
     let clock: LeaseClock | undefined;

@@ -92,7 +92,8 @@ describe("the limits on record are those that a server serves with", () => {
       const name = LIMIT_NAMES.find((each) => command.limits[each] !== kept[each]);
       if (name === undefined)
         return applied({ type: "taken-over", floor: START_MS, highWater: START_MS + 5_000 });
-      const [asked, was] = [command.limits[name], kept[name]];
+      const asked = command.limits[name];
+      const was = kept[name];
       const refusal = { reason: "limits-differ", name, kept: was, asked } as const;
       return applied({ type: "refused", refusal });
     };

@@ -44,7 +44,8 @@ property(
     keysOf(600),
     fc.integer({ min: 1, max: 400 }),
     async (first, later, size) => {
-      const [tables, pages] = [new OracleTables(), new SequencePages()];
+      const tables = new OracleTables();
+      const pages = new SequencePages();
       add(tables, first);
       expect(await listed(pages, tables, size)).toEqual(byBytes(first));
       const rest = [...later];
@@ -99,7 +100,8 @@ test("a view that was replaced is listed anew", async () => {
 });
 
 test("pages are right before all keys are sorted, and afterwards", async () => {
-  const [tables, pages] = [new OracleTables(), new SequencePages()];
+  const tables = new OracleTables();
+  const pages = new SequencePages();
   const keys = Array.from({ length: 25_000 }, (_, index) => `key ${(index * 7_919) % 25_000}`);
   add(tables, keys);
   const sorted = byBytes(keys);

@@ -34,7 +34,8 @@ test.each([
       });
       await trip;
       const { key, rangeEnd, limit } = request as RangeRequest;
-      const [from, to] = [String(key), String(rangeEnd)];
+      const from = String(key);
+      const to = String(rangeEnd);
       const found = stored.filter((each) => each >= from && each < to);
       const kvs = found.slice(0, Number(limit)).map((each) => ({ key: Buffer.from(each) }));
       return { kvs, more: kvs.length < found.length } as never;

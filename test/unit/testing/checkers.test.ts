@@ -26,7 +26,8 @@ const typesOf = (violations: readonly { readonly type: string }[]): readonly str
 
 test("finds an answer of an older leader that was requested after a newer one had answered, and no other", () => {
   const answer = (epoch: bigint, from: number, to: number) => ({ epoch, ...during(from, to) });
-  const [newer, late] = [answer(3n, 2, 5), answer(2n, 6, 7)];
+  const newer = answer(3n, 2, 5);
+  const late = answer(2n, 6, 7);
   expect(checkEpochOrder([answer(1n, 0, 1), answer(2n, 3, 9), newer, answer(3n, 8, 9)])).toEqual(
     [],
   );
@@ -329,7 +330,8 @@ describe("sequences", () => {
       ]),
     ).toEqual([]);
     // Two requests that were not concurrent have only one order: 1 and 2 fit, 2 and 1 do not.
-    const [one, two] = [uncertain({ a: 1, b: 1 }, 0, 1), uncertain({ a: 2, b: 2 }, 2, 3)];
+    const one = uncertain({ a: 1, b: 1 }, 0, 1);
+    const two = uncertain({ a: 2, b: 2 }, 2, 3);
     const around = (start: number) => [
       granted({ b: [start, 1] }, 0, 9),
       granted({ a: [3, 1] }, 9, 9),
@@ -362,7 +364,8 @@ describe("sequences", () => {
   });
 
   test("of two equal requests, the one that ended first may be the wrong choice", () => {
-    const [soon, late] = [uncertain({ a: 1, b: 1 }, 0, 5), uncertain({ a: 1, b: 1 }, 0, 9)];
+    const soon = uncertain({ a: 1, b: 1 }, 0, 5);
+    const late = uncertain({ a: 1, b: 1 }, 0, 9);
     const requests = [
       soon,
       late,

@@ -100,7 +100,8 @@ class Fake implements ObservedProcess {
 
   view(): ReplicaView {
     const { role, ballot, image, sizes } = this;
-    const [reignSlot, floor] = [undefined, undefined];
+    const reignSlot = undefined;
+    const floor = undefined;
     return {
       node: this.node,
       storageId: this.storageId,
@@ -164,7 +165,9 @@ const sends = (...messages: PaxosMessage[]): Partial<Actions> => ({
  */
 function cluster() {
   const checker = new SafetyChecker({ core: resolveCoreOptions() });
-  const [one, two, three] = [new Fake(1), new Fake(2), new Fake(3)] as const;
+  const one = new Fake(1);
+  const two = new Fake(2);
+  const three = new Fake(3);
   for (const process of [one, two, three]) checker.started(process);
   const flush = (process: Fake): void => {
     process.diskImage = process.image;

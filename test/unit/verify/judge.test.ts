@@ -120,7 +120,8 @@ describe("a correct oracle, with lost answers and another run on the same sequen
         const blocks = blockSizes(4_096, run);
         const other = blockSizes(4_096, run + 1n + runsBetween).own;
         const next = new Map<string, number>();
-        let [last, epoch] = [0, 1n];
+        let last = 0;
+        let epoch = 1n;
         const calls: Call[] = [];
         const take = (key: string, count: number): bigint => {
           const start = next.get(key) ?? 0;

@@ -127,7 +127,8 @@ async function write(place: Place, found: Found, nowMs: number): Promise<void> {
 
 /** Step 2. */
 async function seal({ disk, directory }: Place): Promise<void> {
-  const [state, text] = [join(directory, STATE), join(directory, SEAL_UNFINISHED)];
+  const state = join(directory, STATE);
+  const text = join(directory, SEAL_UNFINISHED);
   // Remove any files that an interrupted run left behind.
   for (const path of [join(directory, kept(STATE)), text]) await removeIfExists(disk, path);
   await disk.link(state, join(directory, kept(STATE)));

@@ -50,7 +50,8 @@ export class ClaimRuns {
   }
 
   claim(run: number, at: number): Block {
-    const [view, from] = [this.#view, run * RUN_BYTES];
+    const view = this.#view;
+    const from = run * RUN_BYTES;
     const count = view.getUint32(from + FIELD.count, true);
     const base = view.getBigUint64(from + FIELD.base, true);
     const first = BigInt.asUintN(64, base + BigInt(at * count));
@@ -60,7 +61,8 @@ export class ClaimRuns {
 
   /** Whether the run yields `claim` at position `at`. */
   has(run: number, at: number, claim: Block): boolean {
-    const [view, from] = [this.#view, run * RUN_BYTES];
+    const view = this.#view;
+    const from = run * RUN_BYTES;
     return (
       view.getFloat64(from + FIELD.atMs, true) === claim.atMs &&
       view.getUint32(from + FIELD.count, true) === claim.count &&

@@ -100,7 +100,8 @@ export class ClaimStore {
   /** Copies a claim for the open views before it is modified. */
   #keep(order: number): void {
     if (!this.#views.need(order)) return;
-    const [page, at] = [this.#pageOf(order), order % PAGE_CLAIMS];
+    const page = this.#pageOf(order);
+    const at = order % PAGE_CLAIMS;
     const key = this.#keys[page.keyNumber(at)] ?? "";
     const item = { type: "claim", key, name: page.name(at), claim: page.claim(at) } as const;
     this.#views.keep({ item, order });

@@ -89,7 +89,8 @@ function votersThatDiffer(a: Configuration, b: Configuration): number {
         .filter(({ role }) => role === "voter")
         .map(({ id, storageId }) => `${id} ${storageId}`),
     );
-  const [before, after] = [votersOf(a), votersOf(b)];
+  const before = votersOf(a);
+  const after = votersOf(b);
   const missing = (from: ReadonlySet<string>, to: ReadonlySet<string>): number =>
     [...from].filter((voter) => !to.has(voter)).length;
   return missing(before, after) + missing(after, before);

@@ -154,7 +154,8 @@ async function underLoad(
 ): Promise<LoadFigures> {
   const times: number[] = [];
   let others = 0;
-  let [heapBytesMost, rssBytesMost] = [0, 0];
+  let heapBytesMost = 0;
+  let rssBytesMost = 0;
   const propose = async (): Promise<void> => {
     const began = performance.now();
     const { type } = await node.propose(new Uint8Array(bytes));
@@ -169,10 +170,8 @@ async function underLoad(
       open.add(one);
     }
     const { heapUsed, rss } = process.memoryUsage();
-    [heapBytesMost, rssBytesMost] = [
-      Math.max(heapBytesMost, heapUsed),
-      Math.max(rssBytesMost, rss),
-    ];
+    heapBytesMost = Math.max(heapBytesMost, heapUsed);
+    rssBytesMost = Math.max(rssBytesMost, rss);
     await new Promise((resolve) => setTimeout(resolve, 1));
   }
   await Promise.all([...open]);

@@ -59,8 +59,10 @@ const isBeside = ({ path }: Operation): boolean => path.endsWith("wal-001fffffff
 
 /** Commits until a base is begun, whose `nth` operation of this name then waits. */
 async function stalledBase(name: Operation["name"], nth: number): Promise<{ release(): void }> {
-  const [reached, released] = [deferred<void>(), deferred<void>()];
-  let [isBegun, count] = [false, 0]; // an earlier base may be at its end
+  const reached = deferred<void>();
+  const released = deferred<void>();
+  let isBegun = false;
+  let count = 0; // an earlier base may be at its end
   disk.before = async (operation) => {
     if (!isBeside(operation)) return;
     isBegun ||= operation.name === "create";
@@ -158,7 +160,8 @@ test("a base that cannot be written is logged, and written at another occasion",
 test("claims, which only grow, are seldom written again, and segments stay few", async () => {
   const settings = { maxClaims: 100_000, retentionMs: 0, maxSessions: 1 };
   await driver.submit({ type: "claim-settings", epoch: leader, now: NOW, settings });
-  let [most, bases] = [0, 0];
+  let most = 0;
+  let bases = 0;
   disk.before = (operation) => {
     if (isBeside(operation) && operation.name === "create") bases += 1;
   };

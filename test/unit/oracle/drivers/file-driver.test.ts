@@ -256,7 +256,8 @@ describe("a clock that is too far ahead", () => {
     const { driver: first } = await led(place);
     await first.close();
     const { driver, leaderEpoch } = await open(place);
-    const [now, maxClockJumpMs] = [NOW + 2 * DAY_MS, DAY_MS];
+    const now = NOW + 2 * DAY_MS;
+    const maxClockJumpMs = DAY_MS;
     expect(await driver.submit(takeOver(leaderEpoch, { now, maxClockJumpMs }))).toEqual({
       type: "applied",
       outcome: {
@@ -387,7 +388,8 @@ test("a write that a crash interrupted is removed and logged", async () => {
     type: "unknown",
     reason: "storage",
   });
-  const [torn, said] = [place.disk.powerCut("keeps"), recorded()];
+  const torn = place.disk.powerCut("keeps");
+  const said = recorded();
   torn.bytesOf(segmentPath(1)).fill(0, 3 * 512, 4 * 512); // of the frame that was not flushed
   const { driver: next } = await open({ ...inMemory(torn), logger: said.logger });
   expect(said.lines).toEqual([

@@ -155,7 +155,8 @@ test("a driver can be closed without a quorum: its commands then have an unknown
 describe("the outcome of a command is that of its own log entry", () => {
   const leaderEpoch = epoch(3n);
   const world = () => {
-    const [log, machine] = [new ScriptedLog(), new OracleMachine()];
+    const log = new ScriptedLog();
+    const machine = new OracleMachine();
     const takeOver = {
       type: "take-over",
       epoch: leaderEpoch,
@@ -289,7 +290,8 @@ test("a machine serves one server at a time, also where each has a driver of its
   try {
     const machine = new OracleMachine();
     const { node } = await world.start(FIRST, { machine, init: true });
-    const [driver, other] = [logDriver({ log: node, machine }), logDriver({ log: node, machine })];
+    const driver = logDriver({ log: node, machine });
+    const other = logDriver({ log: node, machine });
     const events = driver.leadership()[Symbol.asyncIterator]();
     await events.next();
     await expect(first(other, () => true)).rejects.toMatchObject({
@@ -305,7 +307,8 @@ test("a machine serves one server at a time, also where each has a driver of its
 test("a leader whose own disk is slow shows no state older than what other nodes have shown", async () => {
   const world = new NodeWorld();
   try {
-    const [own, other] = [new OracleMachine(), new OracleMachine()];
+    const own = new OracleMachine();
+    const other = new OracleMachine();
     await world.start(FIRST, { machine: own });
     await world.start(2, { machine: other, ...PATIENT });
     await world.start(3, { machine: new OracleMachine(), ...PATIENT });

@@ -25,7 +25,8 @@ const anyPair = fc.oneof(
 property(
   "ballots have the order of their epochs, and only equal ones compare as equal",
   fc.property(anyPair, ([a, b]) => {
-    const [epochA, epochB] = [epochOf(a), epochOf(b)];
+    const epochA = epochOf(a);
+    const epochB = epochOf(b);
     expect(Math.sign(compareBallots(a, b))).toBe(epochA < epochB ? -1 : epochA > epochB ? 1 : 0);
     expect(sameBallot(a, b)).toBe(epochA === epochB);
     expect(sameBallot(a, { ...a })).toBe(true);

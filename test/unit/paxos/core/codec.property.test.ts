@@ -80,10 +80,8 @@ const state = {
   decidedOrigin: ballot,
   cut: 0,
 };
-const [b, none] = [
-  [1, 0, 1],
-  [0, 0, [], 1],
-];
+const b = [1, 0, 1];
+const none = [0, 0, [], 1];
 const CARRIERS: readonly (readonly [
   type: PaxosMessage["type"],
   message: (piece: Piece) => object,

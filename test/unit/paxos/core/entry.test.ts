@@ -114,7 +114,8 @@ test("a chain covers everything before it: if one byte differs, no later entry c
       return entry;
     });
   };
-  const [ours, theirs] = [log(1), log(9)];
+  const ours = log(1);
+  const theirs = log(9);
   for (const [index, entry] of ours.entries()) expect(entry.chain).not.toBe(theirs[index]?.chain);
   const [first, second, third] = ours;
   expect(second && third && continues(second.chain, third)).toBe(true);

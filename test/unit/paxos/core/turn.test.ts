@@ -181,7 +181,8 @@ describe("a node that is alone", () => {
   test("a proposal for another epoch is not appended", () => {
     const host = new Host(1);
     const epoch = host.lead();
-    const [wrong, right] = [host.propose("a", (epoch + 1n) as Epoch), host.propose("b", epoch)];
+    const wrong = host.propose("a", (epoch + 1n) as Epoch);
+    const right = host.propose("b", epoch);
     const settled = [host.run(), host.run()].flatMap((actions) => actions.settled);
     expect(settled).toMatchObject([
       { id: wrong, outcome: { type: "not-applied", reason: "epoch-differs" } },
@@ -338,7 +339,8 @@ describe("the writes of a node", () => {
 describe("a node that does not lead", () => {
   test("refuses proposals and reads", () => {
     const host = new Host(3);
-    const [proposal, read] = [host.propose("a"), host.read()];
+    const proposal = host.propose("a");
+    const read = host.read();
     const { settled, answered } = host.run();
     expect(settled).toEqual([{ id: proposal, outcome: NOT_LEADER }]);
     expect(answered).toEqual([{ id: read, ok: false, reason: "not-leader" }]);

@@ -247,11 +247,9 @@ describe("an invalid forming message is refused", () => {
  */
 test("every message has the expected bytes", () => {
   const charter: Charter = { clusterId: idOf("c"), founders: [founder(1, idOf("a"), "a:1")] };
-  const [cluster, disk, address] = [
-    `c420${"63".repeat(32)}`,
-    `c420${"61".repeat(32)}`,
-    "c403613a31",
-  ];
+  const cluster = `c420${"63".repeat(32)}`;
+  const disk = `c420${"61".repeat(32)}`;
+  const address = "c403613a31";
   const rows: readonly (readonly [FormingMessage, string])[] = [
     [
       { type: "form-hello", list: [{ id: 1 as NodeId, address: "a:1" }] },

@@ -175,10 +175,8 @@ describe("lists that differ", () => {
     for (const name of world.names) world.restart(name);
     world.rounds(ENOUGH);
     expect(formedNames(world)).toEqual([]);
-    const [short, long] = [
-      "1=node-1:4000,2=node-2:4000",
-      "1=node-1:4000,2=node-2:4000,3=node-3:4000",
-    ];
+    const short = "1=node-1:4000,2=node-2:4000";
+    const long = "1=node-1:4000,2=node-2:4000,3=node-3:4000";
     expect(world.reported).toEqual([
       {
         name: "2",
@@ -229,10 +227,8 @@ describe("lists that differ", () => {
     expect(world.reported.map(({ name, problem }) => [name, problem.fault])).toEqual([
       ["2", "other-list"],
     ]);
-    const [long, short] = [
-      "1=node-1:4000,2=node-2:4000,3=node-3:4000",
-      "1=node-1:4000,2=node-2:4000",
-    ];
+    const long = "1=node-1:4000,2=node-2:4000,3=node-3:4000";
+    const short = "1=node-1:4000,2=node-2:4000";
     const detail = `the disk of node 2 is pledged to cluster ${world.formed("2")?.clusterId} of ${long}: that list applies, and the configured list, ${short}, is ignored`;
     expect(world.reported[0]?.problem.detail).toBe(detail);
   });

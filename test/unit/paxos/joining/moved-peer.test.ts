@@ -8,7 +8,8 @@ import { MemoryNetwork } from "../../../../src/paxos/transport/memory.ts";
 import type { PeerIdentity, TransportReceiver } from "../../../../src/paxos/transport/transport.ts";
 import { IdleTimers } from "../../../../src/testing/failover/idle-timers.ts";
 
-const [A, B] = [1 as NodeId, 2 as NodeId];
+const A = 1 as NodeId;
+const B = 2 as NodeId;
 
 test("can be sent entries again, although its lane was blocked", async () => {
   const timers = new IdleTimers();

@@ -18,7 +18,9 @@ import { genesisOf } from "../../../../src/paxos/forming/genesis.ts";
 import { openWal } from "../../../../src/paxos/storage/wal.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
 
-const [ONE, TWO, FOUR] = [1, 2, 4] as [NodeId, NodeId, NodeId];
+const ONE = 1 as NodeId;
+const TWO = 2 as NodeId;
+const FOUR = 4 as NodeId;
 const members = [1, 2, 3].map((id) => ({
   ...{ id: id as NodeId, storageId: `disk-${id}`, role: "voter" as const },
   ...{ address: `node-${id}`, prio: 0 },

@@ -8,7 +8,8 @@ import type { TurnInput } from "../../../../src/paxos/turn/actions.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
 import { ListMachine } from "../../../support/paxos/node-world.ts";
 
-const [X, Y] = ["a".repeat(32), "b".repeat(32)];
+const X = "a".repeat(32);
+const Y = "b".repeat(32);
 
 function metaOf(id: string) {
   const origin = { round: 1, prio: 0, node: 1 as NodeId };

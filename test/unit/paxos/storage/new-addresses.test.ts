@@ -21,7 +21,8 @@ const movedTo = (subnet: string): NewAddresses => ({
   version: 1,
   list: [1, 2].map((id) => ({ id: id as NodeId, address: `${subnet}.${id}:7000` })),
 });
-const [FIRST, SECOND] = [movedTo("10.0.0"), movedTo("10.1.0")];
+const FIRST = movedTo("10.0.0");
+const SECOND = movedTo("10.1.0");
 
 async function diskWith(addresses?: NewAddresses): Promise<FaultyDisk> {
   const disk = new FaultyDisk();

@@ -42,7 +42,8 @@ function content(): NewDirectory & { readonly command: string } {
         previousChain: entries.at(-1)?.chain ?? 0,
       }),
     );
-  const [begin, last] = [entries[2], entries[4]];
+  const begin = entries[2];
+  const last = entries[4];
   if (begin === undefined || last === undefined) throw new Error("there are five entries");
   const { configuration } = genesis.image;
   return {

@@ -58,13 +58,14 @@ class MapMachine implements StateMachine {
 }
 
 const method = (path: string) => ({
-  ...{ path, requestStream: false, responseStream: false },
-  ...{
-    requestSerialize: json.to,
-    requestDeserialize: json.from,
-    responseSerialize: json.to,
-    responseDeserialize: json.from,
-  },
+  path,
+  requestStream: false,
+  responseStream: false,
+
+  requestSerialize: json.to,
+  requestDeserialize: json.from,
+  responseSerialize: json.to,
+  responseDeserialize: json.from,
 });
 const service = {
   put: method("/example.Map/Put"),

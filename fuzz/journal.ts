@@ -166,7 +166,9 @@ async function open(disk: FaultyDisk): Promise<readonly number[] | Error> {
   const found: number[] = [];
   try {
     const journal = await openJournal({
-      ...{ disk, directory: DIRECTORY, segmentBytes: SEGMENT_BYTES },
+      disk,
+      directory: DIRECTORY,
+      segmentBytes: SEGMENT_BYTES,
       replay: ({ seq, ops }) => {
         if (new TextDecoder().decode(ops[0]) !== `entry ${seq}`)
           throw new OracleError("TSO_WRONG_FORMAT", `frame ${seq} holds another entry`);

@@ -79,8 +79,10 @@ function attempt(
     encoding: "utf8",
     env: {
       ...process.env,
-      ...{ NODE: process.execPath, DO_NOT_TRACK: "1" },
-      ...{ DENO_DIR: join(folder, "deno"), DENO_NO_UPDATE_CHECK: "1" },
+      NODE: process.execPath,
+      DO_NOT_TRACK: "1",
+      DENO_DIR: join(folder, "deno"),
+      DENO_NO_UPDATE_CHECK: "1",
       ...env,
     },
   });

@@ -114,9 +114,14 @@ function readOptions(): Options {
     const text = { type: "string" } as const;
     const { values, positionals } = parseArgs({
       options: {
-        ...{ scenario: text, seed: text, seconds: text },
-        ...{ save: text, replay: text, report: text },
-        ...{ storage: text, "peer-transport": text },
+        scenario: text,
+        seed: text,
+        seconds: text,
+        save: text,
+        replay: text,
+        report: text,
+        storage: text,
+        "peer-transport": text,
         "inject-violation": { type: "boolean", default: false },
       },
       allowPositionals: true,

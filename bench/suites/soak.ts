@@ -76,7 +76,8 @@ try {
   const metrics = servers.map(({ metricsPort }) => metricsPort);
   const measured: readonly Measured[] = [
     ...servers.map(({ name, process: child, metricsPort }) => ({
-      ...{ name, process: child },
+      name,
+      process: child,
       metrics: [metricsPort],
       samples: [],
     })),

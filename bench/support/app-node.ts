@@ -77,7 +77,11 @@ export type Ledger = typeof ledger;
 
 const [id = "", peers = "", directory = "", peerListen] = process.argv.slice(2);
 const node = await startNode({
-  ...{ id: Number(id), peers, directory, machines: { store, ledger }, deadlineMs: 60_000 },
+  id: Number(id),
+  peers,
+  directory,
+  machines: { store, ledger },
+  deadlineMs: 60_000,
   logger: silentLogger,
   oracle: { listen: "127.0.0.1:0" },
   expose: { ledger: ["issue"] },

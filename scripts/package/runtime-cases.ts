@@ -119,7 +119,10 @@ const CASES: Readonly<Record<string, () => Promise<void>>> = {
     const ports = await freePorts(3);
     const peers = ports.map((port, index) => `${index + 1}=127.0.0.1:${port}`).join();
     const options = [1, 2, 3].map((id) => ({
-      ...{ id, peers, directory: folder(), machines: { ledger } },
+      id,
+      peers,
+      directory: folder(),
+      machines: { ledger },
       peerTls: { ...own, ca: root.cert },
     }));
     let next = 0n;

@@ -160,7 +160,11 @@ export async function openParts(
     );
     monitoring?.watch(server);
     application = new Application({
-      ...{ log, timers, deadlineMs, logger, onFault },
+      log,
+      timers,
+      deadlineMs,
+      logger,
+      onFault,
       machines: defined,
       exposed,
       archive: options.archive,
@@ -234,8 +238,18 @@ async function openLog(
   const members = membersOn(storage);
   const isSole = members?.length === 1 && (isAlone || members[0]?.id === storage.node);
   return PaxosNode.start({
-    ...{ ...parts, storage, transport, join, init, electionTimeoutMs, core, endpoint, logger },
-    ...{ timers: world.timers, random: world.random, diskRoom: world.diskRoom },
+    ...parts,
+    storage,
+    transport,
+    join,
+    init,
+    electionTimeoutMs,
+    core,
+    endpoint,
+    logger,
+    timers: world.timers,
+    random: world.random,
+    diskRoom: world.diskRoom,
     // A sole member moves to its new address by a change of the configuration, once it leads.
     peers: isSole && join === undefined ? members : isAlone ? [ALONE] : options.peers,
     dumpDirectory: world.storage === undefined ? directory : undefined,

@@ -181,8 +181,14 @@ export class Fork {
     const command = commandOf(call.command);
     const stamp = timestamp(this.#parts.timestamp + BigInt(this.#calls++));
     const skip = (result: CallResult): CallEffects => ({
-      ...{ serial, command, timestamp: stamp, nowMs, result },
-      ...{ isRepeatable: false, numbers: [], writes: NO_WRITES },
+      serial,
+      command,
+      timestamp: stamp,
+      nowMs,
+      result,
+      isRepeatable: false,
+      numbers: [],
+      writes: NO_WRITES,
     });
     const isActive = (each: string) =>
       state.active.commands.includes(each) && definition.provided.includes(each);

@@ -40,8 +40,10 @@ describe("a journal", () => {
       segment: journal.segment,
       firstSegment: journal.firstSegment,
     }).toEqual({
-      ...{ opens: 2, torn: false },
-      ...{ segment: 4, firstSegment: 1 },
+      opens: 2,
+      torn: false,
+      segment: 4,
+      firstSegment: 1,
     });
   });
 
@@ -350,7 +352,9 @@ describe("a failure while opening", () => {
     const operations = watched(disk);
     const refusal = new OracleError("TSO_WRONG_FORMAT", "an entry of a kind unknown here");
     const refused = openJournal({
-      ...{ disk, directory: DIRECTORY, segmentBytes: SEGMENT_BYTES },
+      disk,
+      directory: DIRECTORY,
+      segmentBytes: SEGMENT_BYTES,
       replay: () => {
         throw refusal;
       },

@@ -113,8 +113,12 @@ export class AppReplica {
     }
     const takeOver = this.oracle.begin({ epoch: EPOCH });
     takeOver.apply({
-      ...{ type: "take-over", epoch: EPOCH, now: NOW_MS, limits: DEFAULT_LIMITS },
-      ...{ failoverAdvanceMs: 1, maxClockJumpMs: 1_000 },
+      type: "take-over",
+      epoch: EPOCH,
+      now: NOW_MS,
+      limits: DEFAULT_LIMITS,
+      failoverAdvanceMs: 1,
+      maxClockJumpMs: 1_000,
     });
     takeOver.commit();
     for (const entry of HISTORY) this.apply(entry);
@@ -130,8 +134,13 @@ export class AppReplica {
     const fork = new Fork({
       quota: () => undefined,
       nowMs: 1_798_000_000_000,
-      ...{ name, state, definition, oracle: this.oracle.state },
-      ...{ enter: () => undefined, isLate: () => false, findWriteLimit: () => 0 },
+      name,
+      state,
+      definition,
+      oracle: this.oracle.state,
+      enter: () => undefined,
+      isLate: () => false,
+      findWriteLimit: () => 0,
       timestamp: packTimestamp({ physicalMs: NOW_MS, logical: 0 }),
     });
     fork.run(batch);

@@ -36,7 +36,9 @@ export interface Api {
 export async function startApi(options: ApiOptions = {}, leader?: string): Promise<Api> {
   const driver = memoryDriver({ leads: leader === undefined });
   const server = await OracleServer.start({
-    ...{ driver, listen: "127.0.0.1:0", httpListen: "127.0.0.1:0" },
+    driver,
+    listen: "127.0.0.1:0",
+    httpListen: "127.0.0.1:0",
     ...options,
   });
   onTestFinished(() => server.close({ graceMs: 0 }));

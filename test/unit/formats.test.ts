@@ -101,13 +101,28 @@ const configuration: Configuration = {
   nextNodeId: TWO,
 };
 const image: Image = {
-  ...{ promised: high, accepted: low, last: slot(8), lastOrigin: low, lastChain: 9 },
-  ...{ decidedThrough: slot(6), configuration, cut: 1 },
-  ...{ compactedThrough: slot(4), compactedOrigin: low, compactedChain: 7 },
+  promised: high,
+  accepted: low,
+  last: slot(8),
+  lastOrigin: low,
+  lastChain: 9,
+  decidedThrough: slot(6),
+  configuration,
+  cut: 1,
+  compactedThrough: slot(4),
+  compactedOrigin: low,
+  compactedChain: 7,
 };
 const claim: PeerIdentity = {
-  ...{ node: TWO, storageId: DISK_2, boot: 7, nonce: 99, clusterId: CLUSTER },
-  ...{ channels: ["oracle"], formats: [1, 2, 3], address: "b:1", endpoint: "b:2" },
+  node: TWO,
+  storageId: DISK_2,
+  boot: 7,
+  nonce: 99,
+  clusterId: CLUSTER,
+  channels: ["oracle"],
+  formats: [1, 2, 3],
+  address: "b:1",
+  endpoint: "b:2",
 };
 
 const STATE: readonly OracleChange[] = [
@@ -119,13 +134,20 @@ const STATE: readonly OracleChange[] = [
   {
     type: "lease",
     lease: {
-      ...{ id: MS, holder: Uint8Array.of(0, 255), holderEpoch: 3n, ttlMs: 5_000 },
-      ...{ bound: MS + 9, expiresAtMs: MS + 5_000, supersededBy: 4n },
+      id: MS,
+      holder: Uint8Array.of(0, 255),
+      holderEpoch: 3n,
+      ttlMs: 5_000,
+      bound: MS + 9,
+      expiresAtMs: MS + 5_000,
+      supersededBy: 4n,
     },
   },
 ];
 const CLAIM: OracleChange = {
-  ...{ type: "claim", key: "é", name: "order/1" },
+  type: "claim",
+  key: "é",
+  name: "order/1",
   claim: { first: 1n, count: 2, atMs: MS, sinceMs: MS - 1 },
 };
 const SETTINGS: OracleChange = {
@@ -230,7 +252,11 @@ const FORMATS: Readonly<Record<string, Rows>> = {
             waitingFrom: 3,
             calls: [
               {
-                ...{ ...call, serial: 4, nowMs: 7, isRepeatable: true, writes: new Uint8Array() },
+                ...call,
+                serial: 4,
+                nowMs: 7,
+                isRepeatable: true,
+                writes: new Uint8Array(),
                 result: {
                   type: "failed",
                   code: "TSO_COMMAND_REFUSED",
@@ -239,7 +265,11 @@ const FORMATS: Readonly<Record<string, Rows>> = {
                 },
               },
               {
-                ...{ ...call, serial: 5, nowMs: 8, isRepeatable: false, writes },
+                ...call,
+                serial: 5,
+                nowMs: 8,
+                isRepeatable: false,
+                writes,
                 result: { type: "returned", value: Uint8Array.of(1) },
               },
             ],
@@ -260,7 +290,9 @@ const FORMATS: Readonly<Record<string, Rows>> = {
       offer: { type: "offer", machine: "ledger", batch, deadlineMs: 10_000, isResent: true },
       consent: { type: "consent", machine: "ledger", isGiven: true },
       profile: {
-        ...{ type: "profile", warningBytes: 5, maxStateBytes: 2 ** 33 },
+        type: "profile",
+        warningBytes: 5,
+        maxStateBytes: 2 ** 33,
         declared: [{ machine: "ledger", version: 2, indexes: [index], retentionBytes: 1_024 }],
       },
     }),
@@ -306,8 +338,10 @@ const FORMATS: Readonly<Record<string, Rows>> = {
     ...rows(encodeRequest, decodeRequest, {
       hello: { type: "hello", version: 1, claim, toNode: 1, lane: "bulk" },
       messages: {
-        ...{ type: "messages", parts: [Uint8Array.of(1), Uint8Array.of(2, 3)] },
-        ...{ unfinished: true, checksums: [0xffff_fffe] },
+        type: "messages",
+        parts: [Uint8Array.of(1), Uint8Array.of(2, 3)],
+        unfinished: true,
+        checksums: [0xffff_fffe],
       },
       forming: { type: "forming", bytes: Uint8Array.of(1) },
       question: { type: "question", bytes: Uint8Array.of(1) },
@@ -334,8 +368,12 @@ const FORMATS: Readonly<Record<string, Rows>> = {
   joining: {
     ...coded(questionCodec, {
       join: {
-        ...{ type: "join", node: TWO, storageId: DISK_2, address: "b:1" },
-        ...{ channels: ["oracle"], formats: [1, 3] },
+        type: "join",
+        node: TWO,
+        storageId: DISK_2,
+        address: "b:1",
+        channels: ["oracle"],
+        formats: [1, 3],
       },
       "is a member": { type: "member" },
       "add a learner": {
@@ -387,8 +425,13 @@ const FORMATS: Readonly<Record<string, Rows>> = {
   snapshots: {
     ...rows(encodeMeta, readMeta, {
       description: {
-        ...{ id: "5a".repeat(16), slot: slot(6), origin: low, chain: 9 },
-        ...{ configuration, bytes: 70_000, sha256: "1f".repeat(32) },
+        id: "5a".repeat(16),
+        slot: slot(6),
+        origin: low,
+        chain: 9,
+        configuration,
+        bytes: 70_000,
+        sha256: "1f".repeat(32),
       },
     }),
     ...rows(tallied, tallyIn, { "data of an envelope": 3 }),
@@ -489,7 +532,9 @@ const FORMATS: Readonly<Record<string, Rows>> = {
     },
     ...rows(textOf, (frozen) => readLostRequest(textIn(frozen)), {
       "claim of a lost request": {
-        ...{ session: 7, serial: 8, blocks: [{ key: "é", count: 5 }] },
+        session: 7,
+        serial: 8,
+        blocks: [{ key: "é", count: 5 }],
         part: { skip: 1, count: 2 },
       },
     }),

@@ -64,8 +64,13 @@ export class Consumers {
     }
     const closing = new AbortController();
     const runner: Runner = {
-      ...{ name, handler, options: { ...options }, runAsCaller: captureContext(), closing },
-      ...{ head: this.#findHead(), obstacle: undefined },
+      name,
+      handler,
+      options: { ...options },
+      runAsCaller: captureContext(),
+      closing,
+      head: this.#findHead(),
+      obstacle: undefined,
     };
     const stop = (): void => {
       closing.abort(new OracleError("TSO_CLOSED", `consumer ${name} was closed`));

@@ -103,7 +103,11 @@ async function inspectFile(path: string): Promise<Inspection> {
   return {
     report: {
       kind: running === undefined ? "exported oracle" : "backup",
-      ...{ ...head, machines, bytes, chunks, sha256 },
+      ...head,
+      machines,
+      bytes,
+      chunks,
+      sha256,
     },
     lines: [
       `${running === undefined ? "an exported state" : "a backup of a running server"}: ${head.sequences} sequences, ${head.leases} leases, high water ${head.highWater} ms`,

@@ -61,8 +61,12 @@ function buildCommands(tables: OracleTables, plan: RestorePlan, epoch: Epoch): O
   const unused = [...raised, ...created].filter(({ first, next }) => first === next);
   return [
     {
-      ...{ type: "take-over", epoch, now, limits: known },
-      ...{ failoverAdvanceMs: 0, maxClockJumpMs: PHYSICAL_MS_MAX },
+      type: "take-over",
+      epoch,
+      now,
+      limits: known,
+      failoverAdvanceMs: 0,
+      maxClockJumpMs: PHYSICAL_MS_MAX,
     },
     ...buildHoldCommands(tables, plan, epoch),
     { type: "advance", epoch, now, atLeast: highWater },

@@ -81,8 +81,12 @@ function buildContentsReport(
   const written = highWater === 0 ? {} : { after: isoTime(clock), before: isoTime(highWater) };
   return {
     value: {
-      ...{ kind: `state in ${location.kind}`, ...location.place, ...summariseHolder(holder) },
-      ...{ stored: { highWater, sequences, leases }, written, faults },
+      kind: `state in ${location.kind}`,
+      ...location.place,
+      ...summariseHolder(holder),
+      stored: { highWater, sequences, leases },
+      written,
+      faults,
     },
     lines: [
       `store        ${name}`,

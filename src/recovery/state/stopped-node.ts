@@ -222,7 +222,11 @@ export async function readStoppedState(
     );
   const undecided = image.last - known;
   return {
-    ...{ tables: oracle.state, through, undecided, withUndecided, hasPeers },
+    tables: oracle.state,
+    through,
+    undecided,
+    withUndecided,
+    hasPeers,
     channels: [...used].filter((channel) => channel !== "oracle").sort(),
     unreplayed,
   };

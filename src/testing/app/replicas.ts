@@ -75,8 +75,12 @@ export function createDefined(definition: Definition): Replica {
   const machine = new DefinedMachine("machine", definition, oracle);
   const takeOver = oracle.begin({ epoch: EPOCH });
   takeOver.apply({
-    ...{ type: "take-over", epoch: EPOCH, now: START_MS, limits: LIMITS },
-    ...{ failoverAdvanceMs: 1, maxClockJumpMs: 1_000 },
+    type: "take-over",
+    epoch: EPOCH,
+    now: START_MS,
+    limits: LIMITS,
+    failoverAdvanceMs: 1,
+    maxClockJumpMs: 1_000,
   });
   takeOver.commit();
   const to = { version: definition.version, commands: Object.keys(definition.commands) };
@@ -111,9 +115,16 @@ export function createDefined(definition: Definition): Replica {
       const batch = { session: SESSION, waitingFrom: serial, after: 0, calls };
       const timestamp = packTimestamp({ physicalMs: START_MS + 1_000 * serial, logical: 0 });
       const fork = new Fork({
-        ...{ name: machine.name, definition, state: machine.state, oracle: oracle.state },
-        ...{ timestamp, enter: () => undefined, isLate: () => false, findWriteLimit },
-        ...{ quota: () => undefined, nowMs: physicalMsOf(timestamp) },
+        name: machine.name,
+        definition,
+        state: machine.state,
+        oracle: oracle.state,
+        timestamp,
+        enter: () => undefined,
+        isLate: () => false,
+        findWriteLimit,
+        quota: () => undefined,
+        nowMs: physicalMsOf(timestamp),
       });
       const { promises } = runIgnoringPromises(() => fork.run(batch));
       const round = fork.finish();

@@ -206,7 +206,10 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
     const node = await AppNode.inWorld(
       {
         ...(founders.includes(id) ? { id, peers, init: true } : { join }),
-        ...{ directory: DIRECTORY, deadlineMs, logger, replication },
+        directory: DIRECTORY,
+        deadlineMs,
+        logger,
+        replication,
         machines: (typeof release === "function" ? release() : release) as M,
         retired: retiredNames,
         expose: expose as NodeOptions<M>["expose"],

@@ -99,15 +99,14 @@ export class LogHistory {
       entries: log,
       image: {
         ...image,
-        ...{
-          promised: ballot,
-          accepted: ballot,
-          last: last.slot,
-          lastOrigin: last.origin,
-          lastChain: last.chain,
-          decidedThrough,
-          compactedThrough,
-        },
+
+        promised: ballot,
+        accepted: ballot,
+        last: last.slot,
+        lastOrigin: last.origin,
+        lastChain: last.chain,
+        decidedThrough,
+        compactedThrough,
         compactedOrigin: compacted?.origin ?? image.compactedOrigin,
         compactedChain: compacted?.chain ?? image.compactedChain,
         cut: ops.some(({ type }) => type === "truncate") ? image.cut + 1 : image.cut,

@@ -126,7 +126,11 @@ export class FailoverCluster<
   async #openLog(id: number, surroundings: Surroundings): Promise<OpenNode<Machines>> {
     const { disk, founders, transport, timers, createRandom, onFault, onEnd } = surroundings;
     const node = await openLog<Machines>({
-      ...{ id, disk, transport, timers, core: this.#options.core },
+      id,
+      disk,
+      transport,
+      timers,
+      core: this.#options.core,
       peers: founders,
       machines: this.#options.machines?.() ?? ({} as Machines),
       random: createRandom(),

@@ -54,7 +54,9 @@ export async function simulateFailover(
   const parsed = typeof steps === "string" ? parseSteps(steps) : steps;
   const clocksOffMs = CLOCKS_OFF_MS[seed % CLOCKS_OFF_MS.length];
   const cluster = await FailoverCluster.start<{ readonly ledger: Ledger }>({
-    ...{ seed, keeps, clocksOffMs },
+    seed,
+    keeps,
+    clocksOffMs,
     nodes: keeps === "file" || seed % SINGLE_EVERY === SINGLE_EVERY - 1 ? 1 : 3,
     core: { snapshotEntries: 20 },
     // With an even seed, a resumed leader still has a long window. Otherwise it must extend it.

@@ -104,8 +104,14 @@ test("startNode applies its access rules to the peer port", async () => {
   const { cert, key, ca } = tlsOf("node");
   const tls = { cert: Buffer.from(cert), key: Buffer.from(key), clientCa: Buffer.from(ca) };
   await using node = await startNode({
-    ...{ directory: processes.directory(), machines: {}, id: 1, peers: `1=${peer}`, init: true },
-    ...{ peerTls: tlsOf("node"), oracle: { listen, tls }, logger: silentLogger },
+    directory: processes.directory(),
+    machines: {},
+    id: 1,
+    peers: `1=${peer}`,
+    init: true,
+    peerTls: tlsOf("node"),
+    oracle: { listen, tls },
+    logger: silentLogger,
     access: usersWith("operator"),
   });
   await until("it leads", () => node.status().leader);
@@ -118,7 +124,11 @@ test("startNode with access rules but without peer TLS warns", async () => {
   const [peer] = await reserve(1);
   const warnings: LogFields[] = [];
   await using _ = await startNode({
-    ...{ directory: processes.directory(), machines: {}, id: 1, peers: `1=${peer}`, init: true },
+    directory: processes.directory(),
+    machines: {},
+    id: 1,
+    peers: `1=${peer}`,
+    init: true,
     logger: { ...silentLogger, warn: (fields) => warnings.push(fields) },
     access: usersWith("operator"),
   });

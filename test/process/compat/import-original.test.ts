@@ -87,8 +87,13 @@ test("a cluster that runs begins with it, once nothing of the old server is abov
     stderr: expect.stringContaining("the old server has reserved timestamps through "),
   });
   const lease = {
-    ...{ lease_id: now, holder_hex: "00", holder_epoch: 1, ttl_ms: 300_000 },
-    ...{ ts_upper_bound_physical_ms: now, expires_at_unix_ms: now + 300_000, superseded: false },
+    lease_id: now,
+    holder_hex: "00",
+    holder_epoch: 1,
+    ttl_ms: 300_000,
+    ts_upper_bound_physical_ms: now,
+    expires_at_unix_ms: now + 300_000,
+    superseded: false,
   };
   expect(await imported(receipt(now, [lease]))).toMatchObject({
     code: 3,

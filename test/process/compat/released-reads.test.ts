@@ -21,7 +21,9 @@ test("also if the present build wrote the whole state beside its commits", async
   await driver.submit({
     type: "take-over",
     epoch: value.epoch,
-    ...{ now: Date.now(), failoverAdvanceMs: 100, maxClockJumpMs: 86_400_000 },
+    now: Date.now(),
+    failoverAdvanceMs: 100,
+    maxClockJumpMs: 86_400_000,
     limits: resolveLimits(),
   });
   const grant = (keys: readonly number[]) =>

@@ -131,7 +131,8 @@ test("an answer that was lost is named, and so is one that a killed run did not 
   truncateSync(move.receipt, Buffer.byteLength(text.slice(0, text.indexOf('{"sequence":"b"') + 9)));
   const again = await move.run(old.endpoints, ["a", "b"], STOPPED, "--json");
   expect(JSON.parse(again.stdout)).toMatchObject({
-    ...{ sequences: 2, asked: 1 },
+    sequences: 2,
+    asked: 1,
     unused: [
       { key: "a", count: 1, next: "6" },
       { key: "b", count: 1, next: "6" },

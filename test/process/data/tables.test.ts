@@ -55,7 +55,10 @@ async function start(options: Pick<NodeOptions, "access"> = {}) {
   const path = createRoot();
   const listen = `127.0.0.1:${await reservePorts(1)}`;
   const node = await startNode({
-    ...{ ...options, directory: path("data"), init: true, logger: silentLogger },
+    ...options,
+    directory: path("data"),
+    init: true,
+    logger: silentLogger,
     machines: { shop, notes },
     oracle: { listen },
   });

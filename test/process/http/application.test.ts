@@ -226,7 +226,11 @@ async function startCluster() {
   const peers = ports.map((port, at) => ({ id: at + 1, address: `127.0.0.1:${port}` }));
   const start = (id: number) =>
     startNode({
-      ...{ id, peers, directory: processes.directory(), init: true, logger: silentLogger },
+      id,
+      peers,
+      directory: processes.directory(),
+      init: true,
+      logger: silentLogger,
       machines: { counter },
       electionTimeoutMs: 5_000, // a leader without a majority must still accept the last calls
       expose: { counter: ["add", "decline", "total"] },

@@ -299,7 +299,11 @@ test("every node of an application's cluster answers", async () => {
   const peers = ids.map((id) => `${id}=127.0.0.1:${ports[id - 1]}`).join(",");
   const start = async (id: number) => {
     const node = await startNode({
-      ...{ id, peers, machines: {}, directory: join(directory, `${id}`), logger: silentLogger },
+      id,
+      peers,
+      machines: {},
+      directory: join(directory, `${id}`),
+      logger: silentLogger,
       access: ACCESS,
       oracle: { listen: `127.0.0.1:${ports[id + 2]}`, httpListen: "127.0.0.1:0" },
     });

@@ -32,9 +32,17 @@ async function open(address: string | undefined, bytes: string, ca?: Buffer) {
 
 async function openPort(options: Partial<HttpPortOptions>): Promise<string> {
   const port = await HttpPort.listen({
-    ...{ host: "127.0.0.1", port: 0, tls: undefined, methods: [], connectionsMax: 100 },
-    ...{ logger: silentLogger, allowTokensWithoutTls: false },
-    ...{ nameOf: () => undefined, refuseTaking: () => undefined, reportBug: String, ...options },
+    host: "127.0.0.1",
+    port: 0,
+    tls: undefined,
+    methods: [],
+    connectionsMax: 100,
+    logger: silentLogger,
+    allowTokensWithoutTls: false,
+    nameOf: () => undefined,
+    refuseTaking: () => undefined,
+    reportBug: String,
+    ...options,
   });
   onTestFinished(() => port.close(0));
   return `127.0.0.1:${port.port}`;

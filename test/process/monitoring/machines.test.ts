@@ -107,7 +107,10 @@ test("a node that fills up reports its memory and its failed calls, and stays re
     commands: { store: ({ rows }, key: number) => void rows.set(key, "x".repeat(20_000)) },
   });
   const node = await startNode({
-    ...{ directory: processes.directory(), init: true, machines: { ledger }, logger: silentLogger },
+    directory: processes.directory(),
+    init: true,
+    machines: { ledger },
+    logger: silentLogger,
     oracle: { listen: "127.0.0.1:0" },
     monitoring: { listen: "127.0.0.1:0" },
     maxStateBytes: 2 ** 20,
@@ -219,7 +222,11 @@ async function prepareCluster(replication?: "inputs") {
   return async <M extends Machines>(id: number, machines: M): Promise<AppNode<M>> => {
     await nodes.get(id)?.close();
     const node = await startNode({
-      ...{ id, peers, machines, directory: `${directory}/${id}`, logger: silentLogger },
+      id,
+      peers,
+      machines,
+      directory: `${directory}/${id}`,
+      logger: silentLogger,
       oracle: { listen: "127.0.0.1:0" },
       monitoring: { listen: "127.0.0.1:0" },
       deadlineMs: 60_000,

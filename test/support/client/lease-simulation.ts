@@ -26,7 +26,9 @@ export interface LeaseReport {
 
 export async function simulateLeases(seed: number, keeps: "log" | "file"): Promise<LeaseReport> {
   const cluster = await FailoverCluster.start({
-    ...{ seed, keeps, nodes: keeps === "log" ? 3 : 1 },
+    seed,
+    keeps,
+    nodes: keeps === "log" ? 3 : 1,
     server: { leaseTtlFloorMs: TTL_MS, windowAheadMs: 10_000 },
   });
   try {

@@ -50,7 +50,10 @@ export async function reopen(disk: Disk, { segmentBytes = SEGMENT_BYTES } = {}):
   const kinds: Frame["kind"][] = [];
   let opens = 0;
   const journal = await openJournal({
-    ...{ disk, directory: DIRECTORY, segmentBytes, remedy: "Ask somebody" },
+    disk,
+    directory: DIRECTORY,
+    segmentBytes,
+    remedy: "Ask somebody",
     replay: (frame) => {
       const entry = entryOf(frame);
       invariant(entry === frame.seq, "the frame with sequence number n carries entry n", {

@@ -90,7 +90,13 @@ export function observe(tables: OracleTables): Observed {
   const isLive = (lease: Lease | undefined): boolean =>
     lease !== undefined && !isExpired(tables, lease);
   return {
-    ...{ limits, clock, highWater, fence, sequenceCount, leaseCount, frontier },
+    limits,
+    clock,
+    highWater,
+    fence,
+    sequenceCount,
+    leaseCount,
+    frontier,
     sequences: [...tables.sequences()]
       .map(([key]) => ({ key, ...tables.sequence(key) }))
       .sort((a, b) => (a.key < b.key ? -1 : 1)),

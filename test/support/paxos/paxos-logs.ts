@@ -20,19 +20,21 @@ export interface PaxosLogsOptions {
 const CORE = {
   // Elections are quick, but a leader that receives nothing keeps leading for long: so another one
   // is elected while it still believes that it leads.
-  ...{
-    heartbeatTicks: 2,
-    electionTicks: 10,
-    campaignTicks: 20,
-    graceTicks: 10,
-    hintTicks: 5,
-    probationTicks: 5,
-    retransmitTicks: 10,
-  },
-  ...{ checkQuorumTicks: 1_000, readTicks: 1_000 },
+
+  heartbeatTicks: 2,
+  electionTicks: 10,
+  campaignTicks: 20,
+  graceTicks: 10,
+  hintTicks: 5,
+  probationTicks: 5,
+  retransmitTicks: 10,
+  checkQuorumTicks: 1_000,
+  readTicks: 1_000,
   // Snapshots are frequent and few messages are kept for an isolated node, so it needs a snapshot
   // when it rejoins.
-  ...{ snapshotEntries: 40, maxInflightMessages: 4, maxAcceptBytes: 512 },
+  snapshotEntries: 40,
+  maxInflightMessages: 4,
+  maxAcceptBytes: 512,
 };
 
 export function paxosLogs({

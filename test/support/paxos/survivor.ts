@@ -77,8 +77,12 @@ export async function writeSurvivor(
   const decidedThrough = slot(last.slot - undecided - (isGrowing ? 1 : 0));
   const whole = {
     ...image,
-    ...{ promised: ORIGIN, accepted: ORIGIN, decidedThrough },
-    ...{ last: last.slot, lastOrigin: last.origin, lastChain: last.chain },
+    promised: ORIGIN,
+    accepted: ORIGIN,
+    decidedThrough,
+    last: last.slot,
+    lastOrigin: last.origin,
+    lastChain: last.chain,
   };
   await storage.write({
     seq: 1,

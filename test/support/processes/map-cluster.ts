@@ -25,13 +25,14 @@ const json = {
   from: (bytes: Buffer) => JSON.parse(bytes.toString()),
 };
 const method = (path: string) => ({
-  ...{ path, requestStream: false, responseStream: false },
-  ...{
-    requestSerialize: json.to,
-    requestDeserialize: json.from,
-    responseSerialize: json.to,
-    responseDeserialize: json.from,
-  },
+  path,
+  requestStream: false,
+  responseStream: false,
+
+  requestSerialize: json.to,
+  requestDeserialize: json.from,
+  responseSerialize: json.to,
+  responseDeserialize: json.from,
 });
 const MapClient = makeClientConstructor(
   { put: method("/example.Map/Put"), get: method("/example.Map/Get") },

@@ -76,7 +76,8 @@ const SECOND_CHANGES: readonly Scope[] = [
     founders: VOTERS,
     changes: [three, two].map((id) => ({ type: "remove", id })),
     campaigners: [[1], [2, 3]],
-    ...{ prologue: ["campaign", "configure", "propose"], lost: HINTS },
+    prologue: ["campaign", "configure", "propose"],
+    lost: HINTS,
     bounds: { proposals: 2, changes: 2, crashes: 0, rounds: 0, givenUp: 0 },
   },
   {
@@ -84,7 +85,8 @@ const SECOND_CHANGES: readonly Scope[] = [
     founders: ["voter", "learner", "learner"],
     changes: [two, three].map((id) => ({ type: "promote", id })),
     campaigners: [[1], [1, 2, 3]],
-    ...{ prologue: ["campaign", "configure", "propose"], lost: HINTS },
+    prologue: ["campaign", "configure", "propose"],
+    lost: HINTS,
     bounds: { proposals: 1, changes: 2, crashes: 1, rounds: 0, givenUp: 0 },
   },
 ];

@@ -191,8 +191,10 @@ function assertInvariants(histories: readonly NodeHistory[], genesis: Log): void
           "completeness",
           "a leader's log has everything that was chosen at a lower ballot",
           {
-            ...{ ballot: ballotOf(later.ballot), log: logText(later.log) },
-            ...{ chosenAt: ballotOf(leaderLog.ballot), chosen: logText(now) },
+            ballot: ballotOf(later.ballot),
+            log: logText(later.log),
+            chosenAt: ballotOf(leaderLog.ballot),
+            chosen: logText(now),
           },
         );
     }

@@ -243,7 +243,8 @@ export class Locals {
       up,
       replica.step([{ type: "configure", id, change }], 1),
       {
-        ...{ replica, disk },
+        replica,
+        disk,
         batches: up.batches,
       },
     );
@@ -257,7 +258,8 @@ export class Locals {
       up,
       replica.step([{ type: "persisted", seq: count }], 1),
       {
-        ...{ replica, disk },
+        replica,
+        disk,
         batches: up.batches.slice(count),
       },
     );

@@ -70,8 +70,13 @@ export class OldCluster {
 
   async #listen(methods: readonly UnaryMethod[]): Promise<void> {
     const listener = await Listener.listen({
-      ...{ host: "127.0.0.1", port: 0, tls: undefined, methods },
-      ...{ messageMax: 65_536, connectionsMax: 100, onRefused: () => undefined },
+      host: "127.0.0.1",
+      port: 0,
+      tls: undefined,
+      methods,
+      messageMax: 65_536,
+      connectionsMax: 100,
+      onRefused: () => undefined,
     });
     this.#listeners.push(listener);
   }
@@ -89,7 +94,11 @@ export class OldCluster {
         const physicalMs = this.highWater - WINDOW_MS;
         call.reply(
           GetTsResponse.encode({
-            ...{ physicalMs, logicalStart: 0, count, epochHi: hi, epochLo: lo },
+            physicalMs,
+            logicalStart: 0,
+            count,
+            epochHi: hi,
+            epochLo: lo,
           }).finish(),
         );
       }),
@@ -97,7 +106,9 @@ export class OldCluster {
         const frontierPhysicalMs = this.highWater - WINDOW_MS; // somebody's lease holds it back
         call.reply(
           GetSafeFrontierResponse.encode({
-            ...{ frontierPhysicalMs, epochHi: hi, epochLo: lo },
+            frontierPhysicalMs,
+            epochHi: hi,
+            epochLo: lo,
           }).finish(),
         );
       }),
@@ -150,7 +161,10 @@ export class OldCluster {
     const expiresAtMs = this.highWater;
     call.reply(
       AcquireLeaseResponse.encode({
-        ...{ leaseId, tsUpperBound, expiresAtMs, epoch: epochParts(epoch) },
+        leaseId,
+        tsUpperBound,
+        expiresAtMs,
+        epoch: epochParts(epoch),
       }).finish(),
     );
   }

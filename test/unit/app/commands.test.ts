@@ -89,7 +89,10 @@ test.each([
   await using cluster = await TestCluster.start({ machines: { m: v1 }, nodes: 1 });
   await cluster.node(1).machines.m.count();
   const m = defineMachine({
-    ...{ version: 2, previous: v1, state: v1.state, commands: v1.commands },
+    version: 2,
+    previous: v1,
+    state: v1.state,
+    commands: v1.commands,
     migrate: ({ rows }) => rows.set("a", fails ? Number.NaN : 7),
   });
   const node = await cluster.deploy(1, { m });

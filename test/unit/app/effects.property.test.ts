@@ -145,8 +145,14 @@ property(
       const fork = new Fork({
         quota: () => undefined,
         nowMs: 1_798_000_000_000,
-        ...{ name: "m", definition, state: leader.state, oracle: leader.oracle.state, timestamp },
-        ...{ enter: () => undefined, isLate: () => false, findWriteLimit: () => 0 },
+        name: "m",
+        definition,
+        state: leader.state,
+        oracle: leader.oracle.state,
+        timestamp,
+        enter: () => undefined,
+        isLate: () => false,
+        findWriteLimit: () => 0,
       });
       const batch = createBatch(model.applied, orders);
       if (delivery === "overtaken") fork.run(createBatch(model.applied + orders.length, orders));

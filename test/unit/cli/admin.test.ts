@@ -52,12 +52,19 @@ async function found(nodes = 3): Promise<void> {
   transport = world.network.open({
     address: "operator",
     claim: {
-      ...{ node: 99 as NodeId, storageId: "9".repeat(32), boot: 1, nonce: 1 },
-      ...{ clusterId: undefined, channels: [] },
+      node: 99 as NodeId,
+      storageId: "9".repeat(32),
+      boot: 1,
+      nonce: 1,
+      clusterId: undefined,
+      channels: [],
     },
     receiver: {
-      ...{ onMessage: ignore, onForming: ignore, onProblem: ignore },
-      ...{ onConnectionLost: ignore, onSendBlocked: ignore },
+      onMessage: ignore,
+      onForming: ignore,
+      onProblem: ignore,
+      onConnectionLost: ignore,
+      onSendBlocked: ignore,
     },
   });
   for (const id of world.ids) await world.start(id, { init: nodes === 1 });

@@ -10,8 +10,13 @@ const GRANT = AcquireExclusiveLeaseResponse.encode({
   granted: true,
   epoch: { hi: 0n, lo: 1n },
   lease: {
-    ...{ id: 7n, holder: Buffer.from("job"), holderEpoch: 1n, superseded: false },
-    ...{ ttlMs: 10_000n, tsUpperBound: 7n, expiresAtMs: 7n },
+    id: 7n,
+    holder: Buffer.from("job"),
+    holderEpoch: 1n,
+    superseded: false,
+    ttlMs: 10_000n,
+    tsUpperBound: 7n,
+    expiresAtMs: 7n,
   },
 }).finish();
 

@@ -82,7 +82,10 @@ function createContext(world: ScriptedWorld, client: LeaseContext["client"]): Le
   const options = resolveClientOptions("node:1", {});
   const retry = createRetryContext(options, world, new Aborts(), () => undefined);
   return {
-    ...{ client, timers: world.timers, logger: silentLogger, aborts: retry.aborts },
+    client,
+    timers: world.timers,
+    logger: silentLogger,
+    aborts: retry.aborts,
     calls: new Calls(retry, options.callsMax),
     cleanupCalls: new Calls(retry, options.callsMax),
     shutdown: new LeaseShutdown(world.timers),

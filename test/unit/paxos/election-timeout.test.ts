@@ -27,7 +27,11 @@ describe("the derived timeouts", () => {
     const { tickMs, diskStallTicks, progressTicks, campaignTicks, probationTicks } =
       resolveCoreOptions();
     expect(resolveCore({ electionTimeoutMs: 100 })).toMatchObject({
-      ...{ tickMs, diskStallTicks, progressTicks, campaignTicks, probationTicks },
+      tickMs,
+      diskStallTicks,
+      progressTicks,
+      campaignTicks,
+      probationTicks,
     });
   });
 

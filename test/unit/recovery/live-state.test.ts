@@ -19,8 +19,12 @@ function leader(next: bigint): StateCopies {
   for (let at = 0; at < KEYS; at++)
     tables.change({ type: "sequence", key: `key ${at}`, first: 0n, next });
   const facts = {
-    ...{ atMs: 5n, entry: next, clusterId: "c" },
-    ...{ highWaterMs: 0n, sequences: KEYS, leases: 0 },
+    atMs: 5n,
+    entry: next,
+    clusterId: "c",
+    highWaterMs: 0n,
+    sequences: KEYS,
+    leases: 0,
   };
   return new StateCopies(new ManualTimers(), async () => ok({ facts, state: tables.capture() }));
 }

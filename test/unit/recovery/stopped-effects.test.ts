@@ -57,8 +57,12 @@ async function writeLog(steps: readonly Step[], expected: bigint | undefined) {
   const { epoch, node: id } = node.status();
   if (epoch === undefined) throw new Error("the leader has no epoch");
   const command = commandCodec.encode({
-    ...{ type: "take-over", epoch, limits: { ...DEFAULT_LIMITS, maxKeys: 2 } },
-    ...{ now: 1_000, failoverAdvanceMs: 1_000, maxClockJumpMs: 1_000 },
+    type: "take-over",
+    epoch,
+    limits: { ...DEFAULT_LIMITS, maxKeys: 2 },
+    now: 1_000,
+    failoverAdvanceMs: 1_000,
+    maxClockJumpMs: 1_000,
   });
   for (const step of [[{ channel: "oracle", command }], ...steps])
     if (step === "snapshot") await node.snapshot({ deadlineMs: 10_000, signal: undefined });

@@ -22,7 +22,11 @@ async function open(world: ServingWorld): Promise<number> {
 async function ask(world: ServingWorld, id: number, count = 1) {
   await world.pass(10);
   const requests = Array.from({ length: count }, (_, at) => ({
-    ...{ type: "session" as const, blocks, id, serial: at + 1, done: 0 },
+    type: "session" as const,
+    blocks,
+    id,
+    serial: at + 1,
+    done: 0,
   }));
   return value(await world.serving.claims.take(requests)).answers;
 }

@@ -21,8 +21,12 @@ class World {
     this.copies = new StateCopies(this.timers, async () =>
       ok({
         facts: {
-          ...{ atMs: 5n, entry: this.#next, clusterId: "c" },
-          ...{ highWaterMs: 0n, sequences: this.tables.sequenceCount, leases: 0 },
+          atMs: 5n,
+          entry: this.#next,
+          clusterId: "c",
+          highWaterMs: 0n,
+          sequences: this.tables.sequenceCount,
+          leases: 0,
         },
         state: this.tables.capture(),
       }),
@@ -66,7 +70,10 @@ test("a copy is the state of one moment, whatever changes while it is read, and 
     }
   }
   const head: ExportHead = {
-    ...{ exportedAtMs: 5, highWater: 0, sequences: KEYS, leases: 0 },
+    exportedAtMs: 5,
+    highWater: 0,
+    sequences: KEYS,
+    leases: 0,
     running: { entry: 2, clusterId: "c" },
   };
   const reader = new ExportReader();

@@ -44,7 +44,10 @@ function cleanHistory(): Seen {
     seen.safePoints.push({ ...times, safePhysicalMs: ms });
     seen.timestamps.push({ ...times, first: (ms + 1_000n) << 18n, count: 1 });
     seen.sequences.push({
-      ...{ caller: 1, epoch: 7n, invokedAt, blocks: [{ key: "orders", count: turn }] },
+      caller: 1,
+      epoch: 7n,
+      invokedAt,
+      blocks: [{ key: "orders", count: turn }],
       answer: { starts: [BigInt((turn * (turn - 1)) / 2)], respondedAt: times.respondedAt },
     });
     const lease = { type: "acquire", id: ms, holder: `holder ${turn}`, bound: ms } as const;
@@ -52,7 +55,9 @@ function cleanHistory(): Seen {
   }
   // as a run does in the end, so that what was taken before is accounted for
   seen.sequences.push({
-    ...{ caller: 1, invokedAt: 20_000n, blocks: [{ key: "orders", count: 1 }] },
+    caller: 1,
+    invokedAt: 20_000n,
+    blocks: [{ key: "orders", count: 1 }],
     answer: { starts: [55n], respondedAt: 20_500n },
   });
   return seen;

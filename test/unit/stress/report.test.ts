@@ -14,11 +14,20 @@ const REPORT: Report = {
   faults: [
     {
       name: "start",
-      ...{ fromS: 0, toS: 0, interruptedMs: 10, starvedMs: 0, recoveredMs: 0, violations: [] },
+      fromS: 0,
+      toS: 0,
+      interruptedMs: 10,
+      starvedMs: 0,
+      recoveredMs: 0,
+      violations: [],
     },
     {
       name: "kill leader",
-      ...{ fromS: 2, toS: 3, interruptedMs: 1_250, starvedMs: 30, recoveredMs: 400 },
+      fromS: 2,
+      toS: 3,
+      interruptedMs: 1_250,
+      starvedMs: 30,
+      recoveredMs: 400,
       violations: [],
     },
   ],

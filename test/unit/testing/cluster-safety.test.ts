@@ -428,15 +428,14 @@ describe("safety: snapshots", () => {
     };
     const image: Image = {
       ...c.three.image,
-      ...{
-        last: at,
-        lastOrigin: origin,
-        lastChain: chain,
-        decidedThrough: at,
-        compactedThrough: at,
-        compactedOrigin: origin,
-        compactedChain: chain,
-      },
+
+      last: at,
+      lastOrigin: origin,
+      lastChain: chain,
+      decidedThrough: at,
+      compactedThrough: at,
+      compactedOrigin: origin,
+      compactedChain: chain,
     };
     /** Lets the log of node 3 begin after `point`, in memory and on its disk. */
     const install = (point: LogPoint, keepTail = false): void => {

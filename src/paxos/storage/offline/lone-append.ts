@@ -57,8 +57,12 @@ export async function appendAsLoneVoter(
       seq,
       image: {
         ...image,
-        ...{ promised: origin, accepted: origin, decidedThrough: end.slot },
-        ...{ last: end.slot, lastOrigin: origin, lastChain: end.chain },
+        promised: origin,
+        accepted: origin,
+        decidedThrough: end.slot,
+        last: end.slot,
+        lastOrigin: origin,
+        lastChain: end.chain,
       },
       ops: [{ type: "append", entries: batch }],
     });

@@ -83,7 +83,12 @@ async function readRocksdb<T>(
     const { usable, unusable } = await SnapshotFiles.inspect(nodeDisk, parts.snapshots, onProgress);
     return await use({
       engine: "rocksdb",
-      ...{ node, storageId: found.storageId, boot, founding, image, unusable },
+      node,
+      storageId: found.storageId,
+      boot,
+      founding,
+      image,
+      unusable,
       snapshots: usable,
       read: async ({ after, through, maxBytes }) => {
         const end = minSlot(through, image?.last ?? after);

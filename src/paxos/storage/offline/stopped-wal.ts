@@ -85,7 +85,13 @@ export async function readWal({
   const files = { disk, directory: parts.log, extents: reading.replay.extents };
   return {
     engine: "wal",
-    ...{ node, boot, founding, image, frames, torn, unusable },
+    node,
+    boot,
+    founding,
+    image,
+    frames,
+    torn,
+    unusable,
     storageId: Buffer.from(found.storageId).toString("hex"),
     entries: reading.replay.entriesRead,
     segments: { first: firstSegment, last: lastSegment },

@@ -34,7 +34,10 @@ const store = defineMachine({
 });
 
 const node = await startNode({
-  ...{ directory, id: Number(id), peers, machines: { store } },
+  directory,
+  id: Number(id),
+  peers,
+  machines: { store },
   deadlineMs: 30_000,
 });
 const { add, remove } = node.machines.store;

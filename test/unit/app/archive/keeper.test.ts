@@ -62,7 +62,11 @@ async function start({ disk = new FaultyDisk(), nodes = 1, seed = 0, archivers =
     };
   };
   return {
-    ...{ cluster, disk, archivers, put, backUp },
+    cluster,
+    disk,
+    archivers,
+    put,
+    backUp,
     listSerials: async () => (await listBases(disk, ARCHIVE)).bases.map(({ serial }) => serial),
     findSegment: async () =>
       (await listPaths(disk)).findLast((path) => path.includes("/a/")) ?? expect.fail("no segment"),

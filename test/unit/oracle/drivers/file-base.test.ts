@@ -35,7 +35,9 @@ beforeEach(async () => {
   await driver.submit({
     type: "take-over",
     epoch: leader,
-    ...{ now: NOW, failoverAdvanceMs: 100, maxClockJumpMs: 86_400_000 },
+    now: NOW,
+    failoverAdvanceMs: 100,
+    maxClockJumpMs: 86_400_000,
     limits: resolveLimits({ maxKeys: 20_000 }),
   });
   for (const from of [0, 1_000, 2_000])
@@ -268,7 +270,8 @@ async function takeClaims(): Promise<void> {
   for (let from = 0; from < 10_000; from += 1_000)
     await driver.submit({
       type: "claim-blocks",
-      ...{ epoch: leader, now: NOW },
+      epoch: leader,
+      now: NOW,
       requests: range(1, 1_000).map((at) => ({ type: "claim", name: `${from + at}`, blocks })),
     });
 }

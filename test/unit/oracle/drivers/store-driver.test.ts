@@ -85,7 +85,9 @@ describe("group commit", () => {
     }));
     await driver.submit({ type: "claim-blocks", epoch: leaderEpoch, now: 1_000, requests: asked });
     const claims = names.map((name, order) => ({
-      ...{ type: "claim", key: "key", name },
+      type: "claim",
+      key: "key",
+      name,
       claim: { first: BigInt(order + 1), count: 1, atMs: expect.any(Number) },
     }));
     for (const changes of [row.commits.at(-1)?.changes ?? [], row.tables.capture()])

@@ -22,8 +22,11 @@ const ONE = 1 as NodeId;
 const TWO = 2 as NodeId;
 const FOUR = 4 as NodeId;
 const members = [1, 2, 3].map((id) => ({
-  ...{ id: id as NodeId, storageId: `disk-${id}`, role: "voter" as const },
-  ...{ address: `node-${id}`, prio: 0 },
+  id: id as NodeId,
+  storageId: `disk-${id}`,
+  role: "voter" as const,
+  address: `node-${id}`,
+  prio: 0,
 }));
 const genesis = genesisOf(members);
 const ballot: Ballot = { round: 5, prio: 0, node: TWO };
@@ -81,7 +84,11 @@ test("M3: a follower writes nothing that follows undecided members, in whatever 
   const sync = { type: "sync", ballot, base: last, baseOrigin: lastOrigin, floor: start.slot };
   const accept = (before: Entry, ...entries: Entry[]): Input =>
     from({
-      ...{ type: "accept", ballot, base: before.slot, baseChain: before.chain, entries },
+      type: "accept",
+      ballot,
+      base: before.slot,
+      baseChain: before.chain,
+      entries,
       decidedThrough: start.slot,
     });
   const follower = (): PaxosReplica => {
@@ -123,7 +130,10 @@ test("W6: a disk on which entries follow undecided members is refused", async ()
 
 test("M1: a leader refuses one member more than a configuration has room for", () => {
   const many = Array.from({ length: MEMBERS_MAX }, (_, index) => ({
-    ...{ id: (index + 1) as NodeId, storageId: `disk-${index + 1}`, address: "", prio: 0 },
+    id: (index + 1) as NodeId,
+    storageId: `disk-${index + 1}`,
+    address: "",
+    prio: 0,
     role: index === 0 ? ("voter" as const) : ("learner" as const),
   }));
   const alone = startNode(ONE, undefined, genesisOf(many));

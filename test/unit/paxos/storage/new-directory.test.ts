@@ -38,7 +38,10 @@ function content(): NewDirectory & { readonly command: string } {
   for (let at = 2; at <= 5; at++)
     entries.push(
       createEntry({
-        ...{ slot: slot(at), origin, kind: "app", payload: new Uint8Array(at) },
+        slot: slot(at),
+        origin,
+        kind: "app",
+        payload: new Uint8Array(at),
         previousChain: entries.at(-1)?.chain ?? 0,
       }),
     );
@@ -47,12 +50,21 @@ function content(): NewDirectory & { readonly command: string } {
   if (begin === undefined || last === undefined) throw new Error("there are five entries");
   const { configuration } = genesis.image;
   return {
-    ...{ command, node: NODE, storageId: STORAGE, charter },
+    command,
+    node: NODE,
+    storageId: STORAGE,
+    charter,
     image: {
       ...genesis.image,
-      ...{ promised: origin, accepted: origin, last: last.slot, decidedThrough: last.slot },
-      ...{ lastOrigin: origin, lastChain: last.chain },
-      ...{ compactedThrough: begin.slot, compactedOrigin: origin, compactedChain: begin.chain },
+      promised: origin,
+      accepted: origin,
+      last: last.slot,
+      decidedThrough: last.slot,
+      lastOrigin: origin,
+      lastChain: last.chain,
+      compactedThrough: begin.slot,
+      compactedOrigin: origin,
+      compactedChain: begin.chain,
     },
     entries: [entries.slice(3, 4), entries.slice(4)],
     snapshots: [

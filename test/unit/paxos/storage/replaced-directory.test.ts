@@ -105,7 +105,8 @@ describe("the log goes on", () => {
   test("with every entry, under one voter, another disk and another cluster", async () => {
     const disk = new FaultyDisk();
     const { charter, configuration } = await survivorOn(disk, {
-      ...{ commands, undecided: 2 },
+      commands,
+      undecided: 2,
     });
     let epoch: Epoch | undefined;
     await recover(disk, (seen) => {
@@ -138,7 +139,8 @@ describe("the log goes on", () => {
     async (isGrowing) => {
       const bytes = new Uint8Array(5_000).fill(3);
       const { image, payloads, snapshots } = await recovered({
-        ...{ isGrowing, snapshot: { through: 5, bytes } },
+        isGrowing,
+        snapshot: { through: 5, bytes },
       });
       expect(payloads).toEqual(["five", "six"]);
       expect(image).toMatchObject({ compactedThrough: 5, last: 8 });

@@ -24,8 +24,9 @@ const SUITES = new Map([
 
 // The suite parses the remaining arguments.
 const [name] = process.argv.splice(2, 1);
-if (name === undefined || name === "--help") console.log(usage());
-else if (!SUITES.has(name)) {
+if (name === undefined || name === "--help") {
+  console.log(usage());
+} else if (!SUITES.has(name)) {
   console.error(`there is no benchmark ${JSON.stringify(name)}\n\n${usage()}`);
   process.exitCode = 2;
 } else {

@@ -3,18 +3,21 @@ import { existsSync } from "node:fs";
 import { isatty } from "node:tty";
 
 // Without a terminal, SIGHUP requests a reload. It must not kill a server that is still loading.
-if (/^(?:serve$|-|$)/.test(process.argv[2] ?? "") && ![0, 1, 2].some((fd) => isatty(fd)))
+if (/^(?:serve$|-|$)/.test(process.argv[2] ?? "") && ![0, 1, 2].some((fd) => isatty(fd))) {
   process.on("SIGHUP", () => undefined);
+}
 
 // Some commands work on an older Node, so the version is mentioned only after a failure.
 const [major, minor] = process.versions.node.split(".").map(Number);
-if (!(major > 22 || (major === 22 && minor >= 12) || (major === 20 && minor >= 19)))
+if (!(major > 22 || (major === 22 && minor >= 12) || (major === 20 && minor >= 19))) {
   process.once("exit", (code) => {
-    if (code === 1)
+    if (code === 1) {
       process.stderr.write(
         `note: Node ${process.versions.node} is not supported, which may be the cause: use Node 20.19, 22.12 or a later release\n`,
       );
+    }
   });
+}
 
 if (existsSync(new URL("../dist/cli/main.js", import.meta.url))) {
   const { main } = await import("../dist/cli/main.js");

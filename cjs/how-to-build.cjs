@@ -18,12 +18,14 @@ and install the archive that this makes.`;
 function explained(error) {
   const replace = (message) =>
     Object.assign(new Error(message, { cause: error }), { code: error.code });
-  if (error?.code === "ERR_REQUIRE_ESM" && !process.features.require_module)
+  if (error?.code === "ERR_REQUIRE_ESM" && !process.features.require_module) {
     return replace(
       `Node ${process.versions.node} cannot require() tsoracle, which is an ES module: use Node 20.19, 22.12 or a later release`,
     );
-  if (error?.code === "MODULE_NOT_FOUND" && error.message.includes("'../dist/"))
+  }
+  if (error?.code === "MODULE_NOT_FOUND" && error.message.includes("'../dist/")) {
     return replace(howToBuild());
+  }
   return error;
 }
 

@@ -109,10 +109,11 @@ for (const [name, write] of Object.entries({
   const results: string[] = [];
   for (const site of sites) {
     const missing = await missingNumbers(site, write);
-    if (missing !== undefined)
+    if (missing !== undefined) {
       results.push(
         missing.length === 0 ? "" : `\n  ${site}: no invoice has number ${missing.join(", ")}`,
       );
+    }
   }
   console.log(
     `number and invoice ${name}, killed at ${results.length} failpoints: ${results.join("") || "no number is lost"}`,

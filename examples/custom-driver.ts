@@ -57,10 +57,12 @@ function sharedDirectory(directory: string, ownEpoch: Epoch): FencedStore {
         const entries = await readAll();
         last = entries.length;
         const fence = entries.at(-1)?.epoch ?? 0n;
-        if (fence > epoch)
+        if (fence > epoch) {
           throw new OracleError("TSO_FENCED", `epoch ${fence} has taken over from ${epoch}`);
-        if (fence === epoch || (await append(epoch, [])))
+        }
+        if (fence === epoch || (await append(epoch, []))) {
           return entries.flatMap(({ changes }) => changes);
+        }
       }
     },
     async commit(changes, epoch) {

@@ -42,8 +42,9 @@ export class MvccStore {
     // There is no await between checking and locking, so they are one atomic step.
     for (const key of writes.keys()) {
       const newestTs = this.#versions.get(key)?.[0]?.commitTs ?? 0n;
-      if (this.#locks.has(key) || newestTs > startTs)
+      if (this.#locks.has(key) || newestTs > startTs) {
         throw new WriteConflict(`another transaction writes ${key}`);
+      }
     }
     let unlock = (): void => undefined;
     const unlocked = new Promise<void>((resolve) => {

@@ -76,8 +76,9 @@ console.log("100 concurrent orders:");
 const outcomes = await Promise.all(
   Array.from({ length: 100 }, (_, order) => placeOrder(order).catch((error) => error.message)),
 );
-for (const outcome of new Set(outcomes))
+for (const outcome of new Set(outcomes)) {
   console.log(`  ${outcomes.filter((each) => each === outcome).length}: ${outcome}`);
+}
 await audit();
 
 // A service calls `numbers.sweepEvery(5_000)` when it starts instead.

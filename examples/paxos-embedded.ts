@@ -59,8 +59,9 @@ async function takeHundred() {
   for (let count = 0; count < 100; count++) {
     const nextTimestamp = await client.getTs();
     const { start: nextOrder } = await client.getSeq("orders");
-    if (nextTimestamp <= timestamp)
+    if (nextTimestamp <= timestamp) {
       throw new Error(`timestamp ${nextTimestamp} came after ${timestamp}`);
+    }
     if (nextOrder !== order + 1n) throw new Error(`order ${nextOrder} came after ${order}`);
     timestamp = nextTimestamp;
     order = nextOrder;

@@ -143,8 +143,12 @@ async function serve(id: number, directory: string, ports: readonly string[]): P
     const outcome = await (newCustomer
       ? log.propose(command)
       : log.proposeTogether([number], command));
-    if (outcome.type === "applied" || (outcome.type === "refused" && outcome.channel === "ledger"))
+    if (
+      outcome.type === "applied" ||
+      (outcome.type === "refused" && outcome.channel === "ledger")
+    ) {
       return outcome.result;
+    }
     return undefined; // also for "unknown": the client retries with the same invoice ID
   };
   createServer(async (request, response) => {

@@ -57,10 +57,13 @@ async function numberOf(order: string): Promise<string> {
   for (;;) {
     const answer = await new Promise<ClaimSeqResponse | undefined>((resolve, reject) =>
       client.claimSeq(request, { deadline: Date.now() + 2_000 }, (error, response) => {
-        if (error === null) resolve(response);
-        else if (error.code === status.UNIMPLEMENTED)
+        if (error === null) {
+          resolve(response);
+        } else if (error.code === status.UNIMPLEMENTED) {
           reject(error); // this server does not support claims
-        else resolve(undefined);
+        } else {
+          resolve(undefined);
+        }
       }),
     );
     if (answer === undefined) {

@@ -74,8 +74,9 @@ export function clusterClient(endpoints: readonly [string, ...string[]]): RawCli
         const isUnreachable = code === status.UNAVAILABLE || code === status.DEADLINE_EXCEEDED;
         const isRetryable = hint !== undefined || isElection || isUnreachable;
         if (!isRetryable || Date.now() > endsAt) throw error;
-        if (leader === target)
+        if (leader === target) {
           leader = leaderIn(hint) ?? endpoints[++next % endpoints.length] ?? target;
+        }
         // Without the trailer the node may have granted the numbers, and a retry would take the
         // next ones: the caller must decide.
         if (hint === undefined && method.startsWith("getSeq")) throw error;

@@ -183,8 +183,9 @@ async function demo(): Promise<void> {
   for (const index of [0, 1, 2]) start(index);
   const call = client(ports.map((port) => `127.0.0.1:${port}`));
 
-  for (let count = 1; count <= 100; count++)
+  for (let count = 1; count <= 100; count++) {
     await call("put", { key: `key ${count}`, value: `value ${count}` });
+  }
   console.log(
     "100 keys are written. Node",
     leader + 1,
@@ -192,14 +193,16 @@ async function demo(): Promise<void> {
   );
   const killed = leader;
   nodes[killed]?.kill("SIGKILL");
-  for (let count = 101; count <= 200; count++)
+  for (let count = 101; count <= 200; count++) {
     await call("put", { key: `key ${count}`, value: `value ${count}` });
+  }
   console.log("100 more keys are written. Node", leader + 1, "is the new leader");
   start(killed);
   let missing = 0;
   for (const callNode of ports.map((port) => client([`127.0.0.1:${port}`]))) {
-    for (let count = 1; count <= 200; count++)
+    for (let count = 1; count <= 200; count++) {
       if ((await callNode("get", { key: `key ${count}` })).value !== `value ${count}`) missing++;
+    }
   }
   console.log(`all 200 keys are read from each of the 3 nodes: ${missing} missing`);
 

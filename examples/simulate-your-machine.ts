@@ -69,8 +69,9 @@ function simulate(seed: number, create: () => Warehouse) {
           : { item: random.pick(["nut", "bolt"]), reserve: 2 },
       ),
     check: ({ stock }) => {
-      for (const [item, { count, reserved }] of stock)
+      for (const [item, { count, reserved }] of stock) {
         if (reserved > count) throw new Error(`${reserved} of ${count} ${item}s are reserved`);
+      }
     },
   });
 }

@@ -39,12 +39,13 @@ await main({
     if (rules === undefined) return;
     const file: AccessFile = JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
     deepStrictEqual(rules.users, Object.keys(file));
-    for (const [name, { admin = false, certificates = [] }] of Object.entries(file))
+    for (const [name, { admin = false, certificates = [] }] of Object.entries(file)) {
       for (const certificate of certificates) {
         const names = [certificate];
         deepStrictEqual(rules.findByCertificate({ names }), [rules.findByName(name)]);
         deepStrictEqual(rules.isAdmin({ names }), admin);
       }
+    }
     for (const [name, { call = {} }] of Object.entries(file)) {
       const granted = new Map(Object.entries(call));
       for (const machine of ["ledger", ...granted.keys()]) {

@@ -103,22 +103,23 @@ function checkAnswer<M extends Method>(method: M, bytes: Uint8Array): void {
 
 /** Checks that a caller receives only unsigned integers: 64 bits wide, or 128 for epochs. */
 function checkNumbers(value: unknown): void {
-  if (typeof value === "number")
+  if (typeof value === "number") {
     invariant(
       Number.isSafeInteger(value) && value >= 0,
       "a number is a non-negative safe integer",
       { value },
     );
-  else if (typeof value === "bigint")
+  } else if (typeof value === "bigint") {
     invariant(value >= 0n && value < 2n ** 128n, "a bigint fits in 128 unsigned bits", { value });
-  else if (typeof value === "object" && value !== null)
+  } else if (typeof value === "object" && value !== null) {
     for (const part of Object.values(value)) checkNumbers(part);
+  }
 }
 
 /** Bytes after the proxy's response belong to the tunnel and must not be lost. */
 function checkProxy(bytes: Buffer): void {
   const answer = readConnectAnswer(bytes);
-  if (answer.type === "open")
+  if (answer.type === "open") {
     invariant(
       bytes
         .subarray(0, bytes.length - answer.rest.length)
@@ -126,15 +127,17 @@ function checkProxy(bytes: Buffer): void {
         .endsWith("\r\n\r\n"),
       "a tunnel begins after the answer of the proxy",
     );
-  else if (answer.type === "refused")
+  } else if (answer.type === "refused") {
     invariant(/^[345]\d\d[\x20-\x7e]*$/.test(answer.status), "a refusal can be printed", answer);
+  }
 }
 
 function checkLostRequest(text: string): void {
   try {
     const request = readLostRequest(text);
-    if (request !== undefined)
+    if (request !== undefined) {
       invariant(textOf(request) === text.trimEnd(), "a lost request survives a round trip");
+    }
   } catch (error) {
     if (!(error instanceof OracleError) || error.code !== "TSO_INVALID_ARGUMENT") throw error;
   }

@@ -70,8 +70,9 @@ await main({
     unlessWrongFormat(() => decodeBase(bytes));
     if (checkDecoder(baseCodec, bytes) !== "refused") formatRanges([baseCodec.decode(bytes)]);
     if (checkDecoder(itemCodec, bytes) === "refused") return checkSegment(bytes);
-    if (itemCodec.decode(bytes).type === "command")
+    if (itemCodec.decode(bytes).type === "command") {
       unlessWrongFormat(() => toChange({ cursor: after, bytes }, DEFINITION));
+    }
     await checkSegment(encodeRecord({ seed, after, items: [bytes] }));
   },
 });
@@ -86,6 +87,7 @@ async function checkSegment(bytes: Uint8Array): Promise<void> {
     throw error;
   });
   const state = createState();
-  for await (const chunk of restored?.application.machines.get("m")?.capture().chunks() ?? [])
+  for await (const chunk of restored?.application.machines.get("m")?.capture().chunks() ?? []) {
     restoreChunk(state, chunk);
+  }
 }

@@ -33,8 +33,9 @@ const SINCE = { skip: 10, leaseTtlCeiling: 300_000, windowAhead: 3_000 };
 const NODE = { clusterId: HEAD.clusterId, node: ALONE.id, address: ALONE.address };
 
 const upgraded = new AppReplica();
-for (const entry of [UPGRADE, toEntry(createBatch(100, INPUTS.slice(0, 1)))])
+for (const entry of [UPGRADE, toEntry(createBatch(100, INPUTS.slice(0, 1)))]) {
   upgraded.apply(entryCodec.encode(entry));
+}
 // One round is applied, and the next one lacks its last part.
 const round = upgraded.run(createBatch(200, INPUTS.slice(-1)));
 for (const part of [...toParts(round), ...toParts(round, 2, 1).slice(0, 1)]) upgraded.apply(part);
@@ -95,8 +96,9 @@ function checkRestore(file: StateFile): void {
   if (replica === undefined) return;
   const { state } = replica.oracle;
   ok(state.highWater >= highWater, "the high water was lowered");
-  for (const [key, { next }] of sequences)
+  for (const [key, { next }] of sequences) {
     deepStrictEqual(state.sequence(key)?.next, next + BigInt(SINCE.skip));
+  }
   const snapshot = replica.snapshot();
   checkSameChunks(new AppReplica(snapshot).snapshot(), snapshot, "a restart changes the state");
 }

@@ -95,12 +95,14 @@ await main({
       else checkEntry(bytes);
     }
     if (checkDecoder(messageCodec, bytes) === "decoded") checkMessage(messageCodec.decode(bytes));
-    if (checkDecoder(releaseCodec, bytes) === "decoded")
+    if (checkDecoder(releaseCodec, bytes) === "decoded") {
       for (const { versions } of releaseCodec.decode(bytes)) {
         const to = planActivation(active, VERSIONS, [{ id: 2, versions }]);
-        if (to !== undefined)
+        if (to !== undefined) {
           ok(checkEntry(entryCodec.encode({ type: "activate", from: active.version, to })));
+        }
       }
+    }
   },
 });
 

@@ -26,8 +26,9 @@ const commands = serveCommands();
 const keysOf = ({ options }: Command): readonly string[] =>
   options.map(({ long }) => (long ?? "").slice(2));
 const keys = [...new Set(commands.flatMap(keysOf))];
-if (commands.length < 4 || keys.length < 40)
+if (commands.length < 4 || keys.length < 40) {
   throw new Error(`only ${commands.length} commands with ${keys.length} options were found`);
+}
 
 await main({
   name: "config",
@@ -97,8 +98,9 @@ await main({
       parseU64,
       parseWhole(0, 10),
       parseWhole(1, Number.MAX_SAFE_INTEGER),
-    ])
+    ]) {
       readValue(parse, text);
+    }
     readValue((list) => readNodeList("--peers", list, 1 as NodeId), text);
   },
 });
@@ -114,8 +116,9 @@ async function readFile(command: Command, content: Uint8Array): Promise<void> {
   try {
     await checkFile(command, before, content);
   } finally {
-    for (const name of Object.keys(command.opts()))
+    for (const name of Object.keys(command.opts())) {
       command.setOptionValueWithSource(name, before[name], "default");
+    }
   }
 }
 
@@ -131,8 +134,9 @@ async function checkFile(
       !(error instanceof ExitError) ||
       error.exitCode !== EXIT.usage ||
       !error.message.startsWith(PATH)
-    )
+    ) {
       throw error;
+    }
     return;
   }
   for (const [key, value] of Object.entries(JSON.parse(new TextDecoder().decode(content)))) {
@@ -150,27 +154,32 @@ async function checkFile(
     const is = after[name];
     const expected = was !== undefined ? typeof was : option.isBoolean() ? "boolean" : "string";
     const isKnown = was !== undefined || option.parseArg === undefined;
-    if (is !== undefined && isKnown && typeof is !== expected)
+    if (is !== undefined && isKnown && typeof is !== expected) {
       throw new Error(`${name} is ${JSON.stringify(is)} of type ${typeof is}, not ${expected}`);
-    if (typeof is === "number" && !(Number.isFinite(is) && is >= 0))
+    }
+    if (typeof is === "number" && !(Number.isFinite(is) && is >= 0)) {
       throw new Error(`${name} is ${is}`);
-    if (option.argChoices !== undefined && !option.argChoices.includes(String(is)))
+    }
+    if (option.argChoices !== undefined && !option.argChoices.includes(String(is))) {
       throw new Error(`${name} is ${String(is)}, which is not one of its choices`);
+    }
   }
   if (
     Object.keys(after).some(
       (name) => !command.options.some((option) => option.attributeName() === name),
     )
-  )
+  ) {
     throw new Error("an unknown option was set");
+  }
   if (Object.keys(Object.prototype).length > 0) throw new Error("Object.prototype was changed");
 }
 
 function readValue(parse: (text: string) => unknown, text: string): void {
   try {
     const value = parse(text);
-    if (typeof value === "number" && !(Number.isFinite(value) && value >= 0))
+    if (typeof value === "number" && !(Number.isFinite(value) && value >= 0)) {
       throw new Error(`${JSON.stringify(text)} was read as ${value}`);
+    }
   } catch (error) {
     const isRefusal = error instanceof InvalidArgumentError || error instanceof ExitError;
     if (!isRefusal) throw error;

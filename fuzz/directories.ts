@@ -74,11 +74,12 @@ await main({
     await checkFile(moved, bytes);
     for (const input of [bytes, repaired(bytes)]) {
       const { list = [] } = (await checkFile(addresses, input)) ?? {};
-      for (const { id, address } of list)
+      for (const { id, address } of list) {
         invariant(id > 0 && address !== "", "a member has a number and an address", {
           id,
           address,
         });
+      }
     }
   },
 });

@@ -38,7 +38,7 @@ await main({
     checkDecoder(leaderCodec, bytes);
     checkDecoder(fenceCodec, bytes);
     checkDecoder(headCodec, bytes);
-    for (const key of FOUND)
+    for (const key of FOUND) {
       checkDecoder<OracleChange>(
         {
           encode: encodeItem,
@@ -47,5 +47,6 @@ await main({
         },
         bytes,
       );
+    }
   },
 });

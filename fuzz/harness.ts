@@ -65,8 +65,9 @@ export async function fuzz(
     const mb = memoryMb() - before;
     if (mb > limits.mb) error ??= excess("MB", mb, limits.mb);
     if (ms > limits.ms) error ??= await slownessOf(target, input, limits.ms);
-    if (error !== undefined)
+    if (error !== undefined) {
       return { executions: executions + 1, failure: { input, error: error.thrown } };
+    }
     if (!shouldContinue(executions + 1)) return { executions: executions + 1 };
     // A target with an in-memory disk never yields, so its immediates would otherwise never run.
     if (executions % TURN === 0) await setImmediate();
@@ -151,8 +152,9 @@ async function errorOf(target: FuzzTarget, input: Uint8Array): Promise<Thrown | 
 /** Applies one to four mutations to a valid input. */
 export function mutate(random: Prng, inputs: Inputs): Uint8Array {
   let bytes = pickFrom(random, inputs.corpus);
-  for (let changes = 1 + random.below(4); changes > 0; changes--)
+  for (let changes = 1 + random.below(4); changes > 0; changes--) {
     bytes = random.pick(MUTATIONS)(random, bytes, inputs);
+  }
   return bytes;
 }
 

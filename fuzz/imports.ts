@@ -45,11 +45,12 @@ const TABLES = [
   "key\tnext\ninvoices\t4711\norders/é\t18\n",
 ];
 // A form that is rejected before any mutation would leave its part of the reader untested.
-for (const text of TABLES)
+for (const text of TABLES) {
   deepStrictEqual(
     readSequenceLines(NAME, utf8(text)).sequences.map(({ key, next }) => `${key} ${next}`),
     ["invoices 4711", "orders/é 18"],
   );
+}
 const RECEIPT = JSON.stringify({
   schema: "tsoracle.stopped-file-state",
   schema_version: 1,
@@ -115,8 +116,9 @@ await main({
     const receipt = unlessRefused(() => decodeReceipt(NAME, decodeText(NAME, bytes)));
     if (receipt !== undefined) checkTables(convertRustState(receipt, 0));
     if (bytes.length > 9) checkOriginal(withChecksum(bytes.subarray(0, -4)));
-    if (Buffer.from(bytes).toString("latin1").startsWith("tsoracle takeover, format 1"))
+    if (Buffer.from(bytes).toString("latin1").startsWith("tsoracle takeover, format 1")) {
       await checkTakeover(bytes);
+    }
   },
 });
 
@@ -152,9 +154,11 @@ async function checkTakeover(bytes: Uint8Array): Promise<void> {
 function checkTables(tables: OracleTables): void {
   for (const [key, { next }] of tables.sequences()) checkSequence(key, next);
   const { highWater, clock } = tables;
-  for (const ms of [highWater, clock, ...[...tables.leases()].map(({ bound }) => bound)])
-    if (!Number.isSafeInteger(ms) || ms < 0 || ms > PHYSICAL_MS_MAX)
+  for (const ms of [highWater, clock, ...[...tables.leases()].map(({ bound }) => bound)]) {
+    if (!Number.isSafeInteger(ms) || ms < 0 || ms > PHYSICAL_MS_MAX) {
       throw new Error(`a time of ${ms} ms was accepted`);
+    }
+  }
 }
 
 function unlessRefused<T>(read: () => T): T | undefined {
@@ -170,6 +174,7 @@ function unlessRefused<T>(read: () => T): T | undefined {
 }
 
 function checkSequence(key: string, next: bigint): void {
-  if (typeof key !== "string" || key === "" || !key.isWellFormed() || next < 0n || next > U64_MAX)
+  if (typeof key !== "string" || key === "" || !key.isWellFormed() || next < 0n || next > U64_MAX) {
     throw new Error(`${JSON.stringify(key)} with ${next} was accepted`);
+  }
 }

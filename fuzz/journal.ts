@@ -87,8 +87,9 @@ await main({
     if (!repaired) checkEntries(found, files);
     // a journal that opens once must open again, with the same entries
     const again = await open(disk);
-    if (again instanceof Error || `${again}` !== `${found}`)
+    if (again instanceof Error || `${again}` !== `${found}`) {
       throw new Error("the second open differs from the first", { cause: again });
+    }
   },
 });
 
@@ -117,16 +118,18 @@ async function checkDriver(bytes: Uint8Array): Promise<void> {
 }
 
 function checkRefusal(refusal: Error, repaired: boolean): void {
-  if (!(refusal instanceof OracleError))
+  if (!(refusal instanceof OracleError)) {
     throw new Error("refused with an error that is not an OracleError", { cause: refusal });
+  }
   // A decoder rejected the journal, or it was reported as damaged.
   if (refusal.code !== "TSO_STORAGE" || refusal.cause === undefined) return;
   // A disk error has a code. An invariant violation is allowed only if the input repaired
   // checksums, which lets entries contradict each other. Otherwise it is a bug.
   const { cause } = refusal;
   const isDiskError = cause instanceof Error && "code" in cause;
-  if (!isDiskError && !(cause instanceof InvariantViolation && repaired))
+  if (!isDiskError && !(cause instanceof InvariantViolation && repaired)) {
     throw new Error("internal error while opening the journal", { cause: refusal });
+  }
 }
 
 /**
@@ -142,9 +145,11 @@ function checkEntries(found: readonly number[], files: Files): void {
   // A journal cannot detect the removal of its newest segment: the rest is a valid older state.
   if (newest === undefined) return;
   const lost = valid.frames.filter(({ seq }) => seq > last);
-  for (const frame of lost)
-    if (!looksUnwritten(newest, frame))
+  for (const frame of lost) {
+    if (!looksUnwritten(newest, frame)) {
       throw new Error(`entry ${frame.seq} is missing: the journal ends with entry ${last}`);
+    }
+  }
 }
 
 function looksUnwritten(segment: Uint8Array, { from, to }: FramePosition): boolean {
@@ -152,8 +157,9 @@ function looksUnwritten(segment: Uint8Array, { from, to }: FramePosition): boole
   for (let at = from; at < to; at += SECTOR) {
     // Segments are preallocated, so a missing sector counts as damage, not as unwritten.
     const isInFile = at + SECTOR <= segment.length;
-    if (isInFile && isZero(segment, at, at + SECTOR) && !isZero(before, at, at + SECTOR))
+    if (isInFile && isZero(segment, at, at + SECTOR) && !isZero(before, at, at + SECTOR)) {
       return true;
+    }
   }
   return false;
 }
@@ -170,8 +176,9 @@ async function open(disk: FaultyDisk): Promise<readonly number[] | Error> {
       directory: DIRECTORY,
       segmentBytes: SEGMENT_BYTES,
       replay: ({ seq, ops }) => {
-        if (new TextDecoder().decode(ops[0]) !== `entry ${seq}`)
+        if (new TextDecoder().decode(ops[0]) !== `entry ${seq}`) {
           throw new OracleError("TSO_WRONG_FORMAT", `frame ${seq} holds another entry`);
+        }
         found.push(seq);
       },
       revive: (meta) => meta,
@@ -272,8 +279,9 @@ async function makeDriverDirectory(): Promise<Files> {
 
 async function filesOn(disk: FaultyDisk): Promise<Files> {
   const files = new Map<number, Uint8Array>();
-  for (const name of await disk.list(DIRECTORY))
+  for (const name of await disk.list(DIRECTORY)) {
     files.set(Number.parseInt(name.slice(4, -4), 16), disk.bytesOf(`${DIRECTORY}/${name}`).slice());
+  }
   return files;
 }
 

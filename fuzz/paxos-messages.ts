@@ -63,8 +63,9 @@ function repaired(value: unknown): unknown {
   if (!Array.isArray(value)) return value;
   let previousChain: number | undefined;
   return value.map((part) => {
-    if (!(part instanceof Uint8Array) || part.length < 38 || part[0] !== 0xe7)
+    if (!(part instanceof Uint8Array) || part.length < 38 || part[0] !== 0xe7) {
       return repaired(part);
+    }
     const record = new Uint8Array(part);
     const view = new DataView(record.buffer);
     const end = record.length - 8;

@@ -79,8 +79,9 @@ await main({
     checkOp(bytes);
     if (bytes.length >= 38) checkRecord(repaired(bytes));
     // an append of one record
-    if (bytes.length >= 46)
+    if (bytes.length >= 46) {
       checkOp(Uint8Array.of(2, 0, 0, 0, 1, 0, 0, 0, ...repaired(bytes.subarray(8))));
+    }
   },
 });
 
@@ -89,15 +90,17 @@ function checkRecord(bytes: Uint8Array): void {
   if (entry === undefined) return;
   const { slot, origin, kind, payload } = entry;
   for (const number of [slot, origin.round, origin.prio, origin.node]) {
-    if (!Number.isSafeInteger(number) || number < 0)
+    if (!Number.isSafeInteger(number) || number < 0) {
       throw new Error(`${number} is not a non-negative safe integer`);
+    }
   }
   if (slot < 1) throw new Error("a slot is below 1");
   // The fields determine all bytes of a record except its chain checksum, which covers the records
   // before it.
   const again = createEntry({ slot, origin, kind, payload, previousChain: 0 });
-  if (!isDeepStrictEqual(again.record.subarray(0, -8), bytes.subarray(0, -8)))
+  if (!isDeepStrictEqual(again.record.subarray(0, -8), bytes.subarray(0, -8))) {
     throw new Error("two different records have the same fields");
+  }
 }
 
 function checkOp(bytes: Uint8Array): void {

@@ -58,11 +58,13 @@ await main({
   ].map(fromHex),
   run: (bytes) => {
     const request = decodeRequest(bytes);
-    if (request !== undefined && !isSame(decodeRequest(encodeRequest(request)), request))
+    if (request !== undefined && !isSame(decodeRequest(encodeRequest(request)), request)) {
       throw new Error(`a ${request.type} request does not encode and decode to itself`);
+    }
     const response = decodeResponse(bytes);
-    if (response !== undefined && !isSame(decodeResponse(encodeResponse(response)), response))
+    if (response !== undefined && !isSame(decodeResponse(encodeResponse(response)), response)) {
       throw new Error(`a ${response.type} response does not encode and decode to itself`);
+    }
     checkPaxosDecoder(formingCodec, bytes);
     checkPaxosDecoder(charterCodec, bytes);
     checkPaxosDecoder(questionCodec, bytes);

@@ -131,16 +131,19 @@ await main({
 function readWith({ name, read, write }: Method, bytes: Buffer): void {
   const received = read(bytes);
   if (received.type === "malformed") {
-    if (typeof received.reason !== "string" || received.reason === "")
+    if (typeof received.reason !== "string" || received.reason === "") {
       throw new Error(`${name}: refused without a reason`);
+    }
     return;
   }
-  if (!hasValidLengths(bytes, NESTED[name] ?? 0))
+  if (!hasValidLengths(bytes, NESTED[name] ?? 0)) {
     throw new Error(`${name}: accepted bytes that are not a message`);
+  }
   checkValue(name, received.request, bytes);
   const again = read(write(received.request as never));
-  if (!isDeepStrictEqual(again, received))
+  if (!isDeepStrictEqual(again, received)) {
     throw new Error(`${name}: the request does not encode and decode to itself`);
+  }
 }
 
 /**
@@ -164,8 +167,9 @@ function hasValidLengths(bytes: Buffer, nested: number): boolean {
     const field = tag >> 3n;
     if (tag < 0n || tag > 0xffff_ffffn || field === 0n) return false;
     const type = Number(tag & 7n);
-    if (type === 3) groups.push(field);
-    else if (type === 4) {
+    if (type === 3) {
+      groups.push(field);
+    } else if (type === 4) {
       if (groups.pop() !== field) return false;
     } else if (type === 0) {
       if (number() < 0n) return false;
@@ -173,11 +177,15 @@ function hasValidLengths(bytes: Buffer, nested: number): boolean {
       const length = number();
       if (length < 0n || length > bytes.length - at) return false;
       const inner = bytes.subarray(at, at + Number(length));
-      if (groups.length === 0 && Number(field) === nested && !hasValidLengths(inner, 0))
+      if (groups.length === 0 && Number(field) === nested && !hasValidLengths(inner, 0)) {
         return false;
+      }
       at += inner.length;
-    } else if (type === 1 || type === 5) at += type === 1 ? 8 : 4;
-    else return false;
+    } else if (type === 1 || type === 5) {
+      at += type === 1 ? 8 : 4;
+    } else {
+      return false;
+    }
   }
   return at === bytes.length && groups.length === 0;
 }
@@ -189,17 +197,23 @@ function hasValidLengths(bytes: Buffer, nested: number): boolean {
 function checkValue(path: string, value: unknown, input: Buffer): void {
   if (value === undefined) return; // an optional field
   if (typeof value === "boolean") return;
-  if (path.endsWith(".extensionNumber")) check(path, value === Number(value) >> 0);
-  else if (typeof value === "number")
+  if (path.endsWith(".extensionNumber")) {
+    check(path, value === Number(value) >> 0);
+  } else if (typeof value === "number") {
     check(path, Number.isInteger(value) && value >= 0 && value <= 0xffff_ffff);
-  else if (typeof value === "bigint") check(path, value >= 0n && value <= U64_MAX);
+  } else if (typeof value === "bigint") {
+    check(path, value >= 0n && value <= U64_MAX);
+  }
   // A decoder that replaces invalid UTF-8 with U+FFFD would return a string that was never sent.
-  else if (typeof value === "string") check(path, input.includes(value) && value.isWellFormed());
-  else if (value instanceof Uint8Array) check(path, input.includes(Buffer.from(value)));
-  else {
+  else if (typeof value === "string") {
+    check(path, input.includes(value) && value.isWellFormed());
+  } else if (value instanceof Uint8Array) {
+    check(path, input.includes(Buffer.from(value)));
+  } else {
     check(path, typeof value === "object" && value !== null);
-    for (const [name, part] of Object.entries(value as object))
+    for (const [name, part] of Object.entries(value as object)) {
       checkValue(`${path}.${name}`, part, input);
+    }
   }
 }
 

@@ -52,8 +52,9 @@ const { output } = await build({
         /** @param {string[]} names */
         const listImported = (names) => {
           const reached = new Set(names.map(toSource));
-          for (const id of reached)
+          for (const id of reached) {
             for (const next of this.getModuleInfo(id)?.importedIds ?? []) reached.add(next);
+          }
           return reached;
         };
         for (const { name, usedBy } of CHUNKS.toReversed()) {
@@ -91,5 +92,6 @@ const { output } = await build({
 
 // Old files are removed last, because a running server may import a chunk at any time.
 const written = new Set(output.map(({ fileName }) => resolve("dist", fileName)));
-for (const file of readdirSync("dist", { recursive: true, encoding: "utf8" }))
+for (const file of readdirSync("dist", { recursive: true, encoding: "utf8" })) {
   if (file.endsWith(".js") && !written.has(resolve("dist", file))) rmSync(resolve("dist", file));
+}

@@ -122,8 +122,9 @@ function checkScripts(): void {
 }
 
 function checkUnit(): void {
-  if (!has("systemd-analyze"))
+  if (!has("systemd-analyze")) {
     return missing("the systemd unit", "systemd-analyze is not installed");
+  }
   const verified = run("systemd-analyze", ["verify", UNIT]);
   // systemd-analyze only warns about settings that it ignores, so any output is a failure.
   report("the systemd unit", { ...verified, ok: verified.ok && verified.output.trim() === "" });
@@ -140,8 +141,9 @@ function checkChart(): void {
   process.env["GOBIN"] = join(cache, "bin");
   const canValidate = install("kubeconform", ["go", "install", KUBECONFORM]);
   const folder = canValidate ? schemas() : undefined;
-  if (folder === undefined)
+  if (folder === undefined) {
     missing("schemas of Kubernetes", "kubeconform or its schemas are missing");
+  }
   const files = readdirSync(join(root, VALUES)).map((name) => join(VALUES, name));
   for (const file of [...files, "examples/invoicing/values.yaml"]) {
     const values = ["-f", file];

@@ -12,8 +12,9 @@ try {
     cwd: root,
     stdio: "inherit",
   });
-  if (run.status !== 0)
+  if (run.status !== 0) {
     throw new Error(`buf generate exited with ${run.status ?? run.signal ?? run.error?.message}`);
+  }
   const differences = compareTrees(join(generated, "src/gen"), join(root, "src/gen"));
   if (differences.length > 0) {
     console.error(
@@ -29,8 +30,9 @@ function compareTrees(wanted: string, found: string): string[] {
   const names = new Set([...filesBelow(wanted), ...filesBelow(found)]);
   return [...names].sort().flatMap((name) => {
     if (!filesBelow(found).includes(name)) return [`  ${name} is missing`];
-    if (!filesBelow(wanted).includes(name))
+    if (!filesBelow(wanted).includes(name)) {
       return [`  ${name} is not generated from any .proto file`];
+    }
     return firstDifference(name, readFileSync(join(wanted, name)), readFileSync(join(found, name)));
   });
 }

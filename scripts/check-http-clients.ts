@@ -71,12 +71,13 @@ async function checkNginx(): Promise<void> {
   await run(scratch, "nginx", ...args);
   try {
     const headers = { authorization: `Bearer ${token}`, "idempotency-key": "a" };
-    for (const prefix of ["", "/tso"])
+    for (const prefix of ["", "/tso"]) {
       for (const key of KEYS) {
         const url = `http://${address}${prefix}/v1/sequences/${encodeURIComponent(key)}/next`;
         const response = await fetch(url, { method: "POST", headers });
         strictEqual(JSON.parse(await response.text()).key, key);
       }
+    }
   } finally {
     await run(scratch, "nginx", ...args, "-s", "stop");
   }

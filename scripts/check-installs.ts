@@ -68,11 +68,12 @@ function prepareTools(chosen: readonly Way[]): void {
   for (const [format, extension] of [
     ["esm", "mjs"],
     ["cjs", "cjs"],
-  ])
+  ]) {
     run(tools, "node_modules/.bin/esbuild", [
       ...["program.ts", "--platform=node", "--log-level=warning"],
       ...[`--format=${format}`, `--outfile=program.${extension}`],
     ]);
+  }
   const [, ledger = ""] =
     /```ts\n(.*?)```/s.exec(readFileSync(join(root, "README.md"), "utf8")) ?? [];
   writeFiles(tools, { "ledger.mts": ledger });
@@ -176,15 +177,17 @@ function attempt(way: Way): void {
       "package.json": JSON.stringify({ name: "user", private: true }),
       ...way.files,
     });
-    for (const program of ["program.mjs", "program.cjs", "ledger.mjs"])
+    for (const program of ["program.mjs", "program.cjs", "ledger.mjs"]) {
       copyFileSync(join(tools, program), join(user, program));
+    }
     const [installer = "", ...options] = way.install;
     run(user, installer, options, ENVIRONMENT);
     const [node = "", ...before] = way.node ?? [process.execPath];
     // A linked checkout finds pg among its own development dependencies.
     const environment = { ...ENVIRONMENT, HAS_PG: `${way.name.endsWith("checkout")}` };
-    for (const program of way.programs ?? ["program.mjs", "program.cjs"])
+    for (const program of way.programs ?? ["program.mjs", "program.cjs"]) {
       run(user, node, [...before, program], environment);
+    }
     const issued = run(user, node, [...before, "ledger.mjs", "--init"], environment);
     assert.match(issued, /^order-2 \{ number: 2n,/m);
     // After a restart, the invoices have the same numbers and dates.

@@ -78,10 +78,11 @@ try {
   ]);
 
   const version = run(folder, "npx", ["--no", "--", manifest.name, "--version"]).trim();
-  if (version !== manifest.version)
+  if (version !== manifest.version) {
     throw new Error(
       `${manifest.name} --version prints ${JSON.stringify(version)}, not ${manifest.version}`,
     );
+  }
 
   checkCommonJs();
   checkUnbuilt();
@@ -157,10 +158,11 @@ function checkUnbuilt(): void {
     ["--input-type=commonjs", "--eval", `require("${manifest.name}/client")`],
   ]) {
     const { status, stderr } = spawnSync(process.execPath, args, { cwd: folder, encoding: "utf8" });
-    if (status !== 1 || !stderr.includes("npm install && npm pack"))
+    if (status !== 1 || !stderr.includes("npm install && npm pack")) {
       throw new Error(
         `${args.join(" ")}: the error does not explain how to build the package\n${stderr}`,
       );
+    }
   }
 }
 
@@ -168,8 +170,9 @@ function checkUnbuilt(): void {
 function subpaths(files: readonly string[]): string[] {
   return Object.entries(manifest.exports).flatMap(([subpath, target]) => {
     if (!subpath.includes("*")) return [subpath];
-    if (typeof target !== "string")
+    if (typeof target !== "string") {
       throw new Error(`${subpath}: a pattern must have a path as its target`);
+    }
     const [before = "", after = ""] = target.slice(2).split("*");
     const matches = files.filter((file) => file.startsWith(before) && file.endsWith(after));
     if (matches.length === 0) throw new Error(`${subpath} matches no packed file`);

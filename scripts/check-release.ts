@@ -25,13 +25,14 @@ if (tag === "--write") {
   const { version } = JSON.parse(read("package.json"));
   tag = `v${version}`;
   const heading = `## ${version} (${new Date().toISOString().slice(0, 10)})`;
-  for (const [file, , pattern] of PLACES)
+  for (const [file, , pattern] of PLACES) {
     writeFileSync(
       locate(file),
       file === "CHANGELOG.md"
         ? read(file).replace("## Unreleased", heading)
         : read(file).replace(pattern, (line, found) => line.replace(found, version)),
     );
+  }
 }
 const version = /^v(\d+\.\d+\.\d+)$/.exec(tag)?.[1];
 const problems =

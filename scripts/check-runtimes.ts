@@ -30,10 +30,11 @@ try {
     const [path = "", ...before] = command;
     const runtime = join(folder, "node_modules", name, path);
     chmodSync(runtime, 0o755);
-    for (const each of cases)
+    for (const each of cases) {
       attempt(`${name}, ${each}`, [runtime, ...before, "cases.js", each], undefined, {
         RUNTIME: [runtime, ...before].join(" "),
       });
+    }
   }
 } finally {
   rmSync(folder, { recursive: true });
@@ -61,8 +62,14 @@ function checkOldNode(): void {
     ...["--listen", "127.0.0.1:0", "--no-metrics"],
   ]);
   check("require", ["--input-type=commonjs", "--eval", 'require("tsoracle/client")']);
-  for (const entry of ["tsoracle", "tsoracle/app", "tsoracle/storage/rocksdb", "tsoracle/testing"])
+  for (const entry of [
+    "tsoracle",
+    "tsoracle/app",
+    "tsoracle/storage/rocksdb",
+    "tsoracle/testing",
+  ]) {
     check(`import ${entry}`, ["--input-type=module", "--eval", `import "${entry}"`]);
+  }
 }
 
 /** The command must succeed, or fail with the message `refusal` if there is one. */

@@ -49,8 +49,9 @@ function copyPages(): void {
     "SECURITY.md",
     ...manual,
     ...SOURCE_FOLDERS,
-  ])
+  ]) {
     cpSync(join(root, path), join(pages, path), { recursive: true });
+  }
 }
 
 /** The manual links to examples and deployment files. Each gets a page that shows it. */

@@ -35,8 +35,9 @@ campaign("stars", some, shaped("star"));
 campaign("chains", some, shaped("chain"));
 campaign("rings", some, shaped("ring"));
 campaign("random topologies, 1 % false reports", all, randomLinks, 0.01);
-for (const shape of ["star", "chain", "ring"] as const)
+for (const shape of ["star", "chain", "ring"] as const) {
   campaign(`${shape}s, 1 % false reports`, some, shaped(shape), 0.01);
+}
 
 function campaign(
   name: string,
@@ -70,13 +71,15 @@ function problemIn({
   lateCampaigns,
   outside,
 }: ElectionReport): string | undefined {
-  if (!winnable)
+  if (!winnable) {
     return lateCampaigns > 0 || leaders > 0
       ? `no node reaches a quorum, but ${lateCampaigns} campaigns began and ${leaders} nodes lead`
       : undefined;
+  }
   if (leaders !== 1) return `${leaders} nodes lead with a quorum, not one`;
-  if (lateElections > 0)
+  if (lateElections > 0) {
     return `the leader changed ${lateElections} times after the election had settled`;
+  }
   if (lateCampaigns > 0) return `${lateCampaigns} campaigns began after the election had settled`;
   return outside > 0 ? `${outside} members do not follow the leader that reaches them` : undefined;
 }

@@ -34,14 +34,16 @@ const { values, positionals } = parseArgs({
 });
 try {
   const seed = Number(values.seed);
-  if (!Number.isSafeInteger(seed))
+  if (!Number.isSafeInteger(seed)) {
     throw new OracleError("TSO_INVALID_ARGUMENT", `--seed ${values.seed} is not a whole number`);
+  }
   const steps = parseSteps(positionals.join(" "));
-  if (steps.length === 0)
+  if (steps.length === 0) {
     throw new OracleError(
       "TSO_INVALID_ARGUMENT",
       "the steps are missing; an example: 'ask block; kill leader; ask block'",
     );
+  }
   const { violations, ...report } = await simulateFailover(steps, {
     seed,
     keeps: values["single-node"] ? "file" : "log",

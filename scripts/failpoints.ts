@@ -41,10 +41,11 @@ if (options.isComplete) await run(drawInjections(table.missing, options.seed + 1
 
 console.log(`\n${table}\n`);
 const missing = options.isComplete ? table.missing : [];
-if (missing.length > 0)
+if (missing.length > 0) {
   console.log(
     `never happened: ${missing.map(({ site, action, role }) => `${role}:${site}=${action}`).join(" ")}`,
   );
+}
 const verdict = failed.length === 0 ? "no violation" : `${failed.length} batches FAILED:`;
 console.log(
   `${Math.round((performance.now() - startedAt) / 1000)} s, seed ${options.seed}; ${verdict}`,

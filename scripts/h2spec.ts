@@ -76,10 +76,11 @@ function h2specPath(): string {
     env: { ...process.env, GOBIN: folder },
     stdio: "inherit",
   });
-  if (status !== 0)
+  if (status !== 0) {
     throw new Error(
       `h2spec could not be installed${error === undefined ? "" : `: ${error.message}`}. Install Go, or set H2SPEC to the path of h2spec`,
     );
+  }
   return binary;
 }
 

@@ -93,8 +93,9 @@ try {
   ].filter(({ name }) => name.includes(values.only))) {
     console.log(mutant.name);
     count += 1;
-    for (const [foundBy, folder] of mutant.needsAssertions ? folders.slice(0, 1) : folders)
+    for (const [foundBy, folder] of mutant.needsAssertions ? folders.slice(0, 1) : folders) {
       if (!isKilled(mutant, foundBy, folder)) survivors += 1;
+    }
   }
   console.log(
     `${count} mutants, each with assertions and without: ${survivors === 0 ? "all killed" : `${survivors} times ALIVE`}`,
@@ -134,8 +135,9 @@ function isKilled(
   try {
     for (const edit of edits) plant(name, edit, folder);
     const verdicts = tests === undefined ? [simulateSeeds(simulation, foundBy, folder)] : [];
-    if (verdicts[0]?.startsWith("killed") !== true && simulation === "cluster")
+    if (verdicts[0]?.startsWith("killed") !== true && simulation === "cluster") {
       verdicts.push(runTests(suite, folder, failingAnyway));
+    }
     const onNodes =
       failures === undefined || foundBy === "checkers" ? undefined : failNodes(failures, folder);
     const killed =
@@ -221,8 +223,9 @@ function failedTests(files: readonly string[], folder: string): readonly TestCas
     "--reporter=json",
   );
   const jsonStart = stdout.indexOf("{");
-  if (error !== undefined || jsonStart < 0)
+  if (error !== undefined || jsonStart < 0) {
     throw error ?? new Error(`${files.join(", ")} did not run: ${stdout}`);
+  }
   const {
     testResults,
   }: { readonly testResults: readonly { readonly assertionResults: readonly TestCase[] }[] } =
@@ -255,8 +258,9 @@ function plant(name: string, { file, find, replace }: Edit, folder: string): voi
   const path = join(folder, file);
   const source = readFileSync(path, "utf8");
   const places = source.split(find).length - 1;
-  if (places !== 1)
+  if (places !== 1) {
     throw new Error(`${name}: ${file} must contain its text once, not ${places} times`);
+  }
   writeFileSync(
     path,
     source.replace(find, () => replace),

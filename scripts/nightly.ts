@@ -66,8 +66,9 @@ let failure: string | undefined;
 if (isWanted("seeds")) await simulateSeeds();
 const finished = new Set(results.steps().map(({ name }) => name));
 const seed = String(Math.floor(Date.now() / 1000));
-for (const step of campaignSteps(minutes, seed, values.executions))
+for (const step of campaignSteps(minutes, seed, values.executions)) {
   if (failure === undefined && isWanted(step.name) && !finished.has(step.name)) await run(step);
+}
 writeReport();
 
 function isWanted(name: string): boolean {

@@ -26,10 +26,11 @@ const end = performance.now() + numberOption("minutes", values.minutes ?? "10") 
 const scopes = SCOPES.filter(({ name, changes }) =>
   values.scope === undefined ? (changes !== undefined) === values.changes : values.scope === name,
 );
-if (scopes.length === 0)
+if (scopes.length === 0) {
   exitWithUsageError(
     `--scope ${values.scope} is not one of ${SCOPES.map(({ name }) => name).join(", ")}`,
   );
+}
 
 for (const scope of scopes) {
   console.log(scopeText(scope));

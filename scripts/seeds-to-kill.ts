@@ -31,8 +31,9 @@ async function search(): Promise<string | undefined> {
       await simulate({ seed, profile });
     } catch (error) {
       const { cause } = error as SimulationFailure;
-      if (cause instanceof Violation || foundBy === "assertions")
+      if (cause instanceof Violation || foundBy === "assertions") {
         return `killed by seed ${seed} (${profile}): ${messageOf(cause).split("\n")[0]}`;
+      }
       otherFailures += 1;
     }
   }

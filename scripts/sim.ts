@@ -64,8 +64,9 @@ async function simulate(): Promise<void> {
   };
   const profiles = selectProfiles(values.profile);
   if (values["single-node"] === true) return simulateSingleNodes(range);
-  if (values.seconds === undefined || (values.seeds ?? values.profile) !== undefined)
+  if (values.seconds === undefined || (values.seeds ?? values.profile) !== undefined) {
     return simulateClusters(range, profiles);
+  }
   await simulateSingleNodes({ ...range, seconds: range.seconds / 4 });
   simulateClusters({ ...range, seconds: (range.seconds * 3) / 4 }, profiles);
 }

@@ -77,8 +77,9 @@ async function runOrExit(seed: number, profile: Profile): Promise<StackReport> {
     if (
       seed % REPEAT_EVERY !== 0 ||
       (await simulateStack({ seed, profile })).traceHash === report.traceHash
-    )
+    ) {
       return report;
+    }
     console.error(`seed ${seed}, profile ${profile}: a second run produced a different trace`);
   } catch (error) {
     if (!(error instanceof SimulationFailure)) throw error;

@@ -71,10 +71,13 @@ if (violations.length > 0) {
   console.log(inspect(violations.slice(0, 3), { depth: 6 }));
   console.log(`to repeat these faults: ${again}`);
   process.exitCode = 1;
-} else console.log("no violation");
+} else {
+  console.log("no violation");
+}
 const missed = injected.filter((name) => !isFound(name, violations));
-for (const name of injected)
+for (const name of injected) {
   console.log(`injected for ${name}: ${missed.includes(name) ? "NOT FOUND" : "found"}`);
+}
 if (missed.length > 0) process.exitCode = 3;
 console.log(`report: ${report}`);
 
@@ -149,8 +152,9 @@ function scheduleOf(
   const { scenario = "random", save, replay } = values;
   if (replay !== undefined) {
     const other = (["scenario", "seed", "seconds", "save"] as const).find((name) => values[name]);
-    if (other !== undefined)
+    if (other !== undefined) {
       throw new RangeError(`--${other} cannot be combined with --replay: edit the file instead`);
+    }
     const schedule = readSchedule(readFileSync(replay, "utf8"));
     return { schedule, again: `npm run stress -- --replay ${replay}` };
   }
@@ -165,12 +169,13 @@ function scheduleOf(
 /** Returns the checkers to inject violations for. If none is named, returns all of them. */
 function checkersOf(isInjected: boolean, names: readonly string[]): readonly string[] {
   const unknown = names.find((name) => !isInjected || !INJECTIONS.includes(name));
-  if (unknown !== undefined)
+  if (unknown !== undefined) {
     throw new RangeError(
       isInjected
         ? `--inject-violation ${unknown} is not one of ${INJECTIONS.join(", ")}`
         : `unexpected argument ${unknown}`,
     );
+  }
   return isInjected && names.length === 0 ? INJECTIONS : names;
 }
 

@@ -148,12 +148,13 @@ function passes({ name, command, args: listArgs }: Step): boolean {
   console.log(
     `${ok ? "ok    " : "FAILED"} ${((performance.now() - started) / 1000).toFixed(1).padStart(7)} s`,
   );
-  if (!ok)
+  if (!ok) {
     explain(
       `${command} ${args.join(" ")}`,
       `${(output ?? []).join("")}${error?.message ?? ""}`,
       status ?? signal ?? "no process",
     );
+  }
   if (!ok) for (const text of failedTests()) console.error(`\n${text}`);
   return ok;
 }
@@ -200,8 +201,9 @@ function failedTests(): string[] {
 /** The time of a file that ran twice is the sum. */
 function recordTimes(): string {
   const times = new Map<string, number>();
-  for (const { name, startTime, endTime } of reports.flatMap(({ path }) => readReport(path)))
+  for (const { name, startTime, endTime } of reports.flatMap(({ path }) => readReport(path))) {
     times.set(name, (times.get(name) ?? 0) + endTime - startTime);
+  }
   const lines = [...times]
     .sort(([, a], [, b]) => b - a)
     .map(([name, ms]) => `${(ms / 1000).toFixed(1).padStart(7)} s  ${name}`);

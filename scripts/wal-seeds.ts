@@ -47,8 +47,9 @@ for (let seed = from; seed < end && elapsed() < numberOption("seconds", values.s
     try {
       const report = await playRun(seed, profile);
       total.runs += 1;
-      for (const name of ["starts", "writes", "kept", "lost", "torn"] as const)
+      for (const name of ["starts", "writes", "kept", "lost", "torn"] as const) {
         total[name] += report[name];
+      }
     } catch (error) {
       console.error(
         `seed ${seed}, profile ${profile}; run it again: npx tsx scripts/wal-seeds.ts --profile ${profile} --from ${seed} --seeds 1`,

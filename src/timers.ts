@@ -90,9 +90,10 @@ export async function within<T>(
 ): Promise<T> {
   const until = new AbortController();
   const end = (): void => until.abort();
-  for (const signal of signals)
+  for (const signal of signals) {
     if (signal.aborted) end();
     else signal.addEventListener("abort", end);
+  }
   const timer = ms === undefined ? undefined : setTimeout(end, ms);
   try {
     return await work(until.signal);

@@ -27,21 +27,24 @@ export function warnOfUnknownOptions<T extends object>(
   known: NoInfer<OptionNames<T>>,
 ): void {
   if (typeof options !== "object" || options === null) return;
-  for (const name of Object.keys(options))
-    if (!Object.hasOwn(known, name))
+  for (const name of Object.keys(options)) {
+    if (!Object.hasOwn(known, name)) {
       warnOnce(
         "TSO_UNKNOWN_OPTION",
         `${owner} ignores the unknown option ${JSON.stringify(name.slice(0, 40))}; its options are ${Object.keys(known).join(", ")}`,
       );
+    }
+  }
 }
 
 /** Warns of `claim: undefined`, which is usually a misspelled property such as `order.ID`. */
 export function warnOfUndefinedClaim(owner: string, options: { readonly claim?: unknown }): void {
-  if (Object.hasOwn(options, "claim") && options.claim === undefined)
+  if (Object.hasOwn(options, "claim") && options.claim === undefined) {
     warnOnce(
       "TSO_UNDEFINED_CLAIM",
       `${owner} was given claim: undefined, so it allocates new values on every call; pass a string or omit the option`,
     );
+  }
 }
 
 /** Emits a process warning, unless this process has emitted the same message before. */

@@ -41,8 +41,9 @@ const seconds = (since: number): string => ((performance.now() - since) / 1_000)
 
 line(COLUMNS);
 line(COLUMNS.map(() => "---"));
-for (const kind of values.kinds.split(","))
+for (const kind of values.kinds.split(",")) {
   for (const keys of values.keys.split(",").map(Number)) line(await measure(kind, keys));
+}
 
 async function measure(kind: string, keys: number): Promise<readonly unknown[]> {
   const directory = mkdtempSync(join(tmpdir(), "tsoracle-keys-"));

@@ -27,8 +27,9 @@ const { values } = parseArgs({
   },
 });
 const { driver } = values;
-if (driver !== "file" && driver !== "paxos")
+if (driver !== "file" && driver !== "paxos") {
   throw new RangeError(`--driver ${driver} is not file or paxos`);
+}
 const waiters = parseCount("waiters");
 const rounds = parseCount("rounds");
 

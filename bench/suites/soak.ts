@@ -61,8 +61,9 @@ const { values } = parseArgs({
 const seconds = (Number(values.minutes) * 60) / ROUNDS;
 if (!(seconds > 0)) throw new RangeError(`--minutes ${values.minutes} must be a positive number`);
 const kinds = values.kinds.split(",");
-if (!kinds.every((kind) => kind === "file" || kind === "log"))
+if (!kinds.every((kind) => kind === "file" || kind === "log")) {
   throw new RangeError(`--kinds ${values.kinds}: the valid kinds are file and log`);
+}
 
 const children: ChildProcess[] = [];
 const ended = new AbortController();
@@ -152,8 +153,9 @@ async function ask<Answer>(child: ChildProcess, message: object | string): Promi
 async function replaceCache(address: string): Promise<void> {
   await using client = OracleClient.connect(address, { deadlineMs: PATIENCE_MS });
   const claims = Array.from({ length: 1_000 }, (_, index) => `${index} `.padEnd(256, "long "));
-  for (let written = 0; written < 100 * MIB; written += 256 * claims.length)
+  for (let written = 0; written < 100 * MIB; written += 256 * claims.length) {
     await Promise.all(claims.map((claim) => client.getSeq("long", 1, { claim })));
+  }
 }
 
 async function sample({ process: child, metrics, samples }: Measured): Promise<void> {

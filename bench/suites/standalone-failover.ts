@@ -110,13 +110,16 @@ const stall =
 const electionTimeout = values["election-timeout"];
 const electionTimeoutMs =
   electionTimeout === undefined ? undefined : parseDuration(electionTimeout);
-if (stall !== undefined && values.signal !== undefined)
+if (stall !== undefined && values.signal !== undefined) {
   throw new RangeError("--stall and --signal cannot be combined");
-if (driver !== "paxos" && (stall ?? electionTimeout) !== undefined)
+}
+if (driver !== "paxos" && (stall ?? electionTimeout) !== undefined) {
   throw new RangeError(`--stall and --election-timeout need --driver paxos, not ${driver}`);
+}
 const rounds = Number(values.rounds);
-if (!(rounds >= 1))
+if (!(rounds >= 1)) {
   throw new RangeError(`--rounds ${values.rounds} must be a number of at least 1`);
+}
 const directory = mkdtempSync(join(tmpdir(), "tsoracle-bench-"));
 const members = driver === "etcd" ? await startEtcd(join(directory, "members")) : undefined;
 /** When a node last logged that it serves. */
@@ -169,10 +172,12 @@ async function disturb(index: number, caller: Caller): Promise<Failover> {
 async function repair(index: number): Promise<void> {
   const node = cluster.nodes[index];
   if (stall !== undefined || node === undefined) return cluster.links?.heal();
-  if (signal === "SIGSTOP") node.process.kill("SIGCONT");
-  else {
-    if (node.process.exitCode === null && node.process.signalCode === null)
+  if (signal === "SIGSTOP") {
+    node.process.kill("SIGCONT");
+  } else {
+    if (node.process.exitCode === null && node.process.signalCode === null) {
       await once(node.process, "exit");
+    }
     cluster.restart(index);
   }
   await follows(node.address);

@@ -52,12 +52,14 @@ const settings: Settings = {
 };
 const rows = select(ALL, flags.only);
 const throughputRows = select(ROWS, flags.only);
-if (!(settings.seconds > 0) || !(settings.rounds >= 1) || rows.length === 0)
+if (!(settings.seconds > 0) || !(settings.rounds >= 1) || rows.length === 0) {
   refuse(
     `nothing to measure with ${process.argv.slice(2).join(" ")}: the rows are ${ALL.map(({ name }) => name).join(", ")}`,
   );
-if (flags.write && rows.length < ALL.length)
+}
+if (flags.write && rows.length < ALL.length) {
   refuse("--write replaces all tables, so it cannot be combined with --only");
+}
 for (const name of SECTIONS) {
   if (!flags.write || toPattern(name).test(readFileSync(PAGE, "utf8"))) continue;
   refuse(
@@ -91,8 +93,9 @@ if (flags.write && !interrupted.signal.aborted && missing.length < rows.length) 
   writeFileSync(new URL("benchmarks.svg", IMAGES), drawChart(results));
   writeFileSync(new URL("latency.svg", IMAGES), drawLatencyChart(lines));
   let page = readFileSync(PAGE, "utf8");
-  for (const name of SECTIONS)
+  for (const name of SECTIONS) {
     page = page.replace(toPattern(name), () => `\n${sections[name]}\n\n`);
+  }
   writeFileSync(PAGE, page);
 }
 if (missing.length > 0) {
@@ -104,8 +107,9 @@ if (missing.length > 0) {
 async function measureAll(): Promise<void> {
   if (throughputRows.some(({ other }) => other.includes("h2load"))) requireTools(["h2load"]);
   if (throughputRows.some(({ other }) => other.startsWith("rust"))) buildRustPrograms();
-  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"])
+  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) {
     process.on(signal, () => interrupted.abort());
+  }
   const directory = mkdtempSync(join(tmpdir(), "tsoracle-bench-"));
   try {
     record(JSON.stringify(describeMachine(directory, settings)));

@@ -42,8 +42,9 @@ const nodes = await Promise.all(
   ),
 );
 const leader = nodes.find(({ first }) => first.leads);
-if (leader === undefined)
+if (leader === undefined) {
   throw new Error("leadership changed while the nodes started: run the benchmark again");
+}
 const client = OracleClient.connect(nodes.map(({ first }) => first.address));
 
 interface Figures {

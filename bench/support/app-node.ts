@@ -117,8 +117,9 @@ async function run(task: Task): Promise<RunFigures | SnapshotFigures | object> {
     return {};
   }
   const figures = await runCalls(CALLS[task.call ?? "put"], task);
-  if ((node.status().role === "leader") !== leads)
+  if ((node.status().role === "leader") !== leads) {
     throw new Error("leadership changed during a measurement: run the benchmark again");
+  }
   return figures;
 }
 

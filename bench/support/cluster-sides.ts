@@ -66,8 +66,9 @@ export async function inProcessSide(
   task: object = {},
 ): Promise<Side> {
   const node = nodes.find(({ first }) => first.leads === (role === "leader"));
-  if (node === undefined)
+  if (node === undefined) {
     throw new Error("leadership changed while the nodes started: run the benchmark again");
+  }
   const load = (asked: Load): Promise<RunFigures> => node.ask<RunFigures>({ ...asked, ...task });
   await load({ callers: 64, seconds: 2 });
   return {

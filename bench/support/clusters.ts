@@ -67,8 +67,9 @@ export async function startMap(directory: string): Promise<BenchCluster> {
  * @returns undefined, after printing the reason, if etcd cannot be installed.
  */
 export async function startEtcd(directory: string, delayMs = 0): Promise<BenchCluster | undefined> {
-  if (programsOf("etcd", ["etcd", "etcdctl"], ["etcd-server", "etcd-client"]) === undefined)
+  if (programsOf("etcd", ["etcd", "etcdctl"], ["etcd-server", "etcd-client"]) === undefined) {
     return undefined;
+  }
   const ports = await freePorts(6);
   const links = await startLinks(ports.slice(0, 3), delayMs);
   const advertised = links.ports.map((port) => `http://127.0.0.1:${port}`);
@@ -168,8 +169,9 @@ async function etcdLeader(endpoints: string, ports: readonly number[]): Promise<
       const leading = found.find(
         ({ Status: { header, leader } }) => leader !== 0 && header.member_id === leader,
       );
-      if (leading !== undefined)
+      if (leading !== undefined) {
         return NODES.findIndex((index) => leading.Endpoint.endsWith(`:${ports[index + 3]}`));
+      }
     } catch {
       // Some nodes are not responding yet.
     }

@@ -40,7 +40,9 @@ export class EtcdCounter implements Caller {
         if (swap.succeeded) {
           latenciesUs[calls++] = (after - before) * 1000;
           before = after;
-        } else if (after >= until) return;
+        } else if (after >= until) {
+          return;
+        }
       }
     };
     await Promise.all(Array.from({ length: callers }, caller));

@@ -33,11 +33,12 @@ export async function floorSide({ echoes, hasFlush }: Floor, directory: string):
   let position = 0;
 
   const call = async (): Promise<void> => {
-    for (let echo = 0; echo < echoes; echo++)
+    for (let echo = 0; echo < echoes; echo++) {
       await new Promise<void>((resolve) => {
         onEcho = resolve;
         socket.write(MESSAGE);
       });
+    }
     if (!hasFlush) return;
     writeSync(file, RECORD, 0, RECORD.length, position);
     fdatasyncSync(file);

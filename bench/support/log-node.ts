@@ -46,6 +46,7 @@ for await (const leadership of node.leadership()) {
 
 async function propose(): Promise<void> {
   const outcome = await node.propose(new Uint8Array(ENTRY_BYTES));
-  if (outcome.type !== "applied")
+  if (outcome.type !== "applied") {
     throw new Error(`a proposal was ${outcome.type}: ${outcome.reason}`);
+  }
 }

@@ -150,8 +150,9 @@ async function runPgbench(
   const from = first + (last - first) / 4;
   const counted = all.filter(({ endedAt }) => endedAt > from);
   const latenciesUs = counted.map(({ latencyUs }) => latencyUs);
-  if (perSecond === undefined && last - first < seconds)
+  if (perSecond === undefined && last - first < seconds) {
     throw new Error(`pgbench needed too long to connect to measure for ${seconds} s: ${printed}`);
+  }
   return {
     perSecond: counted.length / (last - from),
     ...percentiles(Float64Array.from(latenciesUs)),

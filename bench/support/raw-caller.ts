@@ -46,12 +46,13 @@ export class RawCaller implements Caller {
           latenciesUs[calls++] = (after - before) * 1000;
           if (after < until) return call(after);
           active -= 1;
-          if (active === 0)
+          if (active === 0) {
             resolve({
               calls,
               seconds: (after - began) / 1000,
               latenciesUs: latenciesUs.subarray(0, calls),
             });
+          }
         });
       }
       for (let i = 0; i < callers; i++) call(performance.now());

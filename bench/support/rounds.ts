@@ -80,8 +80,9 @@ export async function runBenches<SideName extends string>(
   };
   const { seconds, rounds } = settings;
   const benches = select(all, flags.only);
-  if (!(seconds > 0) || !(rounds >= 1) || benches.length === 0)
+  if (!(seconds > 0) || !(rounds >= 1) || benches.length === 0) {
     throw new RangeError(`nothing to measure with ${process.argv.slice(2).join(" ")}`);
+  }
 
   const directory = mkdtempSync(join(tmpdir(), "tsoracle-bench-"));
   const sides = new Map<SideName, Side>();
@@ -94,8 +95,9 @@ export async function runBenches<SideName extends string>(
     }
     const measured = new Map<Bench<SideName>, Measurement[][]>();
     for (const bench of benches) {
-      if (bench.parts.every(({ side }) => sides.has(side)))
+      if (bench.parts.every(({ side }) => sides.has(side))) {
         measured.set(bench, await measureRounds(bench, sides, settings));
+      }
     }
     for (const [bench, found] of measured) conclude(bench, sides, found);
   } finally {
@@ -144,15 +146,18 @@ async function measureRounds<SideName extends string>(
   sides: ReadonlyMap<SideName, Side>,
   { seconds, rounds, quiet }: Settings,
 ): Promise<Measurement[][]> {
-  if (warmSeconds > 0)
-    for (const { side, ...load } of parts)
+  if (warmSeconds > 0) {
+    for (const { side, ...load } of parts) {
       await sideOf(sides, side).measure({ ...load, seconds: warmSeconds });
+    }
+  }
   const measured: Measurement[][] = [];
   while (measured.length < rounds) {
     if (quiet) await quietMachine();
     const found: Measurement[] = [];
-    for (const { side, ...load } of parts)
+    for (const { side, ...load } of parts) {
       found.push(await sideOf(sides, side).measure({ ...load, seconds }));
+    }
     const counts = !quiet || found.every(({ otherCores }) => otherCores <= QUIET_CORES);
     if (counts) measured.push(found);
     const line = counts ? "measurement" : "disturbed";

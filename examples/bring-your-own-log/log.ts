@@ -104,16 +104,19 @@ export class LogNode implements ReplicatedLog {
     command: Uint8Array,
     { epoch: required, signal }: Parameters<ReplicatedLog["propose"]>[1] = {},
   ): Promise<ProposalOutcome> {
-    if (!(command instanceof Uint8Array))
+    if (!(command instanceof Uint8Array)) {
       throw new OracleError("TSO_INVALID_ARGUMENT", "a command must be a Uint8Array");
+    }
     if (this.#isClosed) return { type: "not-applied", reason: "closed" };
     if (signal?.aborted === true) return { type: "not-applied", reason: "aborted" };
     const leadership = this.#leadership;
     if (leadership.role === "unknown") return { type: "not-applied", reason: "not-leader" };
-    if (leadership.role === "follower")
+    if (leadership.role === "follower") {
       return { type: "not-applied", reason: "not-leader", leader: leadership.leader?.node };
-    if (required !== undefined && required !== leadership.epoch)
+    }
+    if (required !== undefined && required !== leadership.epoch) {
       return { type: "not-applied", reason: "epoch-differs" };
+    }
 
     const id = randomUUID();
     const { node, log } = this.#options;
@@ -135,8 +138,9 @@ export class LogNode implements ReplicatedLog {
   async barrier({ signal }: WaitOptions = {}): Promise<void> {
     signal?.throwIfAborted();
     const { lines } = await this.#options.log.end(); // this node's own position may be stale
-    while (!this.#isClosed && this.#applied < lines)
+    while (!this.#isClosed && this.#applied < lines) {
       await once(this.#events, "change", { signal }).catch(() => signal?.throwIfAborted());
+    }
     if (this.#isClosed) throw new OracleError("TSO_CLOSED", "this node has stopped");
   }
 
@@ -182,11 +186,13 @@ export class LogNode implements ReplicatedLog {
   #apply({ term, node, id, command }: Line): void {
     const at = { slot: (this.#applied + 1) as Slot, epoch: epoch(term) };
     if (command === undefined) {
-      if (id === this.#start) this.#leadership = { role: "leader", epoch: at.epoch };
-      else if (node === this.#options.node)
+      if (id === this.#start) {
+        this.#leadership = { role: "leader", epoch: at.epoch };
+      } else if (node === this.#options.node) {
         this.#leadership = { role: "unknown" }; // before a restart
-      else
+      } else {
         this.#leadership = { role: "follower", leader: { node: node as NodeId, epoch: at.epoch } };
+      }
     } else {
       const result = this.#options.machine.apply(command, { ...at, earlier: [] });
       if (!(result instanceof Uint8Array)) throw new TypeError("apply must return a Uint8Array");

@@ -31,8 +31,9 @@ const late = await first.log.propose(new Uint8Array());
 console.log(`a proposal on node 1 is refused: ${late.type}, ${"reason" in late && late.reason}`);
 for (const node of [first, second, third]) {
   await node.log.barrier();
-  if (node.machine.state.sequence("orders")?.next !== next)
+  if (node.machine.state.sequence("orders")?.next !== next) {
     throw new Error("the nodes have different states");
+  }
 }
 console.log(`on all three nodes the next order number is ${next}`);
 
@@ -44,8 +45,9 @@ async function order(heading: string): Promise<void> {
   const { start, count } = await client.getSeq("orders", 3);
   const timestamp = await client.getTs();
   console.log(`${heading} orders ${start} to ${start + BigInt(count) - 1n}, at ${timestamp}`);
-  if (start !== next || timestamp <= last)
+  if (start !== next || timestamp <= last) {
     throw new Error(`expected order ${next}, and a timestamp above ${last}`);
+  }
   next = start + BigInt(count);
   last = timestamp;
 }

@@ -57,10 +57,11 @@ export async function startCluster(reportsUrl = "") {
     const child = fork(COMMAND, ["serve", "paxos"], { env, silent: true });
     child.stdout?.resume(); // A full pipe would block the node.
     // Warnings about unreachable peers are expected while nodes start and are killed.
-    if (child.stderr)
+    if (child.stderr) {
       createInterface(child.stderr).on("line", (line) => {
         if (!line.includes('"peer-problem"')) console.error(line);
       });
+    }
     child.on("close", (code) => code !== null && process.exit(1)); // It was not killed, but failed.
     children.set(id, child);
   }

@@ -18,8 +18,9 @@ export default defineApplication({
       "receipts",
       ({ command, writes }) => {
         for (const write of command === "pay" ? writes : []) {
-          if (write.type === "set")
+          if (write.type === "set") {
             console.log(`receipt for ${write.key.join("/")} to ${write.row.customer}`);
+          }
         }
       },
       { from: "now" },

@@ -24,8 +24,9 @@ const marks = countMarks();
 const runs: RunFigures[] = [];
 
 try {
-  for (let seed = Number(from); seed < Number(from) + Number(count); seed++)
+  for (let seed = Number(from); seed < Number(from) + Number(count); seed++) {
     runs.push(figuresOf(runCluster(seed, profile)));
+  }
   const chunk: Chunk = {
     profile,
     from: Number(from),

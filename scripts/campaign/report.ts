@@ -128,9 +128,11 @@ function markTable({ chunks, scenarioMarks }: Campaign): string[] {
 
 function totalMarks(chunks: readonly Chunk[]): ReadonlyMap<Mark, number> {
   const total = new Map<Mark, number>();
-  for (const { marks } of chunks)
-    for (const [name, count] of Object.entries(marks) as [Mark, number][])
+  for (const { marks } of chunks) {
+    for (const [name, count] of Object.entries(marks) as [Mark, number][]) {
       total.set(name, (total.get(name) ?? 0) + count);
+    }
+  }
   return total;
 }
 

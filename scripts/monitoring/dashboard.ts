@@ -172,7 +172,7 @@ function colors({ type, steps, states }: Panel): object {
       color,
     })),
   };
-  if (states !== undefined)
+  if (states !== undefined) {
     return {
       color: { mode: "thresholds" },
       thresholds,
@@ -185,6 +185,7 @@ function colors({ type, steps, states }: Panel): object {
         },
       ],
     };
+  }
   return {
     color: { mode: type === "number" ? "thresholds" : "palette-classic" },
     thresholds,

@@ -13,11 +13,12 @@ export function toYaml(value: Yaml): string {
 
 function linesOf(value: Yaml): readonly string[] {
   if (typeof value === "string") return scalar(value);
-  if (isList(value))
+  if (isList(value)) {
     return value.flatMap((each) => {
       const [first = "", ...rest] = linesOf(each);
       return [`- ${first}`, ...rest.map(indented)];
     });
+  }
   return Object.entries(value).flatMap(([key, each]) => {
     const [first = "", ...rest] = linesOf(each);
     const name = PLAIN.test(key) ? key : JSON.stringify(key);
@@ -41,9 +42,11 @@ function folded(text: string): readonly string[] {
   const lines: string[] = [];
   for (const word of text.split(" ")) {
     const line = lines.at(-1);
-    if (line !== undefined && line.length + 1 + word.length <= WIDTH)
+    if (line !== undefined && line.length + 1 + word.length <= WIDTH) {
       lines[lines.length - 1] = `${line} ${word}`;
-    else lines.push(word);
+    } else {
+      lines.push(word);
+    }
   }
   return lines;
 }

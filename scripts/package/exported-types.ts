@@ -55,8 +55,9 @@ export function findUnexportedTypes(entry: string, roots: readonly string[]): re
   const exportedCount = seen.size;
   for (const [key, { file, name }] of seen) {
     if (inRoot.has(key) && !file.startsWith(entry.replace(/index\.d\.ts$/, ""))) continue;
-    for (const used of (readModule(file).uses.get(name) ?? []).flatMap(resolve))
+    for (const used of (readModule(file).uses.get(name) ?? []).flatMap(resolve)) {
       seen.set(keyOf(used), used);
+    }
   }
   return [...seen.values()].slice(exportedCount);
 }

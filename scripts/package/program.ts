@@ -35,11 +35,13 @@ async function main(): Promise<void> {
   await client.close();
   await server.close();
   await driver.close();
-  if (root.OracleClient !== OracleClient || root.OracleServer !== OracleServer)
+  if (root.OracleClient !== OracleClient || root.OracleServer !== OracleServer) {
     throw new Error("the root entry point lacks the client or the server");
+  }
   if (!(refused instanceof OracleError)) throw refused;
-  if (Timestamps.toDate(timestamp).getUTCFullYear() < 2026 || start !== 0n)
+  if (Timestamps.toDate(timestamp).getUTCFullYear() < 2026 || start !== 0n) {
     throw new Error(`timestamp ${timestamp}, and the first invoice is ${start}`);
+  }
   if (process.env["HAS_PG"] !== "true") await checkWithoutPg();
 }
 
@@ -48,6 +50,7 @@ async function checkWithoutPg(): Promise<void> {
   const store = postgresStore({ url: "postgres://user@%2Fnowhere/db", advertise: "127.0.0.1:1" });
   const refused = await store.check().catch((error: unknown) => error);
   await store.close?.();
-  if (!(refused instanceof OracleError && refused.message.includes("npm install pg")))
+  if (!(refused instanceof OracleError && refused.message.includes("npm install pg"))) {
     throw new Error(`without pg, the check of the PostgreSQL store returned ${refused}`);
+  }
 }

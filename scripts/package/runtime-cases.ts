@@ -128,8 +128,9 @@ const CASES: Readonly<Record<string, () => Promise<void>>> = {
     let next = 0n;
     for (const _ of ["new", "restarted"]) {
       const nodes = await Promise.all(options.map((each) => startNode(each)));
-      for (const { machines } of nodes)
+      for (const { machines } of nodes) {
         assert.equal(await machines.ledger.issue(`${next}`, { deadlineMs: 120_000 }), next++);
+      }
       assert.equal(await nodes[0]?.read(({ ledger }) => ledger.invoices.size), Number(next));
       await Promise.all(nodes.map((node) => node.close()));
     }

@@ -77,9 +77,10 @@ export function run(
       ...env,
     },
   });
-  if (status !== 0)
+  if (status !== 0) {
     throw new Error(
       `${command} ${args.join(" ")} failed\n${stdout}${stderr}${error?.message ?? ""}`,
     );
+  }
   return stdout;
 }

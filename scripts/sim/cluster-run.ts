@@ -40,7 +40,8 @@ export function runCluster(seed: number, profile: Profile): ClusterReport {
   if (
     seed % REPEAT_EVERY === 0 &&
     simulateCluster({ seed, profile }).traceHash !== report.traceHash
-  )
+  ) {
     throw new Error(`seed ${seed}, profile ${profile}: a second run produced a different trace`);
+  }
   return report;
 }

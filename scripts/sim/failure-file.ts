@@ -23,8 +23,9 @@ export function readFailureFile(file: string): FailedRun {
   try {
     const content: Partial<FailedRun> | null = JSON.parse(readFileSync(file, "utf8"));
     const { seed, profile, settings } = content ?? {};
-    if (seed !== undefined && profile !== undefined && settings !== undefined)
+    if (seed !== undefined && profile !== undefined && settings !== undefined) {
       return { seed, profile, settings };
+    }
   } catch (error) {
     problem = messageOf(error);
   }

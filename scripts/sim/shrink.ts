@@ -37,8 +37,9 @@ export function shrink(what: string, profiles: readonly Profile[]): void {
   console.log(inspect(smallest.cause, { depth: 8 }));
   const { settings, faults } = smallest;
   console.log(`${settings.nodes} nodes, ${faults.length} faults:`);
-  for (const { atUs, fault } of faults)
+  for (const { atUs, fault } of faults) {
     console.log(`  ${(atUs / 1000).toFixed(3).padStart(10)} ms ${faultText(fault)}`);
+  }
   console.log(`settings: ${JSON.stringify({ ...settings, faults: undefined })}`);
   console.log(replayCommands(file));
 }

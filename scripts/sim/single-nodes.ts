@@ -16,8 +16,9 @@ export async function simulateSingleNodes({ first, count, seconds }: SeedRange):
   for (let seed = first; seed < first + count && performance.now() < endsAt; seed++) {
     const report = await runOrExit(seed);
     if (report.violations.length > 0) fail(seed, "a guarantee was violated", report);
-    if (seed % REPEAT_EVERY === 0 && (await runOrExit(seed)).trace !== report.trace)
+    if (seed % REPEAT_EVERY === 0 && (await runOrExit(seed)).trace !== report.trace) {
       fail(seed, "a second run produced a different trace", report);
+    }
     total.seeds += 1;
     total.powerCuts += report.powerCuts;
     total.requests += report.requests;

@@ -108,8 +108,9 @@ export function isFound(name: string, violations: readonly unknown[]): boolean {
 
 function one<T>(items: readonly T[]): T {
   const [first] = items;
-  if (first === undefined)
+  if (first === undefined) {
     throw new RangeError("clients were told too little to change it: let them call for longer");
+  }
   return first;
 }
 

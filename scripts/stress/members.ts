@@ -68,8 +68,9 @@ export class ChangingMembers implements StruckNodes {
     fresh.join(this.#machines.addresses(this.#machines.all.length));
     const ids = [oldId, await fresh.memberId()].map(String);
     const { code, stderr } = await this.#machines.admin("replace", ...ids).ended;
-    if (code !== 0)
+    if (code !== 0) {
       throw new Error(`admin replace ${ids.join(" ")} exited with ${code}:\n${stderr}`);
+    }
     await old.stop();
     old.loseDisk();
   }

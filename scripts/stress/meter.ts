@@ -36,10 +36,12 @@ export class Meter {
   /** Reads the entries added since the previous call. The lists are append-only. */
   read(seen: readonly Seen[]): void {
     for (const { timestamps, sequences, safePoints, frontiers, grants, failed } of seen) {
-      for (const list of [timestamps, safePoints, frontiers, grants])
+      for (const list of [timestamps, safePoints, frontiers, grants]) {
         for (const call of this.#newOf<Answered>(list)) this.#add(call);
-      for (const { invokedAt, answer } of this.#newOf(sequences))
+      }
+      for (const { invokedAt, answer } of this.#newOf(sequences)) {
         if (answer !== undefined) this.#add({ invokedAt, respondedAt: answer.respondedAt });
+      }
       for (const { respondedAt } of this.#newOf(failed)) {
         const second = this.#at(respondedAt);
         if (second !== undefined) second.failed += 1;

@@ -91,8 +91,9 @@ export class StressedNodes implements StruckNodes {
     const undo: (Undo | undefined)[] = [];
     for (const blow of blows) {
       const parsed = parseBlow(blow);
-      if (parsed !== undefined)
+      if (parsed !== undefined) {
         undo.push(await this.#hit(parsed.action, nodeOf(parsed.target, leader)));
+      }
     }
     return async () => {
       this.#cluster.links.heal();
@@ -164,8 +165,9 @@ export class StressedNodes implements StruckNodes {
     this.#cluster.signal(node, signal);
     return async () => {
       const { code, stderr } = await this.#cluster.ended(node);
-      if (signal === "SIGTERM" && code !== 0)
+      if (signal === "SIGTERM" && code !== 0) {
         throw new Error(`node ${node} exited with ${code} after SIGTERM:\n${stderr}`);
+      }
       this.#cluster.restart(node, CLOCK);
       return true;
     };
@@ -183,7 +185,9 @@ export class StressedNodes implements StruckNodes {
         await until(`node ${node} ends`, () => armed.running.isOver || undefined);
         await this.#cluster.ended(node);
         this.#cluster.restart(node, CLOCK);
-      } else if (isFatal) this.#cluster.excuse(node, false);
+      } else if (isFatal) {
+        this.#cluster.excuse(node, false);
+      }
       return armed.hasHappened;
     };
   }

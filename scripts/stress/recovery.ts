@@ -73,9 +73,10 @@ export function judgeRecovery(fault: FaultTimes, history: RecoveryHistory): Reco
   const interruptedMs = msBetween(gap.from, gap.to);
   const starvedMs = history.waitedMs(gap.from, gap.to);
   const violations: RecoveryViolation[] = [];
-  if (fault.leavesMajority && interruptedMs - starvedMs > RECOVERY_MS)
+  if (fault.leavesMajority && interruptedMs - starvedMs > RECOVERY_MS) {
     violations.push({ type: "interrupted", fault: name, ms: interruptedMs });
-  if (last !== undefined && causedMs(endedAt, last.invokedAt) > RECOVERY_MS)
+  }
+  if (last !== undefined && causedMs(endedAt, last.invokedAt) > RECOVERY_MS) {
     violations.push({
       type: "not-recovered",
       fault: name,
@@ -83,6 +84,7 @@ export function judgeRecovery(fault: FaultTimes, history: RecoveryHistory): Reco
       calls: failed.length,
       last,
     });
+  }
   return { interruptedMs, starvedMs, recoveredMs, violations };
 }
 

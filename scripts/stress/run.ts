@@ -81,8 +81,9 @@ class Stress {
     this.#timer = setInterval(() => {
       this.#meter.read(run.seen);
       // Clients report their results with a short delay.
-      for (; told + 1 < this.#seconds(); told++)
+      for (; told + 1 < this.#seconds(); told++) {
         onSecond(told, this.#meter.second(told), this.#fault);
+      }
     }, 500);
   }
 

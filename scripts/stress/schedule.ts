@@ -166,8 +166,9 @@ function drawNode(prng: Prng): Target {
  * @throws RangeError if the scenario does not exist.
  */
 export function drawSchedule(scenario: string, seed: number, seconds: number): Schedule {
-  if (!SCENARIOS.has(scenario))
+  if (!SCENARIOS.has(scenario)) {
     throw new RangeError(`scenario ${scenario} is none of ${[...SCENARIOS.keys()].join(", ")}`);
+  }
   const draw = SCENARIOS.get(scenario);
   const prng = createPrng(seed);
   const faults: Fault[] = [];
@@ -192,10 +193,11 @@ export function readSchedule(text: string): Schedule {
   const read = faults.map((fault, index) => readFault(fault, `fault ${index + 1}`));
   read.forEach((fault, index) => {
     const before = read[index - 1];
-    if (before !== undefined && fault.atMs < before.atMs + before.forMs + QUIET_MS)
+    if (before !== undefined && fault.atMs < before.atMs + before.forMs + QUIET_MS) {
       throw new RangeError(
         `fault ${index + 1} begins less than ${QUIET_MS} ms after the end of the one before`,
       );
+    }
   });
   const schedule = {
     seed: numberOf(seed, "seed"),
@@ -203,15 +205,17 @@ export function readSchedule(text: string): Schedule {
     faults: read,
   };
   const other = read.flatMap(({ blows }) => blows).find((blow) => parseBlow(blow) !== undefined);
-  if (hasNewMembers(schedule) && other !== undefined)
+  if (hasNewMembers(schedule) && other !== undefined) {
     throw new RangeError(`"replace a member" and "${other}" need different clusters`);
+  }
   return schedule;
 }
 
 function readFault(value: unknown, name: string): Fault {
   const { atMs, forMs, blows } = fieldsOf(value, name);
-  if (!Array.isArray(blows) || blows.length === 0)
+  if (!Array.isArray(blows) || blows.length === 0) {
     throw new RangeError(`${name}: blows is no list, or empty`);
+  }
   const read = blows.map((blow): Blow => {
     if (WITHOUT_TARGET.includes(blow) || PARSED.has(blow)) return blow;
     throw new RangeError(
@@ -221,8 +225,9 @@ function readFault(value: unknown, name: string): Fault {
   const ofProcesses = read.filter((blow) =>
     OF_PROCESSES.some((action) => parseBlow(blow)?.action === action),
   );
-  if (ofProcesses.length > 1)
+  if (ofProcesses.length > 1) {
     throw new RangeError(`${name}: only one of ${ofProcesses.join(", ")} can happen at a time`);
+  }
   return {
     atMs: numberOf(atMs, `${name}: atMs`),
     forMs: numberOf(forMs, `${name}: forMs`),

@@ -145,8 +145,9 @@ export class Application {
    */
   settle(): boolean {
     const hosted = [...this.machines.values()];
-    if (hosted.some(({ calls, clientBatches }) => calls.size + clientBatches.size > 0))
+    if (hosted.some(({ calls, clientBatches }) => calls.size + clientBatches.size > 0)) {
       return false;
+    }
     if (hosted.some(({ consumers }) => !consumers.isIdle)) return false;
     const { serving, log } = this.#parts;
     if (serving.state.type !== "serving" || log.hosts().length > 1) return true;
@@ -312,8 +313,9 @@ export class Application {
   }
 
   async #followServer(): Promise<void> {
-    for await (const _ of this.#parts.serving.states(this.#stopped.signal))
+    for await (const _ of this.#parts.serving.states(this.#stopped.signal)) {
       for (const { proposer } of this.machines.values()) proposer.runUpkeep();
+    }
   }
 
   #sendProfile(): void {

@@ -86,8 +86,9 @@ export async function writeBackup(
   file: string,
   limits: CallLimits,
 ): Promise<BackupResult> {
-  if (typeof file !== "string" || file === "")
+  if (typeof file !== "string" || file === "") {
     throw new OracleError("TSO_INVALID_ARGUMENT", `file is ${kindOf(file)}, but must be a path`);
+  }
   const { writeApplicationBackup } = await import("../recovery/backup.ts");
   const { writeNew } = await import("../recovery/new-file.ts");
   const { head, ...written } = await writeApplicationBackup(
@@ -184,10 +185,11 @@ function resolveRestoreOptions(options: RestoreOptions): GrantedSince {
       'restoreBackup has no option storage, because it always creates a directory for storage: "wal". Nodes that join the restored node can use "rocksdb"',
     );
   }
-  if (unknown !== undefined)
+  if (unknown !== undefined) {
     throw invalidOption(
       `restoreBackup has no option ${unknown}. It has ${Object.keys(NAMES).join(", ")}`,
     );
+  }
   const source = options?.archive === undefined ? "file" : "archive";
   for (const name of [source, "directory", "file"] as const) {
     const path = options?.[name];
@@ -201,10 +203,11 @@ function resolveRestoreOptions(options: RestoreOptions): GrantedSince {
   // An unset variable would restore the very mistake that the caller wants to leave out.
   if (Object.hasOwn(options, "until") && source === "archive") parsePoint("until", options.until);
   const { sequences, skip, above, leaseTtlCeilingMs = 300_000, windowAheadMs = 3_000 } = options;
-  if (sequences === undefined && skip === undefined)
+  if (sequences === undefined && skip === undefined) {
     throw invalidOption(
       "a backup or an archive lacks the numbers that were allocated after it: pass sequences with the next value of each from your own records, or skip with more values than any can have allocated since, or both",
     );
+  }
   const upTo = (name: string, value: number, through: number): number =>
     integerOption(name, value, { from: 1, through });
   return {
@@ -224,12 +227,14 @@ function toSkip(skip: number | bigint): number {
 
 function toList(sequences: Readonly<Record<string, bigint>>): GrantedSince["list"] {
   // A Map or a promise has no entries here, and would silently count as an empty list.
-  if (Object.prototype.toString.call(sequences) !== "[object Object]")
+  if (Object.prototype.toString.call(sequences) !== "[object Object]") {
     throw invalidOption("sequences must be a plain object, such as { invoices: 1043n }");
+  }
   const lines = Object.entries(sequences).map(([key, next], at) => {
     const name = `sequences[${JSON.stringify(key.slice(0, 200))}]`;
-    if (key === "" || !key.isWellFormed() || Buffer.byteLength(key) > KEY_BYTES_MAX)
+    if (key === "" || !key.isWellFormed() || Buffer.byteLength(key) > KEY_BYTES_MAX) {
       throw invalidOption(`the key of ${name} must have 1 to ${KEY_BYTES_MAX} bytes of UTF-8`);
+    }
     return { line: at + 1, key, next: checkU64(name, next) };
   });
   return { name: "sequences", sequences: lines };

@@ -82,13 +82,14 @@ export class Calls {
     if (this.#sent === 0 && this.size > 0) this.#schedule();
     const session = machine.state.sessions.get(own.disk);
     if (session === undefined || session.id.boot < own.boot) return;
-    if (session.id.nonce !== own.nonce)
+    if (session.id.nonce !== own.nonce) {
       return onFault(
         new OracleError(
           "TSO_STORAGE",
           `this is start ${own.boot} of this data directory, but the log has calls from another start ${session.id.boot}. The directory is a copy or was rolled back: replace this node with an empty one`,
         ),
       );
+    }
     const now = timers.now();
     for (const call of this.#waiting.values()) {
       if (call.serial > session.applied) break;
@@ -113,8 +114,9 @@ export class Calls {
   releaseResults(): void {
     const { machine, session, send } = this.#parts;
     const { revision, sessions } = machine.state;
-    if (this.size === 0 && revision > 0 && sessions.get(session.disk)?.results.size)
+    if (this.size === 0 && revision > 0 && sessions.get(session.disk)?.results.size) {
       send(createRelease(session, this.#waiting.lastSerial));
+    }
   }
 
   /** Rejects all waiting calls. */

@@ -10,8 +10,9 @@ export function describeCatalog(
   machine: DefinedMachine,
 ): Record<"building" | "problems", string[]> {
   const { indexes, feed } = machine.activeDefinition;
-  if (machine.hasInputs && (indexes.length > 0 || feed !== undefined))
+  if (machine.hasInputs && (indexes.length > 0 || feed !== undefined)) {
     return { building: [], problems: [`machine ${machine.name}: ${NEEDS_EFFECTS}`] };
+  }
   const stored = machine.state.catalog.indexes;
   const problems = listSpecs(stored).flatMap(({ id, table, name }) => {
     const problem = findProblem(stored, id);

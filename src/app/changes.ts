@@ -109,11 +109,12 @@ export async function* followFeed(
 ): AsyncGenerator<StoredItem, void> {
   const { signal } = limits;
   const given = parseCursor(after);
-  if (after !== undefined && given === undefined)
+  if (after !== undefined && given === undefined) {
     throw new OracleError(
       "TSO_INVALID_ARGUMENT",
       `after is ${inspect(after).slice(0, 200)}, but must be the cursor of a change or a scan`,
     );
+  }
   try {
     // A replica that is behind would take a valid cursor for a lost one.
     const { seed } = await reads.startLoop(() => machine.openFeed(), limits);
@@ -121,8 +122,9 @@ export async function* followFeed(
     const pace = reads.createPace(signal);
     for (;;) {
       const item = readItem(machine.openFeed().rows, cursor);
-      if (item === undefined) await reads.nextChange(signal);
-      else {
+      if (item === undefined) {
+        await reads.nextChange(signal);
+      } else {
         cursor = item.cursor;
         yield item;
       }
@@ -141,12 +143,13 @@ export function isMigration({ bytes }: StoredItem): boolean {
 export function toChange(stored: StoredItem, definition: Definition): Change {
   const item = itemCodec.decode(stored.bytes);
   const cursor = formatCursor(stored.cursor);
-  if (item.type === "migration")
+  if (item.type === "migration") {
     throw new OracleError(
       "TSO_CURSOR_LOST",
       `the feed has reached the migration to version ${item.version}, whose writes it does not have. Scan the tables again or, if those writes do not matter to this consumer, pass { migrations: "skip" } or continue after ${cursor}`,
       { cursor },
     );
+  }
   const { command, numbers, nowMs } = item;
   const writes = Array.from(decodeWrites(item.writes), (write): ChangedRow => {
     const { key, row } = write;

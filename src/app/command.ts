@@ -52,8 +52,9 @@ function attachSchema<Tables, Output, Context, Result>(
   schema: InputSchema,
   run: (state: Tables, input: Output, context: Context) => Result,
 ): typeof run {
-  if (typeof schema?.["~standard"]?.validate !== "function" || !isSynchronous(run))
+  if (typeof schema?.["~standard"]?.validate !== "function" || !isSynchronous(run)) {
     throw invalidOption(`${kind} takes a Standard Schema, and then a synchronous function`);
+  }
   // One function can be used with several schemas.
   const wrapped: typeof run = (state, input, context) => run(state, input, context);
   ownSchemas.set(wrapped, schema);

@@ -47,13 +47,15 @@ export class Failures {
 
   /** Logs the failures of a round that this node has run, and keeps their exceptions. */
   onRun({ batches }: Round): void {
-    for (const { calls } of batches)
+    for (const { calls } of batches) {
       for (const call of calls) {
         if (call.result.type === "returned") continue;
         this.#ranHere.set(call.timestamp, call.result);
-        if (call.result.code === "TSO_COMMAND_FAILED" || call.result.code === "TSO_LIMIT_REACHED")
+        if (call.result.code === "TSO_COMMAND_FAILED" || call.result.code === "TSO_LIMIT_REACHED") {
           this.#parts.supervisor.report("command-failed", call, call.result.detail);
+        }
       }
+    }
   }
 
   onOutcome({ batches }: Round): void {
@@ -77,10 +79,11 @@ export class Failures {
 
   #onApplied({ result, timestamp, nowMs, numbers, isRepeatable }: CallEffects): void {
     const original = this.#ranHere.get(timestamp);
-    if (original !== undefined) causes.set(result, causes.get(original));
-    else if (result.type === "failed" && result.code === "TSO_COMMAND_REFUSED")
+    if (original !== undefined) {
+      causes.set(result, causes.get(original));
+    } else if (result.type === "failed" && result.code === "TSO_COMMAND_REFUSED") {
       causes.set(result, new OracleError(result.code, result.detail));
-    else if (isRepeatable) {
+    } else if (isRepeatable) {
       const { activeDefinition: definition, state } = this.#machine;
       const tables = cloneTables(state.tables);
       this.#circumstances.set(result, {
@@ -99,8 +102,9 @@ export class Failures {
     this.#circumstances.delete(failure);
     if (seen === undefined || !(commandOf(call.command) in seen.definition.commands)) return {};
     const oracle = new OracleDraft(this.#machine.oracle.state);
-    for (const { key, start } of seen.numbers)
+    for (const { key, start } of seen.numbers) {
       oracle.change({ type: "sequence", key, first: start, next: start });
+    }
     const context = { ...seen, oracle, recorder: new WriteSet(findWriteLimit) };
     const run = () => runCommand(context, call, timestamp(seen.timestamp));
     const outcome = this.#parts.supervisor.repeat({ command: commandOf(call.command) }, run);

@@ -159,11 +159,12 @@ export class HostedMachine {
     const rounds = new Rounds(machine, { ...parts, appender, pauses, supervisor, failures });
     const writer = new SwitchingWriter(machine, { ...parts, rounds, appender, switchover });
     this.proposer = new Proposer({ ...parts, machine, writer, tableCheck: this.tableCheck });
-    for (const command of findLostSchemas(machine.definition))
+    for (const command of findLostSchemas(machine.definition)) {
       parts.logger.warn(
         { event: "schema-lost", machine: name, command },
         `command ${command} of machine ${name} had an input schema in an earlier definition, but its inputs are no longer validated. Define it with command(schema, run)`,
       );
+    }
   }
 
   /** Whether this node runs alone, and is going to activate its version without waiting for others. */
@@ -200,11 +201,12 @@ export class HostedMachine {
     const { requires = [], user } = terms;
     const input = encodeInput(definition, command, given);
     const features = Array.isArray(requires) ? requires : [requires];
-    if (!features.every((each) => definition.features.includes(each)))
+    if (!features.every((each) => definition.features.includes(each))) {
       throw new OracleError(
         "TSO_INVALID_ARGUMENT",
         `requires is ${inspect(requires)}, but the features of machine ${name} are ${inspect(definition.features)}`,
       );
+    }
     this.#checkKnownToMembers();
     const distinct = features.length < 2 ? features : [...new Set(features)];
     return { command: formatCalled(command, distinct, user), input };
@@ -310,13 +312,14 @@ export class HostedMachine {
     if (found === undefined) return;
     const message = this.#describeDivergence(this.#divergence ?? found);
     if (!isKnown) logger.error({ event: "replicas-differ", machine: name, ...found }, message);
-    if (found.isOutvoted)
+    if (found.isOutvoted) {
       onFault(
         new OracleError(
           "TSO_STORAGE",
           `${message}. A majority agree with each other, so this node has stopped: replace it with an empty one`,
         ),
       );
+    }
   }
 
   status(): MachineStatus {
@@ -374,8 +377,9 @@ export class HostedMachine {
       findLacking(this.#versions, this.machine.definition.version, each),
     );
     if (lacking.length > 0) return formatWaiting([...new Set(lacking)]);
-    if (needed.length > 1 && !this.switchover.usesEffects)
+    if (needed.length > 1 && !this.switchover.usesEffects) {
       return "features need the switch to effects, but the log still has inputs";
+    }
     return "all members have it, so check the leader's status for a failed migration";
   }
 

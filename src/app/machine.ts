@@ -104,9 +104,11 @@ export class DefinedMachine extends StoredMachine {
 
   /** @throws OracleError TSO_WRONG_FORMAT if this release lacks the version, or `command` in it */
   findVersion(version: number, command?: string): Definition {
-    for (let each: Definition | undefined = this.definition; each; each = each.previous)
-      if (each.version === version && (command === undefined || command in each.commands))
+    for (let each: Definition | undefined = this.definition; each; each = each.previous) {
+      if (each.version === version && (command === undefined || command in each.commands)) {
         return each;
+      }
+    }
     throw new WrongRelease(
       `the data of machine ${this.name} needs ${command === undefined ? "" : `command ${command} of `}version ${version}, which this release does not define. Install a release that does, as the current definition or as its \`previous\``,
     );

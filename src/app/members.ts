@@ -58,8 +58,9 @@ export class Members {
 
   onReport(from: NodeId, report: Report): void {
     this.#reports.set(from, report);
-    if (from === this.log.node)
+    if (from === this.log.node) {
       this.#ownReports = [...this.#ownReports.slice(-BEHIND_UPKEEPS), report];
+    }
   }
 
   onProfile(from: NodeId, profile: Profile): void {
@@ -92,8 +93,9 @@ export class Members {
   /** Sends a report to every member, and forgets the reports of former members. */
   broadcast(report: Report | Profile): void {
     const ids = this.log.hosts().map(({ id }) => id);
-    for (const known of [this.#reports, this.#profiles, this.#heardAt])
+    for (const known of [this.#reports, this.#profiles, this.#heardAt]) {
       for (const id of known.keys()) if (!ids.includes(id)) known.delete(id);
+    }
     for (const id of ids) this.send(id, report);
   }
 

@@ -50,10 +50,11 @@ export class Memory {
     const retained = machines
       .filter((each) => each instanceof DefinedMachine)
       .reduce((sum, each) => sum + (each.definition.feed?.retentionBytes ?? 0), 0);
-    if (retained > max / 2)
+    if (retained > max / 2) {
       throw invalidOption(
         `feed.retentionBytes is ${retained} in total, but must be at most half of maxStateBytes, which is ${max}`,
       );
+    }
     this.#logger = logger;
     this.#source = maxStateBytes === undefined ? heap.source : "the option of startNode";
     for (const machine of machines) this.#guard.add(machine);
@@ -87,11 +88,12 @@ export class Memory {
   createQuota(): Quota {
     let { stateBytes, maxStateBytes } = this.status();
     return (growth) => {
-      if (growth > 0 && stateBytes + growth > maxStateBytes)
+      if (growth > 0 && stateBytes + growth > maxStateBytes) {
         return new OracleError(
           "TSO_LIMIT_REACHED",
           `it would grow the state to ${stateBytes + growth} bytes of memory, but maxStateBytes is ${maxStateBytes}, ${this.#describeSource(maxStateBytes)}. ${ADVICE}`,
         );
+      }
       stateBytes += growth;
       return undefined;
     };
@@ -99,8 +101,9 @@ export class Memory {
 
   runUpkeep(): void {
     const { problem } = this;
-    if (problem !== undefined && !this.#isWarned)
+    if (problem !== undefined && !this.#isWarned) {
       this.#logger.warn({ event: "state-large", ...this.status() }, problem);
+    }
     this.#isWarned = problem !== undefined;
   }
 

@@ -303,11 +303,12 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
    */
   async archive(machine: keyof M & string, options: ArchiveOptions): Promise<void> {
     this.#checkRunning();
-    if (typeof options?.directory !== "string" || options.directory === "")
+    if (typeof options?.directory !== "string" || options.directory === "") {
       throw new OracleError(
         "TSO_INVALID_ARGUMENT",
         `the option directory is ${kindOf(options?.directory)}, but must be a path`,
       );
+    }
     warnOfUnknownOptions("archive", options, { directory: true, signal: true });
     await this.parts.application.archives.archive(this.#findDefined(machine), options);
   }

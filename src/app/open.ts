@@ -105,8 +105,9 @@ export async function openParts(
   if (
     options.replication === "inputs" &&
     defined.some(({ definition }) => definition.indexes.length > 0 || definition.feed !== undefined)
-  )
+  ) {
     throw invalidOption(NEEDS_EFFECTS);
+  }
   if (options.archive !== undefined) warnOfUnarchived(instances.machines, logger);
   const memory = new Memory([...defined, ...Object.values(retired)], options.maxStateBytes, logger);
   let application: Application | undefined;
@@ -222,8 +223,9 @@ async function openLog(
     options.core?.cacheBytes ?? Math.min(resolveCore(options).cacheBytes, findCacheLimit());
   const core = { ...options.core, cacheBytes };
   const isAlone = address === undefined;
-  if (!isAlone && world.transport === undefined && world.createTransport === undefined)
+  if (!isAlone && world.transport === undefined && world.createTransport === undefined) {
     checkPeerPort(options.peerListen ?? address, options);
+  }
   const node = isAlone ? ALONE.id : options.id;
   const storage = await openStorage(options, world, { node, join: join !== undefined });
   for (const repair of storage.repairs) logger.warn({ event: "storage-opened", directory }, repair);
@@ -268,14 +270,16 @@ function openStorage(
 function checkStorage(storage: LogStorage, { directory, address, init }: ResolvedOptions): void {
   if (address !== undefined) return;
   const members = membersOn(storage);
-  if (members === undefined && init !== true)
+  if (members === undefined && init !== true) {
     throw invalidOption(
       `${directory} has no data. If this is the first start, pass init: true once. ${INIT_WARNING}: check the path and the volume, or pass join to add this node to its cluster`,
     );
-  if (members !== undefined && members.length > 1)
+  }
+  if (members !== undefined && members.length > 1) {
     throw invalidOption(
       `${directory} belongs to a cluster of ${members.length} nodes, so this node needs id and peers`,
     );
+  }
 }
 
 async function createTransport(
@@ -290,8 +294,9 @@ async function createTransport(
   if (world.createTransport !== undefined) return world.createTransport(address);
   const listen = options.peerListen ?? address;
   checkPeerPort(listen, options);
-  if (options.access !== undefined && options.peerTls === undefined)
+  if (options.access !== undefined && options.peerTls === undefined) {
     warnOfUnprotectedPeers(options.logger, "set peerTls");
+  }
   return grpcTransport({ listen, tls: options.peerTls, implementation: options.peerTransport });
 }
 

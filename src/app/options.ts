@@ -186,37 +186,43 @@ const ENTRY_BYTES_MIN = 1024 * 1024;
 /** @throws OracleError TSO_INVALID_OPTION */
 export function resolveOptions(options: NodeOptions): ResolvedOptions {
   const unknown = Object.keys(options ?? {}).find((name) => !Object.hasOwn(NAMES, name));
-  if (unknown !== undefined)
+  if (unknown !== undefined) {
     throw invalidOption(
       `startNode has no option ${unknown}. It has ${Object.keys(NAMES).join(", ")}`,
     );
+  }
   const { machines, init, deadlineMs = 10_000, logger = standardErrorLogger, core } = options ?? {};
-  if (typeof machines !== "object" || machines === null || Array.isArray(machines))
+  if (typeof machines !== "object" || machines === null || Array.isArray(machines)) {
     throw invalidOption(`machines is ${kindOf(machines)}, but must be an object like { ledger }`);
+  }
   if ("oracle" in machines) throw invalidOption('the machine name "oracle" is reserved');
   checkCopies(machines);
   checkRetired(options);
   checkArchive(options);
   // An environment variable such as INIT=false would otherwise count as true.
-  if (init !== undefined && typeof init !== "boolean")
+  if (init !== undefined && typeof init !== "boolean") {
     throw invalidOption(`init is ${kindOf(init)}, but must be true or false`);
+  }
   requireMethods("logger", logger, ["debug", "info", "warn", "error"], "a Logger");
   checkChoice("replication", options.replication, ["inputs", "effects"]);
   checkChoice("storage", options.storage, DISK_ENGINES);
   checkChoice("peerTransport", options.peerTransport, PEER_TRANSPORTS);
-  if ((core?.maxEntryBytes ?? ENTRY_BYTES_MIN) < ENTRY_BYTES_MIN)
+  if ((core?.maxEntryBytes ?? ENTRY_BYTES_MIN) < ENTRY_BYTES_MIN) {
     throw invalidOption(
       `core.maxEntryBytes ${core?.maxEntryBytes} must be at least ${ENTRY_BYTES_MIN}`,
     );
-  if (Object.hasOwn(options.oracle ?? {}, "access"))
+  }
+  if (Object.hasOwn(options.oracle ?? {}, "access")) {
     throw invalidOption(
       "access is an option of startNode, not of its oracle: move it up one level",
     );
-  if (options.maxStateBytes !== undefined)
+  }
+  if (options.maxStateBytes !== undefined) {
     integerOption("maxStateBytes", options.maxStateBytes, {
       from: 1,
       through: Number.MAX_SAFE_INTEGER,
     });
+  }
   resolveCore(options); // Invalid timeouts must not create a directory.
   const address = resolveAddress(options);
   return {
@@ -251,8 +257,9 @@ function checkArchive({ archive, directory, replication }: NodeOptions): void {
   if (typeof keepDays !== "number" || !(keepDays > 0)) {
     throw invalidOption(`archive.keepDays is ${inspect(keepDays)}, but must be a number above 0`);
   }
-  if (replication === "inputs")
+  if (replication === "inputs") {
     throw invalidOption('archive cannot be combined with replication: "inputs"');
+  }
   if (typeof directory !== "string") return; // The storage reports that.
   const archivePath = resolve(given) + sep;
   const dataPath = resolve(directory) + sep;
@@ -264,24 +271,27 @@ function checkArchive({ archive, directory, replication }: NodeOptions): void {
 }
 
 function checkRetired({ machines, retired = [] }: NodeOptions): void {
-  if (!Array.isArray(retired) || retired.some((name) => typeof name !== "string"))
+  if (!Array.isArray(retired) || retired.some((name) => typeof name !== "string")) {
     throw invalidOption(
       `retired is ${kindOf(retired)}, but must be a list of names like ["trial"]`,
     );
+  }
   for (const name of retired) {
     if (name === "oracle") throw invalidOption("the oracle cannot be retired");
-    if (Object.hasOwn(machines, name))
+    if (Object.hasOwn(machines, name)) {
       throw invalidOption(`machine ${name} is in both machines and retired: remove it from one`);
+    }
   }
 }
 
 function resolveAddress({ id, peers, join, peerListen, peerTls }: NodeOptions): string | undefined {
   if (peers === undefined && join === undefined) {
     // Three processes with an unset PEERS variable must not become three separate oracles.
-    if (id !== undefined || peerListen !== undefined || peerTls !== undefined)
+    if (id !== undefined || peerListen !== undefined || peerTls !== undefined) {
       throw invalidOption(
         "id, peerListen and peerTls need peers or join. Omit them for a single node",
       );
+    }
     return undefined;
   }
   const listed = peers === undefined ? [] : resolvePeerList(peers, undefined);

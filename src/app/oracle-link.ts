@@ -59,14 +59,16 @@ export class OracleLink implements Transport {
     const { path, encodeRequest, decodeResponse } = codecOf(method);
     const id = ++this.#lastId;
     this.#inFlight.set(id, (response) => {
-      if (response === undefined)
+      if (response === undefined) {
         return done({ type: "lost", sent: true, reason: "transport", details: "a leader change" });
+      }
       const { code, details, message } = response;
       if (code === undefined) return done({ ...NO_LEADER, details: "the leader is not serving" });
       done(replyOf({ type: "status", code, details, trailers: [] }, message, decodeResponse));
     });
-    if (send({ type: "request", nonce, id, path, message: encodeRequest(request) }))
+    if (send({ type: "request", nonce, id, path, message: encodeRequest(request) })) {
       return () => this.#inFlight.delete(id);
+    }
     this.#inFlight.delete(id);
     return timers.after(0, () => done({ ...NO_LEADER, details: "no leader is known" }));
   }

@@ -34,11 +34,12 @@ export function openScan(machine: DefinedMachine, pace: Pace): Scan {
     cursor: definition.feed && formatCursor(findHead(machine.openFeed().rows)),
     async *entries(table: string, range: Range<Key> = {}) {
       const rows = tables.get(table);
-      if (rows === undefined)
+      if (rows === undefined) {
         throw new OracleError(
           "TSO_INVALID_ARGUMENT",
           `machine ${name} has no table ${table}. It has ${names.join(", ")}`,
         );
+      }
       machine.checkReadable(table, activeDefinition);
       for (const [key, row] of scanRows(rows, resolveTableRange(table, rows, range))) {
         await pace();

@@ -32,8 +32,9 @@ function combine<Subject>(
   current: MemberCheck<Subject> | undefined,
   deprecated: MemberCheck<Subject> | undefined,
 ): MemberCheck<Subject> | undefined {
-  if (current === undefined || deprecated === undefined)
+  if (current === undefined || deprecated === undefined) {
     return (current ?? deprecated)?.bind(owner);
+  }
   return (subject) => [
     ...new Set([...current.call(owner, subject), ...deprecated.call(owner, subject)]),
   ];

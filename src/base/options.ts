@@ -36,11 +36,12 @@ export function requireMethods(
   const missing = methods.find(
     (method) => typeof Reflect.get(Object(value), method) !== "function",
   );
-  if (missing !== undefined)
+  if (missing !== undefined) {
     throw new OracleError(
       "TSO_INVALID_OPTION",
       `${name} is ${kindOf(value)} without ${missing}(), and must be ${what}`,
     );
+  }
 }
 
 function checkInteger(
@@ -57,11 +58,12 @@ function checkInteger(
   }
   // also refuses NaN and values of other types
   const fits = Number.isSafeInteger(value) && value >= from && value <= through;
-  if (!fits)
+  if (!fits) {
     throw new OracleError(
       code,
       `${name} ${typeof value === "string" ? JSON.stringify(value) : value} must be a whole number from ${from} to ${through}`,
     );
+  }
   return value;
 }
 

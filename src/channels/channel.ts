@@ -202,10 +202,11 @@ class LogChannel implements Channel {
 
   async propose(command: Uint8Array, options: ProposeOptions = {}): Promise<ProposalOutcome> {
     const outcome = await this.proposeTogether([], command, options);
-    if (outcome.type === "refused")
+    if (outcome.type === "refused") {
       throw new InvariantViolation("an entry with a single part is never refused", {
         channel: this.#name,
       });
+    }
     if (outcome.type !== "applied") return outcome;
     const { type, slot, epoch, result } = outcome;
     return { type, slot, epoch, result };
@@ -219,11 +220,12 @@ class LogChannel implements Channel {
     warnOfUnknownOptions("propose", options, { epoch: true, signal: true });
     const { epoch, signal } = options;
     const parts = [...earlier, { channel: this.#name, command }];
-    if (parts.length > PARTS_MAX)
+    if (parts.length > PARTS_MAX) {
       throw new OracleError(
         "TSO_INVALID_ARGUMENT",
         `an entry has ${parts.length} parts, but the limit is ${PARTS_MAX}`,
       );
+    }
     let bytes = 0;
     for (const part of parts) {
       checkChannelName(part.channel, "TSO_INVALID_ARGUMENT");
@@ -283,12 +285,13 @@ class LogChannel implements Channel {
       if (signal?.aborted === true) return { type: "not-applied", reason: "aborted" };
       for (const { channel } of parts) {
         const lacking = bindChannelCheck(this.#log)?.(channel) ?? [];
-        if (lacking.length > 0)
+        if (lacking.length > 0) {
           return {
             type: "not-applied",
             reason: "channel-unknown",
             detail: `members without a channel ${channel}: ${lacking.join(", ")}`,
           };
+        }
       }
       return outcomeOf(parts, await this.#log.propose(entry, { epoch }));
     } finally {

@@ -55,8 +55,9 @@ export function checkClaims<B extends ClaimedBlock>({
     const { key, claim, first, count } = block;
     const earlier = claim === undefined ? undefined : known.get(idOf(key, claim));
     if (earlier !== undefined) {
-      if (earlier.first !== first || earlier.count !== count)
+      if (earlier.first !== first || earlier.count !== count) {
         found.push({ type: "two-blocks", earlier, later: block });
+      }
       continue;
     }
     if (claim !== undefined) known.set(idOf(key, claim), block);
@@ -72,13 +73,15 @@ export function checkClaims<B extends ClaimedBlock>({
       respondedAt: block.respondedAt,
       block,
     }));
-    for (const { earlier, later } of overlaps(spans))
+    for (const { earlier, later } of overlaps(spans)) {
       found.push({ type: "shared", earlier: earlier.block, later: later.block });
+    }
   }
   for (const refusal of refusals) {
     const block = known.get(idOf(refusal.key, refusal.claim));
-    if (block !== undefined && block.respondedAt < refusal.invokedAt && refusal.ageMs < keptMs)
+    if (block !== undefined && block.respondedAt < refusal.invokedAt && refusal.ageMs < keptMs) {
       found.push({ type: "forgotten", block, refusal });
+    }
   }
   return found;
 }

@@ -239,14 +239,21 @@ class Search<R> {
     const kind = this.#kinds.get(item.kind);
     if (kind === undefined || kind.isLeftOut) return false;
     const block = item.blocks[number];
-    if (block === undefined)
+    if (block === undefined) {
       return item.chosen.some((gap) => gap !== undefined) && this.#decide(index + 1);
+    }
     const before = kind.gap;
     const alone = item.blocks.length === 1;
     for (let at = alone ? before : 0; at < this.#gaps.length; at++) {
       const gap = this.#gaps[at];
-      if (gap === undefined || gap.key !== block.key || gap.left < block.count || !fits(block, gap))
+      if (
+        gap === undefined ||
+        gap.key !== block.key ||
+        gap.left < block.count ||
+        !fits(block, gap)
+      ) {
         continue;
+      }
       if (this.tried >= this.#max) return false;
       this.tried += 1;
       gap.left -= block.count;
@@ -290,8 +297,9 @@ class Search<R> {
     this.#arrangements += 1;
     const chosen = this.#gaps.map((): { readonly claim: Claim<R>; readonly count: bigint }[] => []);
     for (const { claim, blocks, chosen: gaps } of this.#items) {
-      for (const [number, { count }] of blocks.entries())
+      for (const [number, { count }] of blocks.entries()) {
         chosen[gaps[number] ?? -1]?.push({ claim, count });
+      }
     }
     const placed: Placed<R>[] = [];
     const latest = new Map<string, bigint>();
@@ -299,8 +307,9 @@ class Search<R> {
       let at = start;
       for (const { claim, count } of chosen[index] ?? []) {
         const asked = latest.get(key);
-        if (asked !== undefined && claim.endedAt !== undefined && claim.endedAt < asked)
+        if (asked !== undefined && claim.endedAt !== undefined && claim.endedAt < asked) {
           return false;
+        }
         if (asked === undefined || asked < claim.invokedAt) latest.set(key, claim.invokedAt);
         placed.push({ key, start: at, end: at + count, claim });
         at += count;

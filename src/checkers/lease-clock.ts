@@ -55,8 +55,9 @@ export function checkLeaseClock<R extends LeaseClockReading>(
     if (!reading.hadLeases) slowest = undefined; // nothing can expire early
     if (reading.carries !== "no clock") {
       const byMs = slowest === undefined ? 0 : lagOf(slowest) - lag;
-      if (slowest !== undefined && byMs > ROUNDING_MS)
+      if (slowest !== undefined && byMs > ROUNDING_MS) {
         found.push({ type: "early", earlier: slowest, later: reading, byMs });
+      }
       if (slowest === undefined || byMs < 0) slowest = reading;
     }
     if (first?.epoch !== reading.epoch) first = undefined;
@@ -64,8 +65,9 @@ export function checkLeaseClock<R extends LeaseClockReading>(
     // Without leases, the clock does not need to be stored.
     if (first === undefined || (reading.carries === "no clock" && !reading.hadLeases)) continue;
     const byMs = lag - lagOf(first);
-    if (byMs > (reading.carries === "clock" ? ROUNDING_MS : slackMs))
+    if (byMs > (reading.carries === "clock" ? ROUNDING_MS : slackMs)) {
       found.push({ type: "late", earlier: first, later: reading, byMs });
+    }
   }
   return found;
 }

@@ -59,12 +59,13 @@ export function checkLinearizability(
   const undecided: string[] = [];
   for (const [key, operations] of keys) {
     const found = search(operations, stepsMax);
-    if (found === "no")
+    if (found === "no") {
       return {
         type: "violation",
         key,
         excerpt: findExcerpt(operations, Math.min(stepsMax, EXCERPT_STEPS_MAX)),
       };
+    }
     if (found === "undecided") undecided.push(key);
   }
   return undecided.length === 0 ? { type: "linearizable" } : { type: "undecided", keys: undecided };
@@ -227,8 +228,9 @@ class Search {
           !operation.placed &&
           this.#after(operation, at) !== undefined &&
           this.#try(operation, at)
-        )
+        ) {
           return true;
+        }
       }
     }
     for (let i = trail.length - 1; i >= 0; i--) this.#unplace(trail[i]);
@@ -293,8 +295,9 @@ class Search {
           operation === write ||
           operation.type === "read" ||
           !this.#isUnseen(operation)
-        )
+        ) {
           continue;
+        }
         this.#place(operation);
         trail.push(operation);
         again = true;
@@ -326,8 +329,9 @@ class Search {
   #isNew(at: Prefix | undefined): boolean {
     let key = `${at?.id ?? -1}/${this.#first}`;
     const last = this.#lastPlaceable();
-    for (let i = this.#first; i <= last; i++)
+    for (let i = this.#first; i <= last; i++) {
       if (this.#answered[i]?.placed === true) key += `,${i - this.#first}`;
+    }
     key += "/";
     for (let i = 0; i < this.#open.length; i++) if (this.#open[i]?.placed === true) key += `${i},`;
     if (this.#visited.has(key)) return false;
@@ -339,8 +343,12 @@ class Search {
   #lastPlaceable(): number {
     const limit = this.#answered[this.#first]?.returnedAt ?? 0;
     let last = this.#first;
-    while (last + 1 < this.#answered.length && (this.#answered[last + 1]?.invokedAt ?? 0) <= limit)
+    while (
+      last + 1 < this.#answered.length &&
+      (this.#answered[last + 1]?.invokedAt ?? 0) <= limit
+    ) {
       last += 1;
+    }
     return last;
   }
 
@@ -374,8 +382,9 @@ class Search {
     for (let prefix: Prefix | undefined = shows; prefix !== undefined; prefix = prefix.parent) {
       prefix.needed += by;
       const changed = by === 1 ? prefix.needed === 1 : prefix.needed === 0;
-      if (changed && prefix.parent !== undefined)
+      if (changed && prefix.parent !== undefined) {
         this.#endsNeeded.set(prefix.value, (this.#endsNeeded.get(prefix.value) ?? 0) + by);
+      }
     }
   }
 

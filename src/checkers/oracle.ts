@@ -115,8 +115,9 @@ export function checkSafePoint<R extends SafePointRead, G extends TimestampGrant
   ];
   const found: SafePointViolation<R, G>[] = [];
   for (const { earlier, later } of stepsBack(spans)) {
-    if (earlier.read !== undefined && later.grant !== undefined)
+    if (earlier.read !== undefined && later.grant !== undefined) {
       found.push({ type: "below-safe-point", read: earlier.read, grant: later.grant });
+    }
   }
   return found;
 }
@@ -254,8 +255,9 @@ function checkOneLease(
     releases.some(({ invokedAt }) => invokedAt < by.respondedAt);
   const [first] = grants;
   for (const grant of grants) {
-    if (first !== undefined && grant.holder !== first.holder)
+    if (first !== undefined && grant.holder !== first.holder) {
       found.push({ type: "id-twice", earlier: first, later: grant });
+    }
     const release = releases.find(
       ({ respondedAt }) => respondedAt !== undefined && respondedAt < grant.invokedAt,
     );
@@ -270,8 +272,9 @@ function checkOneLease(
   found.push(...stepsBack(bounds).map(violation("bound-fell")));
   for (const read of history.frontiers) {
     const grant = ended(read) ? undefined : findLimitingGrant(grants, history, read);
-    if (grant !== undefined && read.frontierMs > grant.bound)
+    if (grant !== undefined && read.frontierMs > grant.bound) {
       found.push({ type: "frontier-above-bound", grant, read });
+    }
   }
   for (const answer of history.unknown) {
     if (answer.id !== id || ended(answer)) continue;
@@ -307,8 +310,9 @@ function findLimitingGrant(
     if (renewal.id !== id || renewal.invokedAt >= read.respondedAt) continue;
     // The renewal may have raised the bound. That is known only from a grant requested after it.
     const { endedAt } = renewal;
-    if (endedAt === undefined || !asked.some(({ invokedAt }) => invokedAt > endedAt))
+    if (endedAt === undefined || !asked.some(({ invokedAt }) => invokedAt > endedAt)) {
       return undefined;
+    }
   }
   return asked.reduce<RecordedLeaseGrant | undefined>(
     (highest, grant) => (highest === undefined || grant.bound > highest.bound ? grant : highest),

@@ -50,8 +50,9 @@ export function overlaps<S extends Span>(spans: readonly S[]): readonly Pair<S>[
   for (const next of spans
     .filter(({ start, end }) => start < end)
     .sort((a, b) => compare(a.start, b.start))) {
-    if (highest !== undefined && next.start < highest.end)
+    if (highest !== undefined && next.start < highest.end) {
       found.push({ earlier: highest, later: next });
+    }
     if (highest === undefined || next.end > highest.end) highest = next;
   }
   return found;

@@ -202,8 +202,9 @@ function checkKey<R>(
   spans: readonly Known<R>[],
 ): readonly SequenceViolation<R>[] {
   const found: SequenceViolation<R>[] = [];
-  for (const { start, request } of spans)
+  for (const { start, request } of spans) {
     if (request !== undefined && start < first) found.push({ type: "below-first", key, request });
+  }
   for (const { earlier, later } of overlaps(spans)) {
     if (earlier.request !== undefined && later.request !== undefined) {
       found.push({ type: "overlap", key, earlier: earlier.request, later: later.request });
@@ -213,15 +214,17 @@ function checkKey<R>(
   for (const span of [...spans].sort((a, b) => compare(a.start, b.start))) {
     const { request } = highest ?? {};
     const inside = highest !== undefined && highest.start < span.start && span.start < highest.end;
-    if (inside && span.read !== undefined && request !== undefined)
+    if (inside && span.read !== undefined && request !== undefined) {
       found.push({ type: "inside-block", key, request, read: span.read });
+    }
     if (highest === undefined || span.end > highest.end) highest = span;
   }
   for (const pair of stepsBack(spans)) {
     const earlier = pair.earlier.request ?? pair.earlier.read;
     const later = pair.later.request ?? pair.later.read;
-    if (earlier !== undefined && later !== undefined)
+    if (earlier !== undefined && later !== undefined) {
       found.push({ type: "went-back", key, earlier, later });
+    }
   }
   return found;
 }
@@ -314,8 +317,9 @@ function checkOneOrder<R extends SequenceRequest>(
   );
   const after = buildOrderGraph(answered);
   const waitsFor = new Array<number>(after.length).fill(0);
-  for (const targets of after)
+  for (const targets of after) {
     for (const target of targets) waitsFor[target] = (waitsFor[target] ?? 0) + 1;
+  }
   const ready = waitsFor.flatMap((count, node) => (count === 0 ? [node] : []));
   for (let node = ready.pop(); node !== undefined; node = ready.pop()) {
     for (const target of after[node] ?? []) {
@@ -365,8 +369,9 @@ function buildOrderGraph(
   const instants = nodes.toSorted((a, b) => compare(at(a), at(b)));
   instants.forEach((node, index) => {
     after[node]?.push(answered.length + index);
-    if (index + 1 < instants.length)
+    if (index + 1 < instants.length) {
       after[answered.length + index]?.push(answered.length + index + 1);
+    }
   });
   let next = 0;
   for (const node of nodes.toSorted((a, b) => compare(asked(a), asked(b)))) {

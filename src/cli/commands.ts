@@ -47,7 +47,8 @@ export const COMMAND_NAMES: readonly string[] = Object.values(GROUPS).flatMap(Ob
 export async function addCommands(program: Command, names: readonly string[]): Promise<void> {
   for (const [heading, commands] of Object.entries(GROUPS)) {
     program.commandsGroup(heading);
-    for (const [name, load] of Object.entries(commands))
+    for (const [name, load] of Object.entries(commands)) {
       if (names.includes(name)) (await load())(program);
+    }
   }
 }

@@ -85,9 +85,11 @@ async function checkVariables(program: Command): Promise<readonly string[]> {
   const variables = Object.keys(process.env);
   const loaded = program.commands.map((each) => each.name());
   let warnings = unknownVariables(program, variables);
-  for (const more of [["ts"], ["ts", "serve"], COMMAND_NAMES])
-    if (warnings.length > 0)
+  for (const more of [["ts"], ["ts", "serve"], COMMAND_NAMES]) {
+    if (warnings.length > 0) {
       warnings = unknownVariables(await createProgram([...loaded, ...more]), variables);
+    }
+  }
   return warnings;
 }
 

@@ -30,8 +30,9 @@ export function addToken(program: Command): void {
     .action(async (flags: CreateFlags) => {
       const { createToken } = await import("../server/access/rules.ts");
       const { token, hash } = createToken();
-      if (flags.out === undefined)
+      if (flags.out === undefined) {
         return print(flags, { token, hash }, [`token  ${token}`, `hash   ${hash}`]);
+      }
       await writeToken(flags.out, token);
       await print(flags, { file: flags.out, hash }, [hash]);
     });

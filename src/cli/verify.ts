@@ -74,17 +74,20 @@ export function addVerify(program: Command): void {
 async function run(flags: VerifyFlags): Promise<void> {
   // On these runtimes `process.hrtime` counts from the start of each process, so the times of the
   // load-generating processes cannot be compared, and a correct server would be reported as broken.
-  for (const runtime of ["Bun", "Deno"])
-    if (runtime.toLowerCase() in process.versions)
+  for (const runtime of ["Bun", "Deno"]) {
+    if (runtime.toLowerCase() in process.versions) {
       throw usageError(
         `verify does not work on ${runtime}, whose processes do not share a monotonic clock: run it on Node. The servers may use any runtime`,
       );
+    }
+  }
   const { duration, rate } = flags;
   const calls = (duration / 1_000) * rate;
-  if (calls > CALLS_MAX)
+  if (calls > CALLS_MAX) {
     throw usageError(
       `--duration ${formatDuration(duration)} with --rate ${rate} makes ${calls} calls, but at most ${CALLS_MAX} can be checked: lower one of them`,
     );
+  }
   const credentials = await readCredentials(flags);
   const { tls, token } = credentials;
   const [first = "", ...others] = resolveEndpoints(flags.endpoints, tls !== undefined).endpoints;
@@ -132,8 +135,9 @@ async function run(flags: VerifyFlags): Promise<void> {
     };
     await print(flags, report, findingLines(findings));
     if (broken.length > 0) throw new ExitError(EXIT.failed, `broken: ${broken.join(", ")}`);
-    if (unchecked.length > 0)
+    if (unchecked.length > 0) {
       throw new ExitError(EXIT.notApplied, `could not be checked: ${unchecked.join(", ")}`);
+    }
   } catch (error) {
     throw error instanceof OracleError
       ? new ExitError(exitCodeOfCall(error), `${error.message}${tokenHint(error.code)}`)

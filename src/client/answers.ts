@@ -33,10 +33,11 @@ export function readTimestamps(
   requested: number,
 ): { readonly type: "value"; readonly value: TimestampRange } | Malformed {
   if (count !== requested) return malformed(`returned ${count} timestamps instead of ${requested}`);
-  if (physicalMs > PHYSICAL_MS_MAX || logicalStart + count > GRANT_COUNT_MAX)
+  if (physicalMs > PHYSICAL_MS_MAX || logicalStart + count > GRANT_COUNT_MAX) {
     return malformed(
       `returned timestamps out of range: physical part ${physicalMs}, logical parts ${logicalStart} to ${logicalStart + count - 1}`,
     );
+  }
   const first = packTimestamp({ physicalMs: Number(physicalMs), logical: logicalStart });
   return { type: "value", value: { first, count, epoch: epochFromParts(epochHi, epochLo) } };
 }
@@ -52,8 +53,9 @@ export function readBatch(
 ): Reading<SequenceBlock[]> {
   if (answer.epoch === undefined) return WITHOUT_EPOCH;
   const { grants } = answer;
-  if (grants.length !== requested.length)
+  if (grants.length !== requested.length) {
     return malformed(`returned ${grants.length} blocks instead of ${requested.length}`);
+  }
   const epoch = decodeEpoch(answer.epoch);
   const blocks: SequenceBlock[] = [];
   for (const [index, request] of requested.entries()) {
@@ -74,10 +76,11 @@ export function readLease(
 ): Reading<LeaseGrant> {
   const { tsUpperBound, expiresAtMs } = answer;
   if (answer.epoch === undefined) return WITHOUT_EPOCH;
-  if (tsUpperBound > PHYSICAL_MS_MAX || expiresAtMs > BigInt(Number.MAX_SAFE_INTEGER))
+  if (tsUpperBound > PHYSICAL_MS_MAX || expiresAtMs > BigInt(Number.MAX_SAFE_INTEGER)) {
     return malformed(
       `returned a lease out of range: bound ${tsUpperBound} ms, expiry ${expiresAtMs} ms`,
     );
+  }
   const epoch = decodeEpoch(answer.epoch);
   const value = {
     id,
@@ -95,10 +98,11 @@ export function readBound(
 ): Reading<TimeBound> {
   const epoch = epochFromParts(epochHi, epochLo);
   if (physicalMs === 0n && epoch === 0n) return { type: "not-leader" };
-  if (physicalMs > PHYSICAL_MS_MAX)
+  if (physicalMs > PHYSICAL_MS_MAX) {
     return malformed(
       `returned a bound of ${physicalMs} ms, which exceeds the largest possible timestamp`,
     );
+  }
   return { type: "value", value: { physicalMs: Number(physicalMs), epoch }, epoch };
 }
 
@@ -107,10 +111,11 @@ function readGrant(
   grant: SeqGrantEntry | undefined,
   epoch: Epoch,
 ): Reading<SequenceBlock> {
-  if (grant === undefined || grant.key !== requested.key || grant.count !== requested.count)
+  if (grant === undefined || grant.key !== requested.key || grant.count !== requested.count) {
     return malformed(
       `returned ${grant?.count} of ${JSON.stringify(grant?.key)} instead of ${requested.count} of ${JSON.stringify(requested.key)}`,
     );
+  }
   const { key, count } = requested;
   return { type: "value", value: { key, count, start: grant.start, epoch }, epoch };
 }

@@ -29,23 +29,26 @@ export function checkKey(key: string): void {
   const max = LIMIT_RANGES.maxKeyBytes.through;
   // UTF-8 needs at least one byte per code unit, so a huge key is rejected without encoding it.
   const bytes = key.length > max ? key.length : encodeUtf8(key).length;
-  if (bytes < 1 || bytes > max)
+  if (bytes < 1 || bytes > max) {
     throw invalid(
       `key ${quoteTruncated(key)} is ${bytes} bytes long, but must be 1 to ${max} bytes; by default, servers accept at most ${KEY_BYTES}`,
     );
+  }
   checkWellFormed("key", key);
 }
 
 /** @throws OracleError TSO_INVALID_ARGUMENT if an argument is invalid or out of range. */
 export function checkBatch(requests: readonly BlockRequest[]): void {
   const max = LIMIT_RANGES.maxBatchKeys.through;
-  if (requests.length < 1 || requests.length > max)
+  if (requests.length < 1 || requests.length > max) {
     throw invalid(`the batch has ${requests.length} keys, but must have 1 to ${max}`);
+  }
   const keys = new Set<string>();
   for (const request of requests) {
     checkBlock(request);
-    if (keys.has(request.key))
+    if (keys.has(request.key)) {
       throw invalid(`key ${JSON.stringify(request.key)} appears more than once in the batch`);
+    }
     keys.add(request.key);
   }
 }
@@ -55,13 +58,15 @@ export function checkBatch(requests: readonly BlockRequest[]): void {
  * @throws OracleError TSO_INVALID_ARGUMENT if the type, encoding or length is invalid.
  */
 export function encodeHolder(holder: string | Uint8Array): Uint8Array {
-  if (typeof holder !== "string" && !isBytes(holder))
+  if (typeof holder !== "string" && !isBytes(holder)) {
     throw invalid(`holder ${holder} must be a string or a Uint8Array`);
+  }
   if (typeof holder === "string") checkWellFormed("holder", holder);
   const bytes = typeof holder === "string" ? encodeUtf8(holder) : holder;
   const max = LIMIT_RANGES.maxHolderBytes.through;
-  if (bytes.length < 1 || bytes.length > max)
+  if (bytes.length < 1 || bytes.length > max) {
     throw invalid(`holder is ${bytes.length} bytes long, but must be 1 to ${max} bytes`);
+  }
   return bytes;
 }
 
@@ -109,10 +114,11 @@ export function formatBatch(requests: readonly BlockRequest[]): string {
 
 /** Rejects lone surrogates. They all encode to the same bytes, so distinct keys would collide. */
 export function checkWellFormed(name: string, text: string): void {
-  if (!text.isWellFormed())
+  if (!text.isWellFormed()) {
     throw invalid(
       `${name} ${quoteTruncated(text)} has a lone surrogate, which UTF-8 cannot encode`,
     );
+  }
 }
 
 export function quoteTruncated(text: string): string {

@@ -77,8 +77,9 @@ export class Catalogue {
 
 /** Validates the response of PeekSeq, InitSeq or CreateSeq. */
 export function readSequence(answer: PeekSeqResponse): Reading<SequenceInfo> {
-  if (answer.sequence === undefined)
+  if (answer.sequence === undefined) {
     return { type: "malformed", detail: "returned a response without a sequence" };
+  }
   return readValue(answer.sequence, answer);
 }
 

@@ -133,11 +133,12 @@ class Acquisition {
   /** Runs after the client's earlier waiters for this name have acquired the lease or failed. */
   async runInTurn(): Promise<HeldGrant> {
     const waiters = this.#waiters;
-    if (waiters.count >= WAITERS_MAX)
+    if (waiters.count >= WAITERS_MAX) {
       throw new OracleError(
         "TSO_OVERLOADED",
         `${WAITERS_MAX} calls of this client are already waiting for a lease; reduce concurrency`,
       );
+    }
     const name = this.#holder.toString("latin1");
     this.#queue = waiters.queues.get(name) ?? this.#queue;
     waiters.queues.set(name, this.#queue);
@@ -196,13 +197,15 @@ class Acquisition {
     this.#queue.obstacle = this.#heldError(id);
     // A grant may repeat the result of any earlier request, even one that was overtaken in the
     // network. Only a renewal then shows how long the lease lasts.
-    if (isFirst && !hasWaited && elapsedMs(timers, began) < ttlMs * RENEW_AFTER)
+    if (isFirst && !hasWaited && elapsedMs(timers, began) < ttlMs * RENEW_AFTER) {
       return { id, upperBoundMs, began };
+    }
     const renewalBegan = readClocks(timers);
     try {
       const renewed = await client.renewLease(id, this.#limits());
-      if (elapsedMs(timers, renewalBegan) < ttlMs * RENEW_AFTER)
+      if (elapsedMs(timers, renewalBegan) < ttlMs * RENEW_AFTER) {
         return { id, upperBoundMs: renewed.upperBoundMs, began: renewalBegan };
+      }
     } catch (error) {
       if (!(error instanceof OracleError) || error.code !== "TSO_LEASE_LOST") throw error;
     }
@@ -291,8 +294,9 @@ class Acquisition {
     const { client, timers, logger, cleanupCalls, shutdown } = this.#context;
     const limits = { deadlineMs: RELEASE_MS, signal: undefined };
     const release = async (): Promise<void> => {
-      if ((this.#taken === "unknown" || this.#isQueued) && this.#holderEpoch !== undefined)
+      if ((this.#taken === "unknown" || this.#isQueued) && this.#holderEpoch !== undefined) {
         await this.#ask(this.#holderEpoch, 0, limits, cleanupCalls);
+      }
       if (typeof this.#taken === "bigint") await client.releaseLease(this.#taken, limits);
     };
     const done = new AbortController();
@@ -316,8 +320,9 @@ class Acquisition {
 
   #onFailure(error: OracleError): void {
     // The caller's deadline can interrupt a healthy request, which says nothing about the servers.
-    if (this.#leftMs() < 1) this.#queue.obstacle ??= error;
-    else {
+    if (this.#leftMs() < 1) {
+      this.#queue.obstacle ??= error;
+    } else {
       this.#queue.obstacle = error;
       this.#context.logger.warn(
         { holder: this.#holder.toString(), error: error.message },
@@ -345,11 +350,12 @@ class Acquisition {
     signal?.throwIfAborted();
     this.#context.shutdown.signal.throwIfAborted();
     const leftMs = Math.ceil(this.#leftMs());
-    if (leftMs < 1)
+    if (leftMs < 1) {
       throw (
         this.#queue.obstacle ??
         new OracleError("TSO_DEADLINE", `no answer within ${this.#deadlineMs} ms`)
       );
+    }
     return {
       deadlineMs: Math.min(leftMs, ifHeld === "wait" ? ROUND_MS : this.#deadlineMs),
       signal,
@@ -375,8 +381,9 @@ const TRANSIENT_CODES: ReadonlySet<ErrorCode> = new Set([
 ]);
 
 function readAnswer({ lease, granted, epoch }: AcquireExclusiveLeaseResponse): Reading<Answer> {
-  if (lease === undefined)
+  if (lease === undefined) {
     return { type: "malformed", detail: "returned a response without a lease" };
+  }
   const reading = readLease(lease.id, { ...lease, epoch });
   return reading.type === "value" ? { ...reading, value: { ...reading.value, granted } } : reading;
 }

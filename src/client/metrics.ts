@@ -57,11 +57,12 @@ export function guardedMetrics(metrics: ClientMetrics | undefined, logger: Logge
   let active: ClientMetrics | undefined = metrics;
   let pending: ((metrics: ClientMetrics) => unknown)[] = [];
   const onFailure = (error: unknown): void => {
-    if (active !== undefined)
+    if (active !== undefined) {
       logger.error(
         { event: "client-metrics-failed", error: messageOf(error) },
         "a metrics callback threw an error; client metrics are now disabled",
       );
+    }
     active = undefined;
   };
   const flush = (): void => {

@@ -148,8 +148,9 @@ export function resolveClientOptions(
     metrics: true,
     logger: true,
   });
-  if (typeof options.tls === "object")
+  if (typeof options.tls === "object") {
     warnOfUnknownOptions("tls", options.tls, { ca: true, cert: true, key: true, serverName: true });
+  }
   const texts =
     typeof endpoints === "string" ? endpoints.split(",").map((each) => each.trim()) : endpoints;
   const resolved = resolveEndpoints(texts, options.tls !== undefined && options.tls !== false);
@@ -158,14 +159,17 @@ export function resolveClientOptions(
     through: MINUTE_MS,
   });
   const { checkSequences = true, allowTokensWithoutTls = false, token } = options;
-  for (const [name, value] of Object.entries({ checkSequences, allowTokensWithoutTls }))
-    if (typeof value !== "boolean")
+  for (const [name, value] of Object.entries({ checkSequences, allowTokensWithoutTls })) {
+    if (typeof value !== "boolean") {
       throw invalidOption(`${name} ${JSON.stringify(String(value))} must be true or false`);
-  if (token !== undefined && !resolved.secure && !allowTokensWithoutTls)
+    }
+  }
+  if (token !== undefined && !resolved.secure && !allowTokensWithoutTls) {
     requireLoopback(
       resolved.endpoints,
       "set tls, or allowTokensWithoutTls if a proxy encrypts the connection",
     );
+  }
   const logger = guardedLogger(detachLogger(options.logger ?? silentLogger));
   return {
     endpoints: resolved.endpoints,

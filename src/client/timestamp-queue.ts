@@ -100,13 +100,14 @@ export class TimestampQueue {
   ): void {
     if (this.#closed !== undefined) return reject(this.#closed);
     const { queueMax } = this.#options;
-    if (this.#unsettled >= queueMax)
+    if (this.#unsettled >= queueMax) {
       return reject(
         new OracleError(
           "TSO_OVERLOADED",
           `too many callers are waiting for timestamps (queueMax ${queueMax}); reduce concurrency or raise queueMax`,
         ),
       );
+    }
     const { deadlineMs, signal } = limits;
     const arrivals = this.#arrivals ?? this.#beginArrivals();
     if (deadlineMs < arrivals.shortestMs) arrivals.shortestMs = deadlineMs;
@@ -121,10 +122,11 @@ export class TimestampQueue {
       inRequest: false,
       wasTried: false,
     };
-    if (signal !== undefined)
+    if (signal !== undefined) {
       waiter.stopListening = this.#context.aborts.on(signal, () =>
         this.#reject(waiter, signal.reason),
       );
+    }
     this.#waiting.push(waiter);
     this.#unsettled += 1;
   }
@@ -204,8 +206,9 @@ export class TimestampQueue {
 
   /** Dequeues as many callers as one grant can serve, and returns their total count. */
   #takeBatch(): number {
-    if (this.#waiting.length !== this.#unsettled)
+    if (this.#waiting.length !== this.#unsettled) {
       this.#waiting = this.#waiting.filter(({ isSettled }) => !isSettled);
+    }
     let total = 0;
     let taken = 0;
     for (const waiter of this.#waiting) {
@@ -232,10 +235,11 @@ export class TimestampQueue {
     const { first, epoch } = reading.value;
     const { leaders } = this.#context;
     if (leaders.epoch !== undefined && epoch < leaders.epoch) return { type: "stale", epoch };
-    if (first <= this.#last)
+    if (first <= this.#last) {
       return protocolViolation(
         `went backwards: returned ${first}, but ${this.#last} was already delivered`,
       );
+    }
     return reading;
   }
 
@@ -276,8 +280,9 @@ export class TimestampQueue {
     // A node reported a failure, and no node indicated another leader. Callers that were part of a
     // request fail, and later callers start a new search.
     this.#endSearch();
-    for (const waiter of this.#waiting.filter(({ wasTried }) => wasTried))
+    for (const waiter of this.#waiting.filter(({ wasTried }) => wasTried)) {
       this.#reject(waiter, error);
+    }
   }
 
   #rejectAll(reason: unknown): void {
@@ -291,14 +296,16 @@ export class TimestampQueue {
     this.#unsettled -= 1;
     waiter.reject(reason);
     this.#context.metrics.add("tsoracle_client_abandoned_waiters_total", 1);
-    if (this.#waiting.length > COMPACT_FROM && this.#waiting.length > 2 * this.#unsettled)
+    if (this.#waiting.length > COMPACT_FROM && this.#waiting.length > 2 * this.#unsettled) {
       this.#waiting = this.#waiting.filter(({ isSettled }) => !isSettled);
+    }
     if (waiter.inRequest) this.#unsettledInBatch -= 1;
     if (this.#unsettled === 0) this.#endPause?.();
     // No remaining caller can use the response or the pending connection. Abandon the attempt so
     // that the next caller does not have to wait for it.
-    if (this.#unsettled === 0 || (waiter.inRequest && this.#unsettledInBatch === 0))
+    if (this.#unsettled === 0 || (waiter.inRequest && this.#unsettledInBatch === 0)) {
       this.#abandonAttempt();
+    }
   }
 
   #abandonAttempt(): void {

@@ -122,11 +122,12 @@ export async function holdLease<T>(
   options: WithLeaseOptions,
   fn: (lease: HeldLease) => Promise<T> | T,
 ): Promise<T> {
-  if (typeof fn !== "function")
+  if (typeof fn !== "function") {
     throw new OracleError(
       "TSO_INVALID_ARGUMENT",
       `the third argument is ${typeof fn}, but must be a function: call withLease(holder, options, fn)`,
     );
+  }
   const terms = resolveTerms(options);
   const { shutdown, aborts, timers } = context;
   const leave = shutdown.retain();
@@ -168,21 +169,24 @@ function resolveTerms(options: WithLeaseOptions): Terms {
     from: 1,
     through: Math.floor(ttlMs / 2),
   });
-  if (ifHeld !== "wait" && ifHeld !== "fail" && ifHeld !== "take-over")
+  if (ifHeld !== "wait" && ifHeld !== "fail" && ifHeld !== "take-over") {
     throw new OracleError(
       "TSO_INVALID_ARGUMENT",
       `ifHeld ${typeof ifHeld === "string" ? JSON.stringify(ifHeld) : String(ifHeld)} must be "wait", "fail" or "take-over"`,
     );
-  if (holdAtLeastMs > ttlMs)
+  }
+  if (holdAtLeastMs > ttlMs) {
     throw new OracleError(
       "TSO_INVALID_ARGUMENT",
       `holdAtLeastMs ${holdAtLeastMs} must be at most ttlMs ${ttlMs}; raise or omit ttlMs`,
     );
-  if (holdAtLeastMs > 0 && ifHeld === "take-over")
+  }
+  if (holdAtLeastMs > 0 && ifHeld === "take-over") {
     throw new OracleError(
       "TSO_INVALID_ARGUMENT",
       `holdAtLeastMs ${holdAtLeastMs} does not keep out callers that take over; set ifHeld to "fail" or "wait"`,
     );
+  }
   return { ifHeld, ttlMs, marginMs, holdAtLeastMs, limits: { deadlineMs, signal } };
 }
 
@@ -403,8 +407,9 @@ class LeaseKeeper {
         waitMs = this.#untilRenewalMs();
       } catch (error) {
         if (this.#ended.signal.aborted) return;
-        if (error instanceof OracleError && isFinal(error))
+        if (error instanceof OracleError && isFinal(error)) {
           return this.#lose(`lease ${this.#id}: ${error.detail}`, error);
+        }
         waitMs = RETRY_MS; // there may be enough time for another attempt
       }
     }

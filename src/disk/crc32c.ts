@@ -3,8 +3,9 @@ const REFLECTED_POLYNOMIAL = 0x82f63b78;
 
 const TABLE = Uint32Array.from({ length: 256 }, (_, byte) => {
   let value = byte;
-  for (let bit = 0; bit < 8; bit++)
+  for (let bit = 0; bit < 8; bit++) {
     value = (value >>> 1) ^ ((value & 1) === 1 ? REFLECTED_POLYNOMIAL : 0);
+  }
   return value;
 });
 

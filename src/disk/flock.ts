@@ -44,9 +44,11 @@ export function holdFlock(path: string): Promise<DirectoryLock> {
     });
     child.once("close", (code) => {
       clearTimeout(late);
-      if (code === HELD && stderr === "")
+      if (code === HELD && stderr === "") {
         refuse("TSO_LOCKED", `${path} is locked by another process`);
-      else refuse("TSO_STORAGE", `cannot lock ${path}: ${stderr.trim() || `exit code ${code}`}`);
+      } else {
+        refuse("TSO_STORAGE", `cannot lock ${path}: ${stderr.trim() || `exit code ${code}`}`);
+      }
     });
     child.stdin.on("error", () => undefined); // the child has exited; `close` reports why
     child.stdout.once("data", () => {

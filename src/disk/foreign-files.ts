@@ -34,8 +34,9 @@ export function adviseOnForeignFiles(foreign: readonly string[], hasOwnData: boo
   const data = foreign.find(
     (name) => DATA_NAME.test(name) || (!hasOwnData && PART_NAME.test(name)),
   );
-  if (data !== undefined)
+  if (data !== undefined) {
     return `${data} may belong to the data of a tsoracle server, so do not delete it. Check the path, and whether the directory is for \`serve file\` or \`serve paxos\` (docs/operations/recovery.md)`;
+  }
   return hasOwnData
     ? "move it out of the directory. Keep the other files: they record what was granted"
     : "check the path. A server needs a dedicated directory, and must use the same one at every start";

@@ -129,8 +129,9 @@ export function decodeSegmentHeader(segment: Uint8Array): DecodedSegmentHeader {
   if (
     view.getUint32(0, true) !== SEGMENT_MAGIC ||
     view.getUint32(4, true) !== crc32(segment.subarray(8, SECTOR))
-  )
+  ) {
     return undefined;
+  }
   const format = view.getUint16(8, true);
   if (format > FORMAT) return { newerFormat: format };
   if (format !== FORMAT || view.getUint16(10, true) !== SECTOR) return undefined;

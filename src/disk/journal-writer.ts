@@ -159,8 +159,9 @@ export class Journal {
   async append(content: FrameContent, options: AppendOptions = {}): Promise<number> {
     if (this.failure !== undefined) throw this.failure;
     const segment = this.#segment;
-    if (this.#closed || segment === undefined)
+    if (this.#closed || segment === undefined) {
       throw new OracleError("TSO_CLOSED", `the journal in ${this.#directory} is closed`);
+    }
     invariant(!this.#busy, "one frame is written at a time");
     const firstSegment = options.firstSegment ?? this.#firstSegment;
     const newestSegment = options.roll === true ? segment.number + 1 : segment.number;
@@ -223,8 +224,9 @@ export class Journal {
   async replaceBy(successor: Successor, content: FrameContent): Promise<void> {
     if (this.failure !== undefined) throw this.failure;
     const segment = this.#segment;
-    if (this.#closed || segment === undefined)
+    if (this.#closed || segment === undefined) {
       throw new OracleError("TSO_CLOSED", `the journal in ${this.#directory} is closed`);
+    }
     invariant(!this.#busy, "one frame is written at a time");
     this.#busy = true;
     try {

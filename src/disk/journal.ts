@@ -73,8 +73,9 @@ export async function createJournal(
     return withLock(options, async (lock) => {
       await lock.beginWriting?.();
       const { segments, unfinished } = await listSegments(disk, directory, allowedFiles);
-      if (segments.length > 0)
+      if (segments.length > 0) {
         throw new OracleError("TSO_WRONG_FORMAT", `${directory} already contains a journal`);
+      }
       for (const name of unfinished) await disk.remove(join(directory, name));
       const journal = new Journal({
         disk,
@@ -126,8 +127,9 @@ export async function openJournal(options: JournalOpening): Promise<Journal> {
     withLock(options, async (lock) => {
       await lock.beginWriting?.();
       const { segments, unfinished } = await listSegments(disk, directory, allowedFiles);
-      if (segments.length === 0)
+      if (segments.length === 0) {
         throw new OracleError("TSO_WRONG_FORMAT", `${directory} contains no journal`);
+      }
       const recovered = await replayAll(options, segments);
       const { newest, before, lastSegment, storageId } = recovered;
       // A killed process may have left a segment whose directory entry is not durable. If only the
@@ -153,8 +155,9 @@ export async function openJournal(options: JournalOpening): Promise<Journal> {
         content: { meta: revive(newest.meta), ops: newest.ops },
       });
       try {
-        for (const number of recovered.stale)
+        for (const number of recovered.stale) {
           await disk.remove(join(directory, segmentName(number)));
+        }
       } catch (error) {
         await journal.close();
         throw error;
@@ -199,8 +202,9 @@ export async function inspectLocked(
 ): Promise<JournalFound> {
   const { disk, directory, allowedFiles, replay } = options;
   const { segments } = await listSegments(disk, directory, allowedFiles);
-  if (segments.length === 0)
+  if (segments.length === 0) {
     throw new OracleError("TSO_WRONG_FORMAT", `${directory} contains no journal`);
+  }
   let frames = 0;
   const counted = (frame: Frame & FrameAddress): void => {
     replay(frame);

@@ -65,8 +65,9 @@ export async function removeDeadLocks(directory: string): Promise<void> {
   const names = (await readdir(directory)).filter((name) => parseBootId(name) !== undefined);
   if (names.length === 0) return;
   await withShortPath(directory, async (place) => {
-    for (const name of names)
+    for (const name of names) {
       if ((await probe(join(place, name))) === "refuses") await removeSocket(join(place, name));
+    }
   });
 }
 
@@ -99,12 +100,13 @@ async function findOthers({ path, place, boot, own }: Search): Promise<readonly 
     if (itsBoot === undefined || name === own) continue;
     const answer = await probe(join(place, name));
     // If this process could not create a socket either, an unclear result proves nothing.
-    if (answer === "answers" || (answer === "unclear" && own !== undefined))
+    if (answer === "answers" || (answer === "unclear" && own !== undefined)) {
       throw new OracleError(
         "TSO_LOCKED",
         `${path} is in use by another process, possibly in another container, which is listening on the socket ${name}. ` +
           "Stop that process first, or use a separate directory",
       );
+    }
     if (answer === "refuses" && itsBoot === boot) await removeSocket(join(place, name));
     else if (answer === "refuses") elsewhere.push(name);
   }

@@ -122,11 +122,12 @@ export class LockSocket {
   async #check(): Promise<void> {
     // Opening a directory forces NFS to query its server. The next write detects a failing disk.
     const names = await readdir(dirname(this.#path)).catch(() => undefined);
-    if (names?.includes(basename(this.#path)) === false && !this.#isReleased)
+    if (names?.includes(basename(this.#path)) === false && !this.#isReleased) {
       this.#failure = new OracleError(
         "TSO_LOCKED",
         `${this.#path} was removed: a server on another machine, or an older build in another container, uses this directory. Only one may: stop the other before you start this one again`,
       );
+    }
     this.watch();
   }
 }

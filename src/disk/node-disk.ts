@@ -124,8 +124,9 @@ async function removeGradually(path: string): Promise<void> {
     const { size, nlink } = await handle.stat();
     if (nlink > 0 || size <= FREED_PART) return;
     await nodeDisk.syncDirectory(dirname(path));
-    for (let left = size - FREED_PART; left > 0; left -= FREED_PART)
+    for (let left = size - FREED_PART; left > 0; left -= FREED_PART) {
       await handle.truncate(left).catch(() => undefined); // closing frees what is left
+    }
   } finally {
     await handle.close();
   }

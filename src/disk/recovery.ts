@@ -61,11 +61,12 @@ export async function listSegments(
     else if (name !== LOCK_NAME && !allowedFiles.has(name)) foreign.push(name);
   }
   const [name] = foreign;
-  if (name !== undefined)
+  if (name !== undefined) {
     throw new OracleError(
       "TSO_WRONG_FORMAT",
       `${join(directory, name)} is an unexpected file: ${adviseOnForeignFiles(foreign, segments.length > 0 || allowedFiles.size > 0)}`,
     );
+  }
   return { segments: segments.sort((a, b) => a - b), unfinished };
 }
 
@@ -114,17 +115,19 @@ export async function recoverSegments(
   invariant(last !== undefined, "a journal has a segment");
   const newestSegment = await readSegment(disk, directory, { number: last });
   const newest = newestSegment.frames.at(-1);
-  if (newest === undefined)
+  if (newest === undefined) {
     throw damaged(
       newestSegment.path,
       SECTOR,
       "the first frame is missing, although it was durable before the segment was published",
     );
+  }
   const first = newest.firstSegment;
   const live = numbers.filter((number) => number >= first);
   live.forEach((number, index) => {
-    if (number !== first + index)
+    if (number !== first + index) {
       throw damaged(directory, 0, `segment ${segmentName(first + index)} is missing`);
+    }
   });
 
   const { header } = newestSegment;
@@ -133,8 +136,9 @@ export async function recoverSegments(
     for (const number of live.slice(0, -1)) {
       const successor = await readHeader(disk, directory, number + 1);
       const segment = await readSegment(disk, directory, { number, successor });
-      if (!sameBytes(segment.header.storageId, header.storageId))
+      if (!sameBytes(segment.header.storageId, header.storageId)) {
         throw damaged(segment.path, 0, "the segment belongs to another data directory");
+      }
       yield* segment.frames;
     }
     yield* newestSegment.frames;
@@ -164,12 +168,13 @@ async function readSegment(
   const path = join(directory, segmentName(number));
   const bytes = await disk.read(path);
   const header = checkHeader(path, number, bytes);
-  if (bytes.length < header.fileBytes)
+  if (bytes.length < header.fileBytes) {
     throw damaged(
       path,
       bytes.length,
       `the file is truncated: it was created with ${header.fileBytes} bytes`,
     );
+  }
   const frames: PlacedFrame[] = [];
   let at = SECTOR;
   let expected = { seq: header.prevSeq + 1, prevBodyCrc: header.prevBodyCrc };
@@ -178,8 +183,9 @@ async function readSegment(
     const head = decodeFrameHead(bytes, at, header.nonce);
     const frame = head === undefined ? undefined : goodFrame({ bytes, number }, at, head, expected);
     if (head === undefined || frame === undefined) {
-      if (successor !== undefined)
+      if (successor !== undefined) {
         throw damaged(path, at, `frame ${expected.seq} was durable, but is unreadable`);
+      }
       torn =
         classifyEnd(path, bytes, { at, head, expectedSeq: expected.seq, nonce: header.nonce }) ===
         "torn";
@@ -256,8 +262,9 @@ function classifyEnd(
     if (isZero(bytes, at, Math.min(at + SECTOR, bytes.length))) return "torn";
     throw damaged(path, at, "found data that is not the start of a frame");
   }
-  if (head.seq !== expectedSeq)
+  if (head.seq !== expectedSeq) {
     throw damaged(path, at, `expected frame ${expectedSeq}, but found frame ${head.seq}`);
+  }
   if (hasUnwrittenSector(bytes, at, head)) return "torn";
   throw damaged(path, at, `frame ${expectedSeq} was written completely, but its checksum is wrong`);
 }
@@ -269,19 +276,22 @@ async function readHeader(disk: Disk, directory: string, number: number): Promis
 
 function checkHeader(path: string, number: number, bytes: Uint8Array): SegmentHeader {
   const header = decodeSegmentHeader(bytes);
-  if (header === undefined)
+  if (header === undefined) {
     throw damaged(path, 0, "the segment header is damaged, or the file is not a segment");
-  if ("newerFormat" in header)
+  }
+  if ("newerFormat" in header) {
     throw new OracleError(
       "TSO_WRONG_FORMAT",
       `${path} has format ${header.newerFormat}, and this release reads up to 1`,
     );
-  if (header.number !== number)
+  }
+  if (header.number !== number) {
     throw damaged(
       path,
       0,
       `the file contains segment ${header.number}, which does not match its name`,
     );
+  }
   return header;
 }
 

@@ -23,11 +23,12 @@ export function snapshotHead(): Uint8Array {
  * @throws OracleError TSO_INVALID_ARGUMENT if the chunk is too long
  */
 export function chunkHead(chunk: Uint8Array): Uint8Array {
-  if (chunk.length > CHUNK_BYTES_MAX)
+  if (chunk.length > CHUNK_BYTES_MAX) {
     throw new OracleError(
       "TSO_INVALID_ARGUMENT",
       `a chunk of the state machine's snapshot has ${chunk.length} bytes, but the limit is ${CHUNK_BYTES_MAX}`,
     );
+  }
   return words(chunk.length, crc32(chunk));
 }
 
@@ -100,13 +101,16 @@ export class SnapshotReader {
 
   #takeHead(): boolean {
     if (this.#rest.length < HEAD.length) return false;
-    if (this.#rest[0] === 0x1f && this.#rest[1] === 0x8b)
+    if (this.#rest[0] === 0x1f && this.#rest[1] === 0x8b) {
       throw wrong("it is compressed with gzip. Decompress it first, with gunzip");
-    if (Buffer.compare(this.#rest.subarray(0, 6), HEAD.subarray(0, 6)) !== 0)
+    }
+    if (Buffer.compare(this.#rest.subarray(0, 6), HEAD.subarray(0, 6)) !== 0) {
       throw wrong("it does not start with the snapshot magic");
+    }
     const version = (this.#rest[6] ?? 0) + 256 * (this.#rest[7] ?? 0);
-    if (version !== VERSION)
+    if (version !== VERSION) {
       throw wrong(`it has format ${version}, but this release reads only format ${VERSION}`);
+    }
     this.#rest = this.#rest.subarray(HEAD.length);
     this.#begun = true;
     return true;
@@ -122,16 +126,18 @@ export class SnapshotReader {
     const length = view.getUint32(0, true);
     const crc = view.getUint32(4, true);
     if (length === END) {
-      if (crc !== this.#chunks)
+      if (crc !== this.#chunks) {
         throw wrong(`it should have ${crc} chunks, but has ${this.#chunks}`);
+      }
       this.#ended = true;
       this.#rest = this.#rest.subarray(CHUNK_HEAD);
       return this.#take();
     }
-    if (length > CHUNK_BYTES_MAX)
+    if (length > CHUNK_BYTES_MAX) {
       throw wrong(
         `chunk ${this.#chunks} declares ${length} bytes, but the limit is ${CHUNK_BYTES_MAX}`,
       );
+    }
     if (this.#rest.length < CHUNK_HEAD + length) return undefined;
     const chunk = new Uint8Array(this.#rest.subarray(CHUNK_HEAD, CHUNK_HEAD + length));
     if (crc32(chunk) !== crc) throw wrong(`the checksum of chunk ${this.#chunks} does not match`);

@@ -73,8 +73,9 @@ export class SpareSegment {
     try {
       spare = await this.create(number);
       const { segmentBytes } = this.#options;
-      for (let at = 0; at < segmentBytes; at += ZEROS.length)
+      for (let at = 0; at < segmentBytes; at += ZEROS.length) {
         await spare.file.write(ZEROS.subarray(0, segmentBytes - at), at);
+      }
       return spare;
     } catch {
       // A failing disk is reported by the next frame or segment.

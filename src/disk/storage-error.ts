@@ -14,12 +14,13 @@ export async function guardStorage<T>(directory: string, use: () => Promise<T>):
 
 export function storageError(directory: string, error: unknown): OracleError {
   if (error instanceof OracleError) return error;
-  if (error instanceof InvariantViolation)
+  if (error instanceof InvariantViolation) {
     return new OracleError(
       "TSO_STORAGE",
       `the journal in ${directory} stopped because of a bug: ${error.message}`,
       { cause: error },
     );
+  }
   if (isErrno(error, "ERR_ACCESS_DENIED")) {
     return new OracleError("TSO_STORAGE", explainDenial(directory, error), { cause: error });
   }

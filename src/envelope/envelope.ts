@@ -101,17 +101,19 @@ class Envelope implements StateMachine {
       readonly describeMissing?: (channel: string) => string;
     },
   ) {
-    if (machines.size === 0)
+    if (machines.size === 0) {
       throw new OracleError("TSO_INVALID_OPTION", "an envelope needs at least one machine");
+    }
     for (const [name, machine] of machines) {
       checkChannelName(name);
       requireMethods(`machine ${name}`, machine, ["apply", "capture", "stage"], "a StateMachine");
     }
-    if (new Set(machines.values()).size < machines.size)
+    if (new Set(machines.values()).size < machines.size) {
       throw new OracleError(
         "TSO_INVALID_OPTION",
         "an envelope has the same machine under two names: create a separate machine for each name",
       );
+    }
     this.#machines = machines;
     this.#used = used;
     this.#isPart = isPart;
@@ -188,8 +190,9 @@ class Envelope implements StateMachine {
   #applyTogether(parts: readonly Part[], at: AppliedAt): EntryOutcome {
     const last = parts.at(-1);
     const leading = parts.slice(0, -1);
-    if (last === undefined || leading.some(({ channel }) => channel === last.channel))
+    if (last === undefined || leading.some(({ channel }) => channel === last.channel)) {
       return malformed("its last part shares a channel with another");
+    }
     const unable = parts.find(
       (part) =>
         this.#use(part, at, (machine) => (part === last ? machine.check : machine.draft)) ===
@@ -295,8 +298,9 @@ function withContext<T>(channel: string, { slot }: AppliedAt, use: () => T): T {
  * it decodes the outcome, and by then every node would have applied more entries.
  */
 function checkedResult(result: unknown): Uint8Array {
-  if (!isBytes(result))
+  if (!isBytes(result)) {
     throw new TypeError(`it returned ${kindOf(result)} instead of a Uint8Array`);
+  }
   return result;
 }
 

@@ -92,9 +92,11 @@ function* fragments(
   yield head;
   for (const [channel, section] of sections.entries()) {
     let index = 0;
-    for (const chunk of section)
-      for (const part of splitChunk(chunk))
+    for (const chunk of section) {
+      for (const part of splitChunk(chunk)) {
         yield fragmentCodec.encode({ type: "chunk", channel, index: index++, ...part });
+      }
+    }
     yield fragmentCodec.encode({ type: "end", channel, index });
   }
 }
@@ -106,9 +108,11 @@ async function* asyncFragments(
   yield head;
   for (const [channel, section] of sections.entries()) {
     let index = 0;
-    for await (const chunk of section)
-      for (const part of splitChunk(chunk))
+    for await (const chunk of section) {
+      for (const part of splitChunk(chunk)) {
         yield fragmentCodec.encode({ type: "chunk", channel, index: index++, ...part });
+      }
+    }
     yield fragmentCodec.encode({ type: "end", channel, index });
   }
 }
@@ -118,8 +122,9 @@ function* splitChunk(
   chunk: Uint8Array,
 ): Generator<{ readonly continues: boolean; readonly bytes: Uint8Array }> {
   let rest = chunk;
-  for (; rest.length > FRAGMENT_BYTES; rest = rest.subarray(FRAGMENT_BYTES))
+  for (; rest.length > FRAGMENT_BYTES; rest = rest.subarray(FRAGMENT_BYTES)) {
     yield { continues: true, bytes: rest.subarray(0, FRAGMENT_BYTES) };
+  }
   yield { continues: false, bytes: rest };
 }
 
@@ -222,13 +227,15 @@ class SectionReader implements RestoreSink {
    */
   finish(): Prepared | Promise<Prepared> {
     const incomplete = this.#sections[this.#completed];
-    if (incomplete !== undefined || this.#sections.length === 0)
+    if (incomplete !== undefined || this.#sections.length === 0) {
       throw notRestorable(`it is incomplete, and ends ${this.#position(incomplete)}`);
+    }
     const finished: Prepared[] = [{ install: () => this.#noteUsed(), discard: () => undefined }];
     for (const [index, { sink }] of this.#sections.entries()) {
       const prepared = sink.finish();
-      if (!isPrepared(prepared))
+      if (!isPrepared(prepared)) {
         return finishRest(finished, prepared, this.#sections.slice(index + 1));
+      }
       finished.push(prepared);
     }
     return combined(finished);
@@ -240,8 +247,9 @@ class SectionReader implements RestoreSink {
 
   /** Stages machines only after all channels are checked. */
   #onHead({ channels, unused }: Extract<Fragment, { type: "head" }>): void {
-    if (this.#sections.length > 0 || new Set(channels).size < channels.length)
+    if (this.#sections.length > 0 || new Set(channels).size < channels.length) {
       throw notRestorable("it lists its channels twice");
+    }
     const machines = channels.map((channel) => {
       const machine = this.#machines.get(channel);
       const isUsed = !unused.includes(channel);

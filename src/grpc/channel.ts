@@ -163,8 +163,9 @@ export class Channel {
     metadata?: readonly Field[],
   ): () => void {
     const socket = this.#socketForCall();
-    if (socket !== undefined)
+    if (socket !== undefined) {
       return socket.call(this.#getHeaders(path, metadata), request, onAnswer);
+    }
     return this.#whenConnected(
       () => this.call(path, request, onAnswer, metadata),
       (end) => onAnswer(end, undefined),
@@ -179,8 +180,9 @@ export class Channel {
     metadata?: readonly Field[],
   ): () => void {
     const socket = this.#socketForCall();
-    if (socket === undefined)
+    if (socket === undefined) {
       return this.#whenConnected(() => this.stream(path, request, events, metadata), events.onEnd);
+    }
     const stream = socket.stream(this.#getHeaders(path, metadata), events);
     stream.send(request);
     return () => stream.cancel();
@@ -213,15 +215,17 @@ export class Channel {
       this.#retire(socket);
       return undefined;
     }
-    if (socket.wear > REPLACE_AT_FRACTION || socket.callsBegun >= this.#callsMax)
+    if (socket.wear > REPLACE_AT_FRACTION || socket.callsBegun >= this.#callsMax) {
       this.#replace(socket);
+    }
     return socket;
   }
 
   #whenConnected(begin: () => () => void, onEnd: (end: CallEnd) => void): () => void {
     let cancel = this.connect((result) => {
-      if (result.type === "ready") cancel = begin();
-      else {
+      if (result.type === "ready") {
+        cancel = begin();
+      } else {
         const reason = result.details ?? "";
         onEnd({ type: "lost", isUnprocessed: true, isUnreadable: false, reason });
       }
@@ -275,8 +279,9 @@ export class Channel {
       this.#cancelDial !== undefined ||
       this.#isClosed ||
       performance.now() < this.#dialledAt + this.#backoffMs
-    )
+    ) {
       return;
+    }
     this.#dial((socket) => {
       this.#socket = socket;
       this.#backoffMs = 0;
@@ -337,8 +342,9 @@ export class Channel {
   #learnCallsMax(calls: number): void {
     const [fewer, more] =
       calls < this.#endedAfter ? [calls, this.#endedAfter] : [this.#endedAfter, calls];
-    if (fewer >= LIMIT_EVIDENCE_MIN && more * SAME_LIMIT_RATIO <= fewer)
+    if (fewer >= LIMIT_EVIDENCE_MIN && more * SAME_LIMIT_RATIO <= fewer) {
       this.#callsMax = Math.floor(REPLACE_AT_FRACTION * fewer);
+    }
     this.#endedAfter = calls;
   }
 

@@ -14,8 +14,9 @@ type Connector = ReturnType<ChannelCredentials["_createSecureConnector"]>;
 export function forAddresses(base: ChannelCredentials): ChannelCredentials {
   return withConnector(base, (connector) => {
     const options = Reflect.get(connector, "connectionOptions") as object | undefined;
-    if (options !== undefined && isIP(String(Reflect.get(options, "servername"))) !== 0)
+    if (options !== undefined && isIP(String(Reflect.get(options, "servername"))) !== 0) {
       Reflect.deleteProperty(options, "servername");
+    }
     return connector;
   });
 }

@@ -90,15 +90,16 @@ export class Listener {
     this.#methods = new Map(options.methods.map((method) => [method.path, method]));
     this.port = (server.address() as AddressInfo).port;
     server.on("connection", (socket: Socket) => this.#onSocket(socket));
-    if (options.tls === undefined)
+    if (options.tls === undefined) {
       server.on("connection", (socket: Socket) => {
         socket.once("data", ([first]: Uint8Array) => {
-          if (first === TLS_HANDSHAKE)
+          if (first === TLS_HANDSHAKE) {
             onFailure(socket.remoteAddress ?? "an unknown address", UNEXPECTED_TLS);
+          }
         });
         this.#onReady(socket);
       });
-    else {
+    } else {
       server.on("secureConnection", (socket: TLSSocket) =>
         this.#onReady(socket, socket.alpnProtocol === "h2"),
       );

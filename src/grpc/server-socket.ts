@@ -94,8 +94,9 @@ export class ServerSocket {
     const sent = this.#socket.bytesWritten - unsent;
     this.#stuckTicks = unsent > 0 && sent === this.#sentBefore ? this.#stuckTicks + 1 : 0;
     this.#sentBefore = sent;
-    if (this.#stuckTicks > WRITE_TICKS || this.#silentTicks > SILENCE_TICKS + ANSWER_TICKS)
+    if (this.#stuckTicks > WRITE_TICKS || this.#silentTicks > SILENCE_TICKS + ANSWER_TICKS) {
       return this.destroy();
+    }
     this.#flush();
   }
 
@@ -112,7 +113,9 @@ export class ServerSocket {
         http.refuseStreams();
         this.#flush();
       }, CLOSE_MS).unref();
-    } else http.fail(ErrorCode.NO_ERROR, "the server is shutting down");
+    } else {
+      http.fail(ErrorCode.NO_ERROR, "the server is shutting down");
+    }
     this.#flush();
   }
 
@@ -128,10 +131,11 @@ export class ServerSocket {
 
   #onData(bytes: Uint8Array): void {
     this.#silentTicks = 0;
-    if (this.#isClosing) this.#discard(bytes);
-    else if (bytes.length > this.#partBytes || bytes.length === PART_BYTES.max)
+    if (this.#isClosing) {
+      this.#discard(bytes);
+    } else if (bytes.length > this.#partBytes || bytes.length === PART_BYTES.max) {
       this.#readPart(bytes, 0);
-    else {
+    } else {
       const { http } = this.#connection;
       http.receive(bytes);
       http.controls = 0;
@@ -181,9 +185,11 @@ export class ServerSocket {
     // measured time includes it.
     setImmediate(() => {
       const tookMs = performance.now() - startedAt;
-      if (tookMs > TURN_MS) this.#partBytes = Math.max(PART_BYTES.min, this.#partBytes / 2);
-      else if (tookMs < TURN_MS / 2)
+      if (tookMs > TURN_MS) {
+        this.#partBytes = Math.max(PART_BYTES.min, this.#partBytes / 2);
+      } else if (tookMs < TURN_MS / 2) {
         this.#partBytes = Math.min(PART_BYTES.max, this.#partBytes * 2);
+      }
       const pauseMs = this.#pauseAfterPart();
       if (!isPaused && pauseMs === 0) {
         http.controls = 0;

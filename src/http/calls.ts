@@ -76,8 +76,9 @@ export class Calls implements Oracle {
         missed = readFailure(method, remote, leader);
       }
       waitUntil ??= Math.min(performance.now() + LEADER_WAIT_MS, this.#startedAt + DEADLINE_MS);
-      if (performance.now() + pauseMs > waitUntil)
+      if (performance.now() + pauseMs > waitUntil) {
         throw new Problem("TSO_NO_LEADER", missed.reason);
+      }
       await new Promise((resolve) => setTimeout(resolve, pauseMs));
       if (this.mayHaveLeft) throw new Problem("TSO_NO_LEADER", missed.reason);
     }

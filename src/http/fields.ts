@@ -122,8 +122,9 @@ export function optional<T>(field: Field<T>): Field<T | undefined> {
 export function readBody<F extends Fields>(bytes: Uint8Array, fields: F): Values<F> {
   const body = parseJson(bytes);
   // PHP encodes empty options as an empty array.
-  if (typeof body !== "object" || body === null || (Array.isArray(body) && body.length > 0))
+  if (typeof body !== "object" || body === null || (Array.isArray(body) && body.length > 0)) {
     throw invalid(`the body must be empty or a JSON object in UTF-8, as in curl -d '{"count":1}'`);
+  }
   checkFields(body, fields);
   return body;
 }

@@ -122,13 +122,15 @@ export class Forwarder {
     const { nameOf, allowTokensWithoutTls } = this.#options;
     if (FORWARDABLE.test(authorization)) {
       const host = bareHost(endpoint.slice(0, endpoint.lastIndexOf(":")));
-      if (this.#tls !== undefined || allowTokensWithoutTls || isLoopbackHost(host))
+      if (this.#tls !== undefined || allowTokensWithoutTls || isLoopbackHost(host)) {
         return ["authorization", authorization];
-      if (nameOf(caller) !== undefined)
+      }
+      if (nameOf(caller) !== undefined) {
         throw new Problem(
           "TSO_SERVER_ERROR",
           `this node does not send a token to the leader at ${endpoint} without TLS: start the servers with ${nameOption("--tls-cert")}, or with ${nameOption("--allow-tokens-without-tls")}`,
         );
+      }
     }
     return [FORWARDED_USER_HEADER, nameOf(caller) ?? NOBODY];
   }

@@ -16,10 +16,11 @@ const BARE = /^[ !#-+\--~]*$/;
 const LEASE_ID = u64("");
 
 export function readKey(encoded: string): string {
-  if (UNSTABLE_SEGMENT.test(encoded))
+  if (UNSTABLE_SEGMENT.test(encoded)) {
     throw invalid(
       `the key ${quote(encoded)} is empty, or has an empty, "." or ".." segment; if that is intended, write its slashes as %2F, and make sure that no proxy decodes the path`,
     );
+  }
   try {
     // Node presents unescaped bytes as Latin-1.
     return decodeURIComponent(
@@ -31,26 +32,30 @@ export function readKey(encoded: string): string {
 }
 
 export function readLeaseId(id: string): bigint {
-  if (!LEASE_ID.accepts(id))
+  if (!LEASE_ID.accepts(id)) {
     throw invalid(`the lease ID must be a decimal number below 2^64, but is ${quote(id)}`);
+  }
   return BigInt(id);
 }
 
 /** @param headers The value of each `Idempotency-Key` header. */
 export function readClaim(headers: readonly string[], inBody: string | undefined): string {
   const [header] = headers;
-  if (headers.length + (inBody === undefined ? 0 : 1) > 1)
+  if (headers.length + (inBody === undefined ? 0 : 1) > 1) {
     throw invalid(
       'the request has several claims: send either one Idempotency-Key header or the field "claim"',
     );
+  }
   const claim = header === undefined ? inBody : readHeader(header);
-  if (claim === undefined)
+  if (claim === undefined) {
     throw invalid(
       "a request for numbers needs an Idempotency-Key header, because HTTP clients and proxies may send it twice; use the ID of the record that you are numbering, as in curl -X POST -H 'Idempotency-Key: order-1042'",
     );
+  }
   const bytes = Buffer.byteLength(claim);
-  if (bytes < 1 || bytes > CLAIM_BYTES_MAX)
+  if (bytes < 1 || bytes > CLAIM_BYTES_MAX) {
     throw invalid(`the claim is ${bytes} bytes long, but must be 1 to ${CLAIM_BYTES_MAX} bytes`);
+  }
   const placeholder = whyPlaceholder(claim);
   if (placeholder !== undefined) throw invalid(placeholder);
   return claim;

@@ -207,14 +207,16 @@ export class HttpPort {
   ): Promise<object | undefined> {
     const { method = "", url = "", headers, socket } = request;
     const { origin, authorization } = headers;
-    if (origin !== undefined)
+    if (origin !== undefined) {
       throw invalid(
         "requests with an Origin header are refused: web pages must not call this API",
         403,
       );
+    }
     const path = readPath(url);
-    if (authorization !== connection.caller.authorization)
+    if (authorization !== connection.caller.authorization) {
       connection.caller = { ...connection.caller, authorization };
+    }
     const { caller } = connection;
     const { machines, reportBug } = this.#options;
     if (machines !== undefined && isMachinePath(path)) {
@@ -233,8 +235,9 @@ export class HttpPort {
 
   #respond(connection: Connection, response: ServerResponse, answer: object | undefined): void {
     // Earlier responses keep the connection open for the requests that are pipelined behind them.
-    if (this.#onDrained !== undefined && connection.latest === response.req)
+    if (this.#onDrained !== undefined && connection.latest === response.req) {
       response.shouldKeepAlive = false;
+    }
     const body = answer === undefined ? "" : `${JSON.stringify(answer)}\n`;
     const status = answer instanceof Problem ? answer.status : answer === undefined ? 204 : 200;
     this.#count(status);
@@ -250,8 +253,9 @@ export class HttpPort {
     const { unanswered = 0, latest } = this.#connections.get(socket) ?? {};
     // The client would take the response for that of an earlier request, which may take effect.
     const isAmbiguous = unanswered > (latest?.complete === false ? 1 : 0);
-    if (rawPacket?.[0] === TLS_HANDSHAKE && latest === undefined)
+    if (rawPacket?.[0] === TLS_HANDSHAKE && latest === undefined) {
       this.#onHandshakeFailure(Reflect.get(socket, "remoteAddress") ?? "", UNEXPECTED_TLS);
+    }
     const problem = explainClientError(code);
     if (problem !== undefined && socket.writable && !isAmbiguous) {
       this.#count(problem.status);
@@ -272,11 +276,12 @@ export class HttpPort {
   #onRefused(): void {
     const { logger, connectionsMax } = this.#options;
     const count = ++this.#refused;
-    if (count === 1 || count % 1_000 === 0)
+    if (count === 1 || count % 1_000 === 0) {
       logger.warn(
         { event: "connection-refused", port: "http", connectionsMax, count },
         "refused an HTTP connection because the connection limit was reached",
       );
+    }
   }
 }
 
@@ -293,10 +298,12 @@ function createHeaders(answer: object | undefined, body: string): Record<string,
 
 /** Returns `undefined` if the connection itself has failed. */
 function explainClientError(code: string): Problem | undefined {
-  if (code === "ERR_HTTP_REQUEST_TIMEOUT")
+  if (code === "ERR_HTTP_REQUEST_TIMEOUT") {
     return invalid("the request did not arrive completely in time", 408);
-  if (code === "HPE_HEADER_OVERFLOW")
+  }
+  if (code === "HPE_HEADER_OVERFLOW") {
     return invalid(`the URL and the headers are larger than ${HEADER_BYTES_MAX} bytes`, 431);
+  }
   if (!code.startsWith("HPE_")) return undefined;
   return invalid(`the request is not valid HTTP/1.1 (${code}); percent-encode the key in the URL`);
 }

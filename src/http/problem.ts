@@ -67,10 +67,12 @@ export function invalid(detail: string, status?: number): Problem {
 /** Formats a value from a request for an error message. */
 export function quote(value: unknown): string {
   // JSON.stringify would overflow the stack on a deeply nested value.
-  if (typeof value === "object" && value !== null)
+  if (typeof value === "object" && value !== null) {
     return Array.isArray(value) ? "an array" : "an object";
-  if (typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER)
+  }
+  if (typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER) {
     return "a number beyond 2^53-1, which JSON parsers round";
+  }
   const text = JSON.stringify(value);
   return text.length > 80 ? `${text.slice(0, 80)}...` : text;
 }

@@ -220,8 +220,9 @@ export const ROUTES: readonly Route[] = [
       };
       let answer = await oracle.call("acquireExclusiveLease", { ...request, waitMs });
       // A call that has waited is refused even if the other lease has ended.
-      if (!answer.granted && waitMs > 0 && !oracle.mayHaveLeft)
+      if (!answer.granted && waitMs > 0 && !oracle.mayHaveLeft) {
         answer = await oracle.call("acquireExclusiveLease", { ...request, waitMs: 0 });
+      }
       const { lease, granted, epoch } = answer;
       invariant(lease !== undefined, "the answer to AcquireExclusiveLease has a lease");
       if (granted) return formatLease(lease.id, { ...lease, epoch });
@@ -284,10 +285,11 @@ export const ROUTES: readonly Route[] = [
 /** Returns the path of a request's target, still encoded. @throws Problem */
 export function readPath(url: string): string {
   // The query is not quoted, because it may contain a token.
-  if (/[?#]/.test(url))
+  if (/[?#]/.test(url)) {
     throw invalid(
       `the URL must not have a query or a fragment: send fields in the body, as in curl -d '{"count":2}', and write ? and # in a key as %3F and %23`,
     );
+  }
   // A target may be absolute (RFC 9112, section 3.2.2). `URL` would resolve dot segments in a key.
   return url.replace(/^https?:\/\/[^/]+/i, "");
 }

@@ -11,8 +11,9 @@ export function createForwardingContext({ cert, key, clientCa = "" }: ListenerTl
   // The option `ca` replaces the CAs of the process, and those of OpenSSL cannot be listed. Only an
   // undocumented method adds to them, which other runtimes may not have.
   const secure = createSecureContext({ ...options, ca: undefined });
-  if (typeof secure.context?.addCACert !== "function")
+  if (typeof secure.context?.addCACert !== "function") {
     return createSecureContext({ ...options, ca: [added, ...rootCertificates].join("\n") });
+  }
   secure.context.addCACert(added);
   return secure;
 }

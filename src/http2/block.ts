@@ -50,9 +50,11 @@ export function readBlock<Meaning>(
   let fault: string | undefined;
   for (const [name, value] of fields) {
     if (name !== "content-length") continue;
-    if (!/^\d{1,15}$/.test(value) || (contentLength ?? Number(value)) !== Number(value))
+    if (!/^\d{1,15}$/.test(value) || (contentLength ?? Number(value)) !== Number(value)) {
       fault = `invalid content-length ${value.slice(0, 20)}`;
-    else contentLength = Number(value);
+    } else {
+      contentLength = Number(value);
+    }
   }
   const isInterim =
     role === "client" &&
@@ -80,8 +82,9 @@ export function faultInStream(
   isEnd: boolean,
 ): string | undefined {
   if (block.fault !== undefined) return block.fault;
-  if (block.isHead === hasHead)
+  if (block.isHead === hasHead) {
     return hasHead ? "a second header block instead of trailers" : "trailers before the headers";
+  }
   if (!isEnd) return hasHead ? "trailers without the end of the stream" : undefined;
   if (block.isInterim) return "an interim response at the end of the stream";
   // A client accepts a response that ends with its headers, as one to HEAD does.
@@ -100,14 +103,16 @@ function fieldFault(
   let sawRegularField = false;
   for (const [name, value] of fields) {
     if (name.startsWith(":")) {
-      if (sawRegularField || !PSEUDO[role].has(name) || seen.has(name))
+      if (sawRegularField || !PSEUDO[role].has(name) || seen.has(name)) {
         return `${name} is not allowed here`;
+      }
       seen.add(name);
     } else {
       sawRegularField = true;
       if (name === "" || BAD_IN_NAME.test(name)) return "a field name with invalid characters";
-      if (CONNECTION_SPECIFIC.has(name) || (name === "te" && value !== "trailers"))
+      if (CONNECTION_SPECIFIC.has(name) || (name === "te" && value !== "trailers")) {
         return `${name} is not allowed in HTTP/2`;
+      }
     }
     if (BAD_VALUE.test(value)) return `a value of ${name} with invalid characters`;
   }

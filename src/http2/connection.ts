@@ -192,10 +192,12 @@ export class Connection<Meaning, Call> {
     if (this.fault !== undefined) return;
     this.#now += 1;
     this.#glitches.tick();
-    if (!this.#hasSettings && this.#now > SETTINGS_TICKS)
+    if (!this.#hasSettings && this.#now > SETTINGS_TICKS) {
       return this.fail(ErrorCode.SETTINGS_TIMEOUT, `no SETTINGS within ${SETTINGS_TICKS} s`);
-    if (this.#headers.isOverdue(this.#now))
+    }
+    if (this.#headers.isOverdue(this.#now)) {
       return this.fail(ErrorCode.ENHANCE_YOUR_CALM, "the end of a header block did not come");
+    }
     for (const stream of this.#sender.stalled(this.#now, this.#now - STALL_TICKS)) {
       this.#lose(stream, ErrorCode.CANCEL, `flow control held back its data for ${STALL_TICKS} s`);
     }
@@ -322,8 +324,9 @@ export class Connection<Meaning, Call> {
   #readPreface(bytes: Uint8Array): number {
     let at = 0;
     for (; at < bytes.length && this.#prefaceRead < PREFACE.length; at++, this.#prefaceRead++) {
-      if (bytes[at] !== PREFACE[this.#prefaceRead])
+      if (bytes[at] !== PREFACE[this.#prefaceRead]) {
         throw new ConnectionFault(ErrorCode.PROTOCOL_ERROR, "this port accepts only HTTP/2");
+      }
     }
     return at;
   }
@@ -339,10 +342,12 @@ export class Connection<Meaning, Call> {
     if (
       this.#headers.hasPartialBlock &&
       !(type === FrameType.CONTINUATION && this.#headers.isPartialOn(id))
-    )
+    ) {
       throw protocolFault("a frame between those of a header block");
-    if (!this.#hasSettings && type !== FrameType.SETTINGS)
+    }
+    if (!this.#hasSettings && type !== FrameType.SETTINGS) {
       throw protocolFault("the first frame must be SETTINGS");
+    }
     switch (type) {
       case FrameType.DATA:
         return this.#onData(flags, id, bytes, from, to);
@@ -387,8 +392,9 @@ export class Connection<Meaning, Call> {
     if (end === start && !isEnd) this.#glitch("empty DATA");
     if (stream.contentLeft !== undefined) {
       stream.contentLeft -= end - start;
-      if (stream.contentLeft < 0 || (isEnd && stream.contentLeft > 0))
+      if (stream.contentLeft < 0 || (isEnd && stream.contentLeft > 0)) {
         return this.#malformed(stream, "the content does not have the length in content-length");
+      }
     }
     this.#events.onData(stream, bytes, start, end, isEnd);
     if (isEnd) this.#onReceiveEnd(stream);
@@ -438,8 +444,9 @@ export class Connection<Meaning, Call> {
   }
 
   #onReset(id: number, code: number): void {
-    if (this.#streams.isIdle(id))
+    if (this.#streams.isIdle(id)) {
       throw protocolFault(`RST_STREAM on stream ${id}, which is not open`);
+    }
     this.#streams.late.delete(id);
     const stream = this.streams.get(id);
     if (stream === undefined || !this.#close(stream)) return;
@@ -483,8 +490,9 @@ export class Connection<Meaning, Call> {
       this.#out.frame(8, FrameType.PING, Flag.ACK, 0);
       this.#out.copy(bytes, from, to);
     } else if (this.#pings.onAnswer(bytes, from)) {
-      if (this.#goawayPing !== undefined && this.#pings.number >= this.#goawayPing)
+      if (this.#goawayPing !== undefined && this.#pings.number >= this.#goawayPing) {
         this.refuseStreams();
+      }
       this.#events.onProof();
     }
   }
@@ -496,15 +504,17 @@ export class Connection<Meaning, Call> {
     if (this.#isServer) return; // the client opens no more streams; the open ones continue
     this.#isPeerGoing = true;
     for (const stream of [...this.streams.values()]) {
-      if (stream.id > lastStreamId && this.#close(stream))
+      if (stream.id > lastStreamId && this.#close(stream)) {
         this.#events.onLoss(stream, { code, isUnprocessed: !stream.hasHead, reason });
+      }
     }
   }
 
   #onWindowUpdate(id: number, increment: number): void {
     if (increment < SMALL_INCREMENT && this.#sender.waiting > 0) this.controls += 1;
-    if (id !== 0 && this.#streams.isIdle(id))
+    if (id !== 0 && this.#streams.isIdle(id)) {
       throw protocolFault(`WINDOW_UPDATE on stream ${id}, which is not open`);
+    }
     if (increment === 0) throw protocolFault("WINDOW_UPDATE by 0");
     if (id === 0) return this.#sender.widen(increment);
     const stream = this.streams.get(id);
@@ -561,8 +571,9 @@ export class Connection<Meaning, Call> {
   /** Tolerates frames on stream `id`, which the client may send until it reads our RST_STREAM. */
   #expectLate(id: number): void {
     this.#streams.late.add(id);
-    if (this.#streams.late.isFull)
+    if (this.#streams.late.isFull) {
       this.fail(ErrorCode.ENHANCE_YOUR_CALM, "PINGs are not acknowledged");
+    }
   }
 }
 
@@ -589,9 +600,10 @@ function stripPadding(
 }
 
 function checkLength(frame: string, length: number, expected: number): void {
-  if (length !== expected)
+  if (length !== expected) {
     throw new ConnectionFault(
       ErrorCode.FRAME_SIZE_ERROR,
       `${frame} of ${length} bytes instead of ${expected}`,
     );
+  }
 }

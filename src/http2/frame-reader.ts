@@ -108,11 +108,12 @@ export class FrameReader {
    */
   #frameBytes(bytes: Uint8Array, at: number): number {
     const length = ((bytes[at] ?? 0) << 16) | ((bytes[at + 1] ?? 0) << 8) | (bytes[at + 2] ?? 0);
-    if (length > this.#frameMax)
+    if (length > this.#frameMax) {
       throw new ConnectionFault(
         ErrorCode.FRAME_SIZE_ERROR,
         `a frame of ${length} bytes; the maximum is ${this.#frameMax}`,
       );
+    }
     return FRAME_HEAD_BYTES + length;
   }
 }

@@ -15,8 +15,9 @@ export class Glitches {
   /** @throws ConnectionFault if there were too many */
   count(reason: string): void {
     this.#left -= 1;
-    if (this.#left < 0)
+    if (this.#left < 0) {
       throw new ConnectionFault(ErrorCode.ENHANCE_YOUR_CALM, `too many times: ${reason}`);
+    }
   }
 
   /** Called once per second. */

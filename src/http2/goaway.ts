@@ -32,8 +32,9 @@ export function writeGoaway(out: Output, { lastStreamId, code, reason }: Goaway)
 }
 
 export function readGoaway(bytes: Uint8Array, from: number, to: number): Goaway {
-  if (to - from < 8)
+  if (to - from < 8) {
     throw new ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, `GOAWAY of ${to - from} bytes`);
+  }
   const code = uint32(bytes, from + 4);
   const text = String.fromCharCode(
     ...bytes.subarray(from + 8, Math.min(to, from + 8 + REASON_MAX)),

@@ -68,8 +68,9 @@ export class HeaderReader<Meaning> {
     now: number,
   ): CompleteBlock<Meaning> | undefined {
     const isEnd = (flags & Flag.END_STREAM) !== 0;
-    if ((flags & Flag.END_HEADERS) !== 0)
+    if ((flags & Flag.END_HEADERS) !== 0) {
       return { stream, isEnd, block: this.#decoder.decode(bytes, from, to) };
+    }
     this.#partial = {
       stream,
       isEnd,

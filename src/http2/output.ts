@@ -39,8 +39,9 @@ export class Output {
     const taken = this.#full;
     if (this.#at > this.#from) taken.push(this.#bytes.subarray(this.#from, this.#at));
     this.#full = [];
-    if (this.#bytes.length - this.#at >= REST_MIN && rests.length < RESTS_MAX)
+    if (this.#bytes.length - this.#at >= REST_MIN && rests.length < RESTS_MAX) {
       rests.push({ bytes: this.#bytes, from: this.#at });
+    }
     this.#bytes = EMPTY;
     this.#from = 0;
     this.#at = 0;

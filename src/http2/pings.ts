@@ -57,8 +57,9 @@ export class Pings {
   /** Returns whether the payload `bytes[from, from + 8)` answers the PING that is unanswered. */
   onAnswer(bytes: Uint8Array, from: number): boolean {
     const view = new DataView(bytes.buffer, bytes.byteOffset + from, PAYLOAD_BYTES);
-    if (!this.#isUnanswered || view.getUint32(0) !== 0 || view.getUint32(4) !== this.#number)
+    if (!this.#isUnanswered || view.getUint32(0) !== 0 || view.getUint32(4) !== this.#number) {
       return false;
+    }
     this.#isUnanswered = false;
     for (const user of this.#users) user.onAnswer();
     return true;

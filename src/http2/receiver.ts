@@ -29,11 +29,12 @@ export class Receiver {
   /** Counts a DATA frame against the window of its stream. */
   countOn(stream: Stream<unknown>, length: number): void {
     stream.receiveWindow -= length;
-    if (stream.receiveWindow < 0)
+    if (stream.receiveWindow < 0) {
       throw new ConnectionFault(
         ErrorCode.FLOW_CONTROL_ERROR,
         "more DATA than the stream's window allows",
       );
+    }
   }
 
   /** Marks `length` bytes of `stream` as consumed, so that the peer may send that many more. */

@@ -98,8 +98,9 @@ export class Sender<Call> implements PingUser {
       length > this.#window ||
       length > this.#initialWindow + stream.sendCredit ||
       length > this.frameMax
-    )
+    ) {
       return false;
+    }
     if (length < SMALL_BYTES && !isEnd) {
       if (this.#unread >= this.#unreadMax) return false;
       this.#unread += 1;
@@ -143,11 +144,12 @@ export class Sender<Call> implements PingUser {
    */
   widen(increment: number): void {
     this.#window += increment;
-    if (this.#window > WINDOW_MAX)
+    if (this.#window > WINDOW_MAX) {
       throw new ConnectionFault(
         ErrorCode.FLOW_CONTROL_ERROR,
         `a window of ${this.#window} bytes; the maximum is ${WINDOW_MAX}`,
       );
+    }
   }
 
   /**
@@ -169,14 +171,16 @@ export class Sender<Call> implements PingUser {
   setInitialWindow(bytes: number): void {
     if (bytes + this.#creditMax > WINDOW_MAX) {
       this.#creditMax = 0;
-      for (const { sendCredit } of this.#streams.values())
+      for (const { sendCredit } of this.#streams.values()) {
         this.#creditMax = Math.max(this.#creditMax, sendCredit);
+      }
     }
-    if (bytes + this.#creditMax > WINDOW_MAX)
+    if (bytes + this.#creditMax > WINDOW_MAX) {
       throw new ConnectionFault(
         ErrorCode.FLOW_CONTROL_ERROR,
         "SETTINGS that make a stream's window too large",
       );
+    }
     this.#initialWindow = bytes;
     this.#hasNewInitialWindow = true;
   }

@@ -54,8 +54,9 @@ export function applySettings(
   role: Role,
   target: SettingsTarget,
 ): void {
-  if ((to - from) % SETTING_BYTES !== 0)
+  if ((to - from) % SETTING_BYTES !== 0) {
     throw new ConnectionFault(ErrorCode.FRAME_SIZE_ERROR, `SETTINGS of ${to - from} bytes`);
+  }
   for (let at = from; at < to; at += SETTING_BYTES) {
     const value = uint32(bytes, at + 2);
     switch (uint32(bytes, at) >>> 16) {

@@ -76,21 +76,23 @@ export class Streams<Call> {
   receiving(id: number, isEnd: boolean, frame: string): Stream<Call> | undefined {
     const stream = this.open.get(id);
     if (stream !== undefined) {
-      if (stream.isReceiveEnded)
+      if (stream.isReceiveEnded) {
         throw new ConnectionFault(
           ErrorCode.STREAM_CLOSED,
           `${frame} after the end of stream ${id}`,
         );
+      }
       return stream;
     }
     if (this.isIdle(id)) throw protocolFault(`${frame} on stream ${id}, which is not open`);
     if (!this.#isServer) return undefined; // the server had not seen our RST_STREAM
     if (id > this.#lastAccepted) return undefined; // the client had not seen our GOAWAY
-    if (!this.late.has(id))
+    if (!this.late.has(id)) {
       throw new ConnectionFault(
         ErrorCode.STREAM_CLOSED,
         `${frame} on stream ${id}, which is closed`,
       );
+    }
     if (isEnd) this.late.delete(id);
     return undefined;
   }

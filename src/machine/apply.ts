@@ -18,8 +18,9 @@ import { decodeWrites } from "./writes.ts";
 /** Applies a command that has returned, except for its numbers. */
 export function applyCommand(state: MachineState, call: CommandItem): void {
   applyWrites(state, call.writes);
-  if (state.catalog.feed !== undefined && isChange(call))
+  if (state.catalog.feed !== undefined && isChange(call)) {
     publish(state, { type: "command", ...call });
+  }
 }
 
 /** Whether a feed gets an item for a command that has returned. */
@@ -32,8 +33,9 @@ export function applyMigration(
   { tables, writes }: Migration,
   version: number,
 ): void {
-  for (const name of state.tables.keys())
+  for (const name of state.tables.keys()) {
     if (!isHidden(name) && !tables.includes(name)) state.tables.delete(name);
+  }
   applyWrites(state, writes);
   publish(state, { type: "migration", version });
 }
@@ -42,8 +44,9 @@ export function applyMigration(
 export function applyCatalog(state: MachineState, next: Catalog): void {
   const { indexes, feed } = state.catalog;
   state.catalog = next;
-  for (const { id } of indexes)
+  for (const { id } of indexes) {
     if (!next.indexes.some((each) => each.id === id)) state.tables.delete(id);
+  }
   for (const index of next.indexes) {
     const { id, table, build } = index;
     if (build !== undefined && build.through === undefined) continue;
@@ -69,6 +72,7 @@ export function applyWrites(
 
 function publish(state: MachineState, item: FeedItem): void {
   const { feed } = state.catalog;
-  if (feed !== undefined)
+  if (feed !== undefined) {
     appendItem(openRows(state, FEED_TABLE), itemCodec.encode(item), feed.retentionBytes);
+  }
 }

@@ -12,8 +12,9 @@ export class CapturedState {
   }
 
   *chunks(): Generator<Uint8Array> {
-    for (let next = this.#remaining.next(); !next.done; next = this.#remaining.next())
+    for (let next = this.#remaining.next(); !next.done; next = this.#remaining.next()) {
       yield next.value;
+    }
   }
 
   /** Encodes the rest in one step, which frees those rows, if the writes so far require that. */

@@ -258,8 +258,9 @@ export class Definition implements Machine {
   /** @throws OracleError TSO_INVALID_OPTION */
   constructor(options: Partial<Definition>) {
     const unknown = Object.keys(options ?? {}).find((name) => !OPTIONS.includes(name));
-    if (unknown !== undefined)
+    if (unknown !== undefined) {
       throw invalidOption(`defineMachine has no option ${unknown}. It has ${OPTIONS.join(", ")}`);
+    }
     const {
       state,
       commands,
@@ -298,30 +299,35 @@ export class Definition implements Machine {
       "a Standard Schema for one of the commands",
       (schema, name) => name in this.commands && schema?.["~standard"] !== undefined,
     );
-    for (const [name, run] of Object.entries(this.commands))
+    for (const [name, run] of Object.entries(this.commands)) {
       if (name in this.inputs) validatedCommands.add(run);
+    }
     if (
       !Array.isArray(features) ||
       !features.every((each) => typeof each === "string" && FEATURE.test(each))
-    )
+    ) {
       throw invalidOption(
         `features is ${inspect(features)}, but must list names of 1 to 64 letters, digits, "_", "." or "-"`,
       );
+    }
     this.features = [...new Set(features)];
     this.provided = [
       ...Object.keys(this.commands),
       ...this.features.map((each) => FEATURE_MARK + each),
     ];
-    if (this.provided.length > NAMES_MAX)
+    if (this.provided.length > NAMES_MAX) {
       throw invalidOption(
         `there are ${this.provided.length} commands and features, but the limit is ${NAMES_MAX}`,
       );
-    if (previous !== undefined && !(previous instanceof Definition))
+    }
+    if (previous !== undefined && !(previous instanceof Definition)) {
       throw invalidOption(`previous is ${kindOf(previous)}, but must come from defineMachine`);
+    }
     const from = (previous?.version ?? 0) + 1;
     this.version = integerOption("version", version, { from, through: 2 ** 31 });
-    if (migrate !== undefined && !isSynchronous(migrate))
+    if (migrate !== undefined && !isSynchronous(migrate)) {
       throw invalidOption("migrate must be a synchronous function");
+    }
     this.previous = previous;
     this.migrate = migrate;
   }
@@ -345,8 +351,9 @@ export class Definition implements Machine {
     if (active === this) return true;
     const storedName = this.toStoredName(table);
     const inActive = active.findTable(storedName);
-    if (inActive !== undefined && hasSameRows(active.state[inActive], this.state[table]))
+    if (inActive !== undefined && hasSameRows(active.state[inActive], this.state[table])) {
       return true;
+    }
     const { previous, changedTables } = this;
     const before = previous?.findTable(storedName);
     if (previous === undefined || before === undefined) return false;
@@ -370,8 +377,9 @@ export function table<K extends Key, Row>(options: {
   readonly indexes: IndexDeclarations<NoInfer<Row>>;
 }): IndexableDeclaration<K, Row, IndexDeclarations<Row>>;
 export function table(options: { readonly indexes?: IndexDeclarations } = {}): TableDeclaration {
-  if (Object.keys(options ?? {}).some((name) => name !== "indexes"))
+  if (Object.keys(options ?? {}).some((name) => name !== "indexes")) {
     throw invalidOption(`table takes only the option indexes, not ${inspect(options)}`);
+  }
   return declareTable(Symbol(), options?.indexes, undefined);
 }
 
@@ -457,10 +465,11 @@ function listIndexes(state: StateDeclaration): readonly IndexSpec[] {
 
 function resolveFeed(feed: Definition["feed"]): Definition["feed"] {
   if (feed === undefined) return undefined;
-  if (Object.keys(feed ?? {}).join() !== "retentionBytes")
+  if (Object.keys(feed ?? {}).join() !== "retentionBytes") {
     throw invalidOption(
       `feed is ${inspect(feed)}, but must be an object such as { retentionBytes: 16_000_000 }`,
     );
+  }
   const range = { from: 1_024, through: Number.MAX_SAFE_INTEGER };
   return { retentionBytes: integerOption("feed.retentionBytes", feed.retentionBytes, range) };
 }
@@ -472,17 +481,20 @@ function checkNamed<T>(
   expected: string,
   isValid: (value: T, name: string) => boolean,
 ): Readonly<Record<string, T>> {
-  if (typeof named !== "object" || named === null || Array.isArray(named))
+  if (typeof named !== "object" || named === null || Array.isArray(named)) {
     throw invalidOption(`${option} is ${kindOf(named)}, but must be an object`);
+  }
   const entries = Object.entries(named);
-  if (entries.length > NAMES_MAX)
+  if (entries.length > NAMES_MAX) {
     throw invalidOption(`${option} has ${entries.length} fields, but the limit is ${NAMES_MAX}`);
+  }
   for (const [name, value] of entries) {
     // An object with a method named `then` would be mistaken for a promise.
-    if (!NAME.test(name) || name === "then")
+    if (!NAME.test(name) || name === "then") {
       throw invalidOption(
         `${option} has the name ${JSON.stringify(name)}. Use an identifier of at most 64 characters that starts with a letter, other than "then"`,
       );
+    }
     if (!isValid(value, name)) throw invalidOption(`${option}.${name} must be ${expected}`);
   }
   return Object.freeze(Object.assign(Object.create(null), named));

@@ -129,8 +129,9 @@ export class Fork {
       calls.push(effects);
     }
     // A batch without calls only releases results, and a batch of duplicates needs no entry.
-    if (calls.length > 0 || batch.calls.length === 0)
+    if (calls.length > 0 || batch.calls.length === 0) {
       this.#batches.push({ session: batch.session, waitingFrom: batch.waitingFrom, calls });
+    }
     return isComplete;
   }
 

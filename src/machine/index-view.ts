@@ -103,10 +103,11 @@ export function toIndexSpec(table: string, name: string, declared: unknown): Ind
     fields.length > 0 &&
     fields.length <= FIELDS_MAX &&
     fields.every(isField);
-  if (!isValid || typeof isUnique !== "boolean" || Object.keys(others).length > 0)
+  if (!isValid || typeof isUnique !== "boolean" || Object.keys(others).length > 0) {
     throw invalidOption(
       `index ${name} of table ${table} is ${inspect(declared)}, but must be a list of 1 to ${FIELDS_MAX} top-level field names of at most 64 characters, or { fields, unique: true }`,
     );
+  }
   return {
     id: `${table}#${name}#${JSON.stringify([isUnique, ...fields])}`,
     table,

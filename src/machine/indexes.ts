@@ -57,8 +57,9 @@ export function* listUnbuilt(
 ): Generator<[Position, string]> {
   if (build === undefined) return;
   const after = build.through && decodeKey(table, build.through);
-  for (const pair of rows.entries(after))
+  for (const pair of rows.entries(after)) {
     if (after === undefined || compareKeys(pair[0], after) > 0) yield pair;
+  }
 }
 
 /**

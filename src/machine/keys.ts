@@ -83,8 +83,9 @@ function decodeWith<T>(
 export function toKeyPart(table: string, part: unknown): KeyPart {
   switch (typeof part) {
     case "string":
-      if (part.length > STRING_LENGTH_MAX)
+      if (part.length > STRING_LENGTH_MAX) {
         throw invalidKey(table, `a string of ${part.length} characters`);
+      }
       if (!part.isWellFormed()) throw invalidKey(table, "a string with a lone surrogate");
       return part;
     case "number":

@@ -78,7 +78,9 @@ export class Rows {
     if (row !== undefined) {
       this.#bytes += sizeOfPair(key, row);
       this.#tree.set(key, row);
-    } else if (before !== undefined) this.#tree.delete(key);
+    } else if (before !== undefined) {
+      this.#tree.delete(key);
+    }
     return before;
   }
 
@@ -133,8 +135,9 @@ function sizeOfPair(key: Position, row: string): number {
 }
 
 function sizeOfKey(key: Position): number {
-  if (typeof key === "string")
+  if (typeof key === "string") {
     return HEAP.string + key.length * (/[\u0100-\uffff]/.test(key) ? 2 : 1);
+  }
   if (typeof key === "bigint") return HEAP.bigint;
   if (typeof key === "number") return key === (key | 0) ? 0 : HEAP.double;
   return key.reduce<number>((sum, part) => sum + HEAP.element + sizeOfKey(part), HEAP.tuple);

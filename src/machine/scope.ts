@@ -80,11 +80,12 @@ export class Scope {
     const stored = this.#indexes?.find((each) => each.id === id);
     if (stored !== undefined && stored.build === undefined) return this.read(id);
     const problem = this.#indexes === undefined ? NEEDS_EFFECTS : findProblem(this.#indexes, id);
-    if (problem !== undefined)
+    if (problem !== undefined) {
       throw new OracleError(
         "TSO_NOT_ACTIVE",
         `index ${name} of table ${table} cannot be built: ${problem}`,
       );
+    }
     // Code that catches the error must not continue as if there were no rows.
     this.#damage = new NotReady(`index ${name} of table ${table} is not built yet`);
     throw this.#damage;
@@ -99,8 +100,9 @@ export class Scope {
   write(table: string, key: Key, row: string | undefined): void {
     this.checkOpen(`table ${table}`);
     const recorder = this.#recorder;
-    if (recorder === undefined)
+    if (recorder === undefined) {
       throw new OracleError("TSO_INVALID_ARGUMENT", `table ${table} is read-only here`);
+    }
     const isSkippable = row === undefined && recorder.skipsMissingKeys;
     if (isSkippable && this.read(table).get(key) === undefined) return;
     const indexes = this.#indexes?.filter((index) => index.table === table) ?? [];

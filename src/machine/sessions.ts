@@ -50,8 +50,9 @@ export interface Session {
 /** Returns undefined for a process that a later one has replaced. */
 export function openSession(sessions: Map<string, Session>, id: SessionId): Session | undefined {
   const known = sessions.get(id.disk);
-  if (known !== undefined && id.boot <= known.id.boot)
+  if (known !== undefined && id.boot <= known.id.boot) {
     return id.boot === known.id.boot && id.nonce === known.id.nonce ? known : undefined;
+  }
   const session = { id, applied: 0, results: new Map() };
   sessions.set(id.disk, session);
   return session;

@@ -203,26 +203,30 @@ const CHUNK = { items: 1_000, bytes: 256 * 1024 };
 export function* encodeState(state: MachineState): Generator<Uint8Array> {
   yield chunkCodec.encode({ type: "head", ...state });
   if (state.revision > 0) yield chunkCodec.encode({ type: "progress", ...state });
-  if (state.catalog.indexes.length > 0 || state.catalog.feed !== undefined)
+  if (state.catalog.indexes.length > 0 || state.catalog.feed !== undefined) {
     yield chunkCodec.encode({ type: "catalog", ...state.catalog });
+  }
   for (const part of state.staged) yield chunkCodec.encode({ type: "staged", part });
   for (const [disk, { id, applied, results }] of state.sessions) {
     yield chunkCodec.encode({ type: "session", id, applied });
-    for (const group of split(results, ([, result]) => sizeOfResult(result)))
+    for (const group of split(results, ([, result]) => sizeOfResult(result))) {
       yield chunkCodec.encode({
         type: "results",
         disk,
         results: group.map(([serial, result]) => ({ serial, result })),
       });
+    }
   }
   yield* encodeClients(state.clients);
-  for (const [table, rows] of [...state.tables].sort(([a], [b]) => (a < b ? -1 : 1)))
-    for (const group of split(rows.entries(), ([key, row]) => String(key).length + row.length))
+  for (const [table, rows] of [...state.tables].sort(([a], [b]) => (a < b ? -1 : 1))) {
+    for (const group of split(rows.entries(), ([key, row]) => String(key).length + row.length)) {
       yield chunkCodec.encode({
         type: "rows",
         table,
         rows: group.map(([key, row]) => ({ key: encodeValue("a key", key), row: toRowBytes(row) })),
       });
+    }
+  }
 }
 
 /** A chunk without sessions records that there have been some. */
@@ -270,8 +274,9 @@ export function restoreChunk(state: MachineState, encoded: Uint8Array): void {
     state.sessions.set(chunk.id.disk, { id: chunk.id, applied: chunk.applied, results: new Map() });
   } else if (chunk.type === "results") {
     const session = state.sessions.get(chunk.disk);
-    if (session === undefined)
+    if (session === undefined) {
       throw new OracleError("TSO_WRONG_FORMAT", "a snapshot has results without their session");
+    }
     for (const { serial, result } of chunk.results) session.results.set(serial, result);
   } else if (chunk.type === "clients") {
     restoreClients(state.clients, chunk.sessions);

@@ -98,8 +98,9 @@ export abstract class StoredMachine implements StateMachine {
     else if (state.revision === 0) this.applyInput(state, entry, at);
     this.#replayWork += takeWriteCount(state);
     state.isChecked = entry.type === "check";
-    if (state.isChecked)
+    if (state.isChecked) {
       state.checks = [...state.checks, { slot: at.slot, hash: state.hash }].slice(-CHECKS_KEPT);
+    }
     this.#onChange?.();
     return NO_RESULT;
   }
@@ -182,8 +183,9 @@ export abstract class StoredMachine implements StateMachine {
     if (state.revision === 0 && state.active.version !== 0) state.switchedAt = slot;
     if (round.catalog !== undefined) this.applyCatalog(state, round.catalog);
     if (round.activation !== undefined) this.#activate(round.activation, slot);
-    for (const { key, after } of round.sequences)
+    for (const { key, after } of round.sequences) {
       if (after !== undefined) this.oracle.state.change({ type: "sequence", key, ...after });
+    }
     for (const batch of round.batches) this.#applyBatch(batch);
     if (round.clients !== undefined) state.clients.apply(round.clients);
     if (this.#guard) this.#captured?.onWritten(bytes.length, this.#guard.mustMoveSnapshot);
@@ -208,8 +210,9 @@ export abstract class StoredMachine implements StateMachine {
     else if (session !== undefined) dropResults(session, waitingFrom);
     this.#replayWork += WORK_PER_CALL * calls.length;
     for (const call of calls) {
-      if (session === undefined || !admitCall(session, call.serial))
+      if (session === undefined || !admitCall(session, call.serial)) {
         throw new OracleError("TSO_WRONG_FORMAT", `a round has call ${call.serial} out of order`);
+      }
       if (client === undefined) session.results.set(call.serial, call.result);
       else clients.addResult(client, call.serial, call.result);
       if (call.result.type === "failed") {

@@ -156,14 +156,16 @@ function checkListed(changed: RowsByTable, current: Definition, next: Definition
 
 export function refuse(message: string, options?: OracleError["refusal"]): never {
   // `forEach(tx.refuse)` passes an index.
-  if (typeof options !== "object" || options === null)
+  if (typeof options !== "object" || options === null) {
     throw new OracleError("TSO_COMMAND_REFUSED", String(message));
+  }
   const { code, data, ...others } = options;
-  if ((code !== undefined && typeof code !== "string") || Object.keys(others).length > 0)
+  if ((code !== undefined && typeof code !== "string") || Object.keys(others).length > 0) {
     throw new OracleError(
       "TSO_INVALID_ARGUMENT",
       'tx.refuse takes a message and the options code (a string) and data, as in tx.refuse("no such order", { code: "not-found" })',
     );
+  }
   const refusal = Object(decodeValue(encodeValue("the refusal", { code, data })));
   throw new OracleError("TSO_COMMAND_REFUSED", String(message), { refusal });
 }

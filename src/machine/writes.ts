@@ -49,8 +49,9 @@ export class WriteSet implements Recorder {
     const encoded = encodeStored("a key", key);
     const before = rows.get(encoded);
     // 1 and 1n are one key with two encodings, so the latest write must come last.
-    if (before !== undefined) rows.delete(encoded);
-    else {
+    if (before !== undefined) {
+      rows.delete(encoded);
+    } else {
       this.#memory += (OVERHEAD_BYTES + encoded.length) * (1 + indexes);
       this.#count += 1;
       this.#bytes += HEADER_BYTES + table.length + encoded.length;
@@ -61,23 +62,25 @@ export class WriteSet implements Recorder {
     const memory = this.#memory;
     if (memory <= UNCHECKED_BYTES) return;
     this.#limit ??= this.#findLimit();
-    if (memory > this.#limit)
+    if (memory > this.#limit) {
       throw new OracleError(
         "TSO_LIMIT_REACHED",
         `its ${this.#count} writes need ${memory} bytes of memory, but the limit is ${this.#limit}, which is half of the leader's free heap. Write fewer rows at a time`,
       );
+    }
   }
 
   encode(): Uint8Array {
     const bytes = Buffer.allocUnsafe(this.#bytes);
     let at = 0;
-    for (const [table, rows] of this.#tables)
+    for (const [table, rows] of this.#tables) {
       for (const [key, row] of rows) {
         at = bytes.writeUInt8(table.length, at);
         at = bytes.writeUInt16BE(key.length, at);
         at = bytes.writeUIntBE(row.length, at, 3);
         at += bytes.write(table + key + row, at, "latin1");
       }
+    }
     return bytes;
   }
 }

@@ -49,8 +49,9 @@ export function readiness(
 /** Lists the likely reasons why a node knows of no leader. */
 function causes({ log, lastFault, store }: ServerReadings): readonly string[] {
   const urgent = store?.warnings.filter(({ severity }) => severity === "urgent") ?? [];
-  if (log === undefined)
+  if (log === undefined) {
     return [...(lastFault === undefined ? [] : [lastFault]), ...urgent.map((each) => each.problem)];
+  }
   const restoring = log.work.find(({ type }) => type === "restoring" || type === "receiving");
   return [
     ...(log.role === "forming" ? [NOT_FORMED] : []),

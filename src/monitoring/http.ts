@@ -85,8 +85,9 @@ export class HttpPort {
     limits: Partial<HttpLimits> = {},
   ): Promise<HttpPort> {
     const [, host = "", port = ""] = /^(\S+):(\d{1,5})$/.exec(address) ?? [];
-    if (host === "")
+    if (host === "") {
       throw new OracleError("TSO_INVALID_OPTION", `listen "${address}" is not HOST:PORT`);
+    }
     const all = { connectionsMax: connectionsMax(), ...LIMITS, ...limits };
     const server = createServer({
       maxHeaderSize: HEAD_BYTES_MAX,

@@ -17,8 +17,9 @@ export interface KnownLeader {
 export function knownLeader(readings: ServerReadings): KnownLeader | undefined {
   const { serving, role, epoch, leaderEndpoint, log } = readings;
   if (log === undefined) {
-    if (serving || role === "leader")
+    if (serving || role === "leader") {
       return { name: "this server", node: undefined, isThisNode: true, endpoint: undefined, epoch };
+    }
     return leaderEndpoint === undefined
       ? undefined
       : {

@@ -104,8 +104,9 @@ export class MonitoringPort {
     });
     const { registry, logLinesDropped } = this.#options;
     this.#statusWatch = new StatusWatch({ server, logLinesDropped });
-    if (registry === undefined)
+    if (registry === undefined) {
       this.#unregister = registerMetrics({ server, registry: this.#ownRegistry, logLinesDropped });
+    }
   }
 
   /** Keeps the node from being ready while an application starts its own servers. @internal */

@@ -189,10 +189,11 @@ export function statusOf({ server, process, history, nowMs }: StatusParts): Stat
 /** Returns the summary for a cluster or server that is serving clients. */
 function summarize(readings: ServerReadings, nodes: readonly NodeStatus[]): string {
   const name = knownLeader(readings)?.name ?? "no node";
-  if (!readings.serving)
+  if (!readings.serving) {
     return readings.log === undefined
       ? `${name} leads`
       : `${name} leads, according to node ${readings.log.node}`;
+  }
   if (nodes.length === 0) return `${name} is serving clients`;
   return inSync(name, nodes.filter(({ isFine }) => isFine).length, nodes.length);
 }
@@ -221,8 +222,9 @@ function describeState(
   lag: number | undefined,
 ): Pick<NodeStatus, "state" | "isFine"> {
   if (id === log.node && log.role === "stopped") return { state: "stopped", isFine: false };
-  if (id !== log.node && findPeer(log, id)?.connected !== true)
+  if (id !== log.node && findPeer(log, id)?.connected !== true) {
     return { state: "not connected", isFine: false };
+  }
   const work = log.work.find(({ type, peer }) =>
     id === log.node
       ? type === "receiving" || type === "restoring"
@@ -233,8 +235,9 @@ function describeState(
     return { state: `loading a snapshot${share}`, isFine: false };
   }
   const { isReady = true, behind = [] } = log.application ?? {};
-  if (id === log.node ? !isReady : behind.includes(id))
+  if (id === log.node ? !isReady : behind.includes(id)) {
     return { state: "catching up", isFine: false };
+  }
   if (lag === undefined) return { state: "connected", isFine: true };
   return lag > IN_SYNC_ENTRIES
     ? { state: `${formatCount(lag)} entries behind`, isFine: false }

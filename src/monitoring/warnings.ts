@@ -103,22 +103,23 @@ function checkDisk({
 }: WarningInputs): readonly Warning[] {
   const found: Warning[] = [];
   if (log !== undefined) found.push(...checkDiskRoom(log.node, log.diskRoom));
-  if (log === undefined && disk?.freeBytes !== undefined && disk.freeBytes < FREE_BYTES)
+  if (log === undefined && disk?.freeBytes !== undefined && disk.freeBytes < FREE_BYTES) {
     found.push(
       warning(
         `the disk of the data directory has ${Math.floor(disk.freeBytes / 2 ** 20)} MiB left`,
         "Free up space or enlarge the disk. A full disk stops the server.",
       ),
     );
+  }
   const writingForMs = disk?.writingForMs ?? 0;
-  if (writingForMs > LONG_WRITE_MS)
+  if (writingForMs > LONG_WRITE_MS) {
     found.push({
       severity: writingForMs > HANGING_WRITE_MS ? "urgent" : "warning",
       problem: `a write to the disk has been in progress for ${formatElapsed(writingForMs)}`,
       advice:
         "Check the system log for disk errors, and check for other programs that write to the disk. If the write does not finish, stop this node; the others continue without it.",
     });
-  else if (oldestCommitMs > LONG_WRITE_MS)
+  } else if (oldestCommitMs > LONG_WRITE_MS) {
     found.push(
       warning(
         `a command has been waiting for ${formatElapsed(oldestCommitMs)} to become durable`,
@@ -127,16 +128,18 @@ function checkDisk({
           : "Check the load on the store, and this server's connection to it.",
       ),
     );
+  }
   const { count = 0, median = 0, p99 = 0 } = flushes ?? {};
   const [share, slowMs] =
     count < MANY_FLUSHES ? ["half of them", median] : ["one in a hundred", p99];
-  if (slowMs > SLOW_FLUSH_MS)
+  if (slowMs > SLOW_FLUSH_MS) {
     found.push(
       warning(
         `writes to the disk are slow: ${share} took ${formatElapsed(slowMs)} or more in the last minute`,
         "Every sequence request waits for a disk write. Move the data directory to a faster disk, or to one that no other program uses.",
       ),
     );
+  }
   return found;
 }
 
@@ -157,7 +160,7 @@ function checkState({ server, nowMs }: WarningInputs): readonly Warning[] {
   const { log, sequences, maxSequences } = server;
   const found: Warning[] = [];
   const own = (log?.decidedThrough ?? 0) - (log?.appliedThrough ?? 0);
-  if (log !== undefined)
+  if (log !== undefined) {
     found.push(
       ...checkLag(
         log.node,
@@ -165,8 +168,9 @@ function checkState({ server, nowMs }: WarningInputs): readonly Warning[] {
         "The node catches up automatically, unless this machine is too slow.",
       ),
     );
+  }
   // Until the cluster has formed, `diagnoseOutage` reports these problems.
-  if (log !== undefined && log.members.length > 0)
+  if (log !== undefined && log.members.length > 0) {
     for (const problem of log.problems) {
       if (problem === log.application?.memoryProblem) continue;
       if (log.application?.archiveProblems?.includes(problem)) {
@@ -180,23 +184,26 @@ function checkState({ server, nowMs }: WarningInputs): readonly Warning[] {
           : warning(problem, adviseOnMachine(machine)),
       );
     }
+  }
   found.push(...checkSequences(sequences, maxSequences, findDeployment(log)));
-  if (server.waitingLimits !== undefined)
+  if (server.waitingLimits !== undefined) {
     found.push({
       severity: "note",
       problem: `limits are not in force yet: ${server.waitingLimits}`,
       advice:
         "The limits are raised once this node is the leader and every node runs a release that supports raising them.",
     });
+  }
   // Use the next timestamp, not the high water, which also covers the bounds of all leases.
   const aheadMs = server.serving ? server.highWaterMs - server.windowLeftMs - nowMs : 0;
-  if (aheadMs > AHEAD_MS)
+  if (aheadMs > AHEAD_MS) {
     found.push(
       warning(
         `timestamps are ${formatCount(aheadMs / 3_600_000)} hours ahead of this machine's clock`,
         "Timestamps remain unique and increasing. A new leader starts above the longest lease; if no lease is that long, a node's clock is or was wrong.",
       ),
     );
+  }
   return found;
 }
 
@@ -219,13 +226,14 @@ function checkClaimTables({ server, sessionsEvicted }: WarningInputs): readonly 
   const areCrowded =
     (maxSessions > 0 && sessions >= NEARLY_FULL * maxSessions) ||
     answers >= NEARLY_FULL * maxAnswers;
-  if (areCrowded || sessionsEvicted > 0)
+  if (areCrowded || sessionsEvicted > 0) {
     found.push(
       warning(
         `${formatCount(sessions)} of at most ${formatCount(maxSessions)} sessions hold ${formatCount(answers)} of at most ${formatCount(maxAnswers)} answers, and ${formatCount(sessionsEvicted)} were evicted in the last hour`,
         `Calls are still served, but error.claim expires sooner. Look for a client that aborts many calls, or raise ${nameOption("--sessions-max")}.`,
       ),
     );
+  }
   return found;
 }
 
@@ -234,34 +242,38 @@ function checkProcess(inputs: WarningInputs): readonly Warning[] {
   const { openDescriptors = 0, maxDescriptors = Number.POSITIVE_INFINITY } = process;
   const found: Warning[] = [];
   const raise = "Raise the open file limit with systemd's LimitNOFILE= or with ulimit -n.";
-  if (connectionsRefused > 0)
+  if (connectionsRefused > 0) {
     found.push(
       warning(
         `${formatCount(connectionsRefused)} client connections were refused in the last hour because too many were open`,
         `${raise} A client needs only one connection for all of its calls.`,
       ),
     );
-  if (openDescriptors >= DESCRIPTORS_SHARE * maxDescriptors)
+  }
+  if (openDescriptors >= DESCRIPTORS_SHARE * maxDescriptors) {
     found.push(
       warning(
         `${formatCount(openDescriptors)} of at most ${formatCount(maxDescriptors)} file descriptors are in use`,
         `${raise} When no descriptor is free, connections are refused.`,
       ),
     );
-  if (logLinesDropped > 0)
+  }
+  if (logLinesDropped > 0) {
     found.push(
       warning(
         `${formatCount(logLinesDropped)} log lines were dropped in the last hour`,
         "The program that reads this process's output is too slow or has hung. Calls are still being served.",
       ),
     );
-  if (lateMs > LATE_MS)
+  }
+  if (lateMs > LATE_MS) {
     found.push(
       warning(
         `the event loop stalled for ${formatElapsed(lateMs)} in the last minute, which delayed every call`,
         "Give the process a dedicated CPU core, or check its container for a CPU limit.",
       ),
     );
+  }
   return found;
 }
 

@@ -76,8 +76,9 @@ export function findFlaw(set: TlsSet, use: TlsUse, nowMs = Date.now()): string |
   const cas = readCertificates(set.ca ?? "");
   const [firstCa] = cas;
   // A bundle may keep a CA that has expired, or announce one that is not valid yet.
-  if (firstCa !== undefined && !cas.some((each) => isValidAt(each, nowMs)))
+  if (firstCa !== undefined && !cas.some((each) => isValidAt(each, nowMs))) {
     return `${use.ca} contains no valid CA: ${describeValidity(firstCa, nowMs)}`;
+  }
   const [leaf] = chain;
   if (leaf === undefined || set.key === undefined) return undefined;
   const invalid = chain.find(
@@ -134,23 +135,26 @@ function requireCertificates(pem: Pem, name: string): readonly X509Certificate[]
   const found = readCertificates(pem);
   if (found.length > 0) return found;
   const text = textOf(pem);
-  if (PRIVATE_KEY.test(text))
+  if (PRIVATE_KEY.test(text)) {
     throw invalidOption(
       `${name} is a private key, not a certificate: check whether the files are exchanged`,
     );
-  if (isDer(text))
+  }
+  if (isDer(text)) {
     throw invalidOption(
       `${name} is in DER format, not PEM: convert it with openssl x509 -inform der`,
     );
+  }
   throw invalidOption(`${name} contains no certificate in PEM format, or a damaged one`);
 }
 
 function requireKey(pem: Pem, name: string): KeyObject {
   const text = textOf(pem);
-  if (ENCRYPTED_KEY.test(text))
+  if (ENCRYPTED_KEY.test(text)) {
     throw invalidOption(
       `${name} is encrypted with a passphrase, which is not supported: decrypt it with openssl pkey`,
     );
+  }
   try {
     return nodeCrypto().createPrivateKey(Buffer.from(pem));
   } catch (error) {
@@ -170,8 +174,9 @@ function findMismatch(
 ): string | undefined {
   const at = chain.findIndex((each) => each.checkPrivateKey(key));
   if (at === 0) return undefined;
-  if (at > 0)
+  if (at > 0) {
     return `${use.cert} is in the wrong order: the certificate for ${use.key} is number ${at + 1}, but must come first, before its CAs`;
+  }
   const wanted = chain[0]?.publicKey.asymmetricKeyType;
   const given = key.asymmetricKeyType;
   const types = wanted === given ? "" : ` (its type is ${given}, not ${wanted})`;
@@ -182,8 +187,9 @@ function findMismatch(
 export function findMissingUsage(leaf: X509Certificate, use: TlsUse): string | undefined {
   const usages: readonly string[] | undefined = leaf.keyUsage;
   const needed = USAGES[use.role];
-  if (usages === undefined || needed.every((each) => usages.includes(USAGE_IDS[each])))
+  if (usages === undefined || needed.every((each) => usages.includes(USAGE_IDS[each]))) {
     return undefined;
+  }
   return `${use.cert} must have ${needed.length > 1 ? "both " : ""}${needed.join(" and ")} among its extended key usages`;
 }
 
@@ -197,8 +203,9 @@ function isAccepted({ cert = "", ca = "" }: TlsSet, nowMs: number | undefined): 
   const reached = new Set(leaf === undefined ? [] : [leaf]);
   for (const each of reached) {
     if (anchors.some(({ raw }) => raw.equals(each.raw))) return true;
-    for (const issuer of issuers)
+    for (const issuer of issuers) {
       if (each.checkIssued(issuer) && each.verify(issuer.publicKey)) reached.add(issuer);
+    }
   }
   return false;
 }

@@ -49,7 +49,9 @@ export class DescriptorWatch {
     if (this.#room === undefined || readKernelCount(this.#directory) > 0) {
       this.#room = descriptorRoom(this.#directory);
       this.#recountAtMs = performance.now() + RECOUNT_MS;
-    } else if (performance.now() >= this.#recountAtMs) void this.#recount(this.#room);
+    } else if (performance.now() >= this.#recountAtMs) {
+      void this.#recount(this.#room);
+    }
     return this.#room;
   }
 

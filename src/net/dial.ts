@@ -167,10 +167,11 @@ export function readConnectAnswer(bytes: Buffer): ConnectAnswer {
   for (let start = 0; ; ) {
     const end = head.indexOf("\r\n\r\n", start);
     const [line = ""] = head.slice(start, end === -1 ? undefined : end).split("\r\n", 1);
-    if (end === -1)
+    if (end === -1) {
       return head.length === ANSWER_MAX || !isStatusLineStart(line)
         ? { type: "unreadable" }
         : { type: "incomplete" };
+    }
     const [, code, reason = ""] = STATUS_LINE.exec(line) ?? [];
     if (code === undefined) return { type: "unreadable" };
     start = end + 4;

@@ -40,24 +40,27 @@ export function resolveEndpoints(
   texts: readonly string[],
   tls: boolean,
 ): { readonly endpoints: readonly Endpoint[]; readonly secure: boolean } {
-  if (texts.length === 0 || texts.length > ENDPOINTS_MAX)
+  if (texts.length === 0 || texts.length > ENDPOINTS_MAX) {
     throw invalidOption(
       `the number of endpoints must be 1 to ${ENDPOINTS_MAX}, not ${texts.length}`,
     );
+  }
   const parsed = texts.map((text) => {
     const endpoint = parseEndpoint(text);
-    if (endpoint === undefined)
+    if (endpoint === undefined) {
       throw invalidOption(
         `endpoint ${JSON.stringify(text.slice(0, TEXT_MAX))} must be host:port, with a port from 1 to 65535`,
       );
+    }
     return endpoint;
   });
   const secure = tls || parsed.some(({ scheme }) => scheme === "https");
   const plain = parsed.find(({ scheme }) => scheme === "http");
-  if (secure && plain !== undefined)
+  if (secure && plain !== undefined) {
     throw invalidOption(
       `endpoint http://${plain.endpoint} would not be encrypted, but the client uses TLS; remove http:// or use https://`,
     );
+  }
   return { endpoints: [...new Set(parsed.map(({ endpoint }) => endpoint))], secure };
 }
 

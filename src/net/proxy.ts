@@ -40,8 +40,9 @@ export function proxyFor(
   if (
     isThisMachine(host) ||
     isExcepted(host, env[EXCEPTIONS.find((each) => isSet(env[each])) ?? ""] ?? "")
-  )
+  ) {
     return undefined;
+  }
   return readProxy(name, env[name] ?? "");
 }
 
@@ -111,16 +112,18 @@ function readProxy(name: string, value: string): HttpProxy {
       `the environment variable ${name} ${why}; use the form http://proxy.example:3128, or http://user:password@...`,
     );
   const [, scheme = "http"] = /^([a-z][a-z0-9+.-]*):\/\//i.exec(text) ?? [];
-  if (scheme.toLowerCase() !== "http")
+  if (scheme.toLowerCase() !== "http") {
     throw refused(`has a ${scheme}:// proxy, but only http:// proxies are supported`);
+  }
   const full = text.includes("://") ? text : `http://${text}`;
   // Check first, because an error from `new URL` would include the value and its password.
   if (!URL.canParse(full)) throw refused("is not a valid URL");
   const { hostname, port, username, password, pathname, search, hash } = new URL(full);
-  if (`${pathname}${search}${hash}`.includes("@"))
+  if (`${pathname}${search}${hash}`.includes("@")) {
     throw refused(
       "has a / ? or # in the user or password, which must be written as %2F, %3F or %23",
     );
+  }
   const credentials = `${percentDecoded(username)}:${percentDecoded(password)}`;
   return {
     host: bareHost(hostname),

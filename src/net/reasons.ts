@@ -70,8 +70,9 @@ function advise(
   code: string,
   { ca, usage, cert, forName, forPlain }: Remedies,
 ): string | undefined {
-  if (WORDS[code] === UNTRUSTED)
+  if (WORDS[code] === UNTRUSTED) {
     return `add its CA to ${ca}, or append the intermediate CAs to its certificate`;
+  }
   if (WORDS[code] === NO_TLS) return forPlain;
   switch (code) {
     case "CERT_HAS_EXPIRED":
@@ -90,15 +91,17 @@ function advise(
 
 function describe(error: Error): string {
   // A host name can have several addresses, and each attempted address has an error.
-  if (isAggregateError(error))
+  if (isAggregateError(error)) {
     return error.errors
       .map((each: Error) => `${readStringProperty(each, "address")}: ${reasonOf(each)}`)
       .join("; ");
+  }
   const code = readStringProperty(error, "code");
   const words = WORDS[code];
   if (words !== undefined) return `${words} (${code})`;
-  if (code === "ERR_TLS_CERT_ALTNAME_INVALID")
+  if (code === "ERR_TLS_CERT_ALTNAME_INVALID") {
     return `its certificate is for another name: ${readStringProperty(error, "reason")}`;
+  }
   const [, alert] = / alert ([^:]+)/.exec(readStringProperty(error, "reason")) ?? [];
   if (alert !== undefined) return `it refused the TLS connection: ${alert} (${code})`;
   return error.message.replaceAll(/\s+/g, " ").trim(); // OpenSSL messages end in a line feed

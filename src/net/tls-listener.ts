@@ -76,8 +76,9 @@ export function renewSecureServer(server: Server, tls: ListenerTls): void {
 /** `Server.setSecureContext`, which by itself drops the option `allowPartialTrustChain`. */
 export function setServerContext(server: Server, options: SecureContextOptions): void {
   server.setSecureContext(options);
-  if (options.allowPartialTrustChain === true)
+  if (options.allowPartialTrustChain === true) {
     Reflect.get(server, "_sharedCreds")?.context?.setAllowPartialTrustChain?.();
+  }
 }
 
 /** Logs failed handshakes on one port at a bounded rate, with the number that were left out. */
@@ -107,11 +108,12 @@ function explainFailure(
   socket: TLSSocket,
 ): string | undefined {
   // Node closes the connection of a client whose certificate it rejects, and reports only that.
-  if (socket.authorizationError)
+  if (socket.authorizationError) {
     return reasonOfCode(String(socket.authorizationError), {
       ca: SERVER_USE.ca,
       usage: "clientAuth",
     });
+  }
   switch (error.code) {
     case "ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE":
       return `it showed no certificate, but ${SERVER_USE.ca} requires one`;

@@ -55,8 +55,9 @@ export function clientSecurity(
   { ca, cert, key, serverName }: ClientTls,
   use = CLIENT_USE,
 ): ClientSecurity {
-  if ((cert === undefined) !== (key === undefined))
+  if ((cert === undefined) !== (key === undefined)) {
     throw invalidOption("tls.cert and tls.key must be set together");
+  }
   if (serverName !== undefined && isIP(serverName) === 0 && !/^[^\s:/[\]]+$/.test(serverName)) {
     throw invalidOption(
       `tls.serverName ${JSON.stringify(serverName)} must be a host name or an IP address, without a port`,
@@ -77,10 +78,12 @@ export function explainEarlyClose(
 ): string {
   const reason =
     error === undefined ? "the server closed the connection" : reasonOf(error, security?.use);
-  if (error !== undefined && !/\((ECONNRESET|EPIPE|ERR_SSL_\w*ALERT\w*)\)/.test(reason))
+  if (error !== undefined && !/\((ECONNRESET|EPIPE|ERR_SSL_\w*ALERT\w*)\)/.test(reason)) {
     return reason;
-  if (security === undefined)
+  }
+  if (security === undefined) {
     return `${reason}; if it uses TLS, set tls.ca (--client-tls-ca, or --etcd-ca for etcd)`;
+  }
   const { set, use } = security;
   if (set.cert === undefined) return reason;
   const flaw = findFlaw({ cert: set.cert, key: set.key }, use);

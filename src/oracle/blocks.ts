@@ -61,11 +61,12 @@ export function takeBlocks(...blocks: readonly TakenBlock[]): Uint8Array {
 }
 
 function claimRequest({ key, count, claim, since }: TakenBlock): ClaimRequest {
-  if (claim === undefined)
+  if (claim === undefined) {
     throw new OracleError(
       "TSO_INVALID_ARGUMENT",
       "either every block or no block must have a claim",
     );
+  }
   const placeholder = typeof claim === "string" ? whyPlaceholder(claim) : undefined;
   if (placeholder !== undefined) throw new OracleError("TSO_INVALID_ARGUMENT", placeholder);
   return {
@@ -129,9 +130,11 @@ function refusalIn(
         ? outcome.answers
         : [];
   for (const answer of answers) if (answer.type !== "granted") return answer.refusal;
-  for (const answer of answers)
-    if (answer.type === "granted" && "isRepeated" in answer && answer.isRepeated)
+  for (const answer of answers) {
+    if (answer.type === "granted" && "isRepeated" in answer && answer.isRepeated) {
       return { reason: "claim-known", first: answer.starts[0] ?? 0n };
+    }
+  }
   return undefined;
 }
 

@@ -143,8 +143,9 @@ function checkHead(
     head?.highWater === found.highWater &&
     head.sequences === found.sequences &&
     head.leases === found.leases
-  )
+  ) {
     return head;
+  }
   throw new OracleError(
     "TSO_WRONG_FORMAT",
     "the exported oracle is damaged: its contents do not match its header",

@@ -145,18 +145,21 @@ class BackupReader {
   finish(): StateFile {
     this.#chunks.end();
     const prepared = this.#sink?.finish();
-    if (this.#head === undefined || prepared === undefined)
+    if (this.#head === undefined || prepared === undefined) {
       throw new OracleError("TSO_WRONG_FORMAT", "the backup has no snapshot");
+    }
     invariant("install" in prepared, "the sections of a backup are restored synchronously");
     prepared.install();
     const { exportedAtMs, entry, clusterId } = this.#head;
     const tables = this.#oracle.state;
-    for (const [name, value] of Object.entries({ entry, round: epochParts(tables.fence).hi }))
-      if (value > COUNTER_MAX)
+    for (const [name, value] of Object.entries({ entry, round: epochParts(tables.fence).hi })) {
+      if (value > COUNTER_MAX) {
         throw new OracleError(
           "TSO_WRONG_FORMAT",
           `the backup is at ${name} ${value}, but the limit is ${COUNTER_MAX}`,
         );
+      }
+    }
     const { highWater, sequenceCount: sequences, leaseCount: leases } = tables;
     return {
       head: { exportedAtMs, highWater, sequences, leases, running: { entry, clusterId } },
@@ -166,8 +169,9 @@ class BackupReader {
   }
 
   #stage(channels: readonly string[]): RestoreSink {
-    for (const channel of channels)
+    for (const channel of channels) {
       if (channel !== "oracle") this.#machines.set(channel, createSection(channel, this.#options));
+    }
     const all = new Map<string, Pick<StateMachine, "stage">>(this.#machines);
     return stageSections(all.set("oracle", this.#oracle), { used: this.#used, isPart: false });
   }

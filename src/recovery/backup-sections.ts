@@ -70,11 +70,12 @@ class FileSection implements Section {
       yield chunk;
       if (++count === this.#count) break;
     }
-    if (!hash.digest().equals(this.#hash.copy().digest()))
+    if (!hash.digest().equals(this.#hash.copy().digest())) {
       throw new OracleError(
         "TSO_WRONG_FORMAT",
         `${this.#path} changed while machine ${this.#channel} was restored from it: repeat the restore`,
       );
+    }
   }
 }
 
@@ -83,12 +84,13 @@ async function* readSection(path: string, channel: string): AsyncIterable<Uint8A
   const stage = (): RestoreSink => createSink((chunk) => void ready.push(chunk));
   const sink = stageSections(new Map([[channel, { stage }]]), { used: new Set(), isPart: true });
   const reader = new SnapshotReader();
-  for await (const bytes of streamFile(path))
+  for await (const bytes of streamFile(path)) {
     for (const fragment of reader.push(bytes)) {
       // The first chunk is the head of the backup.
       if (reader.chunks > 1) await sink.write(fragment);
       yield* ready.splice(0);
     }
+  }
 }
 
 function hashChunk(hash: Hash, chunk: Uint8Array): void {

@@ -108,11 +108,12 @@ async function readLiveState(copyState: CopyState, reporter: Reporter): Promise<
       const requestedAt = performance.now();
       answer = await fetchPart(copyState, copy, part);
       // Servers of earlier releases silently truncate a copy if they stall for `KEPT_MS`.
-      if (answer.isLast && performance.now() - requestedAt >= KEPT_MS)
+      if (answer.isLast && performance.now() - requestedAt >= KEPT_MS) {
         throw new CopyLost(
           EXIT.notApplied,
           `the leader took more than ${KEPT_MS / 1_000} s to send a part of its state, so the copy may be incomplete: retry the command`,
         );
+      }
     }
     progress.end();
   }
@@ -126,11 +127,12 @@ async function fetchPart(
 ): Promise<CopyStateResponse> {
   const reply = await copyState({ copy, part });
   if (reply.type === "answer") return reply.value;
-  if (part > 0 && reply.code === Status.NOT_FOUND)
+  if (part > 0 && reply.code === Status.NOT_FOUND) {
     throw new CopyLost(
       EXIT.notApplied,
       `the leader changed during the backup, or the transfer stalled for more than ${KEPT_MS / 1_000} s: retry the command once the cluster is stable`,
     );
+  }
   throw new ExitError(
     EXIT.notApplied,
     reply.code === Status.UNIMPLEMENTED

@@ -57,14 +57,16 @@ export async function importState(
 ): Promise<Imported> {
   if ("directory" in location) await refuseClusterNode(location.directory);
   const { tables, digest, backup, application } = await readImportable(source, reporter);
-  if (applyArchive !== undefined && application === undefined)
+  if (applyArchive !== undefined && application === undefined) {
     throw usageError(
       `--archive requires the backup of an application, but ${source.name} contains only an oracle. Nothing was changed`,
     );
+  }
   if (since?.list === undefined && since?.skip === undefined) {
     if (backup !== undefined) throw missingNumbersError(source.name, backup);
-    if (since?.above !== undefined)
+    if (since?.above !== undefined) {
       throw usageError("--above requires --sequences FILE or --skip N");
+    }
     return { changes: await merge(location, tables, digest) };
   }
   if (application !== undefined) {
@@ -91,8 +93,9 @@ export async function importArchive(
   read: () => Promise<ApplicationBackup>,
   since: GrantedSince,
 ): Promise<Imported> {
-  if (!("directory" in location))
+  if (!("directory" in location)) {
     throw usageError("an archive can be restored only into a new directory: specify --data-dir");
+  }
   await refuseClusterNode(location.directory);
   if (since.list === undefined && since.skip === undefined) {
     throw usageError(
@@ -120,8 +123,9 @@ async function importApplication(
 async function readTarget(
   location: StateLocation,
 ): Promise<{ readonly target: OracleTables; readonly isBlocked: boolean }> {
-  if ("directory" in location)
+  if ("directory" in location) {
     return { target: await readImportTarget(location), isBlocked: false };
+  }
   const { tables, holder } = await withStore(location.store, (store) => store.read());
   return { target: tables, isBlocked: holder.type === "rollback" };
 }
@@ -167,8 +171,9 @@ async function merge(
   digest: string,
   restoredAtMs?: number,
 ): Promise<readonly OracleChange[]> {
-  if ("directory" in location)
+  if ("directory" in location) {
     return importIntoFileDirectory({ directory: location.directory }, tables);
+  }
   return withStore(location.store, (store) =>
     mergeIntoStore(store, tables, { digest, restoredAtMs }),
   );
@@ -209,12 +214,13 @@ async function readExport(
     });
     return { ...reader.finish(), digest: hash.digest("hex") };
   } catch (error) {
-    if (error instanceof OracleError)
+    if (error instanceof OracleError) {
       throw new OracleError(
         "TSO_WRONG_FORMAT",
         `${source.name} is not an exported state, or is damaged: ${error.detail}${source.path !== undefined ? "" : ". Only a complete export or backup can be read from a pipe"}`,
         { cause: error },
       );
+    }
     throw error;
   }
 }

@@ -94,10 +94,11 @@ export async function moveFrom(options: MoveOptions): Promise<void> {
   const to = resolve(membership.dataDir);
   const paths = { disk, from, to, allowedFiles: await namesInside(from, to) };
   if (await isLogDirectory(disk, to)) return checkEarlierMove(paths);
-  if (engine !== "wal")
+  if (engine !== "wal") {
     throw usageError(
       `--move-from supports only the wal storage engine: remove --storage ${engine}`,
     );
+  }
   await checkSource(paths);
   if ((await readMove(disk, from, MOVED_TO)) === undefined) {
     requireOnlyNode(membership);
@@ -107,8 +108,9 @@ export async function moveFrom(options: MoveOptions): Promise<void> {
   const lock = await disk.lock(from);
   try {
     await lock.beginWriting?.();
-    for (const warning of lock.warnings ?? [])
+    for (const warning of lock.warnings ?? []) {
       logger.warn({ event: "directory-lock-weak", directory: from }, warning);
+    }
     const earlier = await readMove(disk, from, MOVED_TO);
     if (earlier === undefined) await buildAndSeal(paths, membership);
     else await checkInterrupted(paths, earlier);
@@ -180,12 +182,14 @@ async function freeBytesFor(disk: Disk, directory: string): Promise<number> {
 async function refuseOtherMove({ disk, from, to }: MovePaths): Promise<void> {
   if (!(await isIncomplete(disk, to))) return;
   const other = await readMove(disk, to, MOVED_FROM);
-  if (other !== undefined && other.from !== from)
+  if (other !== undefined && other.from !== from) {
     throw usageError(
       `--data-dir ${to} contains an incomplete move from ${other.from}: specify another directory`,
     );
-  for (const name of [MOVED_FROM.name, MOVED_FROM.unfinished])
+  }
+  for (const name of [MOVED_FROM.name, MOVED_FROM.unfinished]) {
     await removeIfExists(disk, join(to, name));
+  }
 }
 
 /**
@@ -235,10 +239,11 @@ async function checkSource({ disk, from }: MovePaths): Promise<void> {
 /** @throws ExitError if both are the same directory */
 async function namesInside(from: string, to: string): Promise<ReadonlySet<string>> {
   const [name = ""] = relative(await resolveRealPath(from), await resolveRealPath(to)).split("/");
-  if (name === "")
+  if (name === "") {
     throw usageError(
       `--data-dir and --move-from are both ${from}: specify a new directory, such as ${join(from, "node")}`,
     );
+  }
   return new Set(name === ".." ? [] : [name]);
 }
 

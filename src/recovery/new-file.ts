@@ -33,12 +33,14 @@ export async function writeNew(path: string, chunks: Chunks): Promise<number> {
     return bytes;
   } catch (error) {
     if (error instanceof ExitError) throw error;
-    if (isErrno(error, "EEXIST"))
+    if (isErrno(error, "EEXIST")) {
       throw usageError(
         `${file === undefined ? unfinished : path} already exists and will not be overwritten`,
       );
-    if (isErrno(error, "ENOENT"))
+    }
+    if (isErrno(error, "ENOENT")) {
       throw usageError(`cannot create ${path}: the directory ${dirname(path)} does not exist`);
+    }
     throw new ExitError(EXIT.failed, `cannot write ${path}: ${messageOf(error)}`);
   } finally {
     await file?.close();

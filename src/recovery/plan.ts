@@ -101,8 +101,9 @@ export interface Restored extends RestorePlan {
  */
 export function planRestore(state: OutdatedState, since: GrantedSince, nowMs: number): RestorePlan {
   if (since.list !== undefined) refuseGarbledKeys(since.list, state.sequences);
-  if (since.list !== undefined && since.allowSimilarKeys !== true)
+  if (since.list !== undefined && since.allowSimilarKeys !== true) {
     refuseSimilarKeys(since.list, state.sequences);
+  }
   const sequences = planSequences(state, since);
   let leaseTtlMs = since.leaseTtlCeiling;
   for (const { ttlMs } of state.tables.leases()) leaseTtlMs = Math.max(leaseTtlMs, ttlMs);
@@ -150,8 +151,9 @@ function planSequences(
     if (next > from) raised.push({ ...planned, from });
     // Skipping 0 values protects nothing, so it must not silence the check for unlisted keys.
     const isSkipped = skipped !== undefined && skip !== 0;
-    if (line === undefined && (list !== undefined || (skip !== undefined && !isSkipped)))
+    if (line === undefined && (list !== undefined || (skip !== undefined && !isSkipped))) {
       unlisted.push({ ...planned, isSkipped });
+    }
   }
   const created = [...listed]
     .filter(([key]) => !sequences.has(key))
@@ -178,8 +180,9 @@ function limitsFor(
 ): OracleLimits {
   const keys = [...sequences.keys(), ...created.map(({ key }) => key)];
   const { through } = LIMIT_RANGES.maxKeys;
-  if (keys.length > through)
+  if (keys.length > through) {
     throw usageError(`there would be ${keys.length} sequences, but the limit is ${through}`);
+  }
   const maxKeyBytes = keys.reduce((max, key) => Math.max(max, encodeUtf8(key).length), 1);
   return higherLimits(limits, { ...limits, maxKeys: keys.length, maxKeyBytes });
 }
@@ -190,19 +193,22 @@ function limitsFor(
  */
 function checkTimes({ tables }: OutdatedState, above: bigint | undefined, nowMs: number): number {
   const latest = Math.max(tables.highWater, tables.clock);
-  if (latest > 0 && nowMs > latest + CLOCK_JUMP_MS)
+  if (latest > 0 && nowMs > latest + CLOCK_JUMP_MS) {
     throw usageError(
       `the clock of this machine reads ${isoTime(nowMs)}, but the latest time in this state is ${isoTime(latest)}: correct the clock`,
     );
+  }
   if (above === undefined) return 0;
   const aboveMs = physicalMsOf(timestamp(above));
-  if (aboveMs < EARLIEST_MS)
+  if (aboveMs < EARLIEST_MS) {
     throw usageError(
       `--above ${above} corresponds to ${isoTime(aboveMs)}: specify a timestamp as printed by \`tsoracle ts\`, not a time`,
     );
-  if (aboveMs > Math.max(nowMs, latest) + CLOCK_JUMP_MS)
+  }
+  if (aboveMs > Math.max(nowMs, latest) + CLOCK_JUMP_MS) {
     throw usageError(
       `--above ${above} corresponds to ${isoTime(aboveMs)}, but the clock of this machine reads ${isoTime(nowMs)}: all timestamps in between would be skipped. Check the value and the clock`,
     );
+  }
   return aboveMs;
 }

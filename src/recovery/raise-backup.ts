@@ -30,20 +30,23 @@ export function raiseBackup(
 ): Restored {
   const original = new Map(backup.sequences());
   const sequences = new Map(original);
-  for (const [key, stored] of target.sequences())
+  for (const [key, stored] of target.sequences()) {
     sequences.set(key, laterSequence(original.get(key), stored));
+  }
   const plan = planRestore({ tables: backup, sequences, original }, since, nowMs);
   const hold = buildHold(backup, target, plan);
 
   for (const [key, merged] of sequences) backup.change({ type: "sequence", key, ...merged });
-  for (const { key, first, next } of [...plan.raised, ...plan.created])
+  for (const { key, first, next } of [...plan.raised, ...plan.created]) {
     backup.change({ type: "sequence", key, first, next });
+  }
   if (plan.created.length > 0) backup.change({ type: "limits", limits: plan.limits });
   const highWater = Math.max(plan.highWater, target.highWater);
   backup.change({ type: "high-water", highWater });
   backup.change({ type: "lease", lease: hold });
-  if (backup.fence !== EPOCH_ZERO)
+  if (backup.fence !== EPOCH_ZERO) {
     backup.change({ type: "fence", fence: laterEpoch(backup.fence, nowMs) });
+  }
   return { ...plan, highWater, hold };
 }
 

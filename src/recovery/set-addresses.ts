@@ -40,10 +40,11 @@ export async function setAddresses(options: SetAddressesOptions): Promise<{
     progress.end();
     const { node, founding, image } = stopped;
     const configuration = image?.configuration;
-    if (founding.type === "unformed")
+    if (founding.type === "unformed") {
       throw usageError(
         `${dataDir} does not belong to a cluster yet: start the node with the new list in --peers`,
       );
+    }
     const list = readList(node);
     const stored = configuration?.members ?? listOf(founding.charter);
     checkMembers(list, stored);
@@ -65,10 +66,11 @@ export async function setAddresses(options: SetAddressesOptions): Promise<{
 
 function checkMembers(list: readonly ListedNode[], members: readonly ListedNode[]): void {
   const ids = (nodes: readonly ListedNode[]): string => nodes.map(({ id }) => id).join(", ");
-  if (ids(list) !== ids(members))
+  if (ids(list) !== ids(members)) {
     throw usageError(
       `--peers has nodes ${ids(list)}, but the cluster has ${ids(members)}: list exactly the cluster's nodes`,
     );
+  }
 }
 
 /** @throws ExitError if a process on a copy of this disk listens at one of these addresses. */
@@ -80,14 +82,16 @@ async function refuseCopy(
   const tls = await readTls(addresses.at(-1) ?? "");
   for (const address of new Set(addresses)) {
     const listener = await whoListens(address, disk, tls);
-    if (listener.type === "same")
+    if (listener.type === "same") {
       throw new ExitError(
         EXIT.failed,
         `node ${disk.node} is running at ${address} on another copy of this directory (it has the same storage ID). Stop it permanently, and use its directory instead of this one. Nothing was changed`,
       );
-    if (listener.type === "unknown" && !oldMachinesAreOff)
+    }
+    if (listener.type === "unknown" && !oldMachinesAreOff) {
       throw unknownListenerError(
         `an unidentified process is listening at ${address}, and it may be a copy of this node: ${listener.reason}`,
       );
+    }
   }
 }

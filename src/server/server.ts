@@ -138,8 +138,9 @@ export class OracleServer {
     if (this.#http !== undefined) void announceLeaders(serving, this.#http);
     this.httpAddress = own?.http?.address;
     this.#startedAtMs = startedAtMs;
-    if (options.heartbeatMs > 0)
+    if (options.heartbeatMs > 0) {
       this.#heartbeat = setInterval(() => this.#logHeartbeat(options), options.heartbeatMs).unref();
+    }
     this.done = serving.run().finally(() => clearInterval(this.#heartbeat));
     // Avoid an unhandled rejection if the application does not await `done`.
     this.done.catch(() => undefined);
@@ -178,10 +179,11 @@ export class OracleServer {
     const startedAtMs = Date.now();
     const { tls, httpListen } = options;
     if (options.listen === undefined) {
-      if (httpListen !== undefined)
+      if (httpListen !== undefined) {
         throw invalidOption(
           "httpListen requires listen, because other nodes forward HTTP requests to the gRPC port",
         );
+      }
       return new OracleServer(serving, resolved, startedAtMs, undefined);
     }
     const grpcAt = parseListen("listen", options.listen);
@@ -212,11 +214,12 @@ export class OracleServer {
       const isOpen = resolved.access === undefined && tls?.clientCa === undefined;
       const isExposed = (at: Address | undefined) => at && !isLoopbackHost(bareHost(at.host));
       const exposed = isExposed(grpcAt) ? address : isExposed(httpAt) ? http?.address : undefined;
-      if (isOpen && exposed !== undefined)
+      if (isOpen && exposed !== undefined) {
         resolved.logger.warn(
           { event: "no-authentication", address: exposed },
           `anyone who can reach this address can take numbers, release leases and copy the state; restrict it with ${nameOption("--access")} or ${nameOption("--tls-client-ca")}`,
         );
+      }
       const own = { listener: opened, address, http, methods, health, reflection };
       return new OracleServer(serving, resolved, startedAtMs, own);
     } catch (error) {
@@ -233,17 +236,19 @@ export class OracleServer {
    * previous certificate then stays in use.
    */
   renewTls(tls: TlsOptions): void {
-    if (this.#listener?.isSecure !== true)
+    if (this.#listener?.isSecure !== true) {
       throw invalidOption(
         "this server does not listen with TLS, so its certificate cannot be renewed",
       );
+    }
     // Without `ca`, Node would accept any certificate signed by a public CA.
-    if (this.#listener.needsClientCert !== (tls.clientCa !== undefined))
+    if (this.#listener.needsClientCert !== (tls.clientCa !== undefined)) {
       throw invalidOption(
         this.#listener.needsClientCert
           ? "clientCa is missing: this server was started with one, and needs it for each renewal"
           : "clientCa cannot be added: this server was started without one; restart it to require client certificates",
       );
+    }
     checkTls(tls);
     this.#listener.renew(tls);
     this.#http?.renew(tls);
@@ -422,11 +427,12 @@ function listen(at: Address, parts: ListenParts): Promise<Listener> {
     logger,
     onCallRefused: serving.measures.countRefused,
     onRefused: (count) => {
-      if (count === 1 || count % 1_000 === 0)
+      if (count === 1 || count % 1_000 === 0) {
         logger.warn(
           { event: "connection-refused", connectionsMax, count },
           "refused a connection because the connection limit was reached",
         );
+      }
     },
   });
 }
@@ -455,9 +461,10 @@ async function listenForHttp(at: Address, parts: ListenParts): Promise<HttpPort>
 }
 
 async function announceLeaders(serving: Serving, http: HttpPort): Promise<void> {
-  for await (const state of serving.states())
+  for await (const state of serving.states()) {
     if (state.type === "serving") http.onLeader(undefined);
     else if (state.hint.endpoint !== undefined) http.onLeader(state.hint.endpoint);
+  }
 }
 
 /** @throws OracleError TSO_INVALID_OPTION */

@@ -149,8 +149,9 @@ export class FaultyDisk implements ReplacingDisk {
 
   async makeDirectory(path: string): Promise<void> {
     await this.#operation("makeDirectory", path);
-    if (!this.#directories.has(path))
+    if (!this.#directories.has(path)) {
       this.#directories.set(path, { current: new Map(), durable: new Map() });
+    }
   }
 
   async list(directory: string): Promise<readonly string[]> {

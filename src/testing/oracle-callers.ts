@@ -116,8 +116,9 @@ export class OracleCallers {
    * no grant may exceed the high water at the time of its response.
    */
   #checkHighWater(answer: Answer<GrantedTimestamps>, highWater: number): void {
-    if (answer.ok && answer.value.grant.physicalMs > highWater)
+    if (answer.ok && answer.value.grant.physicalMs > highWater) {
       this.#beyondHighWater.push({ type: "beyond-high-water", ...answer.value.grant, highWater });
+    }
   }
 
   async getBlocks(call: Call): Promise<void> {
@@ -127,8 +128,9 @@ export class OracleCallers {
       count: 1 + this.#prng.below(4),
     }));
     const { answer, fate, ...times } = await call((serving) => serving.getBlocks(blocks));
-    if (mayHaveTakenEffect(answer, fate))
+    if (mayHaveTakenEffect(answer, fate)) {
       this.#history.sequences.push({ blocks, ...timesWithoutAnswer(fate, times) });
+    }
     if (!answer?.ok) return;
     this.#note("blocks", ...answer.value.starts);
     this.#history.addBlocks(blocks, answer.value, times);
@@ -153,10 +155,11 @@ export class OracleCallers {
   async #renewLease(call: Call): Promise<void> {
     const id = this.#anyLease();
     const { answer, fate, ...times } = await call((serving) => serving.renewLease(id));
-    if (mayHaveTakenEffect(answer, fate))
+    if (mayHaveTakenEffect(answer, fate)) {
       this.#history.leases.uncertainRenewals.push({ id, ...timesWithoutAnswer(fate, times) });
-    else if (answer?.ok) this.#recordLease("renew", answer.value, times);
-    else if (answer !== undefined && LEASE_IS_GONE.test(answer.failure.details)) {
+    } else if (answer?.ok) {
+      this.#recordLease("renew", answer.value, times);
+    } else if (answer !== undefined && LEASE_IS_GONE.test(answer.failure.details)) {
       this.#history.leases.unknown.push({ id, atMs: BigInt(this.#clockMs()), ...times });
     }
   }
@@ -182,12 +185,15 @@ export class OracleCallers {
     }));
     const atMs = BigInt(this.#clockMs());
     const { epochs, safePoints, leases } = this.#history;
-    for (const bound of [answer?.safe, answer?.frontier])
+    for (const bound of [answer?.safe, answer?.frontier]) {
       if (bound !== undefined) epochs.push({ epoch: bound.epoch, ...times });
-    if (answer?.safe !== undefined)
+    }
+    if (answer?.safe !== undefined) {
       safePoints.push({ safePhysicalMs: BigInt(answer.safe.physicalMs), ...times });
-    if (answer?.frontier !== undefined)
+    }
+    if (answer?.frontier !== undefined) {
       leases.frontiers.push({ frontierMs: BigInt(answer.frontier.physicalMs), atMs, ...times });
+    }
   }
 
   #recordLease(
@@ -221,8 +227,9 @@ export class OracleCallers {
     epochs.push({ epoch: fence, ...times });
     next.forEach((value, index) => {
       const key = KEYS[index];
-      if (key !== undefined && value !== undefined)
+      if (key !== undefined && value !== undefined) {
         sequenceReads.push({ key, next: value, ...times });
+      }
     });
     leases.highWaters.push({ highWaterMs: BigInt(highWater), ...times });
     leases.frontiers.push({

@@ -55,8 +55,9 @@ export interface SingleNodeReport {
 export async function simulateSingleNode(seed: number): Promise<SingleNodeReport> {
   const prng = createPrng(seed);
   const simulation = new Simulation(seed, prng, drawSettings(prng));
-  for (let life = 0; life < simulation.settings.lives; life++)
+  for (let life = 0; life < simulation.settings.lives; life++) {
     await simulation.runLife(life === simulation.settings.lives - 1);
+  }
   return simulation.report();
 }
 
@@ -143,8 +144,9 @@ class Simulation {
       const ended = serving.run().catch((error: unknown) => this.#onEnd(error));
       for await (const state of serving.states()) if (state.type === "serving") break;
       this.#checkLimit(serving);
-      for (let round = 0; round < rounds && this.#hasPower; round++)
+      for (let round = 0; round < rounds && this.#hasPower; round++) {
         await this.#round(serving, timers);
+      }
       this.#checkLimit(serving);
       if (isLast) await this.#readState(serving);
       serving.stop();
@@ -158,8 +160,9 @@ class Simulation {
   /** A limit that a server has reported is durable, so later servers must not report less. */
   #checkLimit({ view, state }: Serving): void {
     const { maxKeys = 0 } = view.limits ?? {};
-    if (state.type === "serving" && maxKeys < this.#maxKeys)
+    if (state.type === "serving" && maxKeys < this.#maxKeys) {
       this.#loweredLimits.push({ type: "limit-lowered", from: this.#maxKeys, to: maxKeys });
+    }
     this.#maxKeys = Math.max(this.#maxKeys, maxKeys);
   }
 

@@ -47,8 +47,9 @@ export class Caller {
     const asked = this.#leader;
     const reply = await this.callNode(asked, method, request);
     const isRefused = reply.type === "status" && reply.hint !== undefined;
-    if (this.#leader === asked && (reply.type === "lost" || isRefused || isLeaderless(reply)))
+    if (this.#leader === asked && (reply.type === "lost" || isRefused || isLeaderless(reply))) {
       this.#leader = (isRefused && readHint(reply.hint).endpoint) || this.#after(asked);
+    }
     return reply;
   }
 

@@ -46,13 +46,19 @@ export async function runLoad(
 async function callAny(caller: Caller, { endpoints, blockSize }: LoadPlan): Promise<void> {
   const kind = Math.random();
   const anyNode = pick(endpoints);
-  if (kind < 0.5) await caller.callLeader("getTs", { count: pick([1, 1, 1, 100]) });
-  else if (kind < 0.6) await caller.callNode(anyNode, "getTs", { count: 1 });
-  else if (kind < 0.7) await caller.callLeader("getSafeFrontier", {});
-  else if (kind < 0.8) await caller.callNode(anyNode, "getCurrentMaxSafe", {});
-  else if (kind < 0.9)
+  if (kind < 0.5) {
+    await caller.callLeader("getTs", { count: pick([1, 1, 1, 100]) });
+  } else if (kind < 0.6) {
+    await caller.callNode(anyNode, "getTs", { count: 1 });
+  } else if (kind < 0.7) {
+    await caller.callLeader("getSafeFrontier", {});
+  } else if (kind < 0.8) {
+    await caller.callNode(anyNode, "getCurrentMaxSafe", {});
+  } else if (kind < 0.9) {
     await caller.callLeader("getSeq", { key: pick(SINGLE_KEYS), count: blockSize });
-  else await caller.callLeader("getSeqBatch", { entries: createBatch(blockSize) });
+  } else {
+    await caller.callLeader("getSeqBatch", { entries: createBatch(blockSize) });
+  }
 }
 
 /** Returns a batch request for `count` values of each of the batch sequences. */

@@ -96,8 +96,9 @@ export class LeaseProbe {
     const holder = Buffer.from(`${this.#run}/${this.#leases}`);
     const request = { holder, holderEpoch: 1n, ttlMs };
     const first = await this.#caller.callLeader("acquireLease", request);
-    if (first.type === "status" && first.code === Status.UNIMPLEMENTED)
+    if (first.type === "status" && first.code === Status.UNIMPLEMENTED) {
       this.#next = Number.POSITIVE_INFINITY;
+    }
     // no lease was granted
     if (first.type === "status" && first.code !== Status.UNAVAILABLE) return;
     // This returns the same lease, and also recovers one whose response was lost.
@@ -110,8 +111,9 @@ export class LeaseProbe {
       () => this.#caller.callLeader("getSafeFrontier", {}),
       () => this.#caller.callLeader("renewLease", { leaseId }),
       () => this.#caller.callLeader("getSafeFrontier", {}),
-    ])
+    ]) {
       if (!this.#signal.aborted) await use();
+    }
     if (await this.#release(leaseId)) await this.#caller.callLeader("renewLease", { leaseId });
   }
 

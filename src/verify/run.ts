@@ -148,19 +148,21 @@ function requireRights(calls: readonly Call[]): void {
   for (const { endpoint, reply } of calls) {
     if (reply.type !== "status") continue;
     const code = ACCESS_CODES[reply.code];
-    if (code !== undefined)
+    if (code !== undefined) {
       throw new OracleError(
         code,
         `${endpoint}: ${reply.details}; verify needs the right "timestamps", and "take" and "leases" for the prefix "tsoracle-verify/"`,
       );
+    }
   }
 }
 
 /** Waits up to `timeoutMs` for a leader. Without one, the run reports guarantees as unchecked. */
 async function findLeader(caller: Caller, timeoutMs: number, signal: AbortSignal): Promise<void> {
   const until = performance.now() + timeoutMs;
-  while ((await caller.callLeader("getTs", { count: 1 })).type !== "answer")
+  while ((await caller.callLeader("getTs", { count: 1 })).type !== "answer") {
     if (performance.now() > until || !(await pause(ELECTION_MS, signal))) return;
+  }
 }
 
 /** Derives this run's number and block sizes, using the largest block that the server allows. */

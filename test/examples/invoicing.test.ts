@@ -30,8 +30,9 @@ test.skipIf(isMissing("postgres"))(
 test("the demonstration loses no invoice when the leader is killed", async () => {
   const output = await exampleOutput("invoicing/demo");
   expect(output).toMatch(/Killed the leader, .* [1-9]\d* orders in flight/);
-  for (const id of [1, 2, 3])
+  for (const id of [1, 2, 3]) {
     expect(output).toContain(`node ${id}: 200 invoices, 0 gaps or duplicates, 0 lost or changed`);
+  }
 });
 
 test.skipIf(isMissing("postgres")).each(["1", "2"])(

@@ -33,8 +33,9 @@ beforeAll(() => {
   const modules = join(project, "node_modules");
   mkdirSync(modules);
   symlinkSync(ROOT, join(modules, "tsoracle"));
-  for (const name of readdirSync(join(ROOT, "node_modules")))
+  for (const name of readdirSync(join(ROOT, "node_modules"))) {
     symlinkSync(join(ROOT, "node_modules", name), join(modules, name));
+  }
   const compilerOptions = { strict: true, module: "nodenext", target: "es2023", types: ["node"] };
   writeFileSync(join(project, "package.json"), JSON.stringify({ type: "module" }));
   writeFileSync(join(project, "tsconfig.json"), JSON.stringify({ compilerOptions }));

@@ -17,8 +17,9 @@ test("the workflow runs every part of `verify`, which runs every project of test
   const verify = readFile("scripts/verify.ts");
   const parts = [...verify.matchAll(/^ {4}(\w+): \[(?!"ignore")/gm)].map(([, name]) => `"${name}"`);
   expect(workflow).toContain(`[${parts.join(", ")}]`);
-  for (const [, name] of readFile("vitest.config.ts").matchAll(/project\((".*?")/g))
+  for (const [, name] of readFile("vitest.config.ts").matchAll(/project\((".*?")/g)) {
     expect(verify).toMatch(new RegExp(`vitest\\([^)]*${name}`));
+  }
 });
 
 test("the workflow tests the oldest supported Node, the image's and the newest", () => {

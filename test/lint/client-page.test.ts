@@ -49,8 +49,9 @@ describe("docs/reference/client.md", () => {
     const inner = ["constructor", "close"];
     for (const name of Object.getOwnPropertyNames(OracleClient.prototype).filter(
       (each) => !inner.includes(each),
-    ))
+    )) {
       expect(text).toContain(name);
+    }
   });
 
   test("speaks of codes that exist", () => {

@@ -68,9 +68,11 @@ test("every dashboard query selects one job, cluster and namespace", () => {
     .flatMap(({ targets = [] }: { targets?: { expr: string }[] }) => targets)
     .flatMap(({ expr }: { expr: string }) => namesIn(expr).selectors);
   expect(selectors.length).toBeGreaterThan(50);
-  for (const { matchers } of selectors)
-    for (const label of ["job", "cluster", "namespace"])
+  for (const { matchers } of selectors) {
+    for (const label of ["job", "cluster", "namespace"]) {
       expect(matchers).toContainEqual({ label, operator: "=~", value: `$${label}` });
+    }
+  }
 });
 
 test("each alert has a case in which it fires", () => {

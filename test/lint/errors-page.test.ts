@@ -19,8 +19,9 @@ test("docs/reference/errors.md has one section for each code, with its outcome, 
 
 test("every code in docs/reference/errors.md is parsed, and has a cause and advice", () => {
   expect(page.match(/^### /gm)).toHaveLength(sections.length);
-  for (const { code, cause, advice } of sections)
+  for (const { code, cause, advice } of sections) {
     expect([cause.trim(), advice.trim()], code).not.toContain("");
+  }
 });
 
 test("the table of docs/reference/errors.md agrees with its sections", () => {

@@ -66,14 +66,16 @@ export function violations(file: string, source: string, house: House): string[]
     const fault = importFault(file, unit, rules, target, house);
     return fault === undefined ? [] : [`line ${target.line}: ${fault}`];
   });
-  if (rules.purity !== undefined)
+  if (rules.purity !== undefined) {
     found.push(
       ...impureNames(module, rules.purity).map((name) => `${unit} is ${rules.purity}: ${name}`),
     );
-  if (rules.explicitExports === true)
+  }
+  if (rules.explicitExports === true) {
     found.push(
       ...module.unnamedExports.map((line) => `line ${line}: ${unit} exports explicit names only`),
     );
+  }
   return found;
 }
 
@@ -117,8 +119,9 @@ export function readModule(source: string): Module {
     ImportExpression: (node) => addImport(node.source, true),
     TSImportType: (node) => addImport(node.source, true),
     CallExpression({ callee, arguments: [target] }) {
-      if (callee.type === "Identifier" && callee.name === "require" && target !== undefined)
+      if (callee.type === "Identifier" && callee.name === "require" && target !== undefined) {
         addImport(target, true);
+      }
     },
     ExportNamedDeclaration(node) {
       if (node.source !== null) addImport(node.source, false);
@@ -145,8 +148,9 @@ export function readModule(source: string): Module {
 }
 
 function literalText(node: Argument): string | undefined {
-  if (node.type === "TemplateLiteral" && node.expressions.length === 0)
+  if (node.type === "TemplateLiteral" && node.expressions.length === 0) {
     return node.quasis[0]?.value.raw;
+  }
   return node.type === "Literal" && typeof node.value === "string" ? node.value : undefined;
 }
 
@@ -162,8 +166,9 @@ export function findCycles(modules: ReadonlyMap<string, Module>): string[] {
     if (visited.has(file)) return;
     visited.add(file);
     for (const { specifier } of modules.get(file)?.imports ?? []) {
-      if (specifier?.startsWith(".") === true)
+      if (specifier?.startsWith(".") === true) {
         visit(posix.join(posix.dirname(file), specifier), [...path, file]);
+      }
     }
   };
   for (const file of modules.keys()) visit(file, []);
@@ -195,8 +200,9 @@ export function impureNames(module: Module, purity: "pure" | "synchronous"): str
   return module.names.flatMap(({ text, isMember, member, line }) => {
     if (isMember) return [];
     // `Math[name]` and a copy of `Math` may be `Math.random` too
-    if (text === "Math")
+    if (text === "Math") {
       return (member ?? "random") === "random" ? [`line ${line}: Math.random`] : [];
+    }
     const isImpure = IMPURE.has(text) || (purity === "synchronous" && WAITING.has(text));
     return isImpure ? [`line ${line}: ${text}`] : [];
   });
@@ -224,10 +230,11 @@ function importFault(
   house: House,
 ): string | undefined {
   const { specifier } = target;
-  if (specifier === undefined)
+  if (specifier === undefined) {
     return file === house.userModuleLoader
       ? undefined
       : "import() of something that is not a literal";
+  }
   if (specifier.startsWith("node:")) {
     return rules.purity === undefined || rules.node?.includes(specifier) === true
       ? undefined

@@ -280,15 +280,13 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: `${PAXOS}storage/log-replay.ts`,
-        find: `if (!continues(end.chain, entry))
-        throw`,
-        replace: "if (entry.slot === 0) throw",
+        find: "if (!continues(end.chain, entry)) {",
+        replace: "if (entry.slot === 0) {",
       },
       {
         file: `${PAXOS}storage/log-replay.ts`,
-        find: `if (end.chain !== image.lastChain)
-      throw`,
-        replace: "if (image.last < 0) throw",
+        find: "if (end.chain !== image.lastChain) {",
+        replace: "if (image.last < 0) {",
       },
     ],
     tests: ["test/unit/paxos/storage/wal.test.ts"],
@@ -472,9 +470,8 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: `${PAXOS}forming/forming.ts`,
-        find: `if (this.#peers.every((id) => this.#pledged.has(id)))
-      this.#persist`,
-        replace: "if (this.#pledged.size + 1 >= this.#peers.length) this.#persist",
+        find: "if (this.#peers.every((id) => this.#pledged.has(id))) {",
+        replace: "if (this.#pledged.size + 1 >= this.#peers.length) {",
       },
     ],
     tests: FORMING,
@@ -495,10 +492,8 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/paxos/forming/forming.ts",
-        find: `if (named !== from.storageId)
-      return this.#report(`,
-        replace: `if (named === undefined)
-      return this.#report(`,
+        find: "if (named !== from.storageId) {",
+        replace: "if (named === undefined) {",
       },
     ],
     tests: FORMING,

@@ -210,8 +210,9 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: `${RULES}lease.ts`,
-        find: `  if (isExpired(draft, lease))
+        find: `  if (isExpired(draft, lease)) {
     return refused({ reason: "lease-expired", id, expiresAtMs: lease.expiresAtMs });
+  }
 `,
         replace: "",
       },
@@ -256,8 +257,9 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: `${RULES}lease.ts`,
-        find: `  if (lease.supersededBy !== undefined)
+        find: `  if (lease.supersededBy !== undefined) {
     return refused({ reason: "lease-superseded", id, by: lease.supersededBy });
+  }
 `,
         replace: "",
       },
@@ -392,8 +394,9 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: `${RULES}allocator.ts`,
-        find: `if (window === undefined || window.epoch !== epoch || highWater <= window.highWater)
-      return false;`,
+        find: `if (window === undefined || window.epoch !== epoch || highWater <= window.highWater) {
+      return false;
+    }`,
         replace: "if (window === undefined || highWater <= window.highWater) return false;",
       },
     ],

@@ -24,11 +24,14 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: `${CORE}candidate.ts`,
-        find: `role.phase !== "self" ||
+        find: `if (
+    role.type !== "candidate" ||
+    role.phase !== "self" ||
     !sameBallot(replica.images.durable.promised, role.ballot)
-  )
-    return;`,
-        replace: `role.phase !== "self") return;`,
+  ) {
+    return;
+  }`,
+        replace: 'if (role.type !== "candidate" || role.phase !== "self") return;',
       },
     ],
   },
@@ -161,8 +164,9 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
       },
       {
         file: `${CORE}reads.ts`,
-        find: `if (peer === undefined || m.readSeq <= peer.readAck || !sameBallot(m.promised, role.ballot))
-    return;`,
+        find: `if (peer === undefined || m.readSeq <= peer.readAck || !sameBallot(m.promised, role.ballot)) {
+    return;
+  }`,
         replace: "if (peer === undefined || m.readSeq <= peer.readAck) return;",
       },
     ],
@@ -639,9 +643,8 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
       },
       {
         file: "src/testing/cluster/snapshots.ts",
-        find: `if (bytes.length !== step.meta.bytes || sha256(bytes) !== step.meta.sha256)
-          return {`,
-        replace: "if (bytes.length !== step.meta.bytes) return {",
+        find: "if (bytes.length !== step.meta.bytes || sha256(bytes) !== step.meta.sha256) {",
+        replace: "if (bytes.length !== step.meta.bytes) {",
       },
       {
         file: "src/testing/cluster/snapshots.ts",

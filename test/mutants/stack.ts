@@ -290,8 +290,8 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: CLAIM_RULES,
-        find: "  if (forgottenMs > claims.forgottenMs)\n",
-        replace: "  if (forgottenMs < claims.forgottenMs)\n",
+        find: "if (forgottenMs > claims.forgottenMs) {",
+        replace: "if (forgottenMs < claims.forgottenMs) {",
       },
     ],
     simulation: "stack",

@@ -35,8 +35,9 @@ property(
         const abortAtRandom = async (client: OracleClient) => {
           for (let calls = 0; calls < 20; calls++) {
             const result = await abortAfter(cluster, client, 30 * prng.next());
-            if (typeof result === "bigint") numbers.push(result);
-            else if (result !== "aborted") {
+            if (typeof result === "bigint") {
+              numbers.push(result);
+            } else if (result !== "aborted") {
               expect(result.code).toBe("TSO_OUTCOME_UNKNOWN");
               unknown += 1;
               if (result.claim !== undefined) claims.push(result.claim);
@@ -58,7 +59,7 @@ property(
         ]);
         expect(patient.map(Number).sort((x, y) => x - y)).toEqual([...Array(30).keys()]);
 
-        for (const claim of claims)
+        for (const claim of claims) {
           await b.getSeq("aborted", 1, { claim }).then(
             ({ start }) => {
               numbers.push(start);
@@ -66,6 +67,7 @@ property(
             },
             (error) => expect(error.code).toBe("TSO_CLAIM_FORGOTTEN"),
           );
+        }
         expect(new Set(numbers).size).toBe(numbers.length);
         const { start: next } = await b.getSeq("aborted");
         expect(Number(next) - numbers.length).toBeLessThanOrEqual(unknown);
@@ -94,8 +96,9 @@ test("an evicted error.claim is refused and takes no number", async () => {
       await cluster.pass(100);
     }
     const settled = [];
-    for (const claim of claims)
+    for (const claim of claims) {
       settled.push(await client.getSeq("aborted", 1, { claim }).catch(({ code }) => ({ code })));
+    }
     expect(settled).toMatchObject([
       ...Array(4).fill({ code: "TSO_CLAIM_FORGOTTEN" }),
       ...[4n, 5n, 6n, 7n].map((start) => ({ start })),

@@ -20,8 +20,9 @@ function checkNumbers(run: Run, records: readonly Row[], first: bigint, next: bi
 }
 
 function checkHistory(run: Run, records: readonly Row[]): void {
-  for (const rows of run.seen)
+  for (const rows of run.seen) {
     expect(rows, "rows that were read never change").toEqual(records.slice(0, rows.length));
+  }
   const found = new Map(records.map(([number, entry]) => [entry.id, { number, ...entry }]));
   expect(found.size, "no command runs twice").toBe(records.length);
   for (const [index, [, entry]] of records.entries()) {
@@ -35,37 +36,47 @@ function checkHistory(run: Run, records: readonly Row[]): void {
   for (const [id, call] of run.calls.entries()) {
     const record = found.get(id);
     const { error } = call;
-    if (error !== undefined && !(error instanceof OracleError))
+    if (error !== undefined && !(error instanceof OracleError)) {
       expect(error).toMatchObject({ name: "AbortError" });
-    if (!(error instanceof OracleError && error.outcome === "unknown"))
+    }
+    if (!(error instanceof OracleError && error.outcome === "unknown")) {
       expect(
         record && [record.number, record.mark],
         `call ${id} had the effect that it reported`,
       ).toEqual(call.value);
+    }
     if (record === undefined) continue;
-    for (const [earlierId, earlier] of run.calls.slice(0, id).entries())
-      if (earlier.process === call.process || precedes(earlier, call))
+    for (const [earlierId, earlier] of run.calls.slice(0, id).entries()) {
+      if (earlier.process === call.process || precedes(earlier, call)) {
         expect(found.get(earlierId)?.number ?? -1n, "calls keep their order").toBeLessThan(
           record.number,
         );
+      }
+    }
     for (const each of run.timestamps) {
       if (precedes(each, call)) expect(each.value).toBeLessThan(record.at);
       if (precedes(call, each) && each.value) expect(each.value).toBeGreaterThan(record.at);
     }
     for (const read of run.reads) {
-      if (precedes(call, read) && read.value !== undefined)
+      if (precedes(call, read) && read.value !== undefined) {
         expect(read.value, "a read sees earlier calls").toBeGreaterThanOrEqual(record.number);
-      if (precedes(read, call))
+      }
+      if (precedes(read, call)) {
         expect(read.value, "a read sees no later calls").toBeLessThan(record.number);
+      }
     }
   }
-  for (const list of [run.reads, run.timestamps])
-    for (const a of list)
-      for (const b of list)
-        if (precedes(a, b) && b.value !== undefined)
+  for (const list of [run.reads, run.timestamps]) {
+    for (const a of list) {
+      for (const b of list) {
+        if (precedes(a, b) && b.value !== undefined) {
           expect(b.value, "reads and timestamps never go back").toBeGreaterThanOrEqual(
             a.value ?? 0,
           );
+        }
+      }
+    }
+  }
 }
 
 /** Returns the remaining members. */

@@ -24,8 +24,9 @@ for (const keeps of ["log", "file"] as const) {
             cause: error,
           });
         });
-        for (const [site, count] of report.happened)
+        for (const [site, count] of report.happened) {
           happened.set(site, (happened.get(site) ?? 0) + count);
+        }
         expect(
           report.violations,
           `run it again: ${failoverCommand(steps, { seed, keeps })}`,

@@ -150,12 +150,13 @@ function live({ count, wipes, odd, double, acts }: Life): FormingWorld {
     const differs = odd.find(([node]) => node + 1 === id)?.[1];
     world.place(`${id}`, { id, list: listOfKind(id, ids, differs) });
   }
-  if (double !== undefined)
+  if (double !== undefined) {
     world.place("double", {
       id: 1 + (double % count),
       list: listed(...ids),
       address: "elsewhere:4000",
     });
+  }
   for (const name of world.names) world.restart(name);
   for (const [type, at] of acts) {
     if (type === "wipe" && !wipes) continue;

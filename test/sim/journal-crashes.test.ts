@@ -174,8 +174,9 @@ describe("a process that dies at each operation", { timeout: 120_000 }, async ()
         const found = disk.powerCut(cut());
         const newest = await check(found, reached, course);
         if (newest > 0) await checkUsable(found);
-        if (reached.begun > reached.acknowledged)
+        if (reached.begun > reached.acknowledged) {
           fates[newest === reached.begun ? "kept" : "lost"] += 1;
+        }
       }
     }
     expect(fates.lost).toBeGreaterThan(100);
@@ -188,10 +189,11 @@ describe("a process that dies at each operation", { timeout: 120_000 }, async ()
       const found = disk.kill();
       const shown = await check(found, reached, course);
       if (shown === 0) continue;
-      for (const cut of CUTS)
+      for (const cut of CUTS) {
         expect(
           await check(found.powerCut(cut()), { ...reached, acknowledged: shown }, course),
         ).toBe(shown);
+      }
     }
   });
 
@@ -283,8 +285,9 @@ describe("the newest frame is written again before a caller relies on it", () =>
       if (name === "link") killed.kill();
     };
     await dies(reopen(killed));
-    for (const cut of CUTS)
+    for (const cut of CUTS) {
       expect(await entriesOn(killed.powerCut(cut())), String(cut)).toContain(2);
+    }
   });
 
   test("and a segment's name that a kill left unsynced is made durable before the next one", async () => {
@@ -302,8 +305,9 @@ describe("the newest frame is written again before a caller relies on it", () =>
     const killed = disk.kill();
     killedAt(killed, "syncDirectory");
     await dies(reopen(killed));
-    for (let seed = 0; seed < 20; seed++)
+    for (let seed = 0; seed < 20; seed++) {
       expect([2, 3]).toContain((await entriesOn(killed.powerCut(createPrng(seed)))).at(-1));
+    }
   });
 
   test("segments that no longer count can be deleted, and return after a power cut, in any order", async () => {

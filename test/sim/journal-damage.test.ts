@@ -248,8 +248,9 @@ describe("refused with file and offset, without writing anything:", () => {
   test("a disk that cannot read a segment", async () => {
     const disk = await filledDisk(new FaultyDisk(), ENTRIES);
     disk.before = ({ name, path }) => {
-      if (name === "read" && path === segmentPath(2))
+      if (name === "read" && path === segmentPath(2)) {
         throw Object.assign(new Error(`EIO: ${path}`), { code: "EIO" });
+      }
     };
     const failure = await refusalOf(reopen(disk));
     expect(failure).toMatchObject({
@@ -371,12 +372,13 @@ test("one flipped bit anywhere in the needed segments is refused, or makes no di
       const rotten = disk.powerCut("keeps");
       flip(rotten, segment, offset, prng.below(8));
       const found = await entriesOn(rotten).catch((error: unknown) => error);
-      if (Array.isArray(found))
+      if (Array.isArray(found)) {
         expect(found, `segment ${segment}, byte ${offset}`).toEqual(range(1, 10));
-      else
+      } else {
         expect(refusal(found).path, `segment ${segment}, byte ${offset}`).toBe(
           segmentPath(segment),
         );
+      }
       counts[Array.isArray(found) ? "harmless" : "refused"] += 1;
     }
   }

@@ -29,8 +29,9 @@ describe("a journal", () => {
     expect(await disk.list(DIRECTORY)).toEqual(
       [1, 2, 3].map((number) => segmentPath(number).slice(DIRECTORY.length + 1)),
     );
-    for (const number of [1, 2, 3])
+    for (const number of [1, 2, 3]) {
       expect(disk.bytesOf(segmentPath(number))).toHaveLength(SEGMENT_BYTES);
+    }
     const { journal, entries, kinds, opens } = await reopen(disk);
     expect(entries).toEqual(range(1, 3 * SEGMENT_ENTRIES));
     expect(new Set(kinds)).toEqual(new Set(["batch"]));
@@ -74,9 +75,11 @@ describe("a journal", () => {
       await journal.append(contentOf(entry));
       const rolled = journal.segment !== before;
       for (let turn = 0; turn < 20; turn++) await new Promise((resolve) => setImmediate(resolve));
-      if (rolled)
+      if (rolled) {
         expect(await isReady(), `entry ${entry} began segment ${journal.segment}`).toBe(false);
-      else if (await isReady()) readyAt.push(entry);
+      } else if (await isReady()) {
+        readyAt.push(entry);
+      }
     }
     expect(readyAt.length).toBeGreaterThan(3);
     await journal.close();
@@ -383,11 +386,12 @@ describe("a failure while opening", () => {
         () => true,
         () => false,
       );
-      if (!opened)
+      if (!opened) {
         expect(await refusalOf(attempt)).toMatchObject({
           code: "TSO_STORAGE",
           cause: { code: "EIO" },
         });
+      }
       disk.before = undefined;
       if (opened) await (await attempt).journal.close();
       expect(await entriesOn(disk), `after operation ${failures + 1} failed`).toEqual(entries);
@@ -428,8 +432,9 @@ describe("a failure while opening", () => {
         if (number === failing && name !== "close") throw systemError("EIO", path);
       };
       const journal = await makeJournal(disk).catch(() => undefined);
-      for (let entry = 2; entry <= 4; entry++)
+      for (let entry = 2; entry <= 4; entry++) {
         await journal?.append(contentOf(entry), { roll: true }).catch(() => undefined);
+      }
       await journal?.close();
       const next = await reopen(disk).catch(() => undefined);
       await next?.journal.close();

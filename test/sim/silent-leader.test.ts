@@ -53,8 +53,9 @@ test.each(CASES)(
     const arrive = (): void => {
       const caller = callers[turn++ % callers.length];
       if (caller === undefined) throw new RangeError("every turn has a caller");
-      for (const client of [caller.client, cluster.client()])
+      for (const client of [caller.client, cluster.client()]) {
         endings.push(caller.call(client).then(() => cluster.now));
+      }
     };
 
     for (const _ of callers) arrive();

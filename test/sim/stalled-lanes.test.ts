@@ -28,8 +28,9 @@ test.each(seedsUpTo(4))(
         stopped: nothing,
         applied: nothing,
         turned: ({ node }, actions) => {
-          for (const event of actions.events)
+          for (const event of actions.events) {
             if (event.type === "role") events.push({ node, what: event.reason });
+          }
         },
       };
       const peers = calm.prios.map((_, index) => index + 1).filter((id) => id !== stalled);

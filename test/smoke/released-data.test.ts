@@ -68,8 +68,9 @@ async function expectContinues(
   const client = OracleClient.connect(endpoints, { deadlineMs: 60_000 });
   cleanups.push(() => client.close());
   expect(await client.getTs()).toBeGreaterThan(lastTimestamp);
-  for (const [key, next] of Object.entries(nextValues))
+  for (const [key, next] of Object.entries(nextValues)) {
     expect(await client.getSeq(key), key).toMatchObject({ start: next, count: 1 });
+  }
 }
 
 test("the directory of a single server", async () => {
@@ -195,8 +196,9 @@ test.each([
   const client = OracleClient.connect(await endpointOf(driver), { deadlineMs: 60_000 });
   cleanups.push(() => client.close());
   const starts = [];
-  for (const claim of [`${word}-1`, `${word}-100`, `${word}-99`, "first", `${word}-10`])
+  for (const claim of [`${word}-1`, `${word}-100`, `${word}-99`, "first", `${word}-10`]) {
     starts.push((await client.getSeq("invoices", 2, { claim })).start);
+  }
   expect(starts).toEqual([6n, 4n, 2n, 0n, 8n]);
   const kept = [...(driver.view().claims?.claims() ?? [])];
   expect(kept.flatMap(({ sinceMs }) => sinceMs ?? [])).toEqual(dates);

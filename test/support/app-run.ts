@@ -183,10 +183,11 @@ export class Run {
         return cluster.pass(15);
       }
       case "change":
-        if (cluster.leader !== undefined)
+        if (cluster.leader !== undefined) {
           void cluster
             .node(cluster.leader)
             .log.changeMembers({ type: step.change, id: id as NodeId });
+        }
     }
   }
 
@@ -258,8 +259,9 @@ export class Run {
     if (Object.hasOwn(log, "sendToHost")) return;
     const send = log.sendToHost.bind(log);
     log.sendToHost = (to, bytes) => {
-      for (const _ of Array(this.#prng.pick([1, 1, 2, 3])))
+      for (const _ of Array(this.#prng.pick([1, 1, 2, 3]))) {
         void this.cluster.pass(this.#prng.pick([0, 0, 10, 50, 700])).then(() => send(to, bytes));
+      }
     };
   }
 }

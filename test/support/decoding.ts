@@ -67,8 +67,9 @@ export function repairSnapshot(bytes: Uint8Array): Uint8Array {
 
 export function* damaged(bytes: Uint8Array): Generator<Uint8Array> {
   for (let length = 0; length < bytes.length; length++) yield bytes.subarray(0, length);
-  for (let bit = 0; bit < 8 * bytes.length; bit++)
+  for (let bit = 0; bit < 8 * bytes.length; bit++) {
     yield bytes.map((byte, index) => (index === bit >> 3 ? byte ^ (1 << (bit & 7)) : byte));
+  }
 }
 
 export function toHex(bytes: Uint8Array): string {
@@ -84,18 +85,19 @@ export function fromHex(hex: string): Uint8Array {
  * objects of these.
  */
 function checkWellFormed(name: string, value: unknown): void {
-  if (typeof value === "number")
+  if (typeof value === "number") {
     invariant(Number.isSafeInteger(value) && value >= 0, "a number is whole, from 0 up", {
       name,
       value,
     });
-  else if (typeof value === "bigint") {
+  } else if (typeof value === "bigint") {
     const max = EPOCHS.has(name) ? (U64_MAX << 64n) + U64_MAX : U64_MAX;
     invariant(value >= 0n && value <= max, "a large number fits its bits", { name, value });
-  } else if (typeof value === "string")
+  } else if (typeof value === "string") {
     invariant(value.isWellFormed(), "a text is well-formed", { name });
-  else if (value instanceof Uint8Array || value === undefined || typeof value === "boolean") return;
-  else {
+  } else if (value instanceof Uint8Array || value === undefined || typeof value === "boolean") {
+    return;
+  } else {
     invariant(
       typeof value === "object" && value !== null,
       "a value is a number, text, bytes, a list or an object",
@@ -103,7 +105,8 @@ function checkWellFormed(name: string, value: unknown): void {
     );
     const isPlain = Array.isArray(value) || Object.getPrototypeOf(value) === Object.prototype;
     invariant(isPlain, "an object has no class", { name });
-    for (const [key, part] of Object.entries(value))
+    for (const [key, part] of Object.entries(value)) {
       checkWellFormed(Array.isArray(value) ? name : key, part);
+    }
   }
 }

@@ -15,16 +15,18 @@ type Place = "leader" | "others" | "client";
  * a client or the forming of a cluster.
  */
 function placesOf(site: FailpointName, keeps: "log" | "file"): readonly Place[] {
-  if (/^(handover|forming|app)|^client\/(opened|lost|after-send)|^peers\/replaced/.test(site))
+  if (/^(handover|forming|app)|^client\/(opened|lost|after-send)|^peers\/replaced/.test(site)) {
     return [];
+  }
   if (site.startsWith("client/")) return ["client"];
   if (keeps === "file") return /^(journal|server)/.test(site) ? ["leader"] : [];
   if (
     /^server\/(elected|before-take|after-take|window-seeded|serving)|^log\/before-(prepare|promise|accepted)|^snapshot\/(st|whole|inst)/.test(
       site,
     )
-  )
+  ) {
     return ["others"];
+  }
   return /^server|^log\/before-(accept|decide)/.test(site) ? ["leader"] : ["leader", "others"];
 }
 

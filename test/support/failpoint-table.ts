@@ -11,8 +11,9 @@ const END = "<!-- end of generated table -->";
 export function withTable(page: string): string {
   const begin = page.indexOf(BEGIN);
   const end = page.indexOf(END);
-  if (begin < 0 || end < begin)
+  if (begin < 0 || end < begin) {
     throw new Error(`${PAGE.pathname} must have the lines ${BEGIN} and ${END}`);
+  }
   const rows = Object.entries(FAILPOINT_SITES).map(
     ([name, { moment, actions }]) => `| \`${name}\` | ${moment} | ${actions.join(", ")} |\n`,
   );

@@ -45,8 +45,9 @@ async function run(args: readonly string[], { env, cwd }: Options): Promise<Ende
     process.chdir(before.cwd);
     for (const spy of spies) spy.mockRestore();
     for (const signal of SIGNALS) {
-      for (const listener of process.listeners(signal))
+      for (const listener of process.listeners(signal)) {
         if (!listeners.includes(listener)) process.off(signal, listener);
+      }
     }
     stdout.end();
     stderr.end();

@@ -84,8 +84,9 @@ export function findSamples(markdown: string): Sample[] {
 function blocksOf(tokens: readonly Token[]): Token[] {
   return tokens.flatMap((token) => {
     if (token.type === "list") return blocksOf(token.items);
-    if (token.type === "list_item" || token.type === "blockquote")
+    if (token.type === "list_item" || token.type === "blockquote") {
       return blocksOf(token.tokens ?? []);
+    }
     return token.type === "space" ? [] : [token];
   });
 }

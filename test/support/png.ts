@@ -22,8 +22,9 @@ export class Picture {
       at += length + 12;
     }
     const [depth, colours, , , interlaced] = png.subarray(24, 29);
-    if (depth !== 8 || (colours !== 2 && colours !== 6) || interlaced !== 0)
+    if (depth !== 8 || (colours !== 2 && colours !== 6) || interlaced !== 0) {
       throw new Error(`a PNG of another kind: ${depth}, ${colours}, ${interlaced}`);
+    }
     this.width = view.getUint32(16);
     this.height = view.getUint32(20);
     this.#channels = colours === 6 ? 4 : 3;

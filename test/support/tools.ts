@@ -66,8 +66,9 @@ export function isRocksdbMissing(): Promise<boolean> {
 }
 
 function allowSkipping(reason: string): true {
-  if (process.env["CI"] === "true")
+  if (process.env["CI"] === "true") {
     throw new Error(`${reason}. With CI=true, tests must not be skipped for a missing tool`);
+  }
   process.stderr.write(`${reason}. The tests that need this are skipped\n`);
   return true;
 }

@@ -115,9 +115,11 @@ test("a truncated round is rejected, and changes nothing", () => {
   const replica = new AppReplica();
   const before = replica.snapshot();
   const round = replica.run(createBatch(100, INPUTS.slice(0, 1)));
-  for (let length = 0; length < round.length; length++)
-    for (const part of toParts(round.subarray(0, length)))
+  for (let length = 0; length < round.length; length++) {
+    for (const part of toParts(round.subarray(0, length))) {
       expect(() => replica.apply(part)).toThrow("TSO_WRONG_FORMAT");
+    }
+  }
   expect(replica.snapshot()).toEqual(before);
 });
 
@@ -125,8 +127,9 @@ test("a round that repeats an applied call is rejected", () => {
   const replica = new AppReplica();
   const round = replica.run(createBatch(100, INPUTS.slice(-1)));
   for (const part of toParts(round)) replica.apply(part);
-  for (const part of toParts(round, 1, 1))
+  for (const part of toParts(round, 1, 1)) {
     expect(() => replica.apply(part)).toThrow(/TSO_WRONG_FORMAT: .* call 100/);
+  }
 });
 
 test.each([

@@ -72,7 +72,8 @@ test("an input that takes too much time or memory has failed", async () => {
 
 test("mutations do not change the corpus, and accept the empty input", () => {
   const random = createPrng(1);
-  for (let i = 0; i < 2_000; i++)
+  for (let i = 0; i < 2_000; i++) {
     mutate(random, { corpus: [...corpus, new Uint8Array()], words: corpus });
+  }
   expect(corpus.map(toHex)).toEqual(["01020304", "09"]);
 });

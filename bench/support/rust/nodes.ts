@@ -37,10 +37,11 @@ export async function startRustCluster(options: Options): Promise<BenchCluster> 
     ...(index === 0 ? ["--bootstrap", "--members", members.join(",")] : []),
   ]);
   const endpoint = `http://${admin[await cluster.leader()]}`;
-  for (const target of FORMATS)
+  for (const target of FORMATS) {
     execFileSync(RUST_SERVER, [
       ...["admin", "activate-format", "--endpoint", endpoint, "--target", target],
     ]);
+  }
   return cluster;
 }
 
@@ -67,12 +68,13 @@ function startNodes(
         env: { ...process.env, NO_COLOR: "1", RUST_BACKTRACE: "0" },
       },
     );
-    for (const input of [child.stdout, child.stderr])
+    for (const input of [child.stdout, child.stderr]) {
       createInterface({ input }).on("line", (line) => {
         lastLine = line || lastLine;
         if (/\bserving=true\b/.test(line)) leaderIndex = index;
         onLog?.(line, index);
       });
+    }
     child.once("close", () => {
       hasExited = true;
     });

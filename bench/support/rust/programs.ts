@@ -49,14 +49,16 @@ export function requireTools(tools: readonly (keyof typeof SOURCES)[]): void {
   const missing = tools.filter(
     (tool) => spawnSync(tool, ["--version"], { stdio: "ignore" }).error !== undefined,
   );
-  if (missing.length > 0)
+  if (missing.length > 0) {
     fail(missing.map((tool) => `${tool} is missing: install ${SOURCES[tool]}`));
+  }
 }
 
 function hashSource(): string {
   const hash = createHash("sha256");
-  for (const file of ["Cargo.toml", "Cargo.lock", "src/main.rs"])
+  for (const file of ["Cargo.toml", "Cargo.lock", "src/main.rs"]) {
     hash.update(readFileSync(join(SOURCE, file)));
+  }
   return hash.digest("hex").slice(0, 12);
 }
 

@@ -59,9 +59,11 @@ process.on("message", async ({ seconds }: { readonly seconds?: number }) => {
   if (seconds === undefined) return; // a message to the probe
   const endsAt = performance.now() + seconds * 1_000;
   const callers: Promise<void>[] = [];
-  for (const address of process.argv.slice(2))
-    for (let number = 0; number < CALLERS; number++)
+  for (const address of process.argv.slice(2)) {
+    for (let number = 0; number < CALLERS; number++) {
       callers.push(comeAndGo(address, `caller-${number}`, endsAt));
+    }
+  }
   await Promise.all(callers);
   process.send?.("they are gone");
 });

@@ -80,8 +80,9 @@ function drawRow({ row, figures }: Result, y: number, xOf: (ratio: number) => nu
     text(MARGIN, baseline, row.label.replaceAll("`", "")),
     text(CALLERS_X, baseline, formatNumber(row.callers, 9), "end"),
   ];
-  if (figures === undefined)
+  if (figures === undefined) {
     return [...labels, text(xOf(1) + 6, baseline, "not measured", "start", COLOURS.muted)];
+  }
   const { ratio, lowest, highest } = figures;
   const left = xOf(Math.min(1, ratio));
   const right = xOf(Math.max(1, ratio));

@@ -51,8 +51,9 @@ export function h2loadSide(method: "ts" | "seq", target: H2loadTarget, directory
     ]);
     const succeeded = Number(/(\d+) succeeded/.exec(stdout)?.[1]);
     const perSecond = Number(/finished in .*?, ([\d.]+) req\/s/.exec(stdout)?.[1]);
-    if (succeeded !== calls || !(perSecond > 0))
+    if (succeeded !== calls || !(perSecond > 0)) {
       throw new Error(`h2load received ${succeeded} responses to ${calls} calls:\n${stdout}`);
+    }
     rates.set(callers, perSecond);
     return calls;
   };
@@ -72,8 +73,9 @@ export function h2loadSide(method: "ts" | "seq", target: H2loadTarget, directory
       const calls = (await run({ ...load, seconds: load.seconds / 4 })) + (await run(load));
       // h2load counts gRPC errors as successes.
       const grants = (await countGrants()) - before;
-      if (grants !== calls)
+      if (grants !== calls) {
         throw new Error(`the server granted ${grants} of ${calls} calls of ${name}`);
+      }
       return {
         perSecond: rates.get(load.callers) ?? Number.NaN,
         p50Us: Number.NaN,

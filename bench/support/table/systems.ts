@@ -167,8 +167,9 @@ class Heartbeats {
 
   async timestampsIssued(): Promise<number> {
     // Wait for two heartbeats, because the first may have been written before the latest calls.
-    for (let heard = 0; heard < 2; heard++)
+    for (let heard = 0; heard < 2; heard++) {
       await new Promise<void>((resolve) => this.#waiting.push(resolve));
+    }
     return this.#issued;
   }
 }

@@ -118,8 +118,9 @@ async function readRecords(chain: Chain, segment: Chain["segments"][number], end
     );
   }
   const { records, tornBytes } = decodeSegment(path, bytes.subarray(0, listed));
-  if (listed !== undefined && tornBytes > 0)
+  if (listed !== undefined && tornBytes > 0) {
     throw refuseArchive(path, "its last record is damaged");
+  }
   // The archiver has repeated the torn record of any earlier segment.
   if (tornBytes > 0 && segment === chain.segments.at(-1)) {
     chain.onWarning?.(`ignored an incomplete record of ${tornBytes} bytes at the end of ${path}`);

@@ -328,8 +328,9 @@ export class ArchiveKeeper {
   #report(known: string | undefined, what: string, error: unknown): string {
     const { detail } = storageError(this.#root, error);
     const problem = `the archive in ${this.#root} ${what}, and this node keeps trying: ${detail}`;
-    if (problem !== known)
+    if (problem !== known) {
       this.#parts.logger.error({ event: "archive-failed", error: messageOf(error) }, problem);
+    }
     return problem;
   }
 }

@@ -85,9 +85,11 @@ export function decodeSegment(
 
 function isTornTail(tail: Uint8Array): boolean {
   const head = decodeFrameHead(tail, 0, NONCE);
-  if (head !== undefined)
+  if (head !== undefined) {
     return tail.length <= paddedLength(head.length) && hasUnwrittenSector(tail, 0, head);
-  for (let at = SECTOR; at < tail.length; at += SECTOR)
+  }
+  for (let at = SECTOR; at < tail.length; at += SECTOR) {
     if (decodeFrameHead(tail, at, NONCE) !== undefined) return false;
+  }
   return tail.length < SECTOR || isZero(tail, 0, SECTOR);
 }

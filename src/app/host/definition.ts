@@ -89,7 +89,8 @@ export function defineApplication<M extends Machines>(
       `${name} belongs to the deployment: remove it from defineApplication, and use ${setting}`,
     );
   }
-  if (options.start !== undefined && typeof options.start !== "function")
+  if (options.start !== undefined && typeof options.start !== "function") {
     throw invalidOption(`start is ${kindOf(options.start)}, but must be a function`);
+  }
   return new ApplicationDefinition(options);
 }

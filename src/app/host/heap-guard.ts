@@ -94,8 +94,9 @@ export class HeapGuard {
 /** Guards the machines with which a command replays the log of a stopped node. */
 export function guardReplay(instances: ReplayMachines): ReplayMachines {
   const guard = new HeapGuard("tool");
-  for (const machine of Object.values(instances.machines))
+  for (const machine of Object.values(instances.machines)) {
     if (machine instanceof StoredMachine) guard.add(machine);
+  }
   return { ...instances, checkMemory: () => guard.checkGrowth() };
 }
 

@@ -116,8 +116,9 @@ export class Rounds {
       return { status: "outdated" };
     }
     const { revision: base, catalog: before } = this.#machine.state;
-    if (!isMigration)
+    if (!isMigration) {
       return appender.append({ ...EMPTY_ROUND, activation: { to } }, { base, epoch });
+    }
     const indexes = listKept(before.indexes, this.#machine.findVersion(to.version).indexes);
     return pauses.run(epoch, pauses.limitMs, async () => {
       const result = await this.#migrate(to.version);

@@ -64,10 +64,11 @@ export class InputReplay {
    * replay is compared with the log. If it allocates other numbers, the node would issue some twice.
    */
   #check(state: MachineState, recorded: Hashes, slot: number): void {
-    if (recorded.numbersHash !== state.numbersHash)
+    if (recorded.numbersHash !== state.numbersHash) {
       throw new WrongRelease(
         `replaying machine ${this.#machine.name} up to slot ${slot} allocated other numbers than the original run did. A command was changed without a new version, or is not deterministic. Restore the earlier code, and edit it only once status() reports canEditCommands`,
       );
+    }
     if (recorded.hash !== state.hash) this.#differsAt ??= slot;
   }
 
@@ -95,9 +96,11 @@ export class InputReplay {
     const session = admitBatch(state.sessions, batch);
     if (session === undefined) return;
     dropResults(session, batch.waitingFrom);
-    for (const [index, call] of batch.calls.entries())
-      if (admitCall(session, call.serial))
+    for (const [index, call] of batch.calls.entries()) {
+      if (admitCall(session, call.serial)) {
         session.results.set(call.serial, this.#run(state, call, first + BigInt(index)));
+      }
+    }
   }
 
   #run(state: MachineState, call: Call, stamp: bigint): CallResult {

@@ -97,8 +97,9 @@ export class Switchover {
       this.#isProblemLogged = true;
       logger.error({ event: "replay-differs", machine, slot: replay.differsAt }, problem);
     }
-    if (state.revision === 0 && !replay.isReplaying && this.#lacking.length === 0)
+    if (state.revision === 0 && !replay.isReplaying && this.#lacking.length === 0) {
       members.sendToLeader({ type: "consent", machine, isGiven: this.#isWilling });
+    }
     if (this.#needsSnapshot && timers.now() >= this.#snapshotAt) void this.#takeSnapshot();
   }
 

@@ -59,8 +59,9 @@ export class Queries {
       scope.checkIntact();
       return result;
     } catch (error) {
-      if (!hasReturned && error instanceof OracleError && PASSED_ON.includes(error.code))
+      if (!hasReturned && error instanceof OracleError && PASSED_ON.includes(error.code)) {
         throw error;
+      }
       const detail = `query ${name} failed: ${describeThrown(error)}`;
       throw new OracleError("TSO_COMMAND_FAILED", detail, { cause: error });
     } finally {

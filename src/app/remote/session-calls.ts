@@ -74,12 +74,13 @@ export class SessionCalls {
     checkSerials(request.calls);
     exposed.checkRunning();
     const [first] = request.calls;
-    if (first === undefined)
+    if (first === undefined) {
       await reads.until(
         () => undefined,
         () => true,
         limits,
       );
+    }
     if (!(await this.#isOpen(hosted, id, admitted, limits))) {
       return { ...NO_RESULTS, isSessionEnded: true };
     }

@@ -175,8 +175,9 @@ async function streamBase(
   let isHead = true;
   for await (const bytes of streamBackup(disk, root, base)) {
     for (const chunk of reader.push(bytes)) {
-      if (!isHead) await sink.write(chunk);
-      else if (decodeBackupHead(chunk).entry !== base.entry) {
+      if (!isHead) {
+        await sink.write(chunk);
+      } else if (decodeBackupHead(chunk).entry !== base.entry) {
         const path = toBasePath(root, base.serial, "backup");
         throw refuseArchive(path, "it is another backup than its range file describes");
       }

@@ -60,9 +60,11 @@ export function addOutcomes(
   for (const [at, { table, key }] of groups.flat().entries()) {
     const reason = outcomes[at];
     invariant(reason !== undefined, "every row of a revert has an outcome");
-    if (reason === "restored") next.restored += 1;
-    else if (!isConflict(reason)) next.alreadyRestored += 1;
-    else if (next.conflictCount++ < CONFLICTS_MAX.listed) {
+    if (reason === "restored") {
+      next.restored += 1;
+    } else if (!isConflict(reason)) {
+      next.alreadyRestored += 1;
+    } else if (next.conflictCount++ < CONFLICTS_MAX.listed) {
       next.conflicts.push({ table: definition.findTable(table) ?? table, key, reason });
     }
   }

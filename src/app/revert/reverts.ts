@@ -153,8 +153,9 @@ export class Reverts {
     const read = async () => {
       const located = await findChange(source, present, cursor);
       const { item } = located;
-      if (item.type === "command")
+      if (item.type === "command") {
         return { item, ...(await readUndos(source, located, item.writes)) };
+      }
       throw new OracleError(
         "TSO_COMMAND_REFUSED",
         `change ${formatCursor(cursor)} is the migration to version ${item.version}, which cannot be reverted. Restore the archive to that point instead`,

@@ -76,11 +76,13 @@ export class DividedMap<K, V> {
     const bit = 2 ** bits;
     const lower = { bits: bits + 1, entries: new Map<K, V>() };
     const upper = { bits: bits + 1, entries: new Map<K, V>() };
-    for (const [key, value] of entries)
+    for (const [key, value] of entries) {
       ((hashOf(key) & bit) === 0 ? lower : upper).entries.set(key, value);
+    }
     const parts = bit === this.#parts.length ? [...this.#parts, ...this.#parts] : [...this.#parts];
-    for (let place = hash & (bit - 1); place < parts.length; place += bit)
+    for (let place = hash & (bit - 1); place < parts.length; place += bit) {
       parts[place] = (place & bit) === 0 ? lower : upper;
+    }
     this.#parts = parts;
   }
 }

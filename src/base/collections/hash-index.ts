@@ -87,8 +87,9 @@ export class HashIndex<K> {
     const part = this.#partOf(hash);
     const words = this.#chunkOf(part);
     let gap = homeOf(part, hash);
-    while (words[gap] !== FREE && (words[gap] !== hash || words[gap + 1] !== (order | 0)))
+    while (words[gap] !== FREE && (words[gap] !== hash || words[gap + 1] !== (order | 0))) {
       gap = after(gap);
+    }
     invariant(words[gap] !== FREE, "only a key that is in the index is deleted", { order });
     // A search stops at a free slot, so move any entry that would become unreachable into the gap.
     for (let at = after(gap); words[at] !== FREE; at = after(at)) {
@@ -138,8 +139,9 @@ export class HashIndex<K> {
       parts.set(this.#parts, bit);
       this.#parts = parts;
     }
-    for (let at = (hash & (bit - 1)) + bit; at < this.#parts.length; at += 2 * bit)
+    for (let at = (hash & (bit - 1)) + bit; at < this.#parts.length; at += 2 * bit) {
       this.#parts[at] = upper;
+    }
 
     const words = this.#chunkOf(lower).subarray(startOf(lower), startOf(lower) + PART_WORDS);
     moving.set(words);

@@ -4,8 +4,9 @@
 export function hashString(text: string): number {
   const { length } = text;
   let hash = length;
-  if (length < 4) for (let at = 0; at < length; at++) hash = withWord(hash, text.charCodeAt(at));
-  else {
+  if (length < 4) {
+    for (let at = 0; at < length; at++) hash = withWord(hash, text.charCodeAt(at));
+  } else {
     for (let at = 0; at < length - 4; at += 4) hash = withFour(hash, text, at);
     hash = withFour(hash, text, length - 4);
   }

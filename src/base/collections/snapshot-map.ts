@@ -74,8 +74,9 @@ export class SnapshotMap<K, V> {
     page.values[order % PAGE_ENTRIES] = undefined;
     page.count -= 1;
     // The newest page is retained until it has been filled.
-    if (page.count === 0 && page.keys.length === PAGE_ENTRIES)
+    if (page.count === 0 && page.keys.length === PAGE_ENTRIES) {
       this.#pages.delete(Math.floor(order / PAGE_ENTRIES));
+    }
     return true;
   }
 
@@ -136,10 +137,11 @@ export class SnapshotMap<K, V> {
 function* entriesOf<K, V>(
   pages: Iterable<readonly [number, Page<K, V>]>,
 ): IterableIterator<Entry<[K, V]>> {
-  for (const [number, { keys, values }] of pages)
+  for (const [number, { keys, values }] of pages) {
     for (let at = 0; at < keys.length; at++) {
       const key = keys[at] as K | typeof GONE;
       if (key === GONE) continue;
       yield { item: [key, values[at] as V], order: number * PAGE_ENTRIES + at };
     }
+  }
 }

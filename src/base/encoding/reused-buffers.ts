@@ -40,8 +40,9 @@ export class ReusedBuffers {
     for (const { buffer } of ReusedBuffers.endsOf(parts)) {
       const pool = pools.get(buffer);
       pools.delete(buffer);
-      if (pool !== undefined && pool.#free.length < FREE_MAX)
+      if (pool !== undefined && pool.#free.length < FREE_MAX) {
         pool.#free.push(new Uint8Array(buffer));
+      }
     }
   }
 }

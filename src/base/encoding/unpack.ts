@@ -133,8 +133,9 @@ class Unpacker {
     const object: Record<string, unknown> = {};
     for (let index = 0; index < length; index++) {
       const name = this.#readName(depth);
-      if (typeof name !== "string" || name === "__proto__")
+      if (typeof name !== "string" || name === "__proto__") {
         return this.#fail("an invalid field name");
+      }
       object[name] = this.#read(depth);
     }
     return object;
@@ -171,8 +172,9 @@ class Unpacker {
 
   #readTimestamp(length: number): unknown {
     const isTimestamp = this.#uint8() === 0xff && (length === 4 || length === 8 || length === 12);
-    if (!isTimestamp || this.#factories.timestamp === undefined)
+    if (!isTimestamp || this.#factories.timestamp === undefined) {
       return this.#fail("an unknown extension");
+    }
     // The 8-byte form shifts its nanoseconds left by two bits.
     const ms = length === 4 ? 0 : this.#uint32() / (length === 8 ? 4e6 : 1e6);
     const seconds = length === 12 ? Number(this.#readWide().getBigInt64(0)) : this.#uint32();

@@ -36,10 +36,11 @@ export async function setAddress(
 ): Promise<ChangeReport> {
   const view = await awaitView(cluster);
   await requestChange(cluster, { type: "set-address", id: node as NodeId, address }, view);
-  if ((await fetchClusterId(cluster, address).catch(() => undefined)) === undefined)
+  if ((await fetchClusterId(cluster, address).catch(() => undefined)) === undefined) {
     cluster.report(
       `node ${node} is not reachable at ${address} yet: start it with --peer-listen ${address}`,
     );
+  }
   return { value: { node, address }, line: `the peer address of node ${node} is now ${address}` };
 }
 
@@ -54,11 +55,12 @@ export async function addLearner(cluster: AdminCluster, address: string): Promis
       `${describeError(error)}. Start the new node with \`tsoracle serve paxos --join wait\``,
     );
   });
-  if (own !== undefined && own !== view.clusterId)
+  if (own !== undefined && own !== view.clusterId) {
     throw new ExitError(
       EXIT.notApplied,
       `the node at ${address} belongs to cluster ${own}, but this is cluster ${view.clusterId}`,
     );
+  }
   if (own === undefined) await invite(cluster, address, view);
   const { id, isVoter } = await awaitJoined(cluster, address, own === undefined).catch(
     (error: unknown) => {
@@ -87,8 +89,9 @@ async function invite(cluster: AdminCluster, address: string, view: ClusterView)
     });
   if (answer.type !== "refused") return;
   // An earlier invitation may have taken effect just now.
-  if ((await fetchClusterId(cluster, address).catch(() => undefined)) !== view.clusterId)
+  if ((await fetchClusterId(cluster, address).catch(() => undefined)) !== view.clusterId) {
     throw new ExitError(EXIT.notApplied, answer.detail);
+  }
 }
 
 /** @param isInvited whether the node belonged to no cluster when the command started */
@@ -106,18 +109,20 @@ async function awaitJoined(
     const view = await awaitView(cluster);
     const member = view.members.findLast((each) => each.address === address);
     if (hasJoined && member?.isConnected) return member;
-    if (hasJoined && member === undefined && isLeadersView(view))
+    if (hasJoined && member === undefined && isLeadersView(view)) {
       throw new ExitError(
         EXIT.notApplied,
         `the node belongs to a cluster, but no member has the address ${address}: either it was removed, or \`tsoracle admin members\` lists it under another address`,
       );
-    if (cluster.now() > deadline)
+    }
+    if (cluster.now() > deadline) {
       throw new ExitError(
         EXIT.unknown,
         hasJoined
           ? `the node has joined, but node ${view.seenBy} is not connected to it: ${member?.problem ?? "no reason is known yet"}`
           : "it is not a member yet; check its log for the reason",
       );
+    }
     await cluster.pause(RETRY_DELAY_MS);
   }
 }
@@ -136,8 +141,9 @@ export async function requestChange(
     .toSorted((a, b) => Number(b.leads) - Number(a.leads))
     .map(({ address }) => address);
   // A sole voter that has moved already leads at its new address, before the configuration has it.
-  if (wanted.type === "set-address" && members.some(({ id, leads }) => leads && id === wanted.id))
+  if (wanted.type === "set-address" && members.some(({ id, leads }) => leads && id === wanted.id)) {
     others.push(wanted.address);
+  }
   const deadline = cluster.now() + cluster.timeoutMs;
   let problem = "the timeout expired before a request was sent";
   let mayHaveChanged = false;
@@ -148,18 +154,20 @@ export async function requestChange(
     try {
       // Probe first: if the node is unreachable, the change was certainly not delivered.
       isSent = (await fetchClusterId(cluster, at)) === clusterId;
-      if (!isSent)
+      if (!isSent) {
         problem = `the node at ${at} is starting, or does not belong to cluster ${clusterId}`;
-      else
+      } else {
         answer = await cluster.request(at, { type: "change", change: wanted }, cluster.timeoutMs);
+      }
     } catch (error) {
       problem = describeError(error);
       mayHaveChanged ||= isSent;
     }
     if (answer?.type === "changed") return;
     if (answer?.type === "refused") {
-      if (answer.kind === "final" || answer.kind === "later")
+      if (answer.kind === "final" || answer.kind === "later") {
         throw new RefusedChange(answer, mayHaveChanged);
+      }
       mayHaveChanged ||= answer.kind === "unknown";
       problem = answer.detail;
     }

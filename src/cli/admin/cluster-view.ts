@@ -88,10 +88,11 @@ export function bestView(answered: readonly Pick<StatusResponse, "log">[]): Clus
         Number(isLeader(b)) - Number(isLeader(a)) || Number(b.decidedThrough - a.decidedThrough),
     );
   if (best !== undefined) return buildView(best);
-  if (logs.length === 0)
+  if (logs.length === 0) {
     throw usageError(
       "this server is not part of a Paxos cluster (`serve paxos`), so it has no members",
     );
+  }
   throw logs.some(({ clusterId }) => clusterId !== undefined)
     ? new NodesStarting()
     : new ExitError(EXIT.notApplied, "the nodes that responded do not belong to a cluster yet");
@@ -143,10 +144,11 @@ function noResponseError(responses: readonly NodeResponse[]): ExitError {
   const problems = responses.flatMap((each) =>
     each.type === "unreachable" ? `${each.endpoint}: ${each.problem}` : [],
   );
-  if (responses.some((each) => each.type === "unreachable" && each.isRefused === true))
+  if (responses.some((each) => each.type === "unreachable" && each.isRefused === true)) {
     return new CallerRefused(
       `cannot read the members from the client port: ${problems.join("; ")}`,
     );
+  }
   // UNIMPLEMENTED suggests the --admin-listen port, which Rust tsoracle's admin commands use.
   const isOtherPort = problems.some((each) => each.includes("(UNIMPLEMENTED)"));
   const hint = isOtherPort

@@ -44,10 +44,11 @@ export async function replaceMember(
   wanted: Replacement,
 ): Promise<ChangeReport> {
   const { old, fresh } = wanted;
-  if (old === fresh)
+  if (old === fresh) {
     throw usageError(
       `node ${old} cannot replace itself: pass the ID of the new node as the second argument`,
     );
+  }
   const progress: Progress = { done: [], isUncertain: false };
   try {
     await runSteps(cluster, wanted, progress);
@@ -130,11 +131,12 @@ async function awaitCurrentView(
     const leader = view.members.find(({ leads }) => leads);
     if (leader !== undefined && missing === undefined) return view;
     if (isLeadersView(view) && missing !== fresh) return view;
-    if (isLeadersView(view))
+    if (isLeadersView(view)) {
       throw new ExitError(
         EXIT.notApplied,
         `node ${missing} is not a member: \`tsoracle admin members\` lists the members. To add a machine, start it with \`tsoracle serve paxos --join\``,
       );
+    }
     if (cluster.now() >= deadline) {
       const problem =
         leader === undefined
@@ -168,12 +170,14 @@ function findMember({ members }: ClusterView, node: number): MemberView | undefi
 }
 
 function planPromotion({ id, isConnected, problem, lag }: MemberView): Step {
-  if (!isConnected)
+  if (!isConnected) {
     return { type: "wait", reason: `waiting for node ${id}: ${problem ?? "it is not connected"}` };
-  if (lag === undefined || lag > PROMOTION_LAG_MAX)
+  }
+  if (lag === undefined || lag > PROMOTION_LAG_MAX) {
     return {
       type: "wait",
       reason: `node ${id} is catching up${lag === undefined ? "" : `: it is ${lag} entries behind`}`,
     };
+  }
   return { type: "promote", id };
 }

@@ -42,10 +42,11 @@ export async function showCapabilities(flags: AdminFlags): Promise<void> {
 async function readView(flags: AdminFlags): Promise<ClusterView> {
   const cluster = createAdminCluster(flags);
   const view = await awaitView(cluster);
-  if (!isLeadersView(view))
+  if (!isLeadersView(view)) {
     cluster.report(
       `the leader could not be reached: the view of node ${view.seenBy} may be out of date`,
     );
+  }
   return view;
 }
 

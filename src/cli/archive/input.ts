@@ -34,12 +34,14 @@ export function parsePointFlag(flag: string, given: string | undefined): Point |
 /** @throws ExitError with `EXIT.usage` if `root` is not a directory, or is inside an archive. */
 export async function checkArchiveDir(root: string): Promise<void> {
   if (root === "") throw usageError("the name of the archive's directory is empty");
-  if (!(await statInput(root)).isDirectory())
+  if (!(await statInput(root)).isDirectory()) {
     throw usageError(`${root} is not a directory: specify the directory of the archive`);
+  }
   const path = resolve(root);
   const { segments } = await listDirectory(nodeDisk, root);
-  if (segments.length > 0 || basename(path) === BASES_FOLDER)
+  if (segments.length > 0 || basename(path) === BASES_FOLDER) {
     throw usageError(`${root} is only a part of an archive: specify ${dirname(path)}`);
+  }
 }
 
 export async function listContents(root: string): Promise<Contents> {

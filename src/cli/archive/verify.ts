@@ -77,8 +77,9 @@ async function verifyBases(root: string): Promise<Findings> {
       }
     }
     progress.end();
-    if (!isOutdated)
+    if (!isOutdated) {
       return { ranges: listRanges(sound), problems, listedMs, warnings: contents.warnings };
+    }
   }
   throw new ExitError(
     EXIT.failed,

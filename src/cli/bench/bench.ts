@@ -82,8 +82,9 @@ async function bench(flags: BenchFlags): Promise<void> {
   }
   const report = buildReport(load, flags, interrupted);
   await print(flags, report, formatReport(report));
-  if (!report.succeeded)
+  if (!report.succeeded) {
     throw new ExitError(EXIT.notApplied, `no call succeeded${load.lastFailure}`);
+  }
 }
 
 /**
@@ -117,7 +118,8 @@ async function run(
 /** Like `pause`, but never returns early: a timer may fire a millisecond too soon. */
 async function pauseAtLeast(ms: number, signal: AbortSignal): Promise<boolean> {
   const until = performance.now() + ms;
-  for (let left = ms; left > 0; left = until - performance.now())
+  for (let left = ms; left > 0; left = until - performance.now()) {
     if (!(await pause(Math.ceil(left), signal))) return false;
+  }
   return true;
 }

@@ -101,8 +101,9 @@ export class Load {
       !(error instanceof OracleError) ||
       error.code === "TSO_INVALID_ARGUMENT" ||
       isAccessError(error)
-    )
+    ) {
       throw error;
+    }
     this.errors.set(error.code, (this.errors.get(error.code) ?? 0) + 1);
     this.lastFailure = `: ${messageOf(error)}`;
   }

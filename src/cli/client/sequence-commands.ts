@@ -186,10 +186,12 @@ function addInit(seq: Command): void {
     .addHelpText("after", INIT_HELP)
     .action(async (key: string | undefined, flags: InitFlags) => {
       const { first, from } = flags;
-      if (from !== undefined && key === undefined && first === undefined)
+      if (from !== undefined && key === undefined && first === undefined) {
         return initFrom(from, flags);
-      if (key === undefined || first === undefined || from !== undefined)
+      }
+      if (key === undefined || first === undefined || from !== undefined) {
         throw usageError("seq init requires either KEY and --first N, or --from FILE");
+      }
       await checkNames(flags, key);
       await withLeader(flags, async (calls) => {
         const { sequence } = await addKeySizeOnError(key, calls.value("initSeq", { key, first }));

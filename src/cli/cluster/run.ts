@@ -86,11 +86,12 @@ class Cluster {
       await Promise.allSettled(running);
       throw error;
     }
-    if (this.#faults.length > 1)
+    if (this.#faults.length > 1) {
       throw new ExitError(
         EXIT.failed,
         `two of three nodes have failed, so the cluster has no quorum: ${this.#faults.join("; ")}`,
       );
+    }
   }
 
   /** Shuts all nodes down gracefully. The message fails only for a node that has already exited. */
@@ -151,8 +152,9 @@ class Cluster {
       peerTransport,
       ...clockArguments(isFirst ? this.#flags : { maxClockJump }),
     ];
-    if (electionTimeout !== undefined)
+    if (electionTimeout !== undefined) {
       args.push("--election-timeout", formatDuration(electionTimeout));
+    }
     const log = openSync(this.#logPath(id), "a");
     const node = spawn(
       process.execPath,

@@ -159,22 +159,25 @@ export function addImport(program: Command): void {
     .action(async (file: string | undefined, flags: ImportFlags) => {
       const source = file ?? flags.archive;
       if (source === undefined) throw usageError("specify the file to import, or --archive DIR");
-      if (flags.until !== undefined && flags.archive === undefined)
+      if (flags.until !== undefined && flags.archive === undefined) {
         throw usageError("--until requires --archive DIR");
+      }
       const given = (name: keyof ImportFlags) => command.getOptionValueSource(name) === "cli";
       if (given("endpoints")) {
-        if (OFFLINE_OPTIONS.some(given))
+        if (OFFLINE_OPTIONS.some(given)) {
           throw usageError(
             "--endpoints imports into a running server, and cannot be combined with --data-dir, --etcd-endpoints, --sequences, --skip or --above",
           );
+        }
         refuseFlags(command, /^--(postgres-|archive)/, "--endpoints");
         return importRunning(source, flags);
       }
       const location = await resolveLocation(command);
-      if (file === "-" && flags.sequences === "-")
+      if (file === "-" && flags.sequences === "-") {
         throw usageError(
           "the file and --sequences cannot both be standard input: specify a path for one of them",
         );
+      }
       const imported = await importStopped(location, file, flags);
       const { changes, restored } = imported;
       const sequences = changes.filter((change) => change.type === "sequence");
@@ -199,8 +202,9 @@ async function importStopped(
   const since = await readGrantedSince(flags);
   const { importArchive, importState } = await import("../../recovery/import.ts");
   const apply = flags.archive === undefined ? undefined : await openArchive(flags.archive, flags);
-  if (file !== undefined)
+  if (file !== undefined) {
     return importState(location, await openImport(file), since, stderrReporter, apply);
+  }
   invariant(apply !== undefined, "an import without a file has an archive");
   return importArchive(location, apply, since);
 }

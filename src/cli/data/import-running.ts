@@ -29,10 +29,11 @@ export async function importIntoRunning(
   );
   const file = inputName(path);
   if (application !== undefined) throw applicationError(file, application);
-  if (backup !== undefined)
+  if (backup !== undefined) {
     throw usageError(
       `${file} is a backup, which cannot be imported into a running server. ${NEW_CLUSTER}`,
     );
+  }
   checkClaims(file, tables);
   checkLeases(file, tables);
   await checkTimestamps(tables, flags);
@@ -73,16 +74,18 @@ async function checkTimestamps(
 ): Promise<void> {
   await withClient(flags, async (client) => {
     const granted = physicalMsOf(await client.getTs());
-    if (granted <= highWater)
+    if (granted <= highWater) {
       throw new ExitError(
         EXIT.notApplied,
         `the old server has reserved timestamps through ${isoTime(highWater)}, but ${flags.endpoints.join(", ")} ` +
           `is at ${isoTime(granted)}: retry after that time, and do not start any clients until then. Nothing was changed`,
       );
-    if ((client.epoch ?? 0n) <= fence)
+    }
+    if ((client.epoch ?? 0n) <= fence) {
       throw new ExitError(
         EXIT.notApplied,
         `clients of the old cluster have cached higher epochs than the epoch of ${flags.endpoints.join(", ")}. ${NEW_CLUSTER}`,
       );
+    }
   });
 }

@@ -71,14 +71,17 @@ export function addRecover(program: Command): void {
     .option("--nothing-is-missing", "confirm that the state contains everything that was issued")
     .action(async (flags: RecoverFlags) => {
       const location = await resolveExistingLocation(command);
-      if ("store" in location)
+      if ("store" in location) {
         refuseFlags(command, /^--(?:peer-tls-|old-machines-|machines$)/, location.store.kind);
-      else refuseFlags(command, /^--(?:etcd-|allow-unlisted-keys$)/, "--data-dir");
+      } else {
+        refuseFlags(command, /^--(?:etcd-|allow-unlisted-keys$)/, "--data-dir");
+      }
       const since = await readRestoreFlags(flags);
       // With --json, the final report includes this information.
       const onFound = async (found: Report): Promise<void> => {
-        if (flags.json !== true || since === undefined)
+        if (flags.json !== true || since === undefined) {
           await print(flags, found.value, found.lines);
+        }
       };
       let report: Report;
       if ("store" in location) {
@@ -107,8 +110,9 @@ export function addRecover(program: Command): void {
 async function readRestoreFlags(flags: RecoverFlags): Promise<GrantedSince | undefined> {
   const isMissing = flags.sequences !== undefined || flags.skip !== undefined;
   const isComplete = flags.nothingIsMissing === true;
-  if (isMissing && isComplete)
+  if (isMissing && isComplete) {
     throw usageError("--nothing-is-missing cannot be combined with --sequences FILE or --skip N");
+  }
   return isMissing || isComplete ? readGrantedSince(flags) : undefined;
 }
 

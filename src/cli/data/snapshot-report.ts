@@ -26,10 +26,11 @@ export async function inspectSnapshots(path: string): Promise<Inspection> {
 }
 
 async function inspectDirectory(directory: string): Promise<Inspection> {
-  if (!(await isLogDirectory(nodeDisk, directory)))
+  if (!(await isLogDirectory(nodeDisk, directory))) {
     throw usageError(
       `${directory} is not the data directory of a cluster node, so it has no snapshots`,
     );
+  }
   const progress = new Progress("reading snapshots");
   const { node, snapshots, unusable, image } = await withStoppedLog(
     directory,

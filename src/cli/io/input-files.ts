@@ -61,8 +61,9 @@ export function inputName(path: string): string {
  * @throws ExitError with `EXIT.usage` if it does not exist, or is standard input on a terminal.
  */
 async function isStream(path: string): Promise<boolean> {
-  if (path === "-" && isatty(0))
+  if (path === "-" && isatty(0)) {
     throw usageError("standard input is a terminal: redirect it, or specify a file instead of -");
+  }
   if (path === "-") return true;
   const found = await statInput(path);
   return !found.isFile() && !found.isDirectory();

@@ -30,10 +30,11 @@ export function parseLogFilter(text: string): LogFilter {
   for (const part of text.split(",").map((each) => each.trim())) {
     const [, target, name = ""] = /^(?:(.*)=)?(.*)$/s.exec(part) ?? [];
     const level = LEVELS.get(name.toLowerCase());
-    if (target === undefined && level === undefined)
+    if (target === undefined && level === undefined) {
       throw new InvalidArgumentError(
         `"${part}" is not a log level: use trace, debug, info, warn, error or off.`,
       );
+    }
     if (target === undefined) general = level;
     else if (target === "tsoracle" && level !== undefined) own = level;
     else ignored.push(part);

@@ -17,11 +17,12 @@ export function createLogger(level: LogLevel, ignored: readonly string[] = []): 
     },
     logWriter(),
   );
-  if (ignored.length > 0)
+  if (ignored.length > 0) {
     logger.warn(
       { event: "log-filter", ignored, level },
       "some --log directives are ignored: a single level applies to the entire server",
     );
+  }
   return logger;
 }
 

@@ -22,8 +22,9 @@ export function outputName(path: string): string {
 
 /** @throws ExitError with `EXIT.usage` if `path` is `-` and standard output is a terminal. */
 export function checkOutput(path: string): void {
-  if (path === "-" && isatty(STDOUT))
+  if (path === "-" && isatty(STDOUT)) {
     throw usageError("standard output is a terminal: redirect it, or specify a file instead of -");
+  }
 }
 
 /**
@@ -47,11 +48,15 @@ export async function writeText(path: string, texts: Iterable<string>): Promise<
     }
     yield Buffer.from(chunk);
   }
-  if (path !== "-") await writeNew(path, chunks());
+  if (path !== "-") {
+    await writeNew(path, chunks());
+  }
   // As in `writeStream`, a partial write to a file must be an error.
-  else if (process.stdout.fd === STDOUT && fstatSync(STDOUT).isFile())
+  else if (process.stdout.fd === STDOUT && fstatSync(STDOUT).isFile()) {
     for (const chunk of chunks()) writeFileSync(STDOUT, chunk);
-  else await printChunks(chunks());
+  } else {
+    await printChunks(chunks());
+  }
 }
 
 /** Like `print`, but writes to standard error if the data went to standard output. */
@@ -82,7 +87,9 @@ async function writeStream(chunks: Chunks): Promise<number> {
       // `process.stdout` ignores a partial write to a file, which happens on a full disk.
       for await (const chunk of readAhead()) writeFileSync(STDOUT, chunk);
       fdatasyncSync(STDOUT);
-    } else await writePipe(readAhead());
+    } else {
+      await writePipe(readAhead());
+    }
     return bytes;
   } catch (error) {
     if (!hasBegun) throw error;
@@ -97,8 +104,9 @@ async function writeStream(chunks: Chunks): Promise<number> {
 /** Resolves when the operating system has accepted the last byte. */
 async function writePipe(chunks: AsyncIterable<Uint8Array>): Promise<void> {
   process.stdout.on("error", () => undefined); // The write callback receives the error.
-  for await (const chunk of chunks)
+  for await (const chunk of chunks) {
     await new Promise<void>((resolve, reject) => {
       process.stdout.write(chunk, (error) => (error ? reject(error) : resolve()));
     });
+  }
 }

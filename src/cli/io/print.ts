@@ -39,8 +39,9 @@ export async function printEach(
   reports: AsyncIterable<{ readonly value: object; readonly lines: readonly string[] }>,
 ): Promise<void> {
   async function* texts(): AsyncIterable<string> {
-    for await (const { value, lines } of reports)
+    for await (const { value, lines } of reports) {
       yield `${json === true ? formatJson(value) : lines.join("\n")}\n`;
+    }
   }
   await printChunks(texts());
 }

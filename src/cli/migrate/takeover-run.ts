@@ -39,10 +39,11 @@ export interface TakeoverFlags extends ConnectionFlags {
 
 export async function runTakeover(flags: TakeoverFlags): Promise<void> {
   const keys = await resolveKeys(flags);
-  if (flags.callersAreStopped !== true)
+  if (flags.callersAreStopped !== true) {
     throw usageError(
       "the old cluster must not serve any client once the takeover starts: stop all its clients permanently, then add --callers-are-stopped. No request was sent",
     );
+  }
   const receipt = await Receipt.open(flags.receipt);
   const { answers } = receipt;
   try {
@@ -62,10 +63,11 @@ export async function runTakeover(flags: TakeoverFlags): Promise<void> {
 }
 
 async function resolveKeys({ keys, sequences }: TakeoverFlags): Promise<readonly string[]> {
-  if ((keys === undefined) === sequences)
+  if ((keys === undefined) === sequences) {
     throw usageError(
       "specify --keys FILE with the keys of all sequences (an unlisted sequence restarts at 0), or --no-sequences if the old cluster has none",
     );
+  }
   return keys === undefined ? [] : readKeys(keys);
 }
 
@@ -136,11 +138,12 @@ async function allocateNumber(
           `sequence ${name}: ${error.message}${tokenHint(error.code)}. The responses so far are saved in the receipt: run the command again to resume${isRefused ? ". If the cluster has no such sequence, remove it from the list; if it has no sequences at all, use --no-sequences" : ""}`,
         );
       }
-      if (attempt === ATTEMPTS)
+      if (attempt === ATTEMPTS) {
         throw new ExitError(
           EXIT.unknown,
           `sequence ${name}: ${error.message}. ${ATTEMPTS} responses were lost, so up to ${ATTEMPTS} of its numbers may be unused: run the command again to resume`,
         );
+      }
     }
   }
 }
@@ -161,8 +164,9 @@ async function fetchLeaseBound(client: OracleClient, ttlMs: number): Promise<num
     return (await client.acquireLease(`takeover ${randomUUID()}`, { ttlMs })).upperBoundMs;
   } catch (error) {
     if (!(error instanceof OracleError)) throw error;
-    if (/leases are not supported|lease format not yet activated/.test(error.detail))
+    if (/leases are not supported|lease format not yet activated/.test(error.detail)) {
       return undefined;
+    }
     const [, floor] = /outside server bounds \[(\d{1,12}),/.exec(error.detail) ?? [];
     if (floor === undefined || Number(floor) <= ttlMs) throw error;
     return fetchLeaseBound(client, Number(floor));
@@ -224,18 +228,22 @@ async function readKeys(path: string): Promise<readonly string[]> {
     line += 1;
     if (text.trim() === "") continue;
     const problem = (what: string) => usageError(`${name} line ${line}: ${what}`);
-    if (text.includes("\t"))
+    if (text.includes("\t")) {
       throw problem(
         "the line contains a tab: list one key per line, and write \\t for a tab in a key",
       );
+    }
     const key = unescapeKey(text, problem);
-    if (encodeUtf8(key).length > KEY_BYTES_MAX)
+    if (encodeUtf8(key).length > KEY_BYTES_MAX) {
       throw problem(`the key is longer than ${KEY_BYTES_MAX} bytes`);
+    }
     const earlier = lineOf.get(key);
-    if (earlier !== undefined)
+    if (earlier !== undefined) {
       throw problem(`the key ${JSON.stringify(key)} already appears on line ${earlier}`);
-    if (lineOf.size === KEYS_MAX)
+    }
+    if (lineOf.size === KEYS_MAX) {
       throw problem(`there are more than ${KEYS_MAX} keys, the maximum for a Rust tsoracle server`);
+    }
     lineOf.set(key, line);
   }
   if (lineOf.size === 0) throw usageError(`${name} has no keys`);

@@ -57,14 +57,16 @@ export function readSwitches(command: Command): void {
       !(each.isBoolean() || each.negate) ||
       each.envVar === undefined ||
       command.getOptionValueSource(name) !== "env"
-    )
+    ) {
       continue;
+    }
     const text = process.env[each.envVar] ?? "";
     const value = SWITCH[text];
-    if (value === undefined)
+    if (value === undefined) {
       throw usageError(
         `environment variable ${each.envVar} is "${text}", but must be true or false`,
       );
+    }
     command.setOptionValueWithSource(name, each.negate ? !value : value, "env");
   }
 }
@@ -101,20 +103,23 @@ export function addDirectoryAlias(command: Command): void {
   if (own === undefined) return;
   const alias = new Alias(`${DIRECTORY_FLAGS.find((flag) => flag !== own.long)} <dir>`, own);
   const given = new Map<Option, string>();
-  for (const each of [own, alias])
+  for (const each of [own, alias]) {
     command.on(`option:${each.name()}`, (directory: string) => given.set(each, directory));
+  }
   command.addOption(alias).hook("preAction", () => {
     const isElsewhere = ["etcdEndpoints", "postgresUrl", "endpoints"].some(
       (name) => command.getOptionValueSource(name) === "cli",
     );
-    if (command.getOptionValue(own.attributeName()) === "" && !isElsewhere)
+    if (command.getOptionValue(own.attributeName()) === "" && !isElsewhere) {
       throw usageError(`${given.size === 0 ? own.envVar : own.long} ${EMPTY_DIRECTORY}`);
+    }
     const first = given.get(own);
     const second = given.get(alias);
-    if (first !== undefined && second !== undefined && resolve(first) !== resolve(second))
+    if (first !== undefined && second !== undefined && resolve(first) !== resolve(second)) {
       throw usageError(
         `${own.long} ${first} and ${alias.long} ${second} are the same option but refer to different directories: specify only one`,
       );
+    }
   });
 }
 
@@ -168,8 +173,9 @@ export async function applyConfigFile(
   );
   for (const [key, value] of Object.entries(await readObject(path, read))) {
     const known = byName.get(key);
-    if (known instanceof Alias)
+    if (known instanceof Alias) {
       throw usageError(`${path}: unknown key "${key}": use "${nameOf(known.target)}"`);
+    }
     if (known === undefined) {
       const why = NOT_IN_FILE.includes(`--${key}`)
         ? `: --${key} cannot be set in a file`
@@ -188,8 +194,9 @@ export async function applyConfigFile(
 
 function readValue(path: string, key: string, known: Option, value: unknown): unknown {
   if (known.isBoolean() || known.negate) {
-    if (typeof value !== "boolean")
+    if (typeof value !== "boolean") {
       throw usageError(`${path}: "${key}" is ${JSON.stringify(value)}, but must be true or false`);
+    }
     return known.negate ? !value : value;
   }
   if (typeof value !== "string" && typeof value !== "number") {
@@ -198,8 +205,9 @@ function readValue(path: string, key: string, known: Option, value: unknown): un
     );
   }
   const text = String(value);
-  if (text === "" && DIRECTORY_FLAGS.includes(`--${key}`))
+  if (text === "" && DIRECTORY_FLAGS.includes(`--${key}`)) {
     throw usageError(`${path}: "${key}" ${EMPTY_DIRECTORY}`);
+  }
   try {
     return known.parseArg === undefined ? text : known.parseArg(text, undefined);
   } catch (error) {
@@ -215,17 +223,19 @@ async function readObject(
   let parsed: unknown;
   try {
     const text = decodeText(path, await read(path));
-    if (text.includes("\0"))
+    if (text.includes("\0")) {
       throw usageError(
         `${path} contains NUL bytes, which suggests UTF-16 without a byte order mark: save the file as UTF-8`,
       );
+    }
     parsed = JSON.parse(text);
   } catch (error) {
     if (error instanceof ExitError) throw error;
     throw usageError(`${path} cannot be read as JSON: ${messageOf(error)}`);
   }
-  if (typeof parsed !== "object" || parsed === null || Array.isArray(parsed))
+  if (typeof parsed !== "object" || parsed === null || Array.isArray(parsed)) {
     throw usageError(`${path} must contain a single JSON object`);
+  }
   return parsed;
 }
 

@@ -69,10 +69,12 @@ export async function etcdOptions(flags: EtcdFlags): Promise<EtcdLocation> {
 /** Like `etcdOptions`, for a server. */
 export async function readEtcdOptions(flags: EtcdFlags): Promise<EtcdOptions> {
   const { etcdEndpoints, etcdPrefix, etcdUser, etcdPasswordFile } = flags;
-  if (etcdEndpoints === undefined)
+  if (etcdEndpoints === undefined) {
     throw usageError("--etcd-endpoints HOST:PORT,HOST:PORT,HOST:PORT is required");
-  if ((etcdUser === undefined) !== (etcdPasswordFile === undefined))
+  }
+  if ((etcdUser === undefined) !== (etcdPasswordFile === undefined)) {
     throw usageError("--etcd-user and --etcd-password-file must be used together");
+  }
   const login =
     etcdPasswordFile === undefined
       ? undefined
@@ -102,12 +104,14 @@ export async function readEtcdOptions(flags: EtcdFlags): Promise<EtcdOptions> {
 type Files = ReadonlyMap<string, Uint8Array>;
 
 async function readTlsFiles({ etcdCa, etcdCert, etcdKey }: EtcdFlags): Promise<Files> {
-  if ((etcdCert === undefined) !== (etcdKey === undefined))
+  if ((etcdCert === undefined) !== (etcdKey === undefined)) {
     throw usageError("--etcd-cert and --etcd-key must be used together");
+  }
   const paths = { "--etcd-ca": etcdCa, "--etcd-cert": etcdCert, "--etcd-key": etcdKey };
   const files = new Map<string, Uint8Array>();
-  for (const [flag, path] of Object.entries(paths))
+  for (const [flag, path] of Object.entries(paths)) {
     if (path !== undefined) files.set(path, await readPem(flag, path));
+  }
   return files;
 }
 

@@ -35,12 +35,14 @@ export async function resolveLocation(command: Command): Promise<StateLocation> 
   const given = LOCATIONS.filter(({ name }) => flags[name] !== undefined);
   const asFlags = given.filter(({ name }) => command.getOptionValueSource(name) === "cli");
   const [chosen, other] = asFlags.length > 0 ? asFlags : given;
-  if (chosen === undefined)
+  if (chosen === undefined) {
     throw usageError(
       "specify --data-dir DIR or --etcd-endpoints HOST:PORT,HOST:PORT,HOST:PORT or --postgres-url URL",
     );
-  if (other !== undefined)
+  }
+  if (other !== undefined) {
     throw usageError(`${chosen.flag} and ${other.flag} cannot be combined: specify only one`);
+  }
   refuseFlags(command, chosen.name === "postgresUrl" ? /^--etcd-/ : /^--postgres-/, chosen.flag);
   if (chosen.name === "dataDir") return { directory: flags.dataDir ?? "" };
   return { store: await (chosen.name === "postgresUrl" ? locatePostgres : locateEtcd)(flags) };
@@ -55,9 +57,14 @@ export async function resolveExistingLocation(command: Command): Promise<StateLo
 
 /** @throws ExitError if the command line has one of `flags`, which do not apply to `chosen` */
 export function refuseFlags(command: Command, flags: RegExp, chosen: string): void {
-  for (const each of command.options)
-    if (flags.test(each.long ?? "") && command.getOptionValueSource(each.attributeName()) === "cli")
+  for (const each of command.options) {
+    if (
+      flags.test(each.long ?? "") &&
+      command.getOptionValueSource(each.attributeName()) === "cli"
+    ) {
       throw usageError(`${each.long} does not apply to ${chosen}`);
+    }
+  }
 }
 
 async function locateEtcd(flags: EtcdFlags): Promise<StoreLocation> {

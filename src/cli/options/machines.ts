@@ -31,25 +31,29 @@ export async function loadMachines({
   const { machines } = await importFile(path).catch((error: unknown) => {
     throw usageError(`cannot load --machines ${path}: ${messageOf(error)}`);
   });
-  if (typeof machines !== "object" || machines === null || "oracle" in machines)
+  if (typeof machines !== "object" || machines === null || "oracle" in machines) {
     throw usageError(
       `--machines ${path} must export the machines of startNode, as in: export const machines = { ledger }`,
     );
+  }
   const { instantiate } = await import("../../app/open.ts");
   const instances = instantiate(machines);
-  for (const [name, machine] of Object.entries(instances.machines))
-    if (typeof machine?.apply !== "function")
+  for (const [name, machine] of Object.entries(instances.machines)) {
+    if (typeof machine?.apply !== "function") {
       throw usageError(
         `${name} in --machines ${path} is not a machine, or was defined with another installation of tsoracle: run the application's own command, with \`npx tsoracle\``,
       );
+    }
+  }
   const { guardReplay } = await import("../../app/host/heap-guard.ts");
   return guardReplay(instances);
 }
 
 /** @throws ExitError if the module cannot be loaded, or does not define an application. */
 export async function loadApplication(path: string): Promise<ApplicationOptions> {
-  if (path === "" || !existsSync(path))
+  if (path === "" || !existsSync(path)) {
     throw usageError(`--app is "${path}", but must be the path of a module (from ${resolve()})`);
+  }
   const { ApplicationDefinition } = await import("../../app/host/definition.ts");
   const { loadWithoutStarting } = await import("../../app/host/loading.ts");
   const module = await loadWithoutStarting(() => importFile(path)).catch((error: unknown) => {

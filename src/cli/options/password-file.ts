@@ -23,7 +23,7 @@ export async function readPasswordFile(flag: string, path: string): Promise<Pass
   const isFile = path !== "-" && (await stat(path)).isFile();
   let password = parsePassword(`${flag} ${path}`, contents);
   const watch: PasswordFile["watch"] = (logger, store) => {
-    if (isFile)
+    if (isFile) {
       watchRenewals({
         files: new Map([[path, contents]]),
         use: (contentsOf) => {
@@ -35,6 +35,7 @@ export async function readPasswordFile(flag: string, path: string): Promise<Pass
         renewed: "the next login uses the new password",
         refused: `${flag} has changed but cannot be used; the server keeps using the previous password`,
       });
+    }
     return () => password;
   };
   return { password, watch };
@@ -43,7 +44,8 @@ export async function readPasswordFile(flag: string, path: string): Promise<Pass
 /** Strips the trailing line ending and the byte order mark that editors and shells may add. */
 function parsePassword(source: string, contents: Uint8Array): string {
   const password = decodeText(source, contents).replace(/\r?\n$/, "");
-  if (password === "" || /[\r\n\0]/.test(password))
+  if (password === "" || /[\r\n\0]/.test(password)) {
     throw usageError(`${source} must contain the password as a single line of UTF-8`);
+  }
   return password;
 }

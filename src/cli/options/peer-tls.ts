@@ -29,10 +29,11 @@ export async function readPeerTls(
   host: string | undefined,
 ): Promise<PeerTlsFiles | undefined> {
   if (cert === undefined || key === undefined || ca === undefined) {
-    if (cert !== undefined || key !== undefined || ca !== undefined || peerTlsOptional === true)
+    if (cert !== undefined || key !== undefined || ca !== undefined || peerTlsOptional === true) {
       throw usageError(
         `--peer-tls-cert, --peer-tls-key and --peer-tls-ca must be used together${peerTlsOptional === true ? ", and --peer-tls-optional requires them" : ""}`,
       );
+    }
     return undefined;
   }
   const [certPem, keyPem, caPem] = await Promise.all([
@@ -105,7 +106,8 @@ function findProblem({ paths, tls, host }: PeerTlsFiles): string | undefined {
   const certificate = new X509Certificate(tls.cert);
   const { checked } = serverNames(host, undefined);
   const name = isIP(checked) === 0 ? certificate.checkHost(checked) : certificate.checkIP(checked);
-  if (name === undefined)
+  if (name === undefined) {
     return `${use.cert} is a certificate for ${certificate.subjectAltName ?? "no name"}, but must be valid for ${checked}, the host of this node's peer address`;
+  }
   return findMissingUsage(certificate, use);
 }

@@ -46,10 +46,11 @@ export function addPostgresOptions(
 export async function postgresOptions(flags: PostgresFlags): Promise<PostgresAccess> {
   const { postgresUrl: url, postgresPasswordFile: passwordFile } = flags;
   // The defaults of `pg` could select a database without the state, where sequences start at 0.
-  if (url === "" || (url === undefined && !process.env["PGHOST"] && !process.env["PGDATABASE"]))
+  if (url === "" || (url === undefined && !process.env["PGHOST"] && !process.env["PGDATABASE"])) {
     throw usageError(
       "specify the database with --postgres-url postgres://USER@HOST:PORT/DATABASE, or with PGHOST and PGDATABASE",
     );
+  }
   return {
     url,
     schema: flags.postgresSchema,

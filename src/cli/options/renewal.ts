@@ -36,17 +36,19 @@ export async function reloadCertificates(logger: Logger): Promise<void> {
     check.type === "problem" ? { path, details: check.details } : [],
   );
   const fields = { event: "reload", renewed: pathsOf("changed"), unchanged: pathsOf("unchanged") };
-  if (refused.length > 0)
+  if (refused.length > 0) {
     logger.warn(
       { ...fields, refused },
       "SIGHUP: reloaded the credentials; some cannot be used, so the server keeps their previous versions",
     );
-  else if (checks.length > 0) logger.info(fields, "SIGHUP: reloaded the credentials");
-  else
+  } else if (checks.length > 0) {
+    logger.info(fields, "SIGHUP: reloaded the credentials");
+  } else {
     logger.info(
       fields,
       "SIGHUP: no certificates to reload; the server keeps running (send SIGTERM to stop it)",
     );
+  }
 }
 
 /** Starts watching for renewed files and for expiry. Returns a function that stops both. */

@@ -70,8 +70,9 @@ export function addRestoreOptions(command: Command): Command {
 /** @throws ExitError with `EXIT.usage` if the list cannot be read. */
 export async function readGrantedSince(flags: RestoreFlags): Promise<GrantedSince> {
   const { sequences, values } = flags;
-  if (sequences === undefined && values !== undefined)
+  if (sequences === undefined && values !== undefined) {
     throw usageError("--values requires --sequences FILE");
+  }
   return {
     ...flags,
     list: sequences === undefined ? undefined : await readSequenceFile(sequences, values),

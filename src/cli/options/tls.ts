@@ -52,12 +52,14 @@ export async function readTls({
   tlsClientCa,
 }: ServerTlsFlags): Promise<TlsOptions | undefined> {
   if (tlsCert === undefined && tlsKey === undefined) {
-    if (tlsClientCa !== undefined)
+    if (tlsClientCa !== undefined) {
       throw usageError("--tls-client-ca requires --tls-cert and --tls-key");
+    }
     return undefined;
   }
-  if (tlsCert === undefined || tlsKey === undefined)
+  if (tlsCert === undefined || tlsKey === undefined) {
     throw usageError("--tls-cert and --tls-key must be used together");
+  }
   const files = new Map<string, Uint8Array>([
     [tlsCert, await readPem("--tls-cert", tlsCert)],
     [tlsKey, await readPem("--tls-key", tlsKey)],
@@ -85,8 +87,9 @@ function combineFiles(
   const read = (path: string): Buffer => Buffer.from(contentsOf(path) ?? []);
   const use = describeFiles("server", "--tls", { cert, key });
   // A file without a certificate would go unnoticed among the others.
-  for (const path of clientCas)
+  for (const path of clientCas) {
     loadTls({ ca: read(path) }, { ...use, ca: `--tls-client-ca ${path}` });
+  }
   const cas = clientCas.flatMap((path) => [read(path), Buffer.from("\n")]);
   const tls = {
     cert: read(cert),

@@ -37,12 +37,14 @@ export function parseDuration(text: string): number {
     },
   );
   if (text === "0") return 0;
-  if (text.trim() === "" || rest.trim() !== "")
+  if (text.trim() === "" || rest.trim() !== "") {
     throw new InvalidArgumentError(
       `"${text}" is not a duration: use whole numbers with a unit (ms, s, m, h or d), such as 250ms or 3s.`,
     );
-  if (ns % MS_NS !== 0n)
+  }
+  if (ns % MS_NS !== 0n) {
     throw new InvalidArgumentError(`"${text}" is not a whole number of milliseconds.`);
+  }
   return Number(ns / MS_NS);
 }
 
@@ -76,8 +78,9 @@ export function parseWhole(from: number, through: number): (text: string) => num
 /** Parses an unsigned 64-bit decimal integer. */
 export function parseU64(text: string): bigint {
   const value = /^\d{1,20}$/.test(text) ? BigInt(text) : undefined;
-  if (value === undefined || value > U64_MAX)
+  if (value === undefined || value > U64_MAX) {
     throw new InvalidArgumentError(`"${text}" is not a whole number from 0 to 2^64-1.`);
+  }
   return value;
 }
 
@@ -93,10 +96,11 @@ export function parseTime(text: string): Date {
 /** Validates `HOST:PORT` without a scheme. An IPv6 host must be in brackets. */
 export function parseAddress(text: string): string {
   const [, port] = /^(?:\[[0-9a-fA-F:.]+\]|[^\s:/[\]]+):(\d{1,5})$/.exec(text) ?? [];
-  if (port === undefined || Number(port) > 65_535)
+  if (port === undefined || Number(port) > 65_535) {
     throw new InvalidArgumentError(
       `"${text}" is not HOST:PORT with a port of at most 65535, such as 127.0.0.1:50551.`,
     );
+  }
   return text;
 }
 

@@ -97,10 +97,14 @@ function resolveSchemes(command: Command): void {
   const { endpoints, clientTlsCa, clientTlsCert } = command.opts<ConnectionFlags>();
   const isSecure = endpoints.some((each) => each.startsWith("https:"));
   const plain = endpoints.find((each) => each.startsWith("http:"));
-  if (plain !== undefined && (isSecure || clientTlsCa !== undefined || clientTlsCert !== undefined))
+  if (
+    plain !== undefined &&
+    (isSecure || clientTlsCa !== undefined || clientTlsCert !== undefined)
+  ) {
     throw usageError(
       `${plain} is a plaintext endpoint, but other options enable TLS: use https://, or remove those options`,
     );
+  }
   command.setOptionValueWithSource(
     "endpoints",
     endpoints.map((each) => each.replace(SCHEME, "")),
@@ -150,8 +154,9 @@ export function errorOfCall(error: OracleError, endpoints: readonly string[]): E
   const exitCode = exitCodeOfCall(error);
   const isNamed = endpoints.some((endpoint) => error.message.includes(endpoint.toLowerCase()));
   const where = isNamed ? "" : ` (endpoint ${endpoints.join(", ")})`;
-  if (isAccessError(error))
+  if (isAccessError(error)) {
     return new CallerRefused(`${error.message}${where}${tokenHint(error.code)}`);
+  }
   const refusal = isAccessError(error.cause)
     ? `. The retry was refused: ${error.cause.message}`
     : "";
@@ -182,11 +187,12 @@ export interface Credentials {
 export async function readCredentials(flags: ConnectionFlags): Promise<Credentials> {
   const { endpoints, token, allowTokensWithoutTls = false } = flags;
   const tls = await readClientTls(flags);
-  if (token !== undefined && tls === undefined && !allowTokensWithoutTls)
+  if (token !== undefined && tls === undefined && !allowTokensWithoutTls) {
     requireLoopback(
       endpoints,
       "use --client-tls-ca or https://, or --allow-tokens-without-tls if a proxy encrypts the connection",
     );
+  }
   return { endpoints, tls, token, allowTokensWithoutTls };
 }
 
@@ -211,8 +217,9 @@ async function readClientTls({
     clientTlsCa === undefined &&
     clientTlsCert === undefined &&
     clientTlsKey === undefined
-  )
+  ) {
     return undefined;
+  }
   if ((clientTlsCert === undefined) !== (clientTlsKey === undefined)) {
     throw new OracleError(
       "TSO_INVALID_OPTION",

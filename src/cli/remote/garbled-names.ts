@@ -19,8 +19,9 @@ export async function checkNames(flags: ConnectionFlags, key: string, claim = ""
   if (!isGarbled(key) && !isGarbled(claim)) return;
   await withLeader(flags, async (calls) => {
     if (isGarbled(key) && (await isNewKey(calls, key))) throw garbledError("the new key", key);
-    if (isGarbled(claim) && (await isNewClaim(calls, key, claim)))
+    if (isGarbled(claim) && (await isNewClaim(calls, key, claim))) {
       throw garbledError("the new claim", claim);
+    }
   });
   warnIfGarbled("the key", key);
   warnIfGarbled("the claim", claim);
@@ -28,9 +29,11 @@ export async function checkNames(flags: ConnectionFlags, key: string, claim = ""
 
 /** @throws ExitError with `EXIT.usage` if the list has a garbled key that is not stored yet. */
 export async function checkListedKeys(calls: LeaderCalls, list: NamedLines): Promise<void> {
-  for (const { line, key } of list.sequences)
-    if (isGarbled(key) && (await isNewKey(calls, key)))
+  for (const { line, key } of list.sequences) {
+    if (isGarbled(key) && (await isNewKey(calls, key))) {
       throw garbledError(`${list.name} line ${line}: the new key`, key);
+    }
+  }
 }
 
 /** Warns that a garbled name is used although it may stand for several different names. */
@@ -50,10 +53,11 @@ async function isNewKey(calls: LeaderCalls, key: string): Promise<boolean> {
 async function isNewClaim(calls: LeaderCalls, key: string, claim: string): Promise<boolean> {
   // Claims are listed in order, so all claims with this prefix directly follow the prefix.
   const prefix = [...claim].slice(0, -1).join("");
-  for await (const page of claimPages(calls.readPage, { key, after: prefix }))
+  for await (const page of claimPages(calls.readPage, { key, after: prefix })) {
     for (const stored of page) {
       if (stored.claim === claim) return false;
       if (!stored.claim.startsWith(prefix)) return true;
     }
+  }
   return true;
 }

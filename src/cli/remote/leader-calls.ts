@@ -60,11 +60,12 @@ export async function withLeader<T>(
   );
   const calls = new Calls(context, options.callsMax);
   try {
-    if (isAlone && (await connect(transport, first)).type !== "ready")
+    if (isAlone && (await connect(transport, first)).type !== "ready") {
       throw new ExitError(
         EXIT.notApplied,
         `cannot connect to ${first}, so no request was sent. Is a server running there?`,
       );
+    }
     return await use(new LeaderCalls(calls, flags));
   } finally {
     calls.close(new OracleError("TSO_CLOSED", "the command has finished"));
@@ -123,8 +124,9 @@ export class LeaderCalls {
       if (!(error instanceof OracleError)) throw error;
       // If an earlier `ensureSeq` attempt was lost, the refusal is wrapped in an unknown outcome.
       const refusal = [error, error.cause].find((each) => each instanceof AdminRefusal);
-      if (refusal === undefined || isAccessError(refusal))
+      if (refusal === undefined || isAccessError(refusal)) {
         throw errorOfCall(error, this.#flags.endpoints);
+      }
       return refusal;
     }
   }
@@ -197,8 +199,9 @@ export function describeFailure(
       ? `${reply.details} (${statusName(reply.code)})`
       : `${code}: ${reply.details}${tokenHint(code)}`;
   }
-  if (reply.reason === "abandoned")
+  if (reply.reason === "abandoned") {
     return `no ${reply.sent ? "answer" : "connection"} within ${formatDuration(timeoutMs)}`;
+  }
   return reply.details.replace(/^No connection established: /, "");
 }
 

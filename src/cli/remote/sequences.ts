@@ -119,12 +119,14 @@ async function peekStates(
   const known = new Map<string, Sequence>();
   await runConcurrently("checking", lines, async ({ line, key }) => {
     const reply = await calls.call("peekSeq", { key });
-    if (reply.type === "answer" && reply.value.sequence !== undefined)
+    if (reply.type === "answer" && reply.value.sequence !== undefined) {
       known.set(key, reply.value.sequence);
-    if (reply.type === "status" && reply.code !== Status.NOT_FOUND)
+    }
+    if (reply.type === "status" && reply.code !== Status.NOT_FOUND) {
       throw usageError(
         `${name} line ${line}: ${JSON.stringify(key)}: ${reply.details} (${statusName(reply.code)}): the key has ${formatKeySize(key)}. Nothing was changed`,
       );
+    }
   });
   return known;
 }
@@ -137,8 +139,9 @@ async function listStates(
 ): Promise<ReadonlyMap<string, Sequence>> {
   const keys = new Set(lines.map(({ key }) => key));
   const known = new Map<string, Sequence>();
-  for await (const page of sequencePages(calls.readPage))
+  for await (const page of sequencePages(calls.readPage)) {
     for (const sequence of page) if (keys.has(sequence.key)) known.set(sequence.key, sequence);
+  }
   // Servers limit the key length. If the longest key is accepted, all keys are.
   const longest = lines.reduce((a, b) => (byteLength(b.key) > byteLength(a.key) ? b : a));
   await peekStates(calls, name, [longest]);

@@ -56,8 +56,9 @@ export async function watchAccessFile(path: string, logger: Logger): Promise<Wat
 
 function parseFile(path: string, contents: Uint8Array): AccessRules {
   // A larger file would be accepted by a reload, but would prevent the next start.
-  if (contents.length > FILE_BYTES_MAX)
+  if (contents.length > FILE_BYTES_MAX) {
     throw usageError(`--access: ${path} is longer than ${FILE_BYTES_MAX} bytes`);
+  }
   try {
     return parseAccess(decodeText(`--access ${path}`, contents));
   } catch (error) {

@@ -66,11 +66,12 @@ async function listen(
       messageMax: REQUEST_BYTES_MAX,
       connectionsMax: CONNECTIONS_MAX,
       onRefused: (count) => {
-        if (count === 1)
+        if (count === 1) {
           logger.warn(
             { event: "admin-connection-refused", connectionsMax: CONNECTIONS_MAX },
             "refused a connection to --admin-listen: the connection limit has been reached",
           );
+        }
       },
     });
     const bound = hostPort({ host, port: listener.port });

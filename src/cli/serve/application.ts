@@ -57,8 +57,9 @@ export async function runApplication(path: string, flags: ServePaxosFlags): Prom
   const isAlone = CLUSTER_FLAGS.every((name) => flags[name] === undefined);
   const { listen, advertise, ...placement } = await (isAlone ? placeAlone : placeInCluster)(flags);
   const { start, ...fromCode } = await loadApplication(path);
-  if (flags.tickInterval !== undefined && fromCode.core?.tickMs !== undefined)
+  if (flags.tickInterval !== undefined && fromCode.core?.tickMs !== undefined) {
     throw usageError(`--tick-interval and core.tickMs in ${path} are the same option: remove one`);
+  }
   await withSetup({ ...flags, listen }, async (setup) => {
     const { logger, access } = setup;
     const { archiveDir, archiveKeepDays: keepDays } = flags;

@@ -107,8 +107,9 @@ async function openStorage(
     { directory: dataDir, engine: flags.storage, formatOption: formatStorageFlag },
     { node, join: join !== undefined },
   );
-  for (const repair of storage.repairs)
+  for (const repair of storage.repairs) {
     logger.warn({ event: "storage-opened", directory: dataDir }, repair);
+  }
   try {
     const known = addressOf(membersOn(storage) ?? [], storage.node);
     const address = known === "" ? membership.address : known;

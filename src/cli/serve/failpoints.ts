@@ -27,17 +27,19 @@ export async function enableFailpoints(
 ): Promise<() => void> {
   const text = process.env[FAILPOINTS]?.trim() ?? "";
   if (enableFailpoints !== true) {
-    if (text !== "")
+    if (text !== "") {
       logger.warn(
         { event: "failpoints-ignored" },
         `${FAILPOINTS} is ignored without --enable-failpoints`,
       );
+    }
     return () => undefined;
   }
-  if (text === "")
+  if (text === "") {
     throw usageError(
       `--enable-failpoints requires a schedule in ${FAILPOINTS}, such as journal/after-write=kill@100 (see docs/reference/failpoints.md)`,
     );
+  }
   const seed = readSeed();
   const { formatFailures, parseFailures } = await import("../../testing/failpoints/schedule.ts");
   const { armFailures } = await import("../../testing/failpoints/arm.ts");

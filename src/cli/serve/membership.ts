@@ -54,10 +54,11 @@ function resolveFounder(flags: ServePaxosFlags): Addresses {
     node,
   );
   const ids = (list: readonly ListedNode[]): string => list.map(({ id }) => id).join(", ");
-  if (ids(peers) !== ids(clients))
+  if (ids(peers) !== ids(clients)) {
     throw usageError(
       `--peers has nodes ${ids(peers)}, but --tso-peers has ${ids(clients)}: both must list the same nodes`,
     );
+  }
   const endpoint = addressOf(clients, node);
   return {
     node,

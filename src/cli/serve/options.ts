@@ -231,8 +231,9 @@ export async function readServeFlags<Flags extends Omit<ServeFlags, "listen">>(
   const { config } = command.opts<Flags>();
   if (config !== undefined) await applyConfigFile(command, config);
   const flags = command.opts<Flags>();
-  if (flags.leaseTtlFloor > flags.leaseTtlCeiling)
+  if (flags.leaseTtlFloor > flags.leaseTtlCeiling) {
     throw usageError("--lease-ttl-floor must not exceed --lease-ttl-ceiling");
+  }
   return flags;
 }
 

@@ -124,26 +124,30 @@ export function addServePaxos(serveCommand: Command): void {
   );
   addServeOptions(command, listen).action(async (_: unknown, command: Command) => {
     const flags = await readServeFlags<ServePaxosFlags>(command);
-    if (flags.electionTimeout !== undefined && flags.tickInterval !== undefined)
+    if (flags.electionTimeout !== undefined && flags.tickInterval !== undefined) {
       throw usageError(
         `--election-timeout ${formatDuration(flags.electionTimeout)} and --tick-interval ${formatDuration(flags.tickInterval)} both set the election timeout: remove --tick-interval`,
       );
+    }
     if (flags.peerTransport === "grpc-js" && flags.peerTlsOptional === true) {
       throw usageError(
         "--peer-tls-optional does not work with --peer-transport grpc-js: use --peer-transport builtin until all nodes have changed to or from TLS",
       );
     }
-    if (flags.archiveKeepDays !== undefined && flags.archiveDir === undefined)
+    if (flags.archiveKeepDays !== undefined && flags.archiveDir === undefined) {
       throw usageError("--archive-keep-days requires --archive-dir");
-    if (flags.archiveDir === "")
+    }
+    if (flags.archiveDir === "") {
       throw usageError("--archive-dir is empty, but must be the path of a directory");
+    }
     if (flags.app !== undefined) {
       const { runApplication } = await import("./application.ts");
       await runApplication(flags.app, flags);
       return;
     }
-    if (flags.archiveDir !== undefined)
+    if (flags.archiveDir !== undefined) {
       throw usageError("--archive-dir requires --app: only an application has an archive");
+    }
     const { runNode } = await import("./cluster-node.ts");
     await runNode(flags);
   });

@@ -177,11 +177,12 @@ export function attachServer(
   access?.applyTo(server);
   monitoring?.watch(server);
   const { httpAddress } = server;
-  if (httpAddress !== undefined)
+  if (httpAddress !== undefined) {
     logger.info(
       { event: "http", address: httpAddress },
       `HTTP API on ${tls === undefined ? "http" : "https"}://${httpAddress}/`,
     );
+  }
   return tls === undefined ? undefined : reloadTlsOnChange(flags, tls, server, logger);
 }
 
@@ -222,8 +223,9 @@ async function runUntilEnd(
     // its address now. A single server prints its address once it can serve.
     const isAlone = handOver === undefined;
     if (!isAlone) printLine(`serving on ${server.address}`);
-    for await (const state of server.states())
+    for await (const state of server.states()) {
       if (isAlone && state.type === "serving") printLine(`serving on ${server.address}`);
+    }
     await server.done;
   } finally {
     onClosing();
@@ -278,8 +280,9 @@ async function openMonitoring(
     logger.info({ event: "metrics", address: port.address }, `metrics on http://${port.address}/`);
     return port;
   } catch (error) {
-    if (metricsListen !== METRICS_LISTEN_DEFAULT)
+    if (metricsListen !== METRICS_LISTEN_DEFAULT) {
       throw new ExitError(exitCodeOf(error), `--metrics-listen: ${messageOf(error)}`);
+    }
     logger.warn(
       { event: "metrics-off", address: metricsListen, error: messageOf(error) },
       "metrics are disabled because the default port is unavailable; choose another with --metrics-listen, or pass --no-metrics",

@@ -127,14 +127,16 @@ async function runStoreServer(
   createStore: (common: CommonOptions) => Promise<SharedStore>,
 ): Promise<void> {
   const advertise = flags.advertise ?? flags.listen;
-  if (flags.advertise === undefined && /^(?:0\.0\.0\.0|\[[0:]+\]):/.test(advertise))
+  if (flags.advertise === undefined && /^(?:0\.0\.0\.0|\[[0:]+\]):/.test(advertise)) {
     throw usageError(
       `clients cannot connect to the wildcard address in --listen ${advertise}: add --advertise HOST:PORT with this machine's host name`,
     );
-  if (/:0+$/.test(advertise))
+  }
+  if (/:0+$/.test(advertise)) {
     throw usageError(
       `port 0 in ${advertise} is not allowed, because the other servers redirect clients to this address: specify a fixed port`,
     );
+  }
   const { storeDriver } = await import("../../oracle/drivers/store.ts");
   const { runServer } = await import("./run-server.ts");
   await runServer(flags, async (logger) => {

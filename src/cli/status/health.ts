@@ -207,10 +207,11 @@ function isLeaderPartitioned(logs: readonly LogStatus[], leader: Leader | undefi
 /** Returns the reason why clients of these nodes are not served, or `undefined` if they are. */
 function findOutage(cluster: Cluster): string | undefined {
   const { responded, unreachable, leader, leaderResponse, logs, members } = cluster;
-  if (responded.length === 0)
+  if (responded.length === 0) {
     return unreachable.length === 1
       ? `${unreachable[0]?.endpoint} does not answer`
       : `none of the ${unreachable.length} nodes answers`;
+  }
   const isSilent =
     leader !== undefined &&
     leaderResponse === undefined &&
@@ -339,10 +340,13 @@ function collectFindings(cluster: Cluster): readonly string[] {
 /** Nodes often share a certificate, so each problem is reported once. */
 function describeCertificates(responded: readonly Responded[]): readonly string[] {
   const names = new Map<string, readonly string[]>();
-  for (const response of responded)
-    for (const { problem } of response.status.certificates)
-      if (problem !== undefined)
+  for (const response of responded) {
+    for (const { problem } of response.status.certificates) {
+      if (problem !== undefined) {
         names.set(problem, [...(names.get(problem) ?? []), nameOf(response)]);
+      }
+    }
+  }
   return [...names].map(([problem, nodes]) => `${list(nodes)}: ${problem}`);
 }
 

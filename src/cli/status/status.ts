@@ -48,16 +48,20 @@ export function addStatus(program: Command): void {
       const unreachable = report.nodes.flatMap(({ response }) =>
         response.type === "unreachable" ? [response.endpoint] : [],
       );
-      for (const { response } of report.nodes)
-        if (response.type === "unreachable" && response.isRefused === true)
+      for (const { response } of report.nodes) {
+        if (response.type === "unreachable" && response.isRefused === true) {
           throw new ExitError(
             EXIT.failed,
             `${response.endpoint} refused the request: ${response.problem}`,
           );
-      if (unreachable.length > 0)
+        }
+      }
+      if (unreachable.length > 0) {
         throw new ExitError(EXIT.failed, `no response from ${unreachable.join(", ")}`);
-      if (report.health === "down")
+      }
+      if (report.health === "down") {
         throw new ExitError(EXIT.failed, "these nodes cannot serve clients");
+      }
     });
 }
 

@@ -42,10 +42,12 @@ export async function listChanges(only: string | undefined, flags: ChangesFlags)
   const { archive: root } = flags;
   const since = parsePointFlag("--since", flags.since);
   const until = parsePointFlag("--until", flags.until);
-  if (flags.key !== undefined && flags.table === undefined)
+  if (flags.key !== undefined && flags.table === undefined) {
     throw usageError("--key requires --table NAME");
-  if (since?.type === "time" && until?.type === "time" && since.ms > until.ms)
+  }
+  if (since?.type === "time" && until?.type === "time" && since.ms > until.ms) {
     throw usageError(`--since ${flags.since} is later than --until ${flags.until}`);
+  }
   await checkArchiveDir(root);
   const contents = await listContents(root);
   const all = listMachines(contents);
@@ -72,8 +74,9 @@ class Listing implements Losses {
 
   async print(machines: readonly string[], from?: Point, to?: Point): Promise<void> {
     for (const problem of this.#contents.problems) this.onDamage(problem);
-    if (this.#isKey !== undefined && this.#contents.bases.length === 0)
+    if (this.#isKey !== undefined && this.#contents.bases.length === 0) {
       this.#note("the archive has no base backup, so the row's earlier value is not shown");
+    }
     try {
       const since = await this.#resolve(from);
       const until = await this.#resolve(to);
@@ -112,8 +115,9 @@ class Listing implements Losses {
       for await (const event of this.#readHistory(machine, this.#contents)) {
         if (event.type !== "command" && event.type !== "migration") continue;
         isFound ||= formatCursor(event.cursor) === cursor;
-        if (isFound && event.type === "command")
+        if (isFound && event.type === "command") {
           return { type: "change", cursor, timestamp: event.item.timestamp };
+        }
       }
       if (isFound) return { type: "change", cursor, timestamp: U64_MAX };
     }

@@ -106,18 +106,21 @@ function splitIntoCells(key: Position, stored: string): ReadonlyMap<string, unkn
   );
   const row = decodeValue(toRowBytes(stored));
   const isObject = typeof row === "object" && row !== null;
-  if (!isObject || Array.isArray(row) || types.isDate(row) || isBytes(row))
+  if (!isObject || Array.isArray(row) || types.isDate(row) || isBytes(row)) {
     return cells.set("row", row);
-  for (const [name, value] of Object.entries(row))
+  }
+  for (const [name, value] of Object.entries(row)) {
     cells.set(/^(key|row)(\.|$)/.test(name) ? `row.${name}` : name, value);
+  }
   return cells;
 }
 
 function formatCell(value: unknown): string {
   if (value === undefined || value === null) return "";
   if (typeof value === "boolean") return String(value);
-  if (typeof value === "number" || typeof value === "bigint")
+  if (typeof value === "number" || typeof value === "bigint") {
     return value > -1e15 && value < 1e15 ? String(value) : `"'${value}"`;
+  }
   if (types.isDate(value)) return formatCell(value.toISOString());
   if (isBytes(value)) return formatCell(Buffer.from(value).toString("base64"));
   const text = typeof value === "string" ? value : formatValue(value);

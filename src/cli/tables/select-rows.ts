@@ -79,8 +79,9 @@ function findIndex({ catalog: { indexes } }: MachineState, query: IndexQuery): I
   if (other !== undefined) throw refuse("has two definitions: export after the rollout has ended");
   const problem = findProblem(indexes, index.id);
   if (problem !== undefined) throw refuse(`could not be built: ${problem}`);
-  if (!indexes.some(({ id, build }) => id === index.id && build === undefined))
+  if (!indexes.some(({ id, build }) => id === index.id && build === undefined)) {
     throw refuse("is not built yet: export a later state, or omit --index");
+  }
   return index;
 }
 

@@ -81,14 +81,16 @@ export async function readTables(
   const { entry, machines } = await readSource(flags, only);
   const tables: Table[] = [];
   for (const [machine, each] of machines) {
-    if (each instanceof TableReader && each.hasInputs)
+    if (each instanceof TableReader && each.hasInputs) {
       throw usageError(
         `the log has a migration of ${machine} that only the application can run: specify --machines MODULE, an ES module that exports the \`machines\` of startNode`,
       );
+    }
     const state = findState(each);
     if (state !== undefined) {
-      for (const [table, rows] of [...state.tables].sort(([a], [b]) => (a < b ? -1 : 1)))
+      for (const [table, rows] of [...state.tables].sort(([a], [b]) => (a < b ? -1 : 1))) {
         if (!isHidden(table) && rows.size > 0) tables.push({ machine, table, rows, state });
+      }
       continue;
     }
     const reason =
@@ -155,8 +157,9 @@ async function readArchive(
     machines.set(name, states.get(name) ?? (await loadMachine(application, name, guard)));
   }
   const warnings = (archived?.warnings ?? []).map((warning) => `warning: ${warning}`);
-  for (const line of [...(archived?.lines ?? []), ...warnings])
+  for (const line of [...(archived?.lines ?? []), ...warnings]) {
     stderrReporter.note(escapeControls(line));
+  }
   return { entry: undefined, machines };
 }
 
@@ -183,8 +186,9 @@ export async function openApplicationBackup(file: string) {
 }
 
 async function openBackup(file: string): Promise<StateFile> {
-  if (file !== "-" && (await statInput(file)).isDirectory())
+  if (file !== "-" && (await statInput(file)).isDirectory()) {
     throw usageError(`--backup ${file} is a directory: use --data-dir or --archive`);
+  }
   const { name, path, read } = await openImport(file);
   const reader = new StateFileReader({ keepsMachines: true, path });
   try {
@@ -246,9 +250,11 @@ async function createReaders(replay: Replay, only: string | undefined): Promise<
   const { channels } = await replay({
     beforeEntry: ({ kind, payload }) => {
       if (kind !== "app" || !isReadable(() => frameCodec.decode(payload))) return;
-      for (const { channel, command } of frameCodec.decode(payload))
-        if (!foreign.has(channel) && !isReadable(() => entryCodec.decode(command)))
+      for (const { channel, command } of frameCodec.decode(payload)) {
+        if (!foreign.has(channel) && !isReadable(() => entryCodec.decode(command))) {
           foreign.add(channel);
+        }
+      }
     },
   });
   const oracle = new OracleMachine();

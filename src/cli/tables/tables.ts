@@ -113,17 +113,21 @@ function addSourceOptions(command: Command): Command {
     .addHelpText("after", SOURCE_HELP);
   return addConnectionOptions(addMachinesOption(command)).hook("preAction", () => {
     const { archive, until, backup, dataDir } = command.opts<SourceFlags>();
-    if (archive !== undefined)
+    if (archive !== undefined) {
       refuseFlags(
         command,
         /^--(data-dir|state-dir|endpoints|machines|with-undecided)$/,
         "--archive",
       );
-    else if (until !== undefined) throw usageError("--until requires --archive DIR");
-    else if (dataDir !== undefined) refuseFlags(command, /^--(backup|endpoints)$/, "--data-dir");
-    else if (backup !== undefined)
+    } else if (until !== undefined) {
+      throw usageError("--until requires --archive DIR");
+    } else if (dataDir !== undefined) {
+      refuseFlags(command, /^--(backup|endpoints)$/, "--data-dir");
+    } else if (backup !== undefined) {
       refuseFlags(command, /^--(endpoints|machines|with-undecided)$/, "--backup");
-    else refuseFlags(command, /^--(machines|with-undecided)$/, "a running application");
+    } else {
+      refuseFlags(command, /^--(machines|with-undecided)$/, "a running application");
+    }
   });
 }
 
@@ -162,12 +166,14 @@ async function exportTable(
 ): Promise<void> {
   // Fail before the source is read, which can take long.
   if (file === "") throw usageError("the name of the file is empty");
-  if (file !== "-" && existsSync(file))
+  if (file !== "-" && existsSync(file)) {
     throw usageError(`${file} already exists and will not be overwritten`);
+  }
   const format = chooseFormat(file, flags);
   const { columns, index, prefix = [] } = flags;
-  if (columns !== undefined && format === "jsonl")
+  if (columns !== undefined && format === "jsonl") {
     throw usageError("--columns requires --format csv or --format plain-csv");
+  }
   if (prefix.length > 0 && index === undefined) throw usageError("--prefix requires --index NAME");
   const { readTable } = await import("./source.ts");
   const { formatCsv, formatJsonLines } = await import("./formats.ts");
@@ -183,10 +189,11 @@ async function exportTable(
       ? formatJsonLines(rows, reporter)
       : formatCsv(rows, reporter, { isPlain: format === "plain-csv", columns });
   await writeText(file, lines);
-  if (file !== "-")
+  if (file !== "-") {
     await print(flags, { file, format, rows: rows.size, entry }, [
       `exported ${rows.size} rows of ${table} to ${file}${entry === undefined ? "" : `, as of entry ${entry}`}`,
     ]);
+  }
 }
 
 /** @throws ExitError if the name of the file promises a format that an export does not have. */
@@ -207,7 +214,8 @@ function chooseFormat(file: string, { format }: ExportFlags): Format {
 
 function addColumns(list: string, earlier: readonly string[] = []): readonly string[] {
   const columns = [...earlier, ...list.split(",").map((name) => name.trim())];
-  if (columns.includes("") || new Set(columns).size < columns.length)
+  if (columns.includes("") || new Set(columns).size < columns.length) {
     throw new InvalidArgumentError("List each column once, as in key,net,tax.");
+  }
   return columns;
 }

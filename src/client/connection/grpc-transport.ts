@@ -76,13 +76,14 @@ export class GrpcTransport implements Transport {
     done: (reply: Reply<Messages[M]["response"]>) => void,
   ): Cancel {
     const channel = this.#channel(endpoint);
-    if (typeof channel === "string")
+    if (typeof channel === "string") {
       return answerSoon(done, {
         type: "lost",
         sent: false,
         reason: "connect_failure",
         details: channel,
       });
+    }
     let headers: readonly Field[] | undefined;
     try {
       headers = this.#tokenHeaders?.();
@@ -120,10 +121,12 @@ export class GrpcTransport implements Transport {
     const known = this.#channels.get(endpoint);
     if (known !== undefined) return known;
     if (this.#closed) return "the client is closed";
-    if (this.#wouldExposeToken(endpoint))
+    if (this.#wouldExposeToken(endpoint)) {
       return "a token is sent to an address from a leader hint only over verified TLS; enable TLS, or add this address to the endpoints";
-    if (!this.#makeRoom(endpoint))
+    }
+    if (!this.#makeRoom(endpoint)) {
       return `${HINTED_CHANNELS_MAX} connections to endpoints from leader hints are already being opened`;
+    }
     const { connectTimeoutMs, keepaliveMs, idleMs = IDLE_MS } = this.#options;
     const security = this.#security;
     const channel = createChannel(endpoint, security && (() => security), {

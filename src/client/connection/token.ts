@@ -27,14 +27,17 @@ export function parseToken(source: string, value: unknown): string {
   }
   const token = value.trim();
   if (token === "") throw invalidOption(`${source} is empty`);
-  if (token.length > TOKEN_LENGTH_MAX)
+  if (token.length > TOKEN_LENGTH_MAX) {
     throw invalidOption(`${source} is longer than ${TOKEN_LENGTH_MAX} characters`);
-  if (token.startsWith("sha256:"))
+  }
+  if (token.startsWith("sha256:")) {
     throw invalidOption(`${source} is a hash, which belongs in the access file: pass the token`);
-  if (!FORM.test(token))
+  }
+  if (!FORM.test(token)) {
     throw invalidOption(
       `${source} must be only the token, without "Bearer": letters, digits and -._~+/=`,
     );
+  }
   return token;
 }
 
@@ -45,8 +48,9 @@ export function parseToken(source: string, value: unknown): string {
  */
 export function requireLoopback(endpoints: readonly Endpoint[], remedy: string): void {
   const exposed = endpoints.find((endpoint) => !isLoopback(endpoint));
-  if (exposed !== undefined)
+  if (exposed !== undefined) {
     throw invalidOption(`the token would be sent to ${exposed} without TLS: ${remedy}`);
+  }
 }
 
 /** Whether an endpoint that is known only from a leader hint may receive the token. */

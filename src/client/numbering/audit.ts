@@ -84,10 +84,11 @@ export async function auditSequence(
   read: AuditRows,
 ): Promise<AuditReport> {
   checkBlock({ key, count: 1 });
-  if (typeof read !== "function")
+  if (typeof read !== "function") {
     throw invalid(
       `audit needs a function that reads the rows, because rows that were read earlier may be out of date, but was given ${show(read)}`,
     );
+  }
   const before = (await client.peekSeq(key)) ?? NOTHING;
   const rows = await readRows(read);
   const after = (await client.peekSeq(key)) ?? NOTHING;
@@ -97,12 +98,15 @@ export async function auditSequence(
   const claimed = new Set(claims.values());
   const { problems, ...found } = checkRows(rows, claims, (n) => n >= after.next || claimed.has(n));
   const ids = new Set(rows.map(({ id }) => id));
-  for (const [id, number] of claims)
-    if (number < before.next && !ids.has(id))
+  for (const [id, number] of claims) {
+    if (number < before.next && !ids.has(id)) {
       problems.push({ type: "claim-without-row", id, number });
+    }
+  }
   const owners = groupByNumber(rows);
-  for (const [number, ids] of owners)
+  for (const [number, ids] of owners) {
     if (ids.length > 1) problems.push({ type: "duplicate", number, ids });
+  }
   for (const gap of findGaps(before, [...claimed, ...owners.keys()])) problems.push(gap);
 
   const unfinished = found.pending.length > 0 ? "pending" : "complete";
@@ -152,8 +156,9 @@ function* findGaps({ first, next }: Granted, used: readonly bigint[]): Iterable<
 
 async function readRows(read: AuditRows): Promise<readonly Row[]> {
   const source = await read();
-  if (!(Symbol.iterator in Object(source) || Symbol.asyncIterator in Object(source)))
+  if (!(Symbol.iterator in Object(source) || Symbol.asyncIterator in Object(source))) {
     throw invalid(`the rows of an audit must be an array or an iterable, but are ${show(source)}`);
+  }
   const rows: Row[] = [];
   for await (const row of source) rows.push({ id: claimOf(row), number: readNumber(row) });
   return rows;

@@ -135,10 +135,11 @@ export function createNumbering<Id extends RowId>(
       if (known !== undefined) return known;
       throw notPending(row, page.rejected);
     }
-    if (pending.row.key !== row.key)
+    if (pending.row.key !== row.key) {
       throw invalid(
         `row ${show(row.id)} is stored with the key ${show(pending.row.key)}, but assign was given ${show(row.key)}; pass the stored key`,
       );
+    }
     const number = await take(pending);
     await table.store(pending.row.id, number);
     // Every row is checked, because a policy or a trigger can discard the updates of only some rows.
@@ -168,8 +169,9 @@ export function createNumbering<Id extends RowId>(
         } catch (cause) {
           const isClosed = cause instanceof OracleError && cause.code === "TSO_CLOSED";
           const isStopped = signal.aborted && cause === signal.reason;
-          if (!isStopped && !isClosed)
+          if (!isStopped && !isClosed) {
             report(new Error(`the sweep failed: ${messageOf(cause)}`, { cause }), []);
+          }
         }
       }),
     audit: (key, rows) => auditSequence(client, key, rows),
@@ -228,8 +230,9 @@ function checkOptions<Id extends RowId>(options: NumberingOptions<Id>): void {
     onError: true,
   });
   if (options.first !== undefined) u64Argument("first", options.first);
-  if (options.onError !== undefined && typeof options.onError !== "function")
+  if (options.onError !== undefined && typeof options.onError !== "function") {
     throw invalidOption(`onError is ${show(options.onError)}, but must be a function`);
+  }
 }
 
 function notPending({ id, key }: KeyedRow, rejected: readonly RowFailure[]): OracleError {

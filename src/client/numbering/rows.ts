@@ -58,8 +58,9 @@ export function readPage<Id extends RowId>(
   rows: readonly PendingRow<Id>[],
   limit: number,
 ): Page<Id> {
-  if (!Array.isArray(rows))
+  if (!Array.isArray(rows)) {
     throw invalid(`pending must return an array of rows, but returned ${show(rows)}`);
+  }
   const valid = new Map<string, ValidRow<Id>>();
   const rejected: RowFailure<Id>[] = [];
   const counts = new Map<string, number>();
@@ -68,8 +69,9 @@ export function readPage<Id extends RowId>(
     try {
       const claim = checkKeyedRow(row);
       // Such rows would share a claim, and therefore a number.
-      if (counts.get(claim) !== 1)
+      if (counts.get(claim) !== 1) {
         throw invalid(`pending returned more than one row with the id ${show(row.id)}`);
+      }
       valid.set(claim, { row, claim, sinceMs: readCreatedAt(row) });
     } catch (error) {
       rejected.push({ row, number: undefined, error });
@@ -121,8 +123,9 @@ function toMs(value: unknown): number {
   if (types.isDate(value)) return value.getTime();
   if (!["string", "number", "bigint"].includes(typeof value)) return Number.NaN;
   const text = String(value);
-  if (/^\d+(\.\d+)?$/.test(text))
+  if (/^\d+(\.\d+)?$/.test(text)) {
     return Number(text) < SECONDS_BEFORE ? Number(text) * 1000 : Number(text);
+  }
   // Date.parse alone would read a time without an offset in the time zone of this process.
   const [, day, time, hours = "+00", minutes = "00"] = TIMESTAMP.exec(text) ?? [];
   return day === undefined ? Number.NaN : Date.parse(`${day}T${time}${hours}:${minutes}`);
@@ -130,8 +133,9 @@ function toMs(value: unknown): number {
 
 /** The message has the names of the row's fields, but not their values, which may be private. */
 export function invalidField(row: unknown, field: string, expected: string): Error {
-  if (typeof row !== "object" || row === null)
+  if (typeof row !== "object" || row === null) {
     return invalid(`a row must be an object with the field ${field}, but is ${show(row)}`);
+  }
   const fields = Object.keys(row).slice(0, 20).join(", ");
   return invalid(
     `the ${field} of a row is ${show(Reflect.get(row, field))}, but must be ${expected}; the row has the fields [${fields}]`,

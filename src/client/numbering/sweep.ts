@@ -85,9 +85,11 @@ export class Sweep<Id extends RowId> {
         this.#stored.set(claim, number);
         this.#numbered += 1;
       } catch (error) {
-        if (number === undefined && error instanceof OracleError && OUTAGES.includes(error.code))
+        if (number === undefined && error instanceof OracleError && OUTAGES.includes(error.code)) {
           this.#outage = error;
-        else this.#failed.set(claim, { row, number, error });
+        } else {
+          this.#failed.set(claim, { row, number, error });
+        }
       }
     }
   }

@@ -117,13 +117,14 @@ class RunningAttempt<M extends Method> implements Attempt<Messages[M]["response"
   #send(): void {
     const { transport, timers, timeoutMs } = this.#context;
     const leftMs = this.#expiresAt - timers.now();
-    if (leftMs <= 0)
+    if (leftMs <= 0) {
       return this.#end({
         type: "lost",
         sent: false,
         reason: "abandoned",
         details: "the deadline passed before the request was sent",
       });
+    }
     // The attempt timeout does not apply to a request that must not be sent twice, because its
     // outcome would be unknown. Such an attempt lasts until the caller abandons it at the deadline.
     if (REPEATS[this.#method] !== "once" && timeoutMs < leftMs) {

@@ -40,11 +40,12 @@ export class Calls {
    */
   async admit<T>(work: () => Promise<T>, isUrgent = false): Promise<T> {
     if (this.#closed !== undefined) throw this.#closed;
-    if (!isUrgent && this.#callers >= this.#callsMax)
+    if (!isUrgent && this.#callers >= this.#callsMax) {
       throw new OracleError(
         "TSO_OVERLOADED",
         `too many calls are in flight (callsMax ${this.#callsMax}); reduce concurrency or raise callsMax`,
       );
+    }
     this.#callers += 1;
     try {
       return await work();
@@ -97,8 +98,9 @@ export class Calls {
         describe === undefined ||
         !(error instanceof OracleError) ||
         error.code !== "TSO_INVALID_ARGUMENT"
-      )
+      ) {
         throw error;
+      }
       throw new OracleError(error.code, `${error.detail}; requested ${describe()}`, {
         cause: error,
       });
@@ -170,11 +172,13 @@ export class Call {
         this.abandon(() => this.#search.timeoutError(givenMs), `no answer within ${givenMs} ms`),
       ),
     );
-    if (signal?.aborted === true) this.#stopReason = () => signal.reason;
-    else if (signal !== undefined)
+    if (signal?.aborted === true) {
+      this.#stopReason = () => signal.reason;
+    } else if (signal !== undefined) {
       this.#releases.push(
         aborts.on(signal, () => this.abandon(() => signal.reason, "aborted by the caller")),
       );
+    }
   }
 
   /**
@@ -233,8 +237,9 @@ export class Call {
       const leftMs = this.#leftMs();
       if (leftMs <= 0) throw this.#withUncertainty(this.#search.timeoutError(givenMs));
       // `#withUncertainty` is not needed: such a request is retried only if nothing was applied.
-      if (attempts > 0 && !this.#hasTimeToRetry())
+      if (attempts > 0 && !this.#hasTimeToRetry()) {
         throw this.#search.timeoutError(givenMs - leftMs);
+      }
       attempts += 1;
       const running = attempt(this.#context, endpoint, method, request, this.#expiresAt);
       this.#attempt = running;
@@ -255,8 +260,9 @@ export class Call {
     read: (response: Response, mayBeDone: boolean) => Reading<T>,
   ): { readonly type: "value"; readonly value: T } | Verdict {
     const { leaders, timers } = this.#context;
-    if (isFromLeader(this.#method, reply))
+    if (isFromLeader(this.#method, reply)) {
       leaders.acceptHint({ endpoint, epoch: undefined }, timers.now());
+    }
     if (reply.type !== "answer") return classifyFailure(this.#method, endpoint, reply);
     const isRead = REPEATS[this.#method] === "read";
     const reading = read(reply.value, this.#uncertainty !== undefined);

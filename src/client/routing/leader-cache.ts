@@ -90,13 +90,15 @@ export class LeaderCache {
     const entry = this.#current(now);
     const isBelieved = entry?.endpoint === hint.endpoint;
     if (hint.epoch === undefined) {
-      if (entry?.epoch !== undefined && !isBelieved && !this.#configured.has(hint.endpoint))
+      if (entry?.epoch !== undefined && !isBelieved && !this.#configured.has(hint.endpoint)) {
         return false;
+      }
     } else if (
       hint.epoch < (this.#epoch ?? hint.epoch) ||
       hint.epoch < (entry?.epoch ?? hint.epoch)
-    )
+    ) {
       return false;
+    }
     const knownEpoch = isBelieved ? entry.epoch : undefined;
     this.#set({ endpoint: hint.endpoint, epoch: hint.epoch ?? knownEpoch, confirmedAt: now });
     return true;
@@ -127,8 +129,9 @@ export class LeaderCache {
    * on it. Returns whether the leader was evicted.
    */
   recordAbandoned(endpoint: Endpoint, now: number): boolean {
-    if (this.#entry?.endpoint !== endpoint || now - this.#abandonedAt < ABANDONED_TOGETHER_MS)
+    if (this.#entry?.endpoint !== endpoint || now - this.#abandonedAt < ABANDONED_TOGETHER_MS) {
       return false;
+    }
     this.#abandonedAt = now;
     this.#abandoned += 1;
     if (this.#abandoned < ABANDONED_MAX) return false;
@@ -138,8 +141,9 @@ export class LeaderCache {
 
   /** Returns the entry unless it has expired. */
   #current(now: number): Entry | undefined {
-    if (this.#entry !== undefined && now - this.#entry.confirmedAt >= this.#options.ttlMs)
+    if (this.#entry !== undefined && now - this.#entry.confirmedAt >= this.#options.ttlMs) {
       this.#change(undefined);
+    }
     return this.#entry;
   }
 

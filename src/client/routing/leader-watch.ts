@@ -117,8 +117,9 @@ export class LeaderWatch {
     const reading = readBound(maxSafePhysicalMs, epochHi, epochLo);
     if (reading.type === "value") return this.#onLeader(endpoint, reading.value.epoch);
     const hint = readHint(reply.hint, secure, metrics);
-    if (hint === undefined || !endpoints.includes(endpoint) || endpoints.includes(hint.endpoint))
+    if (hint === undefined || !endpoints.includes(endpoint) || endpoints.includes(hint.endpoint)) {
       return;
+    }
     if (this.#findMisdirected(hint).length > 0) await this.#probe(hint.endpoint);
   }
 

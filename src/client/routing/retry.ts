@@ -52,8 +52,9 @@ export function createRetryContext(
     ttlMs: options.leaderTtlMs,
     onChange: (leader) => {
       if (leader !== undefined) {
-        if (lastLeader !== undefined && lastLeader !== leader.endpoint)
+        if (lastLeader !== undefined && lastLeader !== leader.endpoint) {
           metrics.add("tsoracle_client_leader_pivots_total", 1);
+        }
         lastLeader = leader.endpoint;
       }
       onLeaderChange(leader);

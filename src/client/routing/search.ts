@@ -112,8 +112,9 @@ export class Search {
    */
   endPass(now: number): number | OracleError {
     // A node reported a failure, and no node indicated that there is, or soon will be, a leader.
-    if (this.#failure !== undefined && !this.#expectsLeader)
+    if (this.#failure !== undefined && !this.#expectsLeader) {
       return new OracleError("TSO_SERVER_ERROR", this.#failure);
+    }
     const { baseMs, maxMs } = this.#context.backoff;
     const longestMs = Math.min(maxMs, baseMs * 2 ** this.#passes);
     this.#passes += 1;
@@ -147,8 +148,9 @@ export class Search {
    */
   timeoutError(allowedMs: number): OracleError {
     const within = this.#context.leaders.withStoreError(`within ${Math.round(allowedMs)} ms`);
-    if (this.#failure !== undefined)
+    if (this.#failure !== undefined) {
       return new OracleError("TSO_SERVER_ERROR", `no answer ${within}; ${this.#failure}`);
+    }
     const reason = this.#loss === undefined ? "" : `; ${this.#loss}`;
     return this.#expectsLeader
       ? new OracleError("TSO_NO_LEADER", `no leader ${within}${reason}`)
@@ -174,12 +176,15 @@ export class Search {
     const { leaders, metrics, secure } = this.#context;
     const hint = readHint(trailer, secure, metrics);
     if (hint === undefined || this.#tried.has(hint.endpoint)) return;
-    if (this.#redirects >= REDIRECTS_PER_SEARCH)
+    if (this.#redirects >= REDIRECTS_PER_SEARCH) {
       return metrics.add("tsoracle_client_leader_redirect_total_cap_total", 1);
-    if (this.#redirectsInPass >= REDIRECTS_PER_PASS)
+    }
+    if (this.#redirectsInPass >= REDIRECTS_PER_PASS) {
       return metrics.add("tsoracle_client_leader_redirect_cap_total", 1);
-    if (!leaders.acceptHint(hint, now))
+    }
+    if (!leaders.acceptHint(hint, now)) {
       return metrics.add("tsoracle_client_leader_hint_stale_total", 1);
+    }
     this.#redirectsInPass += 1;
     this.#redirects += 1;
     this.#remaining = withFirst(hint.endpoint, this.#remaining);

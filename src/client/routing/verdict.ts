@@ -142,16 +142,19 @@ export function classifyFailure(
     return { type: "lost", reason, detail, mayBeApplied: sent && !isRead };
   }
   // Nodes send the trailer only with "not leader", which they answer before they do anything.
-  if (reply.code === Status.FAILED_PRECONDITION && reply.hint !== undefined)
+  if (reply.code === Status.FAILED_PRECONDITION && reply.hint !== undefined) {
     return notLeader(reply);
-  if (reply.code === Status.UNIMPLEMENTED && REQUIRED_SUPPORT[method] !== undefined)
+  }
+  if (reply.code === Status.UNIMPLEMENTED && REQUIRED_SUPPORT[method] !== undefined) {
     return { type: "final", error: new AdminRefusal(method, endpoint, reply) };
+  }
   const code = findDefiniteCode(method, reply.code, reply.details);
   // Servers queue few of these requests, so they are retried until the overload is over.
-  if (method in ADMIN_REPEATS && reply.code !== Status.UNAVAILABLE)
+  if (method in ADMIN_REPEATS && reply.code !== Status.UNAVAILABLE) {
     return code === "TSO_OVERLOADED"
       ? { type: "lost", reason: "transport", detail: reply.details, mayBeApplied: false }
       : { type: "final", error: new AdminRefusal(method, endpoint, reply) };
+  }
   if (code !== undefined) {
     const hint = reply.code === Status.UNIMPLEMENTED && method === "claimSeq" ? WITHOUT_CLAIMS : "";
     const details = reply.details || statusName(reply.code);

@@ -118,8 +118,9 @@ export class KnownSequences {
   }
 
   #add(key: string, end: bigint): void {
-    if (!this.#stopped.has(key) && this.#makeRoom())
+    if (!this.#stopped.has(key) && this.#makeRoom()) {
       this.#entries.set(key, { end, isRecent: false });
+    }
   }
 
   /** Evicts by the second-chance algorithm, so that using a key never reorders the map. */

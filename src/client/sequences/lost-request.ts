@@ -71,8 +71,9 @@ export function withClaim(error: unknown, lost: LostRequest): unknown {
 export function narrowErrorToPart(error: unknown, part: ValuesPart): unknown {
   if (!(error instanceof OracleError)) return error;
   const { code, detail, blocks } = error;
-  if (blocks !== undefined)
+  if (blocks !== undefined) {
     return new OracleError(code, detail, { blocks: narrowBlocksToPart(blocks, part) });
+  }
   const lost = readLostRequest(error.claim);
   return lost === undefined ? error : withClaim(error, { ...lost, part });
 }

@@ -81,8 +81,9 @@ export function checkSequenceOptions(
     const name = findClaimField(options, OPTIONS, undefined);
     if (name !== undefined) throw lostClaim(method, `${name} is not an option`);
   }
-  if (method === "getSeqBatch" && options.first !== undefined)
+  if (method === "getSeqBatch" && options.first !== undefined) {
     throw invalid("first belongs to each request: write getSeqBatch([{ key, count, first }])");
+  }
   warnOfUndefinedClaim(method, options);
   warnOfUnknownOptions(method, options, OPTIONS);
 }
@@ -92,11 +93,12 @@ export function checkBatchFields(requests: readonly BlockRequest[], claim: unkno
   for (const request of requests) {
     const name = findClaimField(request, REQUEST_FIELDS, claim);
     // If the batch has a claim, a misspelled field is harmless.
-    if (name !== undefined && (claim === undefined || "claim" in request))
+    if (name !== undefined && (claim === undefined || "claim" in request)) {
       throw lostClaim(
         "getSeqBatch",
         `the request for ${JSON.stringify(request.key)} has the field ${name}, but a batch has one claim for all its requests`,
       );
+    }
     warnOfUnknownOptions("a request of getSeqBatch", request, REQUEST_FIELDS);
   }
 }
@@ -112,19 +114,22 @@ export function resolveClaim({ claim, since }: ClaimOptions): {
   if (claim === undefined) throw invalid(`since ${since} requires a claim: ${USAGE.getSeq}`);
   if (typeof claim !== "string") throw invalid(`claim ${claim} must be a string`);
   const bytes = claim.length > CLAIM_BYTES_MAX ? claim.length : Buffer.byteLength(claim);
-  if (bytes < 1 || bytes > CLAIM_BYTES_MAX)
+  if (bytes < 1 || bytes > CLAIM_BYTES_MAX) {
     throw invalid(`claim is ${bytes} bytes long, but must be 1 to ${CLAIM_BYTES_MAX} bytes`);
+  }
   checkWellFormed("claim", claim);
   const placeholder = whyPlaceholder(claim);
   if (placeholder !== undefined) throw invalid(placeholder);
-  if (claim.startsWith(LOST_PREFIX))
+  if (claim.startsWith(LOST_PREFIX)) {
     throw invalid(`an ID must not start with "${LOST_PREFIX}", which is reserved for error.claim`);
+  }
   if (since === undefined) return { claim, sinceMs: undefined };
   const ms = Number(since);
-  if (!Number.isSafeInteger(ms) || ms < 0)
+  if (!Number.isSafeInteger(ms) || ms < 0) {
     throw invalid(
       `since ${since} must be a Date or a number of ms since 1970, from 0 to ${Number.MAX_SAFE_INTEGER}`,
     );
+  }
   return { claim, sinceMs: BigInt(ms) };
 }
 

@@ -107,8 +107,9 @@ export class SequenceQueue {
         },
       );
       stops = this.#watchLimits(remaining, call, limits.deadlineMs);
-      for (const [index, answer] of (await result).entries())
+      for (const [index, answer] of (await result).entries()) {
         this.#settle(sent[index], answer, received?.answers[index]?.wasKnown === true);
+      }
     } catch (error) {
       for (const { reject } of remaining) reject(error);
     } finally {
@@ -140,14 +141,16 @@ export class SequenceQueue {
     const stops: (() => void)[] = [];
     for (const waiting of remaining) {
       const { deadlineMs, givenMs = deadlineMs, signal } = waiting.limits;
-      if (deadlineMs < callMs)
+      if (deadlineMs < callMs) {
         stops.push(
           timers.afterKeepingAlive(deadlineMs, () =>
             leave(waiting, call.timeoutError(givenMs), `no answer within ${givenMs} ms`),
           ),
         );
-      if (signal !== undefined)
+      }
+      if (signal !== undefined) {
         stops.push(aborts.on(signal, () => leave(waiting, signal.reason, "aborted by the caller")));
+      }
     }
     return stops;
   }
@@ -168,17 +171,20 @@ export function readAnswers(
   { answers, epoch: parts }: ClaimSeqResponse,
   isUncertain: boolean,
 ): Reading<SequenceAnswer[]> {
-  if (parts === undefined)
+  if (parts === undefined) {
     return { type: "malformed", detail: "returned a response without an epoch" };
+  }
   const epoch = epochFromParts(parts.hi, parts.lo);
   const value: SequenceAnswer[] = [];
   for (const [index, { starts, refusal }] of answers.entries()) {
     const blocks = sent[index]?.request.blocks;
-    if (refusal !== undefined) value.push(new Refused(refusal.code, refusal.message, isUncertain));
-    else if (starts.length === blocks?.length)
+    if (refusal !== undefined) {
+      value.push(new Refused(refusal.code, refusal.message, isUncertain));
+    } else if (starts.length === blocks?.length) {
       value.push(
         blocks.map(({ key, count }, at) => ({ key, count, start: starts[at] ?? 0n, epoch })),
       );
+    }
   }
   return value.length === sent.length && answers.length === sent.length
     ? { type: "value", value, epoch }

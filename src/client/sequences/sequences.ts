@@ -75,16 +75,18 @@ export class Sequences {
   async next(key: string, count: number, options?: GetSeqOptions): Promise<SequenceBlock> {
     const block = { key, count };
     checkSequenceOptions("getSeq", options);
-    if (typeof count === "object" && count !== null)
+    if (typeof count === "object" && count !== null) {
       throw invalid("count must be a number, not an object: write getSeq(key, 1, options)");
+    }
     checkBlock(block);
     const first = options?.first;
     const limits = callLimits(options, this.#defaults);
     const requests = [{ key, count, first }];
     const hasLimits = options?.deadlineMs !== undefined || options?.signal !== undefined;
     const mayShare = options === undefined || (first !== undefined && !hasLimits);
-    if (hasClaim(options))
+    if (hasClaim(options)) {
       return onlyBlock(await this.#run(requests, limits, this.#claimer([block], options)));
+    }
     return this.#run(requests, limits, (left) =>
       mayShare && left === limits ? this.#queue.share(key, count) : this.#takeBlock(block, left),
     );
@@ -152,8 +154,9 @@ export class Sequences {
     options: SequenceOptions,
   ): (limits: CallLimits) => Promise<SequenceBlock[]> {
     const lost = readLostRequest(options.claim);
-    if (lost !== undefined)
+    if (lost !== undefined) {
       return (limits) => this.#sessions.resendLost(lost, blocks, limits, () => formatBatch(blocks));
+    }
     const { claim, sinceMs } = resolveClaim(options);
     return async (limits) => {
       const answer = await this.#queue.send({ blocks, claim, sinceMs, session: undefined }, limits);
@@ -201,7 +204,8 @@ function hasClaim(options: SequenceOptions | undefined): options is SequenceOpti
 }
 
 function onlyBlock([block]: readonly SequenceBlock[]): SequenceBlock {
-  if (block === undefined)
+  if (block === undefined) {
     throw new OracleError("TSO_SERVER_ERROR", "the server returned no block");
+  }
   return block;
 }

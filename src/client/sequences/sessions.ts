@@ -177,13 +177,14 @@ export class Sessions {
     const result = await this.#send(lost, 0, limits).catch((error: unknown) => {
       throw part === undefined ? error : narrowErrorToPart(error, part);
     });
-    if (result instanceof Refused)
+    if (result instanceof Refused) {
       throw result.isOfSession
         ? new OracleError(
             "TSO_CLAIM_FORGOTTEN",
             `the claim of this error has expired or was evicted, and its values may have been allocated: ${result.message}`,
           )
         : result.sessionError(shown);
+    }
     return part === undefined ? result : narrowBlocksToPart(result, part);
   }
 
@@ -303,7 +304,9 @@ export class Sessions {
         // The caller may use the claim later, so the servers must keep this answer. That would also
         // retain all later answers, so the session is no longer used.
         if (this.#session === session) this.#session = undefined;
-      } else session.end(serial);
+      } else {
+        session.end(serial);
+      }
       throw error;
     }
   }
@@ -318,8 +321,9 @@ export class Sessions {
         limits,
       );
       // This refusal is not stored, so an earlier attempt may still be granted.
-      if (result instanceof Refused && result.isUncertain && result.isOverload)
+      if (result instanceof Refused && result.isUncertain && result.isOverload) {
         throw new OracleError("TSO_OUTCOME_UNKNOWN", result.message);
+      }
       const unknown = result instanceof Refused ? result.findUnknownOutcome() : undefined;
       if (unknown !== undefined) throw unknown;
       return result;
@@ -342,7 +346,8 @@ const REFUSALS: ReadonlySet<string> = new Set([
  * replaced by ones without session support, in which case the request had no effect.
  */
 function recoverLostSession(error: unknown): Refused {
-  if (error instanceof OracleError && error.code === "TSO_SERVER_ERROR")
+  if (error instanceof OracleError && error.code === "TSO_SERVER_ERROR") {
     return Refused.withoutSession(error.detail);
+  }
   throw error;
 }

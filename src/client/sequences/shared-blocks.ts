@@ -75,8 +75,9 @@ export class SharedBlocks {
           callers.map((caller) => this.#request(key, [caller], leftMs)),
         );
         // The key is valid, so the server must have rejected the combined count.
-        if (error.code === "TSO_INVALID_ARGUMENT" && granted.includes(true))
+        if (error.code === "TSO_INVALID_ARGUMENT" && granted.includes(true)) {
           this.#sumMax = Math.min(this.#sumMax, Math.floor(sum / 2));
+        }
         return granted.includes(true);
       }
       let skip = 0;

@@ -141,7 +141,8 @@ export class ClientConnection {
   #refuseWaiting(reason: string): void {
     const waiting = [...this.#waiting];
     this.#waiting.clear();
-    for (const call of waiting)
+    for (const call of waiting) {
       call.onLoss({ code: ErrorCode.REFUSED_STREAM, isUnprocessed: true, reason });
+    }
   }
 }

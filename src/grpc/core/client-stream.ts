@@ -119,8 +119,9 @@ export class ClientStreamCall implements ClientCall, ClientStream {
     const problem = isHead ? problemOf(meaning) : undefined;
     if (problem !== undefined) return this.#break(problem);
     // The first pipe was created before the encoding of the response was known.
-    if (isHead && meaning.encoding !== "identity" && this.#stream !== undefined)
+    if (isHead && meaning.encoding !== "identity" && this.#stream !== undefined) {
       this.#pipe = this.#newPipe(this.#stream, meaning);
+    }
     if (!isEnd) return;
     const isCut = meaning.code === Status.OK && this.#pipe?.hasPartialMessage === true;
     this.#end(isCut ? lost("the response ended within a message", true) : endOf(meaning));

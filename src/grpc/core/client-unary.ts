@@ -122,12 +122,15 @@ export class ClientUnary implements ClientCall {
     this.#onAnswer = undefined;
     const isCut = this.#reader?.hasPartialMessage === true;
     this.#reader?.close();
-    if (end.type !== "status" || end.code !== Status.OK) onAnswer?.(end, undefined);
-    else if (isCut || this.#message === undefined)
+    if (end.type !== "status" || end.code !== Status.OK) {
+      onAnswer?.(end, undefined);
+    } else if (isCut || this.#message === undefined) {
       onAnswer?.(
         lost(isCut ? "the response ended within a message" : "the response has no message", true),
         undefined,
       );
-    else onAnswer?.(end, this.#message);
+    } else {
+      onAnswer?.(end, this.#message);
+    }
   }
 }

@@ -145,8 +145,9 @@ export class MessageReader {
     const flag = bytes[at] ?? 0;
     const length = lengthAt(bytes, at);
     const { messageMax, decompress, encoding } = this.#options;
-    if (flag > 1)
+    if (flag > 1) {
       return { code: Status.INTERNAL, details: `a message with the unknown flag ${flag}` };
+    }
     if (length > messageMax) return tooLarge(length, messageMax);
     if (flag === 0 || decompress !== undefined) return undefined;
     return encoding === "identity"

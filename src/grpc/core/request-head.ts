@@ -87,8 +87,9 @@ function readCaller(fields: readonly Field[], previous: Caller): Caller {
 /** Joins repeated credentials, which makes them invalid. A proxy may have checked only one. */
 function joinValues(fields: readonly Field[], name: string): string | undefined {
   let joined: string | undefined;
-  for (const field of fields)
+  for (const field of fields) {
     if (field[0] === name) joined = joined === undefined ? field[1] : `${joined}, ${field[1]}`;
+  }
   return joined;
 }
 
@@ -98,12 +99,13 @@ function refusalOf(
   method: Method | undefined,
 ): Refusal | undefined {
   const httpMethod = get(":method");
-  if (httpMethod !== "POST")
+  if (httpMethod !== "POST") {
     return {
       httpStatus: 405,
       code: Status.INTERNAL,
       details: `method ${httpMethod?.slice(0, 20)}: gRPC needs POST`,
     };
+  }
   const type = get("content-type") ?? "";
   if (!/^application\/grpc(?:[+;]|$)/i.test(type)) {
     return {
@@ -120,18 +122,20 @@ function refusalOf(
       details: `grpc-timeout "${timeout.slice(0, 20)}" must have 1 to 8 digits and one of H M S m u n`,
     };
   }
-  if (method === undefined)
+  if (method === undefined) {
     return {
       httpStatus: 200,
       code: Status.UNIMPLEMENTED,
       details: `The server does not implement the method ${path.slice(0, 200)}`,
     };
-  if (timeout !== undefined && /^0+\D$/.test(timeout))
+  }
+  if (timeout !== undefined && /^0+\D$/.test(timeout)) {
     return {
       httpStatus: 200,
       code: Status.DEADLINE_EXCEEDED,
       details: "the deadline had passed before the request arrived",
     };
+  }
   return undefined;
 }
 

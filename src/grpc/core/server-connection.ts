@@ -70,9 +70,11 @@ export class ServerConnection {
   /** Called once per second. */
   tick(): void {
     this.http.tick();
-    for (const stream of this.http.streams.values())
-      if (!stream.isReceiveEnded || stream.call?.isExpired)
+    for (const stream of this.http.streams.values()) {
+      if (!stream.isReceiveEnded || stream.call?.isExpired) {
         stream.call?.onTick(this.http.ageOf(stream));
+      }
+    }
   }
 
   #onBlock(
@@ -86,12 +88,14 @@ export class ServerConnection {
 
   #callOf(stream: Stream<ServerCall>, head: RequestHead): ServerCall {
     const { method, refusal } = head;
-    if (method === undefined || refusal !== undefined)
+    if (method === undefined || refusal !== undefined) {
       return new ServerUnary(this.#context, stream, head, undefined);
+    }
     if (!("open" in method)) return new ServerUnary(this.#context, stream, head, method);
     const { streaming } = this.#context;
-    if (streaming.open < streaming.max)
+    if (streaming.open < streaming.max) {
       return new ServerStreamCall(this.#context, stream, head, method);
+    }
     const refused = {
       httpStatus: 200,
       code: Status.RESOURCE_EXHAUSTED,

@@ -39,10 +39,13 @@ export class ServerStreamCall implements ServerCall, ServerStream {
     // Let the client send the rest, because it may not read the end of the call until then.
     if (this.#hasEnded) return this.#context.http.use(this.#stream, to - from);
     const problem = this.#pipe.receive(bytes, from, to);
-    if (problem !== undefined) this.#break(problem.code, problem.details);
-    else if (isEnd && this.#pipe.hasPartialMessage)
+    if (problem !== undefined) {
+      this.#break(problem.code, problem.details);
+    } else if (isEnd && this.#pipe.hasPartialMessage) {
       this.#break(Status.INTERNAL, "the request ended within a message");
-    else if (isEnd && !this.#hasEnded) this.#events.onHalfClosed();
+    } else if (isEnd && !this.#hasEnded) {
+      this.#events.onHalfClosed();
+    }
   }
 
   send(...parts: readonly Uint8Array[]): boolean {

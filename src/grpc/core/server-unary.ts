@@ -114,12 +114,14 @@ export class ServerUnary implements ServerCall, UnaryCall {
   onSent(): void {}
 
   onTick(age: number): void {
-    if (this.isExpired) this.#refuseHead();
-    else if (age >= REQUEST_TICKS)
+    if (this.isExpired) {
+      this.#refuseHead();
+    } else if (age >= REQUEST_TICKS) {
       this.#refuse(
         Status.DEADLINE_EXCEEDED,
         `the end of the request did not arrive within ${REQUEST_TICKS} s`,
       );
+    }
   }
 
   onLoss(_: Loss): void {
@@ -146,28 +148,32 @@ export class ServerUnary implements ServerCall, UnaryCall {
       this.#pending = message.slice();
     });
     this.#context.http.use(this.#stream, to - from);
-    if (problem !== undefined)
+    if (problem !== undefined) {
       return this.#refuse(
         problem.code,
         problem.details,
         problem.code === Status.UNIMPLEMENTED ? [ACCEPT_ENCODING] : undefined,
       );
-    if (count > 1)
+    }
+    if (count > 1) {
       return this.#refuse(
         Status.UNIMPLEMENTED,
         "the method accepts one message, and the request has two",
       );
+    }
     if (!isEnd) {
       if (!this.#reservePending()) this.#refuse(OVERLOADED.code, OVERLOADED.details);
       return;
     }
-    if (this.#reader.hasPartialMessage)
+    if (this.#reader.hasPartialMessage) {
       return this.#refuse(Status.INTERNAL, "the request ended within a message");
-    if (this.#pending === undefined)
+    }
+    if (this.#pending === undefined) {
       return this.#refuse(
         Status.UNIMPLEMENTED,
         "the method needs a message, and the request has none",
       );
+    }
     this.#handle(this.#pending);
   }
 

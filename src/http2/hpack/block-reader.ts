@@ -59,8 +59,9 @@ export class BlockReader {
     const length = this.integer(first, 0x7f);
     const from = this.#at;
     const left = this.#to - from;
-    if (length > left)
+    if (length > left) {
       throw new HpackError(`a string of ${length} octets in a header block that has ${left} left`);
+    }
     const to = from + length;
     this.#at = to;
 

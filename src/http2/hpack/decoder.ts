@@ -86,10 +86,11 @@ export class HpackDecoder<T> {
     while (!block.isAtEnd) {
       const first = block.octet();
       if (first >= 0x20 && first < 0x40) {
-        if (updatesLeft === 0)
+        if (updatesLeft === 0) {
           throw new HpackError(
             `a header block has a table size update after a field, or more than ${MAX_SIZE_UPDATES}`,
           );
+        }
         updatesLeft -= 1;
         this.#resize(block.integer(first, 0x1f));
         continue;
@@ -121,14 +122,16 @@ export class HpackDecoder<T> {
       index <= STATIC_TABLE.length
         ? STATIC_TABLE[index - 1]
         : this.#table.at(index - STATIC_TABLE.length - 1);
-    if (entry === undefined)
+    if (entry === undefined) {
       throw new HpackError(`a header block refers to entry ${index}, which is not in the table`);
+    }
     return entry;
   }
 
   #resize(size: number): void {
-    if (size > TABLE_SIZE)
+    if (size > TABLE_SIZE) {
       throw new HpackError(`a table size update to ${size} octets; the maximum is ${TABLE_SIZE}`);
+    }
     this.#table.resize(size);
   }
 }

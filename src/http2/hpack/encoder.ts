@@ -34,8 +34,9 @@ export function encodeFields(fields: readonly Field[]): Uint8Array {
 
 /** The index of the entry with this name and value; 0 if the static table has none. */
 function indexOf(first: number, name: string, value: string): number {
-  for (let index = first; STATIC_TABLE[index - 1]?.[0] === name; index++)
+  for (let index = first; STATIC_TABLE[index - 1]?.[0] === name; index++) {
     if (STATIC_TABLE[index - 1]?.[1] === value) return index;
+  }
   return 0;
 }
 

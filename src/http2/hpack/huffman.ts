@@ -49,16 +49,18 @@ export function decodeHuffman(bytes: Uint8Array, from: number, to: number): stri
     if (first >= COMPLETE) text[length++] = first >> 8;
     const second = STEPS[((first & 0xff) << 4) | (octet & 0xf)] ?? FORBIDDEN;
     if (second >= COMPLETE) text[length++] = second >> 8;
-    if (first === FORBIDDEN || second === FORBIDDEN)
+    if (first === FORBIDDEN || second === FORBIDDEN) {
       throw new HpackError("a Huffman-coded string contains the end-of-string code");
+    }
     state = second & 0xff;
     if (length > text.length - 2) {
       decoded += latin1(text, 0, length);
       length = 0;
     }
   }
-  if (state >= PADDING_STATES)
+  if (state >= PADDING_STATES) {
     throw new HpackError("a Huffman-coded string has padding other than up to 7 bits of 1");
+  }
   return decoded + latin1(text, 0, length);
 }
 

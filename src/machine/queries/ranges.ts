@@ -99,16 +99,18 @@ export function resolveRange(
     typeof range === "object"
       ? Object.keys(range).find((name) => !RANGE_FIELDS.includes(name))
       : range;
-  if (unknown !== undefined)
+  if (unknown !== undefined) {
     throw new OracleError(
       "TSO_INVALID_ARGUMENT",
       `a range of table ${table} has no option ${unknown}. It is an object with ${RANGE_FIELDS.join(", ")}`,
     );
+  }
   const [from, after, before, prefix] = BOUNDS.map((name) =>
     range[name] === undefined ? undefined : toPosition(range[name], name),
   );
-  if (typeof prefix === "number" || typeof prefix === "bigint")
+  if (typeof prefix === "number" || typeof prefix === "bigint") {
     throw new OracleError("TSO_INVALID_ARGUMENT", `prefix ${prefix} must be a string or a tuple`);
+  }
   const sort = (...bounds: (Position | undefined)[]): Position[] =>
     bounds.filter((bound) => bound !== undefined).sort(compareKeys);
   const through = Number.MAX_SAFE_INTEGER;

@@ -68,13 +68,15 @@ export function registerMetrics(options: MetricsOptions): () => void {
   );
   for (const name of Object.keys(labels)) checkLabel(name);
   const sources = registered.get(registry) ?? new Set<Source>();
-  for (const other of sources)
-    if (formatLabels(other.labels) === formatLabels(labels))
+  for (const other of sources) {
+    if (formatLabels(other.labels) === formatLabels(labels)) {
       throw new OracleError(
         "TSO_INVALID_OPTION",
         `the registry already has the metrics of another server with the labels ${formatLabels(labels)}; ` +
           'pass each server different labels, such as { oracle: "orders" }',
       );
+    }
+  }
   if (sources.size === 0) addMetrics(registry, sources);
   const watch = new ProcessWatch({ logLinesDropped });
   const source = {
@@ -85,32 +87,36 @@ export function registerMetrics(options: MetricsOptions): () => void {
   return () => {
     watch.close();
     if (!sources.delete(source) || sources.size > 0) return;
-    for (const { name } of METRICS)
+    for (const { name } of METRICS) {
       if (registry.getSingleMetric(name) instanceof OracleMetric) registry.removeSingleMetric(name);
+    }
   };
 }
 
 const OWN_LABELS = new Set(["le", "quantile", ...METRICS.flatMap(({ labels = [] }) => labels)]);
 
 function checkLabel(name: string): void {
-  if (!/^(?!__)[a-zA-Z_][a-zA-Z0-9_]*$/.test(name) || OWN_LABELS.has(name))
+  if (!/^(?!__)[a-zA-Z_][a-zA-Z0-9_]*$/.test(name) || OWN_LABELS.has(name)) {
     throw new OracleError(
       "TSO_INVALID_OPTION",
       `labels.${name}: a label name may contain only letters, digits and _, and must not be one of ` +
         `${[...OWN_LABELS].join(", ")}, which the metrics already use`,
     );
+  }
 }
 
 function addMetrics(registry: MetricsRegistry, sources: ReadonlySet<Source>): void {
   const isTaken = ({ name }: Series): boolean => registry.getSingleMetric(name) !== undefined;
   const conflict = METRICS.find((series) => series.name.startsWith("tsoracle_") && isTaken(series));
-  if (conflict !== undefined)
+  if (conflict !== undefined) {
     throw new OracleError(
       "TSO_INVALID_OPTION",
       `the registry already has another metric named ${conflict.name}`,
     );
-  for (const series of METRICS)
+  }
+  for (const series of METRICS) {
     if (!isTaken(series)) registry.registerMetric(new OracleMetric(series, registry, sources));
+  }
 }
 
 /** One line of the output. */
@@ -157,8 +163,9 @@ class OracleMetric {
   #samples(): readonly Sample[] {
     const { name, read } = this.#series;
     const sources = [...this.#sources];
-    if (PROCESS_SERIES.includes(this.#series))
+    if (PROCESS_SERIES.includes(this.#series)) {
       return sources.slice(0, 1).flatMap((source) => toSamples(name, read(source.read()), {}));
+    }
     return sources.flatMap((source) => toSamples(name, read(source.read()), source.labels));
   }
 }

@@ -56,8 +56,9 @@ export class Elements {
 
   createSvg(name: string, attributes: Readonly<Record<string, string>>): PageElement {
     const element = this.#document.createElementNS("http://www.w3.org/2000/svg", name);
-    for (const [attribute, value] of Object.entries(attributes))
+    for (const [attribute, value] of Object.entries(attributes)) {
       element.setAttribute(attribute, value);
+    }
     return element;
   }
 

@@ -31,8 +31,9 @@ export class Poll {
     this.#window.clearTimeout(this.#timer);
     const status = await this.#fetch();
     const nowMs = Date.now();
-    if (status === undefined) this.#view.showNoAnswer(this.#answeredAtMs, nowMs);
-    else if (status === "starting") {
+    if (status === undefined) {
+      this.#view.showNoAnswer(this.#answeredAtMs, nowMs);
+    } else if (status === "starting") {
       this.#answeredAtMs = nowMs;
       this.#view.showStarting();
     } else {

@@ -120,14 +120,16 @@ export class View {
     for (const [label, latency] of [
       ["Flush to disk", latencies.flush],
       ["Commit", latencies.commit],
-    ] as const)
-      if (latency !== undefined)
+    ] as const) {
+      if (latency !== undefined) {
         figures.push([
           label,
           this.#texts.ms(latency.median),
           "ms",
           `99 % within ${this.#texts.ms(latency.p99)} ms`,
         ]);
+      }
+    }
     this.#elements.show("now", figures.length > 0);
     this.#elements.fill("figures", figures, () =>
       figures.map(([label, value, unit, more]) => {
@@ -151,11 +153,12 @@ export class View {
         if (isThisNode) name.append(" ", this.#elements.create("span", "here", "this node"));
         name.append(" ", this.#elements.create("small", "", address));
         const health = this.#elements.create("td", isFine ? "fine" : "off", state);
-        if (isFine && lag !== undefined)
+        if (isFine && lag !== undefined) {
           health.append(
             " ",
             this.#elements.create("small", "", `${this.#texts.count(lag)} behind`),
           );
+        }
         row.append(
           name,
           this.#elements.create("td", role === "leader" ? "leads" : "", role),
@@ -192,14 +195,16 @@ export class View {
         const calls = rate < 10 ? rate.toFixed(2) : this.#texts.count(rate);
         heading.append(" ", this.#elements.create("small", "", `${calls} calls/s`));
         const duration = this.#elements.create("td");
-        if (latency !== undefined)
+        if (latency !== undefined) {
           duration.append(
             `${this.#texts.ms(latency.median)} ms `,
             this.#elements.create("small", "", `99 % within ${this.#texts.ms(latency.p99)} ms`),
           );
+        }
         const failed = this.#elements.create("td", "", failures.length === 0 ? "none" : "");
-        for (const { code, count } of failures)
+        for (const { code, count } of failures) {
           failed.append(this.#elements.create("div", "", `${code}: ${this.#texts.count(count)}`));
+        }
         const row = this.#elements.create("tr");
         row.append(heading, duration, failed);
         return row;

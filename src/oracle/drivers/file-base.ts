@@ -62,8 +62,9 @@ export class BaseWriter {
     let isInUse = false;
     try {
       await this.#append(successor, this.#state);
-      for (let round = 0; round < ROUNDS_MAX && this.#later.size > PART_CHANGES; round++)
+      for (let round = 0; round < ROUNDS_MAX && this.#later.size > PART_CHANGES; round++) {
         await this.#append(successor, this.#later.take());
+      }
       let removed: Promise<void> | undefined;
       await exclusively(async () => {
         if (this.#isStopped) return;

@@ -79,8 +79,9 @@ export class FileStore implements FencedStore {
   static async create(parts: FileStoreParts): Promise<FileStore> {
     const store = new FileStore(parts);
     const { journal, tables, directory, logger } = parts;
-    for (const warning of journal.warnings)
+    for (const warning of journal.warnings) {
       logger.warn({ event: "directory-lock-weak", directory }, warning);
+    }
     const segments = journal.segment - journal.firstSegment;
     if (segments < SEGMENTS_MAX) return store;
     if (countEntries(tables) > LARGE.entries && segments < LARGE.segmentsMax) {

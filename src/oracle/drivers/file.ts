@@ -191,11 +191,12 @@ async function openFileStore(options: FileDriverOptions): Promise<FileStore> {
   const place = await journalPlace(options);
   const parts = { disk: place.disk, directory, logger };
   if (!(await hasJournal(place))) {
-    if (!create)
+    if (!create) {
       throw new OracleError(
         "TSO_WRONG_FORMAT",
         `${directory} contains no data: mount the missing disk, or initialize the directory with \`tsoracle init\``,
       );
+    }
     logger.info(
       { event: "data-created", directory },
       "the directory is empty: starting with new data",
@@ -214,18 +215,20 @@ async function openFileStore(options: FileDriverOptions): Promise<FileStore> {
       return imageCodec.encode(image);
     },
   });
-  if (journal.torn)
+  if (journal.torn) {
     logger.warn(
       { event: "torn-write-removed", directory },
       "removed an incomplete last write left by a crash; it was never acknowledged to a caller",
     );
+  }
   return FileStore.create({ ...parts, journal, image, tables: replay.tables });
 }
 
 /** @throws OracleError if the data was moved to a cluster or still belongs to Rust tsoracle. */
 async function journalPlace({ disk = nodeDisk, directory, segmentBytes }: FileDriverOptions) {
-  if (segmentBytes !== undefined)
+  if (segmentBytes !== undefined) {
     integerOption("segmentBytes", segmentBytes, { from: 4096, through: 1024 * 1024 * 1024 });
+  }
   const allowedFiles = await takenOverFiles(disk, directory);
   await refuseMoved(disk, directory);
   return { disk, directory, segmentBytes, remedy: REMEDY, allowedFiles };

@@ -160,8 +160,9 @@ class LogDriver implements ConsensusDriver {
     }
     inUse.add(this.#machine);
     try {
-      for await (const leadership of this.#log.leadership({ signal }))
+      for await (const leadership of this.#log.leadership({ signal })) {
         yield this.#withEndpoint(leadership);
+      }
       if (this.#failure !== undefined) throw this.#failure;
     } finally {
       inUse.delete(this.#machine);
@@ -202,16 +203,18 @@ class LogDriver implements ConsensusDriver {
       proposed.type === "not-applied" &&
       command.epoch !== undefined &&
       LEADERSHIP_ENDED.has(proposed.reason)
-    )
+    ) {
       return { type: "fenced" };
+    }
     if (proposed.type !== "applied") return proposed;
     const outcome = outcomeCodec.decode(proposed.result);
     if (
       outcome.type === "taken-over" &&
       command.epoch !== undefined &&
       this.#machine.state.fence < command.epoch
-    )
+    ) {
       return this.#failForWrongMachine();
+    }
     return outcome.type === "fenced" ? outcome : { type: "applied", outcome };
   }
 
@@ -227,8 +230,9 @@ class LogDriver implements ConsensusDriver {
   /** Returns why a format cannot be used yet. A member stops at an entry that it cannot decode. */
   #checkFormatSupport(format: number): string | undefined {
     if (format === 1) return undefined;
-    if (this.membersWithoutFormat === undefined)
+    if (this.membersWithoutFormat === undefined) {
       return `this log takes no entries of format ${format}`;
+    }
     const members = this.membersWithoutFormat(format);
     return members.length === 0
       ? undefined

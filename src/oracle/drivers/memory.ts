@@ -138,8 +138,9 @@ class MemoryStore implements FencedStore {
   }
 
   async open(epoch: Epoch): Promise<Iterable<OracleChange>> {
-    if (this.isFenced(epoch))
+    if (this.isFenced(epoch)) {
       throw new OracleError("TSO_FENCED", `epoch ${epoch} is below the fence ${this.#fence}`);
+    }
     this.raiseFence(epoch);
     return this.#tables.capture();
   }

@@ -64,11 +64,12 @@ export async function readMove(
   const [, body = "", format, fields = "", sum] = LINE.exec(new TextDecoder().decode(bytes)) ?? [];
   if (sum !== checksumOf(body)) throw damage;
   const [, clusterId, node, from, to] = FIELDS.exec(fields) ?? [];
-  if (Number(format) !== FORMAT || clusterId === undefined)
+  if (Number(format) !== FORMAT || clusterId === undefined) {
     throw new OracleError(
       "TSO_WRONG_FORMAT",
       `${path} has format ${format}, but this release reads only format ${FORMAT}`,
     );
+  }
   try {
     return { clusterId, node: Number(node), from: parsed(from), to: parsed(to) };
   } catch {

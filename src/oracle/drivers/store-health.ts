@@ -94,8 +94,9 @@ export class StoreHealth {
   onLeadership(announced: ServedLeadership): void {
     this.#leads = announced.role === "leader";
     if (announced.role === "leader") {
-      if (this.#leadership?.epoch !== announced.epoch)
+      if (this.#leadership?.epoch !== announced.epoch) {
         this.#leadership = { epoch: announced.epoch, stalledTicks: 0, isEnding: false };
+      }
       this.#stopTicking ??= this.#options.timers.every(TICK_MS, () => this.#onTick());
     } else if (announced.role === "unknown" && announced.reason === "store-unavailable") {
       // The election can recover while writes still fail, so one prompt probe must follow.
@@ -168,8 +169,9 @@ export class StoreHealth {
     const [first] = state.sequences();
     for (const key of [this.#sequence, first?.[0]]) {
       const sequence = key === undefined ? undefined : state.sequence(key);
-      if (key !== undefined && sequence !== undefined)
+      if (key !== undefined && sequence !== undefined) {
         return [...changes, { type: "sequence", key, ...sequence }];
+      }
     }
     return changes;
   }

@@ -122,18 +122,20 @@ class StoreDriver implements ConsensusDriver {
     this.#store = store;
     this.claims = store.claims === true;
     this.#queueMax = queueMax;
-    if (store.exclusive !== true)
+    if (store.exclusive !== true) {
       this.#health = new StoreHealth({
         store,
         timers,
         probe: () => this.#probe(),
         onChange: () => this.#interrupt?.(),
       });
-    if (store.confirm !== undefined)
+    }
+    if (store.confirm !== undefined) {
       this.#leaderChecks = new LeaderChecks(
         async (epoch) => (this.#health ?? store).confirm?.(epoch),
         (epoch) => this.#proveByCommit(epoch),
       );
+    }
   }
 
   async *leadership({
@@ -141,11 +143,12 @@ class StoreDriver implements ConsensusDriver {
   }: {
     readonly signal?: AbortSignal | undefined;
   } = {}): AsyncGenerator<ServedLeadership, void, void> {
-    if (this.#subscribed)
+    if (this.#subscribed) {
       throw new OracleError(
         "TSO_ALREADY_SUBSCRIBED",
         "another server is already using this driver: create a separate driver for each server",
       );
+    }
     this.#subscribed = true;
     const leaving = new AbortController();
     const events = this.#store.leadership({ signal: leaving.signal })[Symbol.asyncIterator]();
@@ -206,14 +209,16 @@ class StoreDriver implements ConsensusDriver {
   }
 
   submit(command: OracleCommand): Promise<Submitted> {
-    if (this.#closing !== undefined)
+    if (this.#closing !== undefined) {
       return Promise.resolve({ type: "not-applied", reason: "closed" });
-    if (!this.claims && isClaimCommand(command))
+    }
+    if (!this.claims && isClaimCommand(command)) {
       return Promise.resolve({
         type: "not-applied",
         reason: "unavailable",
         detail: "this store cannot keep claims",
       });
+    }
     if (this.#queue.length >= this.#queueMax) {
       return Promise.resolve({
         type: "not-applied",
@@ -225,8 +230,9 @@ class StoreDriver implements ConsensusDriver {
   }
 
   confirm(epoch: Epoch, { view = false }: ConfirmOptions = {}): Promise<boolean> {
-    if (this.#epoch !== epoch || this.#failure !== undefined || this.#closing !== undefined)
+    if (this.#epoch !== epoch || this.#failure !== undefined || this.#closing !== undefined) {
       return Promise.resolve(false);
+    }
     // An exclusive store's lock proves leadership, but the state may not have been read yet.
     const isRead = this.#opened?.epoch === epoch;
     if (this.#store.exclusive === true && (!view || isRead)) return Promise.resolve(true);
@@ -312,8 +318,9 @@ class StoreDriver implements ConsensusDriver {
   async #process(waiting: Waiting[]): Promise<void> {
     const epoch = this.#epoch;
     if (this.#failure !== undefined) return settleAll(waiting, storageFailed(this.#failure));
-    if (epoch === undefined)
+    if (epoch === undefined) {
       return settleAll(waiting, { type: "not-applied", reason: "not-leader" });
+    }
     const machine = await this.#openedMachine(epoch);
     if (!(machine instanceof OracleMachine)) return settleAll(waiting, machine);
     while (waiting.length > 0) await this.#commitBatch(machine, epoch, waiting);
@@ -450,8 +457,9 @@ class BatchSize {
     if (this.#transaction.made() >= BATCH_CHANGES) return true;
     if (this.#bytesMax === Number.POSITIVE_INFINITY) return false;
     const { changes } = this.#transaction;
-    for (; this.#counted < changes.length; this.#counted++)
+    for (; this.#counted < changes.length; this.#counted++) {
       this.#bytes += bytesOf(changes[this.#counted]);
+    }
     return this.#bytes >= this.#bytesMax;
   }
 }

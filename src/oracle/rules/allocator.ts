@@ -112,8 +112,9 @@ export class Allocator {
    */
   extend(epoch: Epoch, highWater: number): boolean {
     const window = this.#window;
-    if (window === undefined || window.epoch !== epoch || highWater <= window.highWater)
+    if (window === undefined || window.epoch !== epoch || highWater <= window.highWater) {
       return false;
+    }
     invariant(highWater <= PHYSICAL_MS_MAX, "a high water fits 46 bits", { highWater });
     window.highWater = highWater;
     return true;

@@ -38,8 +38,9 @@ export function splitIntoBatches<T>(
       size.blocks <= BATCH_MAX.blocks &&
       size.units <= BATCH_MAX.units;
     const batch = batches.at(-1);
-    if (batch !== undefined && fits && !areApart(batch[0], item)) batch.push(item);
-    else {
+    if (batch !== undefined && fits && !areApart(batch[0], item)) {
+      batch.push(item);
+    } else {
       batches.push([item]);
       size = own;
     }

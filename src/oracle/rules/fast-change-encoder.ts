@@ -121,8 +121,13 @@ function appendClaimName(change: Extract<OracleChange, { readonly type: "claim" 
 
 function appendClaim({ first, count, atMs, sinceMs }: Claim): boolean {
   beginList(4);
-  if (!appendU64(first) || !appendInteger(count, U32_MAX) || !appendInteger(atMs, PHYSICAL_MS_MAX))
+  if (
+    !appendU64(first) ||
+    !appendInteger(count, U32_MAX) ||
+    !appendInteger(atMs, PHYSICAL_MS_MAX)
+  ) {
     return false;
+  }
   if (sinceMs !== undefined) return appendInteger(sinceMs);
   buffer[at++] = 0xc0;
   return true;

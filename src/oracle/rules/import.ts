@@ -18,13 +18,15 @@ export function importChanges(
   const { limits } = imported;
   if (limits !== undefined) {
     const merged = higherLimits(current.limits ?? limits, limits);
-    if (current.limits === undefined || differingLimit(current.limits, merged) !== undefined)
+    if (current.limits === undefined || differingLimit(current.limits, merged) !== undefined) {
       changes.push({ type: "limits", limits: merged });
+    }
   }
   const clock = Math.max(current.clock, imported.clock);
   if (clock > current.clock) changes.push({ type: "clock", clock });
-  if (imported.highWater > current.highWater)
+  if (imported.highWater > current.highWater) {
     changes.push({ type: "high-water", highWater: imported.highWater });
+  }
   if (imported.fence > current.fence) changes.push({ type: "fence", fence: imported.fence });
   for (const [key, theirs] of imported.sequences()) {
     const raised = raisedSequence(key, current.sequence(key), theirs);
@@ -56,28 +58,33 @@ function* claimChanges(
     yield { type: "claim-settings", settings, undatedUntilMs };
   } else if (ours.settings !== undefined && ours.settings.retentionMs > 0) {
     const undatedUntilMs = lastUndatedMs(imported);
-    if (undatedUntilMs > ours.undatedUntilMs)
+    if (undatedUntilMs > ours.undatedUntilMs) {
       yield { type: "claim-settings", settings: ours.settings, undatedUntilMs };
+    }
   }
-  if (theirs.forgottenMs > ours.forgottenMs)
+  if (theirs.forgottenMs > ours.forgottenMs) {
     yield { type: "claims-forgotten", throughMs: theirs.forgottenMs };
+  }
   const passedMs = clock - current.clock;
-  if (passedMs > 0)
-    for (const { key, name, ...claim } of ours.claims())
+  if (passedMs > 0) {
+    for (const { key, name, ...claim } of ours.claims()) {
       yield { type: "claim", key, name, claim: { ...claim, atMs: claim.atMs + passedMs } };
+    }
+  }
   for (const { key, name, ...claim } of theirs.claims()) {
     const known = ours.claim(key, name);
-    if (known === undefined)
+    if (known === undefined) {
       yield {
         type: "claim",
         key,
         name,
         claim: { ...claim, atMs: claim.atMs + clock - imported.clock },
       };
-    else if (known.first !== claim.first || known.count !== claim.count)
+    } else if (known.first !== claim.first || known.count !== claim.count) {
       throw incompatible(
         `claim ${JSON.stringify(name)} of sequence ${JSON.stringify(key)} has the value ${known.first} here, but ${claim.first} in the imported state`,
       );
+    }
   }
   if (theirs.sessionsOpened <= ours.sessionsOpened) return;
   yield { type: "sessions-opened", through: theirs.sessionsOpened };
@@ -110,11 +117,12 @@ function raisedSequence(
 ): SequenceState | undefined {
   if (ours === undefined) return theirs;
   if (hasGranted(ours) !== hasGranted(theirs)) return hasGranted(theirs) ? theirs : undefined;
-  if (hasGranted(ours) && ours.first !== theirs.first)
+  if (hasGranted(ours) && ours.first !== theirs.first) {
     throw incompatible(
       `sequence ${JSON.stringify(key)} started at ${ours.first} here but at ${theirs.first} ` +
         "in the imported state, so merging them would leave a gap",
     );
+  }
   return theirs.next > ours.next ? theirs : undefined;
 }
 
@@ -147,10 +155,11 @@ function* mergedLeases(
   }
   for (const lease of imported.leases()) {
     if (current.lease(lease.id) !== undefined) continue;
-    if (lease.supersededBy === undefined && current.leaseOf(lease.holder) !== undefined)
+    if (lease.supersededBy === undefined && current.leaseOf(lease.holder) !== undefined) {
       throw incompatible(
         `the holder of lease ${lease.id} has another lease here: release one of them first`,
       );
+    }
     yield keepingTime(lease, imported);
   }
 }
@@ -161,8 +170,9 @@ function hasRenewals(a: Lease, b: Lease): boolean {
 }
 
 function laterLease(ours: Lease, theirs: Lease): Lease {
-  if (!sameBytes(ours.holder, theirs.holder) || ours.holderEpoch !== theirs.holderEpoch)
+  if (!sameBytes(ours.holder, theirs.holder) || ours.holderEpoch !== theirs.holderEpoch) {
     throw incompatible(`lease ${ours.id} has a different holder in the imported state`);
+  }
   return {
     ...ours,
     bound: Math.max(ours.bound, theirs.bound),

@@ -21,8 +21,9 @@ export function acquireLease(
   }
   const last = draft.leaseOf(holder);
   const active = last !== undefined && !isExpired(draft, last) ? last : undefined;
-  if (active !== undefined && active.holderEpoch === holderEpoch)
+  if (active !== undefined && active.holderEpoch === holderEpoch) {
     return leaseOutcome(draft, active);
+  }
   if (active !== undefined && active.holderEpoch > holderEpoch) {
     return refused({
       reason: "stale-holder-epoch",
@@ -30,13 +31,15 @@ export function acquireLease(
       active: active.holderEpoch,
     });
   }
-  if (draft.leaseCount >= limits.maxLeases)
+  if (draft.leaseCount >= limits.maxLeases) {
     return refused({ reason: "lease-limit", limit: limits.maxLeases });
+  }
   const bound = Math.max(draft.highWater + 1, draft.clock + ttlMs);
   if (bound > PHYSICAL_MS_MAX) return refused(outOfRange(bound));
 
-  if (active !== undefined)
+  if (active !== undefined) {
     draft.change({ type: "lease", lease: { ...active, supersededBy: holderEpoch } });
+  }
   draft.change({ type: "high-water", highWater: bound });
   const lease: Lease = {
     id: bound,
@@ -59,10 +62,12 @@ export function acquireLease(
 export function renewLease(draft: OracleDraft, id: number): OracleOutcome {
   const lease = draft.lease(id);
   if (lease === undefined) return refused({ reason: "unknown-lease", id });
-  if (lease.supersededBy !== undefined)
+  if (lease.supersededBy !== undefined) {
     return refused({ reason: "lease-superseded", id, by: lease.supersededBy });
-  if (isExpired(draft, lease))
+  }
+  if (isExpired(draft, lease)) {
     return refused({ reason: "lease-expired", id, expiresAtMs: lease.expiresAtMs });
+  }
   const bound = Math.max(draft.highWater, draft.clock + lease.ttlMs);
   if (bound > PHYSICAL_MS_MAX) return refused(outOfRange(bound));
 

@@ -125,8 +125,9 @@ export class OracleMachine implements StateMachine {
             ? transaction.apply(command)
             : refused({ reason: "malformed", detail: fault });
         });
-        if (outcome.type === "claimed" && this.#tables.claims.settings === undefined)
+        if (outcome.type === "claimed" && this.#tables.claims.settings === undefined) {
           this.#hasRefusedClaim = true;
+        }
         return { accepted: isGrantedNow(outcome), result: outcomeCodec.encode(outcome) };
       },
       commit: transaction.commit,
@@ -183,15 +184,17 @@ function withCommand(
 function validatePart(command: OracleCommand, claims: Set<string>): string | undefined {
   if (command.type === "sequence") return undefined;
   // A session must store its refusals, but a refused entry changes nothing.
-  if (command.type !== "claim-blocks" || command.requests.some(({ type }) => type === "session"))
+  if (command.type !== "claim-blocks" || command.requests.some(({ type }) => type === "session")) {
     return `${command.type} must be alone in its entry`;
+  }
   for (const request of command.requests) {
     if (request.type === "session") continue;
     for (const { key } of request.blocks) {
       const before = claims.size;
       // The second use would look like a retry for a block that was never allocated.
-      if (claims.add(claimId(key, request.name)).size === before)
+      if (claims.add(claimId(key, request.name)).size === before) {
         return "a claim can take one block of a sequence in an entry";
+      }
     }
   }
   return undefined;
@@ -199,8 +202,9 @@ function validatePart(command: OracleCommand, claims: Set<string>): string | und
 
 /** Whether all blocks were granted by this entry, and none by an earlier one. */
 function isGrantedNow(outcome: OracleOutcome): boolean {
-  if (outcome.type === "sequence")
+  if (outcome.type === "sequence") {
     return outcome.groups.length > 0 && outcome.groups.every(({ type }) => type === "granted");
+  }
   return (
     outcome.type === "claimed" &&
     outcome.answers.length > 0 &&
@@ -222,8 +226,9 @@ function execute(draft: OracleDraft, command: OracleCommand, entryEpoch: Epoch):
   switch (command.type) {
     case "advance":
       if (command.atLeast > PHYSICAL_MS_MAX) return refused(outOfRange(command.atLeast));
-      if (command.atLeast > draft.highWater)
+      if (command.atLeast > draft.highWater) {
         draft.change({ type: "high-water", highWater: command.atLeast });
+      }
       return { type: "advanced", highWater: draft.highWater };
     case "expire":
       return expireLeases(draft);
@@ -245,8 +250,9 @@ function execute(draft: OracleDraft, command: OracleCommand, entryEpoch: Epoch):
       return releaseLease(draft, command.id);
     case "raise-limits": {
       const raised = higherLimits(limits, command.limits);
-      if (differingLimit(limits, raised) !== undefined)
+      if (differingLimit(limits, raised) !== undefined) {
         draft.change({ type: "limits", limits: raised });
+      }
       return { type: "limits-raised", limits: raised };
     }
     case "claim-settings":
@@ -292,18 +298,20 @@ function takeOver(draft: OracleDraft, command: TakeOverCommand): OracleOutcome {
   const { epoch, now, failoverAdvanceMs, maxClockJumpMs, limits } = command;
   if (draft.limits !== undefined) {
     const name = differingLimit(draft.limits, limits);
-    if (name !== undefined)
+    if (name !== undefined) {
       return refused({
         reason: "limits-differ",
         name,
         kept: draft.limits[name],
         asked: limits[name],
       });
+    }
   }
   // The stored clock was accepted earlier, so it is a valid reference too.
   const latestRecordedMs = Math.max(draft.highWater, draft.clock);
-  if (draft.highWater > 0 && now > latestRecordedMs + maxClockJumpMs)
+  if (draft.highWater > 0 && now > latestRecordedMs + maxClockJumpMs) {
     return refused({ reason: "clock-too-far", now, highWater: latestRecordedMs, maxClockJumpMs });
+  }
   const floor = Math.max(draft.highWater + 1, draft.clock, now);
   const highWater = floor + failoverAdvanceMs;
   if (highWater > PHYSICAL_MS_MAX) return refused(outOfRange(highWater));

@@ -64,10 +64,12 @@ export function initSequence(
 ): Refusal | undefined {
   if (!isSequenceKey(key, limits)) return { reason: "invalid-key" };
   const sequence = draft.sequence(key);
-  if (sequence !== undefined && sequence.next !== sequence.first)
+  if (sequence !== undefined && sequence.next !== sequence.first) {
     return { reason: "already-granted", key, first: sequence.first, next: sequence.next };
-  if (sequence === undefined && draft.sequenceCount >= limits.maxKeys)
+  }
+  if (sequence === undefined && draft.sequenceCount >= limits.maxKeys) {
     return { reason: "key-limit", limit: limits.maxKeys };
+  }
   if (first > U64_MAX) return { reason: "sequence-overflow", key, next: first };
   draft.change({ type: "sequence", key, first, next: first });
   return undefined;
@@ -79,8 +81,9 @@ export function initSequence(
  */
 export function validateGroup(limits: OracleLimits, group: SequenceGroup): Refusal | undefined {
   if (group.length === 0) return { reason: "empty-group" };
-  if (group.length > limits.maxBatchKeys)
+  if (group.length > limits.maxBatchKeys) {
     return { reason: "too-many-keys", count: group.length, max: limits.maxBatchKeys };
+  }
   const duplicate = duplicateOf(group);
   if (duplicate !== undefined) {
     // A refusal never includes an oversized key, because its length is unbounded.
@@ -89,8 +92,9 @@ export function validateGroup(limits: OracleLimits, group: SequenceGroup): Refus
       : { reason: "invalid-key" };
   }
   for (const { key, count } of group) {
-    if (!Number.isInteger(count) || count < 1 || count > limits.maxCount)
+    if (!Number.isInteger(count) || count < 1 || count > limits.maxCount) {
       return { reason: "invalid-count", count, max: limits.maxCount };
+    }
     if (!isSequenceKey(key, limits)) return { reason: "invalid-key" };
   }
   return undefined;
@@ -111,9 +115,11 @@ function validateState(
   let created = 0;
   for (const { key, count } of group) {
     const sequence = draft.sequence(key);
-    if (sequence === undefined) created += 1;
-    else if (sequence.next + BigInt(count) > U64_MAX)
+    if (sequence === undefined) {
+      created += 1;
+    } else if (sequence.next + BigInt(count) > U64_MAX) {
       return { reason: "sequence-overflow", key, next: sequence.next };
+    }
   }
   return draft.sequenceCount + created > limits.maxKeys
     ? { reason: "key-limit", limit: limits.maxKeys }

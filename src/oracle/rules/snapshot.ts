@@ -75,24 +75,27 @@ export function snapshotReader(onChange: (change: OracleChange) => void): {
   let ended = false;
   return {
     write: (encoded) => {
-      if (ended)
+      if (ended) {
         throw new OracleError("TSO_WRONG_FORMAT", "the oracle snapshot has a chunk after its end");
+      }
       const decoded = chunkCodec.decode(encoded);
-      if (decoded.index !== expected)
+      if (decoded.index !== expected) {
         throw new OracleError(
           "TSO_WRONG_FORMAT",
           `the oracle snapshot has chunk ${decoded.index} where chunk ${expected} was expected`,
         );
+      }
       expected += 1;
       if (decoded.type === "end") ended = true;
       else for (const next of decoded.changes) onChange(next);
     },
     finish: () => {
-      if (!ended)
+      if (!ended) {
         throw new OracleError(
           "TSO_WRONG_FORMAT",
           `the oracle snapshot is incomplete: it ends after ${expected} chunks`,
         );
+      }
     },
   };
 }

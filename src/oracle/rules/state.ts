@@ -172,8 +172,9 @@ export class OracleTables implements OracleState {
     const captured = this.captureInOctets();
     return {
       *[Symbol.iterator]() {
-        for (const change of captured)
+        for (const change of captured) {
           yield change instanceof StoredClaim ? change.toPlain() : change;
+        }
       },
       release: captured.release,
     };
@@ -194,8 +195,9 @@ export class OracleTables implements OracleState {
         yield { type: "clock", clock } as const;
         yield { type: "high-water", highWater } as const;
         yield { type: "fence", fence } as const;
-        for (const [key, { first, next }] of sequences)
+        for (const [key, { first, next }] of sequences) {
           yield { type: "sequence", key, first, next } as const;
+        }
         for (const [, lease] of leases) yield { type: "lease", lease } as const;
         yield* claims;
       },

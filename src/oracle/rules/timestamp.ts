@@ -33,8 +33,9 @@ export function packTimestamp(parts: {
 /** @throws OracleError TSO_INVALID_ARGUMENT if `value` does not fit in 64 bits. */
 export function timestamp(value: bigint): Timestamp {
   const fits = value >= 0n && value <= U64_MAX;
-  if (!fits)
+  if (!fits) {
     throw new OracleError("TSO_INVALID_ARGUMENT", `timestamp ${value} must be from 0 to 2^64-1`);
+  }
   return value as Timestamp;
 }
 

@@ -39,10 +39,12 @@ export function onPrepare(replica: ReplicaState, from: NodeId, m: PrepareMessage
  */
 function promiseAgain(replica: ReplicaState, from: NodeId, m: PrepareMessage): void {
   const { role } = replica;
-  if (role.type !== "follower" || m.ballot.node !== from)
+  if (role.type !== "follower" || m.ballot.node !== from) {
     return replica.drop(from, "prepare", "wrong-role");
-  if (role.synced && sameBallot(replica.accepted, m.ballot))
+  }
+  if (role.synced && sameBallot(replica.accepted, m.ballot)) {
     return replica.drop(from, "prepare", "duplicate");
+  }
   mark("promise-re-same-ballot");
   role.owed = { type: "promise", prepare: m };
 }
@@ -76,9 +78,11 @@ function reasonToRefuse(
  */
 function setPromised(replica: ReplicaState, from: NodeId, m: PrepareMessage): void {
   const { role } = replica;
-  if (role.type === "leader")
+  if (role.type === "leader") {
     mark(role.transfer === undefined ? "deposed-by-prepare" : "transfer-ok");
-  else if (role.type === "candidate") mark("candidate-yields");
+  } else if (role.type === "candidate") {
+    mark("candidate-yields");
+  }
   // The hint remains true under the new ballot, but `becomeFollower` clears it.
   const hintDecided = role.type === "follower" ? role.hintDecided : slot(0);
   const follower = becomeFollower(replica, "prepare");
@@ -90,8 +94,9 @@ function setPromised(replica: ReplicaState, from: NodeId, m: PrepareMessage): vo
   election.graceUntil = replica.now + replica.options.graceTicks;
   // E6: this node defers to the candidate, but a concurrent candidate with a higher ballot may
   // still win.
-  if (election.leaderLoss !== undefined)
+  if (election.leaderLoss !== undefined) {
     election.leaderLoss = { ...election.leaderLoss, campaignFrom: election.leaderLoss.until };
+  }
   follower.hintDecided = hintDecided;
   follower.owed = { type: "promise", prepare: m };
   // The leader sends a sync after a promise, so this node requests one only if none arrives.
@@ -175,10 +180,11 @@ export function onAccept(replica: ReplicaState, from: NodeId, m: AcceptMessage):
     });
   }
   const chain = log.chainAt(m.base);
-  if (chain !== undefined && chain !== m.baseChain)
+  if (chain !== undefined && chain !== m.baseChain) {
     return replica.halt(
       `the log up to slot ${m.base} differs from the leader's, although its origins are the same: one of the two disks is damaged`,
     );
+  }
   if (!hasValidOrigins(replica, m)) return replica.drop(from, "accept", "malformed");
   const differs = firstDifference(replica, m.entries);
   if (differs !== undefined && differs.slot <= log.last) {

@@ -79,8 +79,9 @@ export function onOwnPromiseDurable(replica: ReplicaState): void {
     role.type !== "candidate" ||
     role.phase !== "self" ||
     !sameBallot(replica.images.durable.promised, role.ballot)
-  )
+  ) {
     return;
+  }
   role.phase = "preparing";
   role.promises.set(replica.node, {
     ...logState(replica),
@@ -104,8 +105,9 @@ export function sendPrepares(replica: ReplicaState, role: Candidate): void {
 
 function prepareTargets(replica: ReplicaState, role: Candidate): readonly NodeId[] {
   const targets = new Set(replica.voters);
-  for (const { configuration } of role.promises.values())
+  for (const { configuration } of role.promises.values()) {
     for (const id of votersOf(configuration)) targets.add(id);
+  }
   return [...targets]
     .filter((id) => id !== replica.node && !role.promises.has(id))
     .sort((a, b) => a - b);
@@ -123,8 +125,9 @@ export function onPromise(
   if (role.phase !== "preparing") return replica.drop(from, "promise", "recovering");
   const known = role.promises.size;
   role.promises.set(from, { ...m, ...sender });
-  if (role.promises.size > known && reportsNewerConfiguration(replica, m))
+  if (role.promises.size > known && reportsNewerConfiguration(replica, m)) {
     sendPrepares(replica, role);
+  }
   evaluate(replica, role);
 }
 
@@ -138,8 +141,9 @@ function reportsNewerConfiguration(replica: ReplicaState, m: PromiseMessage): bo
  */
 function evaluate(replica: ReplicaState, role: Candidate): void {
   let newest = replica.configuration;
-  for (const { configuration } of role.promises.values())
+  for (const { configuration } of role.promises.values()) {
     if (configuration.version > newest.version) newest = configuration;
+  }
   if (!isVoter(newest, replica.node, replica.storageId)) return endCampaign(replica, "removed");
   let count = 0;
   for (const [id, { storageId }] of role.promises) if (isVoter(newest, id, storageId)) count += 1;
@@ -149,8 +153,9 @@ function evaluate(replica: ReplicaState, role: Candidate): void {
   let best: PromiseInfo | undefined = role.promises.get(replica.node);
   let mostDecided: PromiseInfo | undefined;
   for (const [id, info] of role.promises) {
-    if (mostDecided === undefined || info.decidedThrough > mostDecided.decidedThrough)
+    if (mostDecided === undefined || info.decidedThrough > mostDecided.decidedThrough) {
       mostDecided = info;
+    }
     // INV-6: the longest log under the highest accepted ballot holds every entry that may have been
     // chosen. Of two equal logs this node's own is chosen, because it need not be fetched.
     const order =
@@ -176,9 +181,9 @@ function evaluate(replica: ReplicaState, role: Candidate): void {
   };
   if (source === replica.node) return adopt(replica, role, role.recovery);
   role.phase = "recovering";
-  if (best.tail !== undefined)
+  if (best.tail !== undefined) {
     takeTail(replica, role, role.recovery, best.tail.after, best.tail.entries);
-  else
+  } else {
     fetchTail(
       replica,
       role.recovery,
@@ -186,6 +191,7 @@ function evaluate(replica: ReplicaState, role: Candidate): void {
         ? "last"
         : "decided",
     );
+  }
 }
 
 /**
@@ -257,10 +263,11 @@ export function onRecoveryFetched(
     return fetchMore(replica, recovery, "facts");
   }
   if (m.problem === "mismatch") {
-    if (fetching.after <= m.decidedThrough && fetching.after <= replica.decidedThrough)
+    if (fetching.after <= m.decidedThrough && fetching.after <= replica.decidedThrough) {
       return replica.halt(
         `slot ${fetching.after} is decided here, but node ${from} has another entry there: one of the two disks is damaged`,
       );
+    }
     // The entry is decided here but not at the source, so a later leader decided it.
     if (fetching.after <= replica.decidedThrough) return endCampaign(replica, "deposed");
     mark("adopt-tail-mismatch");
@@ -278,12 +285,15 @@ export function onRecoveryFetched(
   }
   if (fetching.kind === "tail") return takeTail(replica, role, recovery, fetching.after, m.entries);
   // Such an entry was decided by a later leader.
-  if (m.entries.some((entry) => compareBallots(entry.origin, role.ballot) >= 0))
+  if (m.entries.some((entry) => compareBallots(entry.origin, role.ballot) >= 0)) {
     return endCampaign(replica, "deposed");
+  }
   if (!ingestFacts(replica, m.entries)) return;
-  if (m.entries.length > 0 && replica.decidedThrough < m.decidedThrough)
+  if (m.entries.length > 0 && replica.decidedThrough < m.decidedThrough) {
     fetchMore(replica, recovery, "facts");
-  else fetchTail(replica, recovery, "decided");
+  } else {
+    fetchTail(replica, recovery, "decided");
+  }
 }
 
 /**

@@ -27,8 +27,9 @@ export const FETCH_ENTRIES_MAX = 1_000;
 
 export function onCatchupHint(replica: ReplicaState, from: NodeId, m: CatchupHintMessage): void {
   const { role } = replica;
-  if (role.type !== "follower" || !sameBallot(m.ballot, replica.promised))
+  if (role.type !== "follower" || !sameBallot(m.ballot, replica.promised)) {
     return replica.drop(from, "catchup-hint", "wrong-role");
+  }
   role.hintDecided = maxSlot(role.hintDecided, m.decidedThrough);
   if (replica.decidedThrough >= m.decidedThrough) requestSync(role);
   else if (replica.fetching === undefined) fetchFacts(replica, from);
@@ -75,8 +76,9 @@ function bestSource(
   // A leader that this node does not know as a member was added by a configuration that this node
   // lacks. All the members that this node knows may have been removed since.
   const isUnknown = leader !== undefined && !replica.others.includes(leader);
-  if (isUnknown && leader !== unresponsive && follower.hintDecided > replica.decidedThrough)
+  if (isUnknown && leader !== unresponsive && follower.hintDecided > replica.decidedThrough) {
     return leader;
+  }
   const behindLeader = follower.hintDecided > replica.log.last;
   if (leader !== undefined && isConnected(replica, leader)) {
     if (!behindLeader) return undefined;
@@ -91,8 +93,9 @@ function bestSource(
       reply === undefined ||
       !isConnected(replica, id) ||
       reply.decidedThrough <= most
-    )
+    ) {
       continue;
+    }
     best = id;
     most = reply.decidedThrough;
   }
@@ -187,8 +190,9 @@ function bestOffer(replica: ReplicaState): SnapshotToPull | undefined {
   for (const [from, meta] of snapshots.offers) {
     if (meta === undefined) continue;
     const difference = best === undefined ? 1 : rank(from) - rank(best.from);
-    if (best === undefined || difference > 0 || (difference === 0 && meta.slot > best.meta.slot))
+    if (best === undefined || difference > 0 || (difference === 0 && meta.slot > best.meta.slot)) {
       best = { from, meta };
+    }
   }
   return best;
 }
@@ -213,12 +217,14 @@ export function onFetch(replica: ReplicaState, from: NodeId, m: FetchRequestMess
     ) {
       return replica.drop(from, "fetch-request", "other-ballot");
     }
-    if (m.after > log.last || !log.agrees(m.after, m.afterOrigin))
+    if (m.after > log.last || !log.agrees(m.after, m.afterOrigin)) {
       return sendReply(replica, from, m, [], "mismatch");
+    }
     if (m.after + 1 < log.cachedFrom) return sendReply(replica, from, m, [], "facts-first");
   } else {
-    if (m.kind === "snapshot" || m.after < log.compactedThrough)
+    if (m.kind === "snapshot" || m.after < log.compactedThrough) {
       return offerSnapshot(replica, from, m);
+    }
     if (m.after >= end) return sendReply(replica, from, m, []);
     if (!log.agrees(m.after, m.afterOrigin)) return sendReply(replica, from, m, [], "mismatch");
     if (m.after + 1 < log.cachedFrom) {
@@ -278,10 +284,11 @@ export function onFactsFetched(
   }
   replica.fetching = undefined;
   if (m.problem !== undefined) {
-    if (m.problem === "mismatch" && fetching.after <= m.decidedThrough)
+    if (m.problem === "mismatch" && fetching.after <= m.decidedThrough) {
       replica.halt(
         `slot ${fetching.after} is decided here, but node ${from} has another entry there: one of the two disks is damaged`,
       );
+    }
     return;
   }
   if (replica.room === "none") return replica.drop(from, "fetch-reply", "no-room");
@@ -291,17 +298,20 @@ export function onFactsFetched(
   }
   // The peer may have compacted the entries and lost its snapshot. Another peer may have either.
   const hasNone = m.entries.length === 0 && replica.decidedThrough < m.decidedThrough;
-  if (hasNone || (m.entries.length === 0 && replica.snapshots.offers.size > 0))
+  if (hasNone || (m.entries.length === 0 && replica.snapshots.offers.size > 0)) {
     return seekSnapshot(replica, from, undefined);
+  }
   replica.snapshots.offers.clear();
   if (m.entries.length > 0 && !follower.synced) mark("facts-while-unsynced");
   if (!ingestFacts(replica, m.entries)) return;
-  if (m.entries.length > 0 && replica.decidedThrough < m.decidedThrough) fetchFacts(replica, from);
-  else if (
+  if (m.entries.length > 0 && replica.decidedThrough < m.decidedThrough) {
+    fetchFacts(replica, from);
+  } else if (
     follower.leader !== undefined &&
     (!follower.synced || follower.match < replica.decidedThrough)
-  )
+  ) {
     requestSync(follower);
+  }
 }
 
 /**

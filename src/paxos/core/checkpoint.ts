@@ -55,8 +55,9 @@ export function takeCheckpoint({ state }: PaxosReplica): Checkpoint {
   const { node, storageId, boot, log, images } = state;
   const tail = log.slice(slot(log.cachedFrom - 1), log.last, Number.MAX_SAFE_INTEGER);
   const fields: Record<string, unknown> = {};
-  for (const [name, value] of Object.entries(state))
+  for (const [name, value] of Object.entries(state)) {
     if (!NOT_IN_FIELDS.has(name)) fields[name] = copyOf(value);
+  }
   return {
     recovered: { node, storageId, boot, image: state.image(), runs: [...log.runs], tail },
     images: images.contents,
@@ -98,10 +99,11 @@ export function copyOf(value: unknown): unknown {
   }
   if (value instanceof Set) return new Set(value);
   if (isImmutable(value)) return value;
-  if (Object.getPrototypeOf(value) !== Object.prototype)
+  if (Object.getPrototypeOf(value) !== Object.prototype) {
     throw new TypeError(
       "copyOf cannot copy a class instance: list the field in NOT_IN_FIELDS and save it in takeCheckpoint",
     );
+  }
   const copy: Record<string, unknown> = { ...value };
   for (const key in copy) {
     const item = copy[key];

@@ -68,8 +68,9 @@ export function durableVote(
     !role.synced ||
     replica.probation !== undefined ||
     !sameBallot(durable.accepted, replica.promised)
-  )
+  ) {
     return undefined;
+  }
   return { ballot: durable.accepted, through: minSlot(role.match, durable.last), cut: durable.cut };
 }
 

@@ -51,8 +51,9 @@ export function onTick(replica: ReplicaState): void {
     replica.probation = undefined;
   }
   const { role } = replica;
-  if (role.type === "leader" && superviseReads(replica, role))
+  if (role.type === "leader" && superviseReads(replica, role)) {
     sendHeartbeats(replica, replica.voters);
+  }
   if (replica.now >= replica.election.nextRoundAt) closeRound(replica);
 }
 
@@ -83,8 +84,9 @@ export function onLaneStalled(replica: ReplicaState, peer: NodeId, stalled: bool
 /** E1. Evaluates the replies to the current round, and then opens the next one. */
 export function closeRound(replica: ReplicaState): void {
   const { election } = replica;
-  if (election.leaderLoss !== undefined && replica.now >= election.leaderLoss.until)
+  if (election.leaderLoss !== undefined && replica.now >= election.leaderLoss.until) {
     election.leaderLoss = undefined;
+  }
   expireReads(replica);
   superviseRole(replica);
   openRound(replica);
@@ -173,8 +175,9 @@ function isHeldUp(
   connected: readonly NodeId[],
 ): boolean {
   const { election, log, decidedThrough, now, options } = replica;
-  if (log.last === decidedThrough || election.stalled?.decidedThrough !== decidedThrough)
+  if (log.last === decidedThrough || election.stalled?.decidedThrough !== decidedThrough) {
     election.stalled = { decidedThrough, since: now };
+  }
   if (now - election.stalled.since <= HELD_UP_FACTOR * options.progressTicks) return false;
   const self = replica.voters.includes(replica.node) ? 1 : 0;
   if (connected.filter((id) => id !== leader?.node).length + self < replica.quorum) return false;
@@ -195,8 +198,9 @@ function mayCampaign(replica: ReplicaState, connected: readonly NodeId[]): boole
   // A voter knows a newer configuration, which this node must learn first.
   if (connected.some((id) => knowsNewerConfiguration(replica, id))) return false;
   if (isStillApplying(replica)) return false;
-  if (election.leaderLoss !== undefined && replica.room === "enough")
+  if (election.leaderLoss !== undefined && replica.room === "enough") {
     return mayCampaignAfterLoss(replica, connected, election.leaderLoss);
+  }
   const extraDelay =
     replica.room === "low" && othersHaveRoom(replica, connected)
       ? LOW_DISK_WAITS * options.electionTicks
@@ -309,17 +313,20 @@ function superviseLeadership(replica: ReplicaState, role: Leader): void {
   if (
     now - role.lastQuorumTick > options.checkQuorumTicks ||
     replica.voters.length - lost < replica.quorum
-  )
+  ) {
     return stepDown(replica, "check-quorum");
-  if (takesLonger(replica, images.silentSinceTick, options.diskStallTicks))
+  }
+  if (takesLonger(replica, images.silentSinceTick, options.diskStallTicks)) {
     return stepDown(replica, "stalled-disk");
+  }
   if (isStuck(replica, role)) return stepDown(replica, "no-progress");
   if (hasQuorum && lacksLanes(replica, role, voters)) {
     nameSuccessor(replica, role);
     return stepDown(replica, "stalled-lane");
   }
-  if (replica.room === "low" && now >= role.givesWayFrom && othersHaveRoom(replica, voters))
+  if (replica.room === "low" && now >= role.givesWayFrom && othersHaveRoom(replica, voters)) {
     return stepDown(replica, "low-disk");
+  }
   election.happy = isHappyLeader(replica);
 
   superviseTransfer(replica, role);
@@ -330,8 +337,9 @@ function superviseLeadership(replica: ReplicaState, role: Leader): void {
     now - role.stuckSince >= options.rebidTicks &&
     hasQuorum &&
     role.transfer === undefined
-  )
+  ) {
     return startCampaign(replica, "rebid");
+  }
   retransmit(replica, role);
 }
 

@@ -60,11 +60,12 @@ function handOutBatch(replica: ReplicaState): PersistBatch | undefined {
 
 /** M3. No entry may follow an undecided configuration, even in a later batch. */
 function assertBarrier({ pendingConfig, log }: ReplicaState): void {
-  if (pendingConfig !== undefined && log.last > pendingConfig)
+  if (pendingConfig !== undefined && log.last > pendingConfig) {
     throw new InvariantViolation("nothing follows an undecided configuration (M3)", {
       at: pendingConfig,
       last: log.last,
     });
+  }
 }
 
 /**

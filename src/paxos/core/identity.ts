@@ -66,8 +66,9 @@ export function noteClaims(replica: ReplicaState, from: NodeId, claims: DiskClai
     claims.cut - known.cut ||
     claims.last - known.last;
   const promised = maxBallot(claims.promised, known.promised);
-  if (order > 0 || promised !== known.promised)
+  if (order > 0 || promised !== known.promised) {
     replica.claims.set(from, { ...(order > 0 ? claims : known), promised });
+  }
 }
 
 /**

@@ -93,8 +93,9 @@ export function onPropose(replica: ReplicaState, input: Extract<Input, { type: "
   if (epoch !== undefined && epoch !== role.epoch) {
     return refuse(replica, id, "epoch-differs", replica.node);
   }
-  if (role.transfer !== undefined)
+  if (role.transfer !== undefined) {
     return refuse(replica, id, "transferring", role.transfer.asked?.node);
+  }
   const full =
     role.undecidedBytes + role.heldBytes >= options.maxUncommittedBytes ||
     log.last - replica.decidedThrough + role.held.length >= options.maxUncommittedEntries ||
@@ -143,11 +144,12 @@ function refuse(
 export function tryDecide(replica: ReplicaState, role: Leader): void {
   const through = quorumMatch(replica, role);
   if (through <= replica.decidedThrough) return;
-  if (through < role.floor)
+  if (through < role.floor) {
     throw new InvariantViolation("a leader decides its whole adopted log first (INV-6)", {
       through,
       floor: role.floor,
     });
+  }
   role.lastDecidedTick = replica.now;
   if (marksCounted()) markDecision(replica, role, through);
   const { configuration } = replica;
@@ -173,8 +175,9 @@ function markDecision(replica: ReplicaState, role: Leader, through: Slot): void 
   const own = ownMatch(replica, role);
   if (own < through) return mark("quorum-without-leader-disk");
   const ahead = replica.voters.filter((id) => (role.peers.get(id)?.match ?? 0) > own);
-  if (own === through && ahead.length >= replica.quorum - 1 && ahead.length > 0)
+  if (own === through && ahead.length >= replica.quorum - 1 && ahead.length > 0) {
     mark("self-ack-last-to-arrive");
+  }
 }
 
 function quorumMatch(replica: ReplicaState, role: Leader): Slot {
@@ -206,8 +209,9 @@ export function onAccepted(
   m: Pick<AcceptedMessage, "ballot" | "through">,
 ): void {
   const peer = role.peers.get(from);
-  if (peer === undefined || !sameBallot(m.ballot, role.ballot))
+  if (peer === undefined || !sameBallot(m.ballot, role.ballot)) {
     return replica.drop(from, "accepted", "other-ballot");
+  }
   if (m.through > replica.log.last) return replica.drop(from, "accepted", "stale");
   noteAcknowledged(replica, peer, m.through);
 }
@@ -221,10 +225,12 @@ export function onLatePromise(
   boot: number,
 ): void {
   const peer = role.peers.get(from);
-  if (peer === undefined || !sameBallot(m.ballot, role.ballot))
+  if (peer === undefined || !sameBallot(m.ballot, role.ballot)) {
     return replica.drop(from, "promise", "other-ballot");
-  if (peer.state !== "unpromised" && boot <= peer.boot)
+  }
+  if (peer.state !== "unpromised" && boot <= peer.boot) {
     return replica.drop(from, "promise", "duplicate");
+  }
   noteRestart(role, peer, m, boot);
   syncPeer(replica, role, peer, m);
 }
@@ -238,8 +244,9 @@ export function onSyncRequest(
   boot: number,
 ): void {
   const peer = role.peers.get(from);
-  if (peer === undefined || !sameBallot(m.ballot, role.ballot))
+  if (peer === undefined || !sameBallot(m.ballot, role.ballot)) {
     return replica.drop(from, "sync-request", "other-ballot");
+  }
   noteRestart(role, peer, m, boot);
   syncPeer(replica, role, peer, m);
 }
@@ -254,16 +261,18 @@ function noteRestart(
   info: PromiseMessage | SyncRequestMessage,
   boot: number,
 ): void {
-  if (boot > peer.boot && sameBallot(info.accepted, role.ballot) && info.last < peer.match)
+  if (boot > peer.boot && sameBallot(info.accepted, role.ballot) && info.last < peer.match) {
     peer.suspect = true;
+  }
   peer.boot = boot;
 }
 
 /** A6. Handles a follower's request to resend entries. */
 export function onNack(replica: ReplicaState, role: Leader, from: NodeId, m: NackMessage): void {
   const peer = role.peers.get(from);
-  if (peer === undefined || peer.state !== "streaming" || !sameBallot(m.ballot, role.ballot))
+  if (peer === undefined || peer.state !== "streaming" || !sameBallot(m.ballot, role.ballot)) {
     return replica.drop(from, "nack", "stale");
+  }
   resendAfter(replica, peer, m.match);
   if (m.reason === "busy") peer.pausedUntil = replica.now + replica.options.heartbeatTicks;
 }

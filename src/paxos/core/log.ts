@@ -36,11 +36,12 @@ export class EntryLog {
     const isComplete =
       this.#cachedFrom <= Math.max(image.decidedThrough, image.compactedThrough + 1) &&
       this.#cachedFrom + tail.length - 1 === image.last;
-    if (!isComplete)
+    if (!isComplete) {
       throw new InvariantViolation("a recovered log has every entry from the last decided one on", {
         from: this.#cachedFrom,
         last: image.last,
       });
+    }
   }
 
   /** The last compacted entry; the log begins after it. */
@@ -62,8 +63,9 @@ export class EntryLog {
 
   get lastChain(): number {
     const chain = this.chainAt(this.#last);
-    if (chain === undefined)
+    if (chain === undefined) {
       throw new InvariantViolation("the end of the log is in memory", { last: this.#last });
+    }
     return chain;
   }
 
@@ -88,11 +90,12 @@ export class EntryLog {
   originAt(at: Slot): Ballot {
     if (at === 0) return BALLOT_ZERO;
     if (at === this.#begin.slot) return this.#begin.origin;
-    if (at > this.#last || at < this.compactedThrough)
+    if (at > this.#last || at < this.compactedThrough) {
       throw new InvariantViolation("only slots of the log have an origin", {
         at,
         last: this.#last,
       });
+    }
     for (let index = this.#runs.length - 1; index >= 0; index--) {
       const run = this.#runs[index];
       if (run !== undefined && run.from <= at) return run.origin;
@@ -122,18 +125,21 @@ export class EntryLog {
   }
 
   append(entry: Entry): void {
-    if (entry.slot !== this.#last + 1)
+    if (entry.slot !== this.#last + 1) {
       throw new InvariantViolation("the log has no hole", { last: this.#last, slot: entry.slot });
+    }
     const last = this.lastOrigin;
     const order = compareBallots(entry.origin, last);
-    if (order < 0)
+    if (order < 0) {
       throw new InvariantViolation("origins never go down along the log (INV-4)", {
         slot: entry.slot,
         before: last,
         origin: entry.origin,
       });
-    if (order > 0 || this.#runs.length === 0)
+    }
+    if (order > 0 || this.#runs.length === 0) {
       this.#runs.push({ from: entry.slot, origin: entry.origin });
+    }
     this.#cache.push(entry);
     this.#cachedBytes += entry.record.length;
     this.#last = entry.slot;
@@ -141,17 +147,19 @@ export class EntryLog {
 
   /** S4. Removes all entries up to and including `point`, which is an entry of this log. */
   compact(point: LogPoint): void {
-    if (point.slot < this.#begin.slot || !sameBallot(this.originAt(point.slot), point.origin))
+    if (point.slot < this.#begin.slot || !sameBallot(this.originAt(point.slot), point.origin)) {
       throw new InvariantViolation("a log is compacted through one of its own entries", {
         begin: this.#begin,
         point,
       });
+    }
     const chain = this.chainAt(point.slot);
-    if (chain !== undefined && chain !== point.chain)
+    if (chain !== undefined && chain !== point.chain) {
       throw new InvariantViolation("a snapshot has the chain of the log that it covers", {
         chain,
         point,
       });
+    }
     this.#begin = point;
     if (point.slot >= this.#cachedFrom) this.#dropCached(point.slot + 1 - this.#cachedFrom);
     if (this.#cache.length === 0) this.#cachedFrom = slot(this.#last + 1);
@@ -175,10 +183,12 @@ export class EntryLog {
 
   /** Removes `from` and everything after it. */
   truncateFrom(from: Slot): void {
-    if (from <= this.compactedThrough || from < this.#cachedFrom)
+    if (from <= this.compactedThrough || from < this.#cachedFrom) {
       throw new InvariantViolation("only entries in memory are removed", { from });
-    for (const entry of this.#cache.splice(from - this.#cachedFrom))
+    }
+    for (const entry of this.#cache.splice(from - this.#cachedFrom)) {
       this.#cachedBytes -= entry.record.length;
+    }
     while ((this.#runs.at(-1)?.from ?? 0) >= from) this.#runs.pop();
     this.#last = slot(from - 1);
   }
@@ -189,11 +199,12 @@ export class EntryLog {
    */
   slice(after: Slot, through: Slot, maxBytes: number): readonly Entry[] {
     const first = after + 1 - this.#cachedFrom;
-    if (first < 0)
+    if (first < 0) {
       throw new InvariantViolation("only entries in memory are sent", {
         after,
         cachedFrom: this.#cachedFrom,
       });
+    }
     let bytes = 0;
     let end = first;
     for (; end <= through - this.#cachedFrom; end++) {
@@ -206,8 +217,9 @@ export class EntryLog {
   /** The size of the cached records after slot `after`, up to and including slot `through`. */
   bytesBetween(after: Slot, through: Slot): number {
     let bytes = 0;
-    for (let at = after + 1; at <= through; at++)
+    for (let at = after + 1; at <= through; at++) {
       bytes += this.#cache[at - this.#cachedFrom]?.record.length ?? 0;
+    }
     return bytes;
   }
 
@@ -221,14 +233,16 @@ export class EntryLog {
     let held = this.#cachedBytes + this.#cache.length * ENTRY_BYTES;
     if (held <= maxBytes || evictable * 16 < this.#cache.length) return;
     let count = 0;
-    for (; count < evictable && held > maxBytes * KEPT; count++)
+    for (; count < evictable && held > maxBytes * KEPT; count++) {
       held -= (this.#cache[count]?.record.length ?? 0) + ENTRY_BYTES;
+    }
     this.#dropCached(count);
   }
 
   #dropCached(count: number): void {
-    for (let index = 0; index < count; index++)
+    for (let index = 0; index < count; index++) {
       this.#cachedBytes -= this.#cache[index]?.record.length ?? 0;
+    }
     this.#cache = this.#cache.slice(count);
     this.#cachedFrom = slot(this.#cachedFrom + count);
   }

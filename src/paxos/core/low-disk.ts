@@ -45,8 +45,9 @@ export function keepLogShort(replica: ReplicaState): void {
     !isOverThreshold ||
     lowDisk.askedAfter === from ||
     bytes * SNAPSHOT_BYTES_PER_LOG_BYTE < (snapshots.newest?.bytes ?? 0)
-  )
+  ) {
     return;
+  }
   lowDisk.askedAfter = from;
   replica.snapshotWanted = true;
 }

@@ -183,11 +183,12 @@ export function stepDownAfterRemoval(replica: ReplicaState, role: Leader): void 
   const [successor] = voters
     .filter((peer) => isFollowing(replica, peer))
     .sort((a, b) => b.match - a.match);
-  if (successor !== undefined)
+  if (successor !== undefined) {
     replica.send(successor.id, {
       type: "timeout-now",
       ballot: role.ballot,
       id: replica.nextRequestId(),
     });
+  }
   becomeFollower(replica, "removed");
 }

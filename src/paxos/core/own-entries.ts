@@ -19,10 +19,11 @@ export function appendOwn(
   kind: EntryKind,
   payload: Uint8Array,
 ): Entry {
-  if (replica.pendingConfig !== undefined)
+  if (replica.pendingConfig !== undefined) {
     throw new InvariantViolation("nothing follows an undecided configuration (M3)", {
       at: replica.pendingConfig,
     });
+  }
   const { log } = replica;
   const entry = createEntry({
     slot: slot(log.last + 1),

@@ -86,8 +86,9 @@ export function notePause(
   if (role.type !== "follower") return;
   const known = role.pause;
   if (known === undefined && m.type === "heartbeat") return;
-  if (m.ballot !== undefined && compareBallots(m.ballot, promised) > 0) role.pause = undefined;
-  else if (from === promised.node && m.round >= (known?.round ?? 0)) {
+  if (m.ballot !== undefined && compareBallots(m.ballot, promised) > 0) {
+    role.pause = undefined;
+  } else if (from === promised.node && m.round >= (known?.round ?? 0)) {
     const isAnnounced = m.type === "pause" && sameBallot(m.ballot, promised);
     const until = Math.max(
       isAnnounced ? tickAfter(replica, m.ms) : 0,

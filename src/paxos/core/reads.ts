@@ -32,12 +32,14 @@ export function newReads(): LeaderReads {
 /** R4. A follower forwards the read to its leader, under a request id that is never reused. */
 export function onRead(replica: ReplicaState, id: RequestNumber): void {
   const { role } = replica;
-  if (role.type === "leader")
+  if (role.type === "leader") {
     return join(replica, role, { type: "read", id, askedAt: replica.now });
+  }
   const leader = role.type === "follower" ? role.leader : undefined;
   if (leader === undefined) return fail(replica, id, "not-leader");
-  if (waitingReads(replica) >= replica.options.maxWaitingReads)
+  if (waitingReads(replica) >= replica.options.maxWaitingReads) {
     return fail(replica, id, "overloaded");
+  }
   mark("read-at-follower");
   const request = replica.nextRequestId();
   replica.forwarded.set(request.count, { id, to: leader.node, askedAt: replica.now });
@@ -62,16 +64,18 @@ export function onReadRequest(replica: ReplicaState, from: NodeId, m: ReadReques
 
 export function onReadReply(replica: ReplicaState, from: NodeId, m: ReadReplyMessage): void {
   const waiting = m.id.boot === replica.boot ? replica.forwarded.get(m.id.count) : undefined;
-  if (waiting === undefined || waiting.to !== from)
+  if (waiting === undefined || waiting.to !== from) {
     return replica.drop(from, "read-reply", "unknown-request");
+  }
   replica.forwarded.delete(m.id.count);
   if (m.through === undefined) fail(replica, waiting.id, "not-leader");
   else replica.readResults.push({ id: waiting.id, type: "ready", through: m.through });
 }
 
 function join(replica: ReplicaState, role: Leader, ticket: ReadTicket): void {
-  if (waitingReads(replica) >= replica.options.maxWaitingReads)
+  if (waitingReads(replica) >= replica.options.maxWaitingReads) {
     return failTicket(replica, ticket, "overloaded");
+  }
   role.reads.open.push(ticket);
 }
 
@@ -122,8 +126,9 @@ export function onReadEcho(
   m: HeartbeatReplyMessage,
 ): void {
   const peer = role.peers.get(from);
-  if (peer === undefined || m.readSeq <= peer.readAck || !sameBallot(m.promised, role.ballot))
+  if (peer === undefined || m.readSeq <= peer.readAck || !sameBallot(m.promised, role.ballot)) {
     return;
+  }
   peer.readAck = Math.min(m.readSeq, role.reads.seq);
   confirmReads(replica, role);
 }
@@ -154,8 +159,9 @@ export function superviseReads(replica: ReplicaState, role: Leader): boolean {
   const { now, options } = replica;
   const { reads, peers } = role;
   const oldest = reads.batches[0];
-  if (oldest === undefined || oldest.seq <= reads.askedAll || now - oldest.sentAt < LATE_TICKS)
+  if (oldest === undefined || oldest.seq <= reads.askedAll || now - oldest.sentAt < LATE_TICKS) {
     return false;
+  }
   mark("read-asks-all");
   for (const id of readHeartbeatTargets(replica, role)) {
     const peer = peers.get(id);
@@ -172,8 +178,9 @@ function confirmReads(replica: ReplicaState, role: Leader): void {
   const through = quorumEcho(replica, role);
   while (batches[0] !== undefined && batches[0].seq <= through) {
     const batch = batches.shift();
-    for (const ticket of batch?.tickets ?? [])
+    for (const ticket of batch?.tickets ?? []) {
       succeed(replica, role, ticket, batch?.through ?? replica.decidedThrough);
+    }
   }
 }
 
@@ -208,8 +215,9 @@ function fail(replica: ReplicaState, id: RequestNumber, reason: FailureReason): 
 
 /** Q2. Fails all pending reads when this node stops leading. */
 export function failReads(replica: ReplicaState, role: Leader, reason: FailureReason): void {
-  for (const { tickets } of role.reads.batches.splice(0))
+  for (const { tickets } of role.reads.batches.splice(0)) {
     for (const ticket of tickets) failTicket(replica, ticket, reason);
+  }
   for (const ticket of role.reads.open.splice(0)) failTicket(replica, ticket, reason);
 }
 
@@ -228,9 +236,11 @@ export function expireReads(replica: ReplicaState): void {
   }
   if (role.type !== "leader") return;
   const { batches, open } = role.reads;
-  while (batches[0]?.tickets.some(late))
+  while (batches[0]?.tickets.some(late)) {
     for (const ticket of batches.shift()?.tickets ?? []) failTicket(replica, ticket, "timeout");
+  }
   const inTime = open.findIndex((ticket) => !late(ticket)); // also in order of arrival
-  for (const ticket of open.splice(0, inTime < 0 ? open.length : inTime))
+  for (const ticket of open.splice(0, inTime < 0 ? open.length : inTime)) {
     failTicket(replica, ticket, "timeout");
+  }
 }

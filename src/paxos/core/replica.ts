@@ -261,8 +261,9 @@ function onMessage(replica: ReplicaState, input: MessageInput): void {
 function learnRound({ election }: ReplicaState, message: ProtocolMessage): void {
   const ballot =
     "promised" in message ? message.promised : "ballot" in message ? message.ballot : undefined;
-  if (ballot !== undefined && ballot.round > election.highestBallotRound)
+  if (ballot !== undefined && ballot.round > election.highestBallotRound) {
     election.highestBallotRound = ballot.round;
+  }
 }
 
 function dispatch(replica: ReplicaState, { from, storageId, boot, message }: MessageInput): void {
@@ -302,8 +303,9 @@ function dispatch(replica: ReplicaState, { from, storageId, boot, message }: Mes
         cut: message.cut,
         last: message.last,
       });
-      if (role.type === "candidate")
+      if (role.type === "candidate") {
         return onPromise(replica, role, from, message, { storageId, boot });
+      }
       if (role.type === "leader") return onLatePromise(replica, role, from, message, boot);
       return replica.drop(from, message.type, "wrong-role");
     case "accepted":

@@ -134,11 +134,13 @@ export function replicate(replica: ReplicaState, role: Leader): void {
       continue;
     }
     sendEntries(replica, role, peer);
-    if (peer.sentDecided >= replica.decidedThrough) peer.decideFrom = Number.POSITIVE_INFINITY;
-    else if (replica.now < peer.waitsUntil && peer.match >= replica.decidedThrough)
+    if (peer.sentDecided >= replica.decidedThrough) {
+      peer.decideFrom = Number.POSITIVE_INFINITY;
+    } else if (replica.now < peer.waitsUntil && peer.match >= replica.decidedThrough) {
       peer.decideFrom = replica.now;
-    else if (peer.decideFrom === Number.POSITIVE_INFINITY)
+    } else if (peer.decideFrom === Number.POSITIVE_INFINITY) {
       peer.decideFrom = replica.now + replica.options.decideTicks;
+    }
     if (replica.now >= peer.decideFrom && peer.state === "streaming") {
       peer.sentDecided = replica.decidedThrough;
       peer.decideFrom = Number.POSITIVE_INFINITY;

@@ -22,15 +22,20 @@ export function becomeFollower(replica: ReplicaState, reason: RoleReason): Follo
   if (role.type === "leader") {
     if (waitingReads(replica) > replica.forwarded.size) mark("read-failed-stepdown");
     failReads(replica, role, "not-leader");
-    if (role.transfer !== undefined)
+    if (role.transfer !== undefined) {
       replica.transferResults.push({ id: role.transfer.id, type: "stepped-down" });
-    if (role.change !== undefined)
+    }
+    if (role.change !== undefined) {
       replica.changeResults.push({ id: role.change.id, type: "unknown" });
-    for (const { id } of role.held) // never appended (D4)
+    }
+    for (const { id } of role.held) {
+      // never appended (D4)
       replica.proposalResults.push({ id, type: "not-applied", reason: "not-leader" });
+    }
   }
-  if (role.type !== "follower")
+  if (role.type !== "follower") {
     replica.events.push({ type: "role", role: "follower", ballot: replica.promised, reason });
+  }
   const follower = newFollower();
   replica.role = follower;
   replica.election.happy = false;
@@ -72,20 +77,23 @@ export function advanceDecided(replica: ReplicaState, through: Slot): void {
   const { log, role } = replica;
   const before = replica.decidedThrough;
   if (through <= before) return;
-  if (through > log.last)
+  if (through > log.last) {
     throw new InvariantViolation("decided entries are in the log", { through, last: log.last });
+  }
   let configuration = replica.configuration;
   for (let at = slot(before + 1); at <= through; at = slot(at + 1)) {
     const entry = log.entryAt(at);
-    if (entry === undefined)
+    if (entry === undefined) {
       throw new InvariantViolation("undecided entries are in memory", { at });
+    }
     if (entry.kind === "config") configuration = configurationCodec.decode(entry.payload);
     if (role.type === "leader") role.undecidedBytes -= entry.record.length;
     if (replica.openProposals > 0) resolveProposals(replica, at);
   }
   replica.setDecided(through, configuration === replica.configuration ? undefined : configuration);
-  if (replica.openProposals > 0 && !sameBallot(log.originAt(before), log.originAt(through)))
+  if (replica.openProposals > 0 && !sameBallot(log.originAt(before), log.originAt(through))) {
     dropOvertaken(replica, log.originAt(through));
+  }
 }
 
 /**
@@ -100,13 +108,14 @@ export function dropOvertaken(replica: ReplicaState, origin: Ballot): void {
     if (left.length === waiting.length) continue;
     mark("outcome-overtaken");
     for (const proposal of waiting) {
-      if (!left.includes(proposal))
+      if (!left.includes(proposal)) {
         replica.proposalResults.push({
           id: proposal.id,
           type: "not-applied",
           reason: "superseded",
           leader: knownLeader(replica),
         });
+      }
     }
     replica.openProposals -= waiting.length - left.length;
     if (left.length === 0) replica.proposals.delete(at);
@@ -162,8 +171,10 @@ export function knownLeader(replica: ReplicaState): NodeId | undefined {
 export function knownLeaderBallot({ node, role, election }: ReplicaState): Ballot | undefined {
   if (role.type === "leader") return undefined;
   let best = role.type === "follower" ? role.leader : undefined;
-  for (const { leader } of election.replies.values())
-    if (leader !== undefined && (best === undefined || compareBallots(leader, best) > 0))
+  for (const { leader } of election.replies.values()) {
+    if (leader !== undefined && (best === undefined || compareBallots(leader, best) > 0)) {
       best = leader;
+    }
+  }
   return best?.node === node ? undefined : best;
 }

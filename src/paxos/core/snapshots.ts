@@ -45,8 +45,9 @@ export function onSnapshotPulled(replica: ReplicaState, meta: SnapshotMeta): voi
   const { snapshots, log, role } = replica;
   snapshots.pulling = undefined;
   // P7: only a follower may adopt a state beyond the end of its log.
-  if (role.type !== "follower" || snapshots.installing !== undefined || !isUseful(replica, meta))
+  if (role.type !== "follower" || snapshots.installing !== undefined || !isUseful(replica, meta)) {
     return discard(replica, meta);
+  }
   snapshots.installing = meta;
   // The log has these entries, so only the state machine needs the snapshot.
   if (meta.slot <= replica.decidedThrough) return;
@@ -84,8 +85,9 @@ export function onSnapshotFailed(
   if (pulling?.meta.id !== id) return;
   mark("snapshot-restart");
   snapshots.pulling = undefined;
-  if (isRefused === true)
+  if (isRefused === true) {
     snapshots.refused.set(pulling.from, { id, until: now + options.snapshotTicks });
+  }
 }
 
 /** Whether a pull from this peer recently failed because of its snapshot. */
@@ -130,8 +132,9 @@ function skipProposals(replica: ReplicaState, through: Slot): void {
 /** This node has taken a snapshot of its own state machine. */
 export function onSnapshotMade(replica: ReplicaState, meta: SnapshotMeta): void {
   const { snapshots } = replica;
-  if (meta.slot <= (snapshots.newest?.slot ?? 0) || snapshots.installing !== undefined)
+  if (meta.slot <= (snapshots.newest?.slot ?? 0) || snapshots.installing !== undefined) {
     return discard(replica, meta); // a newer one came first
+  }
   snapshots.made = meta;
 }
 
@@ -183,11 +186,12 @@ function compact(replica: ReplicaState): void {
   if (
     target.slot > minSlot(images.durable.decidedThrough, replica.appliedThrough) ||
     target.slot > (snapshots.newest?.slot ?? 0)
-  )
+  ) {
     throw new InvariantViolation("only entries that a snapshot covers are compacted (S4)", {
       target,
       newest: snapshots.newest?.slot,
     });
+  }
   mark("compact");
   log.compact(target);
   snapshots.points = snapshots.points.filter(({ point }) => point.slot >= log.compactedThrough);

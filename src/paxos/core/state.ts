@@ -356,22 +356,25 @@ export class ReplicaState {
     this.decidedUnsavedSince ??= this.now;
     if (configuration !== undefined) this.#electorate = electorateOf(configuration, this.node);
     const { pendingConfig, log } = this;
-    if (pendingConfig !== undefined && (pendingConfig <= through || pendingConfig > log.last))
+    if (pendingConfig !== undefined && (pendingConfig <= through || pendingConfig > log.last)) {
       this.pendingConfig = this.#findPendingConfig();
+    }
   }
 
   /** A linear scan suffices, because undecided entries are in memory and there are few of them. */
   #findPendingConfig(): Slot | undefined {
-    for (let at = slot(this.#decidedThrough + 1); at <= this.log.last; at = slot(at + 1))
+    for (let at = slot(this.#decidedThrough + 1); at <= this.log.last; at = slot(at + 1)) {
       if (this.log.entryAt(at)?.kind === "config") return at;
+    }
     return undefined;
   }
 
   append(entry: Entry): void {
-    if (this.room === "none")
+    if (this.room === "none") {
       throw new InvariantViolation("no entry is appended while the disk has no room (F6)", {
         slot: entry.slot,
       });
+    }
     this.log.append(entry);
     if (entry.kind === "config") this.pendingConfig ??= entry.slot;
     const op = this.ops.at(-1);
@@ -389,11 +392,12 @@ export class ReplicaState {
   truncateFrom(from: Slot): void {
     const { last } = this.log;
     if (from > last) return;
-    if (from <= this.#decidedThrough)
+    if (from <= this.#decidedThrough) {
       throw new InvariantViolation("decided entries are never removed (INV-7)", {
         from,
         decidedThrough: this.#decidedThrough,
       });
+    }
     this.log.truncateFrom(from);
     if ((this.pendingConfig ?? 0) >= from) this.pendingConfig = undefined;
     this.ops.push({ type: "truncate", from, last });

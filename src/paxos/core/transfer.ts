@@ -20,8 +20,9 @@ export function onTransfer(
   { id, to }: Extract<Input, { type: "transfer" }>,
 ): void {
   const { role } = replica;
-  if (role.type !== "leader" || !isEstablished(replica, role))
+  if (role.type !== "leader" || !isEstablished(replica, role)) {
     return fail(replica, id, "not-leader");
+  }
   if (role.transfer !== undefined) return fail(replica, id, "transferring");
   role.transfer = {
     id,
@@ -79,8 +80,9 @@ export function advanceTransfer(replica: ReplicaState, role: Leader): void {
  */
 export function nameSuccessor(replica: ReplicaState, role: Leader): void {
   const [successor] = successorsOf(replica, role, { to: undefined, passedOver: new Set() });
-  if (successor !== undefined)
+  if (successor !== undefined) {
     sendTimeoutNow(replica, role, { node: successor.id, request: replica.nextRequestId() });
+  }
 }
 
 function sendTimeoutNow(
@@ -100,11 +102,13 @@ export function superviseTransfer(replica: ReplicaState, role: Leader): void {
   if (transfer === undefined) return;
   const { asked } = transfer;
   const isLate = replica.now >= transfer.until;
-  if (asked === undefined)
+  if (asked === undefined) {
     return isLate ? giveUp(replica, role, transfer) : giveUpIfAlone(replica, role, transfer);
+  }
   const peer = role.peers.get(asked.node);
-  if (!isLate && peer !== undefined && canSucceed(replica, peer))
+  if (!isLate && peer !== undefined && canSucceed(replica, peer)) {
     return sendTimeoutNow(replica, role, asked);
+  }
   mark("transfer-timeout");
   passOver(replica, role, transfer);
 }
@@ -133,10 +137,12 @@ function giveUp(replica: ReplicaState, role: Leader, { id }: Transfer): void {
  */
 export function onTimeoutNow(replica: ReplicaState, from: NodeId, m: TimeoutNowMessage): void {
   const { role } = replica;
-  if (role.type !== "follower" || m.ballot.node !== from)
+  if (role.type !== "follower" || m.ballot.node !== from) {
     return replica.drop(from, m.type, "wrong-role");
-  if (sameBallot(m.ballot, replica.promised) && role.synced && canCampaign(replica))
+  }
+  if (sameBallot(m.ballot, replica.promised) && role.synced && canCampaign(replica)) {
     return startCampaign(replica, "transfer", m.ballot);
+  }
   replica.send(from, { type: "transfer-refused", ballot: m.ballot, id: m.id });
 }
 
@@ -153,8 +159,9 @@ export function onTransferRefused(
     node !== from ||
     request?.count !== m.id.count ||
     request.boot !== m.id.boot
-  )
+  ) {
     return replica.drop(from, m.type, "unknown-request");
+  }
   mark("transfer-refused");
   passOver(replica, role, transfer);
 }

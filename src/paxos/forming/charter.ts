@@ -75,8 +75,9 @@ const fields = record<Charter>({
 
 export const charterShape: Shape<Charter> = refined(fields, ({ founders }) => {
   if (founders.length === 0) return "expected a founder";
-  if (founders.some(({ id }, index) => id <= (founders[index - 1]?.id ?? 0)))
+  if (founders.some(({ id }, index) => id <= (founders[index - 1]?.id ?? 0))) {
     return "expected founders in the order of their ids, from 1";
+  }
   if (founders.some(({ id }) => id > FOUNDER_ID_MAX)) return `expected ids up to ${FOUNDER_ID_MAX}`;
   return new Set(founders.map(({ storageId }) => storageId)).size < founders.length
     ? "expected a different disk for each founder"

@@ -78,10 +78,11 @@ export class Forming {
       "a disk is pledged to a charter that names it",
       { node, storageId },
     );
-    if (join && charter !== undefined)
+    if (join && charter !== undefined) {
       throw invalidOption(
         `the disk is pledged to cluster ${charter.clusterId} and cannot join another cluster`,
       );
+    }
     if (!join && !init && charter === undefined && list.length === 1) {
       throw invalidOption(
         `node ${node} is the only node in the peer list, and its disk belongs to no cluster: to create a new cluster, start it with ${nameOption("--init")}. ${INIT_WARNING}`,
@@ -99,8 +100,9 @@ export class Forming {
     this.#newClusterId = newClusterId;
     this.#peers = this.list.map(({ id }) => id).filter((id) => id !== node);
     this.#disk = founding;
-    if (charter !== undefined && !sameList(list, this.list))
+    if (charter !== undefined && !sameList(list, this.list)) {
       this.#report(node, pledgedList({ node, charter, given: list }));
+    }
   }
 
   get state(): FormingState {
@@ -163,14 +165,15 @@ export class Forming {
    */
   #sendAll(): void {
     for (const id of this.#peers) {
-      if (this.#disk.type === "pledged")
+      if (this.#disk.type === "pledged") {
         this.#send(id, { type: "form-pledge", charter: this.#disk.charter });
-      else if (this.#writing === undefined)
+      } else if (this.#writing === undefined) {
         this.#send(id, {
           type: "form-hello",
           list: this.list,
           heard: this.#heard.all.get(id)?.storageId,
         });
+      }
     }
   }
 
@@ -226,11 +229,12 @@ export class Forming {
       return this.#drawCharterIfAllHeard();
     }
     const named = diskOf(charter, from.node);
-    if (named !== from.storageId)
+    if (named !== from.storageId) {
       return this.#report(
         from.node,
         diskGone({ charter, node: from.node, named, found: from.storageId }),
       );
+    }
     if (this.#disk.type !== "pledged") return this.#drop("busy");
     this.#send(from.node, { type: "form-pledge", charter });
   }
@@ -238,12 +242,15 @@ export class Forming {
   /** I7.2. Records the peer's disk, unless another node was seen with the same disk. */
   #noteUnformed({ node, storageId }: FormingPeer, hearsUs: boolean): void {
     // A charter cannot assign one disk to two nodes.
-    if (storageId === this.#storageId || this.#heard.isDiskOfOther(node, storageId))
+    if (storageId === this.#storageId || this.#heard.isDiskOfOther(node, storageId)) {
       return this.#drop("contradiction");
+    }
     const before = this.#heard.note(node, storageId, hearsUs);
-    if (before !== undefined && before.storageId !== storageId)
+    if (before !== undefined && before.storageId !== storageId) {
       this.#report(node, twoDisks(node, [before.storageId, storageId]));
-    else if ((before?.doubt ?? 0) === 0) this.#problems.delete(node);
+    } else if ((before?.doubt ?? 0) === 0) {
+      this.#problems.delete(node);
+    }
   }
 
   /**
@@ -255,8 +262,9 @@ export class Forming {
       const storageId = id === this.#node ? this.#storageId : this.#heard.diskOf(id);
       return storageId === undefined ? [] : [{ id, storageId, address }];
     });
-    if (founders.length === this.list.length)
+    if (founders.length === this.list.length) {
       this.#pledge({ clusterId: this.#newClusterId(), founders });
+    }
   }
 
   /** I7.4. Pledges this disk to a valid charter, which was either created here or received. */
@@ -278,24 +286,28 @@ export class Forming {
     if (diskOf(charter, from.node) !== from.storageId) return this.#drop("contradiction");
     const ours = this.#charter;
     if (ours === undefined) {
-      if (!sameList(listOf(charter), this.list))
+      if (!sameList(listOf(charter), this.list)) {
         return this.#reportOtherList(from, listOf(charter));
+      }
       const named = diskOf(charter, this.#node);
-      if (named !== this.#storageId)
+      if (named !== this.#storageId) {
         return this.#report(
           this.#node,
           diskGone({ charter, node: this.#node, named, found: this.#storageId }),
         );
+      }
       this.#pledge(charter);
       return this.#notePledge(from.node);
     }
     const isOurs = sameCharter(charter, ours);
-    if (isOurs) this.#notePledge(from.node);
-    else
+    if (isOurs) {
+      this.#notePledge(from.node);
+    } else {
       this.#report(
         from.node,
         conflict(ours.clusterId, { node: from.node, clusterId: charter.clusterId }),
       );
+    }
     // This node's pledge is not durable yet. The peer will retry.
     if (this.#disk.type !== "pledged") return this.#drop("busy");
     this.#send(from.node, { type: isOurs ? "pledged" : "conflict", clusterId: ours.clusterId });
@@ -325,8 +337,9 @@ export class Forming {
   /** I7.5. Forms the cluster on this disk, once every disk has pledged. */
   #formIfAllPledged(): void {
     if (this.#disk.type !== "pledged" || this.#writing !== undefined) return;
-    if (this.#peers.every((id) => this.#pledged.has(id)))
+    if (this.#peers.every((id) => this.#pledged.has(id))) {
       this.#persist({ type: "formed", charter: this.#disk.charter });
+    }
   }
 
   /**
@@ -339,12 +352,15 @@ export class Forming {
       diskOf(charter, node) ?? memberDisk(configuration, node);
     if ((bound(from.node) ?? from.storageId) !== from.storageId) return this.#drop("contradiction");
     const disk = bound(this.#node);
-    if (disk !== undefined && disk !== this.#storageId)
+    if (disk !== undefined && disk !== this.#storageId) {
       return this.#stop(boundElsewhere(this.#node, charter.clusterId));
-    if (diskOf(charter, this.#node) === undefined)
+    }
+    if (diskOf(charter, this.#node) === undefined) {
       return this.#stop(notMember(this.#node, charter.clusterId));
-    if (memberDisk(configuration, this.#node) === undefined)
+    }
+    if (memberDisk(configuration, this.#node) === undefined) {
       return this.#stop(removed(this.#node, charter.clusterId));
+    }
     // The cluster could not have been formed without this disk's pledge, and a pledge is durable
     // before it is sent. This disk must therefore have lost its pledge.
     if (this.#disk.type !== "pledged") return this.#stop(pledgeLost(this.#node, charter.clusterId));
@@ -371,11 +387,11 @@ export class Forming {
 
   #persist(next: Exclude<Founding, { readonly type: "unformed" }>): void {
     invariant(this.#writing === undefined, "at most one write is in flight");
-    if (next.type === "pledged")
+    if (next.type === "pledged") {
       invariant(this.#disk.type === "unformed", "a pledge never changes", {
         disk: this.#disk.type,
       });
-    else {
+    } else {
       invariant(this.#disk.type === "pledged", "a disk is pledged before it is formed", {
         disk: this.#disk.type,
       });

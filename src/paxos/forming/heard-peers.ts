@@ -43,8 +43,9 @@ export class HeardPeers {
 
   /** Whether a node other than `node` was seen with this disk. */
   isDiskOfOther(node: NodeId, storageId: string): boolean {
-    for (const [id, peer] of this.#peers)
+    for (const [id, peer] of this.#peers) {
       if (id !== node && peer.storageId === storageId) return true;
+    }
     return false;
   }
 

@@ -19,14 +19,16 @@ export type PeerList = string | readonly { readonly id: number; readonly address
  */
 export function resolvePeerList(peers: PeerList, node: NodeId | undefined): readonly ListedNode[] {
   const list = typeof peers === "string" ? parsePeers(peers) : peers;
-  if (!Array.isArray(list))
+  if (!Array.isArray(list)) {
     throw invalidOption(
       `peers is ${kindOf(list)}, and must be a string (1=HOST:PORT,2=HOST:PORT) or an array of { id, address }`,
     );
-  if (list.length > VOTERS_MAX)
+  }
+  if (list.length > VOTERS_MAX) {
     throw invalidOption(
       `peers has ${list.length} nodes, but a new cluster can have at most ${VOTERS_MAX}`,
     );
+  }
   const ordered = list
     .map(({ id, address }) => ({ id: id as NodeId, address }))
     .toSorted((a, b) => a.id - b.id);
@@ -34,17 +36,20 @@ export function resolvePeerList(peers: PeerList, node: NodeId | undefined): read
   for (const [index, { id, address }] of ordered.entries()) {
     integerOption("the id of a peer", id, { from: 1, through: FOUNDER_ID_MAX });
     if (ordered[index - 1]?.id === id) throw invalidOption(`peers lists node ${id} twice`);
-    if (!isAddress(address))
+    if (!isAddress(address)) {
       throw invalidOption(
         `the address "${address.slice(0, ADDRESS_LENGTH_MAX)}" of node ${id} is not HOST:PORT, with a port from 1 to 65535`,
       );
+    }
     const other = addresses.get(address);
-    if (other !== undefined)
+    if (other !== undefined) {
       throw invalidOption(`nodes ${other} and ${id} have the same address, ${address}`);
+    }
     addresses.set(address, id);
   }
-  if (node !== undefined && !ordered.some(({ id }) => id === node))
+  if (node !== undefined && !ordered.some(({ id }) => id === node)) {
     throw invalidOption(`peers does not include this node (${node}): ${formatPeerList(ordered)}`);
+  }
   return ordered;
 }
 
@@ -52,10 +57,11 @@ export function resolvePeerList(peers: PeerList, node: NodeId | undefined): read
 function parsePeers(text: string): Exclude<PeerList, string> {
   return text.split(",").map((part) => {
     const [, id, address] = /^\s*(\d{1,10})=(\S+)\s*$/.exec(part) ?? [];
-    if (id === undefined || address === undefined)
+    if (id === undefined || address === undefined) {
       throw invalidOption(
         `peers contains "${part.slice(0, ADDRESS_LENGTH_MAX)}", which is not ID=HOST:PORT`,
       );
+    }
     return { id: Number(id), address };
   });
 }

@@ -153,11 +153,13 @@ function checkCompatibility(
   { channels, charter }: AnsweringMember,
   { node, ...joiner }: JoinQuestion,
 ): string | undefined {
-  if (node !== 0)
+  if (node !== 0) {
     return `node ${node} was removed from cluster ${charter.clusterId}: to join again, start it on an empty directory`;
+  }
   const formats = FORMATS.filter((format) => !joiner.formats.includes(format));
-  if (formats.length > 0)
+  if (formats.length > 0) {
     return `this cluster may write format ${formats.join(", ")}, which the new node does not read: start it with the release of the other nodes`;
+  }
   const lacking = channels.filter((channel) => !joiner.channels.includes(channel));
   return lacking.length === 0
     ? undefined
@@ -202,8 +204,9 @@ async function change(member: AnsweringMember, wanted: MemberChange): Promise<An
         detail: "the node stopped leading before the change was complete",
       };
     case "not-changed":
-      if (outcome.reason === "unchanged" || (outcome.reason === "unknown-member" && wasMember))
+      if (outcome.reason === "unchanged" || (outcome.reason === "unknown-member" && wasMember)) {
         return { type: "changed", configuration };
+      }
       if (outcome.reason === "wrong-address") return final(outcome.detail);
       if (outcome.reason !== "leader") return explainRefusal(wanted, outcome.reason);
       // A leader cannot remove or demote itself, so its successor must make the change.
@@ -229,10 +232,11 @@ function explainRefusal(
     case "not-in-step":
       return later(`${who} has not caught up yet: it would only cost votes`);
     case "would-stop":
-      if (wanted.type === "set-address")
+      if (wanted.type === "set-address") {
         return later(
           `without ${who}, the voters that are connected and have caught up would be no majority: the cluster would stop. Start those that are down first, or stop all nodes and use \`tsoracle set-addresses\``,
         );
+      }
       return later(
         "the voters that are connected and have caught up would be no majority: the cluster would stop. Start those that are down first",
       );

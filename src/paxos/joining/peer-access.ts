@@ -89,8 +89,9 @@ export class PeerAccess {
     const { certificate } = sender;
     const rules = this.#options.rules();
     if (rules === undefined || certificate === undefined) return undefined;
-    if (isValidForAny(sender, addresses) || rules.isAdmin(readPeerNames(certificate)))
+    if (isValidForAny(sender, addresses) || rules.isAdmin(readPeerNames(certificate))) {
       return undefined;
+    }
     return `its certificate, for ${describeCertificate(certificate)}, is not valid for the host of any known member. If it is a new member and this persists, add its certificate to a user with "admin": true in this node's access file`;
   }
 

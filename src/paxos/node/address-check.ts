@@ -24,20 +24,24 @@ export async function checkAddress(
   { id, storageId, address: current }: Member,
   address: string,
 ): Promise<AddressCheck> {
-  if (!isAddress(address))
+  if (!isAddress(address)) {
     return wrong(`"${address}" is not HOST:PORT, with a port from 1 to 65535`);
+  }
   // The leader may be able to reach a loopback address even though no other machine can.
   const isLocal = isLoopback(address) && !members.some((each) => isLoopback(each.address));
-  if (isUnspecified(address) || (isLocal && members.length > 1))
+  if (isUnspecified(address) || (isLocal && members.length > 1)) {
     return wrong(`other machines cannot reach node ${id} at ${address}: use its own host`);
+  }
   const listener = await transport.whoListens?.(address, { node: id, storageId });
   if (listener?.type === "same") return { type: "answers" };
-  if (listener?.type === "another")
+  if (listener?.type === "another") {
     return wrong(`${address} is not the address of node ${id}: ${listener.who} answers there`);
-  if (listener?.type === "unknown")
+  }
+  if (listener?.type === "unknown") {
     return wrong(
       `something answers at ${address}, but not as node ${id} (${listener.reason}): use the port on which the node listens for its peers, not the one for clients`,
     );
+  }
   const holder = members.find((each) => each.address === address);
   if (holder !== undefined) return wrong(`${address} is the address of node ${holder.id}`);
   const isUp =

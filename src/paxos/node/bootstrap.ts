@@ -45,8 +45,9 @@ export class Bootstrap {
       },
       onOutsider: ({ detail }) => {
         // The members will add this disk, unless it is already pledged to another cluster.
-        if (this.#joining === undefined || !this.#leaveForming())
+        if (this.#joining === undefined || !this.#leaveForming()) {
           events.onFault(invalidOption(detail));
+        }
       },
       onFault: events.onFault,
     });
@@ -64,8 +65,9 @@ export class Bootstrap {
     // A disk that has joined but does not yet have the entry that added it must request the
     // configuration again.
     const isWaiting = join !== undefined && !isInOwnConfiguration(storage);
-    if (founding.type === "formed" && !isWaiting)
+    if (founding.type === "formed" && !isWaiting) {
       return this.#events.onEntered(founding.charter, undefined);
+    }
     if (join !== undefined && founding.type !== "pledged") {
       this.#joining = new JoinRunner(
         this.#options,
@@ -129,17 +131,19 @@ export class Bootstrap {
   ): Promise<void> {
     const { storage, logger } = this.#options;
     if (storage.founding.type !== "formed") await storage.found({ type: "formed", charter }, node);
-    if (storage.node !== node)
+    if (storage.node !== node) {
       throw invalidOption(
         `the storage cannot join the cluster as node ${node}: it belongs to node ${storage.node}`,
       );
+    }
     transport.joinCluster(charter.clusterId, node);
     const lost = findReplacedMember(configuration, node);
-    if (lost !== undefined)
+    if (lost !== undefined) {
       logger.warn(
         { event: "disk-replaced", node, lost },
         `this node joined as learner ${node} at the address of node ${lost}. If the disk of node ${lost} is lost, run \`tsoracle admin replace ${lost} ${node}\``,
       );
+    }
     this.#events.onEntered(charter, configuration);
   }
 }

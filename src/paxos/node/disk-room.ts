@@ -115,28 +115,30 @@ export class DiskSpaceMonitor {
     const room = roomOf(freeBytes, limits, this.#room);
     if (room === this.#room) return;
     this.#room = room;
-    if (room === "enough")
+    if (room === "enough") {
       logger.info({ event: "disk-has-room", freeBytes }, "the disk has enough free space again");
-    else if (room === "low")
+    } else if (room === "low") {
       logger.warn(
         { event: "disk-low", freeBytes, limit: limits.lowBytes },
         "the disk is nearly full: only small entries are accepted",
       );
-    else
+    } else {
       logger.error(
         { event: "disk-full", freeBytes, limit: limits.noneBytes },
         "the disk is full: this node still votes, but accepts no entries and does not lead until space is freed",
       );
+    }
     onRoom(room);
   }
 
   /** The last known state is kept. If the disk has failed, the next write stops the node. */
   #warn(error: unknown): undefined {
-    if (!this.#isUnreadable)
+    if (!this.#isUnreadable) {
       this.#parts.logger.warn(
         { event: "disk-space-unknown", error: messageOf(error) },
         "cannot determine the free disk space",
       );
+    }
     this.#isUnreadable = true;
   }
 }

@@ -109,8 +109,9 @@ export class FormingRunner {
     if (this.#isStopped) return;
     const { sends, persist, formed, problems, fatal } = this.#forming.step([input]);
     for (const { to, message } of sends) this.#transport?.sendForming(to, message);
-    for (const { fault, detail } of problems)
+    for (const { fault, detail } of problems) {
       this.#options.logger.warn({ event: "forming-problem", fault }, detail);
+    }
     if (persist !== undefined) this.#writing = this.#write(persist);
     if (fatal !== undefined) this.#events.onOutsider(fatal);
     else if (formed !== undefined) this.#events.onFormed(formed);
@@ -135,11 +136,12 @@ export class FormingRunner {
     const { logger, timers } = this.#options;
     this.#stopWarning = timers.after(WARN_EVERY_MS, () => {
       const silent = formatPeerList(this.#forming.unresponsive);
-      if (silent !== "")
+      if (silent !== "") {
         logger.warn(
           { event: "peers-silent", silent },
           "no cluster yet: these nodes do not respond. Check that they are running and that their peer lists include this node",
         );
+      }
       this.#warnAboutSilentPeers();
     });
   }

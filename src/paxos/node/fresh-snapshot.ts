@@ -47,12 +47,15 @@ export async function takeSnapshot(
     if (isStopping()) throw new OracleError("TSO_CLOSED", "the node has stopped");
     // A start ignores a snapshot until the disk also records that its slot is decided.
     const meta = turn.replica.state.snapshots.newest;
-    if (meta !== undefined && meta.slot >= through)
+    if (meta !== undefined && meta.slot >= through) {
       return { slot: meta.slot, chunks: readChunks(storage, meta) };
-    if (store.counts.failed > failed)
+    }
+    if (store.counts.failed > failed) {
       throw new OracleError("TSO_STORAGE", `no snapshot was taken: ${store.problems.join("; ")}`);
-    if (timers.now() >= endsAt)
+    }
+    if (timers.now() >= endsAt) {
       throw new OracleError("TSO_DEADLINE", `no snapshot was taken within ${deadlineMs} ms`);
+    }
     await new Promise<void>((resolve) => timers.after(POLL_MS, resolve));
   }
 }
@@ -60,8 +63,9 @@ export async function takeSnapshot(
 async function* readChunks(storage: LogStorage, meta: SnapshotMeta): AsyncIterable<Uint8Array> {
   const reader = new SnapshotReader();
   for (let at = 0; at < meta.bytes; at += READ_BYTES) {
-    if (!storage.snapshots().some(({ id }) => id === meta.id))
+    if (!storage.snapshots().some(({ id }) => id === meta.id)) {
       throw new OracleError("TSO_STORAGE", "newer snapshots replaced the one being read: retry");
+    }
     yield* reader.push(await storage.readSnapshot(meta.id, at, READ_BYTES));
   }
   reader.end();

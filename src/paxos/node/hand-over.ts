@@ -39,16 +39,18 @@ export async function handOver(node: LeavingNode, logger: Logger): Promise<void>
   if (failpointsArmed()) await failpoint("handover/before");
   let outcome = await node.transferLeadership();
   // The chosen successor was lost, and this node was elected again.
-  while (outcome.type === "transferred" && outcome.leader === node.node)
+  while (outcome.type === "transferred" && outcome.leader === node.node) {
     outcome = await node.transferLeadership();
+  }
   if (failpointsArmed()) await failpoint("handover/after");
-  if (outcome.type === "transferred")
+  if (outcome.type === "transferred") {
     logger.info({ event: "handover", leader: outcome.leader }, "leadership was handed over");
-  else if (outcome.reason !== "not-leader")
+  } else if (outcome.reason !== "not-leader") {
     logger.warn(
       { event: "handover-failed", reason: outcome.reason },
       "no node took over leadership; an election follows",
     );
+  }
 }
 
 /**
@@ -71,8 +73,9 @@ export async function findLeaderAfter(
         leadership.role === "follower" &&
         leadership.leader !== undefined &&
         leadership.leader.epoch > epoch
-      )
+      ) {
         return leadership.leader.node;
+      }
     }
     return undefined;
   } finally {

@@ -37,8 +37,9 @@ export class Holds {
     const signal = options?.signal;
     // A proposal that will be refused need not wait.
     if (this.#holds === 0 || signal?.aborted || !isLeading()) return propose(command, options);
-    if (this.#queued.size >= queuedMax)
+    if (this.#queued.size >= queuedMax) {
       return Promise.resolve({ type: "not-applied", reason: "overloaded" });
+    }
     const epoch = options?.epoch;
     return new Promise((resolve) => {
       const send = (): void => {

@@ -134,8 +134,9 @@ export class JoinRunner {
     });
     if (answer?.type === "joined") return answer;
     if (answer?.type === "elsewhere") this.#add(answer.leader);
-    if (answer?.type === "refused" && answer.kind === "final")
+    if (answer?.type === "refused" && answer.kind === "final") {
       throw invalidOption(`cannot join the cluster: ${answer.detail}`);
+    }
     return undefined;
   }
 
@@ -158,8 +159,9 @@ export class JoinRunner {
   }
 
   #add(address: string): void {
-    if (address !== this.#join.address && this.#addresses.size < ADDRESSES_MAX)
+    if (address !== this.#join.address && this.#addresses.size < ADDRESSES_MAX) {
       this.#addresses.add(address);
+    }
   }
 
   #warn(): void {

@@ -164,8 +164,9 @@ export class PaxosNode implements ReplicatedLog {
     const defaults = this.#options.transportDefaults;
     this.#transport = await this.#options.transport(this.#claim, this.#receiver(), defaults);
     // A simulated node may never be closed, and must not keep a test runner from exiting.
-    if (this.#options.timers === realTimers)
+    if (this.#options.timers === realTimers) {
       this.#keepAlive = setInterval(() => undefined, 2 ** 30);
+    }
     this.#bootstrap.start(this.#transport);
   }
 
@@ -211,11 +212,12 @@ export class PaxosNode implements ReplicatedLog {
 
   /** @throws OracleError TSO_INVALID_ARGUMENT if the command cannot be proposed. */
   #copyCommand(command: Uint8Array): Uint8Array {
-    if (!isBytes(command))
+    if (!isBytes(command)) {
       throw new OracleError(
         "TSO_INVALID_ARGUMENT",
         `the command is ${kindOf(command)}, and must be a Uint8Array`,
       );
+    }
     const refusal = this.#options.machine.refuses?.(command);
     if (refusal !== undefined) throw new OracleError("TSO_INVALID_ARGUMENT", refusal);
     return new Uint8Array(command);
@@ -243,8 +245,9 @@ export class PaxosNode implements ReplicatedLog {
     warnOfUnknownOptions("barrier", options, { signal: true });
     const { signal } = options;
     signal?.throwIfAborted();
-    if (this.#runtime === undefined)
+    if (this.#runtime === undefined) {
       throw createReadError(this.#isStopping ? "closed" : "not-leader");
+    }
     const failure = await this.#aborts.until(signal, this.#runtime.barrier(), () =>
       Promise.reject(signal?.reason),
     );
@@ -308,8 +311,9 @@ export class PaxosNode implements ReplicatedLog {
   ): Promise<TransferOutcome> {
     warnOfUnknownOptions("transferLeadership", options, { to: true });
     const before = this.#leadership.value;
-    if (before.role !== "leader" || this.#runtime === undefined)
+    if (before.role !== "leader" || this.#runtime === undefined) {
       return { type: "not-transferred", reason: this.#isStopping ? "closed" : "not-leader" };
+    }
     const failure = await this.#runtime.transfer(options.to);
     if (failure !== undefined) return { type: "not-transferred", reason: failure };
     return {
@@ -328,18 +332,21 @@ export class PaxosNode implements ReplicatedLog {
   async changeMembers(change: MemberChange): Promise<ChangeOutcome> {
     const runtime = this.#runtime;
     const transport = this.#transport;
-    if (runtime?.turn.replica.state.role.type !== "leader" || transport === undefined)
+    if (runtime?.turn.replica.state.role.type !== "leader" || transport === undefined) {
       return { type: "not-changed", reason: this.#isStopping ? "closed" : "not-leader" };
+    }
     const inForce = this.#configurationInForce(runtime);
     if (change.type !== "set-address") return runtime.changeMembers({ change, inForce });
     const { members } = inForce;
     const member = members.find(({ id }) => id === change.id);
-    if (member === undefined || member.address === change.address)
+    if (member === undefined || member.address === change.address) {
       return runtime.changeMembers({ change, inForce });
+    }
     const { storageId } = this.#options.storage;
     const check = await checkAddress({ transport, members, storageId }, member, change.address);
-    if (check.type === "wrong")
+    if (check.type === "wrong") {
       return { type: "not-changed", reason: "wrong-address", detail: check.detail };
+    }
     const absent = check.type === "down" ? member.id : undefined;
     return runtime.changeMembers({ change, inForce, absent });
   }
@@ -582,8 +589,9 @@ export class PaxosNode implements ReplicatedLog {
   #reportProgress(): void {
     const { logger, timers } = this.#options;
     this.#stopReporting = timers.after(PROGRESS_EVERY_MS, () => {
-      for (const { type, ...rest } of snapshotWork(this.#snapshots, this.#runtime))
+      for (const { type, ...rest } of snapshotWork(this.#snapshots, this.#runtime)) {
         logger.info({ event: "snapshot-progress", ...rest }, `snapshot in progress: ${type}`);
+      }
       this.#reportProgress();
     });
   }

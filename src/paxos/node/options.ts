@@ -194,20 +194,22 @@ export function resolveNodeOptions(options: PaxosNodeOptions): ResolvedNodeOptio
     random,
   } = options;
   const unknown = Object.keys(options).find((name) => !Object.hasOwn(NAMES, name));
-  if (unknown !== undefined)
+  if (unknown !== undefined) {
     throw invalidOption(
       `${unknown} is not an option of a node; the options are ${Object.keys(NAMES).join(", ")}`,
     );
+  }
   requireMethods(
     "storage",
     storage,
     ["write", "read", "found", "recovered", "freeBytes", "close"],
     "an open LogStorage: await openWal({ directory, node })",
   );
-  if (typeof transport !== "function")
+  if (typeof transport !== "function") {
     throw invalidOption(
       `transport is ${kindOf(transport)}, and must be a function: grpcTransport({ listen })`,
     );
+  }
   requireMethods("machine", machine, ["apply", "capture", "stage"], "a StateMachine");
   const { channels = [] } = machine;
   if (!Array.isArray(channels) || !areChannelNames(channels)) {
@@ -249,10 +251,11 @@ export function resolveCore({
   core = {},
 }: Pick<PaxosNodeOptions, "electionTimeoutMs" | "core">): CoreOptions {
   for (const name of ["tickMs", "electionTicks"] as const) {
-    if (electionTimeoutMs !== undefined && core[name] !== undefined)
+    if (electionTimeoutMs !== undefined && core[name] !== undefined) {
       throw invalidOption(
         `electionTimeoutMs ${electionTimeoutMs} and core.${name} ${core[name]} both set the election timeout: remove core.${name}`,
       );
+    }
   }
   const explicit = Object.entries(core).filter(([, value]) => value !== undefined);
   return resolveCoreOptions({
@@ -274,10 +277,11 @@ function resolveJoin(
   // A disk that has joined may have an id that is not in the list. It needs no address, because its
   // cluster already knows it by that id.
   const own = address ?? peers.find(({ id }) => id === node)?.address;
-  if (own === undefined && (founding.type !== "formed" || peers.length === 0))
+  if (own === undefined && (founding.type !== "formed" || peers.length === 0)) {
     throw invalidOption(
       "join.address is missing: set it to the HOST:PORT at which the other nodes reach this node",
     );
+  }
   const given = typeof through === "string" ? through.split(",") : through;
   const members = given.map((each) => addressOption("join.through", each.trim()));
   return {

@@ -118,11 +118,12 @@ export function decodeRun(bytes: Uint8Array): RecordedRun {
   const expected = Buffer.from(
     bytes.subarray(MAGIC.length, MAGIC.length + CHECKSUM_LENGTH),
   ).toString("latin1");
-  if (checksum(content) !== expected)
+  if (checksum(content) !== expected) {
     throw new OracleError(
       "TSO_WRONG_FORMAT",
       "the recorded run is truncated or damaged: its checksum does not match",
     );
+  }
   try {
     return deserialize(content);
   } catch (error) {

@@ -190,13 +190,15 @@ export class Runtime {
       signal,
     }: { readonly epoch?: Epoch | undefined; readonly signal?: AbortSignal | undefined },
   ): Promise<ProposalOutcome> {
-    if (signal?.aborted === true)
+    if (signal?.aborted === true) {
       return Promise.resolve({ type: "not-applied", reason: "aborted" });
+    }
     if (this.#isStopped) return Promise.resolve({ type: "not-applied", reason: "closed" });
     const id = this.#nextRequest();
     return new Promise((resolve) => {
-      if (signal === undefined) this.#proposals.set(id, resolve);
-      else {
+      if (signal === undefined) {
+        this.#proposals.set(id, resolve);
+      } else {
         const forget = this.#aborts.on(signal, () => this.put({ type: "abandon", id }));
         this.#proposals.set(id, (outcome) => {
           forget();
@@ -300,8 +302,9 @@ export class Runtime {
     this.#stopTicking = timers.after(this.#tickedAt + options.tickMs - timers.now(), () => {
       const passed = Math.floor((timers.now() - this.#tickedAt) / options.tickMs + TICK_TOLERANCE);
       this.#tickedAt += passed * options.tickMs;
-      for (let tick = 0; tick < Math.min(passed, LATE_TICKS_MAX); tick++)
+      for (let tick = 0; tick < Math.min(passed, LATE_TICKS_MAX); tick++) {
         this.put({ type: "tick" });
+      }
       this.#awaitTick();
     });
   }
@@ -330,8 +333,9 @@ export class Runtime {
   #begin({ sends, write, serve, events, fence }: Begun): void {
     for (const event of events) this.#note(event);
     if (fence !== undefined) return this.#fail(new OracleError("TSO_STORAGE", fence));
-    for (const { to, message } of sends)
+    for (const { to, message } of sends) {
       if (!isMessageDropped(message)) this.#parts.send(to, message);
+    }
     if (write !== undefined && sends.length > 0) void failpoint("log/after-sends");
     if (write !== undefined) this.#writing = this.#write(write, sends.length > 0);
     for (const request of serve) void this.#serve(request);
@@ -358,18 +362,20 @@ export class Runtime {
     changes = [],
     leadership,
   }: Finished): void {
-    if (installed !== undefined)
+    if (installed !== undefined) {
       this.#parts.logger.info(
         { event: "snapshot-installed", slot: installed.slot, bytes: installed.bytes },
         "a snapshot was installed",
       );
+    }
     if (capture !== undefined) this.#parts.snapshots.capture(capture);
     for (const work of snapshots) this.#parts.snapshots.carryOut(work);
     if (load !== undefined) void this.#load(load);
     for (const { id, outcome } of settled) this.#settle(id, outcome);
     for (const answer of answered) this.#answer(answer);
-    for (const result of transfers)
+    for (const result of transfers) {
       this.#endTransfer(result.id, result.type === "failed" ? result.reason : undefined);
+    }
     // Report the configuration first, so that a caller sees its change once its promise resolves.
     this.#reportConfiguration();
     for (const result of changes) this.#endChange(result.id, toChangeOutcome(result));
@@ -481,10 +487,11 @@ export class Runtime {
     const hasChanged = changed !== undefined || isDiskFull !== this.#isDiskFull;
     this.#isDiskFull = isDiskFull;
     this.#leadership = changed ?? this.#leadership;
-    if (hasChanged)
+    if (hasChanged) {
       this.#parts.onLeadership(
         isDiskFull ? { role: "unknown", reason: "disk-low" } : this.#leadership,
       );
+    }
   }
 
   #reportConfiguration(): void {

@@ -62,15 +62,17 @@ export class SnapshotLoader {
       const older = storage
         .snapshots()
         .findLast(({ slot }) => slot >= compactedThrough && slot < restored.slot);
-      for (const { id } of storage.snapshots())
+      for (const { id } of storage.snapshots()) {
         if (id !== restored.id && id !== older?.id) await storage.dropSnapshot(id);
+      }
     } else if (compactedThrough > 0) {
       const what = `the log begins after entry ${compactedThrough}, and no snapshot of the earlier state can be read`;
-      if (configuration.members.length === 1)
+      if (configuration.members.length === 1) {
         throw new OracleError(
           "TSO_STORAGE",
           `${what}: this is the only node, so restore its directory from a copy`,
         );
+      }
       logger.error(
         { event: "snapshot-missing", compactedThrough },
         `${what}: this node votes, but applies nothing until a peer has sent it a snapshot`,
@@ -178,11 +180,12 @@ export class SnapshotLoader {
     buffer: Uint8Array,
   ): Promise<Uint8Array> {
     const data = await this.#parts.storage.readSnapshot(id, position, buffer.length, buffer);
-    if (data.length === 0)
+    if (data.length === 0) {
       throw new OracleError(
         "TSO_WRONG_FORMAT",
         `the snapshot file ends at byte ${position} of ${bytes}`,
       );
+    }
     return data;
   }
 }

@@ -53,11 +53,12 @@ export class SnapshotSource {
     } catch (error) {
       // A snapshot that was deleted in the meantime is not an error. After any other failure, the
       // snapshot is verified.
-      if (!(error instanceof OracleError && error.code === "TSO_INVALID_ARGUMENT"))
+      if (!(error instanceof OracleError && error.code === "TSO_INVALID_ARGUMENT")) {
         this.#parts.logger.debug(
           { event: "snapshot-not-served", peer: piece.to, error: messageOf(error) },
           "cannot read a snapshot that a peer requested",
         );
+      }
       this.#report({ type: "snapshot-read", piece, bytes: undefined });
     }
   }
@@ -71,18 +72,20 @@ export class SnapshotSource {
       new Pauses({ isBackground: !this.#parts.isSimulated }),
     );
     if (isIntact === undefined) return;
-    if (isIntact)
+    if (isIntact) {
       logger.info(
         { event: "snapshot-checked", slot, id, bytes },
         "a peer could not use a snapshot, but the local copy is intact",
       );
+    }
     // The snapshot may have been deleted during the check, because newer ones replaced it.
-    else if (storage.snapshots().some((each) => each.id === id))
+    else if (storage.snapshots().some((each) => each.id === id)) {
       failures.begin(
         "snapshot-damaged",
         "a snapshot on this disk is damaged: taking a new one from memory",
         { slot, id, bytes },
       );
+    }
     this.#report({ type: "snapshot-checked", id, isIntact });
   }
 
@@ -93,10 +96,11 @@ export class SnapshotSource {
       known?.id === snapshot &&
       position >= known.at &&
       position + length <= known.at + known.bytes.length;
-    if (known !== undefined && isInside)
+    if (known !== undefined && isInside) {
       return this.#chunkBuffers.copy(
         known.bytes.subarray(position - known.at, position - known.at + length),
       );
+    }
     this.#readAhead = undefined;
     const wanted = Math.max(length, IO_BYTES);
     if ((this.#buffer?.length ?? 0) < wanted) this.#buffer = new Uint8Array(wanted);

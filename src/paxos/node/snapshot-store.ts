@@ -166,9 +166,11 @@ export class SnapshotStore {
   }
 
   carryOut(work: SnapshotWork): void {
-    if (work.type === "read") this.#source.serve(work.request);
-    else if (work.type === "check") this.#source.check(work.meta);
-    else if (work.type === "store") {
+    if (work.type === "read") {
+      this.#source.serve(work.request);
+    } else if (work.type === "check") {
+      this.#source.check(work.meta);
+    } else if (work.type === "store") {
       if (this.#unwritten !== undefined) return void this.#unwritten.chunks.push(work.bytes);
       this.#unwritten = { type: "write", id: work.id, chunks: [work.bytes] };
       this.#waiting.add(this.#unwritten);
@@ -236,8 +238,9 @@ export class SnapshotStore {
     const { storage, logger } = this.#parts;
     if (this.#received?.meta.id === meta.id) return;
     if (this.#received !== undefined) await this.#discard(this.#received.meta.id);
-    if (!(await hasRoom(this.#parts, meta.bytes)))
+    if (!(await hasRoom(this.#parts, meta.bytes))) {
       return this.#report({ type: "snapshot-refused", id: meta.id, reason: "no-room" });
+    }
     logger.info(
       { event: "snapshot-receiving", slot: meta.slot, bytes: meta.bytes },
       "receiving a snapshot from a peer",
@@ -286,8 +289,9 @@ export class SnapshotStore {
       this.#parts.failures.end("snapshot-not-stored");
       this.#report({ type: "snapshot-staged", meta, prepared });
     } catch (error) {
-      if (error instanceof DiskFailure)
+      if (error instanceof DiskFailure) {
         await onDisk(() => this.#parts.storage.dropSnapshot(meta.id));
+      }
       throw error;
     }
   }

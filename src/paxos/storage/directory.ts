@@ -112,10 +112,11 @@ export async function findDirectory(
   }
   const { keptBy, format } = await readEngine(disk, directory);
   if (keptBy !== engine) throw otherEngineError({ directory, stored: keptBy, engine });
-  if (format !== STORAGE_FORMAT)
+  if (format !== STORAGE_FORMAT) {
     throw wrongFormat(
       `${directory} has format ${format}, but this release reads format ${STORAGE_FORMAT}`,
     );
+  }
   return resolveLayout(directory);
 }
 
@@ -129,14 +130,16 @@ export async function checkFinished(disk: Disk, directory: string): Promise<void
 }
 
 function refuseUnfinished(directory: string, names: readonly string[]): void {
-  if (names.includes(SEALED) || names.includes(MOVED))
+  if (names.includes(SEALED) || names.includes(MOVED)) {
     throw wrongFormat(
       `${directory} is being recovered: run \`tsoracle recover --data-dir ${directory}\` again`,
     );
-  if (names.includes(INCOMPLETE))
+  }
+  if (names.includes(INCOMPLETE)) {
     throw wrongFormat(
       `${directory} is not complete: rerun the command that was creating it (see ${join(directory, INCOMPLETE)})`,
     );
+  }
 }
 
 /**
@@ -149,10 +152,11 @@ export async function readEngine(
 ): Promise<{ readonly keptBy: string; readonly format: number }> {
   const line = new TextDecoder().decode(await disk.read(join(directory, ENGINE)));
   const [, keptBy, format] = LINE.exec(line) ?? [];
-  if (keptBy === undefined)
+  if (keptBy === undefined) {
     throw wrongFormat(
       `${join(directory, ENGINE)} does not identify a storage engine: it contains ${JSON.stringify(line.slice(0, 80))}`,
     );
+  }
   return { keptBy, format: Number(format) };
 }
 

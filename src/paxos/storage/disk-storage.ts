@@ -120,8 +120,9 @@ export abstract class DiskStorage {
 
 /** @throws OracleError TSO_INVALID_OPTION unless `directory` is a path */
 export function checkDirectoryOption(directory: unknown): void {
-  if (typeof directory !== "string" || directory === "")
+  if (typeof directory !== "string" || directory === "") {
     throw invalidOption(
       `directory is ${directory === "" ? "empty" : kindOf(directory)}, and must be a path`,
     );
+  }
 }

@@ -32,9 +32,11 @@ export class JournalReader {
   frame(frame: Frame & FrameAddress): void {
     const state = stateCodec.decode(frame.meta);
     if (frame.seq === 1) this.replay.begin();
-    if (state.image !== undefined) this.replay.frame(state.image, frame.ops, frame);
-    else if (frame.ops.length > 0)
+    if (state.image !== undefined) {
+      this.replay.frame(state.image, frame.ops, frame);
+    } else if (frame.ops.length > 0) {
       throw new OracleError("TSO_STORAGE", "the disk has entries, but belongs to no cluster");
+    }
     this.#state = state;
   }
 
@@ -79,11 +81,12 @@ export async function readEntries(
     for (const entry of found) {
       if (entry.slot < next || entry.slot > end) continue;
       const previous = entries.at(-1);
-      if (entry.slot !== next || (previous !== undefined && !continues(previous.chain, entry)))
+      if (entry.slot !== next || (previous !== undefined && !continues(previous.chain, entry))) {
         throw new OracleError(
           "TSO_STORAGE",
           `${directory}: found entry ${entry.slot} where entry ${next} was expected`,
         );
+      }
       bytes += entry.record.length;
       if (bytes > maxBytes && entries.length > 0) return entries;
       entries.push(entry);

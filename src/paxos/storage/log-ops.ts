@@ -95,15 +95,17 @@ export function decodeOp(bytes: Uint8Array): PersistOp {
       keepTail: bytes[1] === 1,
     };
   }
-  if (bytes[0] !== APPEND || bytes.length < RECORDS_AT)
+  if (bytes[0] !== APPEND || bytes.length < RECORDS_AT) {
     throw new OracleError("TSO_WRONG_FORMAT", "unknown or malformed log operation");
+  }
   const count = view.getUint32(4, true);
   const entries = decodeRecords(bytes, RECORDS_AT);
-  if (entries.length !== count)
+  if (entries.length !== count) {
     throw new OracleError(
       "TSO_WRONG_FORMAT",
       `an append operation has ${entries.length} records, but its header specifies ${count}`,
     );
+  }
   return { type: "append", entries };
 }
 

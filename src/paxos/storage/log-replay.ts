@@ -54,8 +54,9 @@ export class LogReplay {
       else for (const entry of op.entries) this.#append(entry);
     }
     this.extents.add(decoded, locateOps(ops, address));
-    if (this.#end === undefined)
+    if (this.#end === undefined) {
       this.#end = { slot: image.last, origin: image.lastOrigin, chain: image.lastChain };
+    }
     this.#check(image, this.#end);
     this.image = image;
     this.extents.compactThrough(image.compactedThrough);
@@ -75,13 +76,15 @@ export class LogReplay {
    */
   finish(image: Image): { readonly runs: readonly OriginRun[]; readonly tail: readonly Entry[] } {
     const first = slot(image.compactedThrough + 1);
-    if (image.last >= first && this.extents.find(first) === undefined)
+    if (image.last >= first && this.extents.find(first) === undefined) {
       throw inconsistent(
         `entry ${first}, the first entry after the compacted part of the log, is missing`,
       );
+    }
     const begins = this.#tail[0]?.slot ?? image.last + 1;
-    if (begins > Math.max(image.decidedThrough, first))
+    if (begins > Math.max(image.decidedThrough, first)) {
       throw inconsistent(`decided entry ${image.decidedThrough} is missing`);
+    }
     const run = this.#runs.findLastIndex(({ from }) => from <= first);
     return { runs: this.#runs.slice(Math.max(0, run)), tail: this.#tail.map(ownedEntry) };
   }
@@ -89,17 +92,21 @@ export class LogReplay {
   #append(entry: Entry): void {
     const end = this.#end;
     if (end !== undefined) {
-      if (entry.slot !== end.slot + 1)
+      if (entry.slot !== end.slot + 1) {
         throw inconsistent(`entry ${entry.slot} follows entry ${end.slot}`);
-      if (!continues(end.chain, entry))
+      }
+      if (!continues(end.chain, entry)) {
         throw inconsistent(
           `entry ${entry.slot} does not continue the checksum chain of the previous entry`,
         );
-      if (compareBallots(entry.origin, end.origin) < 0)
+      }
+      if (compareBallots(entry.origin, end.origin) < 0) {
         throw inconsistent(`entry ${entry.slot} has an older origin than the previous entry`);
+      }
     }
-    if (!sameBallot(this.#runs.at(-1)?.origin, entry.origin))
+    if (!sameBallot(this.#runs.at(-1)?.origin, entry.origin)) {
       this.#runs.push({ from: entry.slot, origin: entry.origin });
+    }
     if (entry.kind === "config") this.#configurations = [...this.#configurations.slice(-1), entry];
     this.#end = entry;
     this.#tail.push(entry);
@@ -107,12 +114,14 @@ export class LogReplay {
   }
 
   #truncate(from: Slot, last: Slot): void {
-    if (this.#end !== undefined && this.#end.slot !== last)
+    if (this.#end !== undefined && this.#end.slot !== last) {
       throw inconsistent(
         `a truncation expects the log to end at entry ${last}, but it ends at entry ${this.#end.slot}`,
       );
-    if (this.image !== undefined && from <= this.image.decidedThrough)
+    }
+    if (this.image !== undefined && from <= this.image.decidedThrough) {
       throw inconsistent(`a truncation removes decided entry ${from}`);
+    }
     while ((this.#tail.at(-1)?.slot ?? 0) >= from) this.#tail.pop();
     while ((this.#runs.at(-1)?.from ?? 0) >= from) this.#runs.pop();
     this.#configurations = this.#configurations.filter((entry) => entry.slot < from);
@@ -125,8 +134,9 @@ export class LogReplay {
    * the entry that the snapshot ends with.
    */
   #install(point: LogPoint, keepTail: boolean): void {
-    if (this.image !== undefined && point.slot <= this.image.decidedThrough)
+    if (this.image !== undefined && point.slot <= this.image.decidedThrough) {
       throw inconsistent(`a snapshot that ends at entry ${point.slot} replaces decided entries`);
+    }
     if (keepTail) {
       const kept = this.#tail.find((entry) => entry.slot === point.slot);
       // The segment that held the entry may have been deleted since.
@@ -136,10 +146,11 @@ export class LogReplay {
         kept === undefined
           ? !wasDeleted
           : kept.chain !== point.chain || !sameBallot(kept.origin, point.origin)
-      )
+      ) {
         throw inconsistent(
           `a snapshot keeps the entries after ${point.slot}, but its entry ${point.slot} differs from the log's`,
         );
+      }
       this.#configurations = this.#configurations.filter((entry) => entry.slot > point.slot);
       return;
     }
@@ -151,28 +162,34 @@ export class LogReplay {
 
   /** Checks that an image describes the entries that were read. */
   #check(image: Image, end: End): void {
-    if (end.slot !== image.last)
+    if (end.slot !== image.last) {
       throw inconsistent(`the log ends at entry ${end.slot}, but the image records ${image.last}`);
-    if (!sameBallot(end.origin, image.lastOrigin))
+    }
+    if (!sameBallot(end.origin, image.lastOrigin)) {
       throw inconsistent(`the origin of entry ${end.slot} does not match the image`);
-    if (end.chain !== image.lastChain)
+    }
+    if (end.chain !== image.lastChain) {
       throw inconsistent(`the checksum chain of entry ${end.slot} does not match the image`);
-    if (image.decidedThrough > image.last)
+    }
+    if (image.decidedThrough > image.last) {
       throw inconsistent(
         `entry ${image.decidedThrough} is decided, but the log ends at ${image.last}`,
       );
+    }
     const undecided = this.#configurations.find((entry) => entry.slot > image.decidedThrough);
-    if (undecided !== undefined && undecided.slot < image.last)
+    if (undecided !== undefined && undecided.slot < image.last) {
       throw inconsistent(
         `entries follow configuration ${undecided.slot}, which is not decided (W6)`,
       );
+    }
     const decided = this.#configurations.findLast((entry) => entry.slot <= image.decidedThrough);
     if (decided === undefined) return;
     const { version } = configurationCodec.decode(decided.payload);
-    if (version !== image.configuration.version)
+    if (version !== image.configuration.version) {
       throw inconsistent(
         `the image has configuration ${image.configuration.version}, but entry ${decided.slot} is configuration ${version}`,
       );
+    }
   }
 }
 

@@ -56,8 +56,9 @@ export async function openMemory(
 ): Promise<LogStorage> {
   warnOfUnknownOptions("openMemory", options, { volume: true, node: true, join: true });
   const wanted = resolveNodeId(options);
-  if (!(options.volume instanceof MemoryVolume))
+  if (!(options.volume instanceof MemoryVolume)) {
     throw invalidOption(`volume is ${kindOf(options.volume)}, and must be a MemoryVolume`);
+  }
   const { held } = options.volume;
   if (held.open) throw new OracleError("TSO_LOCKED", "the volume is already open");
   held.node = chooseNodeId(held, wanted, "the volume");
@@ -125,9 +126,11 @@ class MemoryStorage implements LogStorage {
     invariant(held.image !== undefined, "only a member's disk has a log");
     let begin = held.image.compactedThrough;
     for (const op of ops) {
-      if (op.type === "append") for (const entry of op.entries) held.entries.push(entry);
-      else if (op.type === "truncate") held.entries.length = Math.max(0, op.from - begin - 1);
-      else {
+      if (op.type === "append") {
+        for (const entry of op.entries) held.entries.push(entry);
+      } else if (op.type === "truncate") {
+        held.entries.length = Math.max(0, op.from - begin - 1);
+      } else {
         held.entries = op.keepTail ? held.entries.slice(op.point.slot - begin) : [];
         begin = op.point.slot;
       }
@@ -161,8 +164,9 @@ class MemoryStorage implements LogStorage {
 
   async stageSnapshot(id: string): Promise<SnapshotSink> {
     this.#requireOpen();
-    if (this.#held.snapshots.some(({ meta }) => meta.id === id))
+    if (this.#held.snapshots.some(({ meta }) => meta.id === id)) {
       throw new OracleError("TSO_INVALID_ARGUMENT", `snapshot ${id} is there already`);
+    }
     const chunks: Uint8Array[] = [];
     return {
       write: async (chunk) => {
@@ -172,11 +176,12 @@ class MemoryStorage implements LogStorage {
         const bytes = new Uint8Array(Buffer.concat(chunks));
         const sha256 = createHash("sha256").update(bytes).digest("hex");
         const meta: SnapshotMeta = { id, bytes: bytes.length, sha256, ...about };
-        if (meta.bytes !== bytes.length || meta.sha256 !== sha256)
+        if (meta.bytes !== bytes.length || meta.sha256 !== sha256) {
           throw new OracleError(
             "TSO_WRONG_FORMAT",
             `snapshot ${id} should have ${meta.bytes} bytes with checksum ${meta.sha256}, but has ${bytes.length} with ${sha256}`,
           );
+        }
         this.#held.snapshots = [...this.#held.snapshots, { meta, bytes }].sort(
           (a, b) => a.meta.slot - b.meta.slot,
         );
@@ -188,8 +193,9 @@ class MemoryStorage implements LogStorage {
 
   async readSnapshot(id: string, position: number, length: number): Promise<Uint8Array> {
     const found = this.#held.snapshots.find(({ meta }) => meta.id === id);
-    if (found === undefined)
+    if (found === undefined) {
       throw new OracleError("TSO_INVALID_ARGUMENT", `there is no snapshot ${id}`);
+    }
     return found.bytes.subarray(position, position + length);
   }
 
@@ -210,8 +216,9 @@ class MemoryStorage implements LogStorage {
     const { image, entries } = this.#held;
     if (image === undefined) return undefined;
     const runs: OriginRun[] = [];
-    for (const { slot: from, origin } of entries)
+    for (const { slot: from, origin } of entries) {
       if (!sameBallot(runs.at(-1)?.origin, origin)) runs.push({ from, origin });
+    }
     const begin = slot(Math.max(0, image.decidedThrough - image.compactedThrough - 1));
     return {
       node: this.node,

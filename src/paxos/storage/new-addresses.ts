@@ -45,14 +45,16 @@ export async function readNewAddresses(
   });
   if (bytes === undefined) return undefined;
   const [, body = "", format, fields = "", sum] = LINE.exec(new TextDecoder().decode(bytes)) ?? [];
-  if (sum === checksumOf(body) && Number(format) !== FORMAT)
+  if (sum === checksumOf(body) && Number(format) !== FORMAT) {
     throw new OracleError(
       "TSO_WRONG_FORMAT",
       `${path} has format ${format}, but this release reads format ${FORMAT}: ${REMEDY}`,
     );
+  }
   const [, clusterId, version, members] = FIELDS.exec(fields) ?? [];
-  if (sum !== checksumOf(body) || clusterId === undefined || members === undefined)
+  if (sum !== checksumOf(body) || clusterId === undefined || members === undefined) {
     throw new OracleError("TSO_STORAGE", `${path} is damaged: ${REMEDY}`);
+  }
   return { clusterId, version: Number(version), list: members.split(",").map(parseMember) };
 }
 

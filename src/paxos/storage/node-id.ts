@@ -45,8 +45,9 @@ export function chooseNodeId(
   place: string,
 ): NodeId {
   const isFree = found === undefined || found.node === NO_NODE;
-  if (isFree || (join && found.founding.type === "unformed"))
+  if (isFree || (join && found.founding.type === "unformed")) {
     return wanted ?? found?.node ?? NO_NODE;
+  }
   if (join || found.node === wanted) return found.node;
   throw new OracleError(
     "TSO_WRONG_FORMAT",

@@ -135,11 +135,12 @@ async function recover(
   directory: string,
 ): Promise<RecoveredState> {
   const found = await readState(rocks);
-  if (found === undefined && (await rocks.entries(0, Number.MAX_SAFE_INTEGER - 1, 1)).length > 0)
+  if (found === undefined && (await rocks.entries(0, Number.MAX_SAFE_INTEGER - 1, 1)).length > 0) {
     throw new OracleError(
       "TSO_STORAGE",
       `${directory} has entries, but lacks the state of the node that wrote them`,
     );
+  }
   const node = chooseNodeId(found?.state, wanted, directory);
   const { image } = found?.state ?? {};
   const log = image && (await readLog(rocks, image));

@@ -78,9 +78,11 @@ export class SnapshotFiles {
     for (const meta of usable) {
       const path = dataPath(directory, meta.id);
       const sha256 = await unlessUnreadable(hashFile(disk, path, meta.bytes, onProgress));
-      if (sha256 === meta.sha256) good.push(meta);
-      else
+      if (sha256 === meta.sha256) {
+        good.push(meta);
+      } else {
         bad.push(`${path}: ${sha256 === undefined ? UNREADABLE : "its checksum does not match"}`);
+      }
     }
     return { usable: good, unusable: bad };
   }
@@ -90,13 +92,15 @@ export class SnapshotFiles {
   }
 
   async stage(id: string): Promise<SnapshotSink> {
-    if (!/^[0-9a-f]{32}$/.test(id))
+    if (!/^[0-9a-f]{32}$/.test(id)) {
       throw new OracleError(
         "TSO_INVALID_ARGUMENT",
         `the snapshot id is "${id}", and must be 32 hex digits`,
       );
-    if (this.#usable.some((meta) => meta.id === id))
+    }
+    if (this.#usable.some((meta) => meta.id === id)) {
       throw new OracleError("TSO_INVALID_ARGUMENT", `snapshot ${id} is there already`);
+    }
     return guardStorage(this.#directory, async () => {
       await this.#staged.get(id)?.discard();
       await this.#remove(dataPath(this.#directory, id));
@@ -116,8 +120,9 @@ export class SnapshotFiles {
 
   async read(id: string, position: number, length: number, into?: Uint8Array): Promise<Uint8Array> {
     const meta = this.#usable.find((each) => each.id === id);
-    if (meta === undefined)
+    if (meta === undefined) {
       throw new OracleError("TSO_INVALID_ARGUMENT", `there is no snapshot ${id}`);
+    }
     const wanted = Math.max(0, Math.min(length, meta.bytes - position));
     this.#reads += 1;
     try {

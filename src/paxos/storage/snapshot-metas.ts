@@ -45,10 +45,11 @@ export async function readMetas(disk: Disk, directory: string): Promise<FoundMet
       continue;
     }
     const meta = readMeta(bytes);
-    if (meta?.id !== id) unusable.push(`${join(directory, name)}: it is damaged`);
-    else if (!names.includes(`${id}.data`))
+    if (meta?.id !== id) {
+      unusable.push(`${join(directory, name)}: it is damaged`);
+    } else if (!names.includes(`${id}.data`)) {
       unusable.push(`${dataPath(directory, id)}: it is missing`);
-    else {
+    } else {
       usable.push(meta);
       kept.add(name).add(`${id}.data`);
     }
@@ -85,8 +86,9 @@ export function encodeMeta(meta: SnapshotMeta): Uint8Array {
 export function readMeta(bytes: Uint8Array): SnapshotMeta | undefined {
   if (bytes.length < 4) return undefined;
   const encoded = bytes.subarray(4);
-  if (new DataView(bytes.buffer, bytes.byteOffset).getUint32(0, true) !== crc32(encoded))
+  if (new DataView(bytes.buffer, bytes.byteOffset).getUint32(0, true) !== crc32(encoded)) {
     return undefined;
+  }
   return metaCodec.decode(encoded);
 }
 

@@ -119,8 +119,9 @@ export class AcceptedStream implements StreamHandler {
   onFrame(bytes: Uint8Array): void {
     if (this.#ending !== undefined) return;
     const frame = decodeRequest(bytes);
-    if (frame === undefined)
+    if (frame === undefined) {
       return this.refuse(malformed(`${bytes.length} bytes are not a frame of this protocol`));
+    }
     const hello = this.#hello;
     if (hello === undefined) {
       if (frame.type === "hello") return this.#onHello(frame);
@@ -140,8 +141,9 @@ export class AcceptedStream implements StreamHandler {
     this.#frames += 1;
     if (frame.type === "forming") this.#owner.deliver(hello, "forming", frame.bytes);
     else this.#onMessages(hello, frame);
-    if (hello.lane === "control" && this.#frames === this.#acknowledged + 1)
+    if (hello.lane === "control" && this.#frames === this.#acknowledged + 1) {
       this.#owner.onSignOfLife(hello);
+    }
     if (!this.#isAcknowledgementPaused) this.#acknowledge();
   }
 
@@ -217,10 +219,12 @@ export class AcceptedStream implements StreamHandler {
     for (const [index, part] of parts.entries()) {
       this.#pendingParts.push(part);
       this.#pendingBytes += part.length;
-      if (this.#pendingParts.length > PARTS_MAX)
+      if (this.#pendingParts.length > PARTS_MAX) {
         return this.refuse(malformed(`a message in more than ${PARTS_MAX} pieces`));
-      if (this.#pendingBytes > MESSAGE_BYTES_MAX)
+      }
+      if (this.#pendingBytes > MESSAGE_BYTES_MAX) {
         return this.refuse(malformed(`a message of more than ${MESSAGE_BYTES_MAX} bytes`));
+      }
       if (unfinished && index === parts.length - 1) return;
       const message =
         this.#pendingParts.length === 1

@@ -123,8 +123,9 @@ export class DialledStream implements StreamHandler, FrameCounts {
   write(frame: Pieces, done: () => void): void {
     this.#written += 1;
     this.#sizes?.push(lengthOf(frame));
-    if (this.#target.lane === "control" && this.#written === this.#acknowledged + 1)
+    if (this.#target.lane === "control" && this.#written === this.#acknowledged + 1) {
       this.#awaitAcknowledgement();
+    }
     this.#stream.write(frame, done);
   }
 
@@ -145,8 +146,9 @@ export class DialledStream implements StreamHandler, FrameCounts {
         fault: "unreachable",
         detail: this.#describe("the connection was abandoned"),
       })
-    )
+    ) {
       this.#stream.destroy();
+    }
   }
 
   /**
@@ -166,11 +168,12 @@ export class DialledStream implements StreamHandler, FrameCounts {
   onFrame(bytes: Uint8Array): void {
     if (this.#isClosing) return;
     const frame = decodeResponse(bytes);
-    if (frame === undefined)
+    if (frame === undefined) {
       return this.#fail(
         "malformed",
         `it sent ${bytes.length} bytes that are not a frame of this protocol`,
       );
+    }
     if (this.#claim === undefined) this.#onGreeting(frame);
     else this.#onAnswer(frame);
   }
@@ -195,12 +198,14 @@ export class DialledStream implements StreamHandler, FrameCounts {
         : frame.type === "refusal"
           ? frame.successor
           : undefined;
-    if (other !== undefined && this.#stream.isUnverified !== true)
+    if (other !== undefined && this.#stream.isUnverified !== true) {
       this.#context.admission.noteLineage(other);
+    }
     if (frame.type === "refusal") return this.giveUp(frame.fault, frame.detail);
     if (frame.type === "bye") return this.#fail("unreachable", "it is stopping");
-    if (frame.type !== "welcome")
+    if (frame.type !== "welcome") {
       return this.#fail("malformed", `its first frame was ${frame.type}, not welcome`);
+    }
     const refusal = this.#context.admission.refusalOfWelcome(frame, this.#target.node);
     if (refusal !== undefined) return this.giveUp(refusal.fault, refusal.detail);
     this.#cancelTimer();

@@ -143,8 +143,9 @@ export function encodeMessages(
   if (sums > 0) {
     out.uint8(Tag.CHECKSUMS);
     out.varint(sums);
-    for (const checksum of checksums)
+    for (const checksum of checksums) {
       for (let shift = 0; shift < 32; shift += 8) out.uint8((checksum >>> shift) & 0xff);
+    }
   }
   return out.take();
 }
@@ -361,11 +362,13 @@ function decodeIdentity(raw: Claim | undefined): PeerIdentity | undefined {
   const nonce = Number(raw.nonce);
   const isKnown =
     Number.isSafeInteger(boot) && Number.isSafeInteger(nonce) && node >= 1 && ID.test(storageId);
-  if (!isKnown || !(clusterId === "" || ID.test(clusterId)) || !areChannelNames(channels))
+  if (!isKnown || !(clusterId === "" || ID.test(clusterId)) || !areChannelNames(channels)) {
     return undefined;
+  }
   if (formats.length > FORMATS_MAX || raw.release.length > RELEASE_BYTES_MAX) return undefined;
-  if (predecessors.length > PREDECESSORS_MAX || !predecessors.every((id) => ID.test(id)))
+  if (predecessors.length > PREDECESSORS_MAX || !predecessors.every((id) => ID.test(id))) {
     return undefined;
+  }
   if (Math.max(address.length, endpoint.length) > ADDRESS_LENGTH_MAX) return undefined;
   return {
     node: node as NodeId,

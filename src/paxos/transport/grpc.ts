@@ -81,14 +81,17 @@ export function grpcTransport({
   resolvePeerTransportOptions(options); // reports an invalid option before the node starts
   warnOfUnknownOptions("tls", tls, { cert: true, key: true, ca: true });
   warnOfUnknownOptions("credentials", credentials, { dial: true, accept: true });
-  if (credentials !== undefined && tls !== undefined)
+  if (credentials !== undefined && tls !== undefined) {
     throw invalidOption("tls and credentials are mutually exclusive: set only one of them");
+  }
   if (isOptional && tls === undefined) throw invalidOption("tlsOptional needs tls");
   checkChoice("implementation", implementation, PEER_TRANSPORTS);
-  if (credentials !== undefined && implementation !== "grpc-js")
+  if (credentials !== undefined && implementation !== "grpc-js") {
     throw invalidOption('credentials need the implementation "grpc-js"');
-  if (isOptional && implementation === "grpc-js")
+  }
+  if (isOptional && implementation === "grpc-js") {
     throw invalidOption('tlsOptional needs the implementation "builtin"');
+  }
   let security = tls && { context: peerContext(tls), tls, isOptional };
   const listeners = new Set<Acceptor>();
 
@@ -133,8 +136,9 @@ export function grpcTransport({
     return transport;
   };
   const renewTls = (renewed: PeerTls): void => {
-    if (security === undefined)
+    if (security === undefined) {
       throw invalidOption("renewTls requires a transport that was created with tls");
+    }
     const context = peerContext(renewed);
     loadRenewal(renewed, PEER_USE, security.tls);
     security = { context, tls: renewed, isOptional };

@@ -90,14 +90,16 @@ export class LostConnections {
 
   /** Records that no process listens at the node's address, which confirms a suspected death. */
   refused(node: NodeId): void {
-    for (const session of [...this.#byDisk.values()])
+    for (const session of [...this.#byDisk.values()]) {
       if (session.node === node && session.cancelProbe !== undefined) this.#reportLost(session);
+    }
   }
 
   /** Forgets the node's known processes, so that none of them is reported as lost. */
   forget(node: NodeId): void {
-    for (const session of [...this.#byDisk.values()])
+    for (const session of [...this.#byDisk.values()]) {
       if (session.node === node) this.#drop(session);
+    }
   }
 
   close(): void {

@@ -87,10 +87,11 @@ export class MemoryNetwork {
       delayMaxMs < Number.POSITIVE_INFINITY &&
       breakChance >= 0 &&
       breakChance <= 1;
-    if (!isValid)
+    if (!isValid) {
       throw invalidOption(
         `delayMaxMs ${delayMaxMs} must be finite and at least 0, and breakChance ${breakChance} must be from 0 to 1`,
       );
+    }
     this.#timers = timers;
     this.#prng = createPrng(seed);
     this.#delayMaxMs = delayMaxMs;
@@ -112,8 +113,9 @@ export class MemoryNetwork {
    * @throws OracleError TSO_INVALID_OPTION if the address is in use or an option is out of range.
    */
   open({ claim, receiver, address, ...options }: MemoryTransportOptions): PeerTransport {
-    if (this.#places.has(address))
+    if (this.#places.has(address)) {
       throw invalidOption(`cannot listen on ${address}: another transport is using it`);
+    }
     const settings = resolvePeerTransportOptions(options);
     // Callbacks run in the async context of the listening node, as they do for sockets.
     const context = new AsyncResource("tsoracle-peer");
@@ -156,8 +158,9 @@ export class MemoryNetwork {
 
   /** Breaks all connections between two addresses. The nodes may reconnect. */
   cut(address: string, other: string): void {
-    for (const connection of this.#connections)
+    for (const connection of this.#connections) {
       if (connection.pair === pairOf(address, other)) connection.break();
+    }
   }
 
   /**
@@ -179,8 +182,9 @@ export class MemoryNetwork {
   restore(address: string, other: string, silentMs: number): void {
     const pair = pairOf(address, other);
     this.#held.delete(pair);
-    for (const connection of this.#connections)
+    for (const connection of this.#connections) {
       if (connection.pair === pair) connection.resumeAfter(silentMs);
+    }
   }
 
   #leave(place: Place): void {
@@ -315,12 +319,13 @@ class Connection {
   }
 
   #arrive(place: Place | undefined): void {
-    if (place === undefined)
+    if (place === undefined) {
       return this.#end({
         detail: "no process listens at this address",
         refused: true,
         malformed: false,
       });
+    }
     this.#places.push(place);
     this.#pipes.up.handler = place.accept(this.stream("down"));
   }

@@ -18,8 +18,9 @@ export class MessageEncoder {
 
   /** @throws OracleError TSO_WRONG_FORMAT for a message that no peer could decode. */
   encode(message: PaxosMessage): EncodedMessage {
-    if (this.#last !== undefined && sameMessage(this.#last.message, message))
+    if (this.#last !== undefined && sameMessage(this.#last.message, message)) {
       return this.#last.encoded;
+    }
     const pieces = messageCodec.encodePieces(message);
     const encoded = { pieces, checksum: checksumOf(pieces) };
     if (this.#last === undefined) {

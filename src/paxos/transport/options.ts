@@ -80,10 +80,11 @@ export function resolvePeerTransportOptions(
 ): PeerTransportSettings {
   const resolved: Record<keyof PeerTransportSettings, number> = { ...DEFAULTS };
   for (const [name, value] of [...Object.entries(defaults), ...Object.entries(options)]) {
-    if (!isName(name))
+    if (!isName(name)) {
       throw invalidOption(
         `${name} is not an option of a peer transport; the options are ${Object.keys(DEFAULTS).join(", ")}`,
       );
+    }
     if (value !== undefined) resolved[name] = value;
   }
   const check = (name: keyof PeerTransportSettings, from: number, through: number): void => {
@@ -101,8 +102,9 @@ export function resolvePeerTransportOptions(
   ] as const) {
     check(name, 1, HOUR_MS);
   }
-  for (const name of ["controlBytesMax", "bulkBytesMax", "transferBytesMax"] as const)
+  for (const name of ["controlBytesMax", "bulkBytesMax", "transferBytesMax"] as const) {
     check(name, 1, GIB);
+  }
   check("laneMessagesMax", 2, 1_048_576);
   check("reconnectMaxMs", resolved.reconnectMinMs, HOUR_MS);
   // With a higher value, a new leader's first entries would be dropped instead of held back.

@@ -66,15 +66,17 @@ export class PeerAdmission {
   /** M10. Refuses a node of another cluster that shares a history with this one. */
   refusalOfRelative(claim: PeerIdentity): Refusal | undefined {
     const self = this.#self;
-    if (succeeds(self, claim))
+    if (succeeds(self, claim)) {
       return {
         fault: "wrong-cluster",
         detail: `${describeProcess(claim)} belongs to cluster ${claim.clusterId}, which was recovered as cluster ${self.clusterId} of ${describeProcess(self)}: all nodes of the old cluster must stop permanently`,
         successor: self,
       };
+    }
     const common = claim.predecessors?.find((id) => self.predecessors?.includes(id));
-    if (common === undefined || this.sharesCluster(claim) || succeeds(claim, self))
+    if (common === undefined || this.sharesCluster(claim) || succeeds(claim, self)) {
       return undefined;
+    }
     return {
       fault: "wrong-cluster",
       detail: `${describeProcess(claim)} belongs to cluster ${claim.clusterId}, but ${describeProcess(self)} to cluster ${self.clusterId}. Both were recovered from cluster ${common}, and can grant the same numbers: stop one of the two permanently`,
@@ -84,13 +86,15 @@ export class PeerAdmission {
   /** Checks a process that dialled this node. @returns undefined if it is accepted. */
   refusalOfHello({ version, claim, toNode }: HelloFrame): Refusal | undefined {
     const self = this.#self;
-    if (version !== PEER_PROTOCOL_VERSION)
+    if (version !== PEER_PROTOCOL_VERSION) {
       return wrongVersion(claim, version, self, PEER_PROTOCOL_VERSION);
-    if (self.node === NO_NODE)
+    }
+    if (self.node === NO_NODE) {
       return {
         fault: "wrong-node",
         detail: `${describeProcess(claim)} dialled node ${toNode}, and the process there is still joining a cluster`,
       };
+    }
     if (toNode !== self.node) {
       return {
         fault: "wrong-node",
@@ -111,8 +115,9 @@ export class PeerAdmission {
   /** Checks the process at an address that this node dialled. @returns undefined if accepted. */
   refusalOfWelcome({ version, claim }: WelcomeFrame, wanted: NodeId): Refusal | undefined {
     const self = this.#self;
-    if (version !== PEER_PROTOCOL_VERSION)
+    if (version !== PEER_PROTOCOL_VERSION) {
       return wrongVersion(claim, version, self, PEER_PROTOCOL_VERSION);
+    }
     if (claim.node !== wanted) {
       return {
         fault: "wrong-node",
@@ -159,11 +164,12 @@ export class PeerAdmission {
   /** Calls `refusalOf` last, because that records the process as the newest on its disk. */
   #refusal(claim: PeerIdentity): Refusal | undefined {
     const self = this.#self;
-    if (claim.node === self.node)
+    if (claim.node === self.node) {
       return {
         fault: "wrong-node",
         detail: `${describeProcess(claim)} has the same id as ${describeProcess(self)}`,
       };
+    }
     if (
       claim.clusterId !== undefined &&
       self.clusterId !== undefined &&

@@ -37,8 +37,9 @@ export const PEER_USE: TlsUse & Remedies = {
 
 /** @throws OracleError TSO_INVALID_OPTION if the PEM data cannot be used. */
 export function peerContext(tls: PeerTls): SecureContext {
-  for (const part of ["cert", "key", "ca"] as const)
+  for (const part of ["cert", "key", "ca"] as const) {
     if (tls[part] === undefined) throw invalidOption(`${PEER_USE[part]} is missing`);
+  }
   return loadTls(tls, PEER_USE);
 }
 
@@ -47,8 +48,9 @@ export function peerContext(tls: PeerTls): SecureContext {
  */
 export function checkIssuer(socket: TLSSocket): string | undefined {
   // Check this first, because Node treats a resumed session without a certificate as authorized.
-  if (socket.getPeerCertificate()?.raw === undefined)
+  if (socket.getPeerCertificate()?.raw === undefined) {
     return `it showed no certificate: it needs ${PEER_USE.cert}`;
+  }
   // A resumed session reuses the result of an earlier handshake. Nodes never resume sessions.
   if (socket.isSessionReused()) return "it has resumed an earlier session";
   if (socket.authorized) return undefined;

@@ -127,8 +127,9 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
       probeMs: settings.probeMs,
       reconnect: (node) => this.#peers.get(node)?.lanes.get("control")?.dialSoon(),
       lost: (node, boot) => {
-        if (this.#peers.has(node) && !isDropped("peers/lost"))
+        if (this.#peers.has(node) && !isDropped("peers/lost")) {
           timers.soon(() => this.#report((to) => to.onConnectionLost(node, boot)));
+        }
       },
     });
   }
@@ -169,8 +170,9 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
       if (address === undefined) this.#lost.forget(peer.node);
       this.#dropPeer(peer);
     }
-    for (const [node, address] of peers)
+    for (const [node, address] of peers) {
       if (node !== self && !this.#peers.has(node)) this.#addPeer(node, address, false);
+    }
     for (const stream of [...this.#accepted.values()]) stream.refuseImpostor();
   }
 
@@ -269,11 +271,13 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     const { claim, ending, fault, detail, refused } = end;
     if (lane === "control" && claim !== undefined) this.#lost.closed(stream, claim, ending);
     if (lane === "control" && current && refused) this.#lost.refused(node);
-    if (lane === "control" && current && claim === undefined && ending === "broken")
+    if (lane === "control" && current && claim === undefined && ending === "broken") {
       this.#report((to) => to.onPeerAbsent?.(node));
+    }
     if (lane === "control" && current && end.isSilent) this.#renewOtherLanes(node);
-    if (current && (claim === undefined || ending === "given-up"))
+    if (current && (claim === undefined || ending === "given-up")) {
       this.#onProblem({ node, fault, detail });
+    }
   }
 
   onStreamEnded(lane: DialledLane): void {
@@ -320,13 +324,15 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     { certificateFault = () => undefined, certificate }: PeerStream,
   ): Promise<Uint8Array | Refusal> {
     const { onQuestion } = this.#receiver;
-    if (onQuestion === undefined)
+    if (onQuestion === undefined) {
       return { fault: "malformed", detail: "this node answers only the members of its cluster" };
-    if (this.#questions >= QUESTIONS_MAX)
+    }
+    if (this.#questions >= QUESTIONS_MAX) {
       return {
         fault: "too-many-disks",
         detail: `this node answers ${QUESTIONS_MAX} requests already: retry later`,
       };
+    }
     this.#questions += 1;
     try {
       return await onQuestion.call(this.#receiver, question, certificateFault, certificate);
@@ -359,8 +365,9 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
 
   deliver({ claim }: HelloFrame, type: "message" | "forming", bytes: Uint8Array): void {
     if (type === "message" && !this.#admission.sharesCluster(claim)) return;
-    if (type === "message" && bytes[0] === HOST_MESSAGE && claim.release !== undefined)
+    if (type === "message" && bytes[0] === HOST_MESSAGE && claim.release !== undefined) {
       return this.#report((to) => to.onHostMessage?.(claim, bytes.subarray(1)));
+    }
     const read = this.#read(claim, () => {
       if (type === "message") return { type, message: messageCodec.decode(bytes) } as const;
       return { type, message: formingCodec.decode(bytes) } as const;
@@ -395,8 +402,9 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   onEnded(stream: AcceptedStream): void {
     this.#streams.delete(stream);
     const { hello } = stream;
-    if (hello !== undefined && this.#accepted.get(streamKey(hello)) === stream)
+    if (hello !== undefined && this.#accepted.get(streamKey(hello)) === stream) {
       this.#accepted.delete(streamKey(hello));
+    }
     this.#resolveIfAllEnded();
   }
 

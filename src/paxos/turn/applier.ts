@@ -85,20 +85,22 @@ export class Applier {
       if (count > 0 && isLate()) return;
       const entry = this.#nextEntry();
       if (entry === undefined) return;
-      if (entry.slot !== this.#applied.slot + 1)
+      if (entry.slot !== this.#applied.slot + 1) {
         throw new InvariantViolation("entries are applied in order", {
           applied: this.#applied.slot,
           slot: entry.slot,
         });
+      }
       const epoch = this.#epochOf(entry.origin);
       const result =
         entry.kind === "app"
           ? this.#machine.apply(entry.payload, { slot: entry.slot, epoch, earlier: [] })
           : EMPTY;
-      if (!isBytes(result))
+      if (!isBytes(result)) {
         throw new TypeError(
           `the state machine returned ${kindOf(result)} for entry ${entry.slot} instead of a Uint8Array`,
         );
+      }
       const configuration =
         entry.kind === "config"
           ? configurationCodec.decode(entry.payload)
@@ -115,11 +117,12 @@ export class Applier {
   nextLoad(): Finished["load"] {
     if (this.#isLoading || !this.#mayApply || this.canApply) return undefined;
     const from = slot(this.#applied.slot + 1);
-    if (this.#missing === from)
+    if (this.#missing === from) {
       throw new OracleError(
         "TSO_STORAGE",
         `the log on this disk does not have entry ${from}, which must be applied next`,
       );
+    }
     mark("load-to-apply");
     this.#isLoading = true;
     this.#loaded = [];

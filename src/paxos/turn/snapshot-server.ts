@@ -176,8 +176,9 @@ export class SnapshotServer {
    * @returns the removed snapshots, whose files must be deleted.
    */
   expire(tick: number, { newest, compactedThrough, isTight }: Retention): readonly SnapshotMeta[] {
-    for (const [peer, { at }] of this.#serving)
+    for (const [peer, { at }] of this.#serving) {
       if (tick - at >= this.#options.snapshotTicks) this.#serving.delete(peer);
+    }
     const inUse = new Set([...this.#serving.values()].map(({ snapshot }) => snapshot));
     const second = this.newestBefore(newest);
     if (second !== undefined && !(isTight && second.bytes >= LARGE_BYTES)) inUse.add(second.id);

@@ -125,8 +125,9 @@ export class SnapshotReceiver {
     const { stored, received } =
       before?.meta.id === meta.id && !before.isFinishing ? before : NOTHING_YET;
     if (received > 0) mark("snapshot-resume");
-    if (before !== undefined && before.meta.id !== meta.id)
+    if (before !== undefined && before.meta.id !== meta.id) {
       work.push({ type: "drop", id: before.meta.id });
+    }
     this.#pull = {
       from,
       meta,
@@ -160,8 +161,9 @@ export class SnapshotReceiver {
       pull.meta.id !== snapshot ||
       pull.from !== from ||
       pull.isFinishing
-    )
+    ) {
       return undefined;
+    }
     if (bytes === undefined) return "gone";
     const isAsked = position >= pull.received && position + bytes.length <= pull.requested;
     const isTooMany =
@@ -195,8 +197,9 @@ export class SnapshotReceiver {
     const pull = this.#pull;
     if (pull === undefined || this.#isIdle) return [];
     if (pull.isFinishing) return this.#keepAlive(pull, tick);
-    if (tick - Math.max(pull.movedAt, pull.askedAt) >= this.#options.retransmitTicks)
+    if (tick - Math.max(pull.movedAt, pull.askedAt) >= this.#options.retransmitTicks) {
       pull.requested = pull.received; // a request or a chunk was lost, so request it again
+    }
     const { snapshotChunkBytes, snapshotWindowBytes, snapshotBytesPerSecond, tickMs } =
       this.#options;
     const grown = (tick - pull.allowedAt) * snapshotBytesPerSecond * (tickMs / 1000);

@@ -114,10 +114,13 @@ export class TurnSnapshots {
 
   onMessage(from: NodeId, message: SnapshotChunkMessage | SnapshotRequestMessage): void {
     if (message.type === "snapshot-chunk") {
-      if (this.#receiver.onChunk(from, message, this.#tick, this.#work) === "gone")
+      if (this.#receiver.onChunk(from, message, this.#tick, this.#work) === "gone") {
         this.#giveUpPull({ isRefused: true });
+      }
       // From a receiver, a chunk without bytes means that the snapshot sent to it is damaged.
-      else if (message.bytes === undefined) this.#doubt(message.snapshot);
+      else if (message.bytes === undefined) {
+        this.#doubt(message.snapshot);
+      }
       return;
     }
     if (this.#server.beginsAgain(from, message)) this.#doubt(message.snapshot);
@@ -162,8 +165,9 @@ export class TurnSnapshots {
   /** Tells the replica which part of the log a peer will need after its snapshot (rule S4). */
   reportServed(): void {
     const { servedFrom } = this.#server;
-    if (servedFrom !== this.#context.replica.state.snapshots.servedFrom)
+    if (servedFrom !== this.#context.replica.state.snapshots.servedFrom) {
       this.#context.put({ type: "snapshot-served", from: servedFrom });
+    }
   }
 
   /** Executes a step's snapshot effects. */
@@ -187,11 +191,12 @@ export class TurnSnapshots {
   /** S3. Switches the state machine to this snapshot, once the log durably begins after it. */
   install({ id }: SnapshotMeta): void {
     const staged = this.#staged;
-    if (staged?.meta.id !== id)
+    if (staged?.meta.id !== id) {
       throw new InvariantViolation("a snapshot is staged before it is installed", {
         id,
         staged: staged?.meta.id,
       });
+    }
     staged.prepared.install();
     this.#staged = undefined;
     this.#receiver.forget();
@@ -262,8 +267,9 @@ export class TurnSnapshots {
     if (newest === this.#newest && this.#expiredAt === this.#tick) return;
     if (newest !== this.#newest) {
       this.#server.add(newest);
-      if (this.#damagedFallback !== undefined && this.#damagedFallback !== newest.id)
+      if (this.#damagedFallback !== undefined && this.#damagedFallback !== newest.id) {
         this.#work.push({ type: "drop", id: this.#damagedFallback });
+      }
       this.#damagedFallback = undefined;
     }
     this.#newest = newest;

@@ -148,9 +148,11 @@ export class Turn {
         return;
       case "message": {
         const { from, message } = input;
-        if (message.type === "snapshot-chunk" || message.type === "snapshot-request")
+        if (message.type === "snapshot-chunk" || message.type === "snapshot-request") {
           this.#snapshots.onMessage(from, message);
-        else this.#inbox.push({ ...input, message });
+        } else {
+          this.#inbox.push({ ...input, message });
+        }
         return;
       }
       case "snapshot-made":
@@ -231,12 +233,13 @@ export class Turn {
    */
   finish(isLate: () => boolean = never): Finished {
     const effects = this.#effects;
-    if (effects === undefined)
+    if (effects === undefined) {
       return {
         settled: this.#takeSettled(),
         answered: [],
         snapshots: this.#snapshots.takeWork(),
       };
+    }
     this.#effects = undefined;
     this.#noteProposals(effects);
     if (effects.apply !== undefined) this.#applier.extendTo(effects.apply.through);
@@ -349,8 +352,9 @@ export class Turn {
     for (const [at, id] of this.#decided) {
       if (at > snapshot.slot) continue;
       this.#decided.delete(at);
-      if (this.#open.delete(id))
+      if (this.#open.delete(id)) {
         this.#settled.push({ id, outcome: { type: "unknown", reason: "snapshot" } });
+      }
     }
   }
 

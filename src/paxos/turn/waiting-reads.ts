@@ -38,24 +38,29 @@ export class WaitingReads {
       for (const read of waiting) this.#answerOrKeep(read, tick, answered);
     }
     for (const { id, ...result } of results) {
-      if (result.type === "ready")
+      if (result.type === "ready") {
         this.#answerOrKeep({ id, through: result.through, sinceTick: tick }, tick, answered);
-      else
+      } else {
         answered.push({
           id,
           ok: result.type === "confirmed",
           reason: result.type === "failed" ? result.reason : undefined,
         });
+      }
     }
     return answered.length === 0 ? NO_ANSWERS : answered;
   }
 
   #answerOrKeep(read: WaitingRead, tick: number, answered: Answered[]): void {
-    if (read.through <= this.#appliedThrough)
+    if (read.through <= this.#appliedThrough) {
       answered.push({ id: read.id, ok: true, through: read.through });
-    else if (this.#isLate(read, tick)) answered.push({ id: read.id, ok: false, reason: "timeout" });
-    else if (this.#waiting.length < this.#options.maxWaitingReads) this.#waiting.push(read);
-    else answered.push({ id: read.id, ok: false, reason: "overloaded" });
+    } else if (this.#isLate(read, tick)) {
+      answered.push({ id: read.id, ok: false, reason: "timeout" });
+    } else if (this.#waiting.length < this.#options.maxWaitingReads) {
+      this.#waiting.push(read);
+    } else {
+      answered.push({ id: read.id, ok: false, reason: "overloaded" });
+    }
   }
 
   /**

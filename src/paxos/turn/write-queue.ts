@@ -49,7 +49,8 @@ export class WriteQueue {
 
 function recordBytes({ ops }: PersistBatch): number {
   let bytes = 0;
-  for (const op of ops)
+  for (const op of ops) {
     if (op.type === "append") for (const { record } of op.entries) bytes += record.length;
+  }
   return bytes;
 }

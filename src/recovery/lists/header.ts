@@ -57,8 +57,9 @@ export function checkValuesAreNext(header: Row | undefined, problem: Problem): r
   const column = `the column ${JSON.stringify(name)}`;
   const advice =
     "If it holds the last value in use, pass --values last to add 1. If it holds the next value to issue, pass --values next";
-  if (USED_NAME.test(name) || COUNTER_NAME.test(name))
+  if (USED_NAME.test(name) || COUNTER_NAME.test(name)) {
     throw problem(header.line, `${column} may hold values that were already issued. ${advice}`);
+  }
   if (FIRST_NAME.test(name)) return [];
   return [`line ${header.line}: ${column} is read as the next value. ${advice}`];
 }
@@ -103,11 +104,13 @@ function checkHeader(header: Row, problem: Problem): void {
   const [key = "", second = ""] = names;
   const last = names.at(-1) ?? "";
   const columns = `the columns are ${names.map((name) => JSON.stringify(name)).join(", ")}`;
-  if (names.length > 3 || (names.length === 3 && !FIRST_NAME.test(second)))
+  if (names.length > 3 || (names.length === 3 && !FIRST_NAME.test(second))) {
     throw problem(
       header.line,
       `${columns}, not "key", "next" or "key", "first", "next": join the parts of a key into one column, and remove other columns`,
     );
-  if (!isNextName(last) && (names.some(isNextName) || /^(?:max|last)\b/i.test(key)))
+  }
+  if (!isNextName(last) && (names.some(isNextName) || /^(?:max|last)\b/i.test(key))) {
     throw problem(header.line, `${columns}: the key must come first, and the next value last`);
+  }
 }

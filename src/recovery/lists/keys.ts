@@ -11,8 +11,9 @@ const SHOWN_MAX = 10;
 /** @throws ExitError with `EXIT.usage` if the list has a garbled key that is not in `stored`. */
 export function refuseGarbledKeys(list: NamedLines, stored: ReadonlyMap<string, unknown>): void {
   const found = list.sequences.find(({ key }) => isGarbled(key) && !stored.has(key));
-  if (found !== undefined)
+  if (found !== undefined) {
     throw garbledError(`${list.name} line ${found.line}: the new key`, found.key);
+  }
 }
 
 export function isGarbled(name: string): boolean {

@@ -63,10 +63,11 @@ export function unescapeKey(text: string, problem: (what: string) => Error): str
   if (!text.includes("\\")) return text;
   return text.replace(/\\(.?)/gsu, (sequence, name: string) => {
     const character = CHARACTERS.get(name);
-    if (character === undefined)
+    if (character === undefined) {
       throw problem(
         `"${sequence}" in the key is not a valid escape (\\t, \\n, \\r, \\" or \\\\): write a backslash as \\\\`,
       );
+    }
     return character;
   });
 }

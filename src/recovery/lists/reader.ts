@@ -76,13 +76,15 @@ export function readSequenceLines(
   const sequences = data.map((row) => {
     const sequence = parseSequence(row, list, (what) => problem(row.line, what));
     const earlier = lineOf.get(sequence.key);
-    if (earlier !== undefined)
+    if (earlier !== undefined) {
       throw problem(
         row.line,
         `the key ${JSON.stringify(sequence.key)} already appears on line ${earlier}`,
       );
-    if (lineOf.size === SEQUENCES_MAX)
+    }
+    if (lineOf.size === SEQUENCES_MAX) {
       throw problem(row.line, `a list may contain at most ${SEQUENCES_MAX} sequences`);
+    }
     lineOf.set(sequence.key, row.line);
     suspicious.check(row, sequence.key);
     return sequence;
@@ -102,18 +104,20 @@ export function readSequenceLines(
 
 function checkIsComplete(list: List, problem: Problem): void {
   const { data, footer, lastLine, model, separator } = list;
-  if (footer !== undefined && footer.count !== data.length)
+  if (footer !== undefined && footer.count !== data.length) {
     throw problem(
       footer.line,
       `the footer reports ${footer.count} rows, but ${data.length} were read as sequences: export the list again, or delete this line if you have edited the list`,
     );
+  }
   // `seq list` terminates every line. Two-column lists are exempt, as they may be hand-written.
   const endsInFirstLine = separator === "\t" && model.line === lastLine && model.cells.length === 3;
-  if ((list.isListing && data.at(-1)?.line === lastLine) || endsInFirstLine)
+  if ((list.isListing && data.at(-1)?.line === lastLine) || endsInFirstLine) {
     throw problem(
       lastLine,
       "the line has no line ending, so the list may be truncated: list the sequences again, or add a line ending if it is complete",
     );
+  }
 }
 
 /** Rejects lists that are ambiguous without a header. */
@@ -121,24 +125,27 @@ function checkIsUnambiguous(list: List, problem: Problem): void {
   const { data, separator, model, width } = list;
   if (separator === "," && !list.isDeclared) {
     const row = data.find(({ text }) => /[\t;|] *[\d.']+(?:,\d+)+[\s,;|]*$/.test(text));
-    if (row !== undefined)
+    if (row !== undefined) {
       throw problem(
         row.line,
         `the comma in ${JSON.stringify(row.text)} may separate columns or be part of the number: write numbers as digits only, or add the header key,next`,
       );
+    }
   }
   if (width !== 3 || list.isListing) return;
   const orAddHeader = `or add the header ${["key", "first", "next"].join(separator)}`;
-  if (separator === "," && allValuesMatch(list, /^[1-9]\d{0,2},\d{3}$/))
+  if (separator === "," && allValuesMatch(list, /^[1-9]\d{0,2},\d{3}$/)) {
     throw problem(
       model.line,
       `${JSON.stringify(model.cells.slice(1, 3).join())} may be one number with a thousands separator, or a first and a next value: write numbers as digits only, ${orAddHeader}`,
     );
-  if (allValuesMatch(list, YEAR))
+  }
+  if (allValuesMatch(list, YEAR)) {
     throw problem(
       model.line,
       `${model.cells[1]} may be a year that belongs to the key, or a first value: join the parts of a key into one column, ${orAddHeader}`,
     );
+  }
 }
 
 /** Tests the first and the next value of each row, joined by a comma. */
@@ -159,14 +166,16 @@ function parseSequence(row: Row, list: List, problem: (what: string) => Error): 
   const { width, model, separator } = list;
   const count = widthOf(row);
   const columns = `${count} ${count === 1 ? "column" : "columns"}`;
-  if (width > 3)
+  if (width > 3) {
     throw problem(
       `the line has ${columns} separated by ${SEPARATORS.get(separator)}, but must have 2 (key, next value) or 3 (key, first value, next value)`,
     );
-  if (count > width || row.cells.length < width)
+  }
+  if (count > width || row.cells.length < width) {
     throw problem(
       `the line has ${columns}, but line ${model.line} has ${width}: all lines must have the same number of columns`,
     );
+  }
   const [cell = "", ...numbers] = row.cells.slice(0, width);
   const values = numbers.map((text) => parseValue(text, adviceFor(row, list), problem));
   const [first = 0n, listed = first] = values;
@@ -176,8 +185,9 @@ function parseSequence(row: Row, list: List, problem: (what: string) => Error): 
   // Only programs that write tab-separated lists use backslash escapes.
   const key = separator === "\t" ? unescapeKey(cell, problem) : cell;
   if (key === "") throw problem("the key is empty");
-  if (encodeUtf8(key).length > KEY_BYTES_MAX)
+  if (encodeUtf8(key).length > KEY_BYTES_MAX) {
     throw problem(`the key is longer than ${KEY_BYTES_MAX} bytes`);
+  }
   return { line: row.line, key, next };
 }
 
@@ -185,25 +195,29 @@ function parseValue(text: string, advice: string, problem: (what: string) => Err
   const digits = text.trim();
   if (digits === "") throw problem("a value is missing");
   const value = /^\d{1,20}$/.test(digits) ? BigInt(digits) : undefined;
-  if (value === undefined || value > U64_MAX)
+  if (value === undefined || value > U64_MAX) {
     throw problem(`${JSON.stringify(digits)} is not a whole number from 0 to 2^64-1${advice}`);
+  }
   return value;
 }
 
 /** Returns advice for a row whose value is not a number. */
 function adviceFor(row: Row, { model, width }: List): string {
-  if (/^\s*\d+\s*$/.test(row.cells[0] ?? "") && /\p{L}/u.test(row.cells[1] ?? ""))
+  if (/^\s*\d+\s*$/.test(row.cells[0] ?? "") && /\p{L}/u.test(row.cells[1] ?? "")) {
     return ". The key must come first, and the next value last";
-  if (row === model && /\p{L}{2}/u.test(row.cells[width - 1] ?? ""))
+  }
+  if (row === model && /\p{L}{2}/u.test(row.cells[width - 1] ?? "")) {
     return '. If this line is a header, name its last column "next"; if it is a title, delete it';
+  }
   return "";
 }
 
 function describeLayout(name: string, list: List): string | undefined {
   const { separator, titles, header, width } = list;
   const hasEmptyColumn = width === 2 && list.model.cells.length > width;
-  if (separator === "\t" && header === undefined && titles.length === 0 && !hasEmptyColumn)
+  if (separator === "\t" && header === undefined && titles.length === 0 && !hasEmptyColumn) {
     return undefined;
+  }
   const quote = ({ line, text }: Row): string => `line ${line} (${JSON.stringify(text.trim())})`;
   return [
     `${name}: read as ${width === 2 ? "key" : "key, first value"} and ${list.values} value, separated by ${SEPARATORS.get(separator)}`,

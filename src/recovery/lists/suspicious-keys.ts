@@ -41,28 +41,33 @@ export class SuspiciousKeys {
       else known.others += 1;
     };
     const theKey = (): string => `the key ${JSON.stringify(key)}`;
-    if (SUSPICIOUS.test(cell))
+    if (SUSPICIOUS.test(cell)) {
       add(
         "invisible",
         `${theKey()} has a leading or trailing space or quotation mark, or an invisible character, and is used unchanged`,
       );
-    if (isListing && /^".*"\t\d/.test(text))
+    }
+    if (isListing && /^".*"\t\d/.test(text)) {
       add(
         "quoted",
         `${theKey()} is read without its quotation marks. If they are part of the key, as in \`seq list\` output from an earlier release, write \\" for the first one`,
       );
-    if (NOT_A_KEY.test(key))
+    }
+    if (NOT_A_KEY.test(key)) {
       add("word", `${theKey()} is treated as a sequence: delete the line if it is not one`);
-    if (separator !== "\t" && /\\[tnr"\\]/.test(key))
+    }
+    if (separator !== "\t" && /\\[tnr"\\]/.test(key)) {
       add(
         "backslash",
         `the key ${key} keeps its backslashes: escapes apply only to tab-separated lists`,
       );
+    }
     const [control] = key === cell ? [] : (/[\t\n\r]/.exec(key) ?? []);
-    if (control !== undefined)
+    if (control !== undefined) {
       add(
         "escape",
         `\\${ESCAPES[control]} in the key stands for ${NAMES[control]}. The first release did not escape backslashes: if it wrote this list, use \\\\${ESCAPES[control]}`,
       );
+    }
   }
 }

@@ -77,8 +77,9 @@ export function readTable(text: string, problem: Problem): Table {
   // Programs that draw tables print values verbatim, so quotation marks are part of the key.
   const dialect = { separator, hasQuoting: !isDrawn };
   const rows: Row[] = [];
-  for (let at = 0; at < inner.length; at += BATCH_LINES)
+  for (let at = 0; at < inner.length; at += BATCH_LINES) {
     rows.push(...splitCells(inner.slice(at, at + BATCH_LINES), dialect, problem));
+  }
   return { separator, isDeclared: declared !== undefined, rows, footer, lastLine: all.length };
 }
 
@@ -86,23 +87,28 @@ function collectContentLines(all: readonly string[], problem: Problem): Line[] {
   const lines: Line[] = [];
   for (const [index, text] of all.entries()) {
     const line = index + 1;
-    if (text.length > LINE_LENGTH_MAX)
+    if (text.length > LINE_LENGTH_MAX) {
       throw problem(
         line,
         `the line has ${text.length} characters, but the limit is ${LINE_LENGTH_MAX}`,
       );
+    }
     if (EMPTY_ROW.test(text)) continue;
-    if (text.endsWith("\0"))
+    if (text.endsWith("\0")) {
       throw problem(line, "the line contains NUL bytes: save the file as UTF-8");
-    if (text.startsWith(INCOMPLETE) && !text.includes("\t"))
+    }
+    if (text.startsWith(INCOMPLETE) && !text.includes("\t")) {
       throw problem(
         line,
         `the list is incomplete (${text.slice(INCOMPLETE.length)}): list the sequences again`,
       );
-    if (/^[-+\u2500-\u257f]+\[ RECORD \d+ \][^\t]*$/.test(text))
+    }
+    if (/^[-+\u2500-\u257f]+\[ RECORD \d+ \][^\t]*$/.test(text)) {
       throw problem(line, "this is the expanded output of psql: run the query without -x or \\x");
-    if (lines.length === SEQUENCES_MAX + OTHER_LINES_MAX)
+    }
+    if (lines.length === SEQUENCES_MAX + OTHER_LINES_MAX) {
       throw problem(line, `a list may contain at most ${SEQUENCES_MAX} sequences`);
+    }
     lines.push({ line, text });
   }
   return lines;
@@ -134,11 +140,12 @@ function findSeparator(lines: readonly Line[]): string {
 function checkBoxIsClosed(lines: readonly Line[], problem: Problem): void {
   const last = lines.at(-1);
   const isBox = lines.some(({ text }) => /^[+\u250c\u2554]/.test(text) && RULE.test(text));
-  if (isBox && last !== undefined && !RULE.test(last.text))
+  if (isBox && last !== undefined && !RULE.test(last.text)) {
     throw problem(
       last.line,
       "the table has no bottom border, so it may be truncated: export it again",
     );
+  }
 }
 
 function stripBorders({ line, text }: Line, bar: string): Line {

@@ -122,8 +122,9 @@ function executeAll(tables: OracleTables, commands: readonly OracleCommand[], ep
 export function sequencesIn(command: Uint8Array): readonly string[] {
   try {
     const decoded = commandCodec.decode(command);
-    if (decoded.type === "claim-blocks")
+    if (decoded.type === "claim-blocks") {
       return decoded.requests.flatMap(({ blocks }) => blocks.map(({ key }) => key));
+    }
     return decoded.type === "sequence" ? decoded.groups.flat().map(({ key }) => key) : [];
   } catch (error) {
     // Every node rejects a malformed command.
@@ -138,21 +139,24 @@ function buildBlocks({ raised, limits: { maxCount } }: RestorePlan): readonly Bl
   for (const { key, from, first, next } of raised) {
     if (first === next) continue;
     const count = next - from;
-    if (BigInt(blocks.length) + count / BigInt(maxCount) >= BLOCKS_MAX)
+    if (BigInt(blocks.length) + count / BigInt(maxCount) >= BLOCKS_MAX) {
       throw usageError(
         `the sequence ${JSON.stringify(key)} is at ${from} and would advance by ${count}, but all sequences together can advance by at most ${BLOCKS_MAX} blocks of ${maxCount} values (--max-seq-count)`,
       );
-    for (let left = count; left > 0n; left -= BigInt(maxCount))
+    }
+    for (let left = count; left > 0n; left -= BigInt(maxCount)) {
       blocks.push({ key, count: Number(left < maxCount ? left : BigInt(maxCount)) });
+    }
   }
   return blocks;
 }
 
 /** Puts each block in a separate group, because a group cannot contain a sequence twice. */
 function* batchIntoCommands(blocks: readonly BlockRequest[]): Iterable<OracleCommand> {
-  for (let at = 0; at < blocks.length; at += COMMAND_BLOCKS)
+  for (let at = 0; at < blocks.length; at += COMMAND_BLOCKS) {
     yield {
       type: "sequence",
       groups: blocks.slice(at, at + COMMAND_BLOCKS).map((block) => [block]),
     };
+  }
 }

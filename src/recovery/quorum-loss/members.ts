@@ -23,24 +23,27 @@ export async function readLostCluster(
   dataDir: string,
   { node, founding, image, engine }: StoppedLog,
 ): Promise<LostCluster> {
-  if (founding.type !== "formed" || image === undefined)
+  if (founding.type !== "formed" || image === undefined) {
     throw usageError(`${dataDir} does not belong to a cluster yet, so there is nothing to recover`);
+  }
   const { configuration, promised } = image;
   const { clusterId } = founding.charter;
   const addresses = await newAddressesIn(clusterId, nodeDisk, dataDir).catch(() => undefined);
   const members = membersOf(configuration, addresses);
   const self = members.find(({ id }) => id === node);
-  if (self === undefined)
+  if (self === undefined) {
     throw usageError(
       `node ${node} was removed from the cluster, so its disk is missing later entries: use the directory of a current member`,
     );
+  }
   const isAlone = votersOf(configuration).join() === `${node}`;
   // Only a restore skips that many rounds, and a restore always creates a wal directory.
   const isRestored = promised.round >= LEADERSHIPS_MAX && engine === "wal";
-  if (isAlone && !isRestored)
+  if (isAlone && !isRestored) {
     throw usageError(
       `node ${node} is the only voter of its cluster, so it needs no recovery: start it normally`,
     );
+  }
   return { clusterId, members, self, isRecovered: isAlone };
 }
 
@@ -58,15 +61,17 @@ export async function refuseRunningMembers(
   await Promise.all(
     members.map(async ({ id: node, storageId, address }) => {
       const listener = await whoListens(address, { node, storageId }, tls);
-      if (listener.type === "same" || listener.type === "another")
+      if (listener.type === "same" || listener.type === "another") {
         throw new ExitError(
           EXIT.failed,
           `a node is running at ${address}, the address of node ${node}: if its data is intact, the cluster may not need recovery; otherwise stop it. Nothing was changed`,
         );
-      if (listener.type === "unknown" && !oldMachinesAreOff)
+      }
+      if (listener.type === "unknown" && !oldMachinesAreOff) {
         throw unknownListenerError(
           `an unidentified process is listening at ${address}, the address of node ${node}: ${listener.reason}`,
         );
+      }
     }),
   );
 }

@@ -115,17 +115,19 @@ async function planRecovery(options: RecoverOptions, log: StoppedLog): Promise<R
   const survivor = await readSurvivor(log, reporter, instances);
   const found = buildDiskReport(log.node, survivor);
   await onDisk(found);
-  if (since === undefined)
+  if (since === undefined) {
     throw usageError(
       isRecovered
         ? `nothing was changed: node ${log.node} has already been recovered and can be started. To raise its sequences further, specify --sequences FILE or --skip N (see --help)`
         : "nothing was changed: specify what this disk is missing with --sequences FILE, --skip N or --nothing-is-missing (see --help)",
     );
+  }
   const original = isRecovered ? survivor.beforeRecovery : survivor.sequences;
-  if (original === undefined && since.skip !== undefined)
+  if (original === undefined && since.skip !== undefined) {
     throw usageError(
       `--skip ${since.skip} counts from the values before the recovery, which the log of node ${log.node} no longer contains: specify the next values with --sequences FILE only. Nothing was changed`,
     );
+  }
   if (!isRecovered) await refuseRunningMembers(options, members, self.address);
   const nowMs = Date.now(); // The lost nodes issue nothing after this time.
   const plan = planRestore({ ...survivor, original: original ?? new Map() }, since, nowMs);
@@ -161,11 +163,12 @@ async function append(
 ): Promise<Report> {
   const storage = await openWal({ directory: dataDir, node });
   try {
-    if (storage.boot !== boot + 1)
+    if (storage.boot !== boot + 1) {
       throw new ExitError(
         EXIT.failed,
         `node ${node} was started during the recovery: run this command again`,
       );
+    }
     await appendAsLoneVoter(storage, nowMs, commands.execute);
   } finally {
     await storage.close();

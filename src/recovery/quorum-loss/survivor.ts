@@ -25,8 +25,9 @@ export async function readSurvivor(
   const uncertain = new Set<string>();
   const sequencesOf = (tables: OracleTables): Sequences => {
     const sequences = new Map(tables.sequences());
-    for (const key of uncertain)
+    for (const key of uncertain) {
       if (!sequences.has(key)) sequences.set(key, { first: 0n, next: 0n });
+    }
     return sequences;
   };
   let beforeRecovery: Sequences | undefined;
@@ -37,8 +38,9 @@ export async function readSurvivor(
     uncertain,
     beforeEntry: ({ kind, origin }, previous, tables) => {
       // Only a recovery starts a ballot with a configuration entry and skips that many rounds.
-      if (kind === "config" && origin.round - previous.round >= LEADERSHIPS_MAX)
+      if (kind === "config" && origin.round - previous.round >= LEADERSHIPS_MAX) {
         beforeRecovery = sequencesOf(tables);
+      }
     },
   });
   return { ...state, uncertain, sequences: sequencesOf(state.tables), beforeRecovery };

@@ -19,11 +19,13 @@ const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 export function decodeReceipt(path: string, text: string): RustState {
   const receipt = new Field(path, "", parse(path, text));
   const schema = receipt.get("schema").text();
-  if (schema !== SCHEMA)
+  if (schema !== SCHEMA) {
     throw receipt.error(`has the schema "${schema}", but must have "${SCHEMA}"`);
+  }
   const version = receipt.get("schema_version").number();
-  if (version !== VERSION)
+  if (version !== VERSION) {
     throw receipt.error(`has schema version ${version}, but this release reads version ${VERSION}`);
+  }
   const next = receipt.get("dense_next_unallocated").all();
   return {
     highWater: receipt.get("committed_reservation_high_water_physical_ms").ms(),
@@ -36,10 +38,11 @@ export function decodeReceipt(path: string, text: string): RustState {
 }
 
 function decodeNext([key, value]: readonly [string, Field]): readonly [string, bigint] {
-  if (!isSequenceKey(key, DEFAULT_LIMITS))
+  if (!isSequenceKey(key, DEFAULT_LIMITS)) {
     throw value.error(
       `is not a valid sequence key: it must be 1 to ${DEFAULT_LIMITS.maxKeyBytes} bytes of UTF-8`,
     );
+  }
   return [key, value.number()];
 }
 
@@ -137,8 +140,9 @@ class Field {
   }
 
   #entries(): readonly (readonly [string, unknown])[] {
-    if (typeof this.#value !== "object" || this.#value === null)
+    if (typeof this.#value !== "object" || this.#value === null) {
       throw this.error("must be an object");
+    }
     return Object.entries(this.#value);
   }
 }

@@ -30,8 +30,9 @@ export async function readRustInput(
   const found = await stat(path);
   if (found.isDirectory()) return readDirectory(path, reporter);
   if (!(await isJson(path))) return undefined;
-  if (found.size > RECEIPT_BYTES_MAX)
+  if (found.size > RECEIPT_BYTES_MAX) {
     throw usageError(`${path} is longer than ${RECEIPT_BYTES_MAX} bytes`);
+  }
   const text = decodeText(path, await readFile(path));
   return convertRustState(decodeReceipt(path, text), Date.now());
 }
@@ -39,11 +40,12 @@ export async function readRustInput(
 async function readDirectory(directory: string, reporter: Reporter): Promise<OracleTables> {
   const place = { disk: nodeDisk, directory };
   const { stage } = await findRustDirectory(nodeDisk, directory);
-  if (stage !== "original" && stage !== "sealed")
+  if (stage !== "original" && stage !== "sealed") {
     throw new OracleError(
       "TSO_WRONG_FORMAT",
       `${directory} is not a Rust tsoracle directory. If it belongs to a node of this package, write its state to a file with \`tsoracle export\` and import that file`,
     );
+  }
   const lock = await lockRustDirectory(nodeDisk, directory);
   try {
     const found = await findRustDirectory(nodeDisk, directory);

@@ -55,19 +55,25 @@ export class Answers {
   /** @throws Error if `line` is not a valid receipt line. */
   add(line: Line): void {
     this.isComplete = false;
-    if ("from" in line) for (const endpoint of line.from) this.from.add(endpoint);
-    else if ("asked" in line) this.#lose(line.asked, 1);
-    else if ("refused" in line) this.#lose(line.refused, -1);
-    else if ("sequence" in line) {
+    if ("from" in line) {
+      for (const endpoint of line.from) this.from.add(endpoint);
+    } else if ("asked" in line) {
+      this.#lose(line.asked, 1);
+    } else if ("refused" in line) {
+      this.#lose(line.refused, -1);
+    } else if ("sequence" in line) {
       this.next.set(parseKey(line.sequence), parseUnsigned(line.next, U64_MAX));
       this.#lose(line.sequence, -1);
-    } else if ("highWaterMs" in line)
+    } else if ("highWaterMs" in line) {
       this.bound = {
         highWater: Number(parseUnsigned(line.highWaterMs, BigInt(PHYSICAL_MS_MAX))),
         epoch: epoch(parseUnsigned(line.epoch, EPOCH_MAX)),
       };
-    else if ("sha256" in line) this.isComplete = true;
-    else throw new Error("it is not a valid receipt line");
+    } else if ("sha256" in line) {
+      this.isComplete = true;
+    } else {
+      throw new Error("it is not a valid receipt line");
+    }
   }
 
   #lose(key: string, count: 1 | -1): void {
@@ -84,8 +90,9 @@ function parseKey(text: unknown): string {
 
 function parseUnsigned(text: unknown, max: bigint): bigint {
   const value = typeof text === "string" && /^\d{1,39}$/.test(text) ? BigInt(text) : undefined;
-  if (value === undefined || value > max)
+  if (value === undefined || value > max) {
     throw new Error(`${JSON.stringify(text)} is not a whole number up to ${max}`);
+  }
   return value;
 }
 
@@ -146,11 +153,12 @@ export class Receipt {
     if (text === "") return;
     this.#waiting = "";
     const { size } = await this.#file.stat();
-    if (size !== this.#bytes)
+    if (size !== this.#bytes) {
       throw new ExitError(
         EXIT.failed,
         `another process has written to ${this.#path}: only one run may use a receipt at a time`,
       );
+    }
     try {
       await this.#file.appendFile(text);
       await flushData(this.#file);
@@ -196,9 +204,12 @@ function readLines(path: string, bytes: Uint8Array): Found {
       if (number > 1) {
         const line: Line = JSON.parse(text);
         answers.add(line);
-        if ("sha256" in line && line.sha256 !== hash.copy().digest("hex"))
+        if ("sha256" in line && line.sha256 !== hash.copy().digest("hex")) {
           throw new Error("the checksum does not match the preceding lines");
-      } else if (text !== FORMAT_LINE) throw new Error(`it is not "${FORMAT_LINE}"`);
+        }
+      } else if (text !== FORMAT_LINE) {
+        throw new Error(`it is not "${FORMAT_LINE}"`);
+      }
     } catch (error) {
       throw new OracleError(
         "TSO_WRONG_FORMAT",
@@ -208,11 +219,12 @@ function readLines(path: string, bytes: Uint8Array): Found {
     hash.update(bytes.subarray(at, end + 1));
     at = end + 1;
   }
-  if (at === 0 && bytes.length > 0 && !isStartOfReceipt(bytes))
+  if (at === 0 && bytes.length > 0 && !isStartOfReceipt(bytes)) {
     throw new OracleError(
       "TSO_WRONG_FORMAT",
       `${path} is not a receipt from \`tsoracle takeover\``,
     );
+  }
   return { answers, bytes: at, hash };
 }
 
@@ -230,11 +242,12 @@ export async function readReceipt(path: string): Promise<OracleTables | undefine
   if (bytes === undefined) return undefined;
   const { answers, bytes: read } = readLines(path, bytes);
   const { bound, next, isComplete } = answers;
-  if (bound === undefined || !isComplete || read < bytes.length)
+  if (bound === undefined || !isComplete || read < bytes.length) {
     throw new OracleError(
       "TSO_WRONG_FORMAT",
       `${path} is incomplete: run the same \`tsoracle takeover\` command again`,
     );
+  }
   const tables = new OracleTables();
   tables.change({ type: "high-water", highWater: bound.highWater });
   tables.change({ type: "fence", fence: bound.epoch });

@@ -46,8 +46,9 @@ export async function* listStoredSequences(
     .filter(([key]) => compareUtf8(key, after) > 0)
     .sort(([a], [b]) => compareUtf8(a, b))
     .slice(0, limit);
-  for (let at = 0; at < listed.length; at += PAGE)
+  for (let at = 0; at < listed.length; at += PAGE) {
     yield listed.slice(at, at + PAGE).map(([key, { first, next }]) => ({ key, first, next }));
+  }
 }
 
 async function readTables(

@@ -39,24 +39,27 @@ export async function recoverStore(options: RecoverStoreOptions): Promise<Report
     const { holder, tables } = contents;
     const found = buildContentsReport(store.name, location, contents);
     await onFound(found);
-    if (since === undefined)
+    if (since === undefined) {
       throw usageError(
         "nothing was changed: specify what the store is missing with --sequences FILE, --skip N or --nothing-is-missing (see --help). Servers that are running resume immediately afterwards, so stop them first if you use leases",
       );
-    if (holder.type === "server")
+    }
+    if (holder.type === "server") {
       throw new ExitError(
         EXIT.failed,
         `the server at ${holder.endpoint} is serving from ${location.name}. ${HOW_TO_STOP}. If none is running, retry in a few seconds. Nothing was changed`,
       );
+    }
     if (since.list === undefined) checkComplete(location, contents);
     const restoredAtMs = Date.now();
     const restored = raiseBackup(tables, tables, since, restoredAtMs);
     refuseUnlistedKeys(restored, since);
     await mergeIntoStore(store, tables, { digest: DIGEST, restoredAtMs });
-    if (!contents.exists)
+    if (!contents.exists) {
       reporter.note(
         `warning: ${location.name} had no state. If the servers use another location, that one has not been recovered`,
       );
+    }
     const { value, lines } = buildRecoveredReport(restored, since);
     return { value: { ...found.value, ...value }, lines };
   });

@@ -120,8 +120,9 @@ export async function readOracle(
   options: StoppedStateOptions = {},
 ): Promise<StoredOracle> {
   await checkFinished(nodeDisk, directory);
-  if (!(await isLogDirectory(nodeDisk, directory)))
+  if (!(await isLogDirectory(nodeDisk, directory))) {
     return { tables: await readFileDirectory({ directory }) };
+  }
   const progress = (options.reporter ?? silentReporter).progress("checking snapshots");
   return withStoppedLog(directory, progress.update, async (log) => {
     progress.end();
@@ -151,8 +152,9 @@ export async function readStoppedState(
   }: StoppedStateOptions = {},
 ): Promise<StoppedState> {
   const { image, snapshots } = log;
-  if (image === undefined)
+  if (image === undefined) {
     throw new OracleError("TSO_WRONG_FORMAT", "the disk does not belong to a cluster yet");
+  }
   const hasPeers = !isAlone(log, image.configuration);
   // A sole voter is a quorum, so every entry on its disk is decided.
   const known = hasPeers ? image.decidedThrough : image.last;
@@ -166,20 +168,23 @@ export async function readStoppedState(
     used,
     uncertain &&
       ((parts) => {
-        for (const { channel, command } of parts)
+        for (const { channel, command } of parts) {
           if (channel === "oracle") for (const key of sequencesIn(command)) uncertain.add(key);
+        }
       }),
     absent,
   );
   const snapshot = snapshots.findLast(
     (each) => each.slot >= image.compactedThrough && each.slot <= through,
   );
-  if (snapshot !== undefined) await restore(machine, snapshot, log, reporter);
-  else if (image.compactedThrough > 0)
+  if (snapshot !== undefined) {
+    await restore(machine, snapshot, log, reporter);
+  } else if (image.compactedThrough > 0) {
     throw new OracleError(
       "TSO_STORAGE",
       `the log starts after entry ${image.compactedThrough}, but no snapshot of the earlier state can be read`,
     );
+  }
   const advice =
     instances === undefined
       ? "specify --machines MODULE, an ES module that exports the `machines` of startNode"
@@ -193,10 +198,11 @@ export async function readStoppedState(
       : absent.find(part);
     if (!(target instanceof StoredMachine)) return;
     const key = findUncertainKey(target, part.command, uncertain);
-    if (key !== undefined)
+    if (key !== undefined) {
       throw usageError(
         `entry ${at} of machine ${part.channel} uses the sequence ${JSON.stringify(key)}, and its outcome depends on earlier compound entries of a hand-written machine: ${advice}`,
       );
+    }
   };
   let previous = snapshot?.origin ?? BALLOT_ZERO;
   await replay(log, { after: snapshot?.slot ?? slot(0), through }, (entry) => {
@@ -213,13 +219,15 @@ export async function readStoppedState(
     throw isWrapped ? error.cause : error;
   });
   const { unreplayed } = absent;
-  if (unreplayed.length > 0 && !allowUnreplayed)
+  if (unreplayed.length > 0 && !allowUnreplayed) {
     throw usageError(`${describeUnreplayed(unreplayed)}: ${advice}`);
-  if (used.size > 0 && !used.has("oracle"))
+  }
+  if (used.size > 0 && !used.has("oracle")) {
     throw new OracleError(
       "TSO_WRONG_FORMAT",
       `the log has no oracle entries, only entries for ${[...used].join(", ")}`,
     );
+  }
   const undecided = image.last - known;
   return {
     tables: oracle.state,
@@ -266,7 +274,8 @@ async function replay(
       applied = entry.slot;
       apply(entry);
     }
-    if (entries.length === 0)
+    if (entries.length === 0) {
       throw new OracleError("TSO_STORAGE", `entry ${applied + 1} of ${through} is missing`);
+    }
   }
 }

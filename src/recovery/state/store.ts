@@ -64,16 +64,18 @@ export async function readStore(location: StoreLocation): Promise<StoreContents>
 export async function readStoppedStore(location: StoreLocation): Promise<StoreContents> {
   const contents = await readStore(location);
   const { holder } = contents;
-  if (holder.type === "import")
+  if (holder.type === "import") {
     throw new ExitError(
       EXIT.failed,
       `an import into ${location.name} is in progress or was interrupted: let it finish, or run it again`,
     );
-  if (holder.type === "server")
+  }
+  if (holder.type === "server") {
     throw new ExitError(
       EXIT.failed,
       `the server at ${holder.endpoint} is serving from ${location.name}, so a copy would miss the values that it issues next. ${HOW_TO_STOP}`,
     );
+  }
   return contents;
 }
 
@@ -93,8 +95,9 @@ export async function mergeIntoStore(
   options: MergeOptions,
 ): Promise<readonly OracleChange[]> {
   return store.merge(imported, options).catch((error: unknown) => {
-    if (error instanceof OracleError && error.code === "TSO_LOCKED")
+    if (error instanceof OracleError && error.code === "TSO_LOCKED") {
       throw new ExitError(EXIT.failed, `${messageOf(error)}. Nothing was changed`);
+    }
     throw error;
   });
 }

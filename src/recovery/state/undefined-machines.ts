@@ -28,8 +28,9 @@ export class UndefinedMachines implements AbsentMachines {
   /** Returns the machine to which an entry belongs, unless it is hand-written. */
   find({ channel, command }: Part): StoredMachine | undefined {
     if (this.#handWritten.has(channel)) return undefined;
-    if (this.#machines.has(channel) || isReadable(() => entryCodec.decode(command)))
+    if (this.#machines.has(channel) || isReadable(() => entryCodec.decode(command))) {
       return this.#open(channel);
+    }
     this.#handWritten.add(channel);
     return undefined;
   }
@@ -44,8 +45,9 @@ export class UndefinedMachines implements AbsentMachines {
     const ignore = (): void => undefined;
     return {
       write: (chunk) => {
-        if (isFirst && isReadable(() => restoreChunk(createState(), chunk)))
+        if (isFirst && isReadable(() => restoreChunk(createState(), chunk))) {
           sink = this.#open(channel).stage();
+        }
         isFirst = false;
         return sink?.write(chunk);
       },

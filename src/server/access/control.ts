@@ -143,12 +143,13 @@ export class AccessControl {
       certificate !== undefined &&
       (this.#ownFingerprints.includes(certificate.fingerprint) ||
         (sender instanceof User && sender.rights.forward));
-    if (mayForward)
+    if (mayForward) {
       return (
         rules.findByName(forwardedUser) ?? {
           details: "the call was forwarded for a user who is not in this node's access rules",
         }
       );
+    }
     const advice =
       'tsoracle-user is accepted only without a token, from this server\'s own certificate or from that of a user with the right "forward"';
     return sender instanceof User
@@ -157,14 +158,16 @@ export class AccessControl {
   }
 
   #findByToken(rules: AccessRules, authorization: string, isPrivate: boolean): User | Rejection {
-    if (!isPrivate && !this.#parts.allowTokensWithoutTls)
+    if (!isPrivate && !this.#parts.allowTokensWithoutTls) {
       return {
         details: `tokens are accepted only over TLS or from the loopback address; behind a proxy that ends TLS, start the server with ${nameOption("--allow-tokens-without-tls")}`,
       };
+    }
     const token = /^Bearer +(\S+)$/i.exec(authorization)?.[1];
     if (token === undefined) return { details: 'the authorization header must be "Bearer TOKEN"' };
-    if (token.startsWith("sha256:"))
+    if (token.startsWith("sha256:")) {
       return { details: "the token is a hash from the access rules; send the token itself" };
+    }
     return rules.findByToken(token) ?? { details: "the token is not in the server's access rules" };
   }
 
@@ -186,8 +189,9 @@ export class AccessControl {
 }
 
 function findByCertificate(rules: AccessRules, { certificate }: Caller): User | Rejection {
-  if (certificate === undefined)
+  if (certificate === undefined) {
     return { details: "this server has access rules: send a bearer token or a client certificate" };
+  }
   const [user, other] = rules.findByCertificate(certificate);
   if (user !== undefined && other === undefined) return user;
   const { names, commonName = "" } = certificate;

@@ -72,8 +72,9 @@ function hashToken(token: string): string {
  * @throws OracleError TSO_INVALID_OPTION with the place of the mistake.
  */
 export function parseAccess(text: string | Uint8Array): AccessRules {
-  if (typeof text !== "string" && !isBytes(text))
+  if (typeof text !== "string" && !isBytes(text)) {
     throw invalidOption(`parseAccess needs a string or bytes, but got ${kindOf(text)}`);
+  }
   const decoded = typeof text === "string" ? text : decodeUtf8Strict(text);
   if (decoded === undefined) throw invalidOption("access rules must be encoded in UTF-8");
   return AccessRules.from(parseJson(decoded.replace(/^\ufeff/, "")));
@@ -86,16 +87,18 @@ export class AccessRules {
   readonly #byCertificate = new Map<string, User>();
 
   private constructor(file: unknown) {
-    if (!isPlainObject(file))
+    if (!isPlainObject(file)) {
       throw invalidOption(
         `access rules must be an object with a field for each user, but are ${describeType(file)}`,
       );
+    }
     for (const [index, [name, fields]] of Object.entries(file).entries()) {
       // A name appears in logs and metrics, where a pasted token would leak.
-      if (!USER_NAME.test(name) || name.includes(TOKEN_PREFIX))
+      if (!USER_NAME.test(name) || name.includes(TOKEN_PREFIX)) {
         throw invalidOption(
           `access rules, user ${quoteName(name, index)}: a name has 1 to 64 letters, digits and . _ @ -, starts with a letter or digit, and does not contain ${TOKEN_PREFIX}, which marks a token`,
         );
+      }
       this.#add(name, fields);
     }
   }
@@ -145,8 +148,9 @@ export class AccessRules {
       admin: entry.readFlag("admin"),
       forward: entry.readFlag("forward"),
     });
-    if (entry.fields["timestamps"] === false && user.meets.timestamps)
+    if (entry.fields["timestamps"] === false && user.meets.timestamps) {
       entry.fail("timestamps is false, but leases include timestamps: remove one of the two");
+    }
     this.#byName.set(name, user);
     const register = (users: Map<string, User>, credential: string, place: string): void => {
       const other = users.get(credential);
@@ -154,17 +158,23 @@ export class AccessRules {
       users.set(credential, user);
     };
     for (const [index, hash] of entry.readList("tokens").entries()) {
-      if (!/^sha256:[0-9a-f]{64}$/i.test(hash))
+      if (!/^sha256:[0-9a-f]{64}$/i.test(hash)) {
         entry.fail(
           `tokens[${index}] must be the hash of a token ("sha256:" and 64 hexadecimal digits), not the token itself; \`tsoracle token create\` prints both`,
         );
+      }
       register(this.#byHash, hash.toLowerCase(), `tokens[${index}]`);
     }
     for (const [index, text] of entry.readList("certificates").entries()) {
-      if (text === "" || text !== text.trim() || /^((DNS|URI):|\/?CN ?=|tso_|sha256:)/i.test(text))
+      if (
+        text === "" ||
+        text !== text.trim() ||
+        /^((DNS|URI):|\/?CN ?=|tso_|sha256:)/i.test(text)
+      ) {
         entry.fail(
           `certificates[${index}] must be a bare name, such as "billing.internal" or "spiffe://example.org/billing"`,
         );
+      }
       register(this.#byCertificate, normaliseName(text), `certificates[${index}]`);
     }
   }
@@ -177,12 +187,15 @@ class UserEntry {
 
   constructor(name: string, fields: unknown) {
     this.#name = name;
-    if (!isPlainObject(fields))
+    if (!isPlainObject(fields)) {
       this.fail(`expected an object with credentials and rights, but got ${describeType(fields)}`);
+    }
     this.fields = Object.assign(Object.create(null), fields);
-    for (const [index, field] of Object.keys(fields).entries())
-      if (!FIELDS.includes(field))
+    for (const [index, field] of Object.keys(fields).entries()) {
+      if (!FIELDS.includes(field)) {
         this.fail(`unknown field ${quoteName(field, index)}; the fields are ${FIELDS.join(", ")}`);
+      }
+    }
   }
 
   fail(problem: string): never {
@@ -197,8 +210,9 @@ class UserEntry {
 
   readList(field: string, advice = ""): readonly string[] {
     const { [field]: value = [] } = this.fields;
-    if (!Array.isArray(value))
+    if (!Array.isArray(value)) {
       this.fail(`${field} must be a list of strings, but is ${describeType(value)}${advice}`);
+    }
     return Array.from(value, (item: unknown, index) =>
       typeof item === "string" && item.isWellFormed()
         ? item
@@ -231,8 +245,9 @@ class UserEntry {
   readPrefixes(field: string): readonly string[] {
     const prefixes = this.readList(field, `; ${EVERYTHING}`);
     const index = prefixes.findIndex((prefix) => prefix.endsWith("*"));
-    if (index >= 0)
+    if (index >= 0) {
       this.fail(`${field}[${index}] ends in *, but is a prefix and not a pattern; ${EVERYTHING}`);
+    }
     return prefixes;
   }
 }

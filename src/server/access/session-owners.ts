@@ -65,9 +65,11 @@ export class SessionOwners {
 
   #bind({ name }: User, id: number): void {
     const { claims } = this.#views.view;
-    if (this.#owners.size > 2 * (claims?.sessionCount ?? 0) + ENDED_MAX)
-      for (const known of this.#owners.keys())
+    if (this.#owners.size > 2 * (claims?.sessionCount ?? 0) + ENDED_MAX) {
+      for (const known of this.#owners.keys()) {
         if (claims?.session(known) === undefined) this.#owners.delete(known);
+      }
+    }
     this.#owners.set(id, name);
   }
 }

@@ -29,8 +29,9 @@ export class ClockLimit {
     maxClockJumpMs = this.#maxClockJumpMs,
   ): Refusal | undefined {
     if (highWater === 0) return undefined;
-    if (now > highWater + maxClockJumpMs)
+    if (now > highWater + maxClockJumpMs) {
       return { reason: "clock-too-far", now, highWater, maxClockJumpMs };
+    }
     if (now <= highWater + DAY_MS || this.#warnedAt === highWater) return undefined;
     this.#warnedAt = highWater;
     this.#logger.warn(

@@ -175,7 +175,7 @@ export class Gate {
    * other node could serve either, so the refusal reports that instead.
    */
   refuse(): Refused {
-    if (this.#isDiskLow)
+    if (this.#isDiskLow) {
       return notApplied(
         {
           type: "not-applied",
@@ -184,6 +184,7 @@ export class Gate {
         },
         "",
       );
+    }
     this.counters.notLeader += 1;
     return this.#storeError === undefined
       ? notLeader(this.hint)
@@ -251,8 +252,9 @@ export class Gate {
     const { logger } = this.#options;
     const error = this.#storeError;
     if (error === earlierError) return;
-    if (error === undefined)
+    if (error === undefined) {
       return logger.info({ event: "store-available" }, "the store can be used again");
+    }
     logger.warn(
       { event: "store-unavailable", error },
       "this server cannot use its store, and does not serve until it can",
@@ -339,11 +341,12 @@ export class Gate {
       this.lastFault = `take-over: ${result.detail ?? result.reason}`;
       const { reason, detail } = result;
       this.#isDiskLow = reason === "disk-low";
-      if (shouldLog(times))
+      if (shouldLog(times)) {
         logger.warn(
           { event: "take-over-failed", epoch, reason, detail, times },
           "take-over failed temporarily; retrying",
         );
+      }
       await this.#timers.wait(retryMs, announced.ended.signal);
       retryMs = Math.min(retryMs * 2, FENCE_RETRY_MS.last);
     }
@@ -373,11 +376,12 @@ export class Gate {
       stepDown: (by) => this.#stepDown(announced, by),
       onExtensionFailed: (detail, times) => {
         this.lastFault = detail;
-        if (shouldLog(times))
+        if (shouldLog(times)) {
           logger.warn(
             { event: "window-extension-failed", epoch, detail, times },
             "the timestamp window could not be extended; retrying",
           );
+        }
       },
     });
     this.#leadership = {

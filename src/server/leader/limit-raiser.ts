@@ -102,8 +102,9 @@ export class LimitRaiser {
     const { limits } = driver.view();
     if (limits === undefined) return;
     this.#warnOfLower(limits);
-    if (gate.leadership !== undefined && findHigherLimits(limits, this.#wanted).length > 0)
+    if (gate.leadership !== undefined && findHigherLimits(limits, this.#wanted).length > 0) {
       this.#tryRaise(limits);
+    }
     if (this.#raising === undefined || this.#checks >= CHECKS_BEFORE_LOG) this.#warnIfFull(limits);
   }
 
@@ -172,11 +173,12 @@ export class LimitRaiser {
     const { given, deployment } = this.#parts;
     for (const name of LIMIT_NAMES) {
       const value = given[name];
-      if (value !== undefined && value < limits[name])
+      if (value !== undefined && value < limits[name]) {
         this.#warnOnce(
           "limit-ignored",
           `${nameLimit(name, deployment)} ${value} is ignored: the stored limit is ${limits[name]}, and a limit can only be raised`,
         );
+      }
     }
   }
 

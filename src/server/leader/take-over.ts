@@ -89,8 +89,9 @@ export async function takeOver(options: TakeOverOptions): Promise<TakeOverResult
   if (submitted.type !== "applied") return submitted;
   const { outcome } = submitted;
   if (outcome.type === "refused") return impossible(createFatalError(outcome.refusal));
-  if (outcome.type !== "taken-over" || outcome.highWater < outcome.floor)
+  if (outcome.type !== "taken-over" || outcome.highWater < outcome.floor) {
     return withoutWindow(outcome);
+  }
   const { floor, highWater } = outcome;
   const leaseClock = new LeaseClock(
     () => driver.view(),
@@ -107,8 +108,9 @@ export async function takeOver(options: TakeOverOptions): Promise<TakeOverResult
     atLeast: asked.wallMs + failoverAdvanceMs,
   });
   if (advanced.type !== "applied") return advanced;
-  if (advanced.outcome.type === "refused")
+  if (advanced.outcome.type === "refused") {
     return impossible(createFatalError(advanced.outcome.refusal));
+  }
   if (advanced.outcome.type !== "advanced") return withoutWindow(advanced.outcome);
   return { type: "taken-over", floor, highWater: advanced.outcome.highWater, leaseClock };
 }

@@ -116,12 +116,14 @@ export class Window {
     if (
       this.#extension !== undefined ||
       this.#allocator.remainingMs(now) >= this.#options.serving.windowAheadMs / 2
-    )
+    ) {
       return;
+    }
     void this.#extend(now).then((extended) => {
       this.#failuresInARow = extended.ok ? 0 : this.#failuresInARow + 1;
-      if (!extended.ok && !isNotLeader(extended.failure))
+      if (!extended.ok && !isNotLeader(extended.failure)) {
         this.#options.onExtensionFailed(extended.failure.details, this.#failuresInARow);
+      }
     });
   }
 
@@ -179,11 +181,12 @@ export class Window {
     if (submitted.type === "applied") {
       const { outcome } = submitted;
       if (outcome.type === "refused") return refusedBy(outcome.refusal);
-      if (outcome.type !== "advanced")
+      if (outcome.type !== "advanced") {
         return failed(
           Status.INTERNAL,
           `persist: the driver answered an advance with ${outcome.type}`,
         );
+      }
       const hasEffect = this.#allocator.extend(epoch, outcome.highWater);
       this.#count(hasEffect, isForLease ? undefined : timers.now() - since);
       return ok(undefined);
@@ -192,8 +195,9 @@ export class Window {
     // A leadership transfer can fail, and the driver would then announce nothing new, so this node
     // must not step down yet.
     const isTransferring = submitted.type === "not-applied" && submitted.reason === "transferring";
-    if (!answer.ok && isNotLeader(answer.failure) && !isTransferring)
+    if (!answer.ok && isNotLeader(answer.failure) && !isTransferring) {
       stepDown(submitted.type === "fenced" ? submitted.by : undefined);
+    }
     return answer;
   }
 

@@ -40,8 +40,9 @@ export class ClaimPages {
     if (number !== undefined) return findOwner(claims, key, number);
     const known = this.#order?.isOf(claims, key) === true ? this.#order : undefined;
     // Most listings need only one page, and a small set of claims is cheap to scan.
-    if (known === undefined && (after === "" || claims.count <= NEW_CLAIMS_MAX))
+    if (known === undefined && (after === "" || claims.count <= NEW_CLAIMS_MAX)) {
       return scanForPage(claims, wanted);
+    }
     const order = known ?? new ClaimIndex(claims, key);
     this.#order = order;
     this.#forgetLater?.();

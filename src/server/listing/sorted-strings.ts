@@ -34,12 +34,13 @@ export class SortedStrings {
   above(after: string, count: number, prefix = ""): readonly string[] {
     const found: string[] = [];
     const from = compareUtf8(prefix, after) > 0 ? prefix : after;
-    for (let at = this.#findRun(from); at < this.#runs.length; at++)
+    for (let at = this.#findRun(from); at < this.#runs.length; at++) {
       for (const text of this.#sorted(at)) {
         if (text === after || compareUtf8(text, from) < 0) continue;
         if (found.length === count || !text.startsWith(prefix)) return found;
         found.push(text);
       }
+    }
     return found;
   }
 

@@ -71,11 +71,12 @@ export class StateCopies {
     if (found === undefined) return part === 0 ? this.#begin(id) : notKept(id);
     this.#keep();
     if (part === found.part) return ok(found.answer); // a retry after a lost response
-    if (part !== found.part + 1 || found.answer.isLast)
+    if (part !== found.part + 1 || found.answer.isLast) {
       return failed(
         Status.INVALID_ARGUMENT,
         `part ${part} cannot be read after part ${found.part}${found.answer.isLast ? ", the last one" : ""}`,
       );
+    }
     // Stop the timer, because the server may stall for longer than `KEPT_MS` while building the
     // part.
     this.#forgetLater?.();
@@ -89,11 +90,12 @@ export class StateCopies {
   }
 
   async #begin(id: bigint): Promise<Answer<CopyStateResponse>> {
-    if (this.#copy?.answer.isLast === false)
+    if (this.#copy?.answer.isLast === false) {
       return failed(
         Status.RESOURCE_EXHAUSTED,
         "overloaded: another copy of the state is being read",
       );
+    }
     const captured = await this.#capture();
     if (!captured.ok) return captured;
     const { value } = captured;
@@ -121,9 +123,11 @@ export class StateCopies {
 }
 
 async function* splitFile(file: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  for await (const bytes of file)
-    for (let at = 0; at < bytes.length; at += FILE_CHUNK_BYTES)
+  for await (const bytes of file) {
+    for (let at = 0; at < bytes.length; at += FILE_CHUNK_BYTES) {
       yield bytes.subarray(at, at + FILE_CHUNK_BYTES);
+    }
+  }
 }
 
 async function nextPart({

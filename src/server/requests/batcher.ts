@@ -110,11 +110,12 @@ export class Batcher<Request extends BatchedRequest, Answer extends GroupOutcome
       ({ requests }) => requests,
       (a, b) => a.leadership !== b.leadership,
     );
-    for (const batch of batches)
+    for (const batch of batches) {
       this.#propose(batch, batch[0].leadership).catch((error: unknown) => {
         this.#parts.pending.remove(batch.length);
         for (const call of batch) call.reject(error);
       });
+    }
   }
 
   async #propose(
@@ -136,8 +137,9 @@ export class Batcher<Request extends BatchedRequest, Answer extends GroupOutcome
     for (const call of batch) {
       const answers = all.slice(from, from + call.requests.length);
       from += call.requests.length;
-      if (areComplete(answers, call.requests)) this.#settle(call, { type: "answered", answers });
-      else {
+      if (areComplete(answers, call.requests)) {
+        this.#settle(call, { type: "answered", answers });
+      } else {
         const detail = `the driver answered a ${command.type} with ${submitted.outcome.type}`;
         this.#settle(call, { type: "unknown", reason: "storage", detail });
       }

@@ -84,8 +84,9 @@ async function tidy(
     const view = driver.view().claims;
     const retentionMs = view?.settings?.retentionMs ?? 0;
     // If nothing can expire, an idle server writes nothing.
-    if (view === undefined || !((retentionMs > 0 && view.count > 0) || view.sessionCount > 0))
+    if (view === undefined || !((retentionMs > 0 && view.count > 0) || view.sessionCount > 0)) {
       return;
+    }
     const { epoch, leaseClock } = leadership;
     const times = { clock: leaseClock.now(), wallMs, retentionMs };
     const { isAll, kept, ...part } = await findDue(view, times);
@@ -116,7 +117,7 @@ async function findDue(claims: ClaimView, times: Times): Promise<Due> {
     if (times.clock - usedAtMs >= SESSION_MS) sessions.push(id);
     if (isFull()) break;
   }
-  if (times.retentionMs > 0 && !isFull())
+  if (times.retentionMs > 0 && !isFull()) {
     for (const claim of claims.claims()) {
       scanned += 1;
       if (scanned % ITEMS_PER_CHECK === 0) await pause();
@@ -130,6 +131,7 @@ async function findDue(claims: ClaimView, times: Times): Promise<Due> {
       due.push({ key, name });
       if (isFull()) break;
     }
+  }
   return { claims: due, sessions, isAll: !isFull(), kept };
 }
 

@@ -75,8 +75,9 @@ export class Claims {
     if (result.type !== "answered") return notApplied(result, "");
     for (const [index, answer] of result.answers.entries()) {
       if (answer.type !== "granted" || answer.isRepeated) continue;
-      for (const { count } of requests[index]?.blocks ?? [])
+      for (const { count } of requests[index]?.blocks ?? []) {
         gate.counters.sequenceValuesIssued += count;
+      }
     }
     return ok({ answers: result.answers, epoch: leadership.epoch });
   }
@@ -84,8 +85,9 @@ export class Claims {
   /** Opens a session, which makes requests without a claim safe to retry. */
   async openSession(): Promise<Answer<{ readonly id: number; readonly epoch: Epoch }>> {
     const { driver, pending, settings } = this.#parts;
-    if (settings.maxSessions === 0)
+    if (settings.maxSessions === 0) {
       return failed(Status.RESOURCE_EXHAUSTED, "this server keeps no sessions");
+    }
     const leading = this.#leading();
     if (!leading.ok) return leading;
     const leadership = leading.value;
@@ -151,8 +153,9 @@ export class Claims {
   ): Promise<BatchResult<ClaimAnswer> | undefined> {
     const { gate, driver } = this.#parts;
     if (driver.view().claims?.settings === undefined) {
-      if ((await gate.confirmed({ view: true })) !== leadership)
+      if ((await gate.confirmed({ view: true })) !== leadership) {
         return { type: "not-applied", reason: "not-leader" };
+      }
       const answers = this.#refusalsOfFirst(requests);
       if (answers !== undefined) return { type: "answered", answers };
     }
@@ -167,8 +170,9 @@ export class Claims {
     const { driver, settings } = this.#parts;
     const view = driver.view();
     const { limits } = view;
-    if (limits === undefined || !hasClaims(view) || view.claims.settings !== undefined)
+    if (limits === undefined || !hasClaims(view) || view.claims.settings !== undefined) {
       return undefined;
+    }
     const draft = new OracleDraft(view);
     draft.change({ type: "claim-settings", settings, undatedUntilMs: 0 });
     const answers = requests.map((request) => grantClaim(draft, limits, request));
@@ -203,8 +207,9 @@ export class Claims {
 
   #warnIfFull(count: number): void {
     const { settings, logger } = this.#parts;
-    if (count < NEARLY_FULL * settings.maxClaims) this.#hasWarned = false;
-    else if (!this.#hasWarned) {
+    if (count < NEARLY_FULL * settings.maxClaims) {
+      this.#hasWarned = false;
+    } else if (!this.#hasWarned) {
       this.#hasWarned = true;
       logger.warn(
         { event: "claims-nearly-full", claims: count, limit: settings.maxClaims },

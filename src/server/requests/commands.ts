@@ -98,8 +98,9 @@ export class Commands {
     if (submitted.type !== "applied") return this.notApplied(submitted, prefix);
     const { outcome } = submitted;
     if (outcome.type === "refused") return refusedBy(outcome.refusal, this.#parts.deployment);
-    if (outcome.type !== wanted)
+    if (outcome.type !== wanted) {
       return failed(Status.INTERNAL, `the driver answered ${command.type} with ${outcome.type}`);
+    }
     return ok(outcome as Extract<OracleOutcome, { type: Type }>);
   }
 

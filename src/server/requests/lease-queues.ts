@@ -55,8 +55,9 @@ export class LeaseQueues {
 
   onResponse(visit: Visit): void {
     const place = this.#placeOf(visit);
-    if (place?.latest === visit)
+    if (place?.latest === visit) {
       place.presentUntil = this.#timers.now() + (visit.isWaiting ? PRESENT_MS : 0);
+    }
   }
 
   onGrant({ name, holderEpoch }: Visit, lease: Lease): void {
@@ -91,16 +92,18 @@ export class LeaseQueues {
   findReservation({ name, holderEpoch }: Visit, clock: number): Lease | undefined {
     const queue = this.#queues.get(name);
     const first = this.#findFirst(name);
-    if (queue === undefined || first === undefined || first.latest.holderEpoch === holderEpoch)
+    if (queue === undefined || first === undefined || first.latest.holderEpoch === holderEpoch) {
       return undefined;
+    }
     const leftMs = Math.min(PRESENT_MS, first.presentUntil - this.#timers.now());
     return { ...queue.lease, expiresAtMs: clock + Math.ceil(leftMs) };
   }
 
   #findFirst(name: string): Place | undefined {
     const now = this.#timers.now();
-    for (const place of this.#queues.get(name)?.places.values() ?? [])
+    for (const place of this.#queues.get(name)?.places.values() ?? []) {
       if (place.presentUntil > now) return place;
+    }
     return undefined;
   }
 
@@ -120,8 +123,10 @@ export class LeaseQueues {
     if (now < this.#sweepAt) return;
     this.#sweepAt = now + PRESENT_MS;
     const absentSince = this.#count >= WAITERS_MAX ? now : now - ABSENT_MS;
-    for (const [name, { places }] of this.#queues)
-      for (const [holderEpoch, { presentUntil }] of places)
+    for (const [name, { places }] of this.#queues) {
+      for (const [holderEpoch, { presentUntil }] of places) {
         if (presentUntil <= absentSince) this.#remove(name, holderEpoch);
+      }
+    }
   }
 }

@@ -66,8 +66,9 @@ export class Leases {
 
   async acquireExclusive(request: ExclusiveLeaseRequest): Promise<Answer<ExclusiveLease>> {
     const { holder, holderEpoch, waitMs } = request;
-    if (waitMs > WAIT_MS_MAX)
+    if (waitMs > WAIT_MS_MAX) {
       return failed(Status.INVALID_ARGUMENT, `wait_ms ${waitMs} outside [0, ${WAIT_MS_MAX}]`);
+    }
     const woken = new AbortController();
     const visit = { name: nameOf(holder), holderEpoch, isWaiting: waitMs > 0, woken };
     this.#queues.onRequest(visit);
@@ -139,10 +140,11 @@ export class Leases {
     );
     const other = live.find((lease) => lease.supersededBy === undefined) ?? live[0];
     const obstacle = other ?? this.#queues.findReservation(visit, clock);
-    if (obstacle !== undefined && !isRepeated)
+    if (obstacle !== undefined && !isRepeated) {
       return this.#queues.join(visit, obstacle)
         ? ok({ ...this.#describer(leadership)(obstacle), granted: false })
         : failed(Status.RESOURCE_EXHAUSTED, `overloaded: ${WAITERS_MAX} requests wait for a lease`);
+    }
     const answer = await this.#acquire(leadership, request, clock);
     if (!answer.ok) return answer;
     this.#queues.onGrant(visit, answer.value.lease);
@@ -158,8 +160,9 @@ export class Leases {
     const { gate, pending, commands, timers } = this.#parts;
     // A deposed leader could refuse because of a lease that has been released since.
     const leadership = await pending.run(() => gate.confirmed());
-    if (leadership !== undefined && "type" in leadership)
+    if (leadership !== undefined && "type" in leadership) {
       return commands.notApplied(leadership, "");
+    }
     if (leadership?.epoch !== epoch) return gate.refuse();
     const leftMs = Math.min(waitMs, lease.expiresAtMs - leadership.leaseClock.now());
     if (leftMs > 0) await timers.wait(leftMs, woken);
@@ -170,8 +173,9 @@ export class Leases {
     const { driver, options } = this.#parts;
     const { leaseTtlFloorMs, leaseTtlCeilingMs } = options;
     const { maxHolderBytes: max } = driver.view().limits ?? options.limits;
-    if (holder.length < 1 || holder.length > max)
+    if (holder.length < 1 || holder.length > max) {
       return refusedBy({ reason: "invalid-holder", length: holder.length, max });
+    }
     if (ttlMs >= leaseTtlFloorMs && ttlMs <= leaseTtlCeilingMs) return undefined;
     return failed(
       Status.INVALID_ARGUMENT,

@@ -331,8 +331,9 @@ export class Serving {
       leadership === undefined ||
       "type" in leadership ||
       this.#gate.leadership !== leadership // it may have ended since it was confirmed
-    )
+    ) {
       return undefined;
+    }
     return { physicalMs: leadership.window.safePoint(now), epoch: leadership.epoch };
   }
 
@@ -388,8 +389,9 @@ export class Serving {
     leadership: ActiveLeadership,
     result: BatchResult<GroupOutcome>,
   ): void {
-    if (result.type !== "answered")
+    if (result.type !== "answered") {
       return request.failed(this.#commands.notApplied(result, "").failure);
+    }
     const [answer] = result.answers;
     invariant(answer !== undefined, "every request in a batch has an answer");
     if (answer.type === "refused") {

@@ -61,10 +61,11 @@ export class SessionEviction {
    * resolves if a command fails, and the next call then retries.
    */
   makeRoom(leadership: ActiveLeadership, opening = 0): Promise<void> | undefined {
-    if (this.#running === undefined && this.#crowdedView(opening) !== undefined)
+    if (this.#running === undefined && this.#crowdedView(opening) !== undefined) {
       this.#running = this.#evict(leadership, opening).finally(() => {
         this.#running = undefined;
       });
+    }
     return this.#running;
   }
 

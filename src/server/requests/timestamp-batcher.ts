@@ -54,9 +54,11 @@ export class TimestampBatcher {
     const now = leadership === undefined ? undefined : this.#gate.now();
     for (const request of batch) {
       try {
-        if (leadership === undefined || now === undefined)
+        if (leadership === undefined || now === undefined) {
           request.failed(this.#gate.refuse().failure);
-        else this.#grant(request, leadership, now);
+        } else {
+          this.#grant(request, leadership, now);
+        }
       } catch (error) {
         request.failed({ code: Status.INTERNAL, details: this.#reportBug(error) });
       }

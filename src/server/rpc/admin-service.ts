@@ -174,11 +174,13 @@ function toCapabilities(
     activeWriteVersion: written,
     unreachableDetail: "",
   });
-  if (member.id === node && readings !== undefined)
+  if (member.id === node && readings !== undefined) {
     return reads(readings.formats.min, readings.formats.max);
+  }
   const peer = peers.find((each) => each.node === member.id);
-  if (peer?.connected === true && peer.formats !== undefined)
+  if (peer?.connected === true && peer.formats !== undefined) {
     return reads(Math.min(...peer.formats), Math.max(...peer.formats));
+  }
   return {
     ...entry,
     reachable: false,

@@ -113,16 +113,20 @@ async function answerUnderRules(
 }
 
 function validateRequest({ requests }: ClaimSeqRequest): string | undefined {
-  if (requests.length < 1 || requests.length > BATCH_MAX.requests)
+  if (requests.length < 1 || requests.length > BATCH_MAX.requests) {
     return `a call has 1 to ${BATCH_MAX.requests} requests, got ${requests.length}`;
+  }
   for (const { claim, session } of requests) {
     if (session === undefined) continue;
     const { id, serial, done } = session;
-    if (claim !== "")
+    if (claim !== "") {
       return `a request has a claim or a session, got claim ${JSON.stringify(claim)} and session ${id}`;
-    for (const [name, number] of [["id", id] as const, ["serial", serial] as const])
-      if (number < 1n || number > NUMBER_MAX)
+    }
+    for (const [name, number] of [["id", id] as const, ["serial", serial] as const]) {
+      if (number < 1n || number > NUMBER_MAX) {
         return `session ${name} ${number} outside [1, ${NUMBER_MAX}]`;
+      }
+    }
     if (done >= serial) return `session done ${done} must be below serial ${serial}`;
   }
   return undefined;
@@ -143,8 +147,9 @@ function toClaimRequest({ blocks, claim: name, sinceMs, session }: ClaimedBlocks
 }
 
 function toMessage(answer: ClaimAnswer, deployment: Deployment): ClaimedAnswer {
-  if (answer.type === "granted")
+  if (answer.type === "granted") {
     return { starts: [...answer.starts], wasKnown: answer.isRepeated, refusal: undefined };
+  }
   return toRefusal(
     answer.type === "refused"
       ? refusedBy(answer.refusal, deployment).failure

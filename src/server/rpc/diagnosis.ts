@@ -72,22 +72,25 @@ export function diagnoseOutage({
   voters,
   problems,
 }: LeadershipView): Warning | undefined {
-  if (leader?.isTakingOver === true)
+  if (leader?.isTakingOver === true) {
     return urgent(
       `${leader.name} is the leader but is not serving yet`,
       "It is taking over, which requires one durable write. If this persists, check for a slow disk or an incorrect clock.",
     );
+  }
   if (leader !== undefined) return undefined;
-  if (logs.length === 0)
+  if (logs.length === 0) {
     return urgent(
       "no leader is known",
       "The store behind this server reports no leader. Check that the store is reachable.",
     );
-  if (voters.length === 0)
+  }
+  if (voters.length === 0) {
     return urgent(
       problems.length === 0 ? NOT_FORMED : `${NOT_FORMED}: ${problems.join("; ")}`,
       `The cluster forms once all of its nodes are running and can reach each other. Start each node with the same ${nameOption("--peers")}.`,
     );
+  }
   const present = voters.filter((voter) => logs.some((log) => reaches(log, voter))).length;
   const needed = Math.floor(voters.length / 2) + 1;
   return present >= needed
@@ -119,8 +122,9 @@ export function stoppedWarning(node: number): Warning {
 export function checkDiskRoom(node: number, room: LogStatus["diskRoom"]): readonly Warning[] {
   const advice =
     "Free up space on the disk that holds its data directory, or enlarge the disk. The node resumes automatically.";
-  if (room === "none")
+  if (room === "none") {
     return [urgent(`node ${node}: its disk is full, and it accepts no log entries`, advice)];
+  }
   return room === "low"
     ? [
         warning(
@@ -154,13 +158,14 @@ export function checkPeer({
   lacking,
 }: SeenPeer): readonly Warning[] {
   const found: Warning[] = [];
-  if (unreachableFrom.length > 0)
+  if (unreachableFrom.length > 0) {
     found.push(
       warning(
         formatUnreachable(unreachableFrom, node, problem),
         `Check that node ${node} is running and that ${address ?? "its peer address"} is reachable from here.`,
       ),
     );
+  }
   found.push(
     ...checkLag(
       node,
@@ -168,13 +173,14 @@ export function checkPeer({
       "The node catches up automatically. If the lag grows, its disk or network is too slow; check the flush times on its status page.",
     ),
   );
-  if (lacking.length > 0)
+  if (lacking.length > 0) {
     found.push(
       warning(
         `node ${node} lacks channel ${list(lacking)}, so proposals to it are refused`,
         `Start node ${node} with the same program as the others.`,
       ),
     );
+  }
   return found;
 }
 
@@ -217,8 +223,9 @@ export function checkCertificate(
 ): readonly Warning[] {
   const { days, share } = EXPIRY_WARNING;
   const leftMs = expiresAtMs - nowMs;
-  if (leftMs > 0 && leftMs >= Math.min(days * DAY_MS, share * (expiresAtMs - validFromMs)))
+  if (leftMs > 0 && leftMs >= Math.min(days * DAY_MS, share * (expiresAtMs - validFromMs))) {
     return [];
+  }
   const date = new Date(expiresAtMs).toISOString().replace(".000", "");
   return [
     (leftMs > 0 ? warning : urgent)(

@@ -42,8 +42,9 @@ const readGenerated = strictly(GetSeqRequest);
 export function readGetSeq(bytes: Uint8Array): Received<GetSeqRequest> {
   const length = bytes[1] ?? 0;
   const end = 2 + length;
-  if (bytes[0] !== TAG.key || length >= 0x80 || bytes[end] !== TAG.count)
+  if (bytes[0] !== TAG.key || length >= 0x80 || bytes[end] !== TAG.count) {
     return readGenerated(bytes);
+  }
   const count = readFinalVarint(bytes, end + 1);
   if (count === undefined) return readGenerated(bytes);
   const units = new Array<number>(length);

@@ -51,8 +51,9 @@ export function mountOnGrpcJs(server: Server, methods: readonly UnaryMethod[]): 
  */
 function allowResets(server: Server): void {
   const options: unknown = Reflect.get(server, "commonServerOptions");
-  if (typeof options === "object" && options !== null)
+  if (typeof options === "object" && options !== null) {
     Object.assign(options, { streamResetBurst: RESETS_MAX, streamResetRate: RESETS_MAX });
+  }
 }
 
 /** The allowed burst and per-second rate of cancelled calls, far above what any client reaches. */
@@ -126,7 +127,8 @@ function toMetadata(
   trailers: readonly Field[] = [],
 ): Metadata {
   const metadata: Metadata = Reflect.construct(call.metadata.constructor, []);
-  for (const [name, value] of trailers)
+  for (const [name, value] of trailers) {
     metadata.add(name, name.endsWith("-bin") ? Buffer.from(value, "base64") : value);
+  }
   return metadata;
 }

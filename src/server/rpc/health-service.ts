@@ -58,14 +58,16 @@ class WatchCall implements ServerStreamEvents {
   }
 
   onMessage(message: Uint8Array): void {
-    if (this.#watcher !== undefined)
+    if (this.#watcher !== undefined) {
       return this.#refuse(
         Status.UNIMPLEMENTED,
         "the method accepts one message, and the request has two",
       );
+    }
     const received = healthRequests.Watch(message);
-    if (received.type === "malformed")
+    if (received.type === "malformed") {
       return this.#refuse(Status.INVALID_ARGUMENT, received.reason);
+    }
     this.#watcher = this.#states.watch(received.request.service, this.#stream);
   }
 
@@ -74,8 +76,9 @@ class WatchCall implements ServerStreamEvents {
   }
 
   onHalfClosed(): void {
-    if (this.#watcher === undefined)
+    if (this.#watcher === undefined) {
       this.#refuse(Status.UNIMPLEMENTED, "the method needs a message, and the request has none");
+    }
   }
 
   onLost(): void {

@@ -65,8 +65,9 @@ async function readPage(
 ): Promise<Answer<ListLeasesResponse>> {
   const size = resolvePageSize(pageSize);
   if (!size.ok) return size;
-  if (!/^\d{0,16}$/.test(pageToken))
+  if (!/^\d{0,16}$/.test(pageToken)) {
     return failed(Status.INVALID_ARGUMENT, "page_token is not from a page of leases");
+  }
   const answer = await serving.listLeases();
   if (!answer.ok) return answer;
   const found = answer.value.leases

@@ -47,8 +47,9 @@ export function qualifySummary(summary: string, machines: readonly MachineState[
 }
 
 export function adviseOnMachine(machine: MachineState): string {
-  if (machine.differsFrom.length > 0)
+  if (machine.differsFrom.length > 0) {
     return "The nodes may return different results. Copy their data directories. If the log still has inputs, find the command with checkMachine.";
+  }
   if (machine.problems.every((problem) => problem.startsWith("consumer "))) {
     return "Commands and reads are not affected. Act before the feed drops the changes that the consumer has not handled.";
   }

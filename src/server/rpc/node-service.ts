@@ -162,8 +162,9 @@ async function captureState(serving: Serving): Promise<Answer<Captured>> {
   if (!result.ok) return result;
   if (serving.readBackup !== undefined) return ok({ file: serving.readBackup() });
   const { view } = result.value;
-  if (view.capture === undefined)
+  if (view.capture === undefined) {
     return failed(Status.UNIMPLEMENTED, "the driver of this server cannot copy its state");
+  }
   const { log } = serving;
   const facts = {
     atMs: BigInt(Date.now()),

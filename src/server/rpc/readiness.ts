@@ -37,27 +37,32 @@ function checkOracle({
   log,
   storeError,
 }: ReadinessReadings): Readiness {
-  if (storeError !== undefined)
+  if (storeError !== undefined) {
     return { isReady: false, reason: storeWarning("this server", storeError).problem };
+  }
   const writingMs = Math.max(oldestCommitMs, disk?.writingForMs ?? 0);
-  if (writingMs > HANGING_WRITE_MS)
+  if (writingMs > HANGING_WRITE_MS) {
     return {
       isReady: false,
       reason: `a write has been in progress for ${Math.floor(writingMs / 1_000)} s; the limit is ${HANGING_WRITE_MS / 1_000} s`,
     };
+  }
   if (serving) return { isReady: true, reason: "this node is serving" };
   const problem = findMembershipProblem(log);
   if (problem !== undefined) return { isReady: false, reason: problem };
-  if (log?.leader !== undefined && !reaches(log, log.leader))
+  if (log?.leader !== undefined && !reaches(log, log.leader)) {
     return {
       isReady: false,
       reason: `no leader is known since node ${log.leader} became unreachable`,
     };
-  if (leaderEndpoint !== undefined)
+  }
+  if (leaderEndpoint !== undefined) {
     return { isReady: true, reason: `the leader is at ${leaderEndpoint}` };
+  }
   // An embedding application may not know the addresses of the other nodes.
-  if (role === "follower" && epoch !== undefined)
+  if (role === "follower" && epoch !== undefined) {
     return { isReady: true, reason: "another node is the leader" };
+  }
   return {
     isReady: false,
     reason: role === "leader" ? "this node is taking over" : "no leader is known",
@@ -71,8 +76,9 @@ function checkOracle({
 function findMembershipProblem(log: ServerReadings["log"]): string | undefined {
   if (log === undefined || log.members.length === 0) return undefined;
   const self = log.members.find(({ id }) => id === log.node);
-  if (self === undefined)
+  if (self === undefined) {
     return "this node is not a member of its cluster, or has not yet learned that it is";
+  }
   const lost = log.members.find(
     ({ role, address }) => role === "voter" && address === self.address,
   );

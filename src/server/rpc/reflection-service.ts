@@ -78,18 +78,20 @@ class ReflectionCall implements ServerStreamEvents {
   }
 
   onMessage(message: Uint8Array): void {
-    if (message.length > REQUEST_MAX)
+    if (message.length > REQUEST_MAX) {
       return this.#end(
         Status.INVALID_ARGUMENT,
         `a request of ${message.length} bytes; the maximum is ${REQUEST_MAX}`,
       );
+    }
     const received = readRequest(message);
     if (received.type === "malformed") return this.#end(Status.INVALID_ARGUMENT, received.reason);
-    if (this.#unread >= UNREAD_MAX)
+    if (this.#unread >= UNREAD_MAX) {
       return this.#end(
         Status.RESOURCE_EXHAUSTED,
         `${UNREAD_MAX} answers are unread: read them before you ask for more`,
       );
+    }
     const { request } = received;
     // The message is sent in two parts, because the second is the same for all clients.
     const head = encode(ServerReflectionResponse, {
@@ -147,10 +149,12 @@ class Answers {
     if (request.listServices !== undefined) return this.#services;
     if (file !== undefined) return this.#files.get(file) ?? notFound("file", file);
     if (symbol !== undefined) return this.#symbols.get(symbol) ?? notFound("symbol", symbol);
-    if (extension !== undefined)
+    if (extension !== undefined) {
       return notFound("extension", `${extension.extensionNumber} of ${extension.containingType}`);
-    if (type === undefined)
+    }
+    if (type === undefined) {
       return errorAnswer(Status.INVALID_ARGUMENT, "the request asks for nothing that is known");
+    }
     return this.#symbols.has(type)
       ? encodeAnswer({ allExtensionNumbersResponse: { baseTypeName: type, extensionNumber: [] } })
       : notFound("type", type);

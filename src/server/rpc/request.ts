@@ -72,13 +72,17 @@ function checkFields(bytes: Uint8Array, nested: number | undefined): void {
   while (reader.pos < reader.len) {
     const [field, type] = reader.tag();
     if (type === WireType.LengthDelimited) checkLength(reader);
-    if (type === WireType.StartGroup) groups.push(field);
-    else if (type === WireType.EndGroup) {
-      if (groups.pop() !== field)
+    if (type === WireType.StartGroup) {
+      groups.push(field);
+    } else if (type === WireType.EndGroup) {
+      if (groups.pop() !== field) {
         throw new RangeError(`group ${field} ends where it did not begin`);
-    } else if (field === nested && type === WireType.LengthDelimited && groups.length === 0)
+      }
+    } else if (field === nested && type === WireType.LengthDelimited && groups.length === 0) {
       checkFields(reader.bytes(), undefined);
-    else reader.skip(type, field);
+    } else {
+      reader.skip(type, field);
+    }
   }
   if (groups.length > 0) throw new RangeError(`group ${groups[0]} has no end`);
 }
@@ -87,8 +91,9 @@ function checkFields(bytes: Uint8Array, nested: number | undefined): void {
 function checkLength(reader: BinaryReader): void {
   const at = reader.pos;
   const length = BigInt(reader.uint64());
-  if (length > BigInt(reader.len - reader.pos))
+  if (length > BigInt(reader.len - reader.pos)) {
     throw new RangeError("a length reaches beyond the end");
+  }
   reader.pos = at;
 }
 

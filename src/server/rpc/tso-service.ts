@@ -56,8 +56,9 @@ function createMethods(serving: Serving): readonly RuledUnaryMethod[] {
       response: GetCurrentMaxSafeResponse,
       answer: async () => {
         const point = await serving.safePoint();
-        if (point === undefined)
+        if (point === undefined) {
           return okWithHint({ maxSafePhysicalMs: 0n, epochHi: 0n, epochLo: 0n }, serving.hint);
+        }
         const { hi, lo } = epochParts(point.epoch);
         return ok({ maxSafePhysicalMs: BigInt(point.physicalMs), epochHi: hi, epochLo: lo });
       },
@@ -139,8 +140,9 @@ function createMethods(serving: Serving): readonly RuledUnaryMethod[] {
       response: GetSafeFrontierResponse,
       answer: async () => {
         const frontier = await serving.frontier();
-        if (frontier === undefined)
+        if (frontier === undefined) {
           return okWithHint({ frontierPhysicalMs: 0n, epochHi: 0n, epochLo: 0n }, serving.hint);
+        }
         const { hi, lo } = epochParts(frontier.epoch);
         return ok({ frontierPhysicalMs: BigInt(frontier.physicalMs), epochHi: hi, epochLo: lo });
       },

@@ -63,8 +63,9 @@ export class OracleInEtcd implements EtcdAdministration {
       const audit = new Audit(this.#keys);
       try {
         const all = { prefix: this.#keys.all, revision };
-        for await (const page of readPages(this.#members, this.#keys, all))
+        for await (const page of readPages(this.#members, this.#keys, all)) {
           for (const found of page) audit.add(found);
+        }
         const { leader, fence, head, ...checked } = audit.finish();
         return {
           ...checked,
@@ -110,10 +111,13 @@ export class OracleInEtcd implements EtcdAdministration {
     );
     let newest = 0n;
     let failure: unknown;
-    for (const answer of answers)
-      if (answer.status === "rejected") failure ??= answer.reason;
-      else if ((answer.value.header?.revision ?? 0n) > newest)
+    for (const answer of answers) {
+      if (answer.status === "rejected") {
+        failure ??= answer.reason;
+      } else if ((answer.value.header?.revision ?? 0n) > newest) {
         newest = answer.value.header?.revision ?? 0n;
+      }
+    }
     if (newest === 0n) throw failure;
     return newest;
   }

@@ -39,16 +39,21 @@ export class Audit {
 
   add(found: KeyValue): void {
     const { key, createRevision } = found;
-    if (key.equals(this.#keys.leader)) this.#leader = this.#decode(leaderCodec, found);
-    else if (key.equals(this.#keys.fence)) this.#fence = this.#decode(fenceCodec, found);
-    else if (key.equals(this.#keys.head)) this.#head = this.#decode(headCodec, found);
-    else {
-      if (found.modRevision > this.#newest.revision)
+    if (key.equals(this.#keys.leader)) {
+      this.#leader = this.#decode(leaderCodec, found);
+    } else if (key.equals(this.#keys.fence)) {
+      this.#fence = this.#decode(fenceCodec, found);
+    } else if (key.equals(this.#keys.head)) {
+      this.#head = this.#decode(headCodec, found);
+    } else {
+      if (found.modRevision > this.#newest.revision) {
         this.#newest = { value: key.toString(), revision: found.modRevision };
+      }
       const item = this.#decode({ decode: () => this.#keys.itemIn(found) }, found);
       if (item === undefined) return;
-      if (this.#keys.keyOf(item.value)?.equals(key) !== true)
+      if (this.#keys.keyOf(item.value)?.equals(key) !== true) {
         return this.#fault(`the value of ${key} does not match its key`);
+      }
       this.#items.push(item);
       this.#made.push(createRevision);
     }
@@ -81,12 +86,13 @@ export class Audit {
     const head = this.#head;
     const newest = this.#newest;
     if (newest.revision === 0n) return;
-    if (head === undefined)
+    if (head === undefined) {
       this.#fault(`${this.#keys.head} is missing, although ${newest.value} exists`);
-    else if (newest.revision > head.revision)
+    } else if (newest.revision > head.revision) {
       this.#fault(
         `${newest.value} was written at revision ${newest.revision}, after the last commit at revision ${head.revision}: another program writes to this prefix`,
       );
+    }
   }
 
   #checkEpochOrder(): void {
@@ -94,20 +100,22 @@ export class Audit {
     const fence = this.#fence;
     const head = this.#head;
     if (fence === undefined) {
-      if (head !== undefined || leader !== undefined)
+      if (head !== undefined || leader !== undefined) {
         this.#fault(`${this.#keys.fence} is missing: a server could reuse an earlier epoch`);
+      }
       return;
     }
     const { reign, instance } = fence.value;
     if (leader !== undefined) {
-      if (leader.value.reign !== reign || leader.value.instance !== instance)
+      if (leader.value.reign !== reign || leader.value.instance !== instance) {
         this.#fault(
           `${this.#keys.leader} has epoch ${leader.value.reign}, but the fence has epoch ${reign}: no server can lead until the leader key is deleted`,
         );
-      else if (leader.lease === 0n && leader.value.endpoint !== "")
+      } else if (leader.lease === 0n && leader.value.endpoint !== "") {
         this.#fault(
           `${this.#keys.leader} is not attached to a lease: no other server would ever take over`,
         );
+      }
     }
     if (head === undefined) return;
     const epochs = [reign, head.value.reign, ...head.value.ended.map((ended) => ended.reign)];

@@ -74,11 +74,12 @@ export class Chain {
           [put(keys.head, headCodec.encode(head))],
           { timeoutMs: ATTEMPT_MS, member },
         );
-        if (found.fence?.revision !== fence)
+        if (found.fence?.revision !== fence) {
           throw new OracleError(
             "TSO_FENCED",
             `another server has taken over since epoch ${epoch} began`,
           );
+        }
         if (found.head?.value.reign === epoch && found.head.value.commit === head.commit) {
           this.#place = { ...found, head: found.head };
           return { head, revision: found.head.revision, isFirst };
@@ -111,8 +112,9 @@ export class Chain {
     for await (const reply of sendCopies((ms) => send(this.#members, request, ms))) {
       if (reply.type === "answer") {
         const { answer } = reply;
-        if (!answer.succeeded)
+        if (!answer.succeeded) {
           return this.#determineOutcome(sent, await history.check(answer, seen));
+        }
         const revision = answer.header?.revision ?? 0n;
         this.#place = { ...place, revision, head: { ...before, value: head, revision } };
         history.remember(this.#place);
@@ -141,8 +143,9 @@ export class Chain {
         if (!(failure instanceof EtcdError)) throw failure;
       });
     if (found === undefined) return undefined;
-    if (found.head?.revision === sent.before.revision)
+    if (found.head?.revision === sent.before.revision) {
       return mayFollow ? undefined : notApplied(error);
+    }
     return this.#determineOutcome(sent, found);
   }
 
@@ -154,13 +157,15 @@ export class Chain {
     const isFenced = found.fence?.revision !== leadership.fence;
     const stored = found.head;
     const outcome = determineOutcome({ before: before.value, sent: head }, stored?.value, isFenced);
-    if (outcome === "foreign")
+    if (outcome === "foreign") {
       return this.#history.reportRollback(
         `${this.#keys.head} does not follow from the commits of epoch ${head.reign}`,
       );
+    }
     // If this leadership has ended, no further commit may follow.
-    if (outcome === "committed")
+    if (outcome === "committed") {
       this.#place = stored?.value.reign === head.reign ? { ...found, head: stored } : undefined;
+    }
     return outcome;
   }
 

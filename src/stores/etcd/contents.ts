@@ -81,8 +81,9 @@ async function readItems(
   part: Part,
 ): Promise<readonly OracleChange[]> {
   const found: { readonly made: bigint; readonly change: OracleChange }[] = [];
-  for await (const page of readPages(members, keys, part))
+  for await (const page of readPages(members, keys, part)) {
     for (const each of page) found.push({ made: each.createRevision, change: keys.itemIn(each) });
+  }
   found.sort((a, b) => (a.made < b.made ? -1 : a.made > b.made ? 1 : 0));
   return found.map(({ change }) => change);
 }

@@ -191,8 +191,9 @@ export class Election {
     stepDown.onFollowing();
     const holder = holderOf(leader.value);
     if (holder.type === "rollback") return unavailable(history.describeMark(holder.reason));
-    if (holder.type !== "server")
+    if (holder.type !== "server") {
       return unavailable(`an import into ${keys.all} is in progress or was interrupted`);
+    }
     const { endpoint } = holder;
     return { role: "follower", leader: { epoch: epoch(leader.value.reign), endpoint } };
   }
@@ -228,13 +229,14 @@ export class Election {
   }
 
   #noteFailure({ isTransient, message }: EtcdError): void {
-    if (!this.#isFailing)
+    if (!this.#isFailing) {
       this.#options.logger.warn(
         { event: isTransient ? "etcd-unreachable" : "etcd-refuses", reason: message },
         isTransient
           ? "cannot read the current leader from etcd; retrying"
           : "etcd rejected a request of the election; retrying",
       );
+    }
     this.#isFailing = true;
   }
 

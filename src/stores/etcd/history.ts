@@ -118,8 +118,9 @@ export class EtcdHistory {
   }
 
   async #check(found: Found, before: Found | undefined): Promise<Found> {
-    if (this.#evidence !== undefined && !isRecovered(found, this.#seen))
+    if (this.#evidence !== undefined && !isRecovered(found, this.#seen)) {
       await this.reportRollback(this.#evidence);
+    }
     this.#evidence = undefined;
     await this.#history.check(found.head?.value, before?.head?.value);
     const evidence = findEvidence(found, before);
@@ -171,16 +172,19 @@ function findEvidence(found: Found, before: Found | undefined): string | undefin
   if (before?.fence === undefined) return undefined;
   const fence = found.fence?.value;
   const { reign, instance } = before.fence.value;
-  if (fence === undefined || fence.reign < reign)
+  if (fence === undefined || fence.reign < reign) {
     return `its fence has epoch ${fence?.reign ?? "none"}, but had epoch ${reign} earlier`;
+  }
   if (fence.reign === reign && fence.instance !== instance) return `epoch ${reign} began twice`;
   // A restore may have lost commits that this server never saw, unless an operator has since
   // accounted for them.
   if (isRecovered(found, before)) return undefined;
-  if (found.cluster !== before.cluster)
+  if (found.cluster !== before.cluster) {
     return `its cluster ID is ${found.cluster?.toString(16)}, but was ${before.cluster?.toString(16)} earlier`;
-  if (found.revision < before.revision)
+  }
+  if (found.revision < before.revision) {
     return `it is at revision ${found.revision}, but was at revision ${before.revision} earlier`;
+  }
   return undefined;
 }
 

@@ -61,8 +61,9 @@ export async function importInto(
   try {
     const chain = new Chain(place.members, place.keys, history);
     const current = new OracleTables();
-    for (const change of await readState(place.members, place.keys, await chain.begin(held)))
+    for (const change of await readState(place.members, place.keys, await chain.begin(held))) {
       current.change(change);
+    }
     // The imported fence is skipped, because on etcd epochs come from the election counter.
     const changes = importChanges(current, imported).filter(({ type }) => type !== "fence");
     const commits = splitIntoCommits(changes, current);
@@ -72,11 +73,12 @@ export async function importInto(
     }
     for (const commit of commits) {
       const committed = await chain.commit(commit, held);
-      if (committed === "fenced")
+      if (committed === "fenced") {
         throw new OracleError(
           "TSO_FENCED",
           "another import or a server started during this import",
         );
+      }
       if (committed !== "committed") throw new Error(committed.notApplied);
     }
     // This comes last, because servers that remember the lost commits no longer object after it.
@@ -84,11 +86,12 @@ export async function importInto(
     await release(place, held);
     return changes;
   } catch (error) {
-    if (isPartial)
+    if (isPartial) {
       throw new Error(
         `${messageOf(error)}. The import may be incomplete, and no server can lead until it is complete: repeat the import`,
         { cause: error },
       );
+    }
     await release(place, held).catch(() => undefined); // on failure, the lease expires
     throw error;
   }
@@ -102,16 +105,19 @@ async function hold(
 ): Promise<Held> {
   const before = await history.readCurrent(ROUTE);
   const holder = holderOf(before.leader?.value);
-  if (holder.type === "server")
+  if (holder.type === "server") {
     throw locked(
       `the server at ${holder.endpoint} is using ${keys.all}: first stop all servers that use this prefix, including standby servers`,
     );
-  if (holder.type === "rollback" && restoredAtMs === undefined)
+  }
+  if (holder.type === "rollback" && restoredAtMs === undefined) {
     throw locked(history.describeMark(holder.reason));
-  if (holder.type === "import" && !before.leader?.value.instance.startsWith(`${digest} `))
+  }
+  if (holder.type === "import" && !before.leader?.value.instance.startsWith(`${digest} `)) {
     throw locked(
       `an import of another file is in progress or was interrupted: repeat that import first. To abandon it, at the risk of reissuing numbers from that file, run: etcdctl del ${keys.leader}`,
     );
+  }
   // The mark, and the key of an interrupted import, remain until this import is complete.
   const lease =
     before.leader?.lease === 0n
@@ -134,8 +140,9 @@ async function hold(
     raiseFence(keys, leader, lease),
     ROUTE,
   );
-  if (fence?.value.instance !== leader.instance)
+  if (fence?.value.instance !== leader.instance) {
     throw locked("a server or another import started at the same time");
+  }
   return { epoch: epoch(reign), fence: fence.revision, leader, lease };
 }
 
@@ -224,14 +231,16 @@ async function keep({ members, keys }: Place, { leader, fence }: Held): Promise<
     ),
     ROUTE,
   );
-  if (!answer.succeeded)
+  if (!answer.succeeded) {
     throw new OracleError("TSO_FENCED", "another import or a server started during this import");
+  }
 }
 
 /** Deletes the leader key, which allows servers to lead again. */
 async function release({ members, keys }: Place, { fence, lease }: Held): Promise<void> {
   const free = transaction([lastWrittenAt(keys.fence, fence)], [remove(keys.leader)], []);
   await members.callWithRetry(METHODS.txn, free, ROUTE);
-  if (lease !== 0n)
+  if (lease !== 0n) {
     await members.callWithRetry(METHODS.leaseRevoke, { id: lease }, ROUTE).catch(() => undefined);
+  }
 }

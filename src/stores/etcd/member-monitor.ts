@@ -90,11 +90,12 @@ export class MemberMonitor {
 
   /** @throws OracleError TSO_STORAGE if a member runs a release that can lose committed writes. */
   checkKnownReleases(): void {
-    if (this.#versions.some((version) => version !== undefined && losesWrites(version)))
+    if (this.#versions.some((version) => version !== undefined && losesWrites(version))) {
       throw new OracleError(
         "TSO_STORAGE",
         "etcd 3.5.0 to 3.5.2 can lose committed writes: update it to a later release first",
       );
+    }
   }
 
   /** The result of the latest check, or `undefined` before the first check has finished. */
@@ -202,12 +203,13 @@ export class MemberMonitor {
     for (const { ageMs, followed } of KEPT) {
       const old = this.#notes.findLast(({ atMs }) => now.atMs - atMs >= ageMs);
       if (old === undefined || now.revision - old.revision < followed) continue;
-      if (await this.#isReadable(member, old.revision))
+      if (await this.#isReadable(member, old.revision)) {
         return {
           revision: old.revision,
           ageMs: now.atMs - old.atMs,
           followed: now.revision - old.revision,
         };
+      }
     }
     return undefined;
   }

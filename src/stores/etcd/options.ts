@@ -94,10 +94,12 @@ export function resolveAccess(options: EtcdAccess): ResolvedAccess {
   const first = secure
     ? clientSecurity(typeof tls === "function" ? tls() : tls, ETCD_USE)
     : undefined;
-  if (prefix === "" || prefix.length > PREFIX_MAX)
+  if (prefix === "" || prefix.length > PREFIX_MAX) {
     throw invalidOption(`prefix ${JSON.stringify(prefix)} must have 1 to ${PREFIX_MAX} characters`);
-  if ((user === undefined) !== (password === undefined))
+  }
+  if ((user === undefined) !== (password === undefined)) {
     throw invalidOption("user and password must be specified together");
+  }
   return {
     endpoints,
     login: user === undefined || password === undefined ? undefined : { name: user, password },

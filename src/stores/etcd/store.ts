@@ -132,8 +132,9 @@ export class StoreOnEtcd implements EtcdStore {
       await this.#election.read();
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
-      if (error.fate === "refused" && !error.isTransient)
+      if (error.fate === "refused" && !error.isTransient) {
         throw invalidOption(error.message, { cause: error });
+      }
     }
   }
 
@@ -147,19 +148,22 @@ export class StoreOnEtcd implements EtcdStore {
 
   async open(epoch: Epoch, onProgress?: () => void): Promise<Iterable<OracleChange>> {
     const { leadership } = this.#election;
-    if (leadership?.epoch !== epoch)
+    if (leadership?.epoch !== epoch) {
       throw new OracleError("TSO_FENCED", `this server is not the leader in epoch ${epoch}`);
+    }
     await this.#monitor.checkReleases();
     const begun = await this.#chain.begin(leadership).catch((error: unknown) => {
-      if (error instanceof OracleError && error.code === "TSO_FENCED")
+      if (error instanceof OracleError && error.code === "TSO_FENCED") {
         this.#election.noteFenced(leadership);
+      }
       throw error;
     });
-    if (begun.isFirst)
+    if (begun.isFirst) {
       this.#logger.info(
         { event: "data-created", prefix: this.#keys.all.toString() },
         "the prefix in etcd is empty: starting with new data",
       );
+    }
     return readState(this.#members, this.#keys, begun, onProgress);
   }
 

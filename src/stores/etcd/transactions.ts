@@ -83,7 +83,7 @@ function nested(operations: readonly RequestOp[], room: number): RequestOp[] {
   const width = operations.length <= half * half ? half : Math.floor(room / 3);
   const size = Math.ceil(operations.length / width);
   const groups: RequestOp[] = [];
-  for (let from = 0; from < operations.length; from += size)
+  for (let from = 0; from < operations.length; from += size) {
     groups.push({
       requestTxn: {
         compare: [],
@@ -91,5 +91,6 @@ function nested(operations: readonly RequestOp[], room: number): RequestOp[] {
         failure: [],
       },
     });
+  }
   return groups;
 }

@@ -72,11 +72,12 @@ class OracleInPostgres implements StoreAdministration {
       if (!isMissingTable(error)) throw error;
       // Treating the other table as empty would hide its sequences from `recover`.
       const sql = "select 1 where coalesce(to_regclass($1), to_regclass($2)) is not null";
-      if ((await this.#connections.query(sql, [head, items])).length > 0)
+      if ((await this.#connections.query(sql, [head, items])).length > 0) {
         throw new OracleError(
           "TSO_STORAGE",
           `${error.message}. Start a server to recreate that table, and then run: tsoracle recover ${RECOVER_FLAGS}`,
         );
+      }
       const tables = new OracleTables();
       return { exists: false, holder: { type: "none" }, head: undefined, tables, faults: [] };
     }
@@ -96,12 +97,14 @@ class OracleInPostgres implements StoreAdministration {
     await this.#database.createTables();
     const statements = await this.#database.statements();
     const { holder, row: found } = await this.#findHolder(statements);
-    if (holder.type === "server")
+    if (holder.type === "server") {
       throw locked(
         `the server at ${holder.endpoint} is using ${this.name}: first stop all servers that use it, including standby servers`,
       );
-    if (holder.type === "rollback" && restoredAtMs === undefined)
+    }
+    if (holder.type === "rollback" && restoredAtMs === undefined) {
       throw locked(`${holder.reason}. ${adviseRecovery(RECOVER_FLAGS)}`);
+    }
     if (found === undefined) await statements.block(NO_ROW);
     const row = found ?? (await statements.read());
     return this.#connections.transaction(beginWrite(CHUNK.ms), (session) =>
@@ -122,8 +125,9 @@ class OracleInPostgres implements StoreAdministration {
     const endsAt = performance.now() + SILENCE_MS;
     let row = first;
     for (; row?.leader !== undefined; row = await statements.read()) {
-      if (row.beat !== first?.beat)
+      if (row.beat !== first?.beat) {
         return { row, holder: { type: "server", endpoint: row.leader } };
+      }
       if (performance.now() > endsAt) break;
       await delay(BEAT_MS / 2);
     }

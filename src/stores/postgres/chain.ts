@@ -57,10 +57,12 @@ export class Chain {
       this.#items = undefined;
       let outcome = await this.#write(this.#advance());
       if (outcome === "overtaken") outcome = await this.#write(this.#advance());
-      if (outcome === "fenced" || this.#isEnded)
+      if (outcome === "fenced" || this.#isEnded) {
         throw new OracleError("TSO_FENCED", `the leadership of epoch ${this.epoch} has ended`);
-      if (outcome !== "committed")
+      }
+      if (outcome !== "committed") {
         throw new Error(outcome === "overtaken" ? "a delayed write arrived" : outcome.notApplied);
+      }
       this.#isInDoubt = false;
       return this.#place;
     });
@@ -165,8 +167,9 @@ export class Chain {
   async #interpret(sent: Place, row: HeadRow | undefined): Promise<Committed | "overtaken"> {
     const { history, names } = this.#database;
     if (row?.head === undefined) return history.reportRollback("it has no state");
-    if (hasReplacedItems(sent.home, row.currentHome))
+    if (hasReplacedItems(sent.home, row.currentHome)) {
       return history.reportRollback(`the table ${names.items} was replaced`);
+    }
     const isFenced = row.head.reign !== this.epoch || row.blocked !== undefined;
     const isSent = row.token === sent.token;
     if (!isFenced && (isSent || this.#isInDoubt)) {

@@ -82,8 +82,9 @@ export class Connection {
   ): Promise<Result<Row>> {
     const { endpoint } = this.host;
     const client = this.#client;
-    if (client === undefined || this.#isClosed)
+    if (client === undefined || this.#isClosed) {
       return Promise.reject(unavailable(endpoint, "the connection is closed", "refused"));
+    }
     return new Promise((resolve, reject) => {
       const query = bindValues(text, values);
       // A cancel request would turn a wait for a synchronous standby into a success.
@@ -127,7 +128,9 @@ export class Connection {
       this.#client.end().catch(() => undefined);
       this.#socket?.unref();
       setTimeout(() => this.#socket?.destroy(), GOODBYE_MS).unref();
-    } else this.#socket?.destroy();
+    } else {
+      this.#socket?.destroy();
+    }
     this.#reject?.(unavailable(this.host.endpoint, problem, "lost"));
     this.#onClosed(this);
   }
@@ -201,7 +204,8 @@ export class Connection {
     await client.connect();
     if (mustBind && !binding.isProved) throw new Error(UNBOUND);
     this.#client = client;
-    if (isEncrypted && !this.#isClosed)
+    if (isEncrypted && !this.#isClosed) {
       this.#forgetCertificates = followCertificates("postgres", () => readTlsFiles(target));
+    }
   }
 }

@@ -56,8 +56,9 @@ export class Connections implements Queryable {
    * @throws OracleError TSO_INVALID_OPTION if a setting is invalid.
    */
   constructor({ url, password, schema }: PostgresAccess) {
-    if (!["undefined", "string", "function"].includes(typeof password))
+    if (!["undefined", "string", "function"].includes(typeof password)) {
       throw invalidOption("password must be a string, or a function that returns one");
+    }
     this.#target = resolveTarget(url, process.env);
     this.#password = password;
     this.#schema = resolveSchema(schema);
@@ -116,8 +117,9 @@ export class Connections implements Queryable {
       hasEnded = true;
       await previous;
       // After a failed statement, PostgreSQL answers a commit with a rollback and no error.
-      if ((await connection.query("commit", undefined, TIMEOUT_MS)).command !== "COMMIT")
+      if ((await connection.query("commit", undefined, TIMEOUT_MS)).command !== "COMMIT") {
         throw unavailable(endpoint, "the transaction was rolled back", "refused");
+      }
       this.#release(connection);
       return result;
     } catch (error) {
@@ -130,8 +132,9 @@ export class Connections implements Queryable {
   /** Drops the idle connections, and makes new ones try the host after the current one first. */
   failOver(): void {
     const { hosts } = this.#target;
-    if (this.#primary !== undefined)
+    if (this.#primary !== undefined) {
       this.#first = (hosts.indexOf(this.#primary.host) + 1) % hosts.length;
+    }
     this.#dropIdle();
   }
 
@@ -153,9 +156,11 @@ export class Connections implements Queryable {
 
   #release(connection: Connection): void {
     if (connection.isClosed) return;
-    if (connection.host === this.#primary?.host && this.#idle.length < IDLE_MAX)
+    if (connection.host === this.#primary?.host && this.#idle.length < IDLE_MAX) {
       this.#idle.push(connection);
-    else connection.destroy();
+    } else {
+      connection.destroy();
+    }
   }
 
   /**
@@ -227,8 +232,9 @@ export class Connections implements Queryable {
   async #open(host: Host, attempts: Connection[]): Promise<Opened> {
     if (this.#isClosed) throw unavailable(host.endpoint, "the store is closed", "refused");
     // Each host has its own bound, so that a silent one cannot keep the others from being tried.
-    if ([...this.#all].filter((each) => each.host === host).length >= CONNECTIONS_MAX)
+    if ([...this.#all].filter((each) => each.host === host).length >= CONNECTIONS_MAX) {
       throw unavailable(host.endpoint, `no response on ${CONNECTIONS_MAX} connections`, "refused");
+    }
     const connection = new Connection(host, (closed) => {
       this.#all.delete(closed);
       this.#idle = this.#idle.filter((each) => each !== closed);

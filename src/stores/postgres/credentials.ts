@@ -31,8 +31,9 @@ async function searchPasswordFile(
 ): Promise<string | undefined> {
   const file = await stat(passwordFile).catch(() => undefined);
   if (file === undefined) return undefined;
-  if (process.platform !== "win32" && (file.mode & 0o077) !== 0)
+  if (process.platform !== "win32" && (file.mode & 0o077) !== 0) {
     throw new Error(`other users have access to the password file: run chmod 600 ${passwordFile}`);
+  }
   const wanted = [
     [host, host.startsWith("/") ? "localhost" : host],
     [`${port}`],
@@ -42,8 +43,9 @@ async function searchPasswordFile(
   for (const line of (await readFile(passwordFile, "utf8")).split(/\r?\n/)) {
     const fields = PASSWORD_LINE.exec(line)?.slice(1) ?? [];
     const values = fields.map((field) => field.replace(/\\(.)/g, "$1"));
-    if (wanted.every((names, at) => fields[at] === "*" || names.includes(values[at] ?? "")))
+    if (wanted.every((names, at) => fields[at] === "*" || names.includes(values[at] ?? ""))) {
       return values[4];
+    }
   }
   return undefined;
 }

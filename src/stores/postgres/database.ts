@@ -63,8 +63,9 @@ export class Database {
       this.lastFailure = messageOf(error);
       if (isWithheld(error)) this.#statements = undefined; // the rights may have changed
       if (error instanceof OnReplica) this.failOver();
-      if (before !== undefined && isMissingTable(error))
+      if (before !== undefined && isMissingTable(error)) {
         await this.history.reportRollback(`a table in ${this.names.schema} is missing`);
+      }
       throw error;
     }
   }

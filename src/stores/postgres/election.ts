@@ -121,8 +121,9 @@ export class Election {
     if (row === undefined) return blocked(`the row in ${this.#database.names.head} is missing`);
     if (row.blocked !== undefined) return blocked(row.blocked);
     const { head, token, leader, currentHome: home } = row;
-    if (head !== undefined && token === this.#campaignToken && !this.#isResigned)
+    if (head !== undefined && token === this.#campaignToken && !this.#isResigned) {
       return this.#lead(new Chain(this.#database, { head, token, home }));
+    }
     const sign = `${token} ${row.beat}`;
     if (this.#lastSign?.sign !== sign) this.#lastSign = { sign, at: performance.now() };
     const isSilent = askedAt - this.#lastSign.at >= this.#options.leaseSeconds * 1_000;
@@ -161,8 +162,9 @@ export class Election {
     this.#campaignToken = next.token;
     const place = await (await this.#database.statements()).takeOver(row, next);
     if (place === undefined) return { role: "unknown" };
-    if (row.head === undefined)
+    if (row.head === undefined) {
       logger.info({ event: "data-created", schema }, "the schema is empty: starting with new data");
+    }
     return this.#lead(new Chain(this.#database, place));
   }
 

@@ -49,12 +49,13 @@ export function classify(endpoint: string, error: unknown, isSent: boolean): Pos
   const { code, severity, syscall, path }: Record<string, unknown> = Object(first);
   const problem = messageOf(first).trim();
   const message = `PostgreSQL at ${endpoint}: ${problem}`;
-  if (severity !== undefined && typeof code === "string")
+  if (severity !== undefined && typeof code === "string") {
     return new PostgresError(message, {
       code,
       fate: isSent && !REJECTED.test(code) ? "lost" : "refused",
       isTransient: code === "08P01" ? !POOLER_REFUSAL.test(problem) : TRANSIENT.test(code),
     });
+  }
   const isNetwork = syscall !== undefined && path === undefined && code !== "EISDIR";
   return new PostgresError(message, {
     fate: isSent ? "lost" : "refused",

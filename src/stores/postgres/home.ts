@@ -51,10 +51,12 @@ export function describeMove(
   if (home === undefined) return undefined;
   const before = parseHome(home);
   const now = parseHome(currentHome);
-  if (differs(before.cluster, now.cluster) || before.database !== now.database)
+  if (differs(before.cluster, now.cluster) || before.database !== now.database) {
     return "the state was copied from another database";
-  if (before.head !== now.head || before.items !== now.items)
+  }
+  if (before.head !== now.head || before.items !== now.items) {
     return "the tables were recreated, as by restoring a dump";
+  }
   if (!differs(before.timeline, now.timeline) || losslessFailover) return undefined;
   return `the timeline changed from ${before.timeline} to ${now.timeline}, as in a failover or a point-in-time recovery, and no leader has confirmed that nothing was lost`;
 }

@@ -53,8 +53,9 @@ export async function findObjection(
   if (role === "replica") return "it is a replica, not the primary";
   if (role === "subscriber") return SUBSCRIBED;
   if (role === "read-only") {
-    if (settings.target_session_attrs === "read-write")
+    if (settings.target_session_attrs === "read-write") {
       return "it is read-only, and target_session_attrs is read-write";
+    }
     const others = await Promise.all(hosts.filter((other) => other !== host).map(probe));
     return others.every((other) => other === "replica" || other === "subscriber")
       ? undefined

@@ -90,10 +90,11 @@ export class DatabaseMonitor {
   async checkSettings(): Promise<void> {
     await checkPg();
     const unsafe = this.#describeUnsafe(await this.#fetch<Settings>(SETTINGS));
-    if (unsafe !== undefined && !this.#options.allowUnsafeSettings)
+    if (unsafe !== undefined && !this.#options.allowUnsafeSettings) {
       throw invalidOption(
         `${unsafe.problem}. ${unsafe.advice} If the storage is durable by other means, set allowUnsafeSettings (--postgres-allow-unsafe-settings)`,
       );
+    }
   }
 
   /** Checks immediately and then every minute. The timer does not keep the process alive. */
@@ -133,7 +134,7 @@ export class DatabaseMonitor {
     if (this.#isClosed) return;
     const { endpoint } = this.#options.connections;
     const warnings = [...this.#warnings];
-    if (problem !== undefined)
+    if (problem !== undefined) {
       warnings.unshift({
         severity: "urgent",
         about: "members",
@@ -141,6 +142,7 @@ export class DatabaseMonitor {
         problem: `the database cannot be used: ${problem}`,
         advice: "Check that the primary is running and reachable, and that it accepts the login.",
       });
+    }
     const member = {
       endpoint,
       problem: problem?.replace(`PostgreSQL at ${endpoint}: `, ""),
@@ -158,8 +160,9 @@ export class DatabaseMonitor {
 
   async #fetch<Row>(text: string): Promise<Row> {
     const [row] = await this.#options.connections.query<Row>(text, [this.#options.schema]);
-    if (row === undefined)
+    if (row === undefined) {
       throw new Error("PostgreSQL returned no row for a check of its settings");
+    }
     return row;
   }
 
@@ -168,7 +171,7 @@ export class DatabaseMonitor {
     const { connections, allowUnsafeSettings, losslessFailover } = this.#options;
     const members = [connections.endpoint];
     const warnings: StoreWarning[] = [];
-    if (losslessFailover && settings.standbyNames.trim() === "")
+    if (losslessFailover && settings.standbyNames.trim() === "") {
       warnings.push({
         severity: "urgent",
         about: "failover",
@@ -178,12 +181,13 @@ export class DatabaseMonitor {
         advice:
           "Configure a synchronous standby, or remove losslessFailover (--postgres-lossless-failover).",
       });
+    }
     const unsafe = this.#describeUnsafe(settings);
     if (unsafe !== undefined) {
       const severity = allowUnsafeSettings ? "warning" : "urgent";
       warnings.push({ severity, about: "unsafe-settings", members, ...unsafe });
     }
-    if (settings.fullPageWrites === "off")
+    if (settings.fullPageWrites === "off") {
       warnings.push({
         severity: "warning",
         about: "full-page-writes",
@@ -191,7 +195,8 @@ export class DatabaseMonitor {
         problem: "PostgreSQL has full_page_writes = off, so a power failure can corrupt its tables",
         advice: "Set full_page_writes = on, unless the storage never writes part of a page.",
       });
-    if (usage?.age && usage.age >= OLD_SNAPSHOT_TRANSACTIONS && usage.xid === this.#oldestXid)
+    }
+    if (usage?.age && usage.age >= OLD_SNAPSHOT_TRANSACTIONS && usage.xid === this.#oldestXid) {
       warnings.push({
         severity: "warning",
         about: "old-snapshot",
@@ -200,6 +205,7 @@ export class DatabaseMonitor {
         advice:
           "End that transaction. Long queries and dumps have no effect if the oracle has a separate database.",
       });
+    }
     return warnings;
   }
 

@@ -108,14 +108,16 @@ export function resolveOptions(options: PostgresStoreOptions): ResolvedOptions {
  */
 export function resolveSchema(name: string | undefined = "tsoracle"): string {
   const bytes = typeof name === "string" && !name.includes("\0") ? Buffer.byteLength(name) : 0;
-  if (bytes === 0 || bytes > NAME_BYTES_MAX)
+  if (bytes === 0 || bytes > NAME_BYTES_MAX) {
     throw invalidOption(
       `schema ${JSON.stringify(name)} must have 1 to ${NAME_BYTES_MAX} bytes, none of them NUL`,
     );
-  if (name.startsWith("pg_"))
+  }
+  if (name.startsWith("pg_")) {
     throw invalidOption(
       `schema ${JSON.stringify(name)} must not start with "pg_", which PostgreSQL reserves`,
     );
+  }
   return name;
 }
 

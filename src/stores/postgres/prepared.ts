@@ -38,13 +38,14 @@ export class Prepared {
     leftMs: () => number,
   ): Promise<Result<Row>> {
     const execute = `${PLANNING}; execute ${this.#name}(${values.map((_, index) => `$${index + 1}`).join()})`;
-    if (this.#connections.get(connection) === "prepared")
+    if (this.#connections.get(connection) === "prepared") {
       try {
         return await connection.query<Row>(execute, values, leftMs());
       } catch (error) {
         if (!(error instanceof PostgresError) || error.code !== UNKNOWN_STATEMENT) throw error;
         this.#connections.set(connection, "pooled");
       }
+    }
     const result = await connection.query<Row>(`${this.#ensure}; ${execute}`, values, leftMs());
     if (!this.#connections.has(connection)) this.#connections.set(connection, "prepared");
     return result;

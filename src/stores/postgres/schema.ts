@@ -74,8 +74,9 @@ export async function createMissing(session: Queryable, names: Names): Promise<v
     await session.query(createHead(names));
     await session.query(`insert into ${names.head} default values`);
   }
-  if (Boolean(has?.head) !== Boolean(has?.items))
+  if (Boolean(has?.head) !== Boolean(has?.items)) {
     await session.query(`update ${names.head} set blocked = $1, token = default`, [
       `the table ${has?.head ? names.items : names.head} was missing`,
     ]);
+  }
 }

@@ -93,8 +93,9 @@ class StoreOnPostgres implements PostgresStore {
       await this.#election.read();
     } catch (error) {
       if (error instanceof OracleError) throw error;
-      if (error instanceof PostgresError && !error.isTransient)
+      if (error instanceof PostgresError && !error.isTransient) {
         throw invalidOption(error.message, { cause: error });
+      }
     }
   }
 
@@ -108,8 +109,9 @@ class StoreOnPostgres implements PostgresStore {
 
   async open(epoch: Epoch, onProgress?: () => void): Promise<Iterable<OracleChange>> {
     const chain = this.#chainOf(epoch);
-    if (chain === undefined)
+    if (chain === undefined) {
       throw new OracleError("TSO_FENCED", `this server is not the leader in epoch ${epoch}`);
+    }
     return new HandedOver(await chain.open(onProgress));
   }
 

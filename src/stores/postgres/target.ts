@@ -152,14 +152,16 @@ const CONNECT_TIMEOUT_SECONDS = 10;
 export function resolveTarget(url: string | undefined, env: Environment): Target {
   const settings = resolveSettings(url === undefined ? new Map() : parseUrl(url), env);
   // Otherwise a URL that is missing by accident gives each server a separate local database.
-  if (url === undefined && settings.host === undefined && settings.dbname === undefined)
+  if (url === undefined && settings.host === undefined && settings.dbname === undefined) {
     throw invalidOption("no PostgreSQL database is specified: give a URL, or set PGHOST");
+  }
   const home = env["HOME"] ?? homedir();
   const { mode, ...tls } = resolveTls(settings, home);
   const user = settings.user ?? systemUser();
   const { connect_timeout: seconds = "0" } = settings;
-  if (!/^\d{1,4}$/.test(seconds))
+  if (!/^\d{1,4}$/.test(seconds)) {
     throw invalidOption("connect_timeout must be a number of seconds from 0 to 9999");
+  }
   return {
     hosts: resolveHosts(settings, mode),
     user,
@@ -192,8 +194,11 @@ function parseUrl(url: string): ReadonlyMap<string, string> {
     const [, name = "", value = ""] = /^([\w.-]+)=(.*)$/.exec(pair) ?? [];
     if (pair === "ssl=true") {
       if (!found.get("sslmode")?.startsWith("verify-")) found.set("sslmode", "require");
-    } else if (Object.hasOwn(PARAMETERS, name)) found.set(name, decode(value));
-    else if (!IGNORED.has(name)) throw unknownParameter(name, pairs, at);
+    } else if (Object.hasOwn(PARAMETERS, name)) {
+      found.set(name, decode(value));
+    } else if (!IGNORED.has(name)) {
+      throw unknownParameter(name, pairs, at);
+    }
   }
   return found;
 }
@@ -229,12 +234,14 @@ function resolveSettings(fromUrl: ReadonlyMap<string, string>, env: Environment)
     const value = fromUrl.get(name) ?? env[variable] ?? "";
     if (value === "") continue;
     const source = fromUrl.has(name) ? `${name} in the PostgreSQL URL` : variable;
-    if (values?.length === 0)
+    if (values?.length === 0) {
       throw invalidOption(`${source} is not supported: ${advice ?? "remove it"}`);
-    if (values?.includes(value) === false)
+    }
+    if (values?.includes(value) === false) {
       throw invalidOption(
         `${source} must be ${values.join(" or ")}, not ${JSON.stringify(value)}${advice ? `: ${advice}` : ""}`,
       );
+    }
     settings[name] = value;
   }
   return settings;
@@ -254,27 +261,32 @@ function resolveTls(
         : (["sslrootcert", "sslcert", "sslkey", "sslcrl"] as const).find(
             (name) => name in settings,
           );
-  if (sslmode === "disable" && needsTls !== undefined)
+  if (sslmode === "disable" && needsTls !== undefined) {
     throw invalidOption(`${needsTls} needs TLS, but sslmode is disable`);
-  if (isSystem && sslmode !== "verify-full")
+  }
+  if (isSystem && sslmode !== "verify-full") {
     throw invalidOption(`sslrootcert=system needs sslmode=verify-full, not ${sslmode}`);
+  }
   if (
     settings.ssl_min_protocol_version === "TLSv1.3" &&
     settings.ssl_max_protocol_version === "TLSv1.2"
-  )
+  ) {
     throw invalidOption(
       "ssl_min_protocol_version=TLSv1.3 exceeds ssl_max_protocol_version=TLSv1.2",
     );
+  }
   const findDefault = (name: string): string | undefined =>
     [join(home, ".postgresql", name)].find((path) => existsSync(path));
   const ca = isSystem ? undefined : (settings.sslrootcert ?? findDefault("root.crt"));
   const verify = sslmode === "verify-full" ? "full" : ca === undefined ? "nothing" : "ca";
-  if (verify === "nothing" && (sslmode === "verify-ca" || settings.sslcrl !== undefined))
+  if (verify === "nothing" && (sslmode === "verify-ca" || settings.sslcrl !== undefined)) {
     throw invalidOption(`${sslmode === "verify-ca" ? sslmode : "sslcrl"} needs sslrootcert`);
+  }
   const cert = settings.sslcert ?? findDefault("postgresql.crt");
   const key = settings.sslkey ?? (cert && findDefault("postgresql.key"));
-  if ((cert === undefined) !== (key === undefined))
+  if ((cert === undefined) !== (key === undefined)) {
     throw invalidOption("sslcert and sslkey must be specified together");
+  }
   const crl = settings.sslcrl ?? (ca && findDefault("root.crl"));
   // Unlike libpq, never fall back to an unencrypted connection, which would ignore these settings.
   const mode = needsTls === undefined ? sslmode : "require";
@@ -291,20 +303,23 @@ function findSystemBundles(env: Environment): readonly string[] {
 function resolveHosts(settings: Settings, mode: string): readonly Host[] {
   const names = (settings.host ?? "").split(",");
   const ports = (settings.port ?? "").split(",");
-  if (ports.length !== 1 && ports.length !== names.length)
+  if (ports.length !== 1 && ports.length !== names.length) {
     throw invalidOption(`PostgreSQL has ${names.length} hosts but ${ports.length} ports`);
+  }
   const encryption = { disable: [false], allow: [false, true], prefer: [true, false] }[mode];
   return names.map((name, at) => {
     const host = name || (existsSync(SOCKET_DIRECTORY) ? SOCKET_DIRECTORY : "localhost");
     const port = Number((ports[at] ?? ports[0]) || 5432);
-    if (!Number.isInteger(port) || port < 1 || port > 65_535)
+    if (!Number.isInteger(port) || port < 1 || port > 65_535) {
       throw invalidOption("the port of PostgreSQL must be a number from 1 to 65535");
+    }
     const endpoint = `${host.includes(":") ? `[${host}]` : host}:${port}`;
     if (!host.startsWith("/")) return { host, port, endpoint, encryption: encryption ?? [true] };
-    if (encryption === undefined)
+    if (encryption === undefined) {
       throw invalidOption(
         `the settings require TLS, which the Unix socket in ${host} cannot use: set sslmode=disable, and remove the other TLS settings`,
       );
+    }
     return { host, port, endpoint, encryption: [false] };
   });
 }

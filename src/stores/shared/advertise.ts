@@ -7,12 +7,14 @@ import { parseEndpoint } from "../../net/endpoint.ts";
  */
 export function advertised(text: string): string {
   const parsed = parseEndpoint(text);
-  if (parsed === undefined)
+  if (parsed === undefined) {
     throw invalidOption(`advertise ${JSON.stringify(text)} must be HOST:PORT, with a nonzero port`);
+  }
   const { endpoint } = parsed;
-  if (/^(?:0\.0\.0\.0|\[(?:0*:)*:?0*\]):/.test(endpoint))
+  if (/^(?:0\.0\.0\.0|\[(?:0*:)*:?0*\]):/.test(endpoint)) {
     throw invalidOption(
       `advertise ${endpoint} is a wildcard address that clients cannot connect to: use this machine's host name`,
     );
+  }
   return endpoint;
 }

@@ -11,27 +11,33 @@ const FAULTS_MAX = 20;
 export function findStateFaults(tables: OracleTables, head: Head | undefined): string[] {
   if (head === undefined) return [];
   const faults: string[] = [];
-  if (tables.fence > head.reign)
+  if (tables.fence > head.reign) {
     faults.push(
       `the state was written in epoch ${tables.fence}, but the head has epoch ${head.reign}`,
     );
-  for (const [key, { first, next }] of tables.sequences())
-    if (next < first)
+  }
+  for (const [key, { first, next }] of tables.sequences()) {
+    if (next < first) {
       faults.push(
         `sequence ${JSON.stringify(key)} started at ${first}, but its next value is ${next}`,
       );
-  for (const { id, bound } of tables.leases())
-    if (bound > tables.highWater)
+    }
+  }
+  for (const { id, bound } of tables.leases()) {
+    if (bound > tables.highWater) {
       faults.push(
         `lease ${id} has the bound ${bound}, which is above the high water ${tables.highWater}`,
       );
+    }
+  }
   for (const { key, name, first, count } of tables.claims.claims()) {
     const end = first + BigInt(count);
     const next = tables.sequence(key)?.next ?? 0n;
-    if (end > next)
+    if (end > next) {
       faults.push(
         `claim ${JSON.stringify(name)} has values ${first} to ${end - 1n} of sequence ${JSON.stringify(key)}, but the next value of that sequence is ${next}`,
       );
+    }
   }
   return faults;
 }

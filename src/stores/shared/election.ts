@@ -66,8 +66,9 @@ async function repeat(
         if (error instanceof OracleError) throw error;
         failure = messageOf(error);
         // A known role outlasts a short outage, which may affect the other servers too.
-        if (isSilent || state.value.role === "unknown" || error instanceof UnmarkedRollback)
+        if (isSilent || state.value.role === "unknown" || error instanceof UnmarkedRollback) {
           report(unavailable(failure));
+        }
       }
       await steps.wait();
     }

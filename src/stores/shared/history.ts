@@ -36,10 +36,12 @@ export class History {
    * @throws See `reportRollback`.
    */
   async check(found: Head | undefined, before: Position | undefined): Promise<void> {
-    if (before !== undefined && hasLost(found, before))
+    if (before !== undefined && hasLost(found, before)) {
       await this.reportRollback(`it has ${describe(found)}, but had ${describe(before)} earlier`);
-    if (found !== undefined && (this.#seen === undefined || isAfter(found, this.#seen)))
+    }
+    if (found !== undefined && (this.#seen === undefined || isAfter(found, this.#seen))) {
       this.#seen = { reign: found.reign, commit: found.commit };
+    }
   }
 
   /**

@@ -92,8 +92,9 @@ export class ItemKeys {
   /** @throws OracleError TSO_WRONG_FORMAT */
   itemIn({ key, value }: { readonly key: Buffer; readonly value: Uint8Array }): OracleChange {
     const change = itemCodec.decode(value);
-    if (change.type === "sequence")
+    if (change.type === "sequence") {
       return { ...change, key: key.subarray(this.sequences.length).toString() };
+    }
     return change.type === "claim" ? { ...change, ...this.#claimIn(key) } : change;
   }
 

@@ -49,8 +49,9 @@ export async function* sendCopies<Answer, F extends Failure>(
     const copy = send(Math.max(leftMs, NEXT_COPY_MS));
     inFlight.add(copy);
     const next = await waitForReply(inFlight);
-    if (next === undefined) copy.failOver();
-    else {
+    if (next === undefined) {
+      copy.failOver();
+    } else {
       inFlight.delete(next.copy);
       const { found } = next;
       if (!isFailure<Answer, F>(found)) {

@@ -5,9 +5,10 @@ export async function* untilAborted<T>(
 ): AsyncGenerator<T, void, void> {
   const leaving = new AbortController();
   const leave = (): void => leaving.abort();
-  for (const signal of signals)
+  for (const signal of signals) {
     if (signal?.aborted) leave();
     else signal?.addEventListener("abort", leave);
+  }
   try {
     if (!leaving.signal.aborted) yield* subscribe(leaving.signal);
   } finally {

@@ -22,16 +22,18 @@ export class WarningLog {
         warning,
       ]),
     );
-    for (const name of this.#written.keys())
+    for (const name of this.#written.keys()) {
       if (!current.has(name)) {
         this.#written.delete(name);
         const [about] = name.split(" ");
-        if (!warnings.some((warning) => warning.about === about))
+        if (!warnings.some((warning) => warning.about === about)) {
           this.#logger.info(
             { event: `${this.#kind}-warning-over`, about },
             `a warning about ${this.#kind} has cleared`,
           );
+        }
       }
+    }
     for (const [name, { about, severity, problem, advice }] of current) {
       const writtenAt = this.#written.get(name);
       if (writtenAt !== undefined && nowMs - writtenAt < DAY_MS) continue;

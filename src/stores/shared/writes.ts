@@ -72,9 +72,11 @@ export function buildWrites(
         return unreachable(change);
     }
   }
-  for (const answer of answers)
-    if (answer.serial > (dropped.get(answer.id) ?? 0))
+  for (const answer of answers) {
+    if (answer.serial > (dropped.get(answer.id) ?? 0)) {
       write(keys.answer(answer.id, answer.serial), answer);
+    }
+  }
   const items = [...latest.values()].map(({ key, item }) => ({
     key,
     value: item && encodeItem(item),

@@ -112,8 +112,9 @@ export async function checkMachine(
   } as const;
   warnOfUnknownOptions("checkMachine", options, names);
   const { commands, deterministic = true, runs = 100, seed, path } = options;
-  if (!deterministic && !(machine instanceof Definition))
+  if (!deterministic && !(machine instanceof Definition)) {
     throw invalidOption("deterministic is false, but every node runs a hand-written machine");
+  }
   const invariant = resolveInvariant(machine, options.invariant);
   // It is an optional peer dependency, which the rest of the test kit does not need.
   const fc = await import("fast-check").catch((cause: unknown) => {
@@ -136,10 +137,11 @@ export async function checkMachine(
   /** The last failure of each command that has not succeeded yet. */
   const unproven = new Map(inputs.map(([command]) => [command, ""]));
   const onEffect = ({ command }: Step, { failure, hasStartedPromise }: Effect): void => {
-    if (hasStartedPromise)
+    if (hasStartedPromise) {
       throw new Error(
         `Command ${command} started a promise, but must be synchronous. Look for an async callback or helper.`,
       );
+    }
     if (failure === undefined) unproven.delete(command);
     else if (failure !== "" && unproven.has(command)) unproven.set(command, failure);
   };
@@ -165,16 +167,18 @@ export async function checkMachine(
       "",
       `To repeat this, pass { seed: ${report.seed}, path: "${report.counterexamplePath}" } to checkMachine.`,
     ];
-    if (machine instanceof Definition && report.errorInstance instanceof Difference)
+    if (machine instanceof Definition && report.errorInstance instanceof Difference) {
       lines.push(
         "If the command is meant to use the clock or random values, pass { deterministic: false }.",
       );
+    }
     throw new Error(lines.join("\n"), { cause: Object(report.errorInstance).cause });
   }
-  for (const [command, failure] of path === undefined ? unproven : [])
+  for (const [command, failure] of path === undefined ? unproven : []) {
     throw new Error(
       `Command ${command} never succeeded, so it was not checked: ${failure || "it refused every generated input"}.`,
     );
+  }
 }
 
 function formatStep({ command, input, user }: Step): string {
@@ -208,18 +212,21 @@ function resolveMachine(
   readonly inputs: readonly (readonly [string, Generator<unknown>])[];
 } {
   const isDefined = machine instanceof Definition;
-  if (!isDefined && typeof machine !== "function")
+  if (!isDefined && typeof machine !== "function") {
     throw invalidOption(
       "checkMachine needs a definition from defineMachine, or a function that creates a StateMachine",
     );
+  }
   const inputs = isDefined
     ? Object.keys(machine.commands).map((name) => [name, Object(commands)[name]] as const)
     : [["apply", Object(commands)] as const];
-  for (const [name, input] of inputs)
-    if (typeof Object(input).generate !== "function")
+  for (const [name, input] of inputs) {
+    if (typeof Object(input).generate !== "function") {
       throw invalidOption(
         `commands${isDefined ? `.${name}` : ""} must be a generator of fast-check`,
       );
+    }
+  }
   return {
     inputs,
     create: () => (isDefined ? createDefined(machine) : createHandWritten(machine())),
@@ -264,12 +271,14 @@ async function checkCase(
   compare(expected, found, 0, other);
   const end = await readView(first.machine.capture());
   const otherEnd = await readView(second.machine.capture());
-  if (!isDeepStrictEqual(end, otherEnd))
+  if (!isDeepStrictEqual(end, otherEnd)) {
     throw new Difference(`The final state was different ${other}.`);
-  if (!isDeepStrictEqual(snapshot, prompt))
+  }
+  if (!isDeepStrictEqual(snapshot, prompt)) {
     throw new Error(
       `A snapshot that was captured after ${split} commands was changed by the later ones.`,
     );
+  }
 
   const restored = runIn(FIRST, create);
   const sink = restored.machine.stage();
@@ -293,14 +302,16 @@ function compare(
   for (const [offset, { result, writes }] of found.entries()) {
     const wanted = expected[from + offset];
     const command = `Command ${from + offset + 1}`;
-    if (result !== wanted?.result)
+    if (result !== wanted?.result) {
       throw new Difference(
         `${command} returned ${result.slice(0, 200)} instead of ${wanted?.result.slice(0, 200)} ${where}.`,
       );
-    if (writes !== wanted.writes)
+    }
+    if (writes !== wanted.writes) {
       throw new Difference(
         `${command} wrote different rows or allocated different numbers ${where}.`,
       );
+    }
   }
 }
 

@@ -138,8 +138,9 @@ function describeCall({ batches }: Round): Effect {
   const call = batches[0]?.calls[0];
   invariant(call !== undefined, "a call with a new serial runs");
   const { result, numbers, writes } = call;
-  if (result.type === "returned")
+  if (result.type === "returned") {
     return { result: show(decodeValue(result.value)), writes: crc32(show(numbers), crc32(writes)) };
+  }
   return {
     result: result.code,
     failure: result.code === "TSO_COMMAND_REFUSED" ? "" : result.detail,

@@ -146,8 +146,9 @@ export class Cluster {
   next(): ClusterEvent {
     this.#now = this.#queue.nextAt;
     const event = this.#queue.pop();
-    if (event === undefined)
+    if (event === undefined) {
       throw new Error("the simulation has no events left, although ticks should never stop");
+    }
     return event;
   }
 
@@ -157,8 +158,9 @@ export class Cluster {
 
   node(index: number): SimulatedNode {
     const node = this.nodes[index];
-    if (node === undefined)
+    if (node === undefined) {
       throw new RangeError(`there is no node at index ${index}: there are ${this.nodes.length}`);
+    }
     return node;
   }
 
@@ -176,12 +178,13 @@ export class Cluster {
     for (const observer of this.#observers) observer.started(process);
     this.#handlers?.started(process);
     this.#begin(process);
-    if (node.disk.room !== "enough")
+    if (node.disk.room !== "enough") {
       this.at(this.#now, {
         type: "input",
         process,
         input: { type: "disk-room", room: node.disk.room },
       });
+    }
   }
 
   /** Cuts the power of a node. */
@@ -225,8 +228,9 @@ export class Cluster {
     if (disk.room === room) return;
     disk.room = room;
     this.note(index, "disk room", { room });
-    if (process !== undefined)
+    if (process !== undefined) {
       this.at(this.#now, { type: "input", process, input: { type: "disk-room", room } });
+    }
   }
 
   resume(process: SimulatedProcess): void {
@@ -316,8 +320,9 @@ export class Cluster {
   }
 
   #deliver({ to, from, message, traced }: Extract<NodeEvent, { readonly type: "deliver" }>): void {
-    if (from.impostor && !from.alive)
+    if (from.impostor && !from.alive) {
       return this.#tracer?.received(to, traced, from, message, "forgotten");
+    }
     const process = this.#receiverAt(to);
     if (process === undefined) return this.#tracer?.received(to, traced, from, message, "dead");
     this.count(message.type, to);
@@ -350,8 +355,9 @@ export class Cluster {
   ): SimulatedProcess {
     const { id, index, tickUs } = node;
     const nonce = this.#prng.below(2 ** 32);
-    if (this.#handlers === undefined)
+    if (this.#handlers === undefined) {
       throw new Error("call attach() before the first process of a cluster starts");
+    }
     const impostor = disk !== node.disk;
     this.counts.starts += 1;
     const random = split(this.#prng);
@@ -393,8 +399,9 @@ export class Cluster {
         peer === undefined ||
         !this.network.isOpen(process.index, peer.index) ||
         !peer.accepts(process)
-      )
+      ) {
         continue;
+      }
       if (!this.#prng.chance(this.settings.faults.told)) continue;
       const input: TurnInput = { type: "connection-lost", peer: process.node, boot: process.boot };
       const at = this.#now + this.#prng.below(LOSS_NOTICED_WITHIN_US);
@@ -413,8 +420,9 @@ export class Cluster {
     this.#tracer?.beginWork(process);
     const ok = disk.end();
     this.#tracer?.writeEnded(process, ok ? "done" : "failed", disk.image !== before);
-    if (disk.image !== before && !process.impostor)
+    if (disk.image !== before && !process.impostor) {
       for (const observer of this.#observers) observer.written(process);
+    }
     this.#tracer?.endWork();
     process.put(ok ? { type: "written" } : { type: "write-failed", reason: "injected" });
     return process.alive;
@@ -425,8 +433,9 @@ export class Cluster {
     const actions = process.turn.run(this.#now / 1000);
     this.counts.turns += 1;
     this.#tracer?.turned(process, actions);
-    if (!process.impostor)
+    if (!process.impostor) {
       for (const observer of this.#observers) observer.turned(process, actions);
+    }
     for (const { to, message } of actions.sends) this.#send(process, to, message);
     if (actions.write !== undefined) {
       const endsAt = process.disk.begin(actions.write, this.#now);
@@ -442,11 +451,13 @@ export class Cluster {
         through,
       });
     }
-    if (actions.capture !== undefined)
+    if (actions.capture !== undefined) {
       this.#scheduleSnapshotStep(process, process.snapshots.captured(actions.capture));
+    }
     for (const step of actions.snapshots) this.#scheduleSnapshotStep(process, step);
-    for (const facts of actions.serve)
+    for (const facts of actions.serve) {
       this.at(this.#now + process.disk.readDelay(), { type: "serve", process, facts });
+    }
     this.#tracer?.carriedOut(process, actions);
     if (!process.impostor) this.#notifyHandlers(process, actions);
     if (actions.fence !== undefined) {
@@ -470,11 +481,13 @@ export class Cluster {
     process: SimulatedProcess,
     { settled, answered, leadership, events, changes = [] }: Actions,
   ): void {
-    for (const event of events)
+    for (const event of events) {
       if (event.type === "role" && event.role === "candidate") this.counts.campaigns += 1;
+    }
     if (leadership !== undefined) this.#onLeadership(process, leadership);
-    for (const change of changes)
+    for (const change of changes) {
       if (change.type === "complete") this.#retireRemoved(change.configuration);
+    }
     if (settled.length > 0) this.#handlers?.settled(process, settled);
     if (answered.length > 0) this.#handlers?.answered(process, answered);
   }
@@ -524,8 +537,9 @@ export class Cluster {
       : this.network.send(this.#now, process.index, index, estimateBytes(message));
     const traced =
       this.#tracer?.sent(process, to, message, this.#fateOf(process.index, index, arrivals)) ?? 0;
-    for (const at of arrivals)
+    for (const at of arrivals) {
       this.at(at, { type: "deliver", to: index, from: process, message, traced });
+    }
   }
 
   #fateOf(from: number, to: number, atUs: Arrivals): MessageFate {

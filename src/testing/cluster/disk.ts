@@ -160,11 +160,12 @@ export class SimulatedDisk implements ObservedDisk {
 
   /** Begins a write. @returns the time at which it ends */
   begin(batch: PersistBatch, now: number): number {
-    if (this.#writing !== undefined)
+    if (this.#writing !== undefined) {
       throw new Violation("disk", "one write is in flight at a time", {
         writing: this.#writing.seq,
         batch: batch.seq,
       });
+    }
     this.#writing = batch;
     const { writeUs, tail, tailUs } = this.#settings;
     const usual = drawBetween(this.#prng, writeUs);
@@ -208,12 +209,13 @@ export class SimulatedDisk implements ObservedDisk {
     let end = after;
     while (end < through) {
       const entry = this.#entries[end - this.#compactedThrough];
-      if (entry === undefined)
+      if (entry === undefined) {
         throw new Violation("disk", "a node reads only entries that it has written", {
           after,
           through,
           last: this.#last,
         });
+      }
       bytes += entry.record.length;
       if (bytes > maxBytes && end > after) break;
       end += 1;
@@ -231,8 +233,9 @@ export class SimulatedDisk implements ObservedDisk {
     const runs: OriginRun[] = [];
     for (const { slot: from, origin } of this.#entries) {
       const last = runs.at(-1)?.origin;
-      if (last?.round !== origin.round || last.node !== origin.node || last.prio !== origin.prio)
+      if (last?.round !== origin.round || last.node !== origin.node || last.prio !== origin.prio) {
         runs.push({ from, origin });
+      }
     }
     const tail = this.#entries.slice(
       Math.max(0, this.#image.decidedThrough - this.#compactedThrough - 1 - this.#prng.below(3)),
@@ -241,8 +244,9 @@ export class SimulatedDisk implements ObservedDisk {
     const olderSnapshot = this.#fitting.find(
       ({ meta }) => snapshot !== undefined && meta.slot < snapshot.slot,
     )?.meta;
-    for (const { meta } of [...this.#snapshots.values()])
+    for (const { meta } of [...this.#snapshots.values()]) {
       if (meta !== snapshot && meta !== olderSnapshot) this.#snapshots.delete(meta.id);
+    }
     if (this.lacksSnapshot) this.#lostSnapshots = true; // must be bit rot: `#checkSnapshot` passed
     return {
       node,
@@ -277,29 +281,33 @@ export class SimulatedDisk implements ObservedDisk {
 
   #append(entry: Entry): void {
     const last = this.#entries.at(-1)?.chain ?? this.#image.compactedChain;
-    if (entry.slot !== this.#last + 1)
+    if (entry.slot !== this.#last + 1) {
       throw new Violation("disk", "entries are written in slot order, without gaps", {
         slot: entry.slot,
         last: this.#last,
       });
-    if (!continues(last, entry))
+    }
+    if (!continues(last, entry)) {
       throw new Violation("disk", "an entry's chain continues that of its predecessor", {
         slot: entry.slot,
       });
+    }
     this.#entries.push(entry);
   }
 
   #truncate(from: Slot, last: Slot): void {
-    if (last !== this.#last)
+    if (last !== this.#last) {
       throw new Violation("disk", "a truncation identifies the last entry of the log", {
         last,
         end: this.#last,
       });
-    if (from <= this.#image.decidedThrough)
+    }
+    if (from <= this.#image.decidedThrough) {
       throw new Violation("disk", "a decided entry is never removed", {
         from,
         decidedThrough: this.#image.decidedThrough,
       });
+    }
     this.#entries.length = Math.min(this.#entries.length, from - 1 - this.#compactedThrough);
   }
 
@@ -314,7 +322,7 @@ export class SimulatedDisk implements ObservedDisk {
       (kept?.chain !== chain ||
         kept.origin.round !== origin.round ||
         kept.origin.node !== origin.node)
-    )
+    ) {
       throw new Violation(
         "disk",
         "a log keeps the entries after a snapshot only if it has the snapshot's last entry",
@@ -324,6 +332,7 @@ export class SimulatedDisk implements ObservedDisk {
           there: kept?.chain,
         },
       );
+    }
     this.#entries = keepTail ? this.#entries.slice(at - this.#compactedThrough) : [];
     this.#image = {
       ...this.#image,
@@ -335,12 +344,13 @@ export class SimulatedDisk implements ObservedDisk {
 
   #compact(image: Image): void {
     const count = image.compactedThrough - this.#compactedThrough;
-    if (count < 0 || count > this.#entries.length)
+    if (count < 0 || count > this.#entries.length) {
       throw new Violation("disk", "a log is compacted only through one of its entries", {
         from: this.#compactedThrough,
         through: image.compactedThrough,
         last: this.#last,
       });
+    }
     if (count > 0) this.#entries = this.#entries.slice(count);
     this.#image = image;
     this.#checkSnapshot();
@@ -351,8 +361,9 @@ export class SimulatedDisk implements ObservedDisk {
    */
   #checkSnapshot(): void {
     // Bit rot does not count, because the process could not have known about it.
-    if (this.#compactedThrough === 0 || this.#fitting.length > 0) this.#lostSnapshots = false;
-    else if (!this.#lostSnapshots)
+    if (this.#compactedThrough === 0 || this.#fitting.length > 0) {
+      this.#lostSnapshots = false;
+    } else if (!this.#lostSnapshots) {
       throw new Violation(
         "disk",
         "an entry is compacted only if a snapshot on this disk covers it (S4)",
@@ -360,6 +371,7 @@ export class SimulatedDisk implements ObservedDisk {
           through: this.#compactedThrough,
         },
       );
+    }
   }
 
   /** Checks that the image describes the log on this disk. */
@@ -376,10 +388,11 @@ export class SimulatedDisk implements ObservedDisk {
       image.lastOrigin.round === origin.round &&
       image.lastOrigin.node === origin.node &&
       image.lastOrigin.prio === origin.prio;
-    if (!agrees)
+    if (!agrees) {
       throw new Violation("disk", "an image identifies the last entry of its log", {
         image: image.last,
         log: slot(this.#last),
       });
+    }
   }
 }

@@ -19,10 +19,11 @@ function checkScript(script: readonly ScheduledFault[], nodes: number): void {
     const wrong = nodesOf(fault).find(
       (node) => !Number.isSafeInteger(node) || node < 1 || node > nodes,
     );
-    if (wrong !== undefined)
+    if (wrong !== undefined) {
       throw invalidOption(
         `faults.script[${place}] refers to node ${wrong}, but the nodes are 1 to ${nodes}`,
       );
+    }
   }
 }
 
@@ -112,11 +113,13 @@ export class Faults {
   /** Starts a node that has stopped itself, as an operator would. */
   onHalted(process: SimulatedProcess): void {
     const { index } = process;
-    if (this.#healed.has(index)) this.#cluster.start(index);
-    else
+    if (this.#healed.has(index)) {
+      this.#cluster.start(index);
+    } else {
       this.#scheduleRepair(drawBetween(this.#restarts, this.#cluster.settings.faults.lastsUs), () =>
         this.#cluster.start(index),
       );
+    }
   }
 
   /** Permanently repairs these nodes and the links between them. */
@@ -138,8 +141,9 @@ export class Faults {
       const running = cluster.processAt(index);
       if (running !== undefined) cluster.resume(running);
     }
-    for (const { process, peer } of this.#blocked)
+    for (const { process, peer } of this.#blocked) {
       if (nodes.includes(process.index) && nodes.includes(peer)) this.#block(process, peer, false);
+    }
   }
 
   /**
@@ -153,8 +157,9 @@ export class Faults {
     for (const index of this.#healed) {
       if (index === leader?.index || !this.#survivesLossAt(index)) continue;
       const how = now % 2 === 0 ? "flip" : "unreadable";
-      if (this.#cluster.node(index).disk.rotSnapshot(how))
+      if (this.#cluster.node(index).disk.rotSnapshot(how)) {
         return this.#cluster.note(index, "a snapshot rots", { how });
+      }
     }
   }
 
@@ -252,8 +257,9 @@ export class Faults {
         return true;
       case "laneStall":
         cluster.note(index, "a lane stalls", { lane: fault.lane, peers: fault.peers });
-        for (const peer of fault.peers)
+        for (const peer of fault.peers) {
           this.#scheduleRepair(fault.forUs, cluster.lanes.stall(index, peer - 1, fault.lane));
+        }
         return true;
       case "duplicate":
         return process !== undefined && this.#duplicate(process, fault.forUs);

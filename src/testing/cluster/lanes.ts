@@ -43,8 +43,9 @@ export class StalledLanes {
 
   /** Ends the stalls between these nodes. */
   heal(nodes: readonly number[]): void {
-    for (const stall of this.#stalls)
+    for (const stall of this.#stalls) {
       if (nodes.includes(stall.from) && nodes.includes(stall.to)) this.#end(stall);
+    }
   }
 
   /** Whether this message is lost because its lane is stalled. */
@@ -61,8 +62,9 @@ export class StalledLanes {
   }
 
   #find(from: number, to: number, lane: Lane): Stall | undefined {
-    for (const stall of this.#stalls)
+    for (const stall of this.#stalls) {
       if (stall.from === from && stall.to === to && stall.lane === lane) return stall;
+    }
     return undefined;
   }
 

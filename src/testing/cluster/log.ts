@@ -44,8 +44,9 @@ export class SimulatedLog implements ReplicatedLog {
     command: Uint8Array,
     { epoch, signal }: Parameters<ReplicatedLog["propose"]>[1] = {},
   ): Promise<ProposalOutcome> {
-    if (signal?.aborted === true)
+    if (signal?.aborted === true) {
       return Promise.resolve({ type: "not-applied", reason: "aborted" });
+    }
     const id = this.#nextRequest();
     return new Promise((resolve) => {
       if (!this.#process.alive) return; // never settles: the caller died with this process
@@ -60,8 +61,9 @@ export class SimulatedLog implements ReplicatedLog {
   async barrier({ signal }: { readonly signal?: AbortSignal | undefined } = {}): Promise<void> {
     signal?.throwIfAborted();
     const ok = await this.#ask("read", (id) => ({ type: "read", id }));
-    if (!ok)
+    if (!ok) {
       throw new OracleError("TSO_NO_LEADER", "no leader has confirmed in time that it still leads");
+    }
   }
 
   confirm(epoch: Epoch): Promise<boolean> {

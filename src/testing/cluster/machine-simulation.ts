@@ -192,8 +192,9 @@ class MachineUsers<M extends StateMachine> implements ClusterUsers {
   }
 
   start(): void {
-    for (let client = 0; client < this.#cluster.settings.workload.clients; client++)
+    for (let client = 0; client < this.#cluster.settings.workload.clients; client++) {
       this.#tasks.run(this.#runClient());
+    }
   }
 
   stop(): void {
@@ -218,12 +219,13 @@ class MachineUsers<M extends StateMachine> implements ClusterUsers {
     const expected = state(this.#reference);
     for (const { node, machine } of processes) {
       const found = machine instanceof CheckedMachine ? state(machine.own) : undefined;
-      if (found !== expected)
+      if (found !== expected) {
         throw new Violation(
           "equal-state",
           "every node has the state of a machine that never used a snapshot",
           { node, found, expected },
         );
+      }
     }
     return true;
   }
@@ -239,7 +241,7 @@ class MachineUsers<M extends StateMachine> implements ClusterUsers {
     const { slot } = at;
     const expected = this.#results.get(slot) ?? new Uint8Array(this.#reference.apply(command, at));
     this.#results.set(slot, expected);
-    if (Buffer.compare(result, expected) !== 0)
+    if (Buffer.compare(result, expected) !== 0) {
       throw new Violation(
         "equal-results",
         "every node has the results of a machine that never used a snapshot",
@@ -249,6 +251,7 @@ class MachineUsers<M extends StateMachine> implements ClusterUsers {
           expected: text(expected),
         },
       );
+    }
     this.#options.check?.(machine);
   }
 

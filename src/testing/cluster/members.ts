@@ -53,8 +53,9 @@ export function drawChange(
   }
   const target = changeOf(configuration, first.fault)?.id;
   // Leadership is transferred to the departing member, which then decides the change itself (M4).
-  if ((change === "remove" || change === "demote") && target !== leader.node && forUs % 2 === 0)
+  if ((change === "remove" || change === "demote") && target !== leader.node && forUs % 2 === 0) {
     return [first, { atUs: now + 1, fault: { type: "transfer", node: leader.node, to: target } }];
+  }
   const node = change === "add-learner" ? configuration.nextNodeId : leader.node;
   return [first, { atUs, fault: { type, node, forUs } }];
 }
@@ -77,9 +78,11 @@ export function changeMembers(
       ? addLearner(cluster, configuration)
       : changeOf(configuration, fault);
   if (change === undefined) return false;
-  if ("id" in change && change.id === leader.node && change.type !== "set-address")
+  if ("id" in change && change.id === leader.node && change.type !== "set-address") {
     handOver(cluster, leader, change, isOver);
-  else configure(cluster, leader, change);
+  } else {
+    configure(cluster, leader, change);
+  }
   return true;
 }
 
@@ -105,8 +108,9 @@ function handOver(
   const poll = (left: number): void => {
     const { leader } = cluster;
     if (isOver()) return;
-    if (leader !== undefined && leader.node !== process.node)
+    if (leader !== undefined && leader.node !== process.node) {
       return configure(cluster, leader, change);
+    }
     if (left > 0) cluster.at(cluster.now + everyUs, { type: "call", run: () => poll(left - 1) });
   };
   cluster.at(cluster.now + everyUs, { type: "call", run: () => poll(POLLS.most) });

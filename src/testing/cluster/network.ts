@@ -75,8 +75,9 @@ export class Network {
       at = Math.max(at, link.lastAt);
       link.lastAt = at;
     }
-    if (!link.clean && this.#settings.echo > 0 && this.#prng.chance(this.#settings.echo))
+    if (!link.clean && this.#settings.echo > 0 && this.#prng.chance(this.#settings.echo)) {
       return [at, at + this.#prng.below(this.#settings.echoUs)];
+    }
     if (link.clean || duplication === 0 || !this.#prng.chance(duplication)) return [at];
     this.doubled += 1;
     return [at, at + this.#latency(link) * (1 + this.#prng.below(20))];
@@ -133,8 +134,9 @@ export class Network {
 
   #link(from: number, to: number): LinkState {
     const link = this.#links[from * this.#size + to];
-    if (link === undefined)
+    if (link === undefined) {
       throw new RangeError(`there is no link from ${from} to ${to}: there are ${this.#size} nodes`);
+    }
     return link;
   }
 }

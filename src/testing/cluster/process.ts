@@ -148,8 +148,9 @@ export class SimulatedProcess implements ObservedProcess {
   resume(wake: () => void): void {
     this.paused = false;
     wake();
-    for (let tick = 0; tick < Math.min(this.#missedTicks, MISSED_TICKS_MAX); tick++)
+    for (let tick = 0; tick < Math.min(this.#missedTicks, MISSED_TICKS_MAX); tick++) {
       this.turn.put(TICK);
+    }
     this.#missedTicks = 0;
     for (const input of this.#backlog) this.turn.put(input);
     this.#backlog = [];

@@ -221,8 +221,9 @@ export class Run<Users extends ClusterUsers> {
 
   #heal(nodes: readonly number[]): void {
     this.#faults.heal(nodes);
-    if (this.#settings.nearlyFull === true)
+    if (this.#settings.nearlyFull === true) {
       for (const index of nodes) this.#cluster.setRoom(index, "low");
+    }
   }
 
   /** Runs until a client of each of these nodes has had a proposal decided. */
@@ -246,12 +247,13 @@ export class Run<Users extends ClusterUsers> {
       if (
         now > progressAt + SETTLES_WITHIN * this.#electionUs ||
         now > began + 10 * SETTLES_WITHIN * this.#electionUs
-      )
+      ) {
         throw new Violation(
           "liveness",
           "a healed quorum decides the proposals of its clients",
           this.#state(),
         );
+      }
     }
   }
 
@@ -308,12 +310,13 @@ export class Run<Users extends ClusterUsers> {
     yield* this.#stepUntil(cluster.now + SETTLING * this.#electionUs);
     const { campaigns } = cluster.counts;
     yield* this.#stepUntil(cluster.now + CALM * this.#electionUs);
-    if (cluster.counts.campaigns > campaigns)
+    if (cluster.counts.campaigns > campaigns) {
       throw new Violation(
         "liveness",
         "no node campaigns while the cluster is healthy",
         this.#state(),
       );
+    }
   }
 
   /**
@@ -349,8 +352,9 @@ export class Run<Users extends ClusterUsers> {
     cluster.endImpostor();
     // The impostor may have claimed more than the node's real disk holds. Its peers would then
     // consider the real disk rolled back, so the node stays down.
-    if (this.#isBehindClaims(index, cluster.node(index).disk))
+    if (this.#isBehindClaims(index, cluster.node(index).disk)) {
       return void (yield* this.#requireConvergence(others));
+    }
     // The impostor used the next boot count of this disk, so peers refuse the next process as its
     // duplicate, and accept the one after that (rule I2).
     cluster.start(index);
@@ -378,12 +382,13 @@ export class Run<Users extends ClusterUsers> {
       ),
     );
     yield* this.#stepUntil(cluster.now + STANDSTILL * this.#electionUs);
-    if (this.#safety.chosenThrough > existing)
+    if (this.#safety.chosenThrough > existing) {
       throw new Violation(
         "identity",
         "the vote of a disk that is not the member's does not count",
         this.#state(),
       );
+    }
     for (const index of down) cluster.start(index);
   }
 
@@ -406,8 +411,9 @@ export class Run<Users extends ClusterUsers> {
       const { impostor } = this.#cluster;
       if (impostor === undefined || !this.#isBehindClaims(index, impostor.disk)) return;
       if (this.#step()) yield;
-      if (this.#cluster.now > began + CONVERGES_WITHIN * this.#electionUs)
+      if (this.#cluster.now > began + CONVERGES_WITHIN * this.#electionUs) {
         throw new Violation("reversion", "a rolled-back disk is detected", this.#state());
+      }
     }
   }
 
@@ -421,8 +427,9 @@ export class Run<Users extends ClusterUsers> {
   #drawQuorum(): readonly number[] {
     const prng = createPrng(this.#seed ^ 0xc0de);
     const { nodes } = this.#cluster;
-    if (this.#settings.founders !== undefined)
+    if (this.#settings.founders !== undefined) {
       return drawQuorum(this.#safety.configuration, nodes, prng) ?? this.#started;
+    }
     // Nodes that lost their snapshots are included only if there are too few others, because such a
     // node and a lagging one may both lack decided entries. The other nodes together have them all.
     const indexesOf = (isWithout: boolean): number[] =>
@@ -472,8 +479,9 @@ export class Run<Users extends ClusterUsers> {
       }, 0);
       if (progress !== lastProgress) progressAt = this.#cluster.now;
       lastProgress = progress;
-      if (this.#cluster.now > progressAt + CONVERGES_WITHIN * this.#electionUs)
+      if (this.#cluster.now > progressAt + CONVERGES_WITHIN * this.#electionUs) {
         throw new Violation("convergence", "healed nodes reach the same state", this.#state());
+      }
     }
     this.#safety.checkConvergence(this.processes);
     return (this.#cluster.now - began) / 1000;

@@ -144,7 +144,7 @@ export function drawSettings(seed: number, profile: Profile): ClusterSettings {
   const joining = createPrng(seed ^ 0x3e3b);
   const lowDiskEntryBytes = nearlyFull ? ANY_SIZE : filling.pick([50, 200, ANY_SIZE]);
   const lanes = profile === "lanes" ? { stalledLanes: { chance: 0.6, seed: seed ^ 0x1a9e } } : {};
-  if (profile === "members")
+  if (profile === "members") {
     return {
       ...settings,
       founders: joining.pick([1, 3, 3, 3, 5]),
@@ -156,6 +156,7 @@ export function drawSettings(seed: number, profile: Profile): ClusterSettings {
         changes: { chance: joining.pick([0.5, 0.9]), seed: joining.below(2 ** 32) },
       },
     };
+  }
   return {
     ...settings,
     nearlyFull,
@@ -234,7 +235,7 @@ function drawNetwork(
   { beatUs, electionUs }: { readonly beatUs: number; readonly electionUs: number },
 ): NetworkSettings {
   const latencyUs = [50, Math.floor(beatUs * prng.pick([0.02, 0.1, 0.25]))] as const;
-  if (profile === "calm")
+  if (profile === "calm") {
     return {
       latencyUs,
       tail: 0,
@@ -246,6 +247,7 @@ function drawNetwork(
       reordering: 0,
       bytesPerMs: 0,
     };
+  }
   return {
     latencyUs,
     tail: sometimes(prng, 0.05),

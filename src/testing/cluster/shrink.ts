@@ -75,8 +75,9 @@ class Shrinking {
     do {
       before = this.#smallest;
       this.#dropFaults();
-      for (const simplify of SIMPLIFICATIONS)
+      for (const simplify of SIMPLIFICATIONS) {
         while (this.#simplifies(simplify)) if (this.#isLimitReached) break;
+      }
       this.#shortenFaults();
     } while (before !== this.#smallest && !this.#isLimitReached);
     return { failure: this.#smallest, runs: this.#runs, isSmallest: !this.#isLimitReached };
@@ -92,8 +93,9 @@ class Shrinking {
    */
   #tries(settings: ClusterSettings): boolean {
     const { seed } = this.#smallest;
-    for (let other = 0; other < SEEDS && !this.#isLimitReached; other++)
+    for (let other = 0; other < SEEDS && !this.#isLimitReached; other++) {
       if (this.#fails(seed + other, settings)) return true;
+    }
     return false;
   }
 
@@ -103,8 +105,9 @@ class Shrinking {
     try {
       simulateCluster({ seed, profile, settings, observers: this.#options.observers?.() });
     } catch (error) {
-      if (!(error instanceof SimulationFailure) || failureSignature(error.cause) !== this.#wanted)
+      if (!(error instanceof SimulationFailure) || failureSignature(error.cause) !== this.#wanted) {
         return false;
+      }
       this.#smallest = error;
       this.#options.onSmaller?.(error, this.#runs);
       return true;
@@ -128,7 +131,7 @@ class Shrinking {
       while (
         !this.#isLimitReached &&
         this.#simplifies((settings) => shortenFault(settings, place))
-      );
+      ) {}
     }
   }
 }
@@ -152,8 +155,9 @@ function shortenFault(settings: ClusterSettings, place: number): ClusterSettings
     scheduled === undefined ||
     !("forUs" in scheduled.fault) ||
     scheduled.fault.forUs < 2 * SHORTEST_US
-  )
+  ) {
     return undefined;
+  }
   const fault: Fault = { ...scheduled.fault, forUs: Math.floor(scheduled.fault.forUs / 2) };
   return withScript(settings, script.with(place, { ...scheduled, fault }));
 }

@@ -107,11 +107,12 @@ function checkHistory({ users, processes }: Run<Workload>): number {
   const [reader] = processes;
   if (reader !== undefined) users.readAll(reader);
   const verdict = checkLinearizability(users.operations());
-  if (verdict.type === "violation")
+  if (verdict.type === "violation") {
     throw new Violation(
       "linearizability",
       `some order of these operations explains their results:\n${formatHistory(verdict.excerpt)}`,
       { key: verdict.key },
     );
+  }
   return verdict.type === "undecided" ? verdict.keys.length : 0;
 }

@@ -87,15 +87,17 @@ export class SimulatedSnapshots {
       case "finish": {
         const bytes = Buffer.concat(this.#staged?.id === step.meta.id ? this.#staged.chunks : []);
         this.#staged = undefined;
-        if (bytes.length !== step.meta.bytes || sha256(bytes) !== step.meta.sha256)
+        if (bytes.length !== step.meta.bytes || sha256(bytes) !== step.meta.sha256) {
           return { input: { type: "snapshot-refused", id: step.meta.id, reason: "damaged" } };
+        }
         this.#disk.addSnapshot(step.meta, bytes);
         return { next: { type: "restore", meta: step.meta } };
       }
       case "restore": {
         const bytes = this.#disk.snapshotBytes(step.meta.id);
-        if (bytes === undefined || sha256(bytes) !== step.meta.sha256)
+        if (bytes === undefined || sha256(bytes) !== step.meta.sha256) {
           return { input: { type: "snapshot-refused", id: step.meta.id, reason: "disk" } };
+        }
         return {
           input: {
             type: "snapshot-staged",

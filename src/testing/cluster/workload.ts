@@ -126,8 +126,9 @@ export class Workload implements ClusterUsers {
   operations(): KeyOperation[] {
     const operations: KeyOperation[] = [];
     for (const { kind, key, value, state, result, invokedAt, returnedAt } of this.#history) {
-      if (kind === "confirm" || state === "not-applied" || (kind === "read" && state !== "ok"))
+      if (kind === "confirm" || state === "not-applied" || (kind === "read" && state !== "ok")) {
         continue;
+      }
       const times = { key: `k${key}`, invokedAt, returnedAt };
       operations.push(
         kind === "read"
@@ -219,8 +220,9 @@ export class Workload implements ClusterUsers {
       if (outcome.type === "not-applied") {
         const client = this.#clients[request.client];
         // A node that knows of no leader may be partitioned from it, so a probe tries another.
-        if (client !== undefined)
+        if (client !== undefined) {
           client.hint = outcome.leader === undefined ? this.#anyNode() : outcome.leader - 1;
+        }
         this.#end(request, "not-applied");
       } else {
         this.#end(request, outcome.type === "applied" ? "ok" : "unknown");
@@ -239,8 +241,9 @@ export class Workload implements ClusterUsers {
 
   /** Completes the requests at this process with an unknown outcome. */
   stopped(process: SimulatedProcess): void {
-    for (const request of [...this.#open.values()])
+    for (const request of [...this.#open.values()]) {
       if (request.process === process) this.#end(request, "unknown");
+    }
   }
 
   /** @param home the home node if the client is a probe */
@@ -367,8 +370,9 @@ export class Workload implements ClusterUsers {
     client.open -= 1;
     if (state === "ok") client.failed = false;
     if (isProbe(client) && state === "ok") client.done = true;
-    if (client.open === 0 && !client.done && !client.isSending)
+    if (client.open === 0 && !client.done && !client.isSending) {
       this.#scheduleRequests(request.client);
+    }
   }
 
   #countEnd(request: Request, state: "ok" | "not-applied" | "unknown"): void {

@@ -78,15 +78,17 @@ export class DriverFixture {
     command: OracleCommand,
   ): Promise<Extract<OracleOutcome, { type: Type }>> {
     const submitted: Submitted = await this.driver.submit(command);
-    if (submitted.type !== "applied")
+    if (submitted.type !== "applied") {
       assert.fail(
         `"${command.type}" must be applied, but submit() returned ${formatJson(submitted)}`,
       );
+    }
     const { outcome } = submitted;
-    if (outcome.type !== type)
+    if (outcome.type !== type) {
       assert.fail(
         `"${command.type}" must have the outcome "${type}", but it had ${formatJson(outcome)}`,
       );
+    }
     return outcome as Extract<OracleOutcome, { type: Type }>;
   }
 

@@ -334,12 +334,13 @@ async function staleEpoch(fixture: DriverFixture): Promise<void> {
       { type: "lease-renew", epoch: other, now: NOW, id: lease.id },
       { type: "lease-release", epoch: other, now: NOW, id: lease.id },
     ];
-    for (const command of commands)
+    for (const command of commands) {
       assertEqual(
         (await fixture.driver.submit(command)).type,
         "fenced",
         `result of "${command.type}" with epoch ${other} while epoch ${current} leads`,
       );
+    }
   }
   assertEqual(everythingIn(fixture.driver.view()), before, "view after fenced commands");
   assertEqual(await fixture.grant("key", 1), [0n], "first block of a key after fenced commands");
@@ -371,12 +372,13 @@ async function sequenceWithoutEpoch(fixture: DriverFixture): Promise<void> {
 async function confirmsOwnEpoch(fixture: DriverFixture): Promise<void> {
   const current = await fixture.takeOver();
   assertEqual(await fixture.driver.confirm(current), true, "confirm() of the current epoch");
-  for (const other of [epoch(current - 1n), epoch(current + 1n), epoch(current + 2n ** 64n)])
+  for (const other of [epoch(current - 1n), epoch(current + 1n), epoch(current + 2n ** 64n)]) {
     assertEqual(
       await fixture.driver.confirm(other),
       false,
       `confirm(${other}) while epoch ${current} leads`,
     );
+  }
   await fixture.driver.close();
   assertEqual(
     await fixture.driver.confirm(current),
@@ -400,12 +402,13 @@ async function closes(fixture: DriverFixture): Promise<void> {
   );
   await driver.close();
   const settled = await Promise.all(submitted);
-  for (const { type } of settled)
+  for (const { type } of settled) {
     assert.notEqual(
       type,
       "fenced",
       "a command submitted before close() must not be fenced: its epoch still led; but it was",
     );
+  }
   const applied = settled.filter(({ type }) => type === "applied").length;
   const next = driver.view().sequence("key")?.next ?? 0n;
   assert.ok(

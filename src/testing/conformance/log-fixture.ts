@@ -258,9 +258,11 @@ export class LogFixture {
     return this.#successor(async () => {
       for (const node of nodes) this.#node(node).isOver = true;
       const logs = await restart(nodes);
-      for (const proposal of this.#proposals)
-        if (nodes.includes(proposal.node))
+      for (const proposal of this.#proposals) {
+        if (nodes.includes(proposal.node)) {
           proposal.outcome ??= { type: "unknown", reason: "closed" };
+        }
+      }
       for (const [index, node] of nodes.entries()) {
         const log = logs[index];
         assert.ok(
@@ -336,15 +338,17 @@ export class LogFixture {
   #onLeader(leader: ReportedLeader): void {
     const { node, epoch } = leader;
     const own = this.leaders.findLast((earlier) => earlier.node === node);
-    if (own !== undefined && own.epoch >= epoch)
+    if (own !== undefined && own.epoch >= epoch) {
       this.#onFault(
         `epochs must rise, but node ${node} leads with epoch ${epoch} after epoch ${own.epoch}`,
       );
+    }
     const other = this.leaders.find((earlier) => earlier.epoch === epoch);
-    if (other !== undefined)
+    if (other !== undefined) {
       this.#onFault(
         `an epoch must belong to one leadership, but nodes ${other.node} and ${node} both report epoch ${epoch}`,
       );
+    }
     this.leaders.push(leader);
   }
 
@@ -355,8 +359,9 @@ export class LogFixture {
         isOver ||
         leadership?.role !== "leader" ||
         (newest !== undefined && newest.epoch >= leadership.epoch)
-      )
+      ) {
         continue;
+      }
       newest = this.leaders.findLast((leader) => leader.node === node);
     }
     return newest;
@@ -402,16 +407,17 @@ export class LogFixture {
     const index = machine.entries.findLastIndex((each) => each.slot === slot);
     const entry = machine.entries[index];
     const reported = `propose("${text}") reported entry ${slot}`;
-    if (entry === undefined)
+    if (entry === undefined) {
       this.#onFault(`${reported} as applied, but this node has not applied that entry yet`);
-    else if (entry.text !== text)
+    } else if (entry.text !== text) {
       this.#onFault(`${reported} as its own, but that entry is "${entry.text}"`);
-    else if (entry.epoch !== epoch)
+    } else if (entry.epoch !== epoch) {
       this.#onFault(`${reported} with epoch ${epoch}, but that entry has epoch ${entry.epoch}`);
-    else if (decodeUtf8Strict(result) !== resultOf(index + 1, text))
+    } else if (decodeUtf8Strict(result) !== resultOf(index + 1, text)) {
       this.#onFault(
         `${reported} with the result "${decodeUtf8Strict(result)}", but apply() returned "${resultOf(index + 1, text)}" for it`,
       );
+    }
   }
 
   #onFault(fault: string): void {

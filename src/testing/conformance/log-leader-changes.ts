@@ -148,12 +148,13 @@ async function supersededEntries(fixture: LogFixture): Promise<void> {
   for (let count = 0; count < 20; count++) await fixture.applied();
   await fixture.rejoin(node);
   await fixture.agree();
-  for (const { outcome } of lost)
+  for (const { outcome } of lost) {
     assert.notEqual(
       outcome?.type,
       "applied",
       `node ${node} was isolated and could not get a proposal decided, but reported one as applied`,
     );
+  }
 }
 
 async function deposedLeaderIsNotConfirmed(fixture: LogFixture): Promise<void> {

@@ -56,26 +56,31 @@ export class RecordingMachine implements StateMachine {
   apply(command: Uint8Array, at: AppliedAt): Uint8Array {
     const text = decodeUtf8Strict(command) ?? "no text";
     const last = this.#entries.at(-1);
-    if (this.#isBroken)
+    if (this.#isBroken) {
       this.#onFault(
         `a node must stop when apply() throws or returns no bytes, but it continued with entry ${at.slot}`,
       );
-    if (last !== undefined && last.slot >= at.slot)
+    }
+    if (last !== undefined && last.slot >= at.slot) {
       this.#onFault(
         `entries must be applied in slot order, but entry ${at.slot} came after entry ${last.slot}`,
       );
-    if (last !== undefined && last.epoch > at.epoch)
+    }
+    if (last !== undefined && last.epoch > at.epoch) {
       this.#onFault(
         `epochs must not decrease along the log, but entry ${at.slot} of epoch ${at.epoch} came after one of epoch ${last.epoch}`,
       );
-    if (at.epoch < this.ledEpoch)
+    }
+    if (at.epoch < this.ledEpoch) {
       this.#onFault(
         `a node must report that it leads only after it has applied all earlier entries, but it reported epoch ${this.ledEpoch} and then applied entry ${at.slot} of epoch ${at.epoch}`,
       );
-    if (at.earlier.length > 0)
+    }
+    if (at.earlier.length > 0) {
       this.#onFault(
         `entry ${at.slot} has a single part, but apply() was given results of earlier parts`,
       );
+    }
     if (text === THROWS || text === RETURNS_NO_BYTES) return this.#fail(text);
     this.#entries.push({ slot: at.slot, epoch: at.epoch, text });
     this.#onApplied(text);
@@ -83,8 +88,9 @@ export class RecordingMachine implements StateMachine {
   }
 
   capture(): SnapshotView {
-    if (this.#isCaptured)
+    if (this.#isCaptured) {
       this.#onFault("capture() was called again before the last snapshot was released");
+    }
     this.#isCaptured = true;
     const frozen = [...this.#entries];
     let isAsked = false;
@@ -107,8 +113,9 @@ export class RecordingMachine implements StateMachine {
     let isWriting = false;
     return {
       write: async (chunk) => {
-        if (isWriting)
+        if (isWriting) {
           this.#onFault("write() of a chunk was called before the last one had settled");
+        }
         isWriting = true;
         await Promise.resolve();
         chunks.push(chunk);
@@ -121,14 +128,16 @@ export class RecordingMachine implements StateMachine {
 
   #prepare(chunks: readonly Uint8Array[]): Prepared {
     const entries = decodeChunks(chunks);
-    if (entries === undefined)
+    if (entries === undefined) {
       this.#onFault(
         "a machine must be restored from the chunks of one snapshot in order, but it was given other chunks",
       );
+    }
     return {
       install: () => {
-        if ((entries?.at(-1)?.slot ?? 0) < this.through)
+        if ((entries?.at(-1)?.slot ?? 0) < this.through) {
           this.#onFault("a snapshot must not take a machine back to an earlier slot, but one did");
+        }
         this.#entries = entries ?? [];
       },
       discard: () => undefined,

@@ -56,11 +56,13 @@ export function assertOutcomes(
 function assertSameEntries(applied: readonly (readonly RecordedEntry[])[]) {
   const longest = applied.reduce((one, other) => (other.length > one.length ? other : one), []);
   for (const [node, entries] of applied.entries()) {
-    for (const [index, entry] of entries.entries())
-      if (!isDeepStrictEqual(entry, longest[index]))
+    for (const [index, entry] of entries.entries()) {
+      if (!isDeepStrictEqual(entry, longest[index])) {
         assert.fail(
           `every node must apply the same entries in the same order, but at position ${index + 1} node ${node} applied ${formatRecordedEntry(entry)}, and another node ${formatRecordedEntry(longest[index])}`,
         );
+      }
+    }
   }
   return longest;
 }

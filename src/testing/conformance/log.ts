@@ -106,12 +106,13 @@ async function copiesCommand(fixture: LogFixture): Promise<void> {
     const proposed = fixture.log(node).propose(command);
     command.fill(0x78);
     const outcome = await proposed;
-    if (outcome.type === "applied")
+    if (outcome.type === "applied") {
       assertEqual(
         fixture.machine(node).at(outcome.slot)?.text,
         "as it was",
         "command that was applied after its bytes were overwritten when propose() had returned",
       );
+    }
   }
 }
 
@@ -182,13 +183,14 @@ async function exactEpoch(fixture: LogFixture): Promise<void> {
     );
   }
   const outcome = await fixture.propose(node, { epoch: own }).settled;
-  if (outcome.type === "applied")
+  if (outcome.type === "applied") {
     assertEqual(outcome.epoch, own, "epoch of an entry that was proposed for the current epoch");
-  else
+  } else {
     assert.ok(
       (await fixture.leader()).epoch > own,
       `a proposal for epoch ${own} must be applied while node ${node} leads with it, but it was ${outcome.type}`,
     );
+  }
 }
 
 async function followerRefuses(fixture: LogFixture): Promise<void> {
@@ -253,14 +255,16 @@ async function confirmsOwnEpoch(fixture: LogFixture): Promise<void> {
     isConfirmed || (await fixture.leader()).epoch > own,
     `confirm(${own}) must be true while node ${node} leads with that epoch, but it was false`,
   );
-  for (const other of [epoch(own - 1n), epoch(own + 1n), epoch(own + 2n ** 64n)])
+  for (const other of [epoch(own - 1n), epoch(own + 1n), epoch(own + 2n ** 64n)]) {
     assertEqual(
       await fixture.log(node).confirm(other),
       false,
       `confirm(${other}) while node ${node} leads with epoch ${own}`,
     );
-  for (const follower of fixture.others(node))
+  }
+  for (const follower of fixture.others(node)) {
     assertEqual(await fixture.log(follower).confirm(own), false, `confirm(${own}) at a follower`);
+  }
 }
 
 /** The log may append an occasional internal entry, but not one per call. */
@@ -289,8 +293,9 @@ async function currentLeadershipFirst(fixture: LogFixture): Promise<void> {
     await turn(); // so that the fixture has received the same events
     // If the leadership has changed in the meantime, either value is correct.
     if (fixture.leadershipAt(node) !== before) continue;
-    for (const first of firsts)
+    for (const first of firsts) {
       assertEqual(first, before, "first leadership that a new subscriber receives");
+    }
     return;
   }
 }
@@ -335,11 +340,12 @@ async function lacksChannel(fixture: LogFixture): Promise<void> {
     [],
     `nodes in membersWithoutChannel("${CHANNEL}"), a channel that every machine has`,
   );
-  if (check !== undefined)
+  if (check !== undefined) {
     assert.ok(
       check("nobody-has-it").length > 0,
       "membersWithoutChannel() must list this node for a channel that its machine does not have, but it listed none",
     );
+  }
 }
 
 async function closes(fixture: LogFixture): Promise<void> {

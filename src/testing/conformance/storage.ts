@@ -130,12 +130,13 @@ async function keepsPledge(fixture: StorageFixture): Promise<void> {
     "recovered() must throw while the storage has only pledged: there is no log yet",
   );
   const other = { ...charter, clusterId: "d".repeat(32) };
-  for (const type of ["pledged", "formed"] as const)
+  for (const type of ["pledged", "formed"] as const) {
     await assert.rejects(
       again.found({ type, charter: other }),
       InvariantViolation,
       `found() must reject "${type}" for a charter other than the pledged one`,
     );
+  }
   assertEqual((await fixture.reopen()).founding, pledged, "founding after refused changes");
 }
 
@@ -204,11 +205,13 @@ async function truncates(fixture: StorageFixture): Promise<void> {
 
 async function readsInParts(fixture: StorageFixture): Promise<void> {
   const history = await fixture.formed();
-  for (let batch = 0; batch < 10; batch++)
+  for (let batch = 0; batch < 10; batch++) {
     await fixture.write(history, { append: [100, 100, 100, 100, 100], decide: 5 });
+  }
   const { last } = history.state.image;
-  for (const maxBytes of [1, 137, 138, 139, 500, 100_000])
+  for (const maxBytes of [1, 137, 138, 139, 500, 100_000]) {
     await assertHolds(fixture.storage, history.state, { maxBytes });
+  }
   const read = async (
     after: number,
     through: number,
@@ -301,8 +304,9 @@ async function histories(fixture: StorageFixture): Promise<void> {
     const history = await fixture.formed({ place: await fixture.place() });
     for (let batch = 0; batch < 60; batch++) {
       await fixture.write(history, drawPlan(prng));
-      if (prng.chance(0.2))
+      if (prng.chance(0.2)) {
         await assertHolds(fixture.storage, history.state, { maxBytes: 1 + prng.below(5_000) });
+      }
       if (prng.chance(0.1)) assertRecovered((await fixture.reopen()).recovered(), history.state);
     }
     assertRecovered((await fixture.reopen()).recovered(), history.state);
@@ -445,8 +449,9 @@ async function addSnapshot(
   bytes: Uint8Array,
 ): Promise<SnapshotMeta> {
   const sink = await storage.stageSnapshot(meta.id);
-  for (let at = 0; at < bytes.length; at += 65_536)
+  for (let at = 0; at < bytes.length; at += 65_536) {
     await sink.write(bytes.subarray(at, at + 65_536));
+  }
   assertEqual(
     storage.snapshots().some(({ id }) => id === meta.id),
     false,

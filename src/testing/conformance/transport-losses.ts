@@ -112,8 +112,9 @@ export async function listenerSilence(fixture: TransportFixture): Promise<void> 
   await fixture.attempts(a, 3);
   fixture.network.hold("a", "b", false);
   await fixture.until("a reaches b again", () => a.reaches(2));
-  for (const peer of [a, b])
+  for (const peer of [a, b]) {
     assertLost(peer, [], "after node 2, which has no outgoing connections, was silent");
+  }
 }
 
 /** @param when completes the failure message */

@@ -103,8 +103,9 @@ async function delivers(fixture: TransportFixture): Promise<void> {
     "types of the messages that node 2 received",
   );
   assertEqual(b.forming[0]?.message, CONFLICT, "forming message that node 2 received");
-  for (const { from } of [...b.received, ...b.forming])
+  for (const { from } of [...b.received, ...b.forming]) {
     assertEqual(from, a.claim, "sender of a message that node 1 sent");
+  }
   const accept = b.received.find(({ message }) => message.type === "accept")?.message;
   assertEqual(accept, bulk(1, 10), "accept message that node 2 received");
   assertEqual(a.received, [], "messages that node 1 received although none was sent to it");
@@ -141,8 +142,9 @@ async function carriesLongMessages(fixture: TransportFixture): Promise<void> {
     await fixture.until("nothing waits to be sent", () => a.link(2).queuedBytes === 0);
   }
   await fixture.until("b received everything", () => b.received.length === sent.length);
-  for (const [index, message] of sent.entries())
+  for (const [index, message] of sent.entries()) {
     assertEqual(b.received[index]?.message, message, `message ${index} that node 2 received`);
+  }
 }
 
 async function severalPeers(fixture: TransportFixture): Promise<void> {

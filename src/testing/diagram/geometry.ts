@@ -94,11 +94,15 @@ export class Geometry {
 
   #arrowAt(point: Point): number | undefined {
     for (const arrow of this.#layout.arrows) {
-      if (this.isOutside(this.y(arrow.from ?? arrow.to ?? 0), this.y(arrow.to ?? arrow.from ?? 0)))
+      if (
+        this.isOutside(this.y(arrow.from ?? arrow.to ?? 0), this.y(arrow.to ?? arrow.from ?? 0))
+      ) {
         continue;
+      }
       const drawn = this.arrowOf(arrow);
-      if (drawn !== undefined && this.#distance(point, drawn.from, drawn.to) < 5)
+      if (drawn !== undefined && this.#distance(point, drawn.from, drawn.to) < 5) {
         return arrow.from ?? arrow.to;
+      }
     }
     return undefined;
   }

@@ -127,8 +127,9 @@ export class Layout {
    */
   detailsOf(index: number): unknown {
     const event = this.data.events[index];
-    if (event === undefined || event.details !== undefined || event.message === undefined)
+    if (event === undefined || event.details !== undefined || event.message === undefined) {
       return event?.details;
+    }
     return this.data.events[this.data.messages[event.message]?.sent ?? -1]?.details;
   }
 
@@ -170,8 +171,9 @@ export class Layout {
   /** @returns the index in `states` of a lane's state after the event `index` */
   stateAt(index: number, lane: number): number | undefined {
     const { events } = this.data;
-    for (let at = index; at >= 0; at--)
+    for (let at = index; at >= 0; at--) {
       if (events[at]?.lane === lane && events[at]?.state !== undefined) return events[at]?.state;
+    }
     return undefined;
   }
 
@@ -229,16 +231,18 @@ export class Layout {
         (index) => this.isShown(index) || (sent !== undefined && this.isShown(sent)),
       );
       for (const to of ends) arrows.push({ message, from: sent, to });
-      if (ends.length === 0 && sent !== undefined && this.isShown(sent))
+      if (ends.length === 0 && sent !== undefined && this.isShown(sent)) {
         arrows.push({ message, from: sent, to: undefined });
+      }
     }
     this.arrows = arrows;
   }
 
   /** Formats details, omitting fields that rarely matter to a reader, such as checksums. */
   #abbreviate(details: unknown): string {
-    if (typeof details !== "object" || details === null)
+    if (typeof details !== "object" || details === null) {
       return details === undefined ? "" : String(details);
+    }
     if (Array.isArray(details)) {
       // A long list of entries is abbreviated to its first and last.
       const isLong = details.length > 3 && details.every((each) => typeof each === "string");

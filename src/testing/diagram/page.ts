@@ -139,8 +139,9 @@ export class Page {
     const y = this.#layout.yOf(this.#selected);
     const { scrollTop, clientHeight } = this.#scroll;
     const margin = Math.min(120, clientHeight / 4);
-    if (y < scrollTop + margin || y > scrollTop + clientHeight - this.#geometry.head - margin)
+    if (y < scrollTop + margin || y > scrollTop + clientHeight - this.#geometry.head - margin) {
       this.#scroll.scrollTop = y - clientHeight / 2;
+    }
   }
 
   #applyFilters(): void {
@@ -201,10 +202,12 @@ export class Page {
       const startedAt = this.#window.performance.now();
       const { clientWidth: width, clientHeight: height, scrollTop: top } = this.#scroll;
       const ratio = this.#window.devicePixelRatio;
-      if (this.#canvas.width !== Math.round(width * ratio))
+      if (this.#canvas.width !== Math.round(width * ratio)) {
         this.#canvas.width = Math.round(width * ratio);
-      if (this.#canvas.height !== Math.round(height * ratio))
+      }
+      if (this.#canvas.height !== Math.round(height * ratio)) {
         this.#canvas.height = Math.round(height * ratio);
+      }
       this.#canvas.style["width"] = `${width}px`;
       this.#canvas.style["height"] = `${height}px`;
       this.#painter.draw({
@@ -281,8 +284,9 @@ export class Page {
       ["up", "ArrowUp"],
       ["down", "ArrowDown"],
     ];
-    for (const [id, key] of buttons)
+    for (const [id, key] of buttons) {
       this.#element(id).addEventListener("click", () => this.#press(key));
+    }
     const violation = this.#element("violation");
     violation.hidden = this.data.violation === undefined;
     violation.addEventListener("click", () => this.#press("v"));

@@ -301,8 +301,9 @@ export class Painter {
     ink.fillText("ms", 84, 13);
     ink.textAlign = "center";
     ink.fillStyle = this.#colour("ink");
-    for (const [lane, { name }] of this.#layout.data.lanes.entries())
+    for (const [lane, { name }] of this.#layout.data.lanes.entries()) {
       ink.fillText(`node ${name}`, this.#geometry.laneX(lane), 13);
+    }
     ink.fillStyle = this.#colour("line");
     ink.fillRect(0, this.#geometry.head - 1, this.#geometry.view.width, 1);
   }

@@ -128,7 +128,7 @@ export class Panel {
           `${lane === own ? "own" : ""}${isNew ? " new" : ""}${field === 0 ? ` role-${value}` : ""}`,
           "",
         );
-        if (value !== undefined)
+        if (value !== undefined) {
           cell.append(
             this.#link(
               String(value),
@@ -136,6 +136,7 @@ export class Panel {
               "select the event that set this value",
             ),
           );
+        }
         row.append(cell);
       }
       table.append(row);

@@ -109,8 +109,9 @@ function abbreviate(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(abbreviate);
   if (typeof value !== "object" || value === null) return value;
   if (isBallot(value)) return formatBallot(value);
-  if ("record" in value && "slot" in value && "origin" in value)
+  if ("record" in value && "slot" in value && "origin" in value) {
     return `${value.slot}@${abbreviate(value.origin)}`;
+  }
   const rest = Object.entries(value).filter(
     ([key, each]) => key !== "configuration" && each !== undefined,
   );

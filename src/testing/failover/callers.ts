@@ -199,8 +199,9 @@ export class ClientCallers {
     const { value, isUnknown, isLeaseLost, ...times } = await this.#observe(() =>
       this.#client.renewLease(last.id),
     );
-    if (value !== undefined)
+    if (value !== undefined) {
       this.#recordLease("renew", last.holder, { ...value, askedAtMs }, times);
+    }
     if (isUnknown) uncertainRenewals.push({ id: last.id, invokedAt: times.invokedAt });
     if (isLeaseLost) {
       unknown.push({ id: last.id, atMs: this.#now(), ...times });
@@ -232,11 +233,13 @@ export class ClientCallers {
     const { leases, safePoints } = this.#history;
     const frontier = await this.#observe(() => this.#client.getSafeFrontier());
     const atMs = this.#now();
-    if (frontier.value !== undefined)
+    if (frontier.value !== undefined) {
       leases.frontiers.push({ ...frontier, frontierMs: BigInt(frontier.value.physicalMs), atMs });
+    }
     const safe = await this.#observe(() => this.#client.getCurrentMaxSafe());
-    if (safe.value !== undefined)
+    if (safe.value !== undefined) {
       safePoints.push({ ...safe, safePhysicalMs: BigInt(safe.value.physicalMs) });
+    }
   }
 
   #recordLease(

@@ -86,15 +86,18 @@ export class ClientWire implements Transport {
     timers.after(delayMs(), () => {
       const server = isConnected ? at(endpoint) : undefined;
       const handler = server?.methods.get(path);
-      if (server === undefined)
+      if (server === undefined) {
         call.end({
           type: "lost",
           isUnprocessed: !isConnected,
           isUnreadable: false,
           reason: "there is no connection",
         });
-      else if (handler === undefined) call.fail(Status.UNIMPLEMENTED, `no method ${path}`);
-      else call.arrive(server.process, () => handler.handle(bytes, call));
+      } else if (handler === undefined) {
+        call.fail(Status.UNIMPLEMENTED, `no method ${path}`);
+      } else {
+        call.arrive(server.process, () => handler.handle(bytes, call));
+      }
     });
     return (connection) => {
       call.isAwaited = false;

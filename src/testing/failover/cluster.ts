@@ -85,10 +85,11 @@ export class FailoverCluster<
     });
     warnOfUnknownOptions("server", options.server, SERVER_OPTIONS);
     const { nodes = 3, keeps = "log" } = options;
-    if (keeps === "file" && (nodes !== 1 || options.machines !== undefined))
+    if (keeps === "file" && (nodes !== 1 || options.machines !== undefined)) {
       throw invalidOption(
         'keeps "file" means one node without a log: nodes must be 1, and machines must be omitted',
       );
+    }
     return new FailoverCluster(options).launch();
   }
 

@@ -136,13 +136,15 @@ export abstract class SimulatedCluster<Node> {
     linkDelayMs = 0,
     startDate = new Date(WALL_MS),
   }: SimulatedOptions & { readonly linkDelayMs?: number | undefined }) {
-    if (!Number.isInteger(nodes) || nodes < 1 || nodes > 9)
+    if (!Number.isInteger(nodes) || nodes < 1 || nodes > 9) {
       throw invalidOption(`nodes is ${nodes}, but must be an integer from 1 to 9`);
+    }
     const year = types.isDate(startDate) ? startDate.getUTCFullYear() : Number.NaN;
-    if (!(year >= 1971 && year <= 2999))
+    if (!(year >= 1971 && year <= 2999)) {
       throw invalidOption(
         `startDate is ${inspect(startDate)}, but must be a Date from 1971 to 2999`,
       );
+    }
     this.#startMs = startDate.getTime();
     this.#founders = Array.from({ length: nodes }, (_, index) => index + 1);
     this.#clocksOffMs = [...clocksOffMs];
@@ -292,8 +294,9 @@ export abstract class SimulatedCluster<Node> {
    */
   silence(id: number, ms: number): void {
     if (!this.#processes.has(id)) return;
-    for (const other of this.ids)
+    for (const other of this.ids) {
       if (other !== id) this.#network.hold(peerAddress(id), peerAddress(other), true);
+    }
     this.#silenced.add(id);
     this.#timers.after(ms, () => this.#restoreLinks(id));
   }
@@ -388,11 +391,12 @@ export abstract class SimulatedCluster<Node> {
    * @throws OracleError TSO_INVALID_ARGUMENT unless `ms` is from 0 to 3,000 days
    */
   async skip(ms: number): Promise<void> {
-    if (!Number.isFinite(ms) || ms < 0 || ms > SKIP_DAYS_MAX * DAY_MS)
+    if (!Number.isFinite(ms) || ms < 0 || ms > SKIP_DAYS_MAX * DAY_MS) {
       throw new OracleError(
         "TSO_INVALID_ARGUMENT",
         `ms is ${inspect(ms)}, but must be from 0 to ${SKIP_DAYS_MAX * DAY_MS} (${SKIP_DAYS_MAX} days)`,
       );
+    }
     this.#skippedMs += ms;
     this.#timers.skip(ms);
     await this.pass(0);
@@ -428,10 +432,11 @@ export abstract class SimulatedCluster<Node> {
     for (;;) {
       const found = await look();
       if (found !== undefined && found !== false) return found;
-      if (this.now - this.#skippedMs > endsAt)
+      if (this.now - this.#skippedMs > endsAt) {
         throw new Error(
           `timed out after ${UNTIL_MS / 1_000} s waiting until: ${what}${this.faults.map((fault) => `\n${fault}`).join("")}`,
         );
+      }
       await this.pass(10);
     }
   }
@@ -534,9 +539,11 @@ export abstract class SimulatedCluster<Node> {
 
   #restoreLinks(id: number): void {
     if (!this.#silenced.delete(id)) return;
-    for (const other of this.ids)
-      if (other !== id && !this.#silenced.has(other))
+    for (const other of this.ids) {
+      if (other !== id && !this.#silenced.has(other)) {
         this.#network.restore(peerAddress(id), peerAddress(other), SILENT_MS);
+      }
+    }
   }
 
   #sleep(process: VirtualProcess, ms: number): void {

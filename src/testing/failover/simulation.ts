@@ -165,8 +165,9 @@ async function carryOut(step: FailoverStep, { cluster, callers, shop }: Actors):
       return cluster.sleep(nodeWithRole(step.on, cluster), step.ms);
     case "clock": {
       const { leader, ids } = cluster;
-      for (const id of ids)
+      for (const id of ids) {
         if ((id === leader) === (step.on === "leader")) cluster.turnClock(id, step.ms);
+      }
       return undefined;
     }
     case "silence":

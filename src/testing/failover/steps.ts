@@ -80,11 +80,13 @@ function parseStep(text: string): FailoverStep {
   if (verb === "ask" && kind !== undefined) return { type: "ask", what: kind };
   if (verb === "kill" && (rest === "leader" || rest === "other")) return { type: "kill", on: rest };
   const [, on, ms] = /^(leader|other) (\d{1,6})$/.exec(rest) ?? [];
-  if ((verb === "sleep" || verb === "silence") && ms !== undefined)
+  if ((verb === "sleep" || verb === "silence") && ms !== undefined) {
     return { type: verb, on: on === "leader" ? "leader" : "other", ms: Number(ms) };
+  }
   const [, place, clockMs] = /^(leader|others) (-?\d{1,12})$/.exec(rest) ?? [];
-  if (verb === "clock" && clockMs !== undefined)
+  if (verb === "clock" && clockMs !== undefined) {
     return { type: "clock", on: place === "leader" ? "leader" : "others", ms: Number(clockMs) };
+  }
   if (verb === "pass" && /^\d{1,6}$/.test(rest)) return { type: "pass", ms: Number(rest) };
   if (verb === "leader" || verb === "others" || verb === "client") {
     const [failure, ...others] = parseFailures(rest);

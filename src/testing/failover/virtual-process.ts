@@ -64,8 +64,9 @@ export class VirtualProcess {
   wake(timers: PeerTimers): void {
     this.#isAsleep = false;
     const { socket, timer } = this.#waiting;
-    for (const event of [...socket.splice(0), ...timer.splice(0)])
+    for (const event of [...socket.splice(0), ...timer.splice(0)]) {
       timers.soon(() => this.deliver(event));
+    }
   }
 
   /** Timers whose callbacks belong to this process. */

@@ -38,15 +38,17 @@ const DURATION = /^(\d+)(ms|s)$/;
  */
 export function parseFailures(text: string): readonly ScheduledFailure[] {
   const items = text.split(/[\s,;]+/).filter((item) => item !== "");
-  if (items.length === 0)
+  if (items.length === 0) {
     throw invalid("the failure schedule is empty: it needs at least one SITE=ACTION");
+  }
   return items.map((item) => checkFailure(parseFailure(item)));
 }
 
 function parseFailure(item: string): ScheduledFailure {
   const { site = "", action = "", argument, when } = ITEM.exec(item)?.groups ?? {};
-  if (site === "")
+  if (site === "") {
     throw invalid(`"${item}" is not SITE=ACTION, SITE=ACTION:ARGUMENT or SITE=ACTION@WHEN`);
+  }
   const failure = { site, action, ...parseArgument(item, action, argument), ...parseWhen(when) };
   return failure as ScheduledFailure; // `checkFailure` checks the names next
 }
@@ -58,11 +60,13 @@ function parseArgument(
 ): Pick<ScheduledFailure, "code" | "ms"> {
   if (argument === undefined) return {};
   if (action === "error") return { code: argument };
-  if (action !== "delay")
+  if (action !== "delay") {
     throw invalid(`"${item}": ${action} takes no argument; only error:CODE and delay:200ms do`);
+  }
   const [, count, unit] = DURATION.exec(argument) ?? [];
-  if (count === undefined)
+  if (count === undefined) {
     throw invalid(`"${item}": ${argument} is not a duration such as 200ms or 2s`);
+  }
   return { ms: Number(count) * (unit === "s" ? 1_000 : 1) };
 }
 
@@ -77,20 +81,26 @@ function checkFailure(failure: ScheduledFailure): ScheduledFailure {
   const known: FailpointSite | undefined = Object.hasOwn(FAILPOINT_SITES, site)
     ? FAILPOINT_SITES[site]
     : undefined;
-  if (known === undefined)
+  if (known === undefined) {
     throw invalid(`there is no failpoint "${site}": docs/reference/failpoints.md lists them`);
-  if (!known.actions.includes(action))
+  }
+  if (!known.actions.includes(action)) {
     throw invalid(
       `"${action}" is not supported at ${site}; use one of: ${known.actions.join(", ")}`,
     );
-  if (code !== undefined && !/^E[A-Z0-9]{1,15}$/.test(code))
+  }
+  if (code !== undefined && !/^E[A-Z0-9]{1,15}$/.test(code)) {
     throw invalid(`"${code}" is not a system error code such as EIO or ENOSPC`);
-  if (ms !== undefined && !(Number.isSafeInteger(ms) && ms >= 1 && ms <= DELAY_MS_MAX))
+  }
+  if (ms !== undefined && !(Number.isSafeInteger(ms) && ms >= 1 && ms <= DELAY_MS_MAX)) {
     throw invalid(`the delay at ${site} is ${ms} ms, but must be 1 to ${DELAY_MS_MAX} ms`);
-  if (nth !== undefined && !(Number.isSafeInteger(nth) && nth >= 1))
+  }
+  if (nth !== undefined && !(Number.isSafeInteger(nth) && nth >= 1)) {
     throw invalid(`"@${nth}" at ${site} must be a positive integer`);
-  if (chance !== undefined && !(chance > 0 && chance <= 1))
+  }
+  if (chance !== undefined && !(chance > 0 && chance <= 1)) {
     throw invalid(`"@${chance * 100}%" at ${site} must be above 0% and at most 100%`);
+  }
   return failure;
 }
 
@@ -121,8 +131,9 @@ export class FailurePlan {
   /** @throws OracleError TSO_INVALID_ARGUMENT */
   constructor(failures: readonly ScheduledFailure[], seed = 0) {
     this.#prng = createPrng(seed);
-    for (const failure of failures.map(checkFailure))
+    for (const failure of failures.map(checkFailure)) {
       this.#bySite.set(failure.site, [...(this.#bySite.get(failure.site) ?? []), failure]);
+    }
   }
 
   get sites(): readonly FailpointName[] {

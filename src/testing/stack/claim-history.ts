@@ -105,8 +105,9 @@ export class ClaimHistory {
       const { key, claim, respondedAt } = block;
       if (claim === undefined) continue;
       const known = answered.get(`${key} ${claim}`);
-      if (known === undefined || respondedAt < known.respondedAt)
+      if (known === undefined || respondedAt < known.respondedAt) {
         answered.set(`${key} ${claim}`, block);
+      }
     }
     const first = new Map<string, Ask>();
     for (const ask of this.#asks) {

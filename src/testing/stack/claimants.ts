@@ -76,8 +76,9 @@ export class Claimants {
 
   /** Retries some of the claims sequentially. */
   async retryEarlier(call: Call): Promise<void> {
-    for (let asked = 0; asked < Math.min(RETRIES_AFTER_FAULTS, this.#purposes.length); asked++)
+    for (let asked = 0; asked < Math.min(RETRIES_AFTER_FAULTS, this.#purposes.length); asked++) {
       await this.#take(call, [this.#pick()]);
+    }
   }
 
   #create(): Purpose {
@@ -110,9 +111,11 @@ export class Claimants {
       const purpose = purposes[index];
       if (purpose === undefined) return;
       const { claim } = purpose;
-      if (isOpen || answer?.ok === true)
-        for (const { key, count } of request.blocks)
+      if (isOpen || answer?.ok === true) {
+        for (const { key, count } of request.blocks) {
           this.history.asked({ key, claim, count, invokedAt: times.invokedAt });
+        }
+      }
       const own = answer?.ok === true ? answer.value.answers[index] : undefined;
       if (own !== undefined) this.#record(purpose, request.blocks, { answer: own, times });
     });

@@ -80,8 +80,9 @@ export class Hosts {
     const { machine, index } = process;
     const { cluster, time, tasks, watcher, prng, settings, leaseClock } = this.#parts;
     const clock = this.#clocks[index];
-    if (!(machine instanceof StackMachine) || clock === undefined)
+    if (!(machine instanceof StackMachine) || clock === undefined) {
       throw new TypeError("each process has a StackMachine, and each node a clock");
+    }
     const isOld = this.#releases.isOld(process);
     // A removed node receives entries until it learns of its removal, and may stop at one of them.
     machine.canRead = (format) =>
@@ -176,8 +177,9 @@ export class Hosts {
         const lose = (): void => end(undefined, "open");
         unanswered.add(lose);
         const reply = (answer: T): void => {
-          if (unanswered.delete(lose))
+          if (unanswered.delete(lose)) {
             tasks.after(drawBetween(prng, LATENCY_US), () => end(answer, "open"));
+          }
         };
         host.deliver(() => tasks.run(request(host).then(reply)));
       });

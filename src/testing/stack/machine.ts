@@ -64,13 +64,15 @@ export class MachineChecker {
     if (at % COMPARED_EVERY !== 0) return;
     const state = formatState(machine);
     const known = this.#known.get(at);
-    if (known === undefined) this.#known.set(at, state);
-    else if (known !== state)
+    if (known === undefined) {
+      this.#known.set(at, state);
+    } else if (known !== state) {
       throw new Violation("equal-state", "nodes have equal states after the same entry", {
         at,
         one: known,
         other: state,
       });
+    }
   }
 }
 
@@ -78,11 +80,12 @@ export class MachineChecker {
 function checkReadable(machine: StackMachine, entry: Uint8Array, { slot }: AppliedAt): void {
   for (const { channel, command } of frameCodec.decode(entry)) {
     const format = channel === "oracle" ? formatOf(commandCodec.decode(command)) : 1;
-    if (!machine.canRead(format))
+    if (!machine.canRead(format)) {
       throw new Violation("format", "every member reads the format of each entry", {
         slot,
         format,
       });
+    }
   }
 }
 
@@ -94,7 +97,7 @@ function checkLimits(
 ): void {
   const isKept = LIMIT_NAMES.every((name) => (limits?.[name] ?? 0) >= (before?.[name] ?? 0));
   const { maxKeys = 0, maxLeases = 0 } = limits ?? {};
-  if (!isKept || sequenceCount > maxKeys || leaseCount > maxLeases)
+  if (!isKept || sequenceCount > maxKeys || leaseCount > maxLeases) {
     throw new Violation("limits", "limits only increase, and the state is within them", {
       slot,
       before,
@@ -102,6 +105,7 @@ function checkLimits(
       sequenceCount,
       leaseCount,
     });
+  }
 }
 
 /**
@@ -122,13 +126,14 @@ function checkFenced(
   if (isCurrent) return;
   const outcome = entryOutcomeCodec.decode(result);
   const [own] = outcome.type === "applied" ? outcome.results : [];
-  if (own === undefined || outcomeCodec.decode(own).type !== "fenced")
+  if (own === undefined || outcomeCodec.decode(own).type !== "fenced") {
     throw new Violation("fence", "a command of a replaced leader changes nothing", {
       slot,
       command,
       epoch,
       fence,
     });
+  }
 }
 
 /** Checks that the last invoice ends where the sequence of invoice numbers ends. */
@@ -136,12 +141,13 @@ function checkInvoices({ oracle, ledger }: StackMachine, at: Slot): void {
   const taken = oracle.state.sequence(INVOICE_KEY)?.next ?? 0n;
   const last = ledger.invoices.at(-1);
   const used = last === undefined ? 0n : last.first + BigInt(last.count);
-  if (used !== taken)
+  if (used !== taken) {
     throw new Violation("compound", "a number is taken if and only if its invoice exists", {
       at,
       taken,
       used,
     });
+  }
 }
 
 export function formatState({ oracle, ledger }: StackMachine): string {

@@ -66,30 +66,34 @@ export class Orders {
     const violated = (claim: string, details: OrderViolation["details"]): void =>
       void violations.push({ claim, details });
     const byRequest = new Map(invoices.map((invoice) => [invoice.request, invoice]));
-    if (byRequest.size !== invoices.length)
+    if (byRequest.size !== invoices.length) {
       violated("a request creates at most one invoice", { invoices: invoices.length });
+    }
     let next = 0n;
     for (const { request, first, count } of invoices) {
-      if (first !== next)
+      if (first !== next) {
         violated("invoices use every number exactly once, in order", { request, first, next });
+      }
       next += BigInt(count);
     }
     for (const [request, outcome] of this.#outcomes) {
       const invoice = byRequest.get(request);
-      if (outcome === "absent" && invoice !== undefined)
+      if (outcome === "absent" && invoice !== undefined) {
         violated("an order that was refused, or never applied, has no invoice", {
           request,
           invoice,
         });
+      }
       if (
         typeof outcome === "object" &&
         (invoice?.first !== outcome.first || invoice.count !== outcome.count)
-      )
+      ) {
         violated("an invoice has the numbers that its client received", {
           request,
           received: outcome,
           invoice,
         });
+      }
     }
     return violations;
   }

@@ -64,8 +64,9 @@ export class SessionClients {
 
   /** Sequentially retries some of the requests whose responses are still wanted. */
   async retryEarlier(call: Call): Promise<void> {
-    for (const request of [...this.#wanted].slice(0, RETRIES_AFTER_FAULTS))
+    for (const request of [...this.#wanted].slice(0, RETRIES_AFTER_FAULTS)) {
       await this.#send(call, request);
+    }
   }
 
   async #open(call: Call): Promise<void> {
@@ -100,9 +101,11 @@ export class SessionClients {
     const { answer, fate, ...times } = await call((serving) =>
       serving.claims.take([{ type: "session", blocks, id, serial, done }]),
     );
-    if (answer?.ok === true || mayHaveTakenEffect(answer, fate))
-      for (const { key, count } of blocks)
+    if (answer?.ok === true || mayHaveTakenEffect(answer, fate)) {
+      for (const { key, count } of blocks) {
         this.history.asked({ key, claim: `${id}/${serial}`, count, invokedAt: times.invokedAt });
+      }
+    }
     const [own] = answer?.ok === true ? answer.value.answers : [];
     if (own !== undefined) this.#record(request, own, times);
   }
@@ -121,8 +124,9 @@ export class SessionClients {
       this.counts.refused += 1;
       // A late duplicate may be rejected once the response is no longer wanted.
       const ageMs = time.nowMs - request.createdAtMs;
-      if (request.isWanted)
+      if (request.isWanted) {
         for (const { key } of request.blocks) this.history.refused({ key, claim, ageMs, ...times });
+      }
       if (answer.type === "claim-refused" && request.session === this.#session) this.#session = 0;
     }
     if (answer.type !== "granted" || prng.chance(0.7)) {

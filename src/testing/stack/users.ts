@@ -133,8 +133,9 @@ export class StackUsers implements ClusterUsers {
       this.#limits !== undefined &&
       state.limits !== undefined &&
       differingLimit(this.#limits, state.limits) !== undefined
-    )
+    ) {
       this.raises += 1;
+    }
     this.#limits = state.limits;
     const now = this.#nextMoment();
     this.callers.recordState(sampleState(state), { invokedAt: now, respondedAt: now });
@@ -165,8 +166,9 @@ export class StackUsers implements ClusterUsers {
   }
 
   start(): void {
-    for (let client = 0; client < this.#cluster.settings.workload.clients; client++)
+    for (let client = 0; client < this.#cluster.settings.workload.clients; client++) {
       this.#tasks.run(this.#runClient());
+    }
     this.#tasks.run(this.#runImpatientClient());
     this.#tasks.run(this.#runClaimants());
     this.#tasks.run(this.#runSessions());
@@ -200,7 +202,7 @@ export class StackUsers implements ClusterUsers {
     const state = formatState(this.#hosts.of(first).machine);
     for (const process of others) {
       const other = formatState(this.#hosts.of(process).machine);
-      if (other !== state)
+      if (other !== state) {
         throw new Violation(
           "equal-state",
           "nodes that applied the same entries have equal states",
@@ -209,6 +211,7 @@ export class StackUsers implements ClusterUsers {
             other,
           },
         );
+      }
     }
     return true;
   }
@@ -233,15 +236,17 @@ export class StackUsers implements ClusterUsers {
       history.check(oracle.state, times),
     );
     const [wrongClaim] = claims.flatMap(({ violations }) => violations);
-    if (wrongClaim !== undefined)
+    if (wrongClaim !== undefined) {
       throw new Violation("claims", "a number is allocated once, however often it is requested", {
         violation: wrongClaim,
       });
+    }
     const [violation] = violations;
-    if (violation !== undefined)
+    if (violation !== undefined) {
       throw new Violation("oracle", "a correct oracle could have given all answers", { violation });
+    }
     const [wrongClock] = this.#leaseClock.violations();
-    if (wrongClock !== undefined)
+    if (wrongClock !== undefined) {
       throw new Violation(
         "lease-clock",
         "no lease expires early, or late because of its leader's clock",
@@ -249,9 +254,11 @@ export class StackUsers implements ClusterUsers {
           ...wrongClock,
         },
       );
+    }
     const [wrongOrder] = this.#orders.check(ledger.invoices);
-    if (wrongOrder !== undefined)
+    if (wrongOrder !== undefined) {
       throw new Violation("compound", wrongOrder.claim, wrongOrder.details);
+    }
     return !undecided && !claims.some((each) => each.undecided);
   }
 
@@ -295,8 +302,9 @@ export class StackUsers implements ClusterUsers {
       const served = this.#served;
       await this.#waitAtMost(patienceUs, () => this.claimants.callAny(this.#callAnywhere));
       await this.#tasks.sleep(drawBetween(this.#prng, this.#served > served ? thinkUs : retryUs));
-      if (skip !== undefined && !this.#stopped && this.#prng.chance(SKIPS))
+      if (skip !== undefined && !this.#stopped && this.#prng.chance(SKIPS)) {
         this.#hosts.skip(this.#prng.pick([skip, ...others]));
+      }
     }
   }
 
@@ -375,12 +383,13 @@ export class StackUsers implements ClusterUsers {
           ? home
           : (this.#leaderKnownTo(node) ?? this.#prng.below(this.#cluster.nodes.length));
     }
-    if (this.#probes === 1)
+    if (this.#probes === 1) {
       await this.#waitAtMost(patienceUs, async () => {
         const call: Call = (request) => this.#call(node, ({ serving }) => request(serving));
         await this.claimants.retryEarlier(call);
         await this.sessions.retryEarlier(call);
       });
+    }
     this.#probes -= 1;
   }
 
@@ -421,8 +430,9 @@ export class StackUsers implements ClusterUsers {
 
   /** Picks a node, usually the leader or the last node that served a request. */
   #drawNode(): number {
-    if (this.#prng.chance(this.#settings.anywhere))
+    if (this.#prng.chance(this.#settings.anywhere)) {
       return this.#prng.below(this.#cluster.nodes.length);
+    }
     return this.#prng.chance(0.3)
       ? this.#lastServed
       : (this.#cluster.leader?.index ?? this.#lastServed);

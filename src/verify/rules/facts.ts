@@ -80,16 +80,18 @@ function addFacts(facts: Facts, call: Call): void {
       const range = valueIn(
         reading.type === "value" ? { ...reading, epoch: reading.value.epoch } : reading,
       );
-      if (range !== undefined)
+      if (range !== undefined) {
         facts.timestamps.push({ first: range.first, count: range.count, call, ...times });
+      }
       return;
     }
     case "getCurrentMaxSafe": {
       if (call.reply.type !== "answer") return;
       const { maxSafePhysicalMs, epochHi, epochLo } = call.reply.value;
       const bound = valueIn(readBound(maxSafePhysicalMs, epochHi, epochLo));
-      if (bound !== undefined)
+      if (bound !== undefined) {
         facts.safePoints.push({ safePhysicalMs: BigInt(bound.physicalMs), call, ...times });
+      }
       return;
     }
     case "getSafeFrontier": {
@@ -145,9 +147,12 @@ function addBlocks(
     starts = block && [block.start];
   } else if (call.method === "getSeqBatch" && call.reply.type === "answer") {
     starts = valueIn(readBatch(blocks, call.reply.value))?.map(({ start }) => start);
-  } else if (mayHaveRun(call)) facts.openBlocks.push({ blocks, invokedAt, call });
-  if (starts !== undefined)
+  } else if (mayHaveRun(call)) {
+    facts.openBlocks.push({ blocks, invokedAt, call });
+  }
+  if (starts !== undefined) {
     facts.blocks.push({ blocks, invokedAt, answer: { starts, respondedAt }, call });
+  }
 }
 
 /** Whether a call may have taken effect, or still may. */

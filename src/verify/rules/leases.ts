@@ -27,8 +27,9 @@ const HIGHEST = 1n << 64n;
 
 /** A lease keeps its bound and its id until it ends. */
 export function verifyLeases(facts: Facts, history: History): Finding {
-  if (!history.leases)
+  if (!history.leases) {
     return { name: "leases", result: "absent", evidence: "skipped", violations: [] };
+  }
   if (facts.leases.length === 0) return withoutAnswers("leases", history.calls, ["acquireLease"]);
   const found = leaseViolations(facts, history).filter(({ type }) => !isOfFrontier(type));
   const ids = new Set(facts.leases.map(({ id }) => id));
@@ -99,8 +100,9 @@ function leaseViolations(
   { calls }: History,
 ): readonly LeaseViolation[] {
   const acquired = new Map<bigint, CallOf<"acquireLease">["request"]>();
-  for (const { id, call } of leases)
+  for (const { id, call } of leases) {
     if (call.method === "acquireLease" && !acquired.has(id)) acquired.set(id, call.request);
+  }
   // Expiry is 10% early, to allow for clock drift.
   const grants = leases.map((lease): RecordedLeaseGrant => {
     const { holder, ttlMs = 0n } = acquired.get(lease.id) ?? {};
@@ -157,8 +159,9 @@ function secondLeases({ leases, releases }: Facts): readonly string[] {
     const mayHaveEnded =
       lease.respondedAt - earlier.invokedAt > ttlMs * 900_000n ||
       releases.some(({ id, invokedAt }) => id === earlier.id && invokedAt < lease.respondedAt);
-    if (!mayHaveEnded)
+    if (!mayHaveEnded) {
       found.push(`a holder received lease ${lease.id} while it had lease ${earlier.id}`);
+    }
   }
   return found;
 }

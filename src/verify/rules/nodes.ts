@@ -57,10 +57,11 @@ export function verifyAnswers({ malformed }: Facts, { calls }: History): Finding
     if (code === due) {
       if (due === Status.OK) answers += 1;
       else refused.add(formatRequest(call));
-    } else if (!isStateful(call))
+    } else if (!isStateful(call)) {
       violations.push(
         `${endpoint} answered ${formatRequest(call)} with ${statusName(code)} instead of ${statusName(due)}`,
       );
+    }
   }
   const others = [...failures].map(
     ([name, { count, text }]) => `; ${name}: ${counted(count, "call")}${text}`,
@@ -124,8 +125,9 @@ function describeRole(reply: CallOf<"getTs">["reply"] | undefined): {
 } {
   if (reply === undefined) return { text: "not asked", isUnknown: true };
   if (reply.type === "answer") return { text: "leads", isUnknown: false };
-  if (reply.type === "lost" || reply.code !== Status.FAILED_PRECONDITION)
+  if (reply.type === "lost" || reply.code !== Status.FAILED_PRECONDITION) {
     return { text: reply.details, isUnknown: true };
+  }
   const hint = readHint(reply.hint);
   return {
     text: hint.endpoint === undefined ? "knows no leader" : `refers to ${hint.endpoint}`,
@@ -136,10 +138,12 @@ function describeRole(reply: CallOf<"getTs">["reply"] | undefined): {
 /** Returns the protocol violation in a non-leader's refusal, if any. */
 function refusalFault({ method, reply }: Call): string | undefined {
   if (reply.type !== "status" || reply.code !== Status.FAILED_PRECONDITION) return undefined;
-  if (method === "getCurrentMaxSafe" || method === "getSafeFrontier")
+  if (method === "getCurrentMaxSafe" || method === "getSafeFrontier") {
     return `refused ${method}, but a non-leader must answer it with zeros`;
+  }
   // GetTs may omit the trailer, and Rust servers also omit it for lease calls.
-  if (reply.hint === undefined && reply.details === "not leader" && method.startsWith("getSeq"))
+  if (reply.hint === undefined && reply.details === "not leader" && method.startsWith("getSeq")) {
     return `refused ${method} as "not leader" without the leader-hint trailer`;
+  }
   return readHint(reply.hint).fault;
 }

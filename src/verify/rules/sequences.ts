@@ -18,12 +18,13 @@ export function verifySequences(
   const { blocks, openBlocks } = facts;
   if (blocks.length < 2) return withoutAnswers("sequences", calls, ["getSeq", "getSeqBatch"]);
   const first = new Map<string, bigint>();
-  for (const { blocks: taken, answer } of blocks)
+  for (const { blocks: taken, answer } of blocks) {
     taken.forEach(({ key }, index) => {
       const start = answer?.starts[index] ?? 0n;
       const lowest = first.get(key);
       if (lowest === undefined || start < lowest) first.set(key, start);
     });
+  }
   const { violations, keys } = checkSequence({ requests: blocks, first });
   const found = violations.flatMap(formatViolation);
   let others = 0n;
@@ -38,10 +39,11 @@ export function verifySequences(
       else others += length;
     }
     const open = openBlocks.filter((request) => request.blocks.some((each) => each.key === key));
-    if (own > open.length && !isPartial)
+    if (own > open.length && !isPartial) {
       found.push(
         `${key}: ${counted(own, "block")} of ${sizes.own} values allocated for this run and never returned, but ${counted(open.length, "call")} had an unknown outcome`,
       );
+    }
   }
   const unknown =
     openBlocks.length === 0
@@ -96,8 +98,9 @@ function formatValues(start: bigint, end: bigint): string {
 export function verifyBatches({ blocks }: Facts, { calls }: History): Finding {
   const batches = blocks.filter(({ call }) => call.method === "getSeqBatch");
   const [sample] = batches;
-  if (sample === undefined || batches.length < 2)
+  if (sample === undefined || batches.length < 2) {
     return withoutAnswers("batches", calls, ["getSeqBatch"]);
+  }
   const expected = distances(sample);
   const changed = batches.find((each) => distances(each).some((far, at) => far !== expected[at]));
   const uneven =

@@ -66,17 +66,19 @@ export function verifyClock(facts: Facts, { calls, clockLimitMs, isRust }: Histo
       isWrong ? [`${text}, and the limit is ${formatDuration(clockLimitMs)}`] : [],
       text,
     );
-  if (!isRust || farthestMs < 0 || !isFar(farthestMs))
+  if (!isRust || farthestMs < 0 || !isFar(farthestMs)) {
     return toFinding(isFar(farthestMs), evidence);
+  }
 
   // In Rust tsoracle, leases can push timestamps arbitrarily far ahead after a restart, even if the
   // server's clock is correct.
   const serverMs = serverClock(facts);
-  if (serverMs !== undefined)
+  if (serverMs !== undefined) {
     return toFinding(
       isFar(serverMs),
       `${evidence}; the server's own clock was ${formatDuration(serverMs)} off`,
     );
+  }
   return {
     name: "clock",
     result: "unchecked",

@@ -41,11 +41,12 @@ async function open(address = "", certificate?: string): Promise<ClientHttp2Sess
       ? await openSession(address)
       : connect(`https://${address}`, { ca, ...pair(certificate) });
   onTestFinished(() => session.destroy());
-  if (certificate !== undefined)
+  if (certificate !== undefined) {
     await once(
       session.on("error", () => undefined),
       "connect",
     );
+  }
   return session;
 }
 
@@ -115,10 +116,11 @@ test("new rules apply to an open connection, and invalid ones change nothing", a
     Status.UNAUTHENTICATED,
     Status.OK,
   ]);
-  for (const rules of [undefined, null, "access.json", { shop: { take: true } }])
+  for (const rules of [undefined, null, "access.json", { shop: { take: true } }]) {
     expect(() => server.setAccess(rules as never)).toThrow(
       expect.objectContaining({ code: "TSO_INVALID_OPTION" }),
     );
+  }
   expect([await take(session), await take(session, shop)]).toEqual([
     Status.UNAUTHENTICATED,
     Status.OK,

@@ -134,13 +134,15 @@ async function expectRefusals(
   { allowed }: Row,
 ): Promise<void> {
   const before = readState();
-  for (const authorization of [undefined, `Bearer ${createToken().token}`])
+  for (const authorization of [undefined, `Bearer ${createToken().token}`]) {
     expect((await call(method, authorization)).grpcStatus, method).toBe(Status.UNAUTHENTICATED);
-  for (const user of USERS.filter((name) => !allowed.includes(name)))
+  }
+  for (const user of USERS.filter((name) => !allowed.includes(name))) {
     expect(await call(method, bearer(user)), `${method} as ${user}`).toMatchObject({
       grpcStatus: Status.PERMISSION_DENIED,
       message: expect.stringContaining(`"${user}"`),
     });
+  }
   expect(readState()).toEqual(before);
 }
 
@@ -160,8 +162,9 @@ describe.each(["own", "attached"] as const)("on the %s port", (port) => {
     async (method, row) => {
       const world = await start(port);
       await expectRefusals(world, method, row);
-      for (const user of row.allowed)
+      for (const user of row.allowed) {
         expect((await world.call(method, bearer(user))).grpcStatus, user).toBe(Status.OK);
+      }
     },
   );
 });

@@ -73,8 +73,9 @@ describe.each(["leader", "follower"])("on a %s", (role) => {
         expect(answer).toMatchObject(problem(401, "TSO_UNAUTHENTICATED"));
         expect(answer.headers["www-authenticate"]).toBe("Bearer");
       }
-      for (const user of USERS.filter((name) => !allowed.includes(name)))
+      for (const user of USERS.filter((name) => !allowed.includes(name))) {
         expect(await call(bearer(user)), user).toMatchObject(problem(403, "TSO_DENIED", user));
+      }
       expect(readState()).toEqual(before);
       for (const user of allowed) expect((await call(bearer(user))).status, user).toBeLessThan(300);
     },

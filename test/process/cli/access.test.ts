@@ -71,8 +71,9 @@ test.each([
   for (const [token, text] of [
     ["", /TSO_UNAUTHENTICATED.*--token-file/],
     [reader.token, /TSO_DENIED.*user "reader"/],
-  ] as const)
+  ] as const) {
     expect(await run(line, token)).toMatchObject({ code: 3, stderr: expect.stringMatching(text) });
+  }
   expect(await run(line, operator.token)).toMatchObject({ code: 0 });
 });
 
@@ -148,8 +149,9 @@ test("the log names refused users, and has no token even at the debug level", as
   expect(logLines(stderr)).toContainEqual(
     expect.objectContaining({ event: "access-denied", user: "reader" }),
   );
-  for (const { token } of [operator, reader, stranger])
+  for (const { token } of [operator, reader, stranger]) {
     expect(stdout + stderr).not.toContain(token.slice(4));
+  }
 });
 
 test("SIGHUP applies changed rules, and a broken file leaves the old ones in force", async () => {

@@ -190,12 +190,14 @@ describe("numbers", () => {
           sequence: { first, next: first },
         });
         const reply = await served.client.call("GetSeq", { key, count: 1 });
-        if (first === 2n ** 64n - 1n)
+        if (first === 2n ** 64n - 1n) {
           expect(reply).toMatchObject({
             code: status.FAILED_PRECONDITION,
             message: "dense counter overflow",
           });
-        else expect(granted(reply)).toMatchObject({ start: first });
+        } else {
+          expect(granted(reply)).toMatchObject({ start: first });
+        }
         before = new Map(served.driver.view().sequences());
       },
     );
@@ -472,8 +474,9 @@ async function untilGoaway(socket: Socket): Promise<void> {
   let received = Buffer.alloc(0);
   for await (const chunk of socket) {
     received = Buffer.concat([received, chunk]);
-    for (let at = 0; at + 9 <= received.length; at += 9 + received.readUIntBE(at, 3))
+    for (let at = 0; at + 9 <= received.length; at += 9 + received.readUIntBE(at, 3)) {
       if (received[at + 3] === 7) return;
+    }
   }
 }
 

@@ -192,10 +192,11 @@ describe.concurrent("bench", () => {
     ]);
     const lines = stderr.slice(0, -1).split("\n");
     expect(lines.length).toBeGreaterThanOrEqual(2);
-    for (const line of lines)
+    for (const line of lines) {
       expect(line).toMatch(
         /^\d+ s (warm-up|measured|ending) {2}[\d,]+ calls\/s {2}errors 0( {2}p50 .* {2}p99 .* {2}p999 .* [mµ]s)?$/,
       );
+    }
   });
 
   test("SIGINT ends it early, with the report of what there was", async () => {

@@ -176,8 +176,9 @@ describe.concurrent("verbs", () => {
   });
 
   test("seq list: key, first, next; from a key on, and no more than asked for", async () => {
-    for (const key of ["list/a", "list/b", "list/ä"])
+    for (const key of ["list/a", "list/b", "list/ä"]) {
       await linesOf(ask("seq", "init", key, "--first", "7"));
+    }
     const all = await linesOf(ask("seq", "list", "--after", "list/"));
     expect(all.filter((line) => line.startsWith("list/"))).toEqual([
       "list/a\t7\t7",
@@ -201,8 +202,9 @@ describe.concurrent("verbs", () => {
 
   test("lease list: ID, quoted holder, holder epoch, expiry, state", async () => {
     const holder = "two\tcolumns";
-    for (const epoch of ["1", "2"])
+    for (const epoch of ["1", "2"]) {
       await linesOf(askHere("lease", "acquire", holder, "--ttl", "5m", "--holder-epoch", epoch));
+    }
     const lines = await linesOf(askHere("lease", "list"));
     expect(lines.filter((line) => line.includes("columns"))).toEqual([
       expect.stringMatching(/^\d{13}\t"two\\tcolumns"\t1\t\d{13}\tsuperseded$/),

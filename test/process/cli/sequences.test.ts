@@ -149,8 +149,9 @@ describe("a file of sequences", () => {
     expect(Number(set)).toBeGreaterThan(0);
     const lines = new Set((await listOf(again.address)).trimEnd().split("\n"));
     expect(lines.size).toBe(MANY);
-    for (let index = 0; index < MANY; index++)
+    for (let index = 0; index < MANY; index++) {
       expect(lines).toContain(`key ${index}\t${index + 1}\t${index + 1}`);
+    }
   });
 
   test("is carried out by the next leader if the first one is killed in the middle", async () => {
@@ -216,11 +217,12 @@ describe("a mistake in a name or a time", () => {
       ["seq", "next", "--endpoints", address, "invoices", "--claim"],
       ["seq", "init", "--endpoints", address, "--first", "5"],
       ["bench", "--endpoints", address, "--mode", "seq", "--key"],
-    ])
+    ]) {
       expect(await processes.start(args, { wrapper }).ended).toMatchObject({
         code: 2,
         stderr: expect.stringContaining(`"${garbled}" contains U+FFFD`),
       });
+    }
     expect(await seq(["init", "--from", fileOf(`a\t1\n${garbled}\t5\n`)], address)).toMatchObject({
       code: 2,
       stderr: expect.stringContaining(`line 2: the new key "${garbled}" contains U+FFFD`),
@@ -232,8 +234,9 @@ describe("a mistake in a name or a time", () => {
     const { address } = await serve();
     const client = OracleClient.connect([address]);
     ends.push(() => client.close());
-    for (const claim of ["A", "M\ufffdller-0", garbled, "N"])
+    for (const claim of ["A", "M\ufffdller-0", garbled, "N"]) {
       await client.getSeq(garbled, 1, { claim });
+    }
     expect(await seq(["next", garbled, "--claim", garbled], address)).toMatchObject({
       code: 0,
       stdout: "2\n",

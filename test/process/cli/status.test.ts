@@ -156,11 +156,12 @@ describe("a cluster's status", () => {
   });
 
   test("the frontier is found from any node, as timestamps are", async () => {
-    for (const endpoint of endpoints)
+    for (const endpoint of endpoints) {
       expect(await processes.run(["frontier", "--endpoints", endpoint])).toMatchObject({
         code: 0,
         stdout: expect.stringMatching(/^\d{13}\n$/),
       });
+    }
   });
 
   test("a node that stands still is a row like the others, once its time is over", async () => {

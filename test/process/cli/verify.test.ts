@@ -63,8 +63,9 @@ test("0: every promise of a correct server holds, and has a line", async () => {
 
 test("two runs at once take nothing for a gap, and use the same eight sequences", async () => {
   const runs = await Promise.all([reported(server.address), reported(server.address)]);
-  for (const { code, results, text } of runs)
+  for (const { code, results, text } of runs) {
     expect({ code, results }, text).toEqual({ code: 0, results: all("holds") });
+  }
   expect(runs[0].text).toContain("attributed to other runs of this command");
   const { stdout } = await processes.run(["seq", "list", "--endpoints", server.address]);
   expect(stdout.match(/^\S+/gm)).toEqual(

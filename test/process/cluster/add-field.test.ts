@@ -91,11 +91,12 @@ test("a field is added to 100,000 rows under load, and only calls that require i
     };
     const member = { node, served: 0, drain };
     const load = (async () => {
-      for (; isServing; member.served++)
+      for (; isServing; member.served++) {
         await Promise.all([
           serve(node, isNew, {}),
           serve(node, isNew, isNew ? { currency: "GBP" } : {}),
         ]);
+      }
     })().catch((error) => failures.push(error));
     members.set(id, member);
     return node;
@@ -112,8 +113,9 @@ test("a field is added to 100,000 rows under load, and only calls that require i
   let [node] = await Promise.all([start(1, old), start(2, old), start(3, old)]);
   for (let from = 0; from < ROWS; from += BATCH) {
     const batch = Array.from({ length: BATCH }, (_, n) => ({ id: `${from + n}`, cents: n + 1 }));
-    for (const [n, invoice] of (await node.machines.ledger.issueMany(batch)).entries())
+    for (const [n, invoice] of (await node.machines.ledger.issueMany(batch)).entries()) {
       acknowledge({ id: `${from + n}`, cents: n + 1 }, invoice);
+    }
   }
 
   // The leader is last, so that old code receives the calls of both upgraded nodes.

@@ -71,8 +71,9 @@ test("an application cannot remove a node until the access file makes it an admi
 
   const refused = await admin("shop", endpoint, "remove", "2");
   expect(refused.code).toBe(3);
-  for (const part of ["shop.example", '"admin": true', "--peer-tls-cert"])
+  for (const part of ["shop.example", '"admin": true', "--peer-tls-cert"]) {
     expect(refused.stderr).toContain(part);
+  }
   expect(await listMembers(endpoint)).toEqual([1, 2]);
 
   writeAccess(access, "shop");

@@ -116,10 +116,11 @@ describe("three founders, and machines that come and go", () => {
       "it named the command",
       () => waiting.stderr.includes(command) || undefined,
     );
-    for (const _ of ["the first time", "again"])
+    for (const _ of ["the first time", "again"]) {
       expect(await printed(admin("add-learner", machine(5).address))).toBe(
         "node 5 has joined as a learner\n",
       );
+    }
     expect((await machine(4).stop()).code).toBe(0);
     machine(4).start();
     expect(await machine(4).memberId()).toBe(4);
@@ -152,14 +153,16 @@ describe("three founders, and machines that come and go", () => {
   });
 
   test("get votes, lose them and leave, the leader too", async () => {
-    for (const _ of ["the first time", "again"])
+    for (const _ of ["the first time", "again"]) {
       expect(await printed(admin("promote", "4"))).toBe("node 4 is a voter\n");
+    }
     expect(await printed(admin("demote", "4"))).toBe("node 4 is a learner\n");
     expect(await printed(admin("promote", "4"))).toBe("node 4 is a voter\n");
     const leader = await cluster.leader();
     const id = `${leader.number}`;
-    for (const _ of ["the first time", "again"])
+    for (const _ of ["the first time", "again"]) {
       expect(await printed(admin("remove", id))).toBe(`node ${id} has been removed\n`);
+    }
     await leader.process.until("it knows", () => /"event":"removed"/.exec(leader.process.stderr));
     expect((await leader.stop()).code).toBe(0);
     expect(await leader.startInVain()).toMatchObject({
@@ -176,12 +179,13 @@ describe("three founders, and machines that come and go", () => {
     if (lost === undefined || other === undefined) throw new Error("three nodes vote");
     await lost.kill();
     lost.loseDisk();
-    for (const command of ["remove", "demote"])
+    for (const command of ["remove", "demote"]) {
       expect(summary(await admin(command, `${other.number}`).ended)).toEqual({
         code: 3,
         stdout: "",
         stderr: expect.stringContaining("the cluster would stop. Start those that are down first"),
       });
+    }
     lost.start(); // with the same command line
     const { msg } = await lost.process.until("it has joined", () =>
       logLines(lost.process.stderr).find(({ event }) => event === "disk-replaced"),
@@ -190,10 +194,11 @@ describe("three founders, and machines that come and go", () => {
     const [, command = ""] = /`tsoracle admin (.*)`/.exec(`${msg}`) ?? [];
     expect(command).toBe(`replace ${lost.number} 6`);
     expect(await printed(admin("members"))).toContain(`is lost: tsoracle admin ${command}\n`);
-    for (const _ of ["the first time", "again"])
+    for (const _ of ["the first time", "again"]) {
       expect(await printed(admin(...command.split(" ")))).toBe(
         `node 6 has replaced node ${lost.number}\n`,
       );
+    }
     expect((await lost.stop()).code).toBe(0);
     lost.start();
     expect(await lost.memberId()).toBe(6);
@@ -204,7 +209,7 @@ describe("three founders, and machines that come and go", () => {
 test("a server without a cluster has no members", async () => {
   const cluster = await machines(1);
   const server = await cluster.serveAlone();
-  for (const command of ["members", "remove 1"])
+  for (const command of ["members", "remove 1"]) {
     expect(
       summary(await cluster.run(["admin", ...command.split(" "), "--endpoints", server])),
     ).toEqual({
@@ -213,6 +218,7 @@ test("a server without a cluster has no members", async () => {
       stderr:
         "error: this server is not part of a Paxos cluster (`serve paxos`), so it has no members\n",
     });
+  }
 });
 
 describe("nodes that use TLS", () => {
@@ -239,11 +245,12 @@ describe("nodes that use TLS", () => {
     for (const [own, reason] of [
       [[], /TLS/],
       [certificate("foreign"), /certificate/],
-    ] as const)
+    ] as const) {
       expect(await cluster.admin("promote", "2", ...own, "--timeout", "2s").ended).toMatchObject({
         code: 3,
         stderr: expect.stringMatching(reason),
       });
+    }
     // an administrator's machine is no node, and has no address that a certificate must name
     expect(await printed(cluster.admin("promote", "2", ...certificate("elsewhere")))).toBe(
       "node 2 is a voter\n",

@@ -84,8 +84,9 @@ async function suffer(run: ClusterRun, { signal, victim, links }: Round): Promis
   if (canGoOn) await run.progress();
   else await delay(500 + prng.below(3_000)); // so long it lasts: nothing can come of it
   cluster.links.heal();
-  if (signal === "SIGSTOP") cluster.signal(node, "SIGCONT");
-  else {
+  if (signal === "SIGSTOP") {
+    cluster.signal(node, "SIGCONT");
+  } else {
     const { code, stderr } = await cluster.ended(node);
     if (signal === "SIGTERM") expect(code, stderr).toBe(0);
     cluster.restart(node);
@@ -106,8 +107,9 @@ function disturb(links: PeerLinks, what: Round["links"]): readonly Link[] {
     broken: [],
   }[what];
   for (const link of held) links.hold(link);
-  if (what === "slow")
+  if (what === "slow") {
     for (const link of [...said, ...heard]) links.delay(link, 20 + prng.below(180));
+  }
   if (what === "broken") for (const link of [...said, ...heard]) links.cut(link);
   return held;
 }

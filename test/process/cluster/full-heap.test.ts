@@ -50,8 +50,9 @@ test.each(["small", "large", "tuple"])(
     for (const id of [1, 2, 3]) nodes[id - 1] = start(id);
     await expectAll("count", count);
     expect(await call(nodes[1], "add")).toMatch(/^TSO_LIMIT_REACHED/);
-    for (const action of ["remove", "add", "add"])
+    for (const action of ["remove", "add", "add"]) {
       expect(await call(nodes[1], action)).toBe("done");
+    }
     await expectAll("count", count);
   },
 );
@@ -79,7 +80,8 @@ test("a node without room for a snapshot names the heap with which it starts", a
   await nodes[2].kill();
   await followAdvice(64);
   // After two snapshots, the peers no longer have the entries that node 3 lacks.
-  for (const action of ["remove", "backup", "remove", "backup"])
+  for (const action of ["remove", "backup", "remove", "backup"]) {
     for (const node of nodes.slice(0, 2)) expect(await call(node, action)).toBe("done");
+  }
   await followAdvice(128);
 });

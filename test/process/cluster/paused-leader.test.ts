@@ -165,10 +165,11 @@ async function whoGrants(among: readonly OracleNode[]): Promise<OracleNode> {
   const endsAt = performance.now() + PATIENCE_MS;
   for (;;) {
     for (const node of among) if ((await getTs(node)).answer === "timestamp") return node;
-    if (performance.now() > endsAt)
+    if (performance.now() > endsAt) {
       throw new Error(
         `nobody serves: ${nodes.map(({ process: { stderr } }) => stderr).join("\n")}`,
       );
+    }
     await delay(PAUSE_MS);
   }
 }
@@ -189,8 +190,9 @@ async function getTs({ connections }: OracleNode, nth = 0): Promise<Call> {
   }
   const { code, details, message, metadata } = answer.error;
   const isNotLeader = code === status.FAILED_PRECONDITION && details === "not leader";
-  if (!isNotLeader && Object.keys(metadata.getMap()).length === 0)
+  if (!isNotLeader && Object.keys(metadata.getMap()).length === 0) {
     return { answer: "unanswered", ...timesOf(answer) };
+  }
   return { answer: isNotLeader ? "not leader" : `wrong: ${message}`, ...timesOf(answer) };
 }
 

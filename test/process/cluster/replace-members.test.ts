@@ -176,25 +176,28 @@ test("one node becomes three, then five, then three others", {
   const grown = await Changes.start(5, 1);
   changes = grown;
   const { machines } = grown;
-  for (const two of [machines.all.slice(1, 3), machines.all.slice(3, 5)])
+  for (const two of [machines.all.slice(1, 3), machines.all.slice(3, 5)]) {
     await grown.during(
       `machines ${two.map(({ number }) => number).join(" and ")} come`,
       async () => {
-        for (const id of await Promise.all(two.map((machine) => grown.join(machine))))
+        for (const id of await Promise.all(two.map((machine) => grown.join(machine)))) {
           await until("it has caught up, and votes", async () => {
             const { code, stderr } = await machines.admin("promote", `${id}`).ended;
             if (code !== 0) expect(stderr).toContain("has not caught up yet");
             return code === 0 || undefined;
           });
+        }
       },
     );
+  }
   expect(await grown.voters()).toHaveLength(5);
-  for (const what of ["the leader leaves", "the next leader leaves"])
+  for (const what of ["the leader leaves", "the next leader leaves"]) {
     await grown.during(what, async () => {
       const leader = await machines.leader();
       await grown.admin("remove", await leader.memberId());
       await leader.stop();
     });
+  }
   expect(await grown.voters()).toHaveLength(3);
   await grown.judge();
 });

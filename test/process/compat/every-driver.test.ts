@@ -28,7 +28,7 @@ const CALLERS = 20;
 const ONE_TO_CALLERS = Array.from({ length: CALLERS }, (_, at) => BigInt(at + 1));
 const sorted = (values: Iterable<bigint>): bigint[] => [...values].sort((a, b) => Number(a - b));
 
-for (const { name, deploy, tools } of DRIVERS)
+for (const { name, deploy, tools } of DRIVERS) {
   describe.skipIf(isMissing(...tools))(name, () => {
     const resources = new Resources();
     const processes = new Processes();
@@ -131,3 +131,4 @@ for (const { name, deploy, tools } of DRIVERS)
       expect(await takeToken(restored, "worker")).toBeGreaterThan(token);
     });
   });
+}

@@ -100,11 +100,12 @@ test("a cluster that runs begins with it, once nothing of the old server is abov
     stderr: expect.stringContaining("has 1 leases, which cannot be imported into a running server"),
   });
   const file = receipt(now - 1_000);
-  for (const counts of ["2 sequences were set, 0", "0 sequences were set, 2"])
+  for (const counts of ["2 sequences were set, 0", "0 sequences were set, 2"]) {
     expect(await imported(file)).toMatchObject({
       code: 0,
       stdout: `imported ${file} into ${endpoint}: ${counts} were already set\n`,
     });
+  }
   const client = OracleClient.connect([endpoint], { deadlineMs: 60_000 });
   expect(await client.getSeq("orders")).toMatchObject({ start: 7n });
   expect(await client.getSeq("big")).toMatchObject({ start: BIG });

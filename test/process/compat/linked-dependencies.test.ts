@@ -14,8 +14,9 @@ afterAll(() => processes.end());
 test("a server whose standard error is not a file loads its metrics library", async () => {
   const copy = processes.directory();
   const filter = (path: string): boolean => !/\.(map|d\.ts)$/.test(path);
-  for (const name of ["package.json", "bin", "dist", "proto"])
+  for (const name of ["package.json", "bin", "dist", "proto"]) {
     cpSync(join(ROOT, name), join(copy, name), { recursive: true, filter });
+  }
   const { dependencies } = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8"));
   for (const name of Object.keys(dependencies)) {
     const link = join(copy, "node_modules", name);

@@ -121,8 +121,9 @@ describe("release 417c71f9", () => {
     expect(await other.getSeq("tenant", 1, { first: 1n })).toMatchObject({ start: 3n });
 
     // A follower that lacks a method does not redirect its callers.
-    for (const call of Object.values(NEWER_CALLS))
+    for (const call of Object.values(NEWER_CALLS)) {
       await call(await connect(cluster.olderEndpoints));
+    }
   }, 240_000); // up to five restarts, each of which waits until all nodes are in step
 });
 
@@ -137,8 +138,9 @@ async function expectUnsupported(
   client: OracleClient,
   calls: Readonly<Record<string, Call>>,
 ): Promise<void> {
-  for (const [name, call] of Object.entries(calls))
+  for (const [name, call] of Object.entries(calls)) {
     await expect(call(client), name).rejects.toMatchObject(UNSUPPORTED);
+  }
 }
 
 async function expectTokensRise(client: OracleClient): Promise<void> {

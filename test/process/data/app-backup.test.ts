@@ -142,18 +142,20 @@ test("import restores all machines, and invalid requests change nothing", async 
     [{ skip: 1, directory: path("") }, "TSO_WRONG_FORMAT"],
   ];
   const before = readdirSync(path(""), { recursive: true }).sort();
-  for (const [options, code] of refused)
+  for (const [options, code] of refused) {
     await expect(restoreBackup({ file, directory, ...options })).rejects.toMatchObject({ code });
+  }
   expect((await runInProcess(["import", file, "--data-dir", directory])).code).toBe(2);
   const unused = `127.0.0.1:${await reservePorts(1)}`;
   for (const target of [
     ["--endpoints", unused],
     ["--etcd-endpoints", unused, "--skip", "1"],
-  ])
+  ]) {
     expect(await runInProcess(["import", file, ...target])).toMatchObject({
       code: 2,
       stderr: expect.stringContaining("ledger, notes"),
     });
+  }
   expect(readdirSync(path(""), { recursive: true }).sort()).toEqual(before);
 
   const imported = await runInProcess(["import", file, "--data-dir", directory, "--skip", "10"]);
@@ -204,8 +206,9 @@ test("tsoracle backup copies all machines, in several parts", async () => {
     oracle: { listen: "127.0.0.1:0" },
   });
   await node.machines.ledger.issue({ order: "a" });
-  for (let at = 0; at < 12; at++)
+  for (let at = 0; at < 12; at++) {
     await node.machines.notes.propose(new Uint8Array(250_000).fill(at));
+  }
   const file = path("backup");
   const directory = path("new");
   const { stdout } = await runInProcess([
@@ -266,10 +269,11 @@ test.each([
       oracle: { limits: { maxKeys: 1 } },
     });
     await old.machines.ledger.issue({ order: "a" });
-    for (const options of [{}, { claim: "a" }])
+    for (const options of [{}, { claim: "a" }]) {
       await expect(old.oracle.getSeq("b", 1, options)).rejects.toThrow(
         "raise it with oracle.limits.maxKeys",
       );
+    }
     await old.backup(path("backup"));
     await old.close();
     await restoreBackup({ file: path("backup"), directory: path("restored"), sequences: {} });

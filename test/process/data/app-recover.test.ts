@@ -98,12 +98,14 @@ test("offline commands replay inputs with the application's code, or refuse the 
   writeFileSync(none, "export const ledger = {};");
   const list = ["seq", "list", "--data-dir", directory];
   const exporting = ["export", join(root, "export"), "--data-dir", directory];
-  for (const args of [list, exporting, [...exporting, "--with-undecided"]])
-    for (const module of [[], ...[other, none, `${none}x`].map((path) => ["--machines", path])])
+  for (const args of [list, exporting, [...exporting, "--with-undecided"]]) {
+    for (const module of [[], ...[other, none, `${none}x`].map((path) => ["--machines", path])]) {
       expect(await runInProcess([...args, ...module])).toMatchObject({
         code: 2,
         stderr: expect.stringContaining("--machines"),
       });
+    }
+  }
 
   expect((await runInProcess([...list, "--machines", MODULE])).stdout).toBe("invoices\t1\t4\n");
   const exported = await runInProcess([...exporting, "--machines", MODULE, "--json"]);

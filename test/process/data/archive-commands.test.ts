@@ -292,8 +292,9 @@ test("while a node writes, takes bases and prunes, nothing fails or is listed tw
 test("a listing ends quietly when its reader closes the pipe", async () => {
   const { node, sell } = await start();
   await sell("first");
-  for (let batch = 0; batch < 10; batch++)
+  for (let batch = 0; batch < 10; batch++) {
     await Promise.all(Array.from({ length: 500 }, () => sell("a")));
+  }
   await node.close();
   const child = spawn(process.execPath, [COMMAND, "tables", "changes", "--archive", at("archive")]);
   child.stdout.once("data", () => child.stdout.destroy());

@@ -174,16 +174,18 @@ test("a cluster is backed up as of one entry, while it grants and its leader cha
   try {
     // more than one part, and pairs that are always granted together
     const keys = Array.from({ length: 1_500 }, (_, at) => `key ${at}`);
-    for (let at = 0; at < keys.length; at += 100)
+    for (let at = 0; at < keys.length; at += 100) {
       await client.getSeqBatch(keys.slice(at, at + 100).map((key) => ({ key, count: 1 })));
+    }
     const pairs = (async () => {
-      while (!isOver)
+      while (!isOver) {
         await client
           .getSeqBatch([
             { key: "key 0", count: 1 },
             { key: "key 1499", count: 1 },
           ])
           .catch(() => undefined); // a leader change may leave its outcome open
+      }
     })();
     for (const change of [false, true]) {
       const file = inNew("oracle.backup");

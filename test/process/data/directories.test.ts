@@ -249,11 +249,12 @@ describe.concurrent("a directory that cannot be used", () => {
     good = processes.directory();
     // sessions would write frames of their own
     const server = await processes.serve(good, [...LASTING, "--sessions-max", "0"]);
-    for (let i = 0; i < GRANTS; i++)
+    for (let i = 0; i < GRANTS; i++) {
       expect(await run(["seq", "next", "a", "--endpoints", server.address])).toMatchObject({
         code: 0,
         stdout: `${i}\n`,
       });
+    }
     await server.kill();
     const segments = readdirSync(good).filter((name) => name.endsWith(".seg"));
     expect(segments).toHaveLength(1);
@@ -451,8 +452,9 @@ describe.concurrent("a directory that cannot be used", () => {
     size: string,
   ): { readonly path: string; grow(): void; unmount(): void } | undefined {
     const path = processes.directory();
-    if (spawnSync("mount", ["-t", "tmpfs", "-o", `size=${size}`, "tmpfs", path]).status !== 0)
+    if (spawnSync("mount", ["-t", "tmpfs", "-o", `size=${size}`, "tmpfs", path]).status !== 0) {
       return undefined;
+    }
     return {
       path,
       grow: () => execFileSync("mount", ["-o", "remount,size=64m", path]),

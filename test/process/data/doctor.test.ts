@@ -25,8 +25,9 @@ beforeAll(async () => {
   await (await openWal({ directory: join(root, "unformed"), node: NODE })).close();
   const storage = await openWal({ directory: join(root, "node"), node: NODE });
   const history = await formAlone(storage);
-  for (let batch = 0; batch < 20; batch++)
+  for (let batch = 0; batch < 20; batch++) {
     await storage.write(history.next({ append: [100, 2_000], decide: 2 }));
+  }
   await stageSnapshot(storage, history);
   await storage.close();
 });

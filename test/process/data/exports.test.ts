@@ -87,8 +87,9 @@ test("an export follows an index, and refuses what it cannot deliver", async () 
   expectUsageError(await exportSales("--prefix=b"), ["--index"]);
   expectUsageError(await exportSales("--columns=key"), ["--format"]);
   expectUsageError(await select("--columns=key"), ["once"]);
-  for (const name of ["x.xlsx", "x.TSV", "x.csv.gz"])
+  for (const name of ["x.xlsx", "x.TSV", "x.csv.gz"]) {
     expectUsageError(await exportSales(path(name)), [name]);
+  }
 });
 
 test("a drill skips nothing, skip can be a bigint, and gzip is named", async () => {
@@ -137,7 +138,8 @@ test("a heap that is too small is an error that names the remedy", async () => {
   for (const args of [
     ["tables", "list", "--data-dir", path("data")],
     ["import", path("backup"), ...restore, path("from-archive")],
-  ])
+  ]) {
     expect(readAdvice(args)).toBeGreaterThan(64);
+  }
   expect(existsSync(path("from-archive"))).toBe(false);
 });

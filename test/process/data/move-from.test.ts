@@ -119,7 +119,9 @@ test.each([
     await old.serving();
     expect(await client.getSeq("orders")).toMatchObject({ start: 1n });
     await old.stop();
-  } else expect(await old.ended).toMatchObject({ code: 1, stdout: "" });
+  } else {
+    expect(await old.ended).toMatchObject({ code: 1, stdout: "" });
+  }
 
   await processes.start(node).serving();
   expect(await client.getSeq("orders")).toMatchObject({ start: canServe ? 2n : 1n });

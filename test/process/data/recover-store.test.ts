@@ -102,7 +102,7 @@ function parse({ code, stdout, stderr }: Ended) {
 for (const [kind, start] of [
   ["etcd", startEtcd],
   ["postgres", startPostgres],
-] as const)
+] as const) {
   describe.skipIf(isMissing(kind))(`recover on ${kind}`, () => {
     let store: Store;
     beforeAll(async () => {
@@ -206,8 +206,9 @@ for (const [kind, start] of [
 
     test("a missing state needs a list, which later runs can only raise", async () => {
       const { run, serve, list } = open("missing");
-      for (const args of [["--skip", "5"], ["--nothing-is-missing"]])
+      for (const args of [["--skip", "5"], ["--nothing-is-missing"]]) {
         expectUsageError(await run("recover", "--json", ...args), ["missing", "--sequences"]);
+      }
       expect((await run("doctor")).code).toBe(1);
 
       const recover = async (...args: readonly string[]) => {
@@ -244,3 +245,4 @@ for (const [kind, start] of [
       });
     });
   });
+}

@@ -21,8 +21,9 @@ beforeAll(async () => {
   used = join(root, "used");
   exported = join(root, "oracle.export");
   const server = await processes.serve(used);
-  for (let block = 0; block < 3; block++)
+  for (let block = 0; block < 3; block++) {
     await processes.run(["seq", "next", "invoice", "-n", "10", "--endpoints", server.address]);
+  }
   lease = (
     await processes.run([
       "lease",

@@ -90,8 +90,9 @@ test.each(["--endpoints", "--backup", "--data-dir"])("%s yields the rows", async
 
   expectUsageError(await read("export", "shpo", "orders", path("out")), ["shpo", "shop"]);
   expectUsageError(await read("export", "notes", "orders", path("out")), ["hand-written"]);
-  for (const name of ["order", "empty", "#changes"])
+  for (const name of ["order", "empty", "#changes"]) {
     expectUsageError(await read("export", "shop", name, path("out")), [name, "orders"]);
+  }
   expect(await read("get", "shop", "orders", "acme,3")).toMatchObject({ code: 1, stdout: "" });
   expect(readdirSync(path("")).sort()).toEqual(["backup", "data", "orders.csv"]);
 });
@@ -119,10 +120,11 @@ test("only an administrator can read a running node", async () => {
     stderr: expect.stringContaining(code),
   });
   expect(await runInProcess(args)).toMatchObject(refused("TSO_UNAUTHENTICATED"));
-  for (const user of USERS)
+  for (const user of USERS) {
     expect(await runInProcess(args, { env: { TSORACLE_TOKEN: tokenOf(user) } })).toMatchObject(
       user === "operator" ? { code: 0, stdout: lineOf(1, "Zoë") } : refused("TSO_DENIED"),
     );
+  }
 });
 
 test("release 41f72d67 needs --machines for its log, but not for its backup", async () => {
@@ -134,8 +136,9 @@ test("release 41f72d67 needs --machines for its log, but not for its backup", as
   for (const source of [
     [...directory, "--machines", locate("support/ledger-machines.ts")],
     ["--backup", locate("fixtures/released/41f72d67/application.backup")],
-  ])
+  ]) {
     expect((await get(...source)).stdout).toBe('{"key":"c","row":{"$bigint":"3"}}\n');
+  }
 });
 
 test("a migration in a log of inputs is not skipped", async () => {
@@ -178,12 +181,13 @@ test("an unusable source is refused without any output", async () => {
     [2, "--backup", "--backup", file, "--state-dir", directory],
     [2, "--endpoints", "--backup", file, "--endpoints", listen],
     [2, "--with-undecided", "--with-undecided", "--endpoints", listen],
-  ] as const)
+  ] as const) {
     expect(await run("list", ...source)).toMatchObject({
       code,
       stdout: "",
       stderr: expect.stringContaining(named),
     });
+  }
 });
 
 test("an export can be redirected, and ends quietly if its reader closes the pipe", async () => {

@@ -94,8 +94,9 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
       "5 pods are running, and this upgrade would stop 2 whose nodes may still be voters. First run `tsoracle admin remove ID` for each node on oracle-3 and above",
     );
     // none: they were stopped for maintenance
-    for (const pods of [0, 1, 3])
+    for (const pods of [0, 1, 3]) {
       expect((await renderUpgrade({ pods }, ...tls)).text).toContain("replicas: 3");
+    }
   });
 
   test("shrinks once that is confirmed, although the removed nodes are not ready", async () => {
@@ -204,8 +205,9 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
       'value: "0.0.0.0:8551"',
       "targetPort: http",
       "- port: http",
-    ])
+    ]) {
       expect(text).toContain(part);
+    }
   });
 
   test("gives an application its ports, its memory limit, an archive and time to stop", () => {
@@ -218,8 +220,9 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
       /name: archive\s+mountPath: \/archive\n/,
       /name: archive\s+spec:[^-]+storage: 8Gi/,
       /terminationGracePeriodSeconds: 50/,
-    ])
+    ]) {
       expect(text).toMatch(part);
+    }
     expect(render(...example, "--set", "application.archive.enabled=false").text).not.toMatch(
       /archive/i,
     );

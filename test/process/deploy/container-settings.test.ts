@@ -95,8 +95,9 @@ describe("every option that the entrypoint passes", () => {
       const { base, passed } = setUp();
       const variables = passed.map(({ flag, value }) => [variableOf(flag), value]);
       const flags = flagsOf({ ...base, ...Object.fromEntries(variables) });
-      for (const { flag, isSwitch, value } of passed)
+      for (const { flag, isSwitch, value } of passed) {
         expect(flags[flag], flag).toBe(isSwitch ? undefined : value);
+      }
     });
 
     test("yields to the configuration file", () => {
@@ -104,8 +105,9 @@ describe("every option that the entrypoint passes", () => {
       const keys = passed.map(({ flag, isSwitch, value }) => [flag.slice(2), !isSwitch && value]);
       const config = create("tsoracle.json", JSON.stringify(Object.fromEntries(keys)));
       const flags = flagsOf({ ...base, TSORACLE_CONFIG: config });
-      for (const { flag, value } of passed)
+      for (const { flag, value } of passed) {
         expect(flags[flag], flag).toBe(flag.endsWith("-dir") ? value : undefined);
+      }
     });
   });
 
@@ -120,8 +122,9 @@ describe("every option that the entrypoint passes", () => {
   });
 
   test("is refused if it is empty or unreadable", () => {
-    for (const name of ["TSORACLE_STATE_DIR", "TSORACLE_LISTEN", "TSORACLE_TLS_CERT"])
+    for (const name of ["TSORACLE_STATE_DIR", "TSORACLE_LISTEN", "TSORACLE_TLS_CERT"]) {
       expectRefusal({ [name]: "" }, [`${name} is empty`]);
+    }
     expectRefusal({ TSORACLE_CONFIG: at("missing") }, ["TSORACLE_CONFIG", at("missing")]);
     expectRefusal({ TSORACLE_CONFIG: create("broken", "{") }, [at("broken"), "JSON"]);
   });
@@ -179,8 +182,9 @@ describe("a directory other than DATA_DIR", () => {
   test("may be another path to it, or lie inside it", () => {
     create(`data/state/${SEGMENT}`);
     symlinkSync(at("data"), at("link"));
-    for (const each of [at("link"), at("data/state"), at("link/state/")])
+    for (const each of [at("link"), at("data/state"), at("link/state/")]) {
       expect(flagsOf({ TSORACLE_STATE_DIR: each })["--state-dir"]).toBe(each);
+    }
   });
 
   test("does not hide the node that a single server has become", () => {
@@ -190,11 +194,12 @@ describe("a directory other than DATA_DIR", () => {
     expectRefusal({ ...POD, TSORACLE_MOVE_FROM: at("other") }, [at("other"), at("data")]);
     create("data/node/ENGINE");
     expectRefusal(moving, [at("volume"), at("data")]);
-    for (const each of ["data", "data/node"])
+    for (const each of ["data", "data/node"]) {
       expect(flagsOf({ ...POD, TSORACLE_DATA_DIR: at(each) })).toMatchObject({
         "--data-dir": at("data/node"),
         "--move-from": at("data"),
       });
+    }
   });
 
   test("must not have the state of another driver on PostgreSQL", () => {
@@ -230,8 +235,9 @@ describe("a TLS setting", () => {
   });
 
   test("is enforced in any spelling of true, and with any source of the certificate", () => {
-    for (const CLIENT_MTLS of ["True", "TRUE", "1"])
+    for (const CLIENT_MTLS of ["True", "TRUE", "1"]) {
       expect(flagsOf({ ...OWN, ...CA, CLIENT_MTLS })["--tls-client-ca"]).toBe("/ca.crt");
+    }
   });
 
   test("is accepted if any command has it, or if Kubernetes sets it for a service", () => {

@@ -46,8 +46,9 @@ async function serve(variables: Readonly<Record<string, string>>, args: readonly
     stdio: ["ignore", "pipe", "inherit"],
   });
   started.push(child);
-  for await (const line of createInterface(child.stdout))
+  for await (const line of createInterface(child.stdout)) {
     if (line.startsWith("serving on ")) return { child, address: line.slice(11) };
+  }
   throw new Error("the server ended before it served");
 }
 
@@ -174,11 +175,12 @@ describe("the entrypoint", () => {
     const { args } = commandLine({ ...POD, DRIVER: "paxos", ...variables });
     expect(optionIn("--tls-client-ca", args)).toBe(`/clients/ca.crt,${nodeCa}`);
     expect(optionIn("--peer-tls-ca", args)).toBe(nodeCa);
-    for (const missing of [{ CLIENT_MTLS: "" }, { TLS_DIR: "" }])
+    for (const missing of [{ CLIENT_MTLS: "" }, { TLS_DIR: "" }]) {
       expect(commandLine({ ...variables, ...missing })).toMatchObject({
         status: 2,
         stderr: expect.stringContaining("CLIENT_CA_FILE"),
       });
+    }
   });
 
   test("uses one set of certificates for clients and nodes", () => {
@@ -192,8 +194,9 @@ describe("the entrypoint", () => {
       ["--peer-tls-cert", "tls.crt"],
       ["--peer-tls-key", "tls.key"],
       ["--peer-tls-ca", "ca.crt"],
-    ] as const)
+    ] as const) {
       expect(optionIn(flag, args)).toBe(join(directory, file));
+    }
     expect(args).not.toContain("--allow-insecure-peer");
     expect(commandLine(variables).args).not.toContain("--tls-client-ca");
   });

@@ -80,8 +80,9 @@ describe.skipIf(isMissing("helm"))("pods of the chart", () => {
     pods.runExample();
     const containers = FOUNDERS.map((pod) => pods.start(pod, 3));
     await Promise.all(FOUNDERS.map(ready));
-    for (const pod of FOUNDERS)
+    for (const pod of FOUNDERS) {
       expect(await issue(pod, `order-${pod}`)).toMatchObject({ number: pod + 1 });
+    }
 
     await pods.loseVolume(1);
     containers[1] = pods.start(1, 3);

@@ -69,8 +69,9 @@ test.skipIf(!existsSync("/dev/full"))(
     const directory = processes.directory();
     const filling = new FillingDisk();
     const { node } = await startNode(directory, filling.disk);
-    for (const text of ["one", "two", "three"])
+    for (const text of ["one", "two", "three"]) {
       expect(await node.propose(encodeUtf8(text))).toMatchObject({ type: "applied" });
+    }
     filling.isFull = true;
     const outcomes = await Promise.all([
       node.propose(encodeUtf8("four")),

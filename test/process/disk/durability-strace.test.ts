@@ -55,8 +55,9 @@ test.skipIf(isMissing("strace"))(
     await answers;
 
     const loop = async (caller: number): Promise<void> => {
-      for (let i = 0; i < LOOPS.each; i++)
+      for (let i = 0; i < LOOPS.each; i++) {
         await getSeq(caller, keys.looping[caller * LOOPS.each + i] ?? "");
+      }
     };
     await Promise.all(Array.from({ length: LOOPS.callers }, (_, caller) => loop(caller)));
 
@@ -110,10 +111,11 @@ test.skipIf(isMissing("strace"))(
     expect(order.map((call) => call?.result).filter((result) => result?.startsWith("-"))).toEqual(
       [],
     );
-    for (const [index, step] of order.slice(1).entries())
+    for (const [index, step] of order.slice(1).entries()) {
       expect(step !== undefined && isAfter(step, order[index]), Object.keys(steps)[index + 1]).toBe(
         true,
       );
+    }
   },
 );
 

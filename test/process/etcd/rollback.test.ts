@@ -53,8 +53,9 @@ describe.skipIf(isMissing("etcd"))("a rollback of etcd", () => {
     const { revision } = await store.read();
 
     await restore();
-    for (let at = 0; at < revision; at++)
+    for (let at = 0; at < revision; at++) {
       await write(etcd, put(Buffer.from("/other"), Buffer.of(1)));
+    }
     const follow = async (): Promise<void> => {
       for await (const { role } of standby.leadership()) expect(role).not.toBe("leader");
     };
@@ -83,11 +84,12 @@ describe.skipIf(isMissing("etcd"))("a rollback of etcd", () => {
     });
 
     await write(oracles.etcd, removeRange(Buffer.from("/tsoracle/"), Buffer.from("/tsoracle0")));
-    for (const index of [0, 1])
+    for (const index of [0, 1]) {
       expect(await oracles.ended(index)).toMatchObject({
         code: 1,
         stderr: expect.stringContaining("tsoracle recover --etcd-endpoints"),
       });
+    }
     oracles.restart(0);
     await until("the restarted server reports the mark", () =>
       oracles.process(0).stderr.includes("etcd was rolled back") ? true : undefined,

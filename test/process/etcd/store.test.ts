@@ -148,11 +148,12 @@ describe.skipIf(isMissing("etcd", "etcdctl"))("a store on etcd", () => {
       Promise.all(ids.map((id) => first.driver.submit(command(id))));
     await all(() => ({ type: "session-open", epoch, now: NOW }));
     const blocks = [{ key: "a", count: 1 }];
-    for (const serial of [1, 2, 3])
+    for (const serial of [1, 2, 3]) {
       await all((id) => {
         const request = { type: "session", blocks, id, serial, done: serial - 1 } as const;
         return { type: "claim-blocks", requests: [request] };
       });
+    }
     for (const id of [1, 20]) await first.driver.submit({ type: "session-close", epoch, id });
     await first.store.resign();
 

@@ -81,8 +81,9 @@ test("a second claim is noticed behind thousands of headers", async () => {
 test("a client that stops sending is disconnected", async () => {
   const address = await openPort({ receiveMs: 200 });
   const head = "POST /v1/timestamps HTTP/1.1\r\nhost: a\r\n";
-  for (const bytes of ["", head, `${head}content-length: 2\r\n\r\n{`])
+  for (const bytes of ["", head, `${head}content-length: 2\r\n\r\n{`]) {
     expect(await (await open(address, bytes)).closed).toMatch(/^HTTP\/1\.1 408 .*not-applied/s);
+  }
 });
 
 test("connections are bounded, and a refusal is logged", async () => {

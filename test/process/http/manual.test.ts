@@ -47,8 +47,9 @@ describe.skipIf(isMissing("curl"))("the curl commands", () => {
     const directory = processes.directory();
     const fixture = (name: string): string => join(ROOT, "test/fixtures/tls", name);
     copyFileSync(fixture("authority.pem"), join(directory, "ca.pem"));
-    for (const name of ["server.pem", "server.key"])
+    for (const name of ["server.pem", "server.key"]) {
       copyFileSync(fixture(name), join(directory, name));
+    }
     const tokens = [`sha256:${createHash("sha256").update(TOKEN).digest("hex")}`];
     const access = JSON.stringify({ reader: { tokens, timestamps: true } });
     writeFileSync(join(directory, "access.json"), access);

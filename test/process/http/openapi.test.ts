@@ -197,8 +197,9 @@ async function start(claims: ServerClaimOptions = {}, driver = memoryDriver()) {
     const { responses = {}, requestBody } = paths[path]?.[method.toLowerCase()] ?? {};
     const described = responses[status] ?? (ok ? undefined : responses["default"]);
     expect(described, `${route} ${status}`).toBeDefined();
-    if (described?.content === undefined) expect(text).toBe("");
-    else {
+    if (described?.content === undefined) {
+      expect(text).toBe("");
+    } else {
       const schema = described.content[response.headers.get("content-type") ?? ""]?.schema;
       // The document allows later releases to add fields, but this release must list all of its own.
       const additionalProperties = path.endsWith("openapi.json");

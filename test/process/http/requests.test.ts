@@ -28,8 +28,9 @@ test("a claim is the same whether it is bare, quoted or in the body", async () =
     ...granted,
     known: false,
   });
-  for (const again of [claimed('"a\\\\b"', { count: 2 }), { body: { count: 2, claim: "a\\b" } }])
+  for (const again of [claimed('"a\\\\b"', { count: 2 }), { body: { count: 2, claim: "a\\b" } }]) {
     expect((await send(NEXT, again)).body).toMatchObject({ ...granted, known: true });
+  }
   expect(await send(NEXT, claimed("a\\b"))).toMatchObject(problem(422, "TSO_CLAIM_DIFFERS"));
   expect((await send(NEXT, claimed('"b, c"', { first: 1 }))).body.start).toBe("9007199254740995");
   expect((await send("GET /v1/sequences/invoices")).body).toMatchObject({
@@ -41,8 +42,9 @@ test("a claim is the same whether it is bare, quoted or in the body", async () =
 test("since reaches the server as a number or as a time", async () => {
   const { send } = await startApi({ claims: { retentionMs: 86_400_000 } });
   expect(await send(NEXT, claimed("a"))).toMatchObject(problem(400, INVALID, "since"));
-  for (const [start, since] of [Date.now(), new Date().toISOString()].entries())
+  for (const [start, since] of [Date.now(), new Date().toISOString()].entries()) {
     expect((await send(NEXT, claimed(`${start}`, { since }))).body.start).toBe(`${start}`);
+  }
   expect(await send(NEXT, claimed("b", { since: "2999-01-01T02:00:00+02:00" }))).toMatchObject(
     problem(400, INVALID, "2999-01-01T00:00:00"),
   );
@@ -59,10 +61,11 @@ test("since is read as RFC 3339 defines it", async () => {
       `2999-${day}T00:00:00Z`,
       "valid time",
     ]),
-  ])
+  ]) {
     expect(await send(NEXT, claimed("a", { since })), since).toMatchObject(
       problem(400, INVALID, detail),
     );
+  }
 });
 
 test("a body may be null, or begin with a byte order mark", async () => {
@@ -71,8 +74,9 @@ test("a body may be null, or begin with a byte order mark", async () => {
     ["null\n", 1],
     ["\ufeff", 1],
     ['\ufeff{"count":2}', 2],
-  ] as const)
+  ] as const) {
     expect((await send("POST /v1/timestamps", { body })).body.count).toBe(count);
+  }
 });
 
 test("HEAD answers as GET does, and never allocates", async () => {
@@ -154,10 +158,11 @@ test("an ambiguous or malformed request is refused, and allocates nothing", asyn
     ["POST /v1/leases", { body: { holder: "a", ttlMs: 10_000 } }, 400, "holderEpoch"],
     ["DELETE /v1/leases/undefined", {}, 400, "undefined"],
   ];
-  for (const [line, sending, status, detail] of cases)
+  for (const [line, sending, status, detail] of cases) {
     expect(await send(line, sending), `${line} ${detail}`).toMatchObject(
       problem(status, INVALID, detail),
     );
+  }
   expect([...server.serving.view.sequences()]).toEqual([]);
   expect(server.serving.counters.timestampsIssued).toBe(0);
 });
@@ -222,10 +227,11 @@ test("the HTTP port is off by default, and a failed start leaves no port open", 
     [{ listen: "127.0.0.1:0", httpListen: "8080" }, '"8080"'],
     [{ listen: "127.0.0.1:0", httpListen: server.address }, "EADDRINUSE"],
     [{ listen: server.address, httpListen }, "EADDRINUSE"],
-  ] as const)
+  ] as const) {
     await expect(OracleServer.start({ driver: memoryDriver(), ...options })).rejects.toMatchObject({
       code: "TSO_INVALID_OPTION",
       detail: expect.stringContaining(detail),
     });
+  }
   expect((await startApi({ httpListen })).server.httpAddress).toBe(httpListen);
 });

@@ -66,8 +66,9 @@ test.each<readonly [string, Partial<GrpcPeerOptions>]>([
     [claimOf(1), { type: "same" }],
     [otherDisk, another],
     [claimOf(2), another],
-  ] as const)
+  ] as const) {
     expect(await whoListens(address, asked, options.tls)).toEqual(answer);
+  }
   expect([isWhole(one), isWhole(two)]).toEqual([true, true]);
   expect(two.transport.links()[0]?.attempts).toBe(attempts);
   expect([...one.received.lost, ...two.received.lost]).toEqual([]);

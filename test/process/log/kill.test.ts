@@ -21,8 +21,9 @@ afterAll(() => cluster?.end());
 async function until(what: string, holds: () => boolean): Promise<void> {
   const endsAt = performance.now() + PATIENCE_MS;
   while (!holds()) {
-    if (performance.now() > endsAt)
+    if (performance.now() > endsAt) {
       throw new Error(`timed out waiting until ${what}; ${cluster?.stderr}`);
+    }
     await new Promise((resolve) => setTimeout(resolve, 5));
   }
 }
@@ -81,10 +82,11 @@ test(`${ROUNDS} rounds of kills and pauses leave what clients saw linearizable`,
     `log: ${JSON.stringify({ rounds: ROUNDS, ...counts, ...load.counts, reigns: nodes.reigns })}\n`,
   );
   const verdict = checkLinearizability(load.history);
-  if (verdict.type === "violation")
+  if (verdict.type === "violation") {
     throw new Error(
       `no order explains what clients saw of ${verdict.key}:\n${formatHistory(verdict.excerpt)}`,
     );
+  }
   expect(verdict).toEqual({ type: "linearizable" });
   expect(nodes.stderr).toBe("");
 });

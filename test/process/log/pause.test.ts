@@ -40,8 +40,9 @@ test.each([0, 2])(
     const followers = nodes.filter((node) => node !== leader);
     const proposed = leader.propose("never", 600_000).catch(() => "killed");
     await processes.until("it blocks", () => leader.said(/^blocking$/));
-    for (const follower of followers.slice(0, count))
+    for (const follower of followers.slice(0, count)) {
       await processes.until("it is silent", () => follower.said(/was silent for/));
+    }
     await leader.kill();
     await processes.apply(followers, "next");
     expect(await proposed).toBe("killed");

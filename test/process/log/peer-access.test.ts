@@ -293,8 +293,9 @@ test("a warning is logged at most every 10 s, with the number that were left out
   const logger = { ...silentLogger, warn: (fields: LogFields) => logged.push(fields) };
   const access = new PeerAccess({ rules: () => undefined, logger, now: () => now });
   const certificate = Buffer.from(tlsOf("shop").cert);
-  for (; now <= 10_000; now += 100)
+  for (; now <= 10_000; now += 100) {
     access.refusalOf("change", { certificate, certificateFault: () => "another name" }, ["a:1"]);
+  }
   expect(logged).toMatchObject([{ suppressed: 0 }, { suppressed: 99 }]);
 });
 

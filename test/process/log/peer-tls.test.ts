@@ -90,8 +90,9 @@ describe("a node that is not admitted, with the reason on both sides, while the 
     const bad = await opened(3, options);
     connect(one, two, bad);
     await whole(one, two);
-    for (const good of [one, two])
+    for (const good of [one, two]) {
       await until("the reason is told", () => here.test(said(good)) || undefined);
+    }
     await until("it is told the reason", () => there.test(said(bad)) || undefined);
     const attempts = (): number => bad.transport.links()[0]?.attempts ?? 0;
     const before = attempts();
@@ -269,8 +270,9 @@ describe("another certificate", () => {
   test("that cannot be used is refused, and the earlier one stays", async () => {
     const one = await opened(1, { tls: tlsOf("node") });
     const pair = { ...tlsOf("node"), key: fixture("renewed.key") };
-    for (const tls of [pair, { ...tlsOf("node"), cert: "no PEM" }, { ...tlsOf("node"), ca: "" }])
+    for (const tls of [pair, { ...tlsOf("node"), cert: "no PEM" }, { ...tlsOf("node"), ca: "" }]) {
       expect(() => one.options.renewTls(tls)).toThrow(/^TSO_INVALID_OPTION: tls\.(key|cert|ca) /);
+    }
     const two = await opened(2, { tls: tlsOf("node") });
     connect(one, two);
     await whole(one, two);

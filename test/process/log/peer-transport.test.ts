@@ -61,8 +61,9 @@ describe.each<[string, OptionsOf]>([
   ],
   ["between grpc-js and HTTP/2", (index) => (index % 2 === 0 ? ON_GRPC_JS : {})],
 ])("%s", (_, optionsOf) => {
-  for (const { name, run } of transportConformance(async () => new PeerNetwork(optionsOf)))
+  for (const { name, run } of transportConformance(async () => new PeerNetwork(optionsOf))) {
     test(name, run);
+  }
 });
 
 interface Node {
@@ -234,8 +235,9 @@ describe("a slow connection", () => {
     const passed: number[] = [];
     const waited: number[] = [];
     b.received.reply = (message) => {
-      if (message.type === "heartbeat")
+      if (message.type === "heartbeat") {
         b.transport.send(1 as NodeId, { ...heartbeat(message.round), readSeq: 1 });
+      }
       if (message.type !== "accept") return;
       passed.push(a.received.messages.length);
       waited.push(linkOf(a.transport).queuedBytes);
@@ -459,8 +461,9 @@ describe("a peer that dials", () => {
     const { transport, received } = await opened(1);
     const peer = raw(transport.address);
     peer.send(helloOf(2, 1, "bulk"));
-    for (let piece = 0; piece <= 4_096; piece++)
+    for (let piece = 0; piece <= 4_096; piece++) {
       peer.send({ type: "messages", parts: [new Uint8Array()], unfinished: true });
+    }
     await peer.ended;
     expect(peer.responses.at(-1)).toMatchObject({
       type: "refusal",
@@ -492,8 +495,9 @@ describe("a peer that dials", () => {
     void peer.ended.then(() => {
       isOver = true;
     });
-    for (let bytes = 0; bytes <= MESSAGE_BYTES_MAX && !isOver; bytes += FRAME_BYTES)
+    for (let bytes = 0; bytes <= MESSAGE_BYTES_MAX && !isOver; bytes += FRAME_BYTES) {
       await peer.sendAndWait(frame);
+    }
     await peer.ended;
     const answers = peer.responses.slice(1).filter((answer) => answer?.type !== "heard");
     expect(answers).toEqual(refused(`more than ${MESSAGE_BYTES_MAX} bytes`));
@@ -546,12 +550,13 @@ describe("a peer that dials", () => {
     const { transport, received } = await opened(1);
     const peer = raw(transport.address);
     peer.send(helloOf(2, 1));
-    for (let round = 1; round <= 50; round++)
+    for (let round = 1; round <= 50; round++) {
       peer.send({
         type: "messages",
         parts: [messageCodec.encode(heartbeat(round))],
         unfinished: false,
       });
+    }
     await until(() => received.messages.length === 50);
     await until(() =>
       peer.responses.some((answer) => answer?.type === "heard" && answer.frames === 50),

@@ -24,8 +24,9 @@ async function newPlace(): Promise<StoragePlace> {
 }
 
 describe.skipIf(await isRocksdbMissing())("rocksdb", () => {
-  for (const { name, run: check } of storageConformance(newPlace))
+  for (const { name, run: check } of storageConformance(newPlace)) {
     test(name, { timeout: 60_000 }, check);
+  }
 
   test("a node on it takes snapshots, lets go of its log, and begins with them when it is started again", async () => {
     const directory = await mkdtemp(join(tmpdir(), "tsoracle-rocksdb-"));
@@ -69,8 +70,9 @@ describe.skipIf(await isRocksdbMissing())("rocksdb", () => {
       });
     const first = await start(machine());
     for await (const { role } of first.leadership()) if (role === "leader") break;
-    for (let count = 0; count < 100; count++)
+    for (let count = 0; count < 100; count++) {
       expect((await first.propose(Uint8Array.of(1))).type).toBe("applied");
+    }
     const { compactedThrough, snapshot, engine } = first.status();
     expect(engine).toBe("rocksdb");
     expect(compactedThrough).toBeGreaterThan(20);

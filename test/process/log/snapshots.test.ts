@@ -109,10 +109,11 @@ class Load {
     const held = new Set(first);
     expect(held.size, "nothing twice").toBe(first.length);
     for (const text of this.applied) expect(held.has(text), text).toBe(true);
-    for (const text of held)
+    for (const text of held) {
       expect(this.applied.has(text) || this.maybe.has(text) || text.startsWith("fill"), text).toBe(
         true,
       );
+    }
   }
 }
 

@@ -182,9 +182,11 @@ test("a cluster without machines has no table and no fields for them", async () 
   const start = await prepareCluster();
   await Promise.all(IDS.map((id) => start(id, {})));
   await expect.poll(() => run("status")).toMatch(/^ok: /);
-  for (const command of [["status"], ["admin", "capabilities"]])
-    for (const flags of [[], ["--json"]])
+  for (const command of [["status"], ["admin", "capabilities"]]) {
+    for (const flags of [[], ["--json"]]) {
       expect(await run(...command, ...flags)).not.toMatch(/machine/i);
+    }
+  }
   expect(await readPage(1)).not.toHaveProperty("machines");
 });
 

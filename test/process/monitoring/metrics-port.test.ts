@@ -103,8 +103,9 @@ describe("a single node", () => {
     await running.logged("shutdown");
     expect(await ask(address, "/livez")).toMatch(/^200 /);
     expect(await ask(address, "/healthz")).toBe(await ask(address, "/livez"));
-    for (const path of ["/readyz", "/readyz/", "/ready"])
+    for (const path of ["/readyz", "/readyz/", "/ready"]) {
       expect(await ask(address, path)).toBe("503 this node is shutting down\n");
+    }
     await caller.kill();
     await running.kill();
   });
@@ -195,13 +196,14 @@ describe("an address that is taken", () => {
       [[], { TSORACLE_METRICS_LISTEN: address }],
       [["--config", config], {}],
     ];
-    for (const [more, env] of given)
+    for (const [more, env] of given) {
       expect(await processes.run([...args, ...more], { env: { ...ON, ...env } })).toMatchObject({
         code: 1,
         stderr: expect.stringMatching(
           /^error: --metrics-listen: .*cannot listen on 127\.0\.0\.1:\d+: listen EADDRINUSE/m,
         ),
       });
+    }
     expect(existsSync(directory)).toBe(false);
   });
 

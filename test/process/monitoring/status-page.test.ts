@@ -90,8 +90,9 @@ describe.skipIf(isMissing("chromium"))("the status page", () => {
       /cell "✓? ?in sync [\d.,]+ behind"/,
       /No leader change since \d\d:\d\d:\d\d\./,
       /^- contentinfo:/m,
-    ])
+    ]) {
       expect(seen).toMatch(part);
+    }
     const focused: string[] = [];
     for (let times = 0; times < 2; times++) {
       await page.keyboard.press("Tab");
@@ -263,8 +264,9 @@ async function open(url: string, width = 1_280, colorScheme: "light" | "dark" = 
   });
   page.on("pageerror", (error) => complaints.push(String(error)));
   page.on("request", (request) => {
-    if (!request.url().startsWith(url) && !request.url().startsWith("data:"))
+    if (!request.url().startsWith(url) && !request.url().startsWith("data:")) {
       complaints.push(request.url());
+    }
   });
   await page.goto(url);
   await expect.poll(() => textOf("summary")).not.toMatch(/^Loading status/);

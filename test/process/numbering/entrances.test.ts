@@ -32,11 +32,12 @@ test.each([
     keyed(claim),
     keyed(`"${claim}"`),
     { body: JSON.stringify({ claim, first: 7 }) },
-  ])
+  ]) {
     expect(await post(server.httpAddress, request)).toMatchObject({
       status: 400,
       detail: expect.stringMatching(reason),
     });
+  }
   expect(await claimRaw(addressOf(server), [`a${claim}`, claim, `${claim}a`])).toMatchObject([
     { starts: [0n] },
     { refusal: { code: Status.INVALID_ARGUMENT, message: expect.stringMatching(reason) } },
@@ -65,8 +66,9 @@ test("the flags that a full server recommends let callers continue unchanged", a
   expect(flags).toContain("--claim-retention 1h");
   await start(flags.flatMap((flag) => flag.split(" ")));
   expect(await post(http, keyed("a"))).toMatchObject({ start: "0", known: true });
-  for (const known of [false, true])
+  for (const known of [false, true]) {
     expect(await post(http, keyed("b"))).toMatchObject({ start: "1", known });
+  }
 });
 
 function keyed(claim: string): RequestInit {

@@ -88,9 +88,11 @@ describe.skipIf(isMissing("postgres"))("orders from processes that are killed", 
       const stored = (await read(key)).map(({ number }) => number);
       rows += stored.length;
       granted += Number(next - first);
-      for (let number = first; number < next; number++)
-        if (stored.filter((each) => each === String(number)).length !== 1)
+      for (let number = first; number < next; number++) {
+        if (stored.filter((each) => each === String(number)).length !== 1) {
           misplaced.push(`${key} ${number}`);
+        }
+      }
     }
     return { kills, rejected, rows, granted, misplaced, auditsDuring, auditsAfter: await audit() };
   }

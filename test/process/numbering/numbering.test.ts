@@ -52,8 +52,9 @@ describe("assign", () => {
   });
 
   test("takes nothing before the commit, or for a row that was numbered in another way", async () => {
-    for (const row of [{ id: "uncommitted", key: "k" }, table.insert("old", { number: 5n })])
+    for (const row of [{ id: "uncommitted", key: "k" }, table.insert("old", { number: 5n })]) {
       await expect(numbering().assign(row)).rejects.toMatchObject(invalid("after the commit"));
+    }
     await expectNothingTaken();
   });
 

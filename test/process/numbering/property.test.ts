@@ -61,8 +61,9 @@ property(
         const key = prefix + tenant;
         const assign = async (): Promise<void> =>
           void returned.push([id, await processes[process].assign({ id, key })]);
-        if (caller === "assigns early" || caller === "rolls back")
+        if (caller === "assigns early" || caller === "rolls back") {
           await expect(assign()).rejects.toThrow(/is not pending|connection broke/);
+        }
         if (caller === "rolls back") return;
         table.insert(idType(id), { key });
         if (caller === "assigns" || caller === "assigns twice") await assign().catch(allowFault);

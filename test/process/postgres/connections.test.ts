@@ -72,8 +72,9 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("PostgreSQL", () => {
   beforeAll(async () => {
     home = mkdtempSync(join(tmpdir(), "tsoracle-home-"));
     chmodSync(home, 0o777); // the server creates its socket here
-    for (const name of Object.keys(process.env))
+    for (const name of Object.keys(process.env)) {
       if (name.startsWith("PG")) vi.stubEnv(name, undefined);
+    }
     vi.stubEnv("HOME", home);
     server = await PostgresServer.start({
       settings: { ssl: "on", ssl_ca_file: "ca.crt", unix_socket_directories: home },
@@ -214,10 +215,11 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("PostgreSQL", () => {
       );
       const statement = new Prepared(`select pg_stat_get_xact_numscans('tiny'::regclass) as scans,
         (select custom_plans from pg_prepared_statements) as plans from tiny where key = $1`);
-      for (let call = 0; call < 2; call++)
+      for (let call = 0; call < 2; call++) {
         expect(await connections.execute(statement, [1], 5_000)).toEqual([
           { scans: "0", plans: "0" },
         ]);
+      }
       expect(await ask(connections, "show enable_seqscan")).toBe("on");
     });
 
@@ -287,8 +289,9 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("PostgreSQL", () => {
       const results = await Promise.allSettled(
         Array.from({ length: 20 }, () => connections.query("select", [], 50)),
       );
-      for (const result of results)
+      for (const result of results) {
         expect(result).toMatchObject({ reason: { fate: "refused", isTransient: true } });
+      }
       await until("16 are open", () => silent.open.size >= 16 || undefined);
       expect(silent.open.size).toBe(16);
       connections.close();

@@ -27,11 +27,12 @@ describe.skipIf(isMissing("postgres"))("on PostgreSQL", () => {
 
   /** Creates a schema and a role of the same name in both clusters, and grants 0 to 2. */
   async function start(scene: Scene, schema: string, hosts = [main]) {
-    for (const each of [main, other])
+    for (const each of [main, other]) {
       await each.sql(`${schemaSql(schema)} create role ${schema} login;
         grant usage on schema ${schema} to ${schema};
         grant select, update on ${schema}.head to ${schema};
         grant select, insert, update, delete on ${schema}.items to ${schema}`);
+    }
     const url = urlOf(hosts, { user: schema });
     const server = await scene.serve(urlOf([main], { user: schema }), { schema });
     await server.take(3);
@@ -50,8 +51,9 @@ describe.skipIf(isMissing("postgres"))("on PostgreSQL", () => {
        create policy d on hidden.items for select to hidden using (true)`,
     ]) {
       await main.sql(sql);
-      for (const args of [["doctor"], ["seq", "list"], ["recover", "--nothing-is-missing"]])
+      for (const args of [["doctor"], ["seq", "list"], ["recover", "--nothing-is-missing"]]) {
         expect(await run(url, schema, ...args), sql).toMatchObject(refused("row-level security"));
+      }
     }
     await main.sql("drop policy c on hidden.items");
     expect(await list(url, schema)).toMatchObject(listed(3));
@@ -120,8 +122,9 @@ describe.skipIf(isMissing("postgres"))("on PostgreSQL", () => {
     const oldFirst = urlOf([main, other], { user: schema });
     const oldOnly = urlOf([main], { user: schema });
     const writable = "?target_session_attrs=read-write";
-    for (const each of [oldFirst, oldFirst + writable])
+    for (const each of [oldFirst, oldFirst + writable]) {
       expect(await list(each, schema)).toMatchObject(listed(5));
+    }
     expect(await list(oldOnly + writable, schema)).toMatchObject(refused("read-only"));
     expect(await list(oldOnly, schema)).toMatchObject(listed(4));
   });

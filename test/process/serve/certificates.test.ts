@@ -229,8 +229,9 @@ test("a renewal that is not valid yet is refused, and used once it is valid", as
   const registry = new Registry();
   onTestFinished(registerMetrics({ server, registry }));
   expect(await registry.metrics()).toContain('tsoracle_reload_failed{files="tls"} 1');
-  for (const client of [node, pair(issue("a", { by: stranger }))])
+  for (const client of [node, pair(issue("a", { by: stranger }))]) {
     expect(await attempt(address, { ...TRUST, ...client })).toBe("ready");
+  }
 
   vi.useFakeTimers({ toFake: ["Date"], now: Date.now() + 1.5 * 86_400_000 });
   await reloadCertificates(logger).finally(() => vi.useRealTimers());

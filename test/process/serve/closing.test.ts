@@ -71,8 +71,9 @@ async function neverReading(server: Server): Promise<void> {
   const peer = await Http2Peer.open(server.address, { 4: 2 ** 31 - 1 });
   ends.push(() => peer.destroy());
   peer.socket.pause();
-  for (let stream = 1; stream < 2_000; stream += 2)
+  for (let stream = 1; stream < 2_000; stream += 2) {
     peer.write(callFrames(stream, "GetSeqBatch", { entries }));
+  }
   await nextTimestamp(witness);
 }
 

@@ -189,8 +189,9 @@ describe.concurrent("with both", () => {
     const server = await processes.serve(processes.directory(), [FLAG], environment(schedule, "7"));
     const client = new Stubs(server.address);
     const visits = Array.from({ length: 20 }, (_, index) => index + 1);
-    for (const _ of visits)
+    for (const _ of visits) {
       expect((await client.ask(client.tso, client.tso.getTs, { count: 1 })).ok).toBe(true);
+    }
     client.close();
     const { stderr } = await server.stop();
     const plan = new FailurePlan(parseFailures(schedule), 7);

@@ -52,8 +52,9 @@ test.each(FLOODS)("$name", async (each) => {
   const { octets } = await flood(server.address, each, SECONDS);
   isOver = true;
   expect(octets, "octets of the flood").toBeGreaterThan(1_000);
-  for (const answers of await Promise.all(answered))
+  for (const answers of await Promise.all(answered)) {
     expect(answers, "answers to an honest caller").toBeGreaterThan(0);
+  }
   expect(peakKb(server.pid)).toBeLessThan(MEMORY_MAX_KB);
   const late = new RawClient(server.address);
   await nextTimestamp(late);

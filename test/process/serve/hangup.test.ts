@@ -232,7 +232,8 @@ describe("with a terminal", () => {
     await cluster.output(/ leads /);
     cluster.close();
     expect(await cluster.code()).toBe(0);
-    for (const node of [1, 2, 3])
+    for (const node of [1, 2, 3]) {
       expect(readFileSync(join(directory, `${node}.log`), "utf8")).toContain('"event":"shutdown"');
+    }
   });
 });

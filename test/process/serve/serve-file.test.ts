@@ -191,8 +191,9 @@ describe.concurrent("how a server ends", () => {
         .setEncoding("utf8")
         .once("data", (line: string) => resolve(line.slice("serving on ".length).trim()));
     });
-    for (let i = 0; i < 3; i++)
+    for (let i = 0; i < 3; i++) {
       expect(await run(["ts", "--endpoints", address])).toMatchObject({ code: 0 });
+    }
     const code = new Promise((resolve) => server.once("close", resolve));
     server.kill("SIGTERM");
     expect(await code).toBe(0);
@@ -256,7 +257,7 @@ describe.concurrent("one directory, one server", () => {
     const first = await start();
     const missing = join(processes.directory(), "new");
     const reason = `listen EADDRINUSE: address already in use ${first.address}`;
-    for (const directory of [processes.directory(), missing])
+    for (const directory of [processes.directory(), missing]) {
       for (const flag of ["--listen", "--http-listen"]) {
         const args = ["--listen", "127.0.0.1:0", flag, first.address, "--state-dir", directory];
         const { code, stdout, stderr } = await run([...args, "--log", "error"]);
@@ -265,6 +266,7 @@ describe.concurrent("one directory, one server", () => {
           `error: TSO_INVALID_OPTION: cannot listen on ${first.address}: ${reason}\n`,
         );
       }
+    }
     expect(existsSync(missing)).toBe(false);
     await first.stop();
   });

@@ -269,8 +269,9 @@ describe("closing", () => {
     const received = sockets.map(async (socket) => Buffer.concat(await socket.toArray()));
     await world.server.close({ graceMs: 100 });
     // The handshake's time limit would close them too, but with another reason.
-    for (const bytes of await Promise.all(received))
+    for (const bytes of await Promise.all(received)) {
       expect(bytes.toString("latin1")).toContain("the server is shutting down");
+    }
   });
 
   test("is not held up at all by a client that is idle", async () => {
@@ -324,8 +325,9 @@ describe("closing", () => {
     const driver = memoryDriver();
     driver.script(new Promise<"committed">(() => undefined));
     const server = await started({ driver });
-    for await (const state of server.states())
+    for await (const state of server.states()) {
       if (state.type === "not-serving" && state.role === "leader") break;
+    }
     await server.close();
     await expect(server.done).resolves.toBeUndefined();
   });
@@ -514,8 +516,9 @@ describe("options", () => {
         });
       }
       const room = name === "leaseTtlCeilingMs" ? { leaseTtlFloorMs: 1 } : {};
-      for (const value of [from, through])
+      for (const value of [from, through]) {
         resolveServerOptions({ driver, ...room, ...options(value) });
+      }
       await serves(await started({ driver })); // nothing that was refused has taken the leadership
     },
   );

@@ -70,11 +70,12 @@ describe.skipIf(isMissing("chromium"))("a diagram in a browser", () => {
       ] as const) {
         const above = await pointOf(from);
         const below = await pointOf(to);
-        for (const share of [0.3, 0.7])
+        for (const share of [0.3, 0.7]) {
           expect(
             shows(role, { x: above.x, y: above.y + share * (below.y - above.y) }, 0),
             `${role} ${share}`,
           ).toBe(true);
+        }
       }
       const paused = await pointOf(at.paused);
       const fenced = await pointOf(at.fenced);
@@ -84,8 +85,9 @@ describe.skipIf(isMissing("chromium"))("a diagram in a browser", () => {
       expect(shows("leader", { x: down.x, y: down.y + 12 }, 4), "no longer").toBe(false);
 
       const [arrived] = await arrowsOf(at.sent);
-      for (const share of [0.2, 0.5, 0.8])
+      for (const share of [0.2, 0.5, 0.8]) {
         expect(shows("phase1", along(arrived, share), 1), `an arrow, ${share}`).toBe(true);
+      }
       const [lost] = await arrowsOf(at.lost);
       expect(shows("phase2", along(lost, 0.5), 1), "a lost message").toBe(true);
       expect(shows("violation", along(lost, 1), 3), "its cross").toBe(true);
@@ -245,8 +247,9 @@ describe.skipIf(isMissing("chromium"))("a diagram in a browser", () => {
       /^The first \d+ events of this run are missing/,
     );
     await page.click("details:has(#kinds) summary");
-    for (const kind of ["heartbeat (", "heartbeat-reply (", "clients (", "applied ("])
+    for (const kind of ["heartbeat (", "heartbeat-reply (", "clients (", "applied ("]) {
       await page.click(`#kinds label:has-text("${kind}")`);
+    }
     expect(await shown()).toBe(30_000);
     for (const key of ["End", "ArrowUp", "Home", "t", "+", "ArrowDown"]) {
       await page.keyboard.press(key);
@@ -370,8 +373,9 @@ async function visit(url: string, colorScheme: "light" | "dark" = "light"): Prom
   page.on("console", (message) => complaints.push(`console: ${message.text()}`));
   page.on("pageerror", (error) => complaints.push(`error: ${error.message}`));
   page.on("request", (request) => {
-    if (!request.url().startsWith(url.replace(/#.*/, "")))
+    if (!request.url().startsWith(url.replace(/#.*/, ""))) {
       complaints.push(`request: ${request.url()}`);
+    }
   });
   await page.goto(url);
   await expect.poll(() => page.evaluate("globalThis.diagram?.drawMs ?? 0")).toBeGreaterThan(0);
@@ -464,8 +468,9 @@ function everyKind() {
   trace.is(1, "follower").is(2, "follower").is(3, "follower");
   for (const id of [1, 2, 3]) trace.add(0, id, { type: "start", details: { boot: 1 } });
   const follows = trace.events.length - 2;
-  for (let pause = 0; pause < 3; pause++)
+  for (let pause = 0; pause < 3; pause++) {
     trace.add(1_000, undefined, { type: "note", what: "nothing" });
+  }
   const campaigns = trace
     .is(1, "candidate")
     .add(1_000, 1, { type: "role", role: "candidate", ballot: BALLOT, reason: "campaign" });
@@ -489,8 +494,9 @@ function everyKind() {
     body: accepted(77),
     fate: { type: "lost" },
   });
-  for (let pause = 0; pause < 3; pause++)
+  for (let pause = 0; pause < 3; pause++) {
     trace.add(0, undefined, { type: "note", what: "nothing" });
+  }
   const cut = trace.add(0, 3, {
     type: "sent",
     message: 4,
@@ -510,8 +516,9 @@ function everyKind() {
     batch: batch(1),
     endsAtUs: 8_000,
   });
-  for (let pause = 0; pause < 3; pause++)
+  for (let pause = 0; pause < 3; pause++) {
     trace.add(0, undefined, { type: "note", what: "nothing" });
+  }
   const ended = trace.add(3_000, 1, { type: "write-ended", write: 1, how: "done", durable: true });
   const leads = trace
     .is(1, "leader")
@@ -521,8 +528,9 @@ function everyKind() {
     .add(0, 1, { type: "decided", after: slot(4), through: slot(5) });
   const paused = trace.is(2, "paused").add(0, 2, { type: "pause" });
   const fenced = trace.is(3, "fenced").add(0, 3, { type: "fenced" });
-  for (let pause = 0; pause < 4; pause++)
+  for (let pause = 0; pause < 4; pause++) {
     trace.add(1_000, undefined, { type: "note", what: "nothing" });
+  }
   const down = trace.is(2, "down").add(0, 2, { type: "crash" });
   const toNobody = { message: 5, body: accepted(9) };
   trace.add(0, 1, {

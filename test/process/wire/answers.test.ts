@@ -315,8 +315,9 @@ describe("the node's own service", () => {
     // one was at work, and 64 waited
     expect(replies.length - refusals.length).toBeGreaterThanOrEqual(65);
     const message = "overloaded: 64 requests for a page of sequences wait already";
-    for (const refusal of refusals)
+    for (const refusal of refusals) {
       expect(refusal).toMatchObject({ code: status.RESOURCE_EXHAUSTED, message });
+    }
     expect(await served.client.call("ListSeqs")).toMatchObject({ code: status.OK });
   });
 
@@ -351,8 +352,9 @@ describe("the node's own service", () => {
     };
     expect(await call("Status")).toMatchObject(elsewhere);
     served.driver.loseLeader();
-    for await (const state of served.server.states())
+    for await (const state of served.server.states()) {
       if (state.type === "not-serving" && state.role === "unknown") break;
+    }
     expect(await call("Status")).toMatchObject({ role: 3, serving: false });
   });
 });

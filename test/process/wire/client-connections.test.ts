@@ -197,8 +197,9 @@ async function callAll(
   const starts: bigint[] = [];
   await Promise.all(
     Array.from({ length: callers }, async () => {
-      for (let call = 0; call < calls / callers; call++)
+      for (let call = 0; call < calls / callers; call++) {
         starts.push((await client.getSeq("a", 1, ALONE)).start);
+      }
     }),
   );
   expect(new Set(starts).size).toBe(starts.length);
@@ -227,12 +228,16 @@ test("a server that ends connections after 1,000 calls each is not noticed: the 
 test("what a server says that it did not look at is asked again, and nothing else", async () => {
   const counter = new Counter();
   const { address } = await counter.listen({}, (peer, stream, count) => {
-    if (count % 7 === 0) peer.write(frame(Type.RST_STREAM, 0, stream, u32(7)));
-    else if (count < 90) counter.answer(peer, stream);
-    else if (count < 100)
+    if (count % 7 === 0) {
+      peer.write(frame(Type.RST_STREAM, 0, stream, u32(7)));
+    } else if (count < 90) {
+      counter.answer(peer, stream);
+    } else if (count < 100) {
       // these it has, when it says that it takes no more
       setTimeout(() => counter.answer(peer, stream), 50);
-    else if (count === 100) peer.write(goaway(stream - 2));
+    } else if (count === 100) {
+      peer.write(goaway(stream - 2));
+    }
   });
   await callAll(clientOf(address).client, counter, { callers: 32, calls: 1_600 });
 });

@@ -420,11 +420,12 @@ describe("a sequence's outcome, where the connection fails", () => {
   test("somebody listens and says nothing: nothing has happened", async () => {
     const client = connect(await listening(createTcpServer()), { attemptTimeoutMs: 200 });
     const calls = [client.getSeq("a", 1, { deadlineMs: 700 }), client.getTs({ deadlineMs: 700 })];
-    for (const call of calls)
+    for (const call of calls) {
       await expect(call).rejects.toMatchObject({
         code: "TSO_DEADLINE",
         message: expect.stringContaining("no connection within"),
       });
+    }
   });
 
   test("a name that is none: nothing has happened, and the cause is told", async () => {
@@ -511,8 +512,9 @@ test("a connection that takes its time is made, however impatient the callers ar
     { attemptTimeoutMs: 30_000 },
   );
   let answer: bigint | undefined;
-  for (let call = 0; call < 100 && answer === undefined; call++)
+  for (let call = 0; call < 100 && answer === undefined; call++) {
     answer = await client.getTs({ deadlineMs: 100 }).catch(() => undefined);
+  }
   expect(answer).toBeGreaterThan(0n);
   expect(opened, "connections").toBe(1);
 });
@@ -638,8 +640,9 @@ test("channels that hints led to are closed when there are too many, and one tha
     });
   expect(await ask(`127.0.0.1:${port}`)).toBe("answer");
   // Nobody listens at these; a channel they have all the same.
-  for (let host = 2; host <= HINTED_CHANNELS_MAX; host++)
+  for (let host = 2; host <= HINTED_CHANNELS_MAX; host++) {
     expect(await ask(`127.0.0.${host}:${port}`)).toBe("lost");
+  }
   expect(transport.isReady(`127.0.0.1:${port}`)).toBe(true);
   expect(await ask(`127.0.1.1:${port}`)).toBe("lost");
   expect(transport.isReady(`127.0.0.1:${port}`), "the oldest is closed").toBe(false);

@@ -167,8 +167,9 @@ test("thousands of calls that are given up on one connection cost the others on 
   const CALLS = 100;
   let late = 0;
   const honest = Array.from({ length: 64 }, async () => {
-    for (let call = 0; call < CALLS; call++)
+    for (let call = 0; call < CALLS; call++) {
       expect(await ask("GetSeq", "honest", Date.now() + 60_000)).toBeNull();
+    }
   });
   for (let round = 0; round < 30; round++) {
     const given = await Promise.all(

@@ -162,8 +162,9 @@ describe("how calls end", () => {
     const caller = await calling({
       unary: ({ metadata, request }, done) => {
         const trailers = new Metadata();
-        for (const name of ["x-text", "x-octets-bin"])
+        for (const name of ["x-text", "x-octets-bin"]) {
           for (const value of metadata.get(name)) trailers.add(name, value);
+        }
         done(null, request, trailers);
       },
     });

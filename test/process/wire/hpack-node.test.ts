@@ -172,8 +172,9 @@ async function clientOf(
       isStarted = true;
       for (let frame = frameAt(left); frame !== undefined; frame = frameAt(left)) {
         left = left.subarray(9 + frame.payload.length);
-        if (frame.type === SETTINGS && frame.flags === 0)
+        if (frame.type === SETTINGS && frame.flags === 0) {
           socket.write(frameOf(SETTINGS, 1, 0, new Uint8Array()));
+        }
         if (frame.type === HEADERS) onHeaders(frame, socket);
       }
     });

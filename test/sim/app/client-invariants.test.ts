@@ -129,8 +129,9 @@ class Run {
     const endsAt = this.#cluster.now + ms;
     while (this.#cluster.now < endsAt) {
       const client = this.#prng.below(this.#clients.length);
-      for (let left = this.#prng.below(3); left >= 0; left--)
+      for (let left = this.#prng.below(3); left >= 0; left--) {
         this.#pending.push(this.#call(client));
+      }
       await this.#cluster.pass(this.#prng.pick([2, 30, 120]));
     }
   }

@@ -46,8 +46,9 @@ property(
             const number = Number(numbers[0]?.start);
             if (busy?.aborted === false) violations.push(`${number} overlaps another change`);
             if (number > handled + 1) violations.push(`${number} skips ${handled + 1}`);
-            if (number !== (previous.get(signal) ?? number - 1) + 1)
+            if (number !== (previous.get(signal) ?? number - 1) + 1) {
               violations.push(`${number} is out of order`);
+            }
             runner = id;
             if (failures > 0 && failures-- > 0) throw new Error("the mail server is down");
             busy = signal;
@@ -68,9 +69,11 @@ property(
         const sold = Promise.allSettled(Array.from({ length: sales }, () => sell()));
         await cluster.pass(afterMs);
         const id = target === "leader" ? leader : runner;
-        if (fault === "throw") failures = 2;
-        else if (fault === "partition") cluster.partition(id, 15_000);
-        else {
+        if (fault === "throw") {
+          failures = 2;
+        } else if (fault === "partition") {
+          cluster.partition(id, 15_000);
+        } else {
           if (fault === "close") await cluster.node(id).close();
           cluster.kill(id);
           cluster.restart(id);

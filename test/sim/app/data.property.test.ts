@@ -73,10 +73,11 @@ function checkIndex(
     }))
     .sort((a, b) => a.rank - b.rank || a.key - b.key);
   expect(found, `the index on ${fields} equals its table`).toEqual(rebuilt.map(({ key }) => key));
-  if (unique)
+  if (unique) {
     expect(new Set(rebuilt.map(({ rank }) => rank)).size, "a unique index has no duplicates").toBe(
       found.length,
     );
+  }
 }
 
 /** Adds the machine `stock` to each release of the ledger. */
@@ -97,9 +98,10 @@ class StockBuilds extends Builds {
     return () => {
       const previous = defineMachine(this.#pickOptions());
       const migrate = ({ items, summary }: Tables) => {
-        for (const key of items.keys().filter(Number.isInteger))
+        for (const key of items.keys().filter(Number.isInteger)) {
           if (key % 4 === 3) items.delete(key);
           else items.set(key, { group: key % 2, code: 100 + key });
+        }
         summary.set("last", {
           number: summary.get("last")?.number ?? 0n,
           items: formatItems(items.entries()),
@@ -156,13 +158,15 @@ class StockBuilds extends Builds {
       tx: Transaction,
     ) => {
       const { items, summary } = tables;
-      for (const [key, row] of input.writes)
+      for (const [key, row] of input.writes) {
         if (row === undefined) items.delete(key);
         else items.set(key, row);
+      }
       summary.set("last", { number: tx.nextNumber("stock"), items: formatItems(items.entries()) });
       if (input.ending === "refuse") tx.refuse("as ordered");
-      if (input.ending === "audit")
+      if (input.ending === "audit") {
         for (const each of Object.entries(indexes)) this.audit(tables, each);
+      }
     };
     const indexed: typeof state = { ...state, items: state.items.indexed(indexes) };
     return {
@@ -199,10 +203,11 @@ class Consumer {
         { key: "stock", start: ++this.#number, count: 1 },
       ]);
       let expected: string | undefined;
-      for (const write of writes)
+      for (const write of writes) {
         if (write.table === "summary") expected = write.type === "set" ? write.row.items : "";
         else if (write.type === "set") this.items.set(write.key, write.row);
         else this.items.delete(write.key);
+      }
       expect(formatItems(this.items), "a scan plus the feed equals the table").toBe(expected);
       this.cursor = cursor;
     }
@@ -280,10 +285,11 @@ property(
           node
             .waitFor(() => builds.auditCatalog(node), { deadlineMs: 1_000_000 })
             .catch((error) => builds.tolerate(error, "TSO_CLOSED"));
-          for (const index of listIndexes(node))
+          for (const index of listIndexes(node)) {
             node
               .waitFor(({ stock }) => builds.audit(stock, index), { deadlineMs: 1_000_000 })
               .catch((error) => builds.tolerate(error, "TSO_CLOSED"));
+          }
         }
       };
       const consumer = new Consumer();
@@ -331,7 +337,9 @@ property(
         } else if (each.type === "migrate") {
           await run.heal();
           for (const node of [0, 1, 2]) await run.take({ type: "upgrade", node, by: 2 });
-        } else if (each.type !== "remove") await run.take(each);
+        } else if (each.type !== "remove") {
+          await run.take(each);
+        }
       }
 
       await run.heal();

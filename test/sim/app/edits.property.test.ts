@@ -47,11 +47,15 @@ function applyEdits(base: Release, { kind, edits }: Deployment, createName: () =
   for (const { type, at } of edits) {
     const name = createName();
     const storedName = tables[at]?.[1];
-    if (type === "add") tables.push([name, name]);
-    else if (storedName === undefined) continue;
-    else if (type === "rename") tables[at] = [name, name];
-    else if (type === "rename-stored") tables[at] = [name, storedName];
-    else if (at > 0) {
+    if (type === "add") {
+      tables.push([name, name]);
+    } else if (storedName === undefined) {
+      continue;
+    } else if (type === "rename") {
+      tables[at] = [name, name];
+    } else if (type === "rename-stored") {
+      tables[at] = [name, storedName];
+    } else if (at > 0) {
       tables.splice(at, 1);
       if (type === "drop") dropped.push(storedName);
     }

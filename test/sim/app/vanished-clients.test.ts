@@ -49,8 +49,9 @@ test("100,000 clients that vanish block no deploy, and leave no state", {
   for (let minute = 1; minute <= 12; minute++) {
     await cluster.pass(MINUTE_MS);
     await survivor.ping();
-    if (minute === 9)
+    if (minute === 9) {
       expect(listClients().map(({ size }) => size)).toEqual([100_001, 100_001, 100_001]);
+    }
   }
   const states = await cluster.states();
   expect(listClients().map(({ bytes }) => bytes)).toEqual(cluster.ids.map(() => survivorBytes));

@@ -246,14 +246,15 @@ export class Callers {
   async #peek({ random }: Caller, stubs: Stubs): Promise<void> {
     const key = random.pick(this.#keys);
     const answer = await this.#ask("PeekSeq", stubs, stubs.node, stubs.node.peekSeq, { key });
-    if (answer.ok)
+    if (answer.ok) {
       this.records.reads.push({
         key,
         next: answer.value.sequence?.next ?? -1n,
         ...timesOf(answer),
       });
-    else if (answer.error.code === status.NOT_FOUND)
+    } else if (answer.error.code === status.NOT_FOUND) {
       this.records.reads.push({ key, next: 0n, ...timesOf(answer) });
+    }
   }
 
   async #safePoint(stubs: Stubs): Promise<void> {
@@ -264,11 +265,12 @@ export class Callers {
       stubs.tso.getCurrentMaxSafe,
       {},
     );
-    if (answer.ok)
+    if (answer.ok) {
       this.records.safePoints.push({
         safePhysicalMs: answer.value.maxSafePhysicalMs,
         ...timesOf(answer),
       });
+    }
   }
 
   async #frontier(stubs: Stubs): Promise<void> {
@@ -279,21 +281,23 @@ export class Callers {
       stubs.tso.getSafeFrontier,
       {},
     );
-    if (answer.ok)
+    if (answer.ok) {
       this.records.leases.frontiers.push({
         frontierMs: answer.value.frontierPhysicalMs,
         atMs: BigInt(Date.now()),
         ...timesOf(answer),
       });
+    }
   }
 
   async #status(stubs: Stubs): Promise<void> {
     const answer = await this.#ask("Status", stubs, stubs.node, stubs.node.status, {});
-    if (answer.ok)
+    if (answer.ok) {
       this.records.leases.highWaters.push({
         highWaterMs: answer.value.highWaterMs,
         ...timesOf(answer),
       });
+    }
   }
 
   /**
@@ -345,8 +349,9 @@ export class Callers {
       });
     } else if (isRefusal("RenewLease", answer.error)) {
       if (caller.lease?.id === id) caller.lease = undefined;
-      if (answer.error.code === status.NOT_FOUND)
+      if (answer.error.code === status.NOT_FOUND) {
         leases.unknown.push({ id, atMs: BigInt(Date.now()), ...timesOf(answer) });
+      }
     } else {
       const renewal = { id, invokedAt: answer.invokedAt, endedAt: undefined };
       leases.uncertainRenewals.push(renewal);

@@ -45,9 +45,10 @@ export class Claimants {
     await Promise.all(
       Array.from({ length: this.#options.callers }, async () => {
         const { random } = this.#options;
-        while (!isOver())
+        while (!isOver()) {
           if (random.chance(0.2)) await this.#takeMany();
           else await (random.chance(0.5) ? this.#takeOne() : this.#takePlain());
+        }
       }),
     );
   }
@@ -60,8 +61,9 @@ export class Claimants {
       if (other !== undefined) this.violations.push(`${start} belongs to ${other} and ${name}`);
       owners.set(start, name);
     }
-    for (let number = 0n; number < BigInt(owners.size); number++)
+    for (let number = 0n; number < BigInt(owners.size); number++) {
       if (!owners.has(number)) this.violations.push(`${number} belongs to no claim`);
+    }
     return this.violations;
   }
 
@@ -129,8 +131,9 @@ export class Claimants {
         if (!(error instanceof OracleError)) throw error;
         this.failures += 1;
         claim ??= error.claim;
-        if (error.outcome === "unknown" && claim === undefined)
+        if (error.outcome === "unknown" && claim === undefined) {
           this.violations.push(`a number may be lost: ${error.message}`);
+        }
         await delay(random.below(20));
       } finally {
         await client.close();
@@ -140,8 +143,9 @@ export class Claimants {
 
   #note(name: string, start: bigint): void {
     const known = this.#taken.get(name);
-    if (known !== undefined && known !== start)
+    if (known !== undefined && known !== start) {
       this.violations.push(`${name} has ${known}, and was answered ${start}`);
+    }
     this.#taken.set(name, known ?? start);
   }
 }

@@ -266,13 +266,15 @@ export class ScriptedWorld implements ClientWorld {
     this.asked.add(endpoint);
     if (method === "getTs") {
       this.onTimestamps((request as Messages["getTs"]["request"]).count);
-      if (this.#timestampsInFlight > 0)
+      if (this.#timestampsInFlight > 0) {
         this.violations.push("two requests for timestamps are under way");
+      }
       this.#timestampsInFlight += 1;
     }
     // without an entry of the script: servers of `tsoracle.v1` alone do not know the method
-    if (method === "openSession" && !this.#keepsSessions)
+    if (method === "openSession" && !this.#keepsSessions) {
       return this.at(this.#now, () => done(UNKNOWN_METHOD));
+    }
     let over = false;
     const finish = (reply: Reply<Messages[M]["response"]>): void => {
       if (over) return;
@@ -288,10 +290,11 @@ export class ScriptedWorld implements ClientWorld {
       const reply = isUp
         ? this.#decide(endpoint, method, request, behaviour, askedAt)
         : LOST_UNSENT;
-      if (reply !== undefined)
+      if (reply !== undefined) {
         this.at(this.#now + behaviour.replyMs, () =>
           finish(reply as Reply<Messages[M]["response"]>),
         );
+      }
     });
     return () => {
       if (over) return;
@@ -329,10 +332,11 @@ export class ScriptedWorld implements ClientWorld {
       case "unsent":
         return LOST_UNSENT;
       case "wrong":
-        if (method === "releaseLease")
+        if (method === "releaseLease") {
           return leads
             ? { type: "answer", value: work(current) }
             : this.#notLeader(endpoint, method, hint); // its answer has no fields
+        }
         return {
           type: "answer",
           value: spoil(work(leads && what.done ? current : undefined), request, what.how),
@@ -366,8 +370,9 @@ export class ScriptedWorld implements ClientWorld {
     switch (method) {
       case "getTs": {
         const { count } = request as Messages["getTs"]["request"];
-        if ((leadership.next % LOGICALS) + BigInt(count) > LOGICALS)
+        if ((leadership.next % LOGICALS) + BigInt(count) > LOGICALS) {
           leadership.next = (leadership.next / LOGICALS + 1n) * LOGICALS;
+        }
         const first = leadership.next;
         leadership.next += BigInt(count);
         this.allocations.push({ first, count, askedAt, decidedAt: this.step });
@@ -454,10 +459,12 @@ export class ScriptedWorld implements ClientWorld {
   }
 
   #notLeader(endpoint: Endpoint, method: Method, kind: HintKind): Reply<unknown> {
-    if (method === "getSafeFrontier")
+    if (method === "getSafeFrontier") {
       return { type: "answer", value: { frontierPhysicalMs: 0n, epochHi: 0n, epochLo: 0n } };
-    if (method === "getCurrentMaxSafe")
+    }
+    if (method === "getCurrentMaxSafe") {
       return { type: "answer", value: { maxSafePhysicalMs: 0n, epochHi: 0n, epochLo: 0n } };
+    }
     // Without the trailer, this status means "not the leader" only for reads. For other methods it
     // is a refusal by the leader.
     const hint = this.#hint(endpoint, kind === "absent" && method !== "getTs" ? "empty" : kind);

@@ -55,14 +55,16 @@ export async function simulateTurns(seed: number, keeps: "log" | "file"): Promis
         const from = turns.length;
         await client.withLease("job", { ifHeld: "wait" }, async () => {
           const passed = turns.slice(from);
-          for (const other of passed)
+          for (const other of passed) {
             most = Math.max(most, passed.filter((each) => each === other).length);
+          }
           turns.push(worker);
           await cluster.pass(prng.pick([300, 400, 1_500]));
           // These workers learn of the release late, like distant ones.
           for (const { sleep } of workers.slice(2)) sleep(20 + prng.below(200));
-          if (keeps === "file" && prng.chance(0.1))
+          if (keeps === "file" && prng.chance(0.1)) {
             cluster.arm("leader", "journal/before-write=delay:1500ms@1");
+          }
         });
       }
     });
@@ -148,8 +150,9 @@ class Competition {
         .catch((error: unknown) => {
           if (error === ABORTED) return "aborted";
           const code = error instanceof OracleError ? error.code : undefined;
-          if (code === undefined || (ifHeld === "wait" && code !== "TSO_LEASE_LOST"))
+          if (code === undefined || (ifHeld === "wait" && code !== "TSO_LEASE_LOST")) {
             this.#violations.add(`a call with "${ifHeld}" failed: ${error}`);
+          }
           return code ?? "";
         });
       this.#outcomes.push(outcome);
@@ -170,8 +173,9 @@ class Competition {
     const clock = this.#cluster.view?.clock ?? 0;
     for (const { id, expiresAtMs } of this.#stored(name)) {
       if (id < token) report(`lease ${id} is unexpired by the oracle's clock`);
-      if (BigInt(id) === token && expiresAtMs - clock < (TTL_MS * 2) / 3 - 1)
+      if (BigInt(id) === token && expiresAtMs - clock < (TTL_MS * 2) / 3 - 1) {
         report(`only ${expiresAtMs - clock} ms of its TTL are left`);
+      }
     }
   }
 
@@ -203,11 +207,12 @@ class Competition {
       () =>
         cluster.turnClock(1 + prng.below(cluster.ids.length), prng.pick([1, -1]) * 20 * HOUR_MS),
     ];
-    if (this.#keeps === "log")
+    if (this.#keeps === "log") {
       faults.push(
         () => cluster.handOver(),
         () => cluster.arm("others", `log/before-write=delay:${ms}ms`),
       );
+    }
     faults[prng.below(faults.length)]?.();
   }
 }

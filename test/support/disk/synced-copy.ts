@@ -119,8 +119,9 @@ export function withSyncedCopy(disk: Disk, directory: string): Disk {
         await link(copy.path, inCopy(name));
         synced.set(name, copy);
       }
-      for (const name of await readdir(inCopy(path)))
+      for (const name of await readdir(inCopy(path))) {
         if (!names.has(name)) await rm(join(inCopy(path), name));
+      }
     },
   };
 }

@@ -18,8 +18,9 @@ export function unpack(archive: string, directory: string): void {
     const prefix = field(345, 155);
     const mode = Number.parseInt(field(100, 8), 8);
     const size = Number.parseInt(field(124, 12), 8);
-    if (!["0", "5"].includes(type) || prefix !== "")
+    if (!["0", "5"].includes(type) || prefix !== "") {
       throw new Error(`${archive}: cannot unpack ${name}, of type ${type}`);
+    }
     const path = join(directory, name);
     mkdirSync(type === "5" ? path : dirname(path), { recursive: true });
     if (type === "0") writeFileSync(path, tar.subarray(at + BLOCK, at + BLOCK + size), { mode });

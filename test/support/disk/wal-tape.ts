@@ -114,8 +114,9 @@ export async function playRun(seed: number, profile: Profile): Promise<TapeRepor
   const tapes = new DiskTapes();
   simulateCluster({ seed, profile, settings, observers: [tapes] });
   const report: TapeReport = { starts: 0, writes: 0, kept: 0, lost: 0, torn: 0 };
-  for (const [index, { node, events }] of tapes.ended().entries())
+  for (const [index, { node, events }] of tapes.ended().entries()) {
     await playTape(node, events, seed * 16 + index, report);
+  }
   return report;
 }
 

@@ -92,8 +92,9 @@ export class FakeEtcd {
       this.#keys.clear();
       for (const [name, stored] of keys) this.#keys.set(name, stored);
       this.#leases.clear();
-      for (const [id, { ms }] of leases)
+      for (const [id, { ms }] of leases) {
         this.#leases.set(id, { ms, endsAt: performance.now() + ms });
+      }
       this.#revision = isBumped ? this.#revision + 1_000_000n : revision;
       if (isNewCluster) this.#cluster += 1n;
     };
@@ -287,9 +288,11 @@ export class FakeEtcd {
       const createRevision = this.#keys.get(name)?.createRevision ?? this.#revision;
       this.#keys.set(name, { key, value, lease, createRevision, modRevision: this.#revision });
     }
-    if (requestDeleteRange !== undefined)
-      for (const name of [...this.#keys.keys()].filter(isIn(requestDeleteRange)))
+    if (requestDeleteRange !== undefined) {
+      for (const name of [...this.#keys.keys()].filter(isIn(requestDeleteRange))) {
         this.#keys.delete(name);
+      }
+    }
     for (const operation of requestTxn?.success ?? []) this.#operate(operation);
     return { responseRange: undefined };
   }
@@ -326,11 +329,12 @@ function checkKeys(operations: readonly RequestOp[]): void {
   });
   const puts = writes.flatMap(({ requestPut }) => requestPut?.key.toString() ?? []);
   const deletes = writes.flatMap(({ requestDeleteRange }) => requestDeleteRange ?? []);
-  if (new Set(puts).size < puts.length || deletes.some((each) => puts.some(isIn(each))))
+  if (new Set(puts).size < puts.length || deletes.some((each) => puts.some(isIn(each)))) {
     throw new EtcdError("fake", {
       code: status.INVALID_ARGUMENT,
       details: "etcdserver: duplicate key given in txn request",
     });
+  }
 }
 
 function isWrite(request: unknown): boolean {

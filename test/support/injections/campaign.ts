@@ -101,8 +101,9 @@ async function onCluster(
     seed,
     LOAD,
   );
-  if (forming !== undefined && formed !== undefined)
+  if (forming !== undefined && formed !== undefined) {
     onOutcome(forming, { ...formed.count, servedAgainMs: performance.now() - startedAt });
+  }
   const direct = new DirectCallers(run.cluster.endpoints);
   return judgeAndEnd(run, async () => {
     const rest = batch.slice(forming === undefined ? 0 : 1);

@@ -49,8 +49,9 @@ export async function injectIntoClient(
     await waitForFailure([armed], prngOf(seed, injection));
     if (!running.isOver) running.signal("SIGTERM");
     const { code, signal, stdout, stderr } = await running.ended;
-    if (code !== 0 && !(signal === "SIGKILL" && failure.action === "kill"))
+    if (code !== 0 && !(signal === "SIGKILL" && failure.action === "kill")) {
       throw new Error(`the clients ended with ${signal ?? code}:\n${stderr}`);
+    }
     run.join(seenIn(readNews(stdout)));
     const servedAgainMs = await timed(() => run.progress());
     await run.settle();
@@ -78,10 +79,13 @@ function seenIn(news: readonly ClientNews[]): Seen {
   const seen = new Seen();
   const open = new Map<number, Seen["sequences"][number]>();
   for (const each of news) {
-    if (each.type === "timestamp") seen.timestamps.push(each.grant);
-    else if (each.type === "wrong") seen.unexpected.push(each.detail);
-    else if (each.type === "asks") open.set(each.request.caller, each.request);
-    else {
+    if (each.type === "timestamp") {
+      seen.timestamps.push(each.grant);
+    } else if (each.type === "wrong") {
+      seen.unexpected.push(each.detail);
+    } else if (each.type === "asks") {
+      open.set(each.request.caller, each.request);
+    } else {
       open.delete(each.request.caller);
       if (!each.isRefused) seen.sequences.push(each.request);
     }

@@ -47,15 +47,19 @@ class ClusterInjection {
     const leader = await until("a node serves", () => this.#cluster.leader());
     await this.#run.strike(() => this.#trigger(triggerOf(failure.site, role), leader));
     const hasHappened = await waitForFailure(this.#all, this.#prng);
-    if (hasHappened && role === "leader" && isHangingDisk(failure) && this.#prng.chance(0.5))
+    if (hasHappened && role === "leader" && isHangingDisk(failure) && this.#prng.chance(0.5)) {
       await this.#waitForSuccessor(leader);
-    if (role === "next")
+    }
+    if (role === "next") {
       // one candidate with this failure is enough
       for (const each of this.#all) if (!each.hasHappened) await each.order({ type: "disarm" });
+    }
     for (const [node, armed] of this.#armed) {
-      if (armed.hasHappened && failure.action === "stall" && this.#prng.chance(KILL_STALLED))
+      if (armed.hasHappened && failure.action === "stall" && this.#prng.chance(KILL_STALLED)) {
         this.#stop(node, "SIGKILL");
-      else await armed.order({ type: "release" });
+      } else {
+        await armed.order({ type: "release" });
+      }
     }
     const servedAgainMs = await timed(() => this.#serveAgain());
     await this.#recover();
@@ -79,13 +83,14 @@ class ClusterInjection {
     const isBeforeElection = role === "next" || trigger === "election";
     const armed = isBeforeElection ? others : trigger === "serve" ? [leader, other] : [target];
     await Promise.all(armed.map((node) => this.#arm(node, { rolls: trigger === "roll" })));
-    if (isBeforeElection)
+    if (isBeforeElection) {
       return this.#stop(
         leader,
         this.#injection.failure.site === "peers/lost"
           ? "SIGKILL"
           : this.#prng.pick(["SIGKILL", "SIGTERM"]),
       );
+    }
     switch (trigger) {
       case "stop":
         return this.#stop(target, "SIGTERM");
@@ -97,8 +102,9 @@ class ClusterInjection {
         for (const peer of othersThan(target)) this.#cluster.links.cut({ from: target, to: peer });
         return;
       case "replaced":
-        for (const peer of othersThan(target))
+        for (const peer of othersThan(target)) {
           this.#cluster.links.halve({ from: peer, to: target });
+        }
         return;
       default: // the calls of clients reach the site
     }
@@ -214,8 +220,9 @@ class ClusterInjection {
     if (
       (isBroken || this.#stopped.has(node)) &&
       (isKilled || code === 0 || (code === 1 && isBroken))
-    )
+    ) {
       return;
+    }
     throw new Error(
       `node ${node} ended with ${signal ?? code}, which no failure explains:\n${stderr}`,
     );

@@ -34,10 +34,11 @@ export function parseInjections(text: string): readonly Injection[] {
     .flatMap((item) => {
       const [name, failures = ""] = item.split(":", 1).concat(item.slice(item.indexOf(":") + 1));
       const role = ROLES.find((role) => role === name);
-      if (role === undefined)
+      if (role === undefined) {
         throw new RangeError(
           `"${item}" does not begin with a role and a colon: the roles are ${ROLES.join(", ")}`,
         );
+      }
       return parseFailures(failures).map((failure) => ({ role, failure }));
     });
 }
@@ -54,8 +55,9 @@ function drawInjection(cell: Cell, prng: Prng): Injection {
     case "delay":
       // While the leader's whole process stands still for so long, another node is elected; the old
       // leader does not know that when it resumes.
-      if (role === "leader" && !canWait(site) && prng.chance(0.5))
+      if (role === "leader" && !canWait(site) && prng.chance(0.5)) {
         return { role, failure: { ...failure, ms: 1_500 + prng.below(1_400), nth } };
+      }
       return {
         role,
         failure: isFrequent
@@ -81,8 +83,9 @@ export function drawInjections(cells: readonly Cell[], seed: number): readonly I
 /** Depends on the injection alone, so that it does the same in a batch and by itself. */
 export function prngOf(seed: number, injection: Injection): Prng {
   let hash = seed;
-  for (const character of injectionText(injection))
+  for (const character of injectionText(injection)) {
     hash = Math.imul(hash ^ character.charCodeAt(0), 0x01000193);
+  }
   return createPrng(hash);
 }
 

@@ -143,22 +143,26 @@ export function cellsOf({
     rolesOf(site).flatMap((role) => actions.map((action): Cell => ({ site, action, role }))),
   );
   const names = (of: keyof Cell): string => [...new Set(all.map((cell) => cell[of]))].join(", ");
-  if (!all.some(({ site }) => site.startsWith(prefix)))
+  if (!all.some(({ site }) => site.startsWith(prefix))) {
     throw new RangeError(
       `--site ${prefix}: no site begins with this; the sites are ${names("site")}`,
     );
-  if (wantedAction !== undefined && !all.some(({ action }) => action === wantedAction))
+  }
+  if (wantedAction !== undefined && !all.some(({ action }) => action === wantedAction)) {
     throw new RangeError(`--action ${wantedAction} is none of ${names("action")}`);
-  if (wantedRole !== undefined && !all.some(({ role }) => role === wantedRole))
+  }
+  if (wantedRole !== undefined && !all.some(({ role }) => role === wantedRole)) {
     throw new RangeError(`--role ${wantedRole} is none of ${names("role")}`);
+  }
   const cells = all.filter(
     ({ site, action, role }) =>
       site.startsWith(prefix) &&
       (wantedAction ?? action) === action &&
       (wantedRole ?? role) === role,
   );
-  if (cells.length === 0)
+  if (cells.length === 0) {
     throw new RangeError("no site allows this combination of --site, --action and --role");
+  }
   return cells;
 }
 

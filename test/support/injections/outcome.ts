@@ -44,9 +44,10 @@ export async function timed(progress: () => Promise<void>): Promise<number> {
   const began = performance.now();
   await progress();
   const tookMs = performance.now() - began;
-  if (tookMs > RECOVERY_MS)
+  if (tookMs > RECOVERY_MS) {
     throw new Error(
       `clients got answers only ${Math.round(tookMs)} ms after the failure, not within ${RECOVERY_MS} ms`,
     );
+  }
   return tookMs;
 }

@@ -21,8 +21,9 @@ export async function injectIntoSingleNode(
   const prng = prngOf(seed, injection);
   const armed = await run.strike(() => trigger(node, injection, prng, seed));
   const isBroken = (await waitForFailure([armed], prng)) && isFatal(injection);
-  if (injection.failure.action === "stall" && !node.isSentAway && prng.chance(KILL_STALLED))
+  if (injection.failure.action === "stall" && !node.isSentAway && prng.chance(KILL_STALLED)) {
     node.signal("SIGKILL");
+  }
   await armed.order({ type: "release" });
   await armed.order({ type: "disarm" });
 
@@ -35,10 +36,11 @@ export async function injectIntoSingleNode(
     signal === "SIGKILL"
       ? node.isSentAway || injection.failure.action === "kill"
       : code === 0 || (code === 1 && isBroken);
-  if (!isExplained)
+  if (!isExplained) {
     throw new Error(
       `the server ended with ${signal ?? code}, which no failure explains:\n${stderr}`,
     );
+  }
   node.restart();
   const servedAgainMs = await timed(() => run.progress());
   await run.settle();

@@ -21,8 +21,9 @@ export class AllocatorModel {
 
   grant(count: number, now: number): GrantOutcome {
     if (this.next === undefined) return { type: "not-leading" };
-    if (!Number.isInteger(count) || count < 1 || count > Number(LOGICALS))
+    if (!Number.isInteger(count) || count < 1 || count > Number(LOGICALS)) {
       return { type: "invalid-count", count };
+    }
     let first = BigInt(now) * LOGICALS > this.next ? BigInt(now) * LOGICALS : this.next;
     const last = first + BigInt(count) - 1n;
     // it would span two milliseconds, so it begins with the later one

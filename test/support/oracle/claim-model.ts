@@ -35,8 +35,9 @@ export class ClaimModel {
   #lastSession = 0;
 
   configure(settings: ClaimSettings): void {
-    if (this.#settings.retentionMs === 0 && settings.retentionMs > 0)
+    if (this.#settings.retentionMs === 0 && settings.retentionMs > 0) {
       this.#retentionSinceMs = Math.max(this.clock, this.highWater);
+    }
     this.#settings = settings;
   }
 
@@ -57,8 +58,9 @@ export class ClaimModel {
       this.claims.delete(id);
       this.forgottenMs = Math.max(this.forgottenMs, sinceMs, this.clock - retentionMs / 2);
     }
-    for (const [id, { usedAtMs }] of this.sessions)
+    for (const [id, { usedAtMs }] of this.sessions) {
       if (usedAtMs + 2 * HOUR_MS <= this.clock) this.sessions.delete(id);
+    }
   }
 
   #answerClaim({ blocks, name, sinceMs }: Extract<ClaimRequest, { type: "claim" }>): ModelAnswer {
@@ -66,8 +68,9 @@ export class ClaimModel {
     const flaw = flawOf(blocks);
     if (flaw !== undefined) return flaw;
     const known = blocks.map(({ key }) => this.claims.get(`${key}\n${name}`));
-    if (blocks.every(({ count }, at) => known[at]?.count === count))
+    if (blocks.every(({ count }, at) => known[at]?.count === count)) {
       return `${known.map((claim) => claim?.first)} again`;
+    }
     if (known.some((claim) => claim !== undefined)) return "claim-differs";
 
     const { retentionMs, maxClaims } = this.#settings;
@@ -95,8 +98,9 @@ export class ClaimModel {
     if (known !== undefined) return /^\d/.test(known) ? `${known} again` : known;
     session.done = Math.max(session.done, done);
     session.usedAtMs = this.clock;
-    for (const earlier of session.answers.keys())
+    for (const earlier of session.answers.keys()) {
       if (earlier <= session.done) session.answers.delete(earlier);
+    }
     const answer = flawOf(blocks) ?? `${this.#take(blocks) ?? "sequence-overflow"}`;
     session.answers.set(serial, answer);
     return answer;

@@ -36,8 +36,9 @@ export class OracleLife {
 
   /** Remembers the lease that was granted, if one was. */
   note(outcome: OracleOutcome): void {
-    if (outcome.type === "lease" && !this.ids.includes(outcome.lease.id))
+    if (outcome.type === "lease" && !this.ids.includes(outcome.lease.id)) {
       this.ids.push(outcome.lease.id);
+    }
   }
 
   live(steps: readonly Step[]): this {
@@ -85,8 +86,9 @@ export function at(epoch: Epoch): AppliedAt {
 export function observe(tables: OracleTables): Observed {
   const { limits, clock, highWater, fence, sequenceCount, leaseCount, frontier } = tables;
   const leases = [...tables.leases()].sort((a, b) => a.id - b.id);
-  for (const lease of leases)
+  for (const lease of leases) {
     invariant(tables.lease(lease.id) === lease, "a lease is found under its id", { id: lease.id });
+  }
   const isLive = (lease: Lease | undefined): boolean =>
     lease !== undefined && !isExpired(tables, lease);
   return {

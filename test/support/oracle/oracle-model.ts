@@ -103,8 +103,9 @@ function decide(state: ModelState, command: ModelledCommand, entryEpoch: Epoch):
   }
   if (command.type === "lease-renew") return renew(state, command.id);
   if (command.type === "lease-acquire") return acquire(state, state.limits, command);
-  if (command.type === "sequence-init")
+  if (command.type === "sequence-init") {
     return init(state, state.limits, command.key, command.first);
+  }
   if (command.type === "raise-limits") return raise(state, state.limits, command.limits);
   const groups: GroupOutcome[] = [];
   for (const group of command.groups) groups.push(grant(state, state.limits, group));
@@ -167,13 +168,15 @@ function acquire(
     return refuse({ reason: "invalid-holder", length: holder.length, max: limits.maxHolderBytes });
   }
   const [live] = liveLeases(state, holder);
-  if (live?.holderEpoch === holderEpoch)
+  if (live?.holderEpoch === holderEpoch) {
     return { type: "lease", lease: live, highWater: state.highWater };
+  }
   if (live !== undefined && live.holderEpoch > holderEpoch) {
     return refuse({ reason: "stale-holder-epoch", asked: holderEpoch, active: live.holderEpoch });
   }
-  if (state.leases.length + 1 > limits.maxLeases)
+  if (state.leases.length + 1 > limits.maxLeases) {
     return refuse({ reason: "lease-limit", limit: limits.maxLeases });
+  }
   const expiresAtMs = state.clock + ttlMs;
   const bound = Math.max(state.highWater + 1, expiresAtMs);
   if (bound > MS_MAX) return refuse({ reason: "out-of-range", value: bound });
@@ -192,10 +195,12 @@ function renew(state: ModelState, id: number): OracleOutcome {
   const index = state.leases.findIndex((lease) => lease.id === id);
   const lease = state.leases[index];
   if (lease === undefined) return refuse({ reason: "unknown-lease", id });
-  if (lease.supersededBy !== undefined)
+  if (lease.supersededBy !== undefined) {
     return refuse({ reason: "lease-superseded", id, by: lease.supersededBy });
-  if (lease.expiresAtMs <= state.clock)
+  }
+  if (lease.expiresAtMs <= state.clock) {
     return refuse({ reason: "lease-expired", id, expiresAtMs: lease.expiresAtMs });
+  }
   const expiresAtMs = state.clock + lease.ttlMs;
   const bound = Math.max(state.highWater, expiresAtMs);
   if (bound > MS_MAX) return refuse({ reason: "out-of-range", value: bound });
@@ -208,10 +213,12 @@ function renew(state: ModelState, id: number): OracleOutcome {
 function init(state: ModelState, limits: OracleLimits, key: string, first: bigint): OracleOutcome {
   if (!keyFits(key, limits)) return refuse({ reason: "invalid-key" });
   const existing = state.sequences.find((sequence) => sequence.key === key);
-  if (existing !== undefined && existing.next > existing.first)
+  if (existing !== undefined && existing.next > existing.first) {
     return refuse({ reason: "already-granted", ...existing });
-  if (existing === undefined && state.sequences.length === limits.maxKeys)
+  }
+  if (existing === undefined && state.sequences.length === limits.maxKeys) {
     return refuse({ reason: "key-limit", limit: limits.maxKeys });
+  }
   state.sequences = [
     ...state.sequences.filter((sequence) => sequence.key !== key),
     { key, first, next: first },
@@ -223,20 +230,23 @@ function init(state: ModelState, limits: OracleLimits, key: string, first: bigin
 function grant(state: ModelState, limits: OracleLimits, group: SequenceGroup): GroupOutcome {
   const refused = (refusal: Refusal): GroupOutcome => ({ type: "refused", refusal });
   if (group.length === 0) return refused({ reason: "empty-group" });
-  if (group.length > limits.maxBatchKeys)
+  if (group.length > limits.maxBatchKeys) {
     return refused({ reason: "too-many-keys", count: group.length, max: limits.maxBatchKeys });
+  }
   const twice = group.find(({ key }, index) =>
     group.slice(0, index).some((earlier) => earlier.key === key),
   );
-  if (twice !== undefined)
+  if (twice !== undefined) {
     return refused(
       Buffer.byteLength(twice.key) <= limits.maxKeyBytes
         ? { reason: "duplicate-key", key: twice.key }
         : { reason: "invalid-key" },
     );
+  }
   for (const { key, count } of group) {
-    if (count === 0 || count > limits.maxCount)
+    if (count === 0 || count > limits.maxCount) {
       return refused({ reason: "invalid-count", count, max: limits.maxCount });
+    }
     if (!keyFits(key, limits)) return refused({ reason: "invalid-key" });
   }
   const sequences = structuredClone(state.sequences);
@@ -253,14 +263,16 @@ function grant(state: ModelState, limits: OracleLimits, group: SequenceGroup): G
   const over = group.findIndex(({ key }) =>
     sequences.some((sequence) => sequence.key === key && sequence.next > U64_MAX),
   );
-  if (over >= 0)
+  if (over >= 0) {
     return refused({
       reason: "sequence-overflow",
       key: group[over]?.key ?? "",
       next: starts[over] ?? 0n,
     });
-  if (sequences.length > limits.maxKeys)
+  }
+  if (sequences.length > limits.maxKeys) {
     return refused({ reason: "key-limit", limit: limits.maxKeys });
+  }
   state.sequences = sequences;
   return { type: "granted", starts };
 }

@@ -195,8 +195,9 @@ export function hintOf(answer: Answer<unknown>): Hint | "absent" {
 
 /** The value of an answer; fails the test where it is a refusal. */
 export function value<T>(answer: Answer<T>): T {
-  if (!answer.ok)
+  if (!answer.ok) {
     throw new Error(`answered with ${answer.failure.code}: ${answer.failure.details}`);
+  }
   return answer.value;
 }
 

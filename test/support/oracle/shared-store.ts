@@ -74,11 +74,12 @@ export class SharedProcess implements FencedStore {
     return this.#alone(async () => {
       const trouble = await this.openTroubles.shift()?.();
       if (trouble instanceof Error) throw trouble;
-      if (leadership < this.#row.fence)
+      if (leadership < this.#row.fence) {
         throw new OracleError(
           "TSO_FENCED",
           `epoch ${leadership} is below the fence ${this.#row.fence}`,
         );
+      }
       this.#row.fence = leadership;
       return this.#row.tables.capture();
     });

@@ -182,10 +182,11 @@ export class SharedWorld {
     await this.#ask(healthy, { type: "timestamps", count: 1 });
     await this.#ask(healthy, { type: "blocks", blocks: KEYS.map((key) => ({ key, count: 1 })) });
     await this.#ask(healthy, { type: "frontier" });
-    if (this.seen.granted !== granted + 2)
+    if (this.seen.granted !== granted + 2) {
       throw new Error(
         `nothing is granted after everything was healed: ${healthy.serving.lastFault}`,
       );
+    }
     for (const { serving, ended, driver } of this.#nodes) {
       serving.stop();
       await ended;
@@ -275,27 +276,30 @@ export class SharedWorld {
         const answer = await serving.getBlocks(what.blocks);
         const granted = this.#isGranted(answer);
         const { respondedAt } = times();
-        if (granted)
+        if (granted) {
           this.#sequences.push({
             blocks: what.blocks,
             invokedAt,
             answer: { starts: answer.value.starts, respondedAt },
           });
-        else if (isUncertain(answer))
+        } else if (isUncertain(answer)) {
           this.#sequences.push({ blocks: what.blocks, invokedAt, endedAt: respondedAt });
+        }
         return;
       }
       case "read": {
         const answer = await serving.readView();
         if (!answer.ok) return;
-        for (const [key, { next }] of answer.value.view.sequences())
+        for (const [key, { next }] of answer.value.view.sequences()) {
           this.#reads.push({ key, next, ...times() });
+        }
         return;
       }
       case "safe point": {
         const point = await serving.safePoint();
-        if (point !== undefined)
+        if (point !== undefined) {
           this.#safePoints.push({ ...times(), safePhysicalMs: BigInt(point.physicalMs) });
+        }
         return;
       }
       case "frontier": {
@@ -315,8 +319,9 @@ export class SharedWorld {
           holderEpoch,
           ttlMs: 50n,
         });
-        if (this.#isGranted(answer))
+        if (this.#isGranted(answer)) {
           this.#pushLease("acquire", `${holder} ${holderEpoch}`, answer.value.lease, times());
+        }
         return;
       }
       case "renew": {
@@ -324,11 +329,13 @@ export class SharedWorld {
         if (lease === undefined) return;
         const { id } = lease;
         const answer = await serving.renewLease(id);
-        if (this.#isGranted(answer))
+        if (this.#isGranted(answer)) {
           this.#pushLease("renew", lease.holder, answer.value.lease, times());
-        else if (isUncertain(answer)) this.#renewals.push({ id, invokedAt, endedAt: this.#tick() });
-        else if (answer.failure.code === Status.NOT_FOUND)
+        } else if (isUncertain(answer)) {
+          this.#renewals.push({ id, invokedAt, endedAt: this.#tick() });
+        } else if (answer.failure.code === Status.NOT_FOUND) {
           this.#unknown.push({ id, atMs: BigInt(this.row.tables.clock), ...times() });
+        }
         return;
       }
       case "give back": {

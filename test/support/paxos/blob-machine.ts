@@ -30,11 +30,12 @@ export class BlobMachine implements StateMachine {
     // A new array, because a snapshot may still read the old one.
     if (this.commands.length > 2 * this.#keeps) this.commands = this.commands.slice(-this.#keeps);
     const [, size] = /^fill (\d+)$/.exec(text) ?? [];
-    if (size !== undefined)
+    if (size !== undefined) {
       this.#blobs = [
         ...this.#blobs,
         ...Array.from({ length: Number(size) }, (_, at) => blob(this.#blobs.length + at)),
       ];
+    }
     return Buffer.from(String(this.commands.length));
   }
 
@@ -45,10 +46,11 @@ export class BlobMachine implements StateMachine {
     const { commands } = this;
     return {
       *chunks() {
-        for (let at = 0; at < length; at += COMMANDS_IN_CHUNK)
+        for (let at = 0; at < length; at += COMMANDS_IN_CHUNK) {
           yield Buffer.from(
             `C${JSON.stringify(commands.slice(at, Math.min(length, at + COMMANDS_IN_CHUNK)))}`,
           );
+        }
         yield* blobs;
       },
       release: () => undefined,
@@ -60,10 +62,13 @@ export class BlobMachine implements StateMachine {
     const blobs: Uint8Array[] = [];
     return {
       write: (chunk) => {
-        if (chunk[0] === 0x43)
-          for (const command of JSON.parse(Buffer.from(chunk.subarray(1)).toString()))
+        if (chunk[0] === 0x43) {
+          for (const command of JSON.parse(Buffer.from(chunk.subarray(1)).toString())) {
             commands.push(command);
-        else blobs.push(chunk);
+          }
+        } else {
+          blobs.push(chunk);
+        }
       },
       finish: () => ({
         install: () => {

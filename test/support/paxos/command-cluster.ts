@@ -52,8 +52,9 @@ export class CommandCluster {
 
   deliver(at: number): void {
     const { wires } = this.#cluster;
-    for (const waiting of wires.splice(at % Math.max(1, wires.length), 1))
+    for (const waiting of wires.splice(at % Math.max(1, wires.length), 1)) {
       this.#cluster.deliver(waiting);
+    }
   }
 
   /** Delivers `count` of the waiting messages, out of order. */
@@ -214,8 +215,9 @@ export class CommandCluster {
   check(): void {
     for (const node of this.#cluster.nodes) {
       const { turn, disk } = node;
-      if (turn !== undefined)
+      if (turn !== undefined) {
         this.#checkDecided(node, `process ${node.id}.${disk.boot}`, turn.replica.decidedThrough);
+      }
       this.#checkDecided(node, `disk ${node.id}`, disk.image.decidedThrough);
       invariant(
         (turn?.appliedThrough ?? 0) <= disk.image.last,
@@ -280,9 +282,11 @@ export class CommandCluster {
       fence,
     });
     const decidedHere = node.turn?.replica.decidedThrough ?? 0;
-    if (settled.length > 0 || answered.length > 0)
-      for (let at = this.#chosen.length + 1; at <= decidedHere; at++)
+    if (settled.length > 0 || answered.length > 0) {
+      for (let at = this.#chosen.length + 1; at <= decidedHere; at++) {
         this.#choose(entryOf(node, at));
+      }
+    }
     for (const { id, outcome } of settled) {
       if (outcome.type === "applied") {
         const chosen = this.#chosen[outcome.slot - 1];

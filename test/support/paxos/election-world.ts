@@ -127,8 +127,9 @@ class ElectionWorld {
 
   tick(): void {
     if (this.#now < CHAOS) this.#makeChaos();
-    if (this.#now === CHAOS + SETTLE)
+    if (this.#now === CHAOS + SETTLE) {
       this.#settled = { elections: this.#elections, campaigns: this.#campaigns };
+    }
     for (const { from, boot, to, message } of this.#arriving.get(this.#now) ?? []) {
       const node = this.#nodes[to];
       if (node === undefined || boot !== from.boot || !this.#passes(from.index, to)) continue;
@@ -188,10 +189,11 @@ class ElectionWorld {
 
   #makeChaos(): void {
     const prng = this.#prng;
-    if (prng.chance(0.01))
+    if (prng.chance(0.01)) {
       this.#chaos = this.#chaos.map((row) =>
         row.map((up) => (prng.chance(0.3) ? prng.chance(0.5) : up)),
       );
+    }
     const node = this.#nodes[prng.below(this.#nodes.length)];
     if (node !== undefined && prng.chance(0.002)) node.turn = this.#start(node);
   }
@@ -204,8 +206,9 @@ class ElectionWorld {
       leader === undefined ||
       this.#now <= CHAOS + SETTLE ||
       !this.#prng.chance(falseHints / this.#options.heartbeatTicks)
-    )
+    ) {
       return;
+    }
     turn.put({ type: "connection-lost", peer: leader.id, boot: leader.boot });
   }
 
@@ -220,12 +223,13 @@ class ElectionWorld {
         this.#arriving.set(at, arriving);
       }
       if (actions.write !== undefined) write(node, actions.write);
-      for (const request of actions.serve)
+      for (const request of actions.serve) {
         node.turn.put({
           type: "served",
           request,
           entries: node.log.slice(request.after, request.through),
         });
+      }
     }
   }
 

@@ -138,12 +138,16 @@ class Explorer {
       const after = new Set<Local>([this.#act(local, "write").next]);
       if (local.ticks < ticks) after.add(this.#act(local, "tick").next);
       if (mayRemove && local.node !== REMOVED) after.add(this.#act(local, "remove").next);
-      if (!isOver && accident?.at.includes(local.node))
+      if (!isOver && accident?.at.includes(local.node)) {
         for (const how of accident.how) after.add(this.#act(local, how).next);
-      for (const { said } of state)
-        for (const packet of said)
-          if (packet.to === local.node && !isIdle(packet))
+      }
+      for (const { said } of state) {
+        for (const packet of said) {
+          if (packet.to === local.node && !isIdle(packet)) {
             after.add(this.#deliver(local, packet).next);
+          }
+        }
+      }
       after.delete(local);
       for (const next of after) yield state.with(index, next);
     }
@@ -211,8 +215,9 @@ class Explorer {
       const { next, sent } = make(before);
       now[at] = next;
       pending.push(...sent);
-      if (next.writing !== undefined && next !== before)
+      if (next.writing !== undefined && next !== before) {
         change(at, (local) => this.#act(local, "write"));
+      }
     };
     for (const at of NODES.keys()) change(at, (local) => this.#act(local, "write"));
     for (const at of NODES.keys()) change(at, (local) => this.#act(local, "tick"));
@@ -241,11 +246,12 @@ class Explorer {
   #act(local: Local, act: Act): Outcome {
     return this.#once(local, -1 - ACTS.indexOf(act), () => {
       const { disk, writing, process, accidents } = local;
-      if (act === "tick")
+      if (act === "tick") {
         return this.#step(
           { ...local, ticks: Math.min(local.ticks + 1, this.#scope.ticks) },
           { type: "tick" },
         );
+      }
       if (act === "remove") return [{ ...local, knowsRemoval: true }, []];
       if (act === "write") {
         if (process === undefined || writing === undefined) return [local, []];

@@ -145,8 +145,9 @@ export class FormingWorld {
   /** Ends the process. A write in flight is lost, or has reached the disk (`kept`). */
   crash(name: string, write: "lost" | "kept" = "lost"): void {
     const process = this.#processes.get(name);
-    if (process?.writing !== undefined && write === "kept")
+    if (process?.writing !== undefined && write === "kept") {
       this.#makeDurable(name, process.writing);
+    }
     this.#processes.delete(name);
   }
 
@@ -185,8 +186,9 @@ export class FormingWorld {
     // A real transport refuses this connection as "wrong-node".
     if (name === undefined || this.#the(this.#places, name).id !== packet.to) return;
     const process = this.#the(this.#processes, name);
-    if (process.forming !== undefined)
+    if (process.forming !== undefined) {
       return this.#step(name, { type: "message", from: packet.from, message: packet.message });
+    }
     const charter = this.formed(name);
     invariant(charter !== undefined, "a process that is not forming is formed");
     const answer = answerForming(
@@ -276,10 +278,11 @@ export class FormingWorld {
       "a process that joins a cluster sends no forming messages",
     );
     const charter = founding.type === "unformed" ? undefined : founding.charter;
-    if (message.type === "form-hello")
+    if (message.type === "form-hello") {
       return invariant(charter === undefined, "only a process without a pledge says hello", {
         name,
       });
+    }
     invariant(charter !== undefined, "a pledge is durable before a message mentions it", {
       name,
       message: message.type,
@@ -288,7 +291,7 @@ export class FormingWorld {
     invariant(charter.clusterId === says, "a message names the pledge on the sender's disk", {
       name,
     });
-    if (message.type === "formed")
+    if (message.type === "formed") {
       invariant(
         founding.type === "formed",
         "a process reports that it is formed only once its disk says so",
@@ -296,6 +299,7 @@ export class FormingWorld {
           name,
         },
       );
+    }
   }
 
   #makeDurable(name: string, founding: Founding): void {

@@ -188,8 +188,9 @@ export class NodeWorld {
     for (;;) {
       const found = look();
       if (found !== undefined && found !== false) return found;
-      if (this.timers.now() > endsAt)
+      if (this.timers.now() > endsAt) {
         throw new Error(`waited two minutes in vain until ${what}; ${this.#report()}`);
+      }
       await new Promise((resolve) => {
         this.timers.after(1, () => resolve(undefined));
       });

@@ -194,19 +194,22 @@ export class PaxosCluster {
     }
     if (actions.write !== undefined) node.writing = actions.write;
     const { entries } = node.disk;
-    for (const request of actions.serve)
+    for (const request of actions.serve) {
       this.put(node, {
         type: "served",
         request,
         entries: fitting(entries.slice(request.after, request.through), request.maxBytes),
       });
-    if (actions.load !== undefined)
+    }
+    if (actions.load !== undefined) {
       this.put(node, {
         type: "loaded",
         entries: entries.slice(actions.load.from - 1, actions.load.through),
       });
-    if (actions.capture !== undefined && node.work !== undefined)
+    }
+    if (actions.capture !== undefined && node.work !== undefined) {
       this.#carryOut(node, node.work.captured(actions.capture));
+    }
     for (const step of actions.snapshots) this.#carryOut(node, step);
     if (actions.fence !== undefined) node.turn = undefined;
   }

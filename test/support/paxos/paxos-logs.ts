@@ -52,8 +52,9 @@ export function paxosLogs({
       );
     };
     const hold = (node: number, held: boolean): void => {
-      for (const id of world.ids)
+      for (const id of world.ids) {
         if (id !== node + 1) world.network.hold(`node-${node + 1}:7000`, `node-${id}:7000`, held);
+      }
     };
     const depose = async (): Promise<void> => {
       const { node } = await world.leader();

@@ -67,8 +67,9 @@ export function messageText(m: PaxosMessage): string {
 
 /** The role of a node and its log in memory, which may be ahead of its disk. */
 export function describe({ id, turn, disk, applied }: ClusterNode): string {
-  if (turn === undefined)
+  if (turn === undefined) {
     return `${id}: down; disk promised ${ballotOf(disk.image.promised)} log ${logText(disk.entries)}`;
+  }
   const { role, image } = turn.replica.inspect();
   const log: Entry[] = [];
   for (let at = 1; at <= image.last; at++) {

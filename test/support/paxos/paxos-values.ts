@@ -353,15 +353,16 @@ export function checkPaxosDecoder<T>(codec: Codec<T>, bytes: Uint8Array): "refus
 }
 
 function checkWellFormed(name: string, value: unknown, source: ArrayBufferLike): void {
-  if (typeof value === "number")
+  if (typeof value === "number") {
     invariant(Number.isSafeInteger(value) && value >= 0, "a number is whole, from 0 up", {
       name,
       value,
     });
-  else if (typeof value === "string")
+  } else if (typeof value === "string") {
     invariant(value.isWellFormed(), "a text is well-formed", { name });
-  else if (typeof value === "boolean") return;
-  else if (value instanceof Uint8Array) {
+  } else if (typeof value === "boolean") {
+    return;
+  } else if (value instanceof Uint8Array) {
     invariant(Object.getPrototypeOf(value) === Uint8Array.prototype, "bytes are no Buffer", {
       name,
     });
@@ -377,8 +378,9 @@ function checkWellFormed(name: string, value: unknown, source: ArrayBufferLike):
     if ("record" in value) checkEntry(value as Entry);
     const lists = Object.entries(value).filter(([key]) => key === "entries");
     for (const [, entries] of lists) checkPiece(value, entries as readonly Entry[]);
-    for (const [key, part] of Object.entries(value))
+    for (const [key, part] of Object.entries(value)) {
       checkWellFormed(Array.isArray(value) ? name : key, part, source);
+    }
   }
 }
 

@@ -29,10 +29,11 @@ export class PaxosWorld {
   run([name = "", ...args]: readonly string[]): string {
     this.#output = [];
     const command = this.#commands[name];
-    if (command === undefined)
+    if (command === undefined) {
       throw new TypeError(
         `no command ${name}: there are ${Object.keys(this.#commands).join(", ")}`,
       );
+    }
     command(...args);
     return this.#output.join("\n");
   }
@@ -111,15 +112,17 @@ export class PaxosWorld {
     cut: (from, to, how) => this.#cut(this.#node(from).id, this.#node(to).id, how),
     /** isolate A ...: cuts all links of each of these nodes. */
     isolate: (...nodes) => {
-      for (const node of nodes)
+      for (const node of nodes) {
         for (const { id } of this.#cluster.nodes) this.#cut(this.#node(node).id, id);
+      }
     },
     /** links A-B B-C ...: cuts all links but these, which are open in both directions. */
     links: (...links) => {
       this.#cluster.heal();
       for (const { id: a } of this.#cluster.nodes) {
-        for (const { id: b } of this.#cluster.nodes)
+        for (const { id: b } of this.#cluster.nodes) {
           if (a < b && !links.includes(`${a}-${b}`)) this.#cut(a, b);
+        }
       }
     },
     heal: () => this.#cluster.heal(),
@@ -246,8 +249,9 @@ export class PaxosWorld {
     disk: (...nodes) => this.#each(nodes, ({ id, disk }) => `${id}: ${diskText(disk)}`),
     /** wires: the messages under way, without heartbeats. */
     wires: () => {
-      for (const waiting of this.#cluster.wires)
+      for (const waiting of this.#cluster.wires) {
         if (!QUIET.has(waiting.message.type)) this.#output.push(wireText(waiting));
+      }
     },
   };
 
@@ -260,8 +264,9 @@ export class PaxosWorld {
       options: given,
       observer: {
         sent: (waiting, lost) => {
-          if (this.#tells(waiting.message.type))
+          if (this.#tells(waiting.message.type)) {
             this.#output.push(`${wireText(waiting)}${lost ? " (lost)" : ""}`);
+          }
         },
         turned: (node, actions) => this.#tell(node, actions),
       },
@@ -277,9 +282,11 @@ export class PaxosWorld {
   #tell({ id: node }: ClusterNode, actions: Actions): void {
     const say = (text: string): unknown => this.#output.push(`${node}: ${text}`);
     for (const event of actions.events) {
-      if (event.type === "role") say(`${event.role} ${ballotOf(event.ballot)} (${event.reason})`);
-      else if (this.#tells(event.message))
+      if (event.type === "role") {
+        say(`${event.role} ${ballotOf(event.ballot)} (${event.reason})`);
+      } else if (this.#tells(event.message)) {
         say(`drops ${event.message} of ${event.from}: ${event.reason}`);
+      }
     }
     for (const { id, outcome } of actions.settled) {
       const label = this.#labels.get(id) ?? id;
@@ -293,14 +300,16 @@ export class PaxosWorld {
           : `${label} is ${outcome.type}: ${outcome.reason}${ask}`,
       );
     }
-    for (const { id, ok, through } of actions.answered)
+    for (const { id, ok, through } of actions.answered) {
       say(
         `${this.#labels.get(id) ?? id} ${ok ? `ok${through === undefined ? "" : ` at ${through}`}` : "failed"}`,
       );
-    for (const result of actions.transfers ?? [])
+    }
+    for (const result of actions.transfers ?? []) {
       say(
         `${this.#labels.get(result.id)} ${result.type === "failed" ? `failed: ${result.reason}` : "done"}`,
       );
+    }
     if (actions.leadership?.role === "leader") this.#epochs.set(node, actions.leadership.epoch);
     if (actions.fence !== undefined) say(`FENCED: ${actions.fence}`);
   }
@@ -312,8 +321,9 @@ export class PaxosWorld {
   }
 
   #each(nodes: readonly string[], textOf: (node: ClusterNode) => string): void {
-    for (const node of this.#cluster.nodes)
+    for (const node of this.#cluster.nodes) {
       if (nodes.length === 0 || nodes.includes(`${node.id}`)) this.#output.push(textOf(node));
+    }
   }
 
   #request(label: string): RequestNumber {
@@ -328,8 +338,9 @@ export class PaxosWorld {
 
   #hurry(node: ClusterNode, isThere: (node: ClusterNode) => boolean, otherwise: string): void {
     for (let tick = 0; tick < 400; tick++) {
-      if (tick % 3 === 0)
+      if (tick % 3 === 0) {
         for (const other of this.#cluster.nodes) if (other !== node) this.#cluster.tick(other);
+      }
       this.#cluster.tick(node);
       if (isThere(node)) return;
       this.#cluster.flow();

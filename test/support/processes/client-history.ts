@@ -96,8 +96,9 @@ export class Seen {
   note({ kind, invokedAt, respondedAt, deadlineMs }: TimedRequest, outcome: CallOutcome): void {
     const tookMs = Number(respondedAt - invokedAt) / 1e6;
     if (tookMs > deadlineMs) this.overdue.push({ kind, invokedAt, respondedAt, deadlineMs });
-    if (outcome === "deadline" || outcome === "unknown")
+    if (outcome === "deadline" || outcome === "unknown") {
       this.failed.push({ kind, invokedAt, respondedAt, deadlineMs, outcome });
+    }
     const allowed: readonly CallOutcome[] = OUTCOMES[kind];
     if (!allowed.includes(outcome)) this.unexpected.push(`${kind}, ${outcome}`);
     this.#add(`${kind}: ${outcome.replace(/:.*/s, "")}`, { count: 1, worstMs: tookMs });
@@ -107,8 +108,9 @@ export class Seen {
   join(other: Omit<Seen, "note" | "join" | "reigns">): void {
     for (const [name, figures] of other.figures) this.#add(name, figures);
     const lists = this as unknown as Readonly<Record<string, unknown[]>>;
-    for (const [name, items] of Object.entries(other))
+    for (const [name, items] of Object.entries(other)) {
       if (Array.isArray(items)) for (const item of items) lists[name]?.push(item);
+    }
   }
 
   /** All answers that name the reign in which they were given. */

@@ -163,8 +163,9 @@ export class ClusterRun<Nodes extends ServedNodes = OracleCluster> {
       return true;
     } catch (error) {
       if (!(error instanceof OracleError)) throw error;
-      if (error.outcome === "unknown")
+      if (error.outcome === "unknown") {
         this.#own.sequences.push({ ...request, endedAt: process.hrtime.bigint() });
+      }
       return undefined;
     }
   }

@@ -61,13 +61,14 @@ export class DirectCallers {
   async #getFrontier(stubs: Stubs): Promise<Answer<unknown>> {
     const answer = await stubs.ask(stubs.tso, stubs.tso.getSafeFrontier, {}, DEADLINE_MS);
     const epoch = answer.ok ? epochFromParts(answer.value.epochHi, answer.value.epochLo) : 0n;
-    if (answer.ok && epoch > 0n)
+    if (answer.ok && epoch > 0n) {
       this.#seen.frontiers.push({
         frontierMs: answer.value.frontierPhysicalMs,
         atMs: BigInt(Date.now()),
         epoch,
         ...timesOf(answer),
       }); // zeros: it does not lead
+    }
     return answer;
   }
 }

@@ -75,8 +75,9 @@ export class LogProcess {
     for (;;) {
       const answer = await this.#ask({});
       if (Array.isArray(answer)) return answer;
-      if (performance.now() > endsAt)
+      if (performance.now() > endsAt) {
         throw new Error(`no barrier could be passed: ${JSON.stringify(answer)}`);
+      }
     }
   }
 
@@ -138,8 +139,9 @@ export class LogProcesses {
     for (;;) {
       const found = look();
       if (found !== undefined && found !== false) return found;
-      if (performance.now() > endsAt)
+      if (performance.now() > endsAt) {
         throw new Error(`timed out waiting until ${what}; ${this.#report()}`);
+      }
       await new Promise((resolve) => setTimeout(resolve, 5));
     }
   }

@@ -108,8 +108,9 @@ export class Machine {
   /** @throws Error if its node has ended by itself */
   check(): void {
     const { isOver, stderr } = this.process;
-    if (this.#isOn && isOver && !REMOVED.test(stderr))
+    if (this.#isOn && isOver && !REMOVED.test(stderr)) {
       throw new Error(`machine ${this.number}: its node has ended by itself:\n${stderr}`);
+    }
   }
 
   close(): void {
@@ -165,7 +166,7 @@ export class Machines implements ServedNodes {
     const founders = this.all.slice(0, count);
     const list = (of: (machine: Machine) => string): string =>
       founders.map((each) => `${each.number}=${of(each)}`).join(",");
-    for (const { number } of founders)
+    for (const { number } of founders) {
       this.machine(number).start([
         ...["--node-id", `${number}`, "--join", this.addresses(count)],
         ...["--peers", list(({ address }) => address)],
@@ -173,6 +174,7 @@ export class Machines implements ServedNodes {
         ...(count === 1 ? ["--init"] : []),
         ...args,
       ]);
+    }
   }
 
   /** Begins `tsoracle admin`, for the cluster of these machines. */
@@ -199,8 +201,9 @@ export class Machines implements ServedNodes {
   async leader(): Promise<Machine> {
     return until("a node serves", async () => {
       this.checkNodes();
-      for (const machine of this.#running)
+      for (const machine of this.#running) {
         if ((await machine.status())?.serving === true) return machine;
+      }
       return undefined;
     });
   }
@@ -210,19 +213,21 @@ export class Machines implements ServedNodes {
   }
 
   async allAnswer(): Promise<void> {
-    for (const machine of this.#running)
+    for (const machine of this.#running) {
       await until(`machine ${machine.number} answers`, () => {
         machine.check();
         return machine.status();
       });
+    }
   }
 
   saveLogs(folder: string): void {
-    for (const { number, processes } of this.all)
+    for (const { number, processes } of this.all) {
       writeFileSync(
         join(folder, `machine-${number}.log`),
         processes.map(({ stderr }) => stderr).join("\n"),
       );
+    }
   }
 
   async end(): Promise<void> {

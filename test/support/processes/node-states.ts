@@ -82,8 +82,9 @@ async function stateOf(directory: string, node: number, through: number): Promis
         maxBytes: READ_BYTES,
       });
       for (const { slot: at, origin, kind, payload } of entries) {
-        if (kind === "app")
+        if (kind === "app") {
           machine.apply(payload, { slot: at, epoch: epochOf(origin), earlier: [] });
+        }
       }
       const last = entries.at(-1);
       if (last === undefined) return `nothing after entry ${after}`;

@@ -172,8 +172,9 @@ export class OracleCluster {
   async restartInTurn(node: NodeNumber): Promise<Ended> {
     this.signal(node, "SIGTERM");
     const ended = await this.ended(node);
-    if (ended.code !== 0)
+    if (ended.code !== 0) {
       throw new Error(`node ${node} ended with ${ended.code}:\n${ended.stderr}`);
+    }
     this.restart(node);
     await this.inStep();
     return ended;
@@ -234,11 +235,12 @@ export class OracleCluster {
 
   /** What all processes of each node have logged. */
   saveLogs(folder: string): void {
-    for (const [node, { processes }] of this.#nodes)
+    for (const [node, { processes }] of this.#nodes) {
       writeFileSync(
         join(folder, `node-${node}.log`),
         processes.map(({ stderr }) => stderr).join("\n"),
       );
+    }
   }
 
   /** What the node says of itself; `undefined` while there is nobody to answer. */
@@ -247,8 +249,9 @@ export class OracleCluster {
     const answer = await stubs.ask(stubs.node, stubs.node.status, {});
     if (answer.ok) return answer.value;
     const { isOver, stderr } = this.#last(node);
-    if (answer.error.code !== status.UNAVAILABLE || (isOver && !this.#node(node).mayEnd))
+    if (answer.error.code !== status.UNAVAILABLE || (isOver && !this.#node(node).mayEnd)) {
       throw new Error(`node ${node}: ${answer.error.message}\n${stderr}`);
+    }
     return undefined;
   }
 

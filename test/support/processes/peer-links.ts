@@ -90,8 +90,9 @@ export class PeerLinks {
    */
   stall(from: number, lane: Lane, { isLasting = false } = {}): void {
     if (isLasting) this.#stalledLanes.add(`${from} ${lane}`);
-    for (const connection of this.#connections)
+    for (const connection of this.#connections) {
       if (connection.from === from && connection.lane === lane) connection.stalled ??= deferred();
+    }
   }
 
   /** Whatever comes takes so much longer. */
@@ -154,8 +155,9 @@ export class PeerLinks {
       if (hello === undefined) return;
       connection.from = hello.claim.node;
       connection.lane = hello.lane;
-      if (this.#stalledLanes.has(`${connection.from} ${hello.lane}`))
+      if (this.#stalledLanes.has(`${connection.from} ${hello.lane}`)) {
         connection.stalled = deferred();
+      }
     };
     void Promise.all([
       this.#pass(near, far, connection, identify),
@@ -189,8 +191,9 @@ export class PeerLinks {
     const name = nameOf({ from, to });
     const ms = this.#delays.get(name);
     if (ms !== undefined) await delay(ms);
-    for (let held = this.#held.get(name); held !== undefined; held = this.#held.get(name))
+    for (let held = this.#held.get(name); held !== undefined; held = this.#held.get(name)) {
       await held.promise;
+    }
   }
 }
 

@@ -66,8 +66,9 @@ export class Pods {
       ["node.pem", "tls.crt"],
       ["node.key", "tls.key"],
       ["authority.pem", "ca.crt"],
-    ] as const)
+    ] as const) {
       copyFileSync(`${root}test/fixtures/tls/nodes/${file}`, join(this.#tls, name));
+    }
   }
 
   static async open(): Promise<Pods> {

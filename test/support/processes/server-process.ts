@@ -168,10 +168,11 @@ export class Running {
     for (;;) {
       const found = isThere();
       if (found !== undefined) return found;
-      if (this.#isOver)
+      if (this.#isOver) {
         throw new Error(
           `the process ended before ${what}\nstdout: ${this.stdout}\nstderr: ${this.stderr}`,
         );
+      }
       await new Promise<void>((resolve) => {
         const watcher = (): void => {
           this.#watchers.delete(watcher);

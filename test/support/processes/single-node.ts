@@ -74,8 +74,9 @@ export class SingleNode implements ServedNodes {
 
   checkNodes(): void {
     const { isOver, stderr } = this.process;
-    if (isOver && !this.mayEnd && !this.#isSentAway)
+    if (isOver && !this.mayEnd && !this.#isSentAway) {
       throw new Error(`the server has ended by itself:\n${stderr}`);
+    }
   }
 
   async allAnswer(): Promise<void> {

@@ -45,8 +45,9 @@ export function readTrace(trace: string): readonly SystemCall[] {
     const started = open.get(Number(pid));
     if (resumed !== undefined) {
       const before = started === undefined ? undefined : calls[started.index];
-      if (started === undefined || before === undefined || started.name !== resumed)
+      if (started === undefined || before === undefined || started.name !== resumed) {
         throw new Error(`line ${at + 1} resumes nothing: ${line}`);
+      }
       calls[started.index] = { ...before, returned: at, result: resultOf(ending) };
       open.delete(Number(pid));
       return;
@@ -96,12 +97,13 @@ export function trailOf(calls: readonly SystemCall[], key: string): GrantTrail {
   const written = calls.find(
     (call) => call.name.startsWith("pwrite") && isJournal(call) && holdsIt(call),
   );
-  if (written?.flushes === true)
+  if (written?.flushes === true) {
     return {
       written,
       flushed: Number(written.result) > 0 ? written : undefined,
       replied: repliedOf(calls, holdsIt),
     };
+  }
   const flushed = calls.find(
     (call) =>
       isFlush(call) &&
@@ -125,8 +127,9 @@ function repliedOf(
  * returned.
  */
 export function isFlushedFirst({ written, flushed, replied }: GrantTrail): boolean {
-  if (written === undefined || flushed?.returned === undefined || replied === undefined)
+  if (written === undefined || flushed?.returned === undefined || replied === undefined) {
     return false;
+  }
   return replied.entered > flushed.returned;
 }
 

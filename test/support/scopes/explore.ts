@@ -147,13 +147,15 @@ class Explorer {
       const index = next[at];
       const to = next[at + 1] ?? 0;
       this.#transitions += 1;
-      if (!this.#table.add(index === 0 ? to : a, index === 1 ? to : b, index === 2 ? to : c))
+      if (!this.#table.add(index === 0 ? to : a, index === 1 ? to : b, index === 2 ? to : c)) {
         continue;
+      }
       const { history } = this.#places.at(to);
-      if (history !== this.#moving[index ?? 0]?.history)
+      if (history !== this.#moving[index ?? 0]?.history) {
         this.#checker.check(
           this.#moving.map((place, at) => (at === index ? history : place.history)),
         );
+      }
     }
   }
 
@@ -167,21 +169,25 @@ class Explorer {
     const places = this.#moving;
     next.length = 0;
     this.#table.read(row, this.#state);
-    for (let index = 0; index < NODES.length; index++)
+    for (let index = 0; index < NODES.length; index++) {
       places[index] = this.#places.at(this.#state[index] ?? 0);
+    }
     const counted = this.#mayHappen(places);
     const campaigners = this.#scope.campaigners[total("campaigns", places)];
     for (let index = 0; index < NODES.length; index++) {
       const place = this.#places.at(this.#state[index] ?? 0);
       const informed = this.#scope.changes === undefined ? NOBODY : informedOf(place, places);
-      if (campaigners?.includes(index + 1))
+      if (campaigners?.includes(index + 1)) {
         for (const { to } of this.#places.acts(place, "campaigns", NOBODY)) next.push(index, to.id);
-      for (const kind of counted)
+      }
+      for (const kind of counted) {
         for (const { to } of this.#places.acts(place, kind, informed)) next.push(index, to.id);
+      }
       for (let other = 0; other < NODES.length; other++) {
         if (other === index) continue;
-        for (const to of this.#places.deliveries(place, places[other]?.sent[index] ?? 0))
+        for (const to of this.#places.deliveries(place, places[other]?.sent[index] ?? 0)) {
           next.push(index, to);
+        }
       }
     }
     return next;
@@ -189,19 +195,22 @@ class Explorer {
 
   #mayHappen(places: readonly Place[]): readonly Counted[] {
     const counted: Counted[] = ["free"];
-    for (const kind of BOUNDED)
+    for (const kind of BOUNDED) {
       if (total(kind, places) < this.#scope.bounds[kind]) counted.push(kind);
+    }
     return counted;
   }
 
   /** A shortest path to `row`, followed by the step that failed. */
   #pathTo(row: number, error: Violation): string {
     const rows = [row];
-    for (let depth = this.#layers.length - 1; depth > 0; depth--)
+    for (let depth = this.#layers.length - 1; depth > 0; depth--) {
       rows.unshift(this.#predecessor(rows[0] ?? 0, depth));
+    }
     const lines: string[] = [];
-    for (const [index, at] of rows.entries())
+    for (const [index, at] of rows.entries()) {
       lines.push(this.#stepText(this.#placesOf(at), rows[index + 1], error));
+    }
     return lines.join("\n");
   }
 
@@ -213,8 +222,9 @@ class Explorer {
         const index = next[at];
         if (
           wanted.every((id, other) => id === (other === index ? next[at + 1] : this.#state[other]))
-        )
+        ) {
           return before;
+        }
       }
     }
     throw new RangeError(`no state leads to state ${row}`);
@@ -234,8 +244,9 @@ class Explorer {
       for (const { text, take } of this.#namedSteps(places, index)) {
         const to = attempt(take);
         if (to === undefined) {
-          if (wanted === undefined)
+          if (wanted === undefined) {
             return `${text}\n    ${error.message} ${JSON.stringify(error.details)}`;
+          }
           continue;
         }
         const after = places.map((other) => (other === place ? to : other));

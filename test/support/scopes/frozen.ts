@@ -112,10 +112,12 @@ export function freeze(
 ): Frozen {
   const { log, role, boot } = replica;
   const rest: Record<string, unknown> = { unsaved: replica.decidedUnsavedSince !== undefined };
-  for (const [name, value] of Object.entries(replica))
+  for (const [name, value] of Object.entries(replica)) {
     if (!NOT_IN_REST.has(name)) rest[name] = value instanceof Map ? sorted(value) : value;
-  if (replica.fetching !== undefined)
+  }
+  if (replica.fetching !== undefined) {
     rest["fetching"] = { ...replica.fetching, sentAt: longAgo(replica.options) };
+  }
   resetTimers(role, replica.options);
   const memory = replica.image();
   return {
@@ -195,15 +197,17 @@ function resetTimers(role: ReplicaState["role"], options: CoreOptions): void {
       return;
     case "candidate":
       role.deadline = options.campaignTicks;
-      if (role.recovery?.fetching !== undefined)
+      if (role.recovery?.fetching !== undefined) {
         role.recovery.fetching = { ...role.recovery.fetching, sentAt: longAgo(options) };
+      }
       return;
     default:
       role.lastQuorumTick = -(options.heartbeatSlack * options.heartbeatTicks + 1);
       role.lastQuorumMs = 0;
       role.lastDecidedTick = 0;
-      for (const peer of role.peers.values())
+      for (const peer of role.peers.values()) {
         Object.assign(peer, { progressAt: longAgo(options), pausedUntil: 0, promiseShownFrom: 0 });
+      }
   }
 }
 
@@ -217,9 +221,10 @@ const texts = new WeakMap<object, string>();
 export function textOf(value: unknown): string {
   if (typeof value !== "object" || value === null) return `${value}`;
   if (Array.isArray(value)) return `[${value.map(textOf).join()}]`;
-  if (value instanceof Map)
+  if (value instanceof Map) {
     // In the order of the map, because rules iterate over it.
     return `{${[...value].map(([key, item]) => `${textOf(key)}=${textOf(item)}`).join()}}`;
+  }
   if (value instanceof Set) return `{${[...value].map(textOf).sort().join()}}`;
   if (value instanceof Uint8Array) return Buffer.from(value).toString("hex");
   if ("record" in value && "chain" in value) return `#${value.chain}`;
@@ -236,8 +241,9 @@ function remembered(value: object, text: () => string): string {
 
 function recordText(value: object): string {
   const fields: string[] = [];
-  for (const [key, item] of Object.entries(value))
+  for (const [key, item] of Object.entries(value)) {
     if (item !== undefined) fields.push(`${key}:${textOf(item)}`);
+  }
   return `(${fields.sort().join()})`;
 }
 

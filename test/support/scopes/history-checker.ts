@@ -94,10 +94,11 @@ export class HistoryChecker {
     const known = this.#histories.get(text);
     if (known !== undefined) return known;
     const fresh = { ...history, id: this.#histories.size };
-    if (fresh.id >= HISTORIES_MAX)
+    if (fresh.id >= HISTORIES_MAX) {
       throw new RangeError(
         `this scope has more than ${HISTORIES_MAX} histories of a node: three numbers no longer fit into one key`,
       );
+    }
     this.#histories.set(text, fresh);
     return fresh;
   }
@@ -118,7 +119,7 @@ function withLeaderLog(
   const ballot = led ?? (up.role.type === "leader" ? up.role.ballot : undefined);
   if (ballot === undefined) return leaderLogs;
   const others = leaderLogs.filter((leaderLog) => !sameBallot(leaderLog.ballot, ballot));
-  if (led !== undefined && (others.length < leaderLogs.length || ballot.node !== node))
+  if (led !== undefined && (others.length < leaderLogs.length || ballot.node !== node)) {
     throw new Violation(
       "one-leader-per-ballot",
       "a ballot has one leader, once, which is its own node",
@@ -127,6 +128,7 @@ function withLeaderLog(
         ballot: ballotOf(ballot),
       },
     );
+  }
   return [...others, { ballot, log: up.log }].sort((a, b) => compareBallots(a.ballot, b.ballot));
 }
 
@@ -179,14 +181,15 @@ function assertInvariants(histories: readonly NodeHistory[], genesis: Log): void
   let chosen = genesis;
   for (const [index, leaderLog] of leaderLogs.entries()) {
     const now = chosenOf(leaderLog, histories, chosen);
-    if (!begins(now, chosen) && !begins(chosen, now))
+    if (!begins(now, chosen) && !begins(chosen, now)) {
       throw new Violation("agreement", "only one entry is chosen for a slot", {
         chosen: logText(chosen),
         ballot: ballotOf(leaderLog.ballot),
         now: logText(now),
       });
+    }
     for (const later of leaderLogs.slice(index + 1)) {
-      if (!begins(later.log, now))
+      if (!begins(later.log, now)) {
         throw new Violation(
           "completeness",
           "a leader's log has everything that was chosen at a lower ballot",
@@ -197,20 +200,22 @@ function assertInvariants(histories: readonly NodeHistory[], genesis: Log): void
             chosen: logText(now),
           },
         );
+      }
     }
     if (now.last > chosen.last) chosen = now;
   }
   for (const { node, decided, refused } of histories) {
-    if (!begins(chosen, decided))
+    if (!begins(chosen, decided)) {
       throw new Violation("agreement", "an entry that a node knows to be decided is chosen", {
         node,
         decided: logText(decided),
         chosen: logText(chosen),
       });
+    }
     const wrong = chosen.entries.find(
       ({ kind, payload }) => kind === "app" && refused.includes(Buffer.from(payload).toString()),
     );
-    if (wrong !== undefined)
+    if (wrong !== undefined) {
       throw new Violation(
         "outcome",
         "a proposal that was reported as not applied is never chosen",
@@ -219,6 +224,7 @@ function assertInvariants(histories: readonly NodeHistory[], genesis: Log): void
           chosen: logText(chosen),
         },
       );
+    }
   }
   assertUnique([...leaderLogs, ...histories.flatMap(({ votes }) => votes)]);
 }
@@ -233,13 +239,14 @@ function assertVotes(histories: readonly NodeHistory[], leaderLogs: readonly Lea
         leaderLog === undefined
           ? 0
           : Math.max(...own.map(({ log }) => common(log, leaderLog.log).last));
-      if (leaderLog === undefined || acked > held)
+      if (leaderLog === undefined || acked > held) {
         throw new Violation("ack-durable", "a node acknowledges only entries of the leader's log", {
           node,
           ballot: ballotOf(ballot),
           acked,
           held,
         });
+      }
     }
   }
 }
@@ -249,11 +256,12 @@ function assertUnique(logs: readonly { readonly log: Log }[]): void {
   for (const [index, { log: a }] of logs.entries()) {
     for (const { log: b } of logs.slice(index + 1)) {
       const both = clash(a, b);
-      if (both !== undefined)
+      if (both !== undefined) {
         throw new Violation("slot-origin-unique", "a slot and an origin identify one entry", {
           slot: both.slot,
           origin: ballotOf(both.origin),
         });
+      }
     }
   }
 }

@@ -17,28 +17,35 @@ export function payloadOf(id: RequestNumber): string {
 export function written(node: NodeId, disk: Disk, log: Log, image: Image): Disk {
   const before = disk.image;
   const details = { node, before: imageText(before), after: imageText(image) };
-  if (compareBallots(image.promised, before.promised) < 0)
+  if (compareBallots(image.promised, before.promised) < 0) {
     throw new Violation("mono", "a durable promise never goes down", details);
-  if (compareBallots(image.accepted, before.accepted) < 0)
+  }
+  if (compareBallots(image.accepted, before.accepted) < 0) {
     throw new Violation("mono", "a durable accepted ballot never goes down", details);
-  if (compareBallots(image.accepted, image.promised) > 0)
+  }
+  if (compareBallots(image.accepted, image.promised) > 0) {
     throw new Violation("mono", "nothing is accepted above the promise", details);
-  if (image.decidedThrough < before.decidedThrough)
+  }
+  if (image.decidedThrough < before.decidedThrough) {
     throw new Violation("mono", "a decided entry stays decided", details);
+  }
   if (
     (compareBallots(image.accepted, before.accepted) ||
       image.cut - before.cut ||
       image.last - before.last) < 0
-  )
+  ) {
     throw new Violation(
       "mono",
       "a log gets shorter only with a new ballot or a counted truncation",
       details,
     );
-  if (image.last !== log.last || image.lastChain !== (log.entry?.chain ?? 0))
+  }
+  if (image.last !== log.last || image.lastChain !== (log.entry?.chain ?? 0)) {
     throw new Violation("disk", "an image names the last entry of its log", details);
-  if (!begins(log, prefix(disk.log, before.decidedThrough)))
+  }
+  if (!begins(log, prefix(disk.log, before.decidedThrough))) {
     throw new Violation("agreement", "a decided entry never changes", details);
+  }
   assertMembers(node, image, log);
   return { image, log };
 }
@@ -49,10 +56,12 @@ type Image = Disk["image"];
 function assertMembers(node: NodeId, { configuration, decidedThrough }: Image, log: Log): void {
   const decided = configAt(log, decidedThrough);
   const details = { node, version: configuration.version, decidedThrough, last: log.last };
-  if (configuration.slot !== decided.slot)
+  if (configuration.slot !== decided.slot) {
     throw new Violation("config-lemma", "the members are those of the last decided slot", details);
-  if (log.last > decidedThrough && configAt(log, slot(log.last - 1)) !== decided)
+  }
+  if (log.last > decidedThrough && configAt(log, slot(log.last - 1)) !== decided) {
     throw new Violation("config-lemma", "nothing follows undecided members on a disk", details);
+  }
 }
 
 function imageText({ promised, accepted, last, lastOrigin, decidedThrough }: Image): string {
@@ -60,13 +69,15 @@ function imageText({ promised, accepted, last, lastOrigin, decidedThrough }: Ima
 }
 
 export function assertFollows(node: NodeId, before: Frozen, after: Frozen): void {
-  if (after.memory.decidedThrough < before.memory.decidedThrough)
+  if (after.memory.decidedThrough < before.memory.decidedThrough) {
     throw new Violation("mono", "a decided entry stays decided", { node });
-  if (!begins(after.log, prefix(before.log, before.memory.decidedThrough)))
+  }
+  if (!begins(after.log, prefix(before.log, before.memory.decidedThrough))) {
     throw new Violation("agreement", "a decided entry never changes", {
       node,
       through: before.memory.decidedThrough,
     });
+  }
   const was = before.role;
   const is = after.role;
   if (
@@ -74,8 +85,9 @@ export function assertFollows(node: NodeId, before: Frozen, after: Frozen): void
     is.type === "leader" &&
     sameBallot(was.ballot, is.ballot) &&
     !begins(after.log, before.log)
-  )
+  ) {
     throw new Violation("prefix", "a leader's log only grows", { node });
+  }
 }
 
 /** INV-8: the disk already holds what a message claims, and what is applied. */
@@ -86,17 +98,19 @@ export function assertDurable(
   { sends, apply }: Effects,
 ): void {
   for (const { message } of sends) {
-    if (!isCovered(message, image))
+    if (!isCovered(message, image)) {
       throw new Violation("ack-durable", "a message claims only what is on the disk", {
         node,
         message: messageText(message),
         disk: imageText(image),
       });
+    }
   }
   if (apply === undefined) return;
-  if (apply.through > after.memory.decidedThrough)
+  if (apply.through > after.memory.decidedThrough) {
     throw new Violation("apply-order", "only decided entries are applied", { node });
-  if (apply.through > log.last || !begins(log, prefix(after.log, apply.through)))
+  }
+  if (apply.through > log.last || !begins(log, prefix(after.log, apply.through))) {
     throw new Violation(
       "apply-order",
       "an entry is applied only after the node's own disk has it",
@@ -105,6 +119,7 @@ export function assertDurable(
         through: apply.through,
       },
     );
+  }
 }
 
 /** D4. `HistoryChecker` checks that no refused proposal is chosen. */
@@ -112,11 +127,12 @@ export function assertOutcomes(node: NodeId, log: Log, { proposals }: Effects): 
   for (const result of proposals) {
     if (result.type !== "decided") continue;
     const there = log.entries[result.slot - 1];
-    if (there === undefined || Buffer.from(there.payload).toString() !== payloadOf(result.id))
+    if (there === undefined || Buffer.from(there.payload).toString() !== payloadOf(result.id)) {
       throw new Violation("outcome", "a proposal that is reported as decided is in that slot", {
         node,
         slot: result.slot,
       });
+    }
   }
 }
 

@@ -301,11 +301,12 @@ export class Locals {
     }: { readonly replica: ReturnType<typeof thaw> } & Pick<Frozen, "disk" | "batches">,
   ): Outcome {
     const { node } = local;
-    if (effects.fence !== undefined)
+    if (effects.fence !== undefined) {
       throw new Violation("fence", "a node does not stop by itself", {
         node,
         reason: effects.fence,
       });
+    }
     const { persist } = effects;
     const waiting =
       persist === undefined ? batches : [...batches, { image: persist.image, ops: persist.ops }];
@@ -405,7 +406,8 @@ function asViolation(error: unknown): Violation | undefined {
 /** The disk after the oldest `count` of the batches in flight. */
 function afterWrites(local: Local, count: number, logs: Logs): Disk {
   let { disk } = local;
-  for (const { image, ops } of local.up?.batches.slice(0, count) ?? [])
+  for (const { image, ops } of local.up?.batches.slice(0, count) ?? []) {
     disk = written(local.node, disk, logs.after(disk.log, ops), image);
+  }
   return disk;
 }

@@ -49,16 +49,19 @@ export class Logs {
     let result = log;
     for (const op of ops) {
       if (op.type === "install") throw new Violation("disk", "the scopes have no snapshots");
-      if (op.type === "truncate") result = prefix(result, slot(op.from - 1));
-      else
+      if (op.type === "truncate") {
+        result = prefix(result, slot(op.from - 1));
+      } else {
         for (const entry of op.entries) {
-          if (entry.slot !== result.last + 1 || !continues(result.entry?.chain ?? 0, entry))
+          if (entry.slot !== result.last + 1 || !continues(result.entry?.chain ?? 0, entry)) {
             throw new Violation("disk", "a written entry continues the log on the disk", {
               slot: entry.slot,
               last: result.last,
             });
+          }
           result = this.#append(result, entry);
         }
+      }
     }
     return result;
   }
@@ -92,8 +95,9 @@ export function prefix(log: Log, through: Slot): Log {
 /** The members as of a slot of the log. */
 export function configAt(log: Log, at: Slot): Configuration {
   const { configuration } = prefix(log, at);
-  if (configuration === undefined)
+  if (configuration === undefined) {
     throw new Violation("config-lemma", "a log begins with a configuration");
+  }
   return configuration;
 }
 
@@ -133,8 +137,9 @@ export function clash(
       right !== undefined &&
       sameBallot(left.origin, right.origin) &&
       left.chain !== right.chain
-    )
+    ) {
       return { slot: left.slot, origin: left.origin };
+    }
   }
   return undefined;
 }

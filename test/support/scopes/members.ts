@@ -22,7 +22,7 @@ export function membersOf(founders: Founders): readonly Member[] {
  */
 export function hearFrom(replica: ReplicaState, informed: readonly NodeId[]): void {
   const { configuration, election, now, role } = replica;
-  for (const id of replica.others)
+  for (const id of replica.others) {
     election.replies.set(id, {
       round: 0,
       openedAt: now,
@@ -33,5 +33,6 @@ export function hearFrom(replica: ReplicaState, informed: readonly NodeId[]): vo
       configVersion: 0,
       decidedThrough: informed.includes(id) ? configuration.slot : slot(0),
     });
+  }
   if (role.type === "leader") reportChange(replica, role);
 }

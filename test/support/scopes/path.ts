@@ -4,8 +4,9 @@ import type { Act, Message } from "./local.ts";
 import type { Place } from "./places.ts";
 
 export function actText({ local: { node } }: Place, act: Act): string {
-  if (act.type === "crash")
+  if (act.type === "crash") {
     return `node ${node}: crash, with ${act.batches} of its batches on the disk`;
+  }
   return `node ${node}: ${act.type}${act.type === "persist" && act.batches > 1 ? ` ${act.batches} batches` : ""}`;
 }
 

@@ -144,14 +144,17 @@ export class Places {
     if (up === undefined) return [{ type: "restart" }];
     const { role, batches } = up;
     const acts: Act[] = [{ type: "campaign" }, { type: "round" }];
-    for (let count = 0; count <= batches.length; count++)
+    for (let count = 0; count <= batches.length; count++) {
       acts.push({ type: "crash", batches: count });
-    for (let count = 1; count <= batches.length; count++)
+    }
+    for (let count = 1; count <= batches.length; count++) {
       acts.push({ type: "persist", batches: count });
+    }
     if (role.type === "leader" && role.startSlot !== undefined) {
       acts.push({ type: "propose" });
-      for (let change = 0; change < this.#changes; change++)
+      for (let change = 0; change < this.#changes; change++) {
         acts.push({ type: "configure", change, informed });
+      }
     }
     if (role.type !== "follower") acts.push({ type: "give-up" });
     return acts;
@@ -160,10 +163,11 @@ export class Places {
   #after(place: Place, outcome: Outcome): Place {
     const history = this.#checker.after(place.history, place.local, outcome);
     let { sent } = place;
-    for (const message of outcome.sends)
+    for (const message of outcome.sends) {
       sent = sent.map((set, index) =>
         this.#nodes[index] === message.to ? this.#sets.with(set, message) : set,
       );
+    }
     return this.#intern(outcome.next, history, sent);
   }
 

@@ -18,8 +18,9 @@ export function playPrologue(
 ): readonly Place[] {
   let [first, second] = start;
   const [, , third] = start;
-  if (first === undefined || second === undefined || third === undefined)
+  if (first === undefined || second === undefined || third === undefined) {
     throw new RangeError("a scope has three nodes");
+  }
   const delivered = new Set<number>();
   const finished = (place: Place, sender: Place): Place => {
     let next = place;

@@ -101,8 +101,9 @@ export class PairMap {
   #find(a: number, b: number): number {
     const mask = this.#values.length - 1;
     let slot = hash(a, b, 0) & mask;
-    while (this.#values[slot] !== 0 && (this.#keys[slot] !== a || this.#others[slot] !== b))
+    while (this.#values[slot] !== 0 && (this.#keys[slot] !== a || this.#others[slot] !== b)) {
       slot = (slot + 1) & mask;
+    }
     return slot;
   }
 

@@ -61,8 +61,9 @@ export class StoreOracles implements ServedNodes {
 
   /** The one that serves, if one does. @param except stands still, and would not answer */
   async leader(except?: number): Promise<number | undefined> {
-    for (const index of this.#oracles.keys())
+    for (const index of this.#oracles.keys()) {
       if (index !== except && (await this.#answers(index, true))) return index;
+    }
     return undefined;
   }
 
@@ -74,16 +75,18 @@ export class StoreOracles implements ServedNodes {
   }
 
   async allAnswer(): Promise<void> {
-    for (const index of this.#oracles.keys())
+    for (const index of this.#oracles.keys()) {
       await until(`server ${index} answers`, async () => (await this.#answers(index)) || undefined);
+    }
   }
 
   saveLogs(folder: string): void {
-    for (const [index, { processes }] of this.#oracles.entries())
+    for (const [index, { processes }] of this.#oracles.entries()) {
       writeFileSync(
         join(folder, `server-${index}.log`),
         processes.map(({ stderr }) => stderr).join("\n"),
       );
+    }
   }
 
   async end(): Promise<void> {

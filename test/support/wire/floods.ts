@@ -83,8 +83,9 @@ function* headerBombs(): Generator<Uint8Array, void, void> {
   const insert = Buffer.concat([Buffer.of(0x40), literal(name, value).subarray(1)]);
   yield frame(Type.HEADERS, END_HEADERS | END_STREAM, 1, callBlock("GetTs", insert));
   const bomb = callBlock("GetTs", Buffer.alloc(16_000, 0x80 | 62));
-  for (let stream = 3; stream < STREAM_MAX; stream += 2)
+  for (let stream = 3; stream < STREAM_MAX; stream += 2) {
     yield frame(Type.HEADERS, END_HEADERS | END_STREAM, stream, bomb);
+  }
 }
 
 export const FLOODS: readonly Flood[] = [
@@ -138,8 +139,9 @@ export const FLOODS: readonly Flood[] = [
     reads: true,
     settings: { [WINDOW]: 0 },
     parts: function* () {
-      for (let stream = 1; stream < 4_000; stream += 2)
+      for (let stream = 1; stream < 4_000; stream += 2) {
         yield callFrames(stream, "GetTs", { count: 1 });
+      }
       yield* repeated(
         Buffer.concat(
           [1, 0].map((window) =>
@@ -199,8 +201,9 @@ export const FLOODS: readonly Flood[] = [
     connections: 100,
     everyMs: 1,
     parts: function* () {
-      for (let stream = 1; stream < STREAM_MAX; stream += 2)
+      for (let stream = 1; stream < STREAM_MAX; stream += 2) {
         for (const octet of callFrames(stream, "GetTs", { count: 1 })) yield Buffer.of(octet);
+      }
     },
   },
 ];

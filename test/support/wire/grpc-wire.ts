@@ -106,8 +106,9 @@ export class ServedRaw {
       const fields =
         type === FrameType.HEADERS ? this.#decoder.decode(payload, 0, payload.length) : [];
       if (stream !== id) return [];
-      if (type === FrameType.HEADERS)
+      if (type === FrameType.HEADERS) {
         return [...fields.map(([name, value]) => `${name}: ${value}`), ...end];
+      }
       if (type === FrameType.DATA) return [`data ${Buffer.from(payload).toString("hex")}`, ...end];
       return type === FrameType.RST_STREAM ? [`reset ${errorName(uint32(payload, 0))}`] : [];
     });

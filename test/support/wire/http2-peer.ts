@@ -177,12 +177,13 @@ export class Http2Peer {
 
   #take(frame: Frame): void {
     const { type, flags, payload } = frame;
-    if (type === Type.GOAWAY)
+    if (type === Type.GOAWAY) {
       this.goaway = {
         last: payload.readUInt32BE(0),
         code: payload.readUInt32BE(4),
         reason: payload.toString("latin1", 8),
       };
+    }
     if (this.isPolite && (flags & ACK) === 0 && !this.isOver) {
       if (type === Type.PING) this.write(pingAnswer(payload));
       if (type === Type.SETTINGS) this.write(SETTINGS_ANSWER);

@@ -121,21 +121,24 @@ export class OldCluster {
 
   #sequence({ key, count }: GetSeqRequest, call: UnaryCall): void {
     const { leases, maxKeys = 10_000, epoch } = this.#options;
-    if (leases === "none")
+    if (leases === "none") {
       return call.fail(
         Status.UNIMPLEMENTED,
         "dense sequences are not supported by this consensus driver",
       );
+    }
     this.asked.push(key);
     const start = this.next.get(key) ?? 0n;
-    if (!this.next.has(key) && this.next.size >= maxKeys)
+    if (!this.next.has(key) && this.next.size >= maxKeys) {
       return call.fail(Status.RESOURCE_EXHAUSTED, `dense key cardinality cap ${maxKeys} reached`);
+    }
     this.next.set(key, start + BigInt(count));
     const lost = this.lost.indexOf(key);
-    if (lost === -1)
+    if (lost === -1) {
       return call.reply(
         GetSeqResponse.encode({ key, start, count, epoch: epochParts(epoch) }).finish(),
       );
+    }
     this.lost.splice(lost, 1);
     call.fail(Status.UNAVAILABLE, "connection reset");
   }
@@ -143,18 +146,21 @@ export class OldCluster {
   #lease({ ttlMs }: AcquireLeaseRequest, call: UnaryCall): void {
     const { leases = "active", epoch } = this.#options;
     const { floor, ceiling } = LEASE_TTL_MS;
-    if (ttlMs < floor || ttlMs > ceiling)
+    if (ttlMs < floor || ttlMs > ceiling) {
       return call.fail(
         Status.INVALID_ARGUMENT,
         `ttl_ms ${ttlMs} outside server bounds [${floor}, ${ceiling}]`,
       );
-    if (leases === "none")
+    }
+    if (leases === "none") {
       return call.fail(Status.UNIMPLEMENTED, "leases are not supported by this consensus driver");
-    if (leases === "inactive")
+    }
+    if (leases === "inactive") {
       return call.fail(
         Status.FAILED_PRECONDITION,
         "lease format not yet activated (cluster at write version 6, requires 7)",
       );
+    }
     this.highWater += 1n + ttlMs;
     const leaseId = this.highWater;
     const tsUpperBound = this.highWater;

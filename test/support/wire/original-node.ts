@@ -56,18 +56,21 @@ export function originalNode({ aheadMs = 0n } = {}): Alterations {
     }),
     getSafeFrontier: async () => {
       let frontierPhysicalMs = highWaterMs;
-      for (const [, { tsUpperBound }] of live())
+      for (const [, { tsUpperBound }] of live()) {
         if (tsUpperBound < frontierPhysicalMs) frontierPhysicalMs = tsUpperBound;
+      }
       return { ...FLAT_EPOCH, frontierPhysicalMs };
     },
     acquireLease: async ({ holder, ttlMs }) => {
-      if (holder.length < 1 || holder.length > 128)
+      if (holder.length < 1 || holder.length > 128) {
         refuse("INVALID_ARGUMENT", `lease holder must be 1..=128 bytes, got ${holder.length}`);
-      if (ttlMs < TTL_MS.least || ttlMs > TTL_MS.most)
+      }
+      if (ttlMs < TTL_MS.least || ttlMs > TTL_MS.most) {
         refuse(
           "INVALID_ARGUMENT",
           `ttl_ms ${ttlMs} outside server bounds [${TTL_MS.least}, ${TTL_MS.most}]`,
         );
+      }
       const known = live().find(([, lease]) => lease.holder === String(holder));
       const lease = known?.[1] ?? granted(String(holder), ttlMs);
       const leaseId = known?.[0] ?? lease.tsUpperBound; // which no other lease has

@@ -74,9 +74,11 @@ export class PeerNetwork implements TransportNetwork {
   #arrange(): void {
     for (const { from, to, proxy } of this.#proxies.values()) {
       const upstream = this.#transports.get(to)?.address;
-      if (upstream !== undefined && !this.#dead.has(from) && !this.#dead.has(to))
+      if (upstream !== undefined && !this.#dead.has(from) && !this.#dead.has(to)) {
         proxy.open(upstream);
-      else proxy.refuse();
+      } else {
+        proxy.refuse();
+      }
     }
   }
 }

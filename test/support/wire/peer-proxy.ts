@@ -101,7 +101,9 @@ export class PeerProxy {
       this.#later.push(() => {
         if (this.#waiting.delete(near)) this.#join(near);
       });
-    } else this.#join(near);
+    } else {
+      this.#join(near);
+    }
   }
 
   #join(near: Socket): void {

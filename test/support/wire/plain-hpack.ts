@@ -81,11 +81,13 @@ class PlainDecoder {
       if (first >> 5 === 0b001) {
         this.#limit = takeInteger(left, 5);
         updates += 1;
-        if (this.#limit > 4096 || updates > 2 || fields.length > 0)
+        if (this.#limit > 4096 || updates > 2 || fields.length > 0) {
           throw new HpackError("size update");
+        }
         this.#evict();
-      } else if (first >> 7 === 1) fields.push(this.#entry(takeInteger(left, 7)));
-      else {
+      } else if (first >> 7 === 1) {
+        fields.push(this.#entry(takeInteger(left, 7)));
+      } else {
         const isIndexed = first >> 6 === 0b01;
         const index = takeInteger(left, isIndexed ? 6 : 4);
         const name = index === 0 ? takeText(left) : this.#entry(index)[0];
@@ -96,8 +98,9 @@ class PlainDecoder {
       }
     }
     let count = 0;
-    while (count < Math.min(fields.length, 128) && sizeOf(fields.slice(0, count + 1)) <= listMax)
+    while (count < Math.min(fields.length, 128) && sizeOf(fields.slice(0, count + 1)) <= listMax) {
       count += 1;
+    }
     return { fields: fields.slice(0, count), isTooLarge: count < fields.length };
   }
 

@@ -151,8 +151,9 @@ export function decode(message: string, bytes: Uint8Array): Fields {
 
 /** One field of a message, for messages made by hand. */
 export function field(number: number, value: number | bigint | string | Uint8Array): Uint8Array {
-  if (typeof value === "number" || typeof value === "bigint")
+  if (typeof value === "number" || typeof value === "bigint") {
     return join(varint(BigInt(number << 3)), varint(BigInt(value)));
+  }
   const bytes = typeof value === "string" ? new TextEncoder().encode(value) : value;
   return join(varint(BigInt((number << 3) | 2)), varint(BigInt(bytes.length)), bytes);
 }
@@ -191,8 +192,9 @@ function readValue(type: string, wireType: number, reader: Reader): Value {
     if (type === "uint64") return value;
     return type === "bool" ? value !== 0n : Number(value);
   }
-  if (wireType === 1 && type === "double")
+  if (wireType === 1 && type === "double") {
     return new DataView(take(reader, 8).buffer).getFloat64(0, true);
+  }
   if (wireType !== 2) throw new Error(`wire type ${wireType} for ${type}`);
   const bytes = take(reader, Number(readVarint(reader)));
   if (type === "string") return new TextDecoder("utf-8", { fatal: true }).decode(bytes);
@@ -264,8 +266,9 @@ function readProto(text: string): void {
   let scope = "";
   const next = (expected?: string): string => {
     const token = tokens[at++] ?? "the end";
-    if (expected !== undefined && token !== expected)
+    if (expected !== undefined && token !== expected) {
       throw new Error(`expected ${expected}, found ${token}`);
+    }
     return token;
   };
   const each = (read: (token: string) => void): void => {
@@ -309,8 +312,12 @@ function readProto(text: string): void {
     if (token === "package") {
       scope = next();
       next(";");
-    } else if (token === "message") readMessage();
-    else if (token === "service") readService();
-    else skipStatement();
+    } else if (token === "message") {
+      readMessage();
+    } else if (token === "service") {
+      readService();
+    } else {
+      skipStatement();
+    }
   }
 }

@@ -148,8 +148,9 @@ export const takesOver: Condition = async (served) => {
   const { promise, resolve } = deferred<"committed">();
   served.driver.script(promise);
   served.driver.lead();
-  for await (const state of served.server.states())
+  for await (const state of served.server.states()) {
     if (state.type === "not-serving" && state.role === "leader") break;
+  }
   return () => {
     resolve("committed");
     return serves(served.server);

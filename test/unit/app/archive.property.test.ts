@@ -102,20 +102,23 @@ property(
         for (const name of NAMES) await cluster.node(id).scan(name, BACKUP_LIMITS);
         const { slot: entry, chunks } = await cluster.node(id).log.snapshot(BACKUP_LIMITS);
         const reader = new StateFileReader({ keepsMachines: true });
-        for await (const bytes of encodeBackup({ entry, exportedAtMs: 0, clusterId: "" }, chunks))
+        for await (const bytes of encodeBackup({ entry, exportedAtMs: 0, clusterId: "" }, chunks)) {
           reader.push(bytes);
+        }
         return reader.finish();
       };
 
       const backups = [await backUp(1)];
       moveTo(1);
       for (const { type, id, name, key } of steps) {
-        if (type === "deploy" || !cluster.isRunning(id))
+        if (type === "deploy" || !cluster.isRunning(id)) {
           await cluster.deploy(id, createRelease(key % 3));
+        }
         if (type === "backup") backups.push(await backUp(id));
         if (type === "partition") cluster.partition(id, 2_000);
-        if (type === "arm")
+        if (type === "arm") {
           cluster.arm(id, key % 2 ? "app/before-part=kill" : "journal/after-write=kill@3");
+        }
         if (type === "cut" || type === "deploy") moveTo(id);
         isTearing = type === "tear";
         cluster

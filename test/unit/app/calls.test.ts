@@ -77,11 +77,12 @@ test("bad input is rejected with its cause, has no effect, and stops no node", a
       "after its callback",
     ],
   ];
-  for (const [call, code, part] of cases)
+  for (const [call, code, part] of cases) {
     await expect(call(), String(part)).rejects.toMatchObject({
       code,
       message: expect.stringContaining(String(part)),
     });
+  }
   expect(await calls.double("21" as unknown as number)).toBe(42);
   expect(await node.read((all) => all.misc.rows.size)).toBe(0);
   expect((await node.oracle.getSeq("n")).start).toBe(0n);

@@ -123,8 +123,9 @@ test("a machine can have more sequences than a server allows by default", async 
     state: {},
     commands: {
       open(_, keys: number, tx) {
-        if (tx.nextNumber("calls") === 0n)
+        if (tx.nextNumber("calls") === 0n) {
           for (let key = 0; key < keys; key++) tx.nextNumber(`${key}`);
+        }
       },
     },
   });

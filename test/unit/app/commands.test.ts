@@ -37,11 +37,12 @@ test.each(["effects", "inputs"] as const)(
   async (replication) => {
     await using cluster = await TestCluster.start({ machines: { m: v1 }, replication });
     await cluster.node(1).machines.m.issue({ id: "a" });
-    for (const id of cluster.ids)
+    for (const id of cluster.ids) {
       await expect(cluster.node(id).machines.m.issue({ id: "a" })).rejects.toMatchObject({
         code: "TSO_COMMAND_REFUSED",
         refusal: { code: "conflict", data: { known: 100 } },
       });
+    }
   },
 );
 

@@ -176,8 +176,9 @@ property(
         const changed =
           rival.field === "first" ? { first: first - 1n, next } : { first, next: next + 1n };
         for (const { sequences } of [model, after]) sequences.set(rival.key, changed);
-        for (const { oracle } of replicas)
+        for (const { oracle } of replicas) {
           oracle.state.change({ type: "sequence", key: rival.key, ...changed });
+        }
         isValid &&= !touched.has(rival.key) && after.sequences.size <= MAX_KEYS;
       }
       const { revision } = leader.state;

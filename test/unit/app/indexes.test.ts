@@ -56,8 +56,9 @@ test("an index and a feed are added by the first node of a deploy, and removed b
   });
   await put([["i5", row]]);
   const scanned: string[] = [];
-  for await (const [, each] of scan.entries("invoices", { from: "i5", limit: 1 }))
+  for await (const [, each] of scan.entries("invoices", { from: "i5", limit: 1 })) {
     scanned.push(each.customer);
+  }
   expect(scanned).toEqual(["c2"]);
   await expect(node.changes("m", scan as never).next()).rejects.toThrow("{ after: cursor }");
   const { value } = await node.changes("m", { after: scan.cursor }).next();
@@ -176,8 +177,9 @@ test("a new leader that has missed a member's upgrade keeps what that member dec
   const { cursor } = await (await cluster.deploy(upgraded, { m: indexed })).scan("m");
   cluster.kill(upgraded);
   await cluster.pass(12_000);
-  if ((await cluster.serves()) !== unaware)
+  if ((await cluster.serves()) !== unaware) {
     await cluster.node(leader).log.transferLeadership({ to: cluster.node(unaware).log.node });
+  }
   await cluster.pass(3_000);
   expect(cluster.leader).toBe(unaware);
   expect((await (await cluster.deploy(upgraded, { m: indexed })).scan("m")).cursor).toBe(cursor);

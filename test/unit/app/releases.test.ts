@@ -164,8 +164,9 @@ test("a corrected migration applies on members that still have the failing one",
     if (leader !== 1) await cluster.node(leader).log.transferLeadership({ to: fixed.log.node });
     return fixed.status().machines[0]?.version === 2;
   });
-  for (const node of others)
+  for (const node of others) {
     expect(await node.read(({ ledger }) => ledger.numbers.entries())).toEqual([[1, 1n]]);
+  }
 });
 
 test("a learner with an older release does not withdraw a command, even once it is dead", async () => {

@@ -63,8 +63,9 @@ describe("a table with another name in the code", () => {
     });
     await using cluster = await TestCluster.start({ machines: { shop: before } });
     await cluster.node(1).machines.shop.buy("a");
-    for (const id of [1, 2, 3])
+    for (const id of [1, 2, 3]) {
       await (await cluster.deploy(id, { shop: after })).machines.shop.buy(`${id}`);
+    }
     const node = await cluster.deploy(1, { shop: after });
     const ids = ["a", "1", "2", "3"];
     expect(await node.read(({ shop }) => shop.sales.index("byNumber").keys())).toEqual(ids);

@@ -61,8 +61,9 @@ describe("a retired machine", () => {
   test.each([2, 60])("keeps %i rows and their numbers, and can be defined again", async (count) => {
     await using cluster = await TestCluster.start({ machines: both, core });
     const numbers: bigint[] = [];
-    for (let id = 0; id < count; id++)
+    for (let id = 0; id < count; id++) {
       numbers.push(await cluster.node(1).machines.trial.buy(`${id}`));
+    }
     let order = 0;
     const use = async (node: AppNode<{ shop: typeof shop }>) =>
       numbers.push(await node.machines.shop.buy(`${order++}`));
@@ -174,8 +175,9 @@ describe("a release is refused", () => {
       }),
     };
     await using cluster = await TestCluster.start({ machines: { shop, trial }, nodes: 1, core });
-    for (let id = 0; id < count; id++)
+    for (let id = 0; id < count; id++) {
       await cluster.node(1).machines.trial.propose(Buffer.from("x"));
+    }
     await expectRefusal(cluster.deploy(1, { shop }, RETIRED), /hand-written/);
     await (await cluster.deploy(1, { shop, trial })).read(ignore);
   });
@@ -216,8 +218,9 @@ describe("the recipes of the upgrade guide", () => {
           },
           renameCents({ sales }, after: string | undefined) {
             const batch = sales.entries({ after, limit: 3 });
-            for (const [id, { cents, ...rest }] of batch)
+            for (const [id, { cents, ...rest }] of batch) {
               if (cents !== undefined) sales.set(id, { ...rest, amount: cents });
+            }
             return batch.at(-1)?.[0];
           },
         },

@@ -77,10 +77,11 @@ test.each(["idle", "restarted", "removed"])(
     }
     expect(countResults(leader)).toBe(3);
     if (fate === "restarted") cluster.restart(log.node);
-    if (fate === "removed")
+    if (fate === "removed") {
       expect(await leader.log.changeMembers({ type: "remove", id: log.node })).toMatchObject({
         type: "changed",
       });
+    }
     await cluster.pass(2_500);
     expect(countResults(leader)).toBe(0);
   },

@@ -70,8 +70,9 @@ test("commands can be edited once both snapshots of every member follow the swit
   await cluster.until("commands can be edited", () => canEdit(cluster));
   expect(switchedAt(cluster)).toBeGreaterThan(0);
   // The log is compacted only up to the older snapshot.
-  for (const id of cluster.ids)
+  for (const id of cluster.ids) {
     expect(cluster.node(id).status().compactedThrough).toBeGreaterThanOrEqual(switchedAt(cluster));
+  }
   await deployAll(cluster, "new");
   await cluster.node(1).machines.notes.add();
   for (const id of cluster.ids) expect(await readRows(cluster, id)).toEqual(["old", "new"]);

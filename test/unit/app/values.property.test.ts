@@ -94,8 +94,8 @@ property(
 );
 
 test("numbers and Dates have msgpackr's bytes at every boundary", () => {
-  for (let bits = 0; bits <= 64; bits++)
-    for (const sign of [1, -1])
+  for (let bits = 0; bits <= 64; bits++) {
+    for (const sign of [1, -1]) {
       for (const step of [-1, 0, 1]) {
         const near = sign * 2 ** bits;
         check([near + step, near + step / 2, sign * Infinity]);
@@ -103,6 +103,8 @@ test("numbers and Dates have msgpackr's bytes at every boundary", () => {
         if (big >= -(2n ** 63n) && big < 2n ** 64n) check(big);
         if (bits < 43) check([new Date(near + step), new Date(1_000 * near + step)]);
       }
+    }
+  }
   for (let ms = 0; ms <= 1_000; ms++) check([new Date(8.64e15 - ms), new Date(ms - 8.64e15)]);
   check(0, encode(-0));
 });

@@ -151,8 +151,9 @@ test("a violated invariant reports its claim and its details, also bigints", () 
 
 test("a slot is a safe integer from 0", () => {
   expect(slot(0)).toBe(0);
-  for (const value of [-1, 1.5, Number.NaN, 2 ** 53])
+  for (const value of [-1, 1.5, Number.NaN, 2 ** 53]) {
     expect(() => slot(value)).toThrow(InvariantViolation);
+  }
 });
 
 test("an option outside its range is refused, and the error names option and range", () => {

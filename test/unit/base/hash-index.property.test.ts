@@ -53,7 +53,7 @@ const hashes: readonly (readonly [string, (name: string) => number])[] = [
   ["that differ in their highest bits only", (name) => Number(name) << 22],
 ];
 
-for (const [name, hash] of hashes)
+for (const [name, hash] of hashes) {
   property(
     `it finds exactly the keys that were added and not deleted, with hashes ${name}`,
     fc.property(steps, (all) => {
@@ -73,6 +73,7 @@ for (const [name, hash] of hashes)
     }),
     { runs: 15 },
   );
+}
 
 test("keys in several chunks are found, and new ones are not taken for them", () => {
   const numbered = (prefix: string) => Array.from({ length: 100_000 }, (_, at) => prefix + at);

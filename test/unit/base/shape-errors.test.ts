@@ -143,8 +143,9 @@ test("a value that could not be decoded is not encoded", () => {
     ...[-1n, 2n ** 64n].map((value) => [u64, value] as const),
     ...["\ud800", "a\udfff"].map((value) => [text, value] as const),
   ];
-  for (const [shape, value] of wrong)
+  for (const [shape, value] of wrong) {
     expect(() => shape.write(value), `${value}`).toThrow("TSO_WRONG_FORMAT: expected");
+  }
 });
 
 test("endless nesting is refused, and the next value is decoded as usual", () => {
@@ -183,8 +184,9 @@ function checkShape<T>(name: string, shape: Shape<T>, any: fc.Arbitrary<T>): voi
         ),
       );
       checkDecoder(codec, Uint8Array.of(0x92, 1, ...noise));
-      for (let length = 0; length < Math.min(encoded.length, 30); length++)
+      for (let length = 0; length < Math.min(encoded.length, 30); length++) {
         expect(checkDecoder(codec, encoded.subarray(0, length))).toBe("refused");
+      }
     }),
   );
 }

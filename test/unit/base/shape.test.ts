@@ -34,8 +34,9 @@ describe("a value that does not fit its shape is neither encoded nor decoded", (
       "expected a list of at most 2, got a list of 3",
     ],
   ])("%s", (_, shape, value, why) => {
-    for (const act of [() => shape.read(value), () => shape.write(value)])
+    for (const act of [() => shape.read(value), () => shape.write(value)]) {
       expect(act).toThrow(new OracleError("TSO_WRONG_FORMAT", why));
+    }
   });
 });
 

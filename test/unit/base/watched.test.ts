@@ -64,8 +64,9 @@ describe("the end", () => {
     const next = waiting.next();
     watched.set(2);
     watched.end();
-    for (const ended of [next, slow.next(), watched.values().next(), waiting.next()])
+    for (const ended of [next, slow.next(), watched.values().next(), waiting.next()]) {
       expect(await ended).toEqual({ value: undefined, done: true });
+    }
     expect(watched.value, "which can still be looked at").toBe(2);
   });
 

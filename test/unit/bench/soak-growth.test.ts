@@ -14,8 +14,9 @@ const samplesOf = (more: (requests: number, index: number) => number): readonly 
 test("neither warming up nor a sample that stands out is growth", () => {
   const warmingUp = samplesOf((requests) => Math.min(requests, 40_000) * 1_000);
   expect(growthOf(warmingUp)).toEqual({ perRequest: 0, inAll: 0 });
-  for (const at of [4, 8, 11])
+  for (const at of [4, 8, 11]) {
     expect(growthOf(samplesOf((_, index) => (index === at ? 10 * MIB : 0))).inAll).toBe(0);
+  }
 });
 
 test("what stays of each request shows, though samples vary", () => {

@@ -97,13 +97,16 @@ class TwoLists {
     const { maxCommandBytes, maxWaiting, maxWaitingBytes } = BOUNDS;
     const isLong =
       this.#waiting.length > 0 && sum(this.#waiting) + proposal.bytes > maxWaitingBytes;
-    if (proposal.bytes > maxCommandBytes) this.told.set(proposal.id, "not-applied too-large");
-    else if (
+    if (proposal.bytes > maxCommandBytes) {
+      this.told.set(proposal.id, "not-applied too-large");
+    } else if (
       (this.#waiting.length > 0 || !this.#fits(proposal)) &&
       (this.#waiting.length >= maxWaiting || isLong)
     ) {
       this.told.set(proposal.id, "not-applied overloaded");
-    } else this.#waiting.push(proposal);
+    } else {
+      this.#waiting.push(proposal);
+    }
     this.#give();
   }
 

@@ -82,12 +82,13 @@ test("a number is taken if and only if the record with it exists, also on a node
         `${key}${Math.floor(records / 10) + 1} after `,
       );
       records += 1;
-    } else
+    } else {
       expect(outcome).toEqual({
         type: "refused",
         channel: "app",
         result: encodeUtf8(`${key} is full`),
       });
+    }
   }
   expect(records).toBe(10 * TALLY_MAX);
   expect(machines.get(leaderId())?.oracle.state.sequence("record")?.next).toBe(BigInt(records));

@@ -185,8 +185,9 @@ test("a removal counts as done only once it is complete", async () => {
     isComplete = true;
   });
   await world.until("it is decided", () => node.status().members.length === 3);
-  for (const { address } of world.peers)
+  for (const { address } of world.peers) {
     world.network.hold(`node-${node.node}:7000`, address, true);
+  }
   expect(isComplete).toBe(false);
   await expect(changeMember({ ...admin, timeoutMs: 100 }, "remove", 4)).rejects.toThrow();
 });

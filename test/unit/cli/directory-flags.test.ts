@@ -12,8 +12,9 @@ afterEach(() => void vi.unstubAllEnvs());
 async function parse(name: string, args: readonly string[]): Promise<Command> {
   const program = await createProgram();
   let command = program;
-  for (const word of name.split(" "))
+  for (const word of name.split(" ")) {
     command = command.commands.find((each) => each.name() === word) ?? command;
+  }
   command.action(() => undefined);
   await program.parseAsync([...name.split(" "), ...args], { from: "user" });
   return command;

@@ -16,8 +16,9 @@ class Pipe {
 
   readonly output = (bytes: Uint8Array): number => {
     const { reader } = this;
-    if (typeof reader !== "number" || reader === 0)
+    if (typeof reader !== "number" || reader === 0) {
       throw Object.assign(new Error("refused"), { code: reader === 0 ? "EAGAIN" : reader });
+    }
     const taken = Math.min(reader, bytes.length);
     this.reader = reader - taken;
     this.text += Buffer.from(bytes.subarray(0, taken)).toString();
@@ -47,10 +48,13 @@ property(
     let count = 0;
     let hasLostReader = false;
     for (const step of script) {
-      if ("lines" in step)
+      if ("lines" in step) {
         for (let i = 0; i < step.lines; i++) writer.write(`${count++} ${"x".repeat(width)}.\n`);
-      else if ("waitMs" in step) vi.advanceTimersByTime(step.waitMs);
-      else pipe.reader = step.reader;
+      } else if ("waitMs" in step) {
+        vi.advanceTimersByTime(step.waitMs);
+      } else {
+        pipe.reader = step.reader;
+      }
       if (pipe.reader !== "EPIPE") continue;
       hasLostReader = true;
       vi.advanceTimersByTime(100); // the writer notices, and starts a new line for the next reader
@@ -67,8 +71,9 @@ property(
     let next = 0;
     for (const line of pipe.text.split("\n").slice(0, -1)) {
       const [, missing] = /^missing (\d+)$/.exec(line) ?? [];
-      if (missing !== undefined) next += Number(missing);
-      else if (!hasLostReader || line.endsWith(".")) {
+      if (missing !== undefined) {
+        next += Number(missing);
+      } else if (!hasLostReader || line.endsWith(".")) {
         expect(Number(line.split(" ")[0])).toBe(next);
         next += 1;
       }

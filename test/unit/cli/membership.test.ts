@@ -39,8 +39,9 @@ test("a new machine needs addresses that others can reach, and members that it c
     [{ listen: "[::]:5000" }, "at [::]:5000: add --advertise HOST:PORT"],
     [{ join: "nowhere" }, '--join: "nowhere" is not HOST:PORT'],
     [{ join: "a:7000,b:0" }, "--join: no node can be reached at b:0"],
-  ] as const)
+  ] as const) {
     expect(() => resolve({ ...joiner, ...wrong })).toThrow(
       expect.objectContaining({ exitCode: 2, message: expect.stringContaining(reason) }),
     );
+  }
 });

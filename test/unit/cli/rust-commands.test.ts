@@ -188,6 +188,7 @@ test("the commands of this package with the same names are left alone", () => {
     "admin promote 4",
     "admin add-learner 10.0.0.4:51001",
     "serve openraft --help",
-  ])
+  ]) {
     expect(suggestEquivalent(wordsOf(line))).toBeUndefined();
+  }
 });

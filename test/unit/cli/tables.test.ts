@@ -68,8 +68,9 @@ property(
     const csv = toCsv([key, { [name]: text }]);
     const cells: string[] = parse(csv, { bom: true }).flat();
     const pieces = csv.replace(/^"-1+",/m, "").split(/[;\t\r\n]/);
-    for (const cell of [...cells.filter((each) => !/^-1+$/.test(each)), ...pieces])
+    for (const cell of [...cells.filter((each) => !/^-1+$/.test(each)), ...pieces]) {
       expect(cell).not.toMatch(/^[\s"]*[-=+@＝]/);
+    }
     const strip = (cell: string): string => cell.replaceAll("'", "");
     expect(cells.map(strip)).toEqual(["key", name, key, text].map(strip));
   }),
@@ -97,8 +98,9 @@ test("CSV has a column for every field, and keeps long numbers and non-ASCII tex
 test("a negative amount stays a number, unless a spreadsheet would alter or run it", () => {
   const readCell = (text: string) => parse(toCsv([1, text]), { bom: true })[1]?.[1];
   for (const text of ["-40.00", "-1", "-0.5", "-.5"]) expect(readCell(text)).toBe(text);
-  for (const text of ["-1+1", "-A1", "-", "--1", "-1e5", "-007", "-1234567890123456"])
+  for (const text of ["-1+1", "-A1", "-", "--1", "-1e5", "-007", "-1234567890123456"]) {
     expect(readCell(text)).toBe(`'${text}`);
+  }
 });
 
 function exportCsv(rows: readonly object[], options?: CsvOptions) {
@@ -160,8 +162,9 @@ test("a prefix is read as the type of the indexed value, and must select a row",
   ];
   const values = cases.map(([, value]) => value);
   for (const [word, value] of cases) expect(select(values, [word])).toEqual([value]);
-  for (const word of ["", "0", "007", "false", "1970-01-01"])
+  for (const word of ["", "0", "007", "false", "1970-01-01"]) {
     expect(() => select(values, [word])).toThrow("no row matches");
+  }
   expect(() => select([null], [])).toThrow("null or missing");
 });
 
@@ -196,9 +199,11 @@ test("keys are found as people type them", () => {
   const rows = createRows(keys.map((key) => [key, 0]));
   const find = (...words: string[]) => findRow("t", rows, words)[0];
   for (const key of keys.slice(0, 4)) expect(find(String(key))).toBe(key);
-  for (const words of [["acme", "42"], ["acme,42"], ['["acme", 42]'], ["[ 'acme', 42n ]"]])
+  for (const words of [["acme", "42"], ["acme,42"], ['["acme", 42]'], ["[ 'acme', 42n ]"]]) {
     expect(find(...words)).toEqual(["acme", 42n]);
-  for (const word of ["7", "acme", "acme,42,1", `${2n ** 53n + 1n}`])
+  }
+  for (const word of ["7", "acme", "acme,42,1", `${2n ** 53n + 1n}`]) {
     expect(() => find(word)).toThrow(expect.objectContaining({ exitCode: 1 }));
+  }
   expect(() => find("b", "1")).toThrow(`'["b",1]' or '["b","1"]'`);
 });

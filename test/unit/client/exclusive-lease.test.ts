@@ -27,8 +27,9 @@ async function wait(refusals: number): Promise<PromiseSettledResult<bigint>> {
   const { send } = world.transport;
   let requests = 0;
   world.transport.send = (endpoint, method, request, done) => {
-    if (method === "getTs" || method === "releaseLease")
+    if (method === "getTs" || method === "releaseLease") {
       return send(endpoint, method, request, done);
+    }
     const isGranted = method === "acquireExclusiveLease" && ++requests > refusals;
     const code = method === "peekSeq" ? Status.NOT_FOUND : Status.UNIMPLEMENTED;
     return world.at(world.now + 1, () =>

@@ -97,11 +97,12 @@ test("a server without CreateSeq allocates nothing, and all callers learn why", 
     method === "createSeq" ? Status.UNIMPLEMENTED : undefined,
   );
   const calls = Array.from({ length: 20 }, () => client.getSeq("k", 1, FIRST));
-  for (const error of await settle(...calls))
+  for (const error of await settle(...calls)) {
     expect(error).toMatchObject({
       code: "TSO_SERVER_ERROR",
       detail: expect.stringMatching(/^no values were allocated.*"k".*the option first/),
     });
+  }
   expect([count("createSeq"), count("claimSeq"), count("getSeq")]).toEqual([1, 0, 0]);
 });
 

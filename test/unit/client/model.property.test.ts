@@ -162,12 +162,14 @@ async function checkLife(life: Life): Promise<void> {
   const client = OracleClient.inWorld(CONFIGURED, life.secure ? { tls: true } : {}, world);
   const calls: Call[] = [];
   world.lead(life.firstLeader);
-  for (const { at, what } of life.turmoil)
+  for (const { at, what } of life.turmoil) {
     world.at(at, () =>
       what.type === "lead" ? world.lead(what.node) : world.reach(what.node, what.reachable),
     );
-  for (const arrival of life.arrivals)
+  }
+  for (const arrival of life.arrivals) {
     world.at(arrival.at, () => calls.push(start(client, world, arrival, `call ${calls.length}`)));
+  }
   const pending = (): readonly Call[] =>
     calls.filter(({ arrival, endedAt }) => endedAt === undefined && isTimestamps(arrival.asked));
   world.onTimestamps = (count) => {
@@ -179,8 +181,9 @@ async function checkLife(life: Life): Promise<void> {
   let isWell = false;
   let epoch = -1n;
   const watch = (): void => {
-    if (!isWell && pending().length === 0)
+    if (!isWell && pending().length === 0) {
       expect(world.isQuiet, "no request is under way without a caller").toBe(true);
+    }
     expect(client.epoch ?? -1n, "the epoch never goes back").toBeGreaterThanOrEqual(epoch);
     epoch = client.epoch ?? -1n;
   };
@@ -256,8 +259,9 @@ function start(client: OracleClient, world: ScriptedWorld, arrival: Arrival, id:
     error: undefined,
   };
   const controller = new AbortController();
-  if (arrival.abortAfter !== undefined)
+  if (arrival.abortAfter !== undefined) {
     world.at(world.now + arrival.abortAfter, () => controller.abort(ABORTED));
+  }
   const options = { deadlineMs: arrival.deadlineMs, signal: controller.signal };
   const end = (): void => {
     expect(call.endedAt, "a call ends once").toBeUndefined();
@@ -334,10 +338,11 @@ function checkCall(call: Call, world: ScriptedWorld): void {
   expect(endedAt - call.startedAt, `${id} ends within its deadline`).toBeLessThanOrEqual(
     arrival.deadlineMs + GRACE_MS,
   );
-  if (arrival.abortAfter !== undefined)
+  if (arrival.abortAfter !== undefined) {
     expect(endedAt - call.startedAt, `${id} ends when it is aborted`).toBeLessThanOrEqual(
       arrival.abortAfter + 1,
     );
+  }
   if (error !== undefined && error !== ABORTED) expect(error, id).toBeInstanceOf(OracleError);
   const done = timesDone(call, world);
   const outcome = error instanceof OracleError ? error.outcome : "not-applied";
@@ -350,20 +355,22 @@ function checkCall(call: Call, world: ScriptedWorld): void {
     case "seq":
     case "seqs":
       expect(done, `${id} is done at most once`).toBeLessThanOrEqual(1);
-      if (error === undefined)
+      if (error === undefined) {
         expect(startOf(call.result), `${id} returns its block`).toBe(
           world.blocks.get(id)?.[0]?.start,
         );
-      else if (outcome === "not-applied")
+      } else if (outcome === "not-applied") {
         expect(done, `${id} must not be applied: ${String(error)}`).toBe(0);
+      }
       return;
     case "acquire":
     case "renew":
     case "release":
-      if (error === undefined)
+      if (error === undefined) {
         expect(done, `${id} succeeded, so it was applied`).toBeGreaterThan(0);
-      else if (outcome === "not-applied" && !isOver(error))
+      } else if (outcome === "not-applied" && !isOver(error)) {
         expect(done, `${id} must not be applied: ${String(error)}`).toBe(0);
+      }
       return;
     case "frontier":
     case "safe":
@@ -385,8 +392,9 @@ function timesDone({ id, arrival }: Call, world: ScriptedWorld): number {
   const { type } = arrival.asked;
   if (type === "seq" || type === "seqs") return world.blocks.get(id)?.length ?? 0;
   if (type === "acquire") return world.leases.get(`acquire ${id}`) ?? 0;
-  if (type === "renew" || type === "release")
+  if (type === "renew" || type === "release") {
     return world.leases.get(`${type}Lease ${leaseOf(id)}`) ?? 0;
+  }
   return 0;
 }
 
@@ -447,14 +455,16 @@ function checkOrder(calls: readonly Call[]): void {
         block.end <= otherBlock.first || otherBlock.end <= block.first,
         `${call.id} and ${other.id} share a timestamp`,
       ).toBe(true);
-      if (call.endedStep < other.startedStep)
+      if (call.endedStep < other.startedStep) {
         expect(otherBlock.first, `${other.id} came after ${call.id}`).toBeGreaterThanOrEqual(
           block.end,
         );
-      if (other.endedStep < call.startedStep)
+      }
+      if (other.endedStep < call.startedStep) {
         expect(block.first, `${call.id} came after ${other.id}`).toBeGreaterThanOrEqual(
           otherBlock.end,
         );
+      }
     }
   }
 }

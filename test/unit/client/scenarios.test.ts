@@ -71,8 +71,9 @@ test("calls of one turn share a request, and calls made while it is under way sh
   calls.push(watched(client.getTs(), world)); // the first request is under way
   await world.run(100);
   expect(counts).toEqual([7, 1]);
-  for (const { error, result } of calls)
+  for (const { error, result } of calls) {
     expect({ error, result }).toEqual({ error: undefined, result: expect.anything() });
+  }
 });
 
 test("a request that was never sent, because its connection was refused, has a known outcome", async () => {
@@ -467,8 +468,9 @@ test("leaderChanges yields each change of leader", async () => {
   const { world, client } = createWorld({ leader: "b:1" });
   const seen: unknown[] = [];
   const reading = (async () => {
-    for await (const leader of client.leaderChanges())
+    for await (const leader of client.leaderChanges()) {
       seen.push(leader === undefined ? undefined : `${leader.endpoint} ${leader.epoch}`);
+    }
   })();
   await connectFirst(client, world);
   world.lead("c:1");
@@ -565,10 +567,11 @@ test("the error names an answer of an earlier epoch", async () => {
     client.getSafeFrontier({ deadlineMs: 500 }),
   ].map((each) => watched<unknown>(each, world));
   await world.run(world.now + 1_000);
-  for (const { error } of calls)
+  for (const { error } of calls) {
     expect(String(error)).toMatch(
       /TSO_NO_LEADER.*responded in epoch 1, but this client has already seen epoch 2/,
     );
+  }
 });
 
 test.each(["ask again", "give up", "close"] as const)(
@@ -581,13 +584,16 @@ test.each(["ask again", "give up", "close"] as const)(
       const states: ReturnType<typeof watched<unknown>>[] = [];
       const act = (): void => {
         if (metricCalls++ !== at) return;
-        if (what === "ask again")
+        if (what === "ask again") {
           states.push(
             watched<unknown>(client.getTs(), world),
             watched<unknown>(client.getSafeFrontier(), world),
           );
-        else if (what === "give up") signals.abort(reason);
-        else void client.close();
+        } else if (what === "give up") {
+          signals.abort(reason);
+        } else {
+          void client.close();
+        }
       };
       const metrics: ClientMetrics = { add: act, set: act, observe: act };
       const { world, client } = createWorld({
@@ -611,15 +617,18 @@ test.each(["ask again", "give up", "close"] as const)(
       states.push(...asked);
       signals = new AbortController();
       await world.run(15_000);
-      for (const { result, error } of states)
+      for (const { result, error } of states) {
         expect(result ?? error, `metric call ${at}`).toBeDefined();
+      }
       const block = states.at(-1)?.error;
-      if (!(block instanceof OracleError && block.outcome === "unknown"))
+      if (!(block instanceof OracleError && block.outcome === "unknown")) {
         expect(world.blocks.size, `metric call ${at}`).toBe(block === undefined ? 1 : 0);
-      if (what === "ask again")
+      }
+      if (what === "ask again") {
         expect(states.slice(0, -1).map(({ error }) => error)).toEqual(
           states.slice(0, -1).map(() => undefined),
         );
+      }
       expect(world.violations).toEqual([]);
       expect(world.isQuiet).toBe(true);
     }

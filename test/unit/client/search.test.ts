@@ -75,8 +75,9 @@ const failed = (detail: string): Verdict => ({
 
 function passOf(search: Search): string[] {
   const asked: string[] = [];
-  for (let endpoint = search.next(); endpoint !== undefined; endpoint = search.next())
+  for (let endpoint = search.next(); endpoint !== undefined; endpoint = search.next()) {
     asked.push(endpoint);
+  }
   return asked;
 }
 
@@ -176,8 +177,9 @@ test("an endless chain of hints ends a pass after 16 of them, and all passes aft
   const followed: number[] = [];
   for (let pass = 0; pass < 6; pass++) {
     const before = names;
-    for (let endpoint = searched.next(); endpoint !== undefined; endpoint = searched.next())
+    for (let endpoint = searched.next(); endpoint !== undefined; endpoint = searched.next()) {
       searched.learn(endpoint, notLeader(hint(`hinted-${names++}:1`)), 0);
+    }
     followed.push(names - before - 3); // beside the three endpoints
     searched.endPass(0);
   }
@@ -235,8 +237,9 @@ property(
       const searched = search();
       searched.next();
       searched.learn(A, notLeader(bytes), 0);
-      for (const endpoint of passOf(searched))
+      for (const endpoint of passOf(searched)) {
         expect(endpoint).toMatch(/^([a-z0-9._-]+|\[[0-9a-f:.]+\]):\d{1,5}$/);
+      }
     },
   ),
 );
@@ -386,16 +389,17 @@ test.each(codes.map((code) => [status[code], code] as const))(
         details: "why",
         hint: undefined,
       });
-      if (name in definite)
+      if (name in definite) {
         expect(verdict).toMatchObject({
           type: "final",
           error: { code: definite[name], message: expect.stringContaining("a:1: why") },
         });
-      else
+      } else {
         expect(verdict, "it may have been applied").toMatchObject({
           mayBeApplied: true,
           detail: `why (${name})`,
         });
+      }
       // Only "not the leader" has the trailer, and that node did nothing.
       const hinted = classifyFailure(method, A, {
         type: "status",

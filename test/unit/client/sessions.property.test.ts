@@ -77,7 +77,7 @@ property(
         }
       };
       for (const { atMs, leader } of changes) world.at(atMs, () => world.lead(leader));
-      for (const { atMs, calls } of turns)
+      for (const { atMs, calls } of turns) {
         world.at(atMs, () => {
           for (const { count, deadlineMs, abortMs } of calls) {
             const abort = new AbortController();
@@ -86,6 +86,7 @@ property(
             void ask(count, { deadlineMs, signal });
           }
         });
+      }
       await world.run(20_000);
       world.heal();
       world.lead("b:1");

@@ -197,8 +197,9 @@ property(
         sumOf(unknown),
       );
     }
-    for (const { startedAt, endedAt = Number.POSITIVE_INFINITY } of calls)
+    for (const { startedAt, endedAt = Number.POSITIVE_INFINITY } of calls) {
       expect(endedAt - startedAt).toBeLessThanOrEqual(10_250);
+    }
   }),
 );
 

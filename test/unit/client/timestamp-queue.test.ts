@@ -213,8 +213,9 @@ class QueueModel {
 
   /** The node's answer to a request for `asked` timestamps. It is correct without `flaws`. */
   answer(asked: number, flaws: Flaws | undefined): ReturnType<Said> {
-    if (flaws === undefined && (this.#next % LOGICALS) + BigInt(asked) > LOGICALS)
+    if (flaws === undefined && (this.#next % LOGICALS) + BigInt(asked) > LOGICALS) {
       this.#next = (this.#next / LOGICALS + 1n) * LOGICALS;
+    }
     const { first, count, epoch } = flaws ?? { first: 0, count: 0, epoch: 0 };
     const said = {
       first: this.#next + BigInt(first),
@@ -222,8 +223,9 @@ class QueueModel {
       epoch: this.#epoch + BigInt(epoch),
     };
     const isWhole = said.count === asked && (said.first % LOGICALS) + BigInt(asked) <= LOGICALS;
-    if (isWhole && said.first >= this.#next && said.epoch >= this.#epoch)
+    if (isWhole && said.first >= this.#next && said.epoch >= this.#epoch) {
       this.#share(said.first, said.epoch);
+    }
     return said;
   }
 
@@ -272,15 +274,19 @@ property(
           controller.abort("enough");
         });
       };
-      for (const arrival of [{ at: 0, count: 1, abortAfter: undefined }, ...arrivals])
+      for (const arrival of [{ at: 0, count: 1, abortAfter: undefined }, ...arrivals]) {
         world.at(arrival.at, () => arrive(arrival));
+      }
       await world.run(20_000);
-      for (const { count, wanted } of requests)
+      for (const { count, wanted } of requests) {
         expect(count, "a request is for all waiting callers").toBe(wanted);
+      }
       for (const { share, result } of model.all) {
-        if (typeof result === "bigint") expect(result).toBe(share);
-        else if (result !== "enough")
+        if (typeof result === "bigint") {
+          expect(result).toBe(share);
+        } else if (result !== "enough") {
           expect([share, result]).toEqual([undefined, expect.any(OracleError)]);
+        }
       }
       expect(model.waiting, "every call ends").toEqual([]);
     },

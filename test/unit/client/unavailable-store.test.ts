@@ -43,8 +43,9 @@ test("at its deadline, every call names the store's error, until a leader has re
   const failed = call();
   await world.run(6_000);
   const message = expect.stringMatching(/[ab]:1 cannot use the store: disk full/);
-  for (const result of await failed)
+  for (const result of await failed) {
     expect(result).toMatchObject({ reason: { outcome: "not-applied", message } });
+  }
 
   cutOff.delete("b:1");
   void call();
@@ -53,6 +54,7 @@ test("at its deadline, every call names the store's error, until a leader has re
   world.lead(undefined);
   const later = call();
   await world.run(18_000);
-  for (const result of await later)
+  for (const result of await later) {
     expect(result).toMatchObject({ reason: { message: expect.not.stringContaining("store") } });
+  }
 });

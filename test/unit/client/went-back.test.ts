@@ -83,15 +83,17 @@ property(
       world.replaceScript(script);
       const errors: OracleError[] = [];
       for (const { atMs, leader } of changes) world.at(world.now + atMs, () => world.lead(leader));
-      for (const { atMs, path, claim } of calls)
+      for (const { atMs, path, claim } of calls) {
         world.at(world.now + atMs, () => void path(client, claim).catch((e) => errors.push(e)));
+      }
       await settle();
       world.heal();
       const [last] = await settle(client.getSeq(KEY));
       const lost = errors.flatMap(({ claim }) => claim ?? []);
       const resumed = await settle(...lost.map((claim) => client.getSeq(KEY, 2, { claim })));
-      for (const each of [...errors, last, ...resumed])
+      for (const each of [...errors, last, ...resumed]) {
         expect(each).not.toMatchObject({ code: WENT_BACK });
+      }
 
       await settle(client.getSeq(KEY));
       const next = world.rewind(KEY, back);

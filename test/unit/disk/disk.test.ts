@@ -147,8 +147,9 @@ describe.each(["the file system", "its faulty twin"])("%s", (which) => {
     });
     await journal.close();
     expect(kept.map((bytes) => [...bytes])).toEqual([[1], [2]]);
-    for (const bytes of [journal.storageId, ...kept])
+    for (const bytes of [journal.storageId, ...kept]) {
       expect(bytes.buffer.byteLength).toBeLessThan(10_000);
+    }
   });
 });
 

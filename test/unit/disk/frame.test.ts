@@ -195,8 +195,9 @@ describe("an unreadable frame", () => {
     fc.property(anyFrame, anyPlace, fc.infiniteStream(fc.boolean()), (frame, place, isMissing) => {
       const whole = encodeFrame(frame, place).bytes;
       const torn = whole.slice();
-      for (let at = 0; at < torn.length; at += SECTOR)
+      for (let at = 0; at < torn.length; at += SECTOR) {
         if (isMissing.next().value) torn.fill(0, at, at + SECTOR);
+      }
       expect(fate(torn, place)).toBe(hex(torn) === hex(whole) ? "whole" : "torn");
     }),
   );
@@ -241,8 +242,9 @@ describe("an unreadable frame", () => {
 /** How recovery judges a frame that stands alone; a second implementation. */
 function fate(bytes: Uint8Array, place: FramePlace): "whole" | "torn" | "rotten" {
   const head = decodeFrameHead(bytes, 0, place.nonce);
-  if (head === undefined)
+  if (head === undefined) {
     return bytes.subarray(0, SECTOR).every((byte) => byte === 0) ? "torn" : "rotten";
+  }
   if (decodeFrameBody(bytes, 0, head) !== undefined) return "whole";
   return hasUnwrittenSector(bytes, 0, head) ? "torn" : "rotten";
 }

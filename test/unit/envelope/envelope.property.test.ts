@@ -118,10 +118,12 @@ property(
       const to = other % pieces.length;
       const [piece = new Uint8Array()] = pieces.splice(from, 1);
       if (damage === "doubled") pieces.splice(from, 0, piece, piece);
-      if (damage === "moved")
+      if (damage === "moved") {
         pieces.splice(to === from ? (from + 1) % (pieces.length + 1) : to, 0, piece);
-      if (damage === "later")
+      }
+      if (damage === "later") {
         pieces.splice(from, 0, Uint8Array.of(piece[0] ?? 0, 2, ...piece.subarray(2)));
+      }
       if (damage === "cut") pieces.splice(from);
       if (damage === "foreign") pieces.splice(from, 0, encodeUtf8("a3"));
 

@@ -199,8 +199,9 @@ test("calls that were cancelled count until their method is done: resetting them
       id,
     );
   };
-  for (let id = 1; id < 1_000; id += 2)
+  for (let id = 1; id < 1_000; id += 2) {
     expect(callAndCancel(id)).toEqual(id < 20 ? [] : ["reset REFUSED_STREAM"]);
+  }
   expect({ working: working.length, lingering: served.server.http.lingering }).toEqual({
     working: 10,
     lingering: 10,

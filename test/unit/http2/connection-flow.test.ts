@@ -108,8 +108,9 @@ describe("what we send", () => {
     const large = client.connection.open();
     const small = client.connection.open();
     const empty = client.connection.open();
-    for (const stream of [large, small, empty])
+    for (const stream of [large, small, empty]) {
       client.connection.sendBlock(stream, encodeFields(REQUEST), false);
+    }
     client.connection.sendData(large, [new Uint8Array(100_000)], false);
     client.connection.sendData(small, [new Uint8Array(1)], false);
     client.take();
@@ -130,8 +131,9 @@ describe("what we send", () => {
     };
     server.connection.sendData(streamOf(server, 1), [new Uint8Array(60_000)], false);
     let sent = dataOctets(server.take(), 1);
-    for (let update = 0; update < 4; update++)
+    for (let update = 0; update < 4; update++) {
       sent += dataOctets(server.answer(windowUpdate(0, 50_000)), 1);
+    }
     expect(sent).toBe(240_000);
     expect(server.connection.streams.size).toBe(0);
   });
@@ -143,8 +145,9 @@ describe("what we send", () => {
       headers(1, REQUEST, true),
       headers(3, REQUEST, true),
     );
-    for (const id of [1, 3])
+    for (const id of [1, 3]) {
       server.connection.sendData(streamOf(server, id), [new Uint8Array(1_000)], true);
+    }
     for (let second = 0; second < 30; second++) {
       server.connection.tick();
       expect(errorsIn(server.answer(windowUpdate(3, 1))), "a slow reader").toEqual([]);
@@ -184,8 +187,9 @@ describe("what we receive", () => {
     const server = opened({ role: "server", streamsMax: 2 }, headers(1), headers(3), headers(5));
     begin(server);
     let sum = 0;
-    for (let sent = 0; sent < (8 * MIB) / FRAME_MAX; sent++)
+    for (let sent = 0; sent < (8 * MIB) / FRAME_MAX; sent++) {
       sum += granted(server.answer(octets), 0);
+    }
     expect(server.connection.fault).toBeUndefined();
     expect(sum).toBe(8 * MIB);
   });
@@ -194,11 +198,12 @@ describe("what we receive", () => {
     const server = opened({ role: "server" }, headers(1));
     server.isUsing = false;
     let sum = 0;
-    for (let sent = 0; sent < 300; sent++)
+    for (let sent = 0; sent < 300; sent++) {
       sum += granted(
         server.answer(frame(DATA, Flag.PADDED, 1, [200, 7, ...new Uint8Array(200)])),
         1,
       );
+    }
     expect(sum).toBeGreaterThan(300 * 201 - 65_535 / 2);
     server.connection.use(streamOf(server, 1), 300);
     expect(errorsIn(server.take())).toEqual([]);
@@ -334,8 +339,9 @@ describe("a flood of", () => {
 
   test("cancelled calls is honest, however many", () => {
     const server = opened({ role: "server" });
-    for (let id = 1; id < 20_000; id += 2)
+    for (let id = 1; id < 20_000; id += 2) {
       server.answer(joined([headers(id), data(id, 9), rst(id, ErrorCode.CANCEL)]));
+    }
     expect(server.connection.fault).toBeUndefined();
     expect(server.connection.streams.size).toBe(0);
   });

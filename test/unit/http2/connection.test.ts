@@ -503,8 +503,9 @@ describe("the end", () => {
     expect(errorsIn(server.answer(headers(5), data(5, 10))), "later ones are ignored").toEqual([]);
     expect(server.events).toEqual(["head 3 end", "proof"]);
     expect(server.connection.isDrained).toBe(false);
-    for (const stream of [...server.connection.streams.values()])
+    for (const stream of [...server.connection.streams.values()]) {
       server.connection.sendBlock(stream, block(RESPONSE), true);
+    }
     expect(server.connection.isDrained).toBe(true);
   });
 
@@ -515,8 +516,9 @@ describe("the end", () => {
     const sent = server.answer(
       ...Array.from({ length: 200 }, (_, place) => headers(2 * place + 1)),
     );
-    for (const { payload } of sent.filter(({ type }) => type === PING))
+    for (const { payload } of sent.filter(({ type }) => type === PING)) {
       server.answer(frame(PING, Flag.ACK, 0, payload));
+    }
     expect(server.events).toEqual(["proof"]);
     expect(errorsIn(server.answer(data(1, 1), headers(1, [["a", "b"]], true)))).toEqual([]);
   });
@@ -529,8 +531,9 @@ describe("the end", () => {
 
   test("a client's streams above the server's last are unprocessed, and no more can be opened", () => {
     const client = opened({ role: "client" });
-    for (let count = 0; count < 3; count++)
+    for (let count = 0; count < 3; count++) {
       client.connection.sendBlock(client.connection.open(), block(), true);
+    }
     client.answer(goaway(3, 0));
     expect(client.events).toEqual(["goaway", "loss 5 NO_ERROR unprocessed"]);
     expect(client.connection.canOpen).toBe(false);

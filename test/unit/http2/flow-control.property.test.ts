@@ -119,8 +119,9 @@ class Peer {
     this.settle(1_000_000);
     this.grant(0, 10_000_000);
     for (let turn = 0; this.#pings.length > 0 && turn < 100; turn++) this.answerPings();
-    for (const [id, { sent, received, isEnded }] of this.#streams)
+    for (const [id, { sent, received, isEnded }] of this.#streams) {
       expect({ id, received, isEnded }).toEqual({ id, received: sent, isEnded: true });
+    }
     expect(this.#server.connection.streams.size).toBe(0);
     expect(this.#server.connection.waiting).toBe(0);
   }
@@ -138,21 +139,23 @@ class Peer {
   #read(frames: readonly Frame[]): void {
     for (const { type, flags, id, payload } of frames) {
       const seen = this.#streams.get(id);
-      if (type === FrameType.PING && flags === 0)
+      if (type === FrameType.PING && flags === 0) {
         this.#pings.push({ payload, before: this.#unproven });
-      else if (type === FrameType.GOAWAY)
+      } else if (type === FrameType.GOAWAY) {
         throw new Error(`the server gave up with code ${uint32(payload, 4)}`);
-      else if (type === FrameType.HEADERS && seen !== undefined)
+      } else if (type === FrameType.HEADERS && seen !== undefined) {
         seen.isEnded ||= (flags & Flag.END_STREAM) !== 0;
-      else if (type === FrameType.DATA && seen !== undefined)
+      } else if (type === FrameType.DATA && seen !== undefined) {
         this.#onData(seen, payload, (flags & Flag.END_STREAM) !== 0);
+      }
     }
   }
 
   #onData(seen: Seen, payload: Uint8Array, isEnd: boolean): void {
     invariant(!seen.isEnded, "nothing comes after the end");
-    for (const octet of payload)
+    for (const octet of payload) {
       invariant(octet === (seen.received++ & 0xff), "octets come in their order");
+    }
     if (payload.length < SMALL && !isEnd) this.#unproven += 1;
     invariant(this.#unproven <= 100, "no more than 100 small frames are not confirmed");
     this.#received += payload.length;

@@ -194,10 +194,11 @@ describe("the table", () => {
     const { fields } = connection();
     for (let i = 0; i < 300; i++) fields(indexed(`${i}`, ""));
     // 3 octets of name and 32: 117 of them fit.
-    for (let age = 0; age < 117; age++)
+    for (let age = 0; age < 117; age++) {
       expect(fields(toHex(Uint8Array.from(integerOctets(7, 0x80, 62 + age))))).toEqual([
         [`${299 - age}`, ""],
       ]);
+    }
     expect(() => fields(toHex(Uint8Array.from(integerOctets(7, 0x80, 62 + 117))))).toThrow(
       /entry 179/,
     );

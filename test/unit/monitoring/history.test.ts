@@ -20,8 +20,9 @@ function recorded(
   readingsAt: (ms: number) => ServerReadings,
 ): History {
   const history = new History();
-  for (let ms = 0; ms <= throughMs; ms += everyMs)
+  for (let ms = 0; ms <= throughMs; ms += everyMs) {
     history.record({ server: readingsAt(ms), process: processReadings() }, START_MS + ms);
+  }
   return history;
 }
 
@@ -126,8 +127,9 @@ test("a leader whose epoch is not known for a moment was not elected again", () 
   const history = new History();
   const known = serverReadings({ log: logStatus() });
   const unknown = { ...known, serving: false, epoch: undefined };
-  for (const [second, readings] of [unknown, known, unknown, known].entries())
+  for (const [second, readings] of [unknown, known, unknown, known].entries()) {
     history.recordLeader(readings, START_MS + 1_000 * second);
+  }
   expect(history.leaderships(START_MS + 4_000)).toMatchObject([{ name: "node 1", epoch: "7" }]);
 });
 

@@ -105,15 +105,20 @@ describe("every series", () => {
     await settle();
     await codeOf(world, "GetTs", { count: 1 });
     const values = { before, after: shown(world) };
-    for (const { name, type, labels = [] } of METRICS)
+    for (const { name, type, labels = [] } of METRICS) {
       for (const value of [values.before[name], values.after[name]]) {
         if (value === undefined) continue;
-        if (type === "histogram") expect(value, name).toBeInstanceOf(Histogram);
-        else if (value instanceof RecentValues) expect(type, name).toBe("summary");
-        else if (typeof value === "number") expect(labels, name).toEqual([]);
-        else if (!(value instanceof Histogram))
+        if (type === "histogram") {
+          expect(value, name).toBeInstanceOf(Histogram);
+        } else if (value instanceof RecentValues) {
+          expect(type, name).toBe("summary");
+        } else if (typeof value === "number") {
+          expect(labels, name).toEqual([]);
+        } else if (!(value instanceof Histogram)) {
           for (const each of value) expect(Object.keys(each.labels), name).toEqual(labels);
+        }
       }
+    }
   });
 });
 

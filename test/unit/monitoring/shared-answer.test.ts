@@ -10,8 +10,9 @@ test("an answer that is never ready ends after 20 s, and the next request makes 
   let made = 0;
   const shared = new SharedAnswer(() => (++made === 1 ? new Promise(() => undefined) : fine));
   const answers: number[] = [];
-  for (let i = 0; i < 2; i++)
+  for (let i = 0; i < 2; i++) {
     void Promise.resolve(shared.get()).then(({ status }) => answers.push(status));
+  }
   await settle();
   vi.advanceTimersByTime(19_999);
   await settle();

@@ -83,10 +83,11 @@ test("each member has its series, and each kind of trouble; notes have none", ()
 test("a server that cannot use its store gives the error to probes, the page and metrics", () => {
   const server = serverReadings({ serving: false, role: "unknown", storeError: "disk full" });
   const text = "this server cannot use the store: disk full";
-  for (const mustLead of [false, true])
+  for (const mustLead of [false, true]) {
     expect(
       readiness({ readings: server, fault: undefined, isStopping: false }, { mustLead }),
     ).toEqual({ isHealthy: false, text });
+  }
   expect(status(server)).toMatchObject({ health: "down", summary: text, leader: undefined });
   const readings = { server, process: processReadings() };
   expect(Object.fromEntries(STORE_SERIES.map(({ name, read }) => [name, read(readings)]))).toEqual({

@@ -125,15 +125,19 @@ property(
   fc.property(anyCalls, (calls) => {
     const model = new AllocatorModel();
     for (const call of calls) {
-      if (call.type === "lead") model.lead(call.floor, call.highWater);
-      else if (call.type === "clear") model.clear();
-      else if (call.type === "grant")
+      if (call.type === "lead") {
+        model.lead(call.floor, call.highWater);
+      } else if (call.type === "clear") {
+        model.clear();
+      } else if (call.type === "grant") {
         expect(call.outcome).toEqual(model.grant(call.count, call.now));
-      else if (call.type === "safe-point")
+      } else if (call.type === "safe-point") {
         expect(call.safePoint).toBe(model.safePoint(call.now, AHEAD_MS));
-      else if (call.type === "target")
+      } else if (call.type === "target") {
         expect(call.target).toBe(model.extensionTarget(call.now, AHEAD_MS));
-      else expect(call.extended).toBe(call.isOwn && model.extend(call.highWater));
+      } else {
+        expect(call.extended).toBe(call.isOwn && model.extend(call.highWater));
+      }
     }
   }),
 );
@@ -143,16 +147,19 @@ property(
   fc.property(anyCalls, (calls) => {
     const other = new Allocator();
     for (const call of calls) {
-      if (call.type === "lead") other.lead(call);
-      else if (call.type === "clear") other.clear();
-      else if (call.type === "grant" && call.outcome.type === "granted")
+      if (call.type === "lead") {
+        other.lead(call);
+      } else if (call.type === "clear") {
+        other.clear();
+      } else if (call.type === "grant" && call.outcome.type === "granted") {
         expect(other.grant(call.count, call.now)).toEqual(call.outcome);
-      else if (call.type === "safe-point")
+      } else if (call.type === "safe-point") {
         expect(other.safePoint(call.now, AHEAD_MS)).toBe(call.safePoint);
-      else if (call.type === "target")
+      } else if (call.type === "target") {
         expect(other.extensionTarget(call.now, AHEAD_MS)).toBe(call.target);
-      else if (call.type === "extend" && call.extended)
+      } else if (call.type === "extend" && call.extended) {
         expect(other.extend(call.epoch, call.highWater)).toBe(true);
+      }
     }
   }),
 );
@@ -164,8 +171,9 @@ property(
     let lastSafePoint = 0;
     for (const call of calls) {
       if (call.type === "clear") lastSafePoint = 0;
-      if (call.type === "grant" && call.outcome.type === "granted")
+      if (call.type === "grant" && call.outcome.type === "granted") {
         expect(call.outcome.grant.physicalMs).toBeGreaterThan(highest);
+      }
       if (call.type !== "safe-point") continue;
       expect(call.safePoint).toBeGreaterThanOrEqual(lastSafePoint);
       lastSafePoint = call.safePoint;
@@ -188,8 +196,9 @@ property(
 property(
   "an answer to another epoch never extends the window",
   fc.property(anyCalls, (calls) => {
-    for (const call of calls)
+    for (const call of calls) {
       if (call.type === "extend" && !call.isOwn) expect(call.extended).toBe(false);
+    }
   }),
 );
 
@@ -219,8 +228,9 @@ function callsOf(start: number, steps: readonly Step[]): readonly Call[] {
     });
   };
   for (const [index, step] of steps.entries()) {
-    for (const answer of late.filter(({ due }) => due === index))
+    for (const answer of late.filter(({ due }) => due === index)) {
       extend(answer.epoch, answer.highWater);
+    }
     switch (step.type) {
       case "clock":
         now = Math.max(0, now + step.by);

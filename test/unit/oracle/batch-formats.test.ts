@@ -90,6 +90,7 @@ test("a command may have 8,192 names of 255 bytes, and dates up to the year 1088
 });
 
 test("bytes that are truncated or have a flipped bit are refused, or decode to a command", () => {
-  for (const hex of Object.values(COMMANDS))
+  for (const hex of Object.values(COMMANDS)) {
     for (const bytes of damaged(fromHex(hex))) checkDecoder(commandCodec, bytes);
+  }
 });

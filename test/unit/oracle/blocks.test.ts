@@ -167,8 +167,9 @@ describe("with a claim", () => {
     expect(refusalOf(apply([some], "two"))).toEqual(["claim-known (first 0)", []]);
     const twice = "malformed (detail a claim can take one block of a sequence in an entry)";
     const two = takeBlocks(page("two"));
-    for (const taken of [[takeBlocks(page("two"), page("two"))], [two, two]])
+    for (const taken of [[takeBlocks(page("two"), page("two"))], [two, two]]) {
       expect(refusalOf(apply(taken, "two"))).toEqual([twice, []]);
+    }
     expect([oracle.state.claims.count, oracle.state.sequenceCount]).toEqual([1, 1]);
   });
 
@@ -189,10 +190,11 @@ describe("with a claim", () => {
     for (const other of [
       { key: "line", count: 1 },
       { key: "line", count: 1, since: 5 },
-    ])
+    ]) {
       expect(() => takeBlocks(page("one"), other)).toThrow(
         "TSO_INVALID_ARGUMENT: takeBlocks({ key, count }): either every block or no block must have a claim",
       );
+    }
   });
 });
 

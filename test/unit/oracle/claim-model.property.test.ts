@@ -122,14 +122,15 @@ class Replicas {
     const { model } = this;
     const under = this.#under;
     const dated = (age?: number) => (age === undefined ? {} : { sinceMs: under.now - age });
-    if ("passMs" in step) under.now += step.passMs;
-    else if ("settings" in step) {
+    if ("passMs" in step) {
+      under.now += step.passMs;
+    } else if ("settings" in step) {
       await this.apply({ type: "claim-settings", ...under, ...step });
       model.configure(step.settings);
     } else if ("close" in step) {
       await this.apply({ type: "session-close", epoch: under.epoch, id: step.close });
       model.sessions.delete(step.close);
-    } else if ("requests" in step)
+    } else if ("requests" in step) {
       await this.#ask(
         step.requests.map(
           (each): ClaimRequest =>
@@ -138,7 +139,7 @@ class Replicas {
               : { type: "session", ...each, done: Math.min(each.done, each.serial - 1) },
         ),
       );
-    else if ("names" in step) {
+    } else if ("names" in step) {
       const claims = step.names.map((name) => ({ name, ...dated(step.ageMs) }));
       await this.#ask(
         claims.map((claim) => ({ type: "claim", blocks: [step.block], ...claim })),
@@ -235,8 +236,9 @@ property(
           await replicas.apply({ type: "sequence-init", key, first });
           replicas.model.next.set(key, first);
         }
-        for (const each of [{ settings }, { act: "open" }, ...steps, { act: "reopen" }] as const)
+        for (const each of [{ settings }, { act: "open" }, ...steps, { act: "reopen" }] as const) {
           await replicas.take(each);
+        }
         replicas.expectModelState();
       } finally {
         await replicas.close();

@@ -89,12 +89,17 @@ property(
       }
     };
     for (const step of steps) {
-      if (step.type === "set") set(step.id, step.claim);
-      else if (step.type === "delete") remove(step.id);
-      else if (step.type === "fill") for (const name of filled) set(name, step.claim);
-      else if (step.type === "empty") for (const name of filled) remove(name);
-      else if (step.type === "together") takeAll(step.count);
-      else if (step.type === "freeze") {
+      if (step.type === "set") {
+        set(step.id, step.claim);
+      } else if (step.type === "delete") {
+        remove(step.id);
+      } else if (step.type === "fill") {
+        for (const name of filled) set(name, step.claim);
+      } else if (step.type === "empty") {
+        for (const name of filled) remove(name);
+      } else if (step.type === "together") {
+        takeAll(step.count);
+      } else if (step.type === "freeze") {
         const view = store.freeze();
         const entries = view[Symbol.iterator]();
         const expected = new Map(model);
@@ -102,23 +107,33 @@ property(
       } else {
         const reading = readings.at(-1 - step.back);
         if (reading === undefined || reading.released) continue;
-        if (step.type === "read") read(reading, step.count);
-        else {
+        if (step.type === "read") {
+          read(reading, step.count);
+        } else {
           reading.view.release();
           reading.released = true;
         }
       }
       expect(store.size).toBe(model.size);
     }
-    for (const key of ["k", "kä", "another"])
-      for (const name of [...NAMES, "filled-0", "filled-4199", togetherName(0), togetherName(999)])
+    for (const key of ["k", "kä", "another"]) {
+      for (const name of [
+        ...NAMES,
+        "filled-0",
+        "filled-4199",
+        togetherName(0),
+        togetherName(999),
+      ]) {
         expect(store.get(key, name)).toEqual(model.get(textOf({ key, name })));
+      }
+    }
     const entries = [...store.entries()].map(({ item }) => [textOf(item), item.claim]);
     expect(entries).toEqual([...model]);
-    for (let from = 0; from <= store.added; from += 1_997)
+    for (let from = 0; from <= store.added; from += 1_997) {
       expect([...store.entries(from)].map(({ item }) => textOf(item))).toEqual(
         [...model.keys()].filter((text) => (addedBefore.get(text) ?? 0) >= from),
       );
+    }
     for (const reading of readings) {
       if (reading.released) continue;
       read(reading, Number.POSITIVE_INFINITY);

@@ -174,10 +174,13 @@ function live(steps: readonly Step[], retentionMs: number): void {
     } else if (step.type === "again") {
       const copy = sent[step.which % Math.max(1, sent.length)];
       if (copy !== undefined) ask(copy.request, copy.id);
-    } else if (step.type === "pass") oracle.nowMs += step.ms;
-    else if (step.type === "tidy") oracle.tidy();
-    else if (step.type === "restore") oracle.restore();
-    else if (oracle.machine.state.claims.sessionCount < 10) {
+    } else if (step.type === "pass") {
+      oracle.nowMs += step.ms;
+    } else if (step.type === "tidy") {
+      oracle.tidy();
+    } else if (step.type === "restore") {
+      oracle.restore();
+    } else if (oracle.machine.state.claims.sessionCount < 10) {
       session = oracle.open();
       serial = 0;
     }

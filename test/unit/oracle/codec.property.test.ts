@@ -104,8 +104,9 @@ test("a byte order mark is a part of its text, however long the text is", () => 
 test("two keys that differ in a lone surrogate are not written as one", () => {
   const init = (key: string): OracleCommand => ({ type: "sequence-init", key, first: 0n });
   for (const surrogate of ["\ud800", "\udfff"]) {
-    for (const padding of ["", "k".repeat(100)])
+    for (const padding of ["", "k".repeat(100)]) {
       expect(() => commandCodec.encode(init(surrogate + padding))).toThrow("TSO_WRONG_FORMAT");
+    }
   }
 });
 
@@ -211,8 +212,9 @@ function checkCodec<T>(
       `${what} that is cut short is refused`,
       fc.property(any, fc.array(fc.nat(), { minLength: 1, maxLength: 10 }), (value, lengths) => {
         const encoded = codec.encode(value);
-        for (const length of lengths)
+        for (const length of lengths) {
           expect(checkDecoder(codec, encoded.subarray(0, length % encoded.length))).toBe("refused");
+        }
       }),
     );
 
@@ -228,11 +230,12 @@ function checkCodec<T>(
       `${what} with flipped bits is refused, or read as another`,
       fc.property(any, fc.array(fc.nat(), { minLength: 1, maxLength: 3 }), (value, places) => {
         const flipped = new Uint8Array(codec.encode(value));
-        for (const place of places)
+        for (const place of places) {
           flipped.set(
             [(flipped[(place >> 3) % flipped.length] ?? 0) ^ (1 << (place & 7))],
             (place >> 3) % flipped.length,
           );
+        }
         checkDecoder(codec, flipped);
       }),
     );

@@ -234,8 +234,9 @@ test("the bytes of a snapshot: chunks of at most 1,000 changes, and an end that 
 
 test("bytes that are truncated or have a flipped bit are refused, or decode to the same type", () => {
   const check = (codec: Codec<unknown>, rows: object): void => {
-    for (const [, hex] of Object.values(rows))
+    for (const [, hex] of Object.values(rows)) {
       for (const bytes of damaged(fromHex(hex))) checkDecoder(codec, bytes);
+    }
   };
   check(commandCodec, COMMANDS);
   check(outcomeCodec, OUTCOMES);
@@ -289,7 +290,8 @@ describe.each([
   });
 
   test("that is empty, or followed by anything, is refused", () => {
-    for (const bytes of [new Uint8Array(), fromHex(`${hex}00`)])
+    for (const bytes of [new Uint8Array(), fromHex(`${hex}00`)]) {
       expect(() => codec.decode(bytes)).toThrow(`TSO_WRONG_FORMAT: ${what} is malformed`);
+    }
   });
 });

@@ -199,8 +199,9 @@ describe("claims", () => {
 
   test("of any number can be imported", () => {
     const imported = tablesOf(kept);
-    for (let number = 0; number < 200_000; number++)
+    for (let number = 0; number < 200_000; number++) {
       imported.change(claimed(`${number}`, BigInt(number), 0));
+    }
     expect(importChanges(new OracleTables(), imported)).toHaveLength(200_001);
   });
 

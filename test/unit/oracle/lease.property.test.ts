@@ -25,8 +25,9 @@ property(
   "the bound of a new lease lies above every timestamp that can have been granted before",
   fc.property(anyLeaseLife, (steps) => {
     for (const { outcome, isNew, highWaterBefore } of lifeOf(steps)) {
-      if (outcome.type === "lease" && isNew)
+      if (outcome.type === "lease" && isNew) {
         expect(outcome.lease.bound).toBeGreaterThan(highWaterBefore);
+      }
     }
   }),
 );
@@ -115,8 +116,9 @@ property(
       if (outcome.type !== "expired") continue;
       const passed = heldBefore.filter((lease) => lease.expiresAtMs <= state.clock);
       expect(outcome.count).toBe(passed.length);
-      for (const lease of heldBefore)
+      for (const lease of heldBefore) {
         expect(state.lease(lease.id) === undefined).toBe(passed.includes(lease));
+      }
     }
   }),
 );
@@ -147,10 +149,12 @@ function* lifeOf(steps: readonly Step[]): Generator<Moment> {
     const issued = life.issue(step);
     const outcome = life.apply(issued);
     const { state } = life.machine;
-    if (outcome.type === "released" && issued.command.type === "lease-release")
+    if (outcome.type === "released" && issued.command.type === "lease-release") {
       held.delete(issued.command.id);
-    if (outcome.type === "expired")
+    }
+    if (outcome.type === "expired") {
       for (const lease of heldBefore) if (lease.expiresAtMs <= state.clock) held.delete(lease.id);
+    }
     const isNew = outcome.type === "lease" && !told.has(outcome.lease.id);
     if (outcome.type === "lease") held.set(outcome.lease.id, outcome.lease);
     yield { issued, outcome, state, highWaterBefore, isNew, told, held, heldBefore };

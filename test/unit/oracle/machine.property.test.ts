@@ -27,9 +27,11 @@ property(
       const after = observe(life.machine.state);
       const mayMoveClock = type === "refused" && issued.command.type !== "take-over";
       // Which leases are expired depends on the clock alone.
-      if (mayMoveClock)
+      if (mayMoveClock) {
         expect({ ...after, clock: before.clock, liveIds: before.liveIds }).toEqual(before);
-      else if (type === "fenced" || type === "refused") expect(after).toEqual(before);
+      } else if (type === "fenced" || type === "refused") {
+        expect(after).toEqual(before);
+      }
     }
   }),
 );
@@ -44,8 +46,9 @@ property(
       expect(life.machine.state.clock).toBeGreaterThanOrEqual(clock);
       expect(life.machine.state.highWater).toBeGreaterThanOrEqual(highWater);
       expect(life.machine.state.fence >= fence).toBe(true);
-      for (const name of LIMIT_NAMES)
+      for (const name of LIMIT_NAMES) {
         expect(life.machine.state.limits?.[name] ?? 0).toBeGreaterThanOrEqual(limits?.[name] ?? 0);
+      }
     }
   }),
 );
@@ -59,8 +62,9 @@ property(
       const { fence } = life.machine.state;
       const { type } = applyBytes(life.machine, issued);
       const { epoch } = issued.command;
-      if (epoch !== undefined && (epoch < fence || epoch !== issued.epoch))
+      if (epoch !== undefined && (epoch < fence || epoch !== issued.epoch)) {
         expect(type).toBe("fenced");
+      }
     }
   }),
 );

@@ -80,8 +80,9 @@ test("a key has 1 to 128 bytes, which is fewer characters where they are not ASC
 
 test("keys are compared exactly: neither case nor Unicode composition is folded", () => {
   const oracle = ledOracle();
-  for (const key of ["straße", "STRASSE", "\u00e9", "e\u0301"])
+  for (const key of ["straße", "STRASSE", "\u00e9", "e\u0301"]) {
     expect(grant(oracle, [{ key, count: 1 }])).toEqual(starts(0n));
+  }
   expect(oracle.state.sequenceCount).toBe(4);
 });
 
@@ -102,8 +103,9 @@ test("a count is a whole number from 1 to the limit", () => {
       max,
     });
   }
-  for (const count of [1, max])
+  for (const count of [1, max]) {
     expect(validateGroup(DEFAULT_LIMITS, [{ key: "a", count }])).toBeUndefined();
+  }
 });
 
 test("a group is not empty, has at most 128 keys, and each of them once", () => {
@@ -128,10 +130,12 @@ test("a refusal names a repeated key unless it is too long: a refusal does not g
     { key, count: 1 },
     { key, count: 1 },
   ];
-  for (const key of ["abcd", "éé", ""])
+  for (const key of ["abcd", "éé", ""]) {
     expect(validateGroup(limits, twice(key)), key).toEqual({ reason: "duplicate-key", key });
-  for (const key of ["abcde", "ééé", "a".repeat(100_000)])
+  }
+  for (const key of ["abcde", "ééé", "a".repeat(100_000)]) {
     expect(validateGroup(limits, twice(key)), key).toEqual({ reason: "invalid-key" });
+  }
 });
 
 test("new keys of a whole group count towards the limit, known ones do not", () => {
@@ -179,11 +183,12 @@ test("a sequence ends where its next value would not fit 64 bits, and is refused
 
 test("the first value can be set, and set again, until something was granted", () => {
   const oracle = ledOracle();
-  for (const first of [7n, 3n, LAST, 100n])
+  for (const first of [7n, 3n, LAST, 100n]) {
     expect(init(oracle, "a", first)).toEqual({
       type: "sequence-ready",
       sequence: { first, next: first },
     });
+  }
   expect(grant(oracle, [{ key: "a", count: 2 }])).toEqual(starts(100n));
   expect(init(oracle, "a", 100n)).toEqual({
     type: "refused",

@@ -77,8 +77,9 @@ property(
   fc.property(fc.array(step, { maxLength: 60, size: "max" }), (steps) => {
     const model = new Model();
     const tables = new ClaimTables();
-    for (const id of IDS)
+    for (const id of IDS) {
       tables.change({ type: "session", id, session: { done: BASE, usedAtMs: 0 } });
+    }
     let draft = new ClaimDraft(tables);
     let changes: ClaimChange[] = [];
     const captures: [Iterable<ClaimChange>, string[]][] = [];

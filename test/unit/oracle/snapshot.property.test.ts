@@ -80,8 +80,9 @@ property(
     applyRandomly(machine, 100, seed + 1);
     const third = machine.capture();
     const chunks = third.chunks();
-    if (Symbol.iterator in chunks)
+    if (Symbol.iterator in chunks) {
       for (const _ of [...Array(read).keys()]) chunks[Symbol.iterator]().next();
+    }
     third.release();
     expect(observe(restored(chunksOf(first)).state)).toEqual(captured);
     expect(observe(restored(chunksOf(second)).state)).toEqual(later);
@@ -234,8 +235,9 @@ function applyRandomly(
  */
 function expectRefusedOrWhole(chunks: readonly Uint8Array[]): void {
   const damaged = tryRestored(chunks);
-  if (damaged !== undefined)
+  if (damaged !== undefined) {
     expect(snapshotOf(restored(snapshotOf(damaged)))).toEqual(snapshotOf(damaged));
+  }
 }
 
 function expectRefused(chunks: readonly Uint8Array[]): void {

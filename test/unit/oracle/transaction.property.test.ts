@@ -176,8 +176,9 @@ test("a state and a draft over it agree on a holder's lease between its superses
   const tables = new OracleTables();
   for (const each of [base, tables]) each.change({ type: "lease", lease });
   const draft = new OracleDraft(base);
-  for (const each of [draft, tables])
+  for (const each of [draft, tables]) {
     each.change({ type: "lease", lease: { ...lease, supersededBy: 2n } });
+  }
   expect(draft.leaseOf(lease.holder), "in the draft").toBeUndefined();
   expect(tables.leaseOf(lease.holder), "in the state").toBeUndefined();
 });

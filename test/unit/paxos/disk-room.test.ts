@@ -105,11 +105,12 @@ describe("in a cluster", () => {
     await world.until("all have all", () =>
       world.ids.every((id) => world.running(id).machine.commands.includes("after")),
     );
-    for (const id of world.ids)
+    for (const id of world.ids) {
       expect(world.running(id).node.status()).toMatchObject({
         diskRoom: "enough",
         lastFault: undefined,
       });
+    }
   });
 
   test("a node that cannot read its free space warns once, and goes on", async () => {

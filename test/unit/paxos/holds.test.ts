@@ -6,8 +6,9 @@ import { NodeWorld } from "../../support/paxos/node-world.ts";
 let world: NodeWorld;
 beforeEach(async () => {
   world = new NodeWorld(3, 2);
-  for (const id of world.ids)
+  for (const id of world.ids) {
     await world.start(id, { core: { maxProposals: 3, maxUncommittedEntries: 3 } });
+  }
 });
 afterEach(() => world.end());
 

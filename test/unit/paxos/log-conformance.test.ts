@@ -14,8 +14,9 @@ describe("three nodes", () => {
 });
 
 describe("a single node", () => {
-  for (const { name, needs, run } of logConformance(paxosLogs({ nodes: 1 })))
+  for (const { name, needs, run } of logConformance(paxosLogs({ nodes: 1 }))) {
     if (needs === undefined || needs === "restart") test(name, run);
+  }
 });
 
 describe("a channel of three nodes, beside another", () => {

@@ -84,10 +84,11 @@ test("while all disks are full, callers are told so, and the cluster goes on onc
   await askForTimestamps(served);
   for (const id of world.ids) await leave(id, 50_000_000);
   await askForTimestamps(served);
-  for (const { serving } of served)
+  for (const { serving } of served) {
     expect(await serving.getTs(1)).toMatchObject({
       failure: { details: expect.stringMatching(/^overloaded: the disk is nearly full: /) },
     });
+  }
   for (const id of world.ids) await leave(id, 1_000_000_000);
   expect((await askForTimestamps(served)).slice(8)).not.toContain(false);
 });
@@ -103,8 +104,9 @@ test("the log stays short while the disk is nearly full, so that small entries a
   await world.leader();
   await leave(1, 2_000_000);
   await world.until("it is seen", () => node.status().diskRoom === "low");
-  for (let count = 0; count < 600; count++)
+  for (let count = 0; count < 600; count++) {
     expect(await node.propose(encodeUtf8(`${count}`))).toMatchObject({ type: "applied" });
+  }
   // a snapshot leaves the processor to others, however much of the test's time passes meanwhile
   await world.until("the log is short", () => {
     const { appliedThrough = 0, compactedThrough = 0 } = node.status();

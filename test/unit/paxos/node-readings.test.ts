@@ -49,8 +49,9 @@ test("a write that hangs is seen while it does", async () => {
 test("a snapshot that cannot be written counts as failed", async () => {
   await world.start(1, { core: SMALL, init: true });
   world.disk(1).before = ({ name, path }) => {
-    if (name === "write" && path.startsWith("/data/snapshots"))
+    if (name === "write" && path.startsWith("/data/snapshots")) {
       throw Object.assign(new Error("EIO"), { code: "EIO" });
+    }
   };
   for (let each = 0; each < 15; each++) await world.apply(`${each}`);
   await world.until("it has failed", () => readings().snapshots.failed > 0);

@@ -25,8 +25,9 @@ async function turns(count: number): Promise<void> {
 async function fullFollower(
   core: { readonly maxWaitingReads?: number } = {},
 ): Promise<RunningNode> {
-  for (const id of world.ids)
+  for (const id of world.ids) {
     await world.start(id, { diskRoom: { lowBytes: 2_000, noneBytes: 1_000 }, core });
+  }
   await world.apply("one");
   const leader = (await world.leader()).node.node;
   const id = world.ids.find((each) => each !== leader) ?? leader;

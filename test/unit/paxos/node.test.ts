@@ -203,15 +203,17 @@ describe("proposals", () => {
   });
 
   test("beyond the limit are refused at once, and no other one is lost", async () => {
-    for (const id of world.ids)
+    for (const id of world.ids) {
       await world.start(id, { core: { maxProposals: 32, maxUncommittedEntries: 32 } });
+    }
     const { node, machine } = await world.leader();
     const outcomes = await Promise.all(
       Array.from({ length: 100 }, (_, index) => node.propose(encodeUtf8(`command ${index}`))),
     );
     expect(outcomes.filter(({ type }) => type === "applied")).toHaveLength(32);
-    for (const outcome of outcomes.slice(32))
+    for (const outcome of outcomes.slice(32)) {
       expect(outcome).toMatchObject({ type: "not-applied", reason: "overloaded" });
+    }
     expect(machine.commands).toHaveLength(32);
   });
 });
@@ -374,8 +376,9 @@ describe("a bug", () => {
       ...args: Parameters<typeof step>
     ) {
       const effects = step.apply(this, args);
-      if (this.state.log.last > (last ?? 0))
+      if (this.state.log.last > (last ?? 0)) {
         throw new InvariantViolation("the log is short", { last: this.state.log.last });
+      }
       return effects;
     });
     void node.propose(encodeUtf8("one too many"));

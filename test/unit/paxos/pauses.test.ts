@@ -9,11 +9,12 @@ afterEach(() => world.end());
 
 async function start(nodes = 3, transportOfLast?: OpenTransport) {
   world = new NodeWorld(nodes);
-  for (const id of world.ids)
+  for (const id of world.ids) {
     await world.start(
       id,
       id === nodes && transportOfLast ? { transport: transportOfLast } : { init: nodes === 1 },
     );
+  }
   await world.apply("first");
   await world.pass(300);
   if (nodes > 1) await world.running(nodes).node.transferLeadership();
@@ -24,8 +25,9 @@ async function start(nodes = 3, transportOfLast?: OpenTransport) {
     node,
     led,
     silence: (isHeld: boolean) => {
-      for (const id of others)
+      for (const id of others) {
         world.network.hold(`node-${node.node}:7000`, `node-${id}:7000`, isHeld);
+      }
     },
     isReplaced: () => others.some((id) => world.running(id).node.status().epoch !== undefined),
   };

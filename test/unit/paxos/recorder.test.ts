@@ -111,8 +111,9 @@ describe("a recorded run", () => {
       known.recorder.beforeStep(replica, ...args);
       known.steps += 1;
       const effects = step();
-      if (found === undefined && isBad(replica, known.steps))
+      if (found === undefined && isBad(replica, known.steps)) {
         found = { recorder: known.recorder, replica };
+      }
       if (found !== undefined) throw new Error("that is enough");
       return effects;
     });

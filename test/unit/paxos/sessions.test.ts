@@ -45,8 +45,9 @@ test("boot counts of other disks do not matter: a node is accepted again after a
 
 test("disks beyond the limit are refused, known ones are still accepted", () => {
   const sessions = new Sessions();
-  for (let disk = 0; disk < SESSIONS_MAX; disk++)
+  for (let disk = 0; disk < SESSIONS_MAX; disk++) {
     expect(sessions.admit({ node: one, storageId: `${disk}`, boot: 1, nonce: 1 })).toBe("accepted");
+  }
   expect(sessions.admit({ node: one, storageId: "one more", boot: 1, nonce: 1 })).toBe(
     "too-many-disks",
   );

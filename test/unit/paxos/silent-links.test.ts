@@ -26,13 +26,14 @@ async function interrupt(lostMs: number, silentMs: number): Promise<number> {
   const restoredAt = world.timers.now();
   let appliedAt: number | undefined;
   while (appliedAt === undefined) {
-    for (const id of [other, node.node])
+    for (const id of [other, node.node]) {
       void world
         .running(id)
         .node.propose(encodeUtf8("after"))
         .then(({ type }) => {
           if (type === "applied") appliedAt ??= world.timers.now();
         });
+    }
     await world.pass(50);
   }
   return appliedAt - restoredAt;

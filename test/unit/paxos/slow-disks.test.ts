@@ -43,10 +43,11 @@ test.each([
   for (const id of whose === "of every node" ? world.ids : [node.node]) slow.add(id);
   let applied = 0;
   for (let time = 0; time < 10_000; time += 50) {
-    for (let count = 0; count < 12; count++)
+    for (let count = 0; count < 12; count++) {
       void node.propose(PAYLOAD).then(({ type }) => {
         if (type === "applied") applied += 1;
       });
+    }
     await world.pass(50);
   }
   slow.clear();

@@ -16,7 +16,7 @@ beforeEach(() => {
   world = new NodeWorld();
   stalled = undefined;
   release = () => undefined;
-  for (const id of world.ids)
+  for (const id of world.ids) {
     world.setDisk(
       id,
       new FaultyDisk({
@@ -31,6 +31,7 @@ beforeEach(() => {
         },
       }),
     );
+  }
 });
 afterEach(() => world.end());
 
@@ -47,8 +48,9 @@ test("a leader whose disk stalls for 2.5 s refuses what it cannot store, and goe
   release();
   const ended = await Promise.all(outcomes);
   const refused = ended.filter(({ type }) => type !== "applied");
-  for (const outcome of refused)
+  for (const outcome of refused) {
     expect(outcome).toEqual({ type: "not-applied", reason: "overloaded", leader: node.node });
+  }
   // the write in flight, and what then reaches the limit
   expect(ended.length - refused.length).toBe(20);
   expect(node.status()).toMatchObject({ role: "leader", lastFault: undefined });

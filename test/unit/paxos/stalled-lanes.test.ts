@@ -73,10 +73,11 @@ describe("a cluster", () => {
     expect(await timeProposal()).toBeLessThan(1_200);
     await world.pass(3_000);
     expect(logged("lane-stalled")).toHaveLength(2);
-    for (const peer of followers)
+    for (const peer of followers) {
       expect(logged("lane-stalled")).toContainEqual(
         expect.objectContaining({ level: "warn", node: leader, peer, lane: "bulk" }),
       );
+    }
     expect(redials()).toHaveLength(2);
     expect(logged("role-changed")).toEqual([]);
   });
@@ -200,15 +201,17 @@ describe("the detector", () => {
 
   test("counts the signs after a pause as one", () => {
     const detector = new StallDetector(500);
-    for (const now of [0, 9_000, 9_001, 9_002, 9_003])
+    for (const now of [0, 9_000, 9_001, 9_002, 9_003]) {
       expect(detector.check(now, 0, undefined)).toBe("undecided");
+    }
   });
 
   test("blames no lane while the control lane is delayed as well", () => {
     const detector = new StallDetector(500);
     const control = { written: 50, acknowledged: 0 };
-    for (let now = 0; now < 5_000; now += 100, control.acknowledged += 1)
+    for (let now = 0; now < 5_000; now += 100, control.acknowledged += 1) {
       expect(detector.check(now, 0, control)).toBe("undecided");
+    }
   });
 
   test("gives a large frame more time after each stall, until the link has been fast for long", () => {

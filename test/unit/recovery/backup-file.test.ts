@@ -30,8 +30,9 @@ test("the encoding matches the frozen fixture", async () => {
   ]);
   const snapshot = captureSections(machines, new Set(["oracle", "ledger"])).chunks();
   const parts: Uint8Array[] = [];
-  for await (const part of encodeBackup({ exportedAtMs: 5, entry: 9, clusterId: "c" }, snapshot))
+  for await (const part of encodeBackup({ exportedAtMs: 5, entry: 9, clusterId: "c" }, snapshot)) {
     parts.push(part);
+  }
   expect(Buffer.concat(parts).toString("hex")).toBe(frozen.toString("hex"));
 });
 
@@ -75,7 +76,8 @@ test("a server drops a copy whose snapshot was replaced, and accepts a new one",
     [1n, 1],
     [1n, 1],
     [2n, 0],
-  ] as const)
+  ] as const) {
     results.push((await copies.read({ copy, part })).ok);
+  }
   expect(results).toEqual([true, false, false, true]);
 });

@@ -50,8 +50,9 @@ test("each machine that joins gets all of it, and keeps it when the first node h
   for (const [index, oracle] of machines.entries()) {
     const id = (index + 1) as NodeId;
     const machine = envelope({ oracle });
-    if (id === 1) await world.start(id, { machine });
-    else {
+    if (id === 1) {
+      await world.start(id, { machine });
+    } else {
       await world.join(id, { machine, join: { through: [address], address: `node-${id}:7000` } });
       await world.until("it has the data", () => oracle.state.sequenceCount === 2);
       await change({ type: "promote", id });

@@ -16,8 +16,9 @@ const KEYS = 2_500;
 
 function leader(next: bigint): StateCopies {
   const tables = new OracleTables();
-  for (let at = 0; at < KEYS; at++)
+  for (let at = 0; at < KEYS; at++) {
     tables.change({ type: "sequence", key: `key ${at}`, first: 0n, next });
+  }
   const facts = {
     atMs: 5n,
     entry: next,

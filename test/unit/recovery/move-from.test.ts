@@ -89,8 +89,9 @@ test("a directory that is in use, and one that is damaged", async () => {
 
 test("flags that fit no cluster of one node, or no new directory", async () => {
   const disk = await singleNodes("/old");
-  for (const flags of [{ nodes: 2 }, { nodes: 0, join: {} }, { join: {} }])
+  for (const flags of [{ nodes: 2 }, { nodes: 0, join: {} }, { join: {} }]) {
     await expectRefused(disk, "list only this node", flags);
+  }
   await expectRefused(disk, "remove --storage rocksdb", { engine: "rocksdb" });
   await expectRefused(disk, "--data-dir and --move-from are both /old", { to: "/new/../old/" });
   await disk.makeDirectory("/new");
@@ -178,10 +179,11 @@ test("no command uses the old directory again", async () => {
     () => readFileDirectory(old),
     () => initFileDirectory(old),
     () => importIntoFileDirectory(old, new OracleTables()),
-  ])
+  ]) {
     await expect(use()).rejects.toThrow(
       "the data in /old was moved to /new, the directory of node 1 of cluster ",
     );
+  }
   disk.bytesOf("/old/MOVED-TO-CLUSTER").fill(0, 20, 30);
   await expect(fileDriver(old)).rejects.toThrow("/old/MOVED-TO-CLUSTER is damaged");
 });

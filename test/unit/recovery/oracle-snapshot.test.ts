@@ -18,8 +18,9 @@ async function restore(tables: OracleTables, machine: StateMachine, length: numb
   const bytes = Buffer.concat(encoded);
   const reader = new SnapshotReader();
   const sink = machine.stage();
-  for (let at = 0; at < bytes.length; at += length)
+  for (let at = 0; at < bytes.length; at += length) {
     for (const chunk of reader.push(bytes.subarray(at, at + length))) await sink.write(chunk);
+  }
   reader.end();
   (await sink.finish()).install();
 }

@@ -44,8 +44,9 @@ function raised(tables: OracleTables, since: GrantedSince) {
   const plan = planRestore({ tables, sequences, original: sequences }, since, NOW_MS);
   const commands = new RecoveryCommands(tables, plan);
   const machine = envelope({ oracle });
-  for (const payload of commands.execute(EPOCH))
+  for (const payload of commands.execute(EPOCH)) {
     machine.apply(payload, { slot: slot(9), epoch: EPOCH, earlier: [] });
+  }
   const { state } = oracle;
   expect([...state.capture()]).toEqual([...tables.capture()]);
   expect(state).toMatchObject({ fence: EPOCH, clock });

@@ -25,8 +25,9 @@ function backupOf(
   tables.change({ type: "clock", clock: BACKED_UP - 3_000 });
   tables.change({ type: "high-water", highWater: BACKED_UP });
   tables.change({ type: "fence", fence });
-  for (const [key, [first, next]] of Object.entries(sequences))
+  for (const [key, [first, next]] of Object.entries(sequences)) {
     tables.change({ type: "sequence", key, first, next });
+  }
   return tables;
 }
 
@@ -75,8 +76,9 @@ property(
           const now = target.sequence(name);
           expect(now?.next).toBe(bounds.toSorted((a, b) => Number(a - b)).at(-1));
           if (first !== next) expect(now?.first).toBe(first);
-          if (now !== undefined && usedAfterwards.includes(name))
+          if (now !== undefined && usedAfterwards.includes(name)) {
             target.change({ type: "sequence", key: name, first: now.first, next: now.next + 1n });
+          }
         }
       }
     },

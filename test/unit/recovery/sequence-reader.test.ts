@@ -196,11 +196,12 @@ test.each(["max", "current", "last_value", "seq", "sequence_value", "currval", "
     for (const [values, next] of [
       ["last", 413n],
       ["next", 412n],
-    ] as const)
+    ] as const) {
       expect(readSequenceLines("FILE", file, values)).toMatchObject({
         sequences: [{ next }],
         warnings: [],
       });
+    }
   },
 );
 

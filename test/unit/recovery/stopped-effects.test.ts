@@ -64,9 +64,10 @@ async function writeLog(steps: readonly Step[], expected: bigint | undefined) {
     failoverAdvanceMs: 1_000,
     maxClockJumpMs: 1_000,
   });
-  for (const step of [[{ channel: "oracle", command }], ...steps])
+  for (const step of [[{ channel: "oracle", command }], ...steps]) {
     if (step === "snapshot") await node.snapshot({ deadlineMs: 10_000, signal: undefined });
     else await node.propose(encodeEffectsFrame(step));
+  }
   expect(oracles.get(id)?.state.sequence("a")?.next).toBe(expected);
   world.crash(id);
   return (instances?: ReturnType<typeof instantiate>) =>

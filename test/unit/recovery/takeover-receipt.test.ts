@@ -38,8 +38,9 @@ test("whatever a killed run has left, the next one goes on, and names what was l
   // a step that meets every place of a line, in one line or another
   for (let length = 0; length < whole.length; length += 5) {
     writeFileSync(path, whole.subarray(0, length));
-    if (length > "tsoracle takeover, format 1".length)
+    if (length > "tsoracle takeover, format 1".length) {
       await expect(readReceipt(path)).rejects.toThrow("is incomplete");
+    }
     const left = whole.subarray(0, length).toString("latin1");
     const receipt = await Receipt.open(path);
     for (const [key, next] of [

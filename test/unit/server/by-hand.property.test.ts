@@ -108,8 +108,9 @@ property(
 
 function varint(value: number, needless: number): readonly number[] {
   const octets: number[] = [];
-  for (let rest = value; rest >= 0x80; rest = Math.floor(rest / 0x80))
+  for (let rest = value; rest >= 0x80; rest = Math.floor(rest / 0x80)) {
     octets.push((rest % 0x80) | 0x80);
+  }
   octets.push(Math.floor(value / 0x80 ** octets.length));
   return needless === 0
     ? octets

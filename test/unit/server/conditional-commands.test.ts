@@ -45,11 +45,12 @@ describe("an exclusive lease", () => {
     const taker = value(await world.serving.acquireLease(LEASE)).lease;
     await world.serving.releaseLease(BigInt(taker.id));
     await world.elapse(9_999);
-    for (const caller of [1n, 9n])
+    for (const caller of [1n, 9n]) {
       expect(value(await ask(world, caller))).toMatchObject({
         granted: false,
         lease: { id: first.id },
       });
+    }
     await world.elapse(1);
     const next = value(await ask(world, 9n));
     expect(next.granted).toBe(true);

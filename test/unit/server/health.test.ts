@@ -61,8 +61,9 @@ test("Check: the node runs, a follower is ready, and only the leader leads", () 
 test("Check refuses names that are not known, and what is no name", () => {
   const { call } = start();
   const refused = (code: Status) => [...HEAD, `grpc-status: ${code}`, expect.any(String), "end"];
-  for (const name of ["tsoracle.v1", "constructor", "__proto__", "x".repeat(9_000)])
+  for (const name of ["tsoracle.v1", "constructor", "__proto__", "x".repeat(9_000)]) {
     expect(call("Check", name)).toEqual(refused(Status.NOT_FOUND));
+  }
   expect(call("Check", field(1, Uint8Array.of(0xff)))).toContain(
     "grpc-message: invalid service name",
   );

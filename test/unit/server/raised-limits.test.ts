@@ -90,8 +90,9 @@ describe("the limits on record are those that a server serves with", () => {
     world.driver.answer = (command) => {
       if (command.type !== "take-over") return undefined;
       const name = LIMIT_NAMES.find((each) => command.limits[each] !== kept[each]);
-      if (name === undefined)
+      if (name === undefined) {
         return applied({ type: "taken-over", floor: START_MS, highWater: START_MS + 5_000 });
+      }
       const asked = command.limits[name];
       const was = kept[name];
       const refusal = { reason: "limits-differ", name, kept: was, asked } as const;

@@ -67,8 +67,9 @@ test("the methods that are described are those of the port, and each name finds 
     ...described.map((path) => path.slice(1).replace("/", ".")),
     "tsoracle.v1.GetTsRequest",
     "tsoracle.node.v1.StatusResponse.Role",
-  ])
+  ]) {
     expect(ask([field(4, symbol)])[0]?.fileDescriptorResponse, symbol).toBeDefined();
+  }
 });
 
 test("v1alpha answers the same, and an answer repeats its request", () => {
@@ -170,15 +171,17 @@ test("any bytes get one answer, or end the call with a reason", () => {
   for (let round = 0; round < 1_000; round++) {
     if (round % 50 === 0) server = served(); // before it waits for the answer to a PING
     const bytes = new Uint8Array(valid[random.below(valid.length)] ?? []);
-    for (let changes = random.below(4); changes > 0; changes--)
+    for (let changes = random.below(4); changes > 0; changes--) {
       bytes[random.below(bytes.length)] = random.below(256);
+    }
     server.send(frame(8, 0, 0, four(10_000))); // the client has read the last answer
     const said = server.call({ ":path": PATH }, prefixed(bytes));
     const answers = answersIn(said);
     const status = said.find((each) => each.startsWith("grpc-status"));
     if (status === "grpc-status: 0") expect(answers).toHaveLength(1);
     else expect([status, answers]).toEqual([`grpc-status: ${Status.INVALID_ARGUMENT}`, []]);
-    if (answers.length === 1)
+    if (answers.length === 1) {
       expect(answers[0]?.originalRequest).toEqual(ServerReflectionRequest.decode(bytes));
+    }
   }
 });

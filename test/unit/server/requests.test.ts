@@ -46,8 +46,9 @@ describe("sequences", () => {
     const world = await startServing();
     const answers: Promise<unknown>[] = [];
     for (const count of turns) {
-      for (let call = 0; call < count; call++)
+      for (let call = 0; call < count; call++) {
         answers.push(world.serving.getBlocks([{ key: "k", count: 1 }]));
+      }
       await new Promise((resolve) => setImmediate(resolve));
       await world.pass(turnMs);
     }
@@ -101,8 +102,11 @@ describe("sequences", () => {
         count: 0xffff,
       })),
     );
-    for (const granted of await Promise.all(batches.map((batch) => world.serving.getBlocks(batch))))
+    for (const granted of await Promise.all(
+      batches.map((batch) => world.serving.getBlocks(batch)),
+    )) {
       expect(granted.ok).toBe(true);
+    }
     const lengths = world
       .commandsOf("sequence")
       .map((command) => commandCodec.encode(command).length);
@@ -146,10 +150,12 @@ describe("sequences", () => {
     const first = world.serving.getBlocks([{ key: "k", count: 1 }]);
     // The next leadership begins before the turn ends, because nothing here waits for one.
     world.driver.lead();
-    for (let passed = 0; passed < 100 && world.serving.state.type !== "not-serving"; passed++)
+    for (let passed = 0; passed < 100 && world.serving.state.type !== "not-serving"; passed++) {
       await undefined;
-    for (let passed = 0; passed < 100 && world.serving.state.type !== "serving"; passed++)
+    }
+    for (let passed = 0; passed < 100 && world.serving.state.type !== "serving"; passed++) {
       await undefined;
+    }
     expect(world.serving.state).toEqual({ type: "serving", epoch: 2n });
     const second = world.serving.getBlocks([{ key: "k", count: 1 }]);
     expect(await first).toEqual(NOT_LEADER);

@@ -58,8 +58,9 @@ describe("taking over", () => {
     const world = runServing();
     const windows: (readonly [state: string, window: boolean])[] = [];
     const reading = (async () => {
-      for await (const { type } of world.serving.states())
+      for await (const { type } of world.serving.states()) {
         windows.push([type, world.serving.unconfirmedSafePoint() > 0]);
+      }
     })();
     for (const happens of [
       () => world.driver.loseLeader(),

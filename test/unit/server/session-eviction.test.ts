@@ -57,8 +57,9 @@ test("above 80 % of the sessions, the least recently used ones are closed", asyn
 
 test.each([1, 2, 3])("with a limit of %d, each new session is usable", async (maxSessions) => {
   const world = await startServing({ claims: { maxSessions } });
-  for (let count = 0; count < 6; count++)
+  for (let count = 0; count < 6; count++) {
     expect(await ask(world, await open(world))).toMatchObject([{ type: "granted" }]);
+  }
 });
 
 test("above 80 % of the answers, sessions are closed as requests arrive", async () => {

@@ -35,8 +35,9 @@ class World {
 
   step(): void {
     this.#next += 1n;
-    for (let at = 0; at < KEYS; at++)
+    for (let at = 0; at < KEYS; at++) {
       this.tables.change({ type: "sequence", key: `key ${at}`, first: 0n, next: this.#next });
+    }
   }
 
   async part(copy: bigint, part: number) {

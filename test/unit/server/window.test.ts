@@ -414,8 +414,9 @@ describe("confirmation", () => {
     const world = await startServing();
     const before = await one(world);
     world.driver.confirms = () => false;
-    for (let asked = 0; asked < 10; asked++)
+    for (let asked = 0; asked < 10; asked++) {
       expect(await world.serving.getTs(100)).toEqual(NOT_LEADER);
+    }
     world.driver.confirms = undefined;
     expect(await one(world)).toBe(before + 1n);
     expect(world.serving.counters).toMatchObject({ timestampsIssued: 2, notLeader: 10 });
@@ -481,11 +482,12 @@ describe("confirmation", () => {
       STEPS.map((apart) => askAcross(apart, ({ serving }) => serving.getTs(1))),
     );
     const granted = answers.filter(({ ok }) => ok).map((answer) => value(answer));
-    for (const answer of granted)
+    for (const answer of granted) {
       expect(answer).toEqual({
         grant: { physicalMs: START_MS, logicalStart: 0, count: 1 },
         epoch: 1n,
       });
+    }
     expect(granted.length).toBeGreaterThan(0);
     expect(granted.length).toBeLessThan(answers.length);
   });

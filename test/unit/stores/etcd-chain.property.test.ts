@@ -81,12 +81,13 @@ async function call(run: Run, driver: ConsensusDriver, random: () => number): Pr
     if (submitted.type === "unknown") run.requests.push({ blocks, invokedAt });
     if (submitted.type !== "applied" || submitted.outcome.type !== "sequence") continue;
     const [group] = submitted.outcome.groups;
-    if (group?.type === "granted")
+    if (group?.type === "granted") {
       run.requests.push({
         blocks,
         invokedAt,
         answer: { starts: group.starts, respondedAt: now() },
       });
+    }
   }
 }
 
@@ -127,13 +128,15 @@ async function claim(
       if (answer?.type !== "granted") continue;
       copies += 1;
       note(run, answer.isRepeated ? "repeated" : "claimed");
-      if (starts === undefined)
+      if (starts === undefined) {
         run.requests.push({
           blocks,
           invokedAt,
           answer: { starts: answer.starts, respondedAt: now() },
         });
-      else if (answer.starts[0] !== starts[0]) run.grantedTwice.push(request);
+      } else if (answer.starts[0] !== starts[0]) {
+        run.grantedTwice.push(request);
+      }
       starts = answer.starts;
     }
     if (starts === undefined) run.requests.push({ blocks, invokedAt });

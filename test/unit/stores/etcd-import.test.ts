@@ -46,8 +46,9 @@ function state(count: number, next: bigint): OracleTables {
   const tables = new OracleTables();
   tables.change({ type: "clock", clock: 1_000 });
   tables.change({ type: "high-water", highWater: 5_000 });
-  for (let at = 0; at < count; at++)
+  for (let at = 0; at < count; at++) {
     tables.change({ type: "sequence", key: `key-${at}`, first: 1n, next });
+  }
   const lease = { holder: new Uint8Array([1]), holderEpoch: 1n, ttlMs: 500 };
   tables.change({
     type: "lease",

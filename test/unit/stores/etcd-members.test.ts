@@ -20,8 +20,9 @@ test("a stream whose token has expired gets a new one, and goes on", async () =>
       return { token: valid } as never;
     },
     follow: async (_method, _request, { token, onAnswer }) => {
-      if (token !== valid || valid === "")
+      if (token !== valid || valid === "") {
         throw failure(status.UNAUTHENTICATED, "etcdserver: invalid auth token");
+      }
       return onAnswer({} as never);
     },
     version: async () => undefined,
@@ -51,10 +52,12 @@ function guarded(etcd: { password: string | undefined }): Member {
     endpoint: "e:1",
     call: async (method, request, { token }) => {
       if (method.path === METHODS.authenticate.path) {
-        if (etcd.password === undefined)
+        if (etcd.password === undefined) {
           throw failure(status.FAILED_PRECONDITION, "etcdserver: authentication is not enabled");
-        if ((request as { password: string }).password === etcd.password)
+        }
+        if ((request as { password: string }).password === etcd.password) {
           return { token: etcd.password } as never;
+        }
         throw failure(status.INVALID_ARGUMENT, "etcdserver: authentication failed");
       }
       if (token === etcd.password) return {} as never;

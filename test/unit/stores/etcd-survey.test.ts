@@ -61,8 +61,9 @@ class ScriptedEtcd {
   }
 
   #read({ revision }: RangeRequest) {
-    if (revision > 0n && revision < this.compactedThrough)
+    if (revision > 0n && revision < this.compactedThrough) {
       throw failure(status.OUT_OF_RANGE, "etcdserver: mvcc: required revision has been compacted");
+    }
     const value = this.leader;
     return {
       header: { clusterId: 1n, memberId: 1n, revision: this.revision },

@@ -31,9 +31,11 @@ property(
   "a head lacks exactly the commits that came after it",
   fc.property(steps(40), (list) => {
     const history = historyOf(undefined, list);
-    for (const [at, found] of history.entries())
-      for (const [seenAt, seen] of history.entries())
+    for (const [at, found] of history.entries()) {
+      for (const [seenAt, seen] of history.entries()) {
         expect(hasLost(found, seen)).toBe(seenAt > at);
+      }
+    }
   }),
 );
 

@@ -43,8 +43,9 @@ describe("a PostgreSQL URL", () => {
     "carries any percent-encoded password",
     fc.property(fc.string({ unit: "grapheme", minLength: 1 }), (password) => {
       const encoded = encodeURIComponent(password);
-      for (const url of [`postgres://u:${encoded}@db/x`, `postgres://db/x?password=${encoded}`])
+      for (const url of [`postgres://u:${encoded}@db/x`, `postgres://db/x?password=${encoded}`]) {
         expect(resolve(url, { PGPASSWORD: "other" }).settings.password).toBe(password);
+      }
     }),
   );
 

@@ -15,13 +15,14 @@ const SCENARIOS = [
 ];
 
 test("every scenario has faults, which can be saved and read again", () => {
-  for (const scenario of SCENARIOS)
+  for (const scenario of SCENARIOS) {
     for (let seed = 0; seed < 50; seed++) {
       const schedule = drawSchedule(scenario, seed, 300);
       expect(schedule.faults.length).toBeGreaterThan(10);
       expect(readSchedule(JSON.stringify(schedule))).toEqual(schedule);
       expect(drawSchedule(scenario, seed, 300)).toEqual(schedule);
     }
+  }
   expect(drawSchedule("steady", 1, 300).faults).toEqual([]);
 });
 

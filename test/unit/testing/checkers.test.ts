@@ -461,11 +461,13 @@ describe("sequences", () => {
         const at = 100 + index * 10;
         const blocks = Object.entries(counts).map(([key, count]) => ({ key, count }));
         const starts = blocks.map(({ key }) => next.get(key) ?? 0n);
-        if (fate !== "dropped")
+        if (fate !== "dropped") {
           for (const { key, count } of blocks) next.set(key, (next.get(key) ?? 0n) + BigInt(count));
+        }
         const invokedAt = BigInt(at - before);
-        if (fate === "answered")
+        if (fate === "answered") {
           return { blocks, invokedAt, answer: { starts, respondedAt: BigInt(at + after) } };
+        }
         return { blocks, invokedAt, ...(settles ? { endedAt: BigInt(at + after) } : {}) };
       },
     );
@@ -572,14 +574,16 @@ function isExplained(
   for (const { blocks, invokedAt, answer } of requests) {
     blocks.forEach(({ key, count }, index) => {
       const start = answer?.starts[index];
-      if (start !== undefined)
+      if (start !== undefined) {
         fixed
           .get(key)
           ?.push({ start, end: start + BigInt(count), from: invokedAt, to: answer?.respondedAt });
+      }
     });
   }
-  for (const { key, next, invokedAt, respondedAt } of reads)
+  for (const { key, next, invokedAt, respondedAt } of reads) {
     fixed.get(key)?.push({ start: next, end: next, from: invokedAt, to: respondedAt });
+  }
   const free = requests.filter(({ answer }) => answer === undefined);
   const isBefore = (a: Fixed, b: Fixed): boolean => a.to !== undefined && a.to < b.from;
   const agrees = (a: Fixed, b: Fixed): boolean =>
@@ -612,20 +616,23 @@ function isExplained(
       const isSplit = known(key).some(
         ({ start: at, end }) => at === end && place.start < at && at < place.end,
       ); // a read saw the middle of it
-      if (isFree && !isSplit && known(key).every((other) => agrees(place, other)))
+      if (isFree && !isSplit && known(key).every((other) => agrees(place, other))) {
         found.push(place);
+      }
     }
     const { endedAt } = request;
-    if (endedAt === undefined || known(key).every(({ from }) => from <= endedAt))
+    if (endedAt === undefined || known(key).every(({ from }) => from <= endedAt)) {
       found.push("above");
+    }
     return found;
   };
   const attempt = (index: number, chosen: ReadonlyMap<string, readonly Fixed[]>): boolean => {
     const request = free[index];
-    if (request === undefined)
+    if (request === undefined) {
       return ["a", "b"].every((key) =>
         missing(key).every((value) => isIn(value, chosen.get(key) ?? [])),
       );
+    }
     if (attempt(index + 1, chosen)) return true;
     const put = (block: number, at: ReadonlyMap<string, readonly Fixed[]>): boolean => {
       const asked = request.blocks[block];

@@ -176,11 +176,12 @@ test("the machine's hash depends on the order of commands, and its lists hold th
   const run = (...values: readonly number[]): ListMachine => {
     const machine = new ListMachine();
     const at = { slot: slot(1), epoch: 0n as never, earlier: [] };
-    for (const value of values)
+    for (const value of values) {
       machine.apply(
         encodeCommand({ type: value === 3 ? "write" : "append", key: 1, value, padding: value }),
         at,
       );
+    }
     return machine;
   };
   expect(run(1, 2).hash).not.toBe(run(2, 1).hash);

@@ -27,8 +27,9 @@ test("events are ordered by time, and events of the same time by their insertion
   const out: { readonly at: number; readonly order: number }[] = [];
   for (const [index, event] of expected.entries()) {
     queue.push(event.at + (index < 1_000 ? 0 : 100), event);
-    if (index === 999)
+    if (index === 999) {
       for (let popped = queue.pop(); popped !== undefined; popped = queue.pop()) out.push(popped);
+    }
   }
   expect(queue.size).toBe(1_000);
   for (let popped = queue.pop(); popped !== undefined; popped = queue.pop()) out.push(popped);

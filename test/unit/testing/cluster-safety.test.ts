@@ -88,8 +88,9 @@ class Fake implements ObservedProcess {
 
   votes(): ObservedVotes {
     const { ballot, counted } = this;
-    if (ballot === undefined || counted.acknowledged === 0)
+    if (ballot === undefined || counted.acknowledged === 0) {
       return { role: { type: "follower" }, claims: new Map() };
+    }
     const peer = { id: node(2), state: "streaming", match: slot(counted.acknowledged) } as const;
     const claims = { promised: ballot, accepted: ballot, cut: 0, last: slot(counted.claimed) };
     return {
@@ -135,7 +136,7 @@ class Fake implements ObservedProcess {
   follow(log: readonly Entry[], change: Partial<Image> = {}): void {
     this.log = [...log];
     const last = log.at(-1);
-    if (last !== undefined)
+    if (last !== undefined) {
       this.image = {
         ...this.image,
         last: last.slot,
@@ -143,6 +144,7 @@ class Fake implements ObservedProcess {
         lastChain: last.chain,
         ...change,
       };
+    }
   }
 }
 
@@ -233,7 +235,9 @@ const plants: Record<string, (c: ReturnType<typeof cluster>, wrong: boolean) => 
     if (wrong) {
       two.follow(one.log, { promised: b, accepted: b });
       two.diskImage = { ...genesis.image, promised: b, accepted: b };
-    } else copy(two);
+    } else {
+      copy(two);
+    }
     if (!wrong) flush(two);
     ack(two);
   },
@@ -244,12 +248,13 @@ const plants: Record<string, (c: ReturnType<typeof cluster>, wrong: boolean) => 
   },
   mono: ({ copy, flush, two }, wrong) => {
     copy(two);
-    if (wrong)
+    if (wrong) {
       two.image = {
         ...two.image,
         promised: genesis.image.promised,
         accepted: genesis.image.promised,
       };
+    }
     flush(two);
   },
   "origin-mono": ({ one, checker, b }, wrong) => {
@@ -500,12 +505,13 @@ describe("safety: snapshots", () => {
       "apply-order",
       ({ checker, three, install, meta }, wrong) => {
         install(meta);
-        if (wrong)
+        if (wrong) {
           three.diskImage = {
             ...three.diskImage,
             decidedThrough: slot(2),
             compactedThrough: slot(2),
           };
+        }
         three.appliedThrough = slot(3);
         checker.turned(three, actions({ installed: meta }));
       },

@@ -146,8 +146,9 @@ test("a run that fails without faults is left with none, and one that fails anot
     {
       ...QUIET,
       turned: ({ turn }) => {
-        if (turn.appliedThrough >= 20)
+        if (turn.appliedThrough >= 20) {
           throw new Violation("planted", "nobody applies twenty entries");
+        }
       },
       stopped: () => {
         throw new Error("another bug");

@@ -30,8 +30,9 @@ property(
       at = all.indexOf(item, at + 1);
       expect(at).toBeGreaterThanOrEqual(0);
     }
-    for (let place = 0; place < kept.length; place++)
+    for (let place = 0; place < kept.length; place++) {
       expect(fails(kept.toSpliced(place, 1))).toBe(false);
+    }
   }),
 );
 

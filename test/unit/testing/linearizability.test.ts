@@ -41,11 +41,13 @@ function bruteForce(history: readonly KeyOperation[]): boolean {
     return left.some((operation) => {
       if (
         left.some((other) => (other.returnedAt ?? Number.POSITIVE_INFINITY) < operation.invokedAt)
-      )
+      ) {
         return false;
+      }
       const rest = left.filter((other) => other !== operation);
-      if (operation.type === "read")
+      if (operation.type === "read") {
         return operation.result?.join() === list.join() && explore(rest, list);
+      }
       return explore(
         rest,
         operation.type === "write" ? [operation.value ?? ""] : [...list, operation.value ?? ""],
@@ -109,8 +111,9 @@ function simulate({
         done: false,
       });
       begun += 1;
-    } else if (pick !== undefined && !pick.done) effect(pick);
-    else if (pick !== undefined) {
+    } else if (pick !== undefined && !pick.done) {
+      effect(pick);
+    } else if (pick !== undefined) {
       running.splice(running.indexOf(pick), 1);
       const isUnknown = random.next() < unknown && unknowns < unknownMax;
       if (isUnknown) unknowns += 1;

@@ -397,10 +397,11 @@ async function* asElected(log: PaxosNode): AsyncGenerator<Leadership> {
   let reported: string | undefined = "nothing";
   for (let status = log.status(); status.role !== "stopped"; status = log.status()) {
     const leads = status.role === "leader" ? status.ballot : undefined;
-    if (leads !== reported)
+    if (leads !== reported) {
       yield leads === undefined
         ? { role: "unknown" }
         : { role: "leader", epoch: epochOf(ballotOf(leads)) };
+    }
     reported = leads;
     await turn();
   }
@@ -427,8 +428,9 @@ async function* queued(events: AsyncIterable<Leadership>): AsyncGenerator<Leader
 
 async function deposed(log: PaxosNode): Promise<ProposalOutcome> {
   const { epoch: own } = log.status();
-  for await (const leadership of log.leadership())
+  for await (const leadership of log.leadership()) {
     if (leadership.role !== "leader" || leadership.epoch !== own) break;
+  }
   return { type: "not-applied", reason: "not-leader" };
 }
 
@@ -454,7 +456,8 @@ test("a test fails if the logs do not offer what it needs", async () => {
     return { logs, close, cleanUp };
   };
   for (const { name, needs, run } of logConformance(make)) {
-    if (needs !== undefined)
+    if (needs !== undefined) {
       await expect(run(), name).rejects.toThrow(`this test needs \`${needs}\``);
+    }
   }
 });

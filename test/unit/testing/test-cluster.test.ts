@@ -69,10 +69,12 @@ test("a skip expires leases, but does not time out `until`", async () => {
 
 test("refuses invalid dates and skips", async () => {
   const { cluster } = await start({ nodes: 1 });
-  for (const startDate of [new Date(Number.NaN), new Date(0), new Date("3000"), "2030" as never])
+  for (const startDate of [new Date(Number.NaN), new Date(0), new Date("3000"), "2030" as never]) {
     await expect(start({ startDate })).rejects.toThrow(/startDate is .* 1971 to 2999/);
-  for (const ms of [-1, Number.NaN, 3_001 * DAY_MS])
+  }
+  for (const ms of [-1, Number.NaN, 3_001 * DAY_MS]) {
     await expect(cluster.skip(ms)).rejects.toThrow(`ms is ${ms}`);
+  }
 });
 
 test("a new cluster abandons one that has not ended, and is unaffected by it", async () => {

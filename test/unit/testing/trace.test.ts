@@ -55,15 +55,17 @@ describe.each(PROFILES)("profile %s", (profile) => {
     expect([...missing].filter((arrival) => Number(arrival.split(" ")[2]) < end)).toEqual([]);
     const reached = [...sent.values()].filter(({ fate }) => fate.type !== "nowhere");
     expect(reached).toHaveLength(report.messages);
-    for (const { message, from, body } of ofType(events, "received"))
+    for (const { message, from, body } of ofType(events, "received")) {
       expect(sent.get(message)).toMatchObject({ node: from, body });
+    }
   });
 
   test("decided and applied slots continue from the last ones, and the state agrees", () => {
     const through = new Map<string, number>();
     for (const event of events) {
-      if (event.type === "start")
+      if (event.type === "start") {
         for (const type of ["decided", "applied"]) through.delete(`${type} ${event.node}`);
+      }
       if ((event.type !== "decided" && event.type !== "applied") || event.impostor) continue;
       const key = `${event.type} ${event.node}`;
       expect(event.after).toBe(through.get(key) ?? event.after);
@@ -86,8 +88,9 @@ describe.each(PROFILES)("profile %s", (profile) => {
         begun.set(event.write, process);
       }
       if (event.type === "write-ended") expect(begun.delete(event.write)).toBe(true);
-      if (event.type === "note" && event.what === "the impostor ends")
+      if (event.type === "note" && event.what === "the impostor ends") {
         for (const [write, whose] of begun) if (whose === process) begun.delete(write);
+      }
     }
     expect(begun.size).toBeLessThanOrEqual(report.settings.nodes);
   });
@@ -100,8 +103,9 @@ describe.each(PROFILES)("profile %s", (profile) => {
           .slice(number, number + 8)
           .some((next) => next.type === "role" && next.node === node && next.atUs === atUs),
     );
-    for (const { role, state } of lasting)
+    for (const { role, state } of lasting) {
       if (state?.role !== "fenced") expect(state?.role).toBe(role);
+    }
     for (const { state } of ofType(events, "crash")) expect(state?.role).toBe("down");
     for (const { state } of ofType(events, "pause")) expect(state?.role).toBe("paused");
   });

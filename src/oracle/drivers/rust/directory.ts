@@ -63,17 +63,19 @@ export async function findRustDirectory(disk: Disk, directory: string): Promise<
     const hasJournal = names.some((name) => name.endsWith(".seg"));
     const isSealed = names.includes(STATE) && (await readSeal(disk, directory));
     if (isSealed && hasJournal) return { stage: left.length > 0 ? "written" : "taken-over", left };
-    if (hasJournal && names.includes(STATE))
+    if (hasJournal && names.includes(STATE)) {
       throw wrong(
         `${directory} contains both a journal (wal-*.seg) and the ${STATE} file of Rust tsoracle, and both programs may have granted values. ` +
           "Move the files of one program to another directory, then merge them with `tsoracle import`",
       );
+    }
     for (const name of [STATE, DENSE, LEASES]) {
       const isMissing = name === STATE || names.includes(kept(name));
-      if (isMissing && !names.includes(name))
+      if (isMissing && !names.includes(name)) {
         throw wrong(
           `${join(directory, name)} is missing: restore it, because it records which values were granted`,
         );
+      }
     }
     return { stage: isSealed ? "sealed" : "original", left };
   });
@@ -83,8 +85,9 @@ export async function findRustDirectory(disk: Disk, directory: string): Promise<
 async function readSeal(disk: Disk, directory: string): Promise<boolean> {
   const path = join(directory, STATE);
   const text = new TextDecoder().decode(await disk.readPart(path, 0, SEAL.length + 1));
-  if (text !== SEAL && !text.startsWith(MAGIC))
+  if (text !== SEAL && !text.startsWith(MAGIC)) {
     throw damaged(path, 0, "it is not a Rust tsoracle file, or it is damaged");
+  }
   return text === SEAL;
 }
 
@@ -127,11 +130,12 @@ export async function lockRustDirectory(
     };
   } catch (error) {
     await own.release();
-    if (error instanceof OracleError && error.code === "TSO_LOCKED")
+    if (error instanceof OracleError && error.code === "TSO_LOCKED") {
       throw new OracleError(
         "TSO_LOCKED",
         `${error.detail}: first stop the Rust tsoracle server that is using ${directory}`,
       );
+    }
     throw error;
   }
 }
@@ -160,8 +164,9 @@ export async function readRustDirectory(
     ...(await files.readUnfinished(LEASES, decodeLeases)),
   ].flat();
   const next = new Map<string, bigint>();
-  for (const [key, value] of dense.flatMap((each) => [...each.next]))
+  for (const [key, value] of dense.flatMap((each) => [...each.next])) {
     if (value >= (next.get(key) ?? 0n)) next.set(key, value);
+  }
   return convertRustState(
     {
       highWater: Math.max(...highWaters),
@@ -195,8 +200,9 @@ class OriginalFiles {
     if (!this.#names.includes(name)) return [];
     const path = join(this.#directory, name);
     const bytes = await this.#disk.readPart(path, 0, FILE_BYTES_MAX + 1);
-    if (bytes.length > FILE_BYTES_MAX)
+    if (bytes.length > FILE_BYTES_MAX) {
       throw damaged(path, FILE_BYTES_MAX, "the file is larger than any that Rust tsoracle writes");
+    }
     return [decode(path, bytes)];
   }
 

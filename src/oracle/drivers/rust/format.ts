@@ -41,8 +41,9 @@ export function decodeDense(path: string, bytes: Uint8Array): RustSequences {
     const { at } = fields;
     const key = decodeUtf8Strict(fields.name("key"));
     if (key === undefined) throw fields.damaged(at, "a key is not valid UTF-8");
-    if (compareUtf8(key, last) <= 0)
+    if (compareUtf8(key, last) <= 0) {
       throw fields.damaged(at, "the keys are not in ascending order");
+    }
     next.set(key, fields.u64());
     last = key;
   }
@@ -64,10 +65,12 @@ export function decodeLeases(path: string, bytes: Uint8Array): readonly RustLeas
       expiresAtMs: fields.ms("expiry"),
       isSuperseded: fields.flag(),
     };
-    if (lease.id <= (leases.at(-1)?.id ?? -1))
+    if (lease.id <= (leases.at(-1)?.id ?? -1)) {
       throw fields.damaged(at, "the lease IDs are not in ascending order");
-    if (lease.ttlMs === 0 || lease.id > lease.bound)
+    }
+    if (lease.ttlMs === 0 || lease.id > lease.bound) {
       throw fields.damaged(at, `lease ${lease.id} has a TTL of 0 or a bound below its ID`);
+    }
     leases.push(lease);
   }
   fields.end();
@@ -90,16 +93,19 @@ class Fields {
     this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
     this.#end = bytes.length - CRC_BYTES;
     if (this.#end < HEAD_BYTES) throw this.damaged(bytes.length, "the file is truncated");
-    if (String.fromCharCode(...bytes.subarray(0, magic.length)) !== magic)
+    if (String.fromCharCode(...bytes.subarray(0, magic.length)) !== magic) {
       throw this.damaged(0, `the file does not start with ${magic}`);
-    if (this.#view.getUint32(this.#end, true) !== crc32c(bytes.subarray(0, this.#end)))
+    }
+    if (this.#view.getUint32(this.#end, true) !== crc32c(bytes.subarray(0, this.#end))) {
       throw this.damaged(this.#end, "the checksum is wrong: the file is damaged or truncated");
+    }
     const format = this.#view.getUint8(HEAD_BYTES - 1);
-    if (format !== FORMAT)
+    if (format !== FORMAT) {
       throw new OracleError(
         "TSO_WRONG_FORMAT",
         `${path} uses Rust tsoracle format ${format}, but this release reads only format ${FORMAT}`,
       );
+    }
   }
 
   damaged(at: number, what: string): OracleError {
@@ -117,8 +123,9 @@ class Fields {
   ms(name: string): number {
     const { at } = this;
     const value = this.u64();
-    if (value > BigInt(PHYSICAL_MS_MAX))
+    if (value > BigInt(PHYSICAL_MS_MAX)) {
       throw this.damaged(at, `the ${name}, ${value} ms, is above 2^46-1`);
+    }
     return Number(value);
   }
 
@@ -132,15 +139,17 @@ class Fields {
   name(what: string): Uint8Array {
     const { at } = this;
     const length = this.#view.getUint16(this.#take(2), true);
-    if (length < 1 || length > NAME_BYTES_MAX)
+    if (length < 1 || length > NAME_BYTES_MAX) {
       throw this.damaged(at, `a ${what} has ${length} bytes, but must have 1 to ${NAME_BYTES_MAX}`);
+    }
     const from = this.#take(length);
     return new Uint8Array(this.#bytes.subarray(from, from + length));
   }
 
   end(): void {
-    if (this.at < this.#end)
+    if (this.at < this.#end) {
       throw this.damaged(this.at, `${this.#end - this.at} unexpected bytes follow the last field`);
+    }
   }
 
   #take(length: number): number {

@@ -108,11 +108,12 @@ async function write(place: Place, found: Found, nowMs: number): Promise<void> {
   if (found.stage === "original") {
     const bytes = first.ops.reduce((sum, op) => sum + op.length, ROOM_BYTES);
     const free = await disk.freeBytes(directory);
-    if (free < bytes)
+    if (free < bytes) {
       throw new OracleError(
         "TSO_STORAGE",
         `the disk that contains ${directory} has ${free} bytes free, but the takeover needs ${bytes}. Nothing was changed`,
       );
+    }
     await seal(place);
   }
   // An interrupted run may have left the seal under both names, or only in the page cache.

@@ -48,8 +48,9 @@ export function convertRustState(
     Math.max(highWater, HIGH_WATER_MIN),
   );
   tables.change({ type: "high-water", highWater: highest });
-  for (const [key, next] of sequences.next)
+  for (const [key, next] of sequences.next) {
     tables.change({ type: "sequence", key, first: 0n, next });
+  }
   const epochs = epochsByHolder(leases);
   for (const { isSuperseded, ...lease } of leases) {
     if (lease.expiresAtMs <= clock) continue;
@@ -66,8 +67,9 @@ export function convertRustState(
  */
 function clockOf(leases: readonly RustLease[], nowMs: number): number {
   let clock = 0;
-  for (const { expiresAtMs, ttlMs } of leases)
+  for (const { expiresAtMs, ttlMs } of leases) {
     clock = Math.max(clock, expiresAtMs <= nowMs ? expiresAtMs : expiresAtMs - ttlMs);
+  }
   return clock;
 }
 

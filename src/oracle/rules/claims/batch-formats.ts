@@ -145,8 +145,9 @@ function decodeNames(bytes: Uint8Array, format: BatchFormat): readonly string[] 
     if (length > NAME_BYTES_MAX) throw malformed(`a name of ${length} bytes`);
     current.set(bytes.subarray(at + 2, end), shared);
     const name = decodeUtf8Strict(current.subarray(0, length));
-    if (name === undefined || (format < 6 && name.length !== length))
+    if (name === undefined || (format < 6 && name.length !== length)) {
       throw malformed(`a name that is not ${format < 6 ? "ASCII" : "UTF-8"}`);
+    }
     if (names.push(name) > CLAIMS_MAX) throw malformed(`more than ${CLAIMS_MAX} names`);
     at = end;
   }

@@ -97,9 +97,11 @@ function knownClaims(
   blocks: SequenceGroup,
   name: string,
 ): readonly (Claim | undefined)[] | undefined {
-  for (const { key } of blocks)
-    if (draft.claims.claim(key, name) !== undefined)
+  for (const { key } of blocks) {
+    if (draft.claims.claim(key, name) !== undefined) {
       return blocks.map((block) => draft.claims.claim(block.key, name));
+    }
+  }
   return undefined;
 }
 
@@ -108,8 +110,9 @@ function knownClaims(
  * the first stored block.
  */
 function answerRetry(blocks: SequenceGroup, known: readonly (Claim | undefined)[]): ClaimAnswer {
-  if (blocks.every(({ count }, index) => known[index]?.count === count))
+  if (blocks.every(({ count }, index) => known[index]?.count === count)) {
     return { type: "granted", starts: known.map((claim) => claim?.first ?? 0n), isRepeated: true };
+  }
   const index = known.findIndex((claim) => claim !== undefined);
   const { first, count } = known[index] ?? { first: 0n, count: 0 };
   return refused({ reason: "claim-differs", key: blocks[index]?.key ?? "", first, count });
@@ -128,8 +131,9 @@ export function checkNewClaim(
 ): ClaimRefusal | undefined {
   const { forgottenMs } = draft.claims;
   const latest = latestMs(draft) + Math.floor(Math.max(retentionMs, RETENTION_MS_MIN) / 2);
-  if (sinceMs !== undefined && sinceMs > latest)
+  if (sinceMs !== undefined && sinceMs > latest) {
     return { reason: "claim-from-future", sinceMs, latestMs: latest };
+  }
   if (retentionMs > 0 || forgottenMs > 0) {
     if (sinceMs === undefined) return { reason: "claim-undated" };
     if (sinceMs <= forgottenMs) return { reason: "claim-too-old", forgottenMs };
@@ -152,10 +156,12 @@ function grantInSession(
   if (known !== undefined) return toAnswer(known, true);
   const doneNow = Math.max(session.done, Math.min(done, serial - 1));
   const kept = claims.answersOf(id) - claims.answersBetween(id, session.done, doneNow);
-  if (kept >= SESSION_ANSWERS_MAX)
+  if (kept >= SESSION_ANSWERS_MAX) {
     return refused({ reason: "answer-limit", limit: SESSION_ANSWERS_MAX });
-  if (claims.answerCount >= ANSWERS_MAX)
+  }
+  if (claims.answerCount >= ANSWERS_MAX) {
     return refused({ reason: "answer-limit", limit: ANSWERS_MAX });
+  }
 
   draft.change({ type: "session", id, session: { done: doneNow, usedAtMs: draft.clock } });
   const outcome = grantGroup(draft, limits, blocks);
@@ -174,8 +180,9 @@ export function openSession(draft: OracleDraft): ClaimOutcome {
   const { settings, sessionCount, sessionsOpened } = draft.claims;
   if (settings === undefined) return { type: "claims-refused", refusal: { reason: "claims-off" } };
   const { maxSessions: limit } = settings;
-  if (sessionCount >= limit)
+  if (sessionCount >= limit) {
     return { type: "claims-refused", refusal: { reason: "session-limit", limit } };
+  }
   const id = sessionsOpened + 1;
   draft.change({ type: "sessions-opened", through: id });
   draft.change({ type: "session", id, session: { done: 0, usedAtMs: draft.clock } });
@@ -201,8 +208,9 @@ export function tidyClaims(draft: OracleDraft, command: TidyCommand): ClaimOutco
     draft.change({ type: "claim-dropped", key, name });
     dropped += 1;
   }
-  if (forgottenMs > claims.forgottenMs)
+  if (forgottenMs > claims.forgottenMs) {
     draft.change({ type: "claims-forgotten", throughMs: forgottenMs });
+  }
   const unused = [...new Set(command.sessions)].filter((id) => {
     const session = claims.session(id);
     return session !== undefined && clock - session.usedAtMs >= SESSION_MS;

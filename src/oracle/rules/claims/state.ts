@@ -100,8 +100,9 @@ export class ClaimTables implements ClaimView {
   }
 
   *claims(recorded = 0): Iterable<StoredClaim> {
-    for (const { item } of this.#claims.entries(recorded))
+    for (const { item } of this.#claims.entries(recorded)) {
       yield { key: item.key, name: item.name, ...item.claim };
+    }
   }
 
   sessions(): Iterable<readonly [id: number, session: Session]> {
@@ -150,8 +151,9 @@ export class ClaimTables implements ClaimView {
     this.#unshared = new WeakSet();
     return {
       *[Symbol.iterator]() {
-        if (settings !== undefined)
+        if (settings !== undefined) {
           yield { type: "claim-settings", settings, undatedUntilMs } as const;
+        }
         if (forgottenMs > 0) yield { type: "claims-forgotten", throughMs: forgottenMs } as const;
         if (sessionsOpened > 0) yield { type: "sessions-opened", through: sessionsOpened } as const;
         yield* claims;

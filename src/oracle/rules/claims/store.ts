@@ -122,8 +122,9 @@ export class ClaimStore {
 
   /** Returns -1 if the sequence has never had a claim in this store. */
   #numberOf(key: string): number {
-    if (this.#latestKey.key !== key)
+    if (this.#latestKey.key !== key) {
       this.#latestKey = { key, number: this.#keyNumbers.get(key) ?? -1 };
+    }
     return this.#latestKey.number;
   }
 

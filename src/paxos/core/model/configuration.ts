@@ -115,10 +115,12 @@ const fields = record<Configuration>({
  * without checking them.
  */
 function faultOf({ members, nextNodeId }: Configuration): string | undefined {
-  if (members.some(({ id }, index) => id <= (members[index - 1]?.id ?? 0)))
+  if (members.some(({ id }, index) => id <= (members[index - 1]?.id ?? 0))) {
     return "expected members in the order of their ids, from 1";
-  if (members.some(({ id }) => id >= nextNodeId))
+  }
+  if (members.some(({ id }) => id >= nextNodeId)) {
     return `expected ids below the next one, ${nextNodeId}`;
+  }
   return members.filter(({ role }) => role === "voter").length > VOTERS_MAX
     ? `expected at most ${VOTERS_MAX} voters`
     : undefined;

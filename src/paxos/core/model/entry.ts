@@ -99,23 +99,27 @@ export const chainShape: Shape<number> = whole(0xffff_ffff);
  * @throws OracleError TSO_WRONG_FORMAT
  */
 export function decodeEntry(record: Uint8Array): Entry {
-  if (record.length < RECORD_OVERHEAD)
+  if (record.length < RECORD_OVERHEAD) {
     throw malformed(`it has ${record.length} bytes, and a record has at least ${RECORD_OVERHEAD}`);
+  }
   const view = new DataView(record.buffer, record.byteOffset, record.byteLength);
   if (record[0] !== MAGIC) throw malformed(`it begins with ${record[0]}, not with ${MAGIC}`);
   const length = view.getUint32(26, true);
-  if (length !== record.length - RECORD_OVERHEAD)
+  if (length !== record.length - RECORD_OVERHEAD) {
     throw malformed(
       `its header specifies ${length} bytes of payload, but it has ${record.length - RECORD_OVERHEAD}`,
     );
+  }
   const end = HEAD + length;
   const bodyCrc = crc32(record.subarray(0, end));
   const chain = view.getUint32(end, true);
-  if (view.getUint32(end + 4, true) !== crcAfter(bodyCrc, chain))
+  if (view.getUint32(end + 4, true) !== crcAfter(bodyCrc, chain)) {
     throw malformed("its checksum does not match");
+  }
   const kind = KINDS[view.getUint8(1)];
-  if (kind === undefined)
+  if (kind === undefined) {
     throw malformed(`kind ${view.getUint8(1)} is not one of ${KINDS.join(", ")}`);
+  }
   if (view.getUint16(2, true) !== 0) throw malformed("its flags are not 0");
   const slot = getU64(view, 4);
   if (slot < 1) throw malformed("its slot is 0");
@@ -141,10 +145,11 @@ export function decodeEntry(record: Uint8Array): Entry {
  * @throws OracleError TSO_WRONG_FORMAT if too few bytes remain for a record
  */
 export function recordLength(bytes: Uint8Array, at: number): number {
-  if (at + RECORD_OVERHEAD > bytes.length)
+  if (at + RECORD_OVERHEAD > bytes.length) {
     throw malformed(
       `it has ${bytes.length - at} bytes, and a record has at least ${RECORD_OVERHEAD}`,
     );
+  }
   return (
     RECORD_OVERHEAD + new DataView(bytes.buffer, bytes.byteOffset + at + 26, 4).getUint32(0, true)
   );

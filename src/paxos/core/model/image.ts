@@ -173,11 +173,12 @@ export class ImageQueue {
   acknowledge(seq: number, tick: number): void {
     const index = this.#inFlight.findIndex((entry) => entry.seq === seq);
     const entry = this.#inFlight[index];
-    if (entry === undefined)
+    if (entry === undefined) {
       throw new InvariantViolation("a completed write is one that is in flight", {
         seq,
         inFlight: this.#inFlight.map((i) => i.seq),
       });
+    }
     this.#durable = entry.image;
     this.#answeredAt = tick;
     for (const done of this.#inFlight.splice(0, index + 1)) this.#bytes -= done.bytes;
@@ -192,39 +193,45 @@ export function keptBy(op: PersistOp): Slot {
 
 /** INV-5. Checks the fields that never go down. */
 function assertFollows(before: Image, after: Image): void {
-  if (compareBallots(after.promised, before.promised) < 0)
+  if (compareBallots(after.promised, before.promised) < 0) {
     throw new InvariantViolation("a promise never goes down", {
       before: before.promised,
       after: after.promised,
     });
-  if (compareBallots(after.accepted, before.accepted) < 0)
+  }
+  if (compareBallots(after.accepted, before.accepted) < 0) {
     throw new InvariantViolation("the accepted ballot never goes down", {
       before: before.accepted,
       after: after.accepted,
     });
-  if (compareBallots(after.accepted, after.promised) > 0)
+  }
+  if (compareBallots(after.accepted, after.promised) > 0) {
     throw new InvariantViolation("nothing is accepted above the promise", {
       accepted: after.accepted,
       promised: after.promised,
     });
-  if (after.decidedThrough < before.decidedThrough)
+  }
+  if (after.decidedThrough < before.decidedThrough) {
     throw new InvariantViolation("decidedThrough never goes down", {
       before: before.decidedThrough,
       after: after.decidedThrough,
     });
+  }
   if (
     after.compactedThrough < before.compactedThrough ||
     after.compactedThrough > after.decidedThrough
-  )
+  ) {
     throw new InvariantViolation("only decided entries are compacted, and they stay compacted", {
       before: before.compactedThrough,
       after: after.compactedThrough,
     });
-  if (after.last < after.decidedThrough)
+  }
+  if (after.last < after.decidedThrough) {
     throw new InvariantViolation("decided entries are in the log", {
       last: after.last,
       decidedThrough: after.decidedThrough,
     });
+  }
   if (
     after.last < before.last &&
     after.cut <= before.cut &&

@@ -248,11 +248,12 @@ export const messageCodec: Codec<PaxosMessage> = {
 };
 
 function checkLength(bytes: number): void {
-  if (bytes > MESSAGE_BYTES_MAX)
+  if (bytes > MESSAGE_BYTES_MAX) {
     throw new OracleError(
       "TSO_WRONG_FORMAT",
       `a paxos message of ${bytes} bytes is above the limit of ${MESSAGE_BYTES_MAX}`,
     );
+  }
 }
 
 /** Returns an error message if the first entry does not follow `after`. */

@@ -179,15 +179,17 @@ export function resolveCoreOptions(
 ): CoreOptions {
   const resolved: Record<keyof CoreOptions, number> = { ...DEFAULTS };
   for (const [name, value] of Object.entries(options)) {
-    if (!isName(name))
+    if (!isName(name)) {
       throw new OracleError(
         "TSO_INVALID_OPTION",
         `${name} is not an option of the log; the options are ${Object.keys(DEFAULTS).join(", ")}`,
       );
+    }
     if (value !== undefined) resolved[name] = value;
   }
-  for (const name of Object.keys(DEFAULTS).filter(isName))
+  for (const name of Object.keys(DEFAULTS).filter(isName)) {
     atLeast(resolved, name, RANGES[name]?.from ?? 1);
+  }
   // A follower must not campaign before it can notice that its leader is gone.
   atLeast(resolved, "electionTicks", resolved.heartbeatTicks * (resolved.heartbeatSlack + 1) + 1);
   atLeast(resolved, "checkQuorumTicks", resolved.heartbeatTicks * resolved.heartbeatSlack);

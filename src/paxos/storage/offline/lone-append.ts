@@ -35,11 +35,12 @@ export async function appendAsLoneVoter(
       ? []
       : await storage.read({ after: slot(last - 1), through: last, maxBytes: 1 });
   const isAlone = votersOf(configuration).length === 1 && isVoter(configuration, node, storageId);
-  if (!isAlone || undecided?.kind === "config")
+  if (!isAlone || undecided?.kind === "config") {
     throw new OracleError(
       "TSO_WRONG_FORMAT",
       `node ${node} was stopped during a membership change, or is not the only voter: start it and check \`tsoracle admin members\``,
     );
+  }
   const origin: Ballot = { round: leadershipAfterLoss(image.promised.round, nowMs), prio: 0, node };
   const entries: Entry[] = [];
   const add = (kind: "start" | "app", payload: Uint8Array): void => {

@@ -39,8 +39,9 @@ export async function loneVoter(
   { address, nowMs, commandsOf }: LoneVoterOptions,
 ): Promise<NewDirectory> {
   const { node, founding, image } = log;
-  if (founding.type !== "formed" || image === undefined)
+  if (founding.type !== "formed" || image === undefined) {
     throw new OracleError("TSO_WRONG_FORMAT", "the disk belongs to no cluster");
+  }
   const storageId = randomBytes(16).toString("hex");
   const { end, dropped } = await findEnd(log, image);
   const highest = Math.max(image.promised.round, image.accepted.round, end.origin.round);
@@ -127,8 +128,9 @@ async function* copyEntries(
 
 function copySnapshot(log: StoppedLog, meta: SnapshotMeta): GivenSnapshot {
   async function* pieces(): AsyncIterable<Uint8Array> {
-    for (let at = 0; at < meta.bytes; at += READ_BYTES)
+    for (let at = 0; at < meta.bytes; at += READ_BYTES) {
       yield log.readSnapshot(meta.id, at, Math.min(READ_BYTES, meta.bytes - at));
+    }
   }
   return { id: meta.id, about: meta, pieces: pieces() };
 }

@@ -84,8 +84,9 @@ export async function buildDirectory(
 ): Promise<void> {
   await guardStorage(directory, async () => {
     await disk.makeDirectory(directory);
-    if (await isLogDirectory(disk, directory))
+    if (await isLogDirectory(disk, directory)) {
       throw new OracleError("TSO_WRONG_FORMAT", `${directory} already holds the data of a node`);
+    }
     const parts = resolveLayout(directory);
     const mark = `This directory is not complete. Run again: ${command}\n`;
     if (await isMarked(disk, directory, mark)) await deleteFiles(disk, parts);
@@ -110,9 +111,11 @@ export async function buildDirectory(
  */
 export async function completeDirectory(disk: Disk, directory: string): Promise<void> {
   await guardStorage(directory, async () => {
-    if (await isLogDirectory(disk, directory))
+    if (await isLogDirectory(disk, directory)) {
       await disk.syncDirectory(directory); // an interrupted run may not have synced it
-    else await writeEngine(disk, directory, "wal");
+    } else {
+      await writeEngine(disk, directory, "wal");
+    }
     await removeIfExists(disk, join(directory, INCOMPLETE));
   });
 }
@@ -142,8 +145,9 @@ async function removeEmpty(disk: ReplacingDisk, path: string): Promise<void> {
 }
 
 async function deleteFiles(disk: Disk, { log, snapshots }: LogDirectory): Promise<void> {
-  for (const part of [log, snapshots])
+  for (const part of [log, snapshots]) {
     for (const name of await listIfExists(disk, part)) await disk.remove(join(part, name));
+  }
 }
 
 /**

@@ -59,11 +59,12 @@ export async function prepareReplacement(
 ): Promise<void> {
   await refuseSuperseded(disk, directory);
   const old = oldPlace(directory);
-  if ((await listIfExists(disk, old)).length > 0)
+  if ((await listIfExists(disk, old)).length > 0) {
     throw new OracleError(
       "TSO_WRONG_FORMAT",
       `${old} contains the data that an earlier recovery replaced: move it elsewhere or delete it`,
     );
+  }
   await buildDirectory(disk, stagingDirectory(directory), content);
   const { charter, predecessor } = content;
   if (predecessor === undefined) return;
@@ -89,8 +90,9 @@ export async function replaceDirectory(disk: ReplacingDisk, directory: string): 
 
 /** Deletes the new files, if the old ones are not sealed. */
 export async function cancelReplacement(disk: ReplacingDisk, directory: string): Promise<void> {
-  if (await isLogDirectory(disk, directory))
+  if (await isLogDirectory(disk, directory)) {
     await discardDirectory(disk, stagingDirectory(directory));
+  }
 }
 
 /** Whether the old files are sealed and the replacement has not finished. */
@@ -119,8 +121,9 @@ export async function finishReplacement(disk: ReplacingDisk, directory: string):
       await moveDatabase(disk, now.log, old.log);
       await moveFiles(disk, now.log, old.log);
       await moveFiles(disk, now.snapshots, old.snapshots);
-      if (names.includes(ADDRESSES))
+      if (names.includes(ADDRESSES)) {
         await moveFile(disk, join(directory, ADDRESSES), join(oldPlace(directory), ADDRESSES));
+      }
       await moveFile(disk, join(directory, SEALED), join(directory, MOVED));
     }
     await removeIfExists(disk, join(directory, SEALED));
@@ -139,8 +142,9 @@ export async function finishReplacement(disk: ReplacingDisk, directory: string):
 async function moveDatabase(disk: ReplacingDisk, from: string, to: string): Promise<void> {
   if (!(await listIfExists(disk, from)).includes(DATABASE)) return;
   await moveFiles(disk, join(from, DATABASE), join(to, DATABASE));
-  for (const systemFile of await disk.list(join(from, DATABASE)))
+  for (const systemFile of await disk.list(join(from, DATABASE))) {
     await disk.remove(join(from, DATABASE, systemFile));
+  }
   await disk.removeDirectory(join(from, DATABASE));
   await disk.syncDirectory(from);
 }

@@ -24,11 +24,12 @@ export async function withStoppedLog<T>(
   use: (log: StoppedLog | StoppedWal) => Promise<T>,
   last?: (result: T) => Promise<void>,
 ): Promise<T> {
-  if (!(await isLogDirectory(nodeDisk, directory)))
+  if (!(await isLogDirectory(nodeDisk, directory))) {
     throw new OracleError(
       "TSO_WRONG_FORMAT",
       `${directory} is not the data directory of a cluster node`,
     );
+  }
   return (await readEngine(nodeDisk, directory)).keptBy === "rocksdb"
     ? withStoppedRocksdb(directory, onProgress, use, last)
     : withStoppedWal({ directory, onProgress }, use, last);
@@ -47,8 +48,9 @@ export async function withStoppedRocksdb<T>(
   last?: (result: T) => Promise<void>,
 ): Promise<T> {
   const parts = await findDirectory(nodeDisk, directory, "rocksdb");
-  if (parts === undefined)
+  if (parts === undefined) {
     throw new OracleError("TSO_WRONG_FORMAT", `${directory} does not hold the data of a node`);
+  }
   const binding = await findRocksBinding();
   const lock = await nodeDisk.lock(parts.log);
   try {
@@ -76,8 +78,9 @@ async function readRocksdb<T>(
   try {
     const rocks = new Rocks(thread, parts.log);
     const found = await readState(rocks);
-    if (found === undefined)
+    if (found === undefined) {
       throw new OracleError("TSO_WRONG_FORMAT", `${directory} does not hold the data of a node`);
+    }
     const { node, boot, founding, image } = found.state;
     if (image !== undefined) await readLog(rocks, image);
     const { usable, unusable } = await SnapshotFiles.inspect(nodeDisk, parts.snapshots, onProgress);

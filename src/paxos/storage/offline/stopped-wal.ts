@@ -45,8 +45,9 @@ export async function withStoppedWal<T>(
   last?: (result: T) => Promise<void>,
 ): Promise<T> {
   const parts = await guardStorage(directory, () => findDirectory(disk, directory, "wal"));
-  if (parts === undefined)
+  if (parts === undefined) {
     throw new OracleError("TSO_WRONG_FORMAT", `${directory} does not hold the data of a node`);
+  }
   const lock = await guardStorage(parts.log, () => disk.lock(parts.log));
   try {
     const wal = await guardStorage(directory, () => readWal({ disk, parts, onProgress }));

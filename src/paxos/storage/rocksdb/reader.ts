@@ -121,25 +121,31 @@ export async function readLog(
   };
   while (end.slot < image.last) {
     const entries = await rocks.entries(end.slot, image.last, READ_BYTES);
-    if (entries.length === 0)
+    if (entries.length === 0) {
       throw inconsistent(`entry ${end.slot + 1} of ${image.last} is missing`);
+    }
     for (const entry of entries) {
-      if (entry.slot !== end.slot + 1)
+      if (entry.slot !== end.slot + 1) {
         throw inconsistent(`entry ${end.slot + 1} of ${image.last} is missing`);
-      if (!continues(end.chain, entry))
+      }
+      if (!continues(end.chain, entry)) {
         throw inconsistent(
           `entry ${entry.slot} does not continue the checksum chain of the previous entry`,
         );
-      if (compareBallots(entry.origin, end.slot === 0 ? BALLOT_ZERO : end.origin) < 0)
+      }
+      if (compareBallots(entry.origin, end.slot === 0 ? BALLOT_ZERO : end.origin) < 0) {
         throw inconsistent(`entry ${entry.slot} has an older origin than the previous entry`);
-      if (!sameBallot(runs.at(-1)?.origin, entry.origin))
+      }
+      if (!sameBallot(runs.at(-1)?.origin, entry.origin)) {
         runs.push({ from: entry.slot, origin: entry.origin });
+      }
       end = entry;
     }
     tail = [...tail, ...entries].filter((entry) => entry.slot >= image.decidedThrough);
   }
-  if (!sameBallot(end.origin, image.lastOrigin) || end.chain !== image.lastChain)
+  if (!sameBallot(end.origin, image.lastOrigin) || end.chain !== image.lastChain) {
     throw inconsistent(`the last entry, ${end.slot}, does not match the node's stored state`);
+  }
   return { runs, tail };
 }
 
@@ -153,11 +159,12 @@ export function takeContiguous(
   for (const entry of entries) {
     const previous = found.at(-1);
     if (entry.slot !== slot(after + 1 + found.length)) break; // compacted in the meantime
-    if (previous !== undefined && !continues(previous.chain, entry))
+    if (previous !== undefined && !continues(previous.chain, entry)) {
       throw new OracleError(
         "TSO_STORAGE",
         `${directory}: entry ${entry.slot} does not continue the checksum chain of the previous entry`,
       );
+    }
     found.push(entry);
   }
   return found;

@@ -189,8 +189,9 @@ function toStreamEnd(code: status, raw: string): StreamEnd {
     .replaceAll(/\s+/g, " ")
     .replace(/\. Resolution note:\s*$/, "")
     .trim();
-  if (code === status.OK)
+  if (code === status.OK) {
     return { detail: "the other end closed the stream", refused: false, malformed: false };
+  }
   return {
     detail: details === "" ? (status[code] ?? `status ${code}`) : details,
     refused: code === status.UNAVAILABLE && REFUSED.test(details),

@@ -77,8 +77,9 @@ export class Acceptor {
       .on("secureConnection", (socket) => this.#onSecure(socket))
       .on("tlsClientError", (error: Error & { readonly code?: string }, socket) => {
         // A process that exits during a handshake does not warrant a warning.
-        if (error.code !== "ECONNRESET")
+        if (error.code !== "ECONNRESET") {
           this.#options.onUnidentified(hostOf(socket), reasonOf(error));
+        }
         socket.destroy();
       });
   }

@@ -127,8 +127,9 @@ export class Http2Dial implements PeerStream {
     });
     const stream = connection.stream(head, {
       onMessage: (bytes) => {
-        if (this.#early !== undefined && this.#tlsFault !== undefined)
+        if (this.#early !== undefined && this.#tlsFault !== undefined) {
           this.#options.onPlain(this.#tlsFault);
+        }
         this.#early = undefined;
         handler.onFrame(bytes);
       },
@@ -156,8 +157,14 @@ export class Http2Dial implements PeerStream {
   #fail(reason: string, security: DialSecurity | undefined, malformed = false): void {
     if (this.#hasEnded) return;
     const refused = reason.split("; ").every((each) => REFUSED.test(each));
-    if (security?.isOptional !== true || this.#early === undefined || refused || LOST.test(reason))
+    if (
+      security?.isOptional !== true ||
+      this.#early === undefined ||
+      refused ||
+      LOST.test(reason)
+    ) {
       return this.#end({ detail: this.#withTlsFault(reason), refused, malformed });
+    }
     this.#release(reason);
     this.#tlsFault = reason;
     this.#connect(undefined);
@@ -185,8 +192,9 @@ export class Http2Dial implements PeerStream {
 }
 
 function toStreamEnd({ code, details }: Extract<CallEnd, { type: "status" }>): StreamEnd {
-  if (code === Status.OK)
+  if (code === Status.OK) {
     return { detail: "the other end closed the stream", refused: false, malformed: false };
+  }
   return {
     detail: details === "" ? statusName(code) : details,
     refused: false,

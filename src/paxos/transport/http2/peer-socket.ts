@@ -101,10 +101,11 @@ export class PeerSocket {
     if (parts.length > 1) this.#socket.cork();
     for (const part of parts) this.#socket.write(part);
     const reused = ReusedBuffers.endsOf(parts);
-    if (reused.length > 0)
+    if (reused.length > 0) {
       this.#socket.write("", (error) => {
         if (error == null) ReusedBuffers.written(reused);
       });
+    }
     if (parts.length > 1) this.#socket.uncork();
     if (http.fault !== undefined) this.#reason = http.fault.reason;
     if (http.fault !== undefined || (this.#isRetired && http.streams.size === 0)) this.#close();

@@ -80,11 +80,12 @@ export class ProposalBook {
   onEntry(entry: LogNode): void {
     if (entry.kind !== "app") return;
     const nodes = this.#byPayload.get(keyOf(entry.payload));
-    if (nodes === undefined)
+    if (nodes === undefined) {
       throw new Violation("only-proposed", "every appended entry was proposed", {
         entry: formatEntry(entry),
       });
-    if (!nodes.has(entry.origin.node))
+    }
+    if (!nodes.has(entry.origin.node)) {
       throw new Violation(
         "only-proposed",
         "a proposal is appended only by the node that received it",
@@ -93,6 +94,7 @@ export class ProposalBook {
           by: [...nodes.keys()],
         },
       );
+    }
   }
 
   onChosen(entry: LogNode): void {
@@ -102,12 +104,13 @@ export class ProposalBook {
         : undefined;
     if (proposals === undefined) return;
     const { proposed, refused, chosen } = proposals;
-    if (chosen.size >= proposed)
+    if (chosen.size >= proposed) {
       throw new Violation("outcome", "a proposal is chosen in at most one slot", {
         entry: formatEntry(entry),
         earlier: [...chosen.keys()],
       });
-    if (chosen.size >= proposed - refused)
+    }
+    if (chosen.size >= proposed - refused) {
       throw new Violation(
         "outcome",
         "a proposal that was reported as not applied is never chosen",
@@ -115,33 +118,36 @@ export class ProposalBook {
           entry: formatEntry(entry),
         },
       );
+    }
     chosen.set(entry.slot, false);
   }
 
   settled({ process, open }: ApplicationHistory, { id, outcome }: Settled, log: ChosenLog): void {
     const { node } = process;
     const proposals = open.get(id);
-    if (proposals === undefined)
+    if (proposals === undefined) {
       throw new Violation("outcome", "a proposal is settled only once", {
         node,
         id,
         outcome: outcome.type,
       });
+    }
     open.delete(id);
     if (outcome.type === "unknown") return;
     const { proposed, chosen } = proposals;
     if (outcome.type === "not-applied") {
       proposals.refused += 1;
-      if (chosen.size > proposed - proposals.refused)
+      if (chosen.size > proposed - proposals.refused) {
         throw new Violation("outcome", "a chosen proposal is not reported as not applied", {
           node,
           id,
           reason: outcome.reason,
           chosenAt: [...chosen.keys()],
         });
+      }
       return;
     }
-    if (chosen.get(outcome.slot) !== false)
+    if (chosen.get(outcome.slot) !== false) {
       throw new Violation(
         "outcome",
         "a proposal that is reported as applied is chosen in that slot, and no other proposal has it",
@@ -152,9 +158,10 @@ export class ProposalBook {
           chosenAt: [...chosen.keys()],
         },
       );
+    }
     chosen.set(outcome.slot, true);
     const entry = log.at(outcome.slot);
-    if (entry !== undefined && epochOf(entry.origin) !== outcome.epoch)
+    if (entry !== undefined && epochOf(entry.origin) !== outcome.epoch) {
       throw new Violation(
         "outcome",
         "a proposal is reported as applied with the epoch of its entry",
@@ -165,6 +172,7 @@ export class ProposalBook {
           epoch: outcome.epoch,
         },
       );
+    }
   }
 }
 
@@ -185,15 +193,16 @@ export function assertFresh(
 ): void {
   const { node } = process;
   const query = queries.get(id);
-  if (query === undefined)
+  if (query === undefined) {
     throw new Violation("read-fresh", "a read or a confirmation completes only once", {
       node,
       id,
     });
+  }
   queries.delete(id);
   if (!ok) return;
   if (query.kind === "read") {
-    if (through === undefined)
+    if (through === undefined) {
       throw new Violation(
         "read-fresh",
         "a successful read reports the last slot that it includes",
@@ -202,7 +211,8 @@ export function assertFresh(
           id,
         },
       );
-    if (through < query.decidedThrough)
+    }
+    if (through < query.decidedThrough) {
       throw new Violation(
         "read-fresh",
         "a read shows every entry that was decided when it was requested",
@@ -212,17 +222,20 @@ export function assertFresh(
           decided: query.decidedThrough,
         },
       );
-    if (through > process.turn.appliedThrough)
+    }
+    if (through > process.turn.appliedThrough) {
       throw new Violation("read-fresh", "a read completes only after its slot was applied", {
         node,
         through,
         applied: process.turn.appliedThrough,
       });
+    }
     return;
   }
-  if (leadership === undefined)
+  if (leadership === undefined) {
     throw new Violation("read-fresh", "only a leader confirms", { node, id });
-  if (query.ballot !== undefined && compareBallots(query.ballot, leadership.ballot) > 0)
+  }
+  if (query.ballot !== undefined && compareBallots(query.ballot, leadership.ballot) > 0) {
     throw new Violation(
       "read-fresh",
       "a leader confirms only if no higher ballot had a leader when the confirmation was requested",
@@ -232,6 +245,7 @@ export function assertFresh(
         higher: formatBallot(query.ballot),
       },
     );
+  }
 }
 
 /** Callers follow the last leader that a node reports, so it must not report an older one later. */
@@ -244,12 +258,13 @@ export function assertNoOlderEpoch(application: ApplicationHistory, leadership: 
         : undefined;
   if (epoch === undefined) return;
   const { process, reportedEpoch } = application;
-  if (reportedEpoch !== undefined && epoch < reportedEpoch)
+  if (reportedEpoch !== undefined && epoch < reportedEpoch) {
     throw new Violation("leadership", "a node reports no older leader after a newer one", {
       node: process.node,
       epoch,
       newer: reportedEpoch,
     });
+  }
   application.reportedEpoch = epoch;
 }
 
@@ -264,17 +279,19 @@ export function assertApplied(
   chosen: ChosenLog,
 ): void {
   const { node, disk } = application.process;
-  if (at <= application.applied)
+  if (at <= application.applied) {
     throw new Violation("apply-order", "entries are applied once, in slot order", {
       node,
       at,
       applied: application.applied,
     });
+  }
   assertSkipped(application, slot(at - 1), chosen);
   const entry = chosen.at(at);
-  if (entry === undefined)
+  if (entry === undefined) {
     throw new Violation("apply-order", "only chosen entries are applied", { node, at });
-  if (entry.kind !== "app")
+  }
+  if (entry.kind !== "app") {
     throw new Violation(
       "apply-order",
       "only the application's entries are applied to its state machine",
@@ -284,12 +301,14 @@ export function assertApplied(
         kind: entry.kind,
       },
     );
-  if (Buffer.compare(entry.payload, payload) !== 0)
+  }
+  if (Buffer.compare(entry.payload, payload) !== 0) {
     throw new Violation("apply-order", "the applied command is that of the chosen entry", {
       node,
       entry: formatEntry(entry),
     });
-  if (at > disk.image.last)
+  }
+  if (at > disk.image.last) {
     throw new Violation(
       "apply-order",
       "an entry is applied only after the node's own disk has it",
@@ -299,6 +318,7 @@ export function assertApplied(
         last: disk.image.last,
       },
     );
+  }
   application.applied = at;
 }
 
@@ -313,13 +333,14 @@ export function assertSkipped(
 ): void {
   for (let at = application.applied + 1; at <= through; at++) {
     const entry = chosen.at(slot(at));
-    if (entry === undefined || entry.kind === "app")
+    if (entry === undefined || entry.kind === "app") {
       throw new Violation("apply-order", "no entry of the application is skipped", {
         node: application.process.node,
         at,
         applied: application.applied,
         through,
       });
+    }
     application.applied = entry.slot;
   }
 }

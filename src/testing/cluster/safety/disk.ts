@@ -43,39 +43,45 @@ export function assertMonotonic({ node, storageId, image: held }: DiskHistory, a
     throw new Violation("mono", claim, { node, storageId, ...details });
   };
   const accepted = compareBallots(after.accepted, held.accepted);
-  if (compareBallots(after.promised, held.promised) < 0)
+  if (compareBallots(after.promised, held.promised) < 0) {
     fail("a disk's promise never decreases", {
       before: formatBallot(held.promised),
       after: formatBallot(after.promised),
     });
-  if (accepted < 0)
+  }
+  if (accepted < 0) {
     fail("a disk's accepted ballot never decreases", {
       before: formatBallot(held.accepted),
       after: formatBallot(after.accepted),
     });
-  if (compareBallots(after.accepted, after.promised) > 0)
+  }
+  if (compareBallots(after.accepted, after.promised) > 0) {
     fail("nothing is accepted above the promise", {
       accepted: formatBallot(after.accepted),
       promised: formatBallot(after.promised),
     });
-  if (after.decidedThrough < held.decidedThrough)
+  }
+  if (after.decidedThrough < held.decidedThrough) {
     fail("the decided entries on a disk stay decided", {
       before: held.decidedThrough,
       after: after.decidedThrough,
     });
-  if (after.decidedThrough > after.last)
+  }
+  if (after.decidedThrough > after.last) {
     fail("a decided entry is in the log", {
       decidedThrough: after.decidedThrough,
       last: after.last,
     });
+  }
   if (
     accepted === 0 &&
     (after.cut < held.cut || (after.cut === held.cut && after.last < held.last))
-  )
+  ) {
     fail("(accepted, cut, last) never decreases", {
       before: [held.cut, held.last],
       after: [after.cut, after.last],
     });
+  }
 }
 
 /** Whether a disk holds less than it has claimed in earlier messages (rule I3). */
@@ -92,7 +98,7 @@ export function assertPromiseDurable(
   ballot: Ballot,
 ): void {
   const { promised } = process.disk.image;
-  if (!sameBallot(promised, ballot))
+  if (!sameBallot(promised, ballot)) {
     throw new Violation(
       "ack-durable",
       `a ${message} is sent only after the sender's disk has promised its ballot`,
@@ -102,6 +108,7 @@ export function assertPromiseDurable(
         promised: formatBallot(promised),
       },
     );
+  }
 }
 
 /** A promise or a sync-request must describe the log as it is on the disk. */
@@ -120,35 +127,40 @@ export function assertStateDurable(
       has,
     });
   };
-  if (decidedThrough !== image.decidedThrough)
+  if (decidedThrough !== image.decidedThrough) {
     fail("the last decided slot", decidedThrough, image.decidedThrough);
+  }
   // Such a sync-request claims only decided entries, so the leader resumes after them (A2).
   const isDecidedOnly =
     message.type === "sync-request" &&
     sameBallot(message.accepted, BALLOT_ZERO) &&
     message.last === decidedThrough;
   if (!isDecidedOnly) {
-    if (!sameBallot(message.accepted, image.accepted))
+    if (!sameBallot(message.accepted, image.accepted)) {
       fail("the accepted ballot", formatBallot(message.accepted), formatBallot(image.accepted));
+    }
     if (message.last !== image.last) fail("the end of the log", message.last, image.last);
   }
   const last = ancestorAt(disk.log, message.last);
-  if (!sameBallot(message.lastOrigin, last.origin))
+  if (!sameBallot(message.lastOrigin, last.origin)) {
     fail(
       "the origin of the last entry",
       formatBallot(message.lastOrigin),
       formatBallot(last.origin),
     );
+  }
   if (message.cut !== image.cut) fail("`cut`", message.cut, image.cut);
   const decided = ancestorAt(disk.log, decidedThrough);
-  if (chosen.at(decidedThrough) !== decided)
+  if (chosen.at(decidedThrough) !== decided) {
     fail("the last decided slot", formatEntry(decided), "not chosen");
-  if (!sameBallot(message.decidedOrigin, decided.origin))
+  }
+  if (!sameBallot(message.decidedOrigin, decided.origin)) {
     fail(
       "the origin of the last decided entry",
       formatBallot(message.decidedOrigin),
       formatBallot(decided.origin),
     );
+  }
 }
 
 /**
@@ -170,7 +182,7 @@ export function assertAcceptedDurable(
   const { node, disk } = process;
   const isNow = disk.image.cut === cut;
   const image = isNow ? disk.image : before;
-  if (!sameBallot(image.accepted, ballot))
+  if (!sameBallot(image.accepted, ballot)) {
     throw new Violation(
       "ack-durable",
       "a node acknowledges only the ballot that its disk has accepted",
@@ -180,36 +192,42 @@ export function assertAcceptedDurable(
         accepted: formatBallot(image.accepted),
       },
     );
-  if (image.last < through)
+  }
+  if (image.last < through) {
     throw new Violation("ack-durable", "a node acknowledges only entries that are on its disk", {
       node,
       through,
       last: image.last,
     });
-  if (image.cut !== cut)
+  }
+  if (image.cut !== cut) {
     throw new Violation("ack-durable", "an acknowledgement has the `cut` of its disk", {
       node,
       cut,
       has: image.cut,
     });
-  if (leadership === undefined)
+  }
+  if (leadership === undefined) {
     throw new Violation("ack-durable", "a node acknowledges only a ballot that has a leader", {
       node,
       ballot: formatBallot(ballot),
     });
-  if (leadership.tip.slot < through)
+  }
+  if (leadership.tip.slot < through) {
     throw new Violation("ack-durable", "a node acknowledges no more entries than the leader has", {
       node,
       through,
       last: formatEntry(leadership.tip),
     });
+  }
   const chain = isNow ? chainOf(disk, through) : undefined;
-  if (chain !== undefined && chain !== ancestorAt(leadership.tip, through).chain)
+  if (chain !== undefined && chain !== ancestorAt(leadership.tip, through).chain) {
     throw new Violation("ack-durable", "a node acknowledges only entries of the leader's log", {
       node,
       through,
       leader: formatEntry(ancestorAt(leadership.tip, through)),
     });
+  }
 }
 
 /** A heartbeat-reply may describe the disk as it was before the newest write. */
@@ -220,7 +238,7 @@ export function assertReplyDurable(
 ): void {
   const { node } = process;
   const { image } = process.disk;
-  if (decidedThrough > image.decidedThrough)
+  if (decidedThrough > image.decidedThrough) {
     throw new Violation(
       "ack-durable",
       "a heartbeat-reply claims only decided entries that the disk knows to be decided",
@@ -230,12 +248,14 @@ export function assertReplyDurable(
         has: image.decidedThrough,
       },
     );
-  if (last > image.last && last > disk.before.last)
+  }
+  if (last > image.last && last > disk.before.last) {
     throw new Violation("ack-durable", "a heartbeat-reply claims no longer log than the disk has", {
       node,
       last,
       has: image.last,
     });
+  }
 }
 
 /** @returns undefined if the entry was compacted */

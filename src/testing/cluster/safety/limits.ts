@@ -69,7 +69,7 @@ export function assertProposalsFit(
 ): void {
   if (role !== "leader" || newest?.kind !== "app" || !sameBallot(newest.origin, ballot)) return;
   const waited = sizes.unpersistedBytes - newest.record.length;
-  if (waited > options.maxUnpersistedBytes)
+  if (waited > options.maxUnpersistedBytes) {
     throw new Violation(
       "memory",
       "a leader that waits for its own disk accepts no proposals (F3)",
@@ -79,6 +79,7 @@ export function assertProposalsFit(
         limit: options.maxUnpersistedBytes,
       },
     );
+  }
 }
 
 function atMost(
@@ -87,6 +88,7 @@ function atMost(
   value: number,
   limit: number,
 ): void {
-  if (value > limit)
+  if (value > limit) {
     throw new Violation("memory", `${name} stays within its limit`, { node, [name]: value, limit });
+  }
 }

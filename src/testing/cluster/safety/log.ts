@@ -88,32 +88,36 @@ export class LogTree {
   add(entry: Entry, parent: LogNode, where: NodeId): LogNode {
     const known = this.known(entry.slot, entry.origin, entry.chain, where);
     if (known !== undefined) {
-      if (known.parent !== parent)
+      if (known.parent !== parent) {
         throw new Violation("prefix", "an entry has the same predecessor in every log", {
           where,
           entry: formatEntry(entry),
           after: formatEntry(parent),
         });
+      }
       return known;
     }
-    if (entry.slot !== parent.slot + 1)
+    if (entry.slot !== parent.slot + 1) {
       throw new Violation("prefix", "a log has no gaps", {
         where,
         entry: formatEntry(entry),
         after: formatEntry(parent),
       });
-    if (!continues(parent.chain, entry))
+    }
+    if (!continues(parent.chain, entry)) {
       throw new Violation("prefix", "an entry's chain continues that of its predecessor", {
         where,
         entry: formatEntry(entry),
         after: formatEntry(parent),
       });
-    if (compareBallots(entry.origin, parent.origin) < 0)
+    }
+    if (compareBallots(entry.origin, parent.origin) < 0) {
       throw new Violation("origin-mono", "origins never decrease along a log", {
         where,
         entry: formatEntry(entry),
         after: formatEntry(parent),
       });
+    }
     const node = new LogNode(entry, parent);
     const there = this.#entries[entry.slot];
     if (there === undefined) this.#entries[entry.slot] = [node];

@@ -23,17 +23,19 @@ export function assertNextMembers(entry: LogNode, storageIds: Map<string, number
     throw new Violation("config-lemma", claim, { entry: formatEntry(entry), after });
   };
   if (after.slot !== entry.slot) fail("a configuration records its own slot");
-  for (const { id, storageId } of after.members)
+  for (const { id, storageId } of after.members) {
     if ((storageIds.get(storageId) ?? id) !== id) fail("a disk is never bound to another member");
     else storageIds.set(storageId, id);
+  }
   if (before.kind !== "config") return;
   const earlier = configurationCodec.decode(before.payload);
   if (after.version !== earlier.version + 1) fail("versions increase by one");
   if (votersThatDiffer(earlier, after) > 1) fail("at most one voter is added or removed at a time");
   if (after.nextNodeId < earlier.nextNodeId) fail("an id is never used again");
   const known = new Set(earlier.members.map(({ id }) => id));
-  if (after.members.some(({ id }) => !known.has(id) && id < earlier.nextNodeId))
+  if (after.members.some(({ id }) => !known.has(id) && id < earlier.nextNodeId)) {
     fail("an id is never used again");
+  }
 }
 
 /**
@@ -48,14 +50,16 @@ export function assertMembersOnDisk(
 ): void {
   const { config } = ancestorAt(last, decidedThrough);
   const details = { node, decidedThrough, last: formatEntry(last), has: configuration.version };
-  if (configuration.slot !== config.slot)
+  if (configuration.slot !== config.slot) {
     throw new Violation("config-lemma", "the members are those of the last decided slot", details);
-  if (last.slot > decidedThrough && last.parent.config !== config)
+  }
+  if (last.slot > decidedThrough && last.parent.config !== config) {
     throw new Violation(
       "config-lemma",
       "no entry follows an undecided configuration on a disk",
       details,
     );
+  }
 }
 
 /**

@@ -38,8 +38,9 @@ export class MessageChecker {
       case "promise":
         assertPromiseDurable(process, message.type, message.ballot);
         assertStateDurable(process, history.disk, this.#chosen, message);
-        if (message.tail !== undefined)
+        if (message.tail !== undefined) {
           this.#assertEntries(history, message.tail.after, message.tail.entries);
+        }
         return;
       case "sync-request":
         assertPromiseDurable(process, message.type, message.ballot);
@@ -51,27 +52,30 @@ export class MessageChecker {
       case "sync": {
         const leadership = assertLeaderOf(history, message.type, message.ballot);
         const base = this.#assertEntries(history, message.base, message.entries, leadership);
-        if (base !== undefined && !sameBallot(base.origin, message.baseOrigin))
+        if (base !== undefined && !sameBallot(base.origin, message.baseOrigin)) {
           throw new Violation("prefix", "a sync carries the origin of the entry before its own", {
             node: process.node,
             base: formatEntry(base),
           });
+        }
         return;
       }
       case "accept": {
         const leadership = assertLeaderOf(history, message.type, message.ballot);
         const base = this.#assertEntries(history, message.base, message.entries, leadership);
-        if (base !== undefined && base.chain !== message.baseChain)
+        if (base !== undefined && base.chain !== message.baseChain) {
           throw new Violation("prefix", "an accept carries the chain of the entry before its own", {
             node: process.node,
             base: formatEntry(base),
           });
+        }
         return;
       }
       case "fetch-reply":
         this.#assertEntries(history, message.after, message.entries);
-        if (message.snapshot !== undefined)
+        if (message.snapshot !== undefined) {
           assertChosen(process.node, message.snapshot, this.#chosen);
+        }
         return;
       default: // the other messages claim nothing about a disk or a log
     }
@@ -102,26 +106,29 @@ export class MessageChecker {
     let before: LogNode | undefined;
     for (const entry of entries) {
       const sent = this.#tree.known(entry.slot, entry.origin, entry.chain, node);
-      if (sent === undefined)
+      if (sent === undefined) {
         throw new Violation("prefix", "an entry that is sent is in some log", {
           node,
           entry: formatEntry(entry),
         });
-      if (before === undefined ? sent.parent.slot !== after : sent.parent !== before)
+      }
+      if (before === undefined ? sent.parent.slot !== after : sent.parent !== before) {
         throw new Violation("prefix", "entries that are sent together follow each other", {
           node,
           entry: formatEntry(entry),
           after,
         });
+      }
       before = sent;
     }
     if (leadership === undefined) return undefined;
-    if (before !== undefined && !hasEntry(leadership.tip, before))
+    if (before !== undefined && !hasEntry(leadership.tip, before)) {
       throw new Violation("prefix", "a leader sends entries of its own log", {
         node,
         entry: formatEntry(before),
         last: formatEntry(leadership.tip),
       });
+    }
     return ancestorAt(leadership.tip, after);
   }
 }
@@ -133,11 +140,12 @@ function assertLeaderOf(
   ballot: Ballot,
 ): LeadershipRecord {
   assertPromiseDurable(process, message, ballot);
-  if (leadership === undefined || !sameBallot(leadership.ballot, ballot))
+  if (leadership === undefined || !sameBallot(leadership.ballot, ballot)) {
     throw new Violation(
       "one-leader-per-ballot",
       `only the leader of a ballot sends its ${message} messages`,
       { node: process.node, ballot: formatBallot(ballot) },
     );
+  }
   return leadership;
 }

@@ -44,8 +44,9 @@ export function followLog(history: ProcessHistory, image: Image, tree: LogTree):
       break;
     }
     const entry = turn.replica.cachedEntry(at);
-    if (entry === undefined)
+    if (entry === undefined) {
       throw new Violation("prefix", "an undecided entry is in memory", { node, at, last });
+    }
     const there = tree.known(entry.slot, entry.origin, entry.chain, node);
     if (there !== undefined) {
       log = there;
@@ -57,11 +58,12 @@ export function followLog(history: ProcessHistory, image: Image, tree: LogTree):
     const entry = fresh[i];
     if (entry !== undefined) log = tree.add(entry, log, node);
   }
-  if (log.slot !== last || log.chain !== lastChain)
+  if (log.slot !== last || log.chain !== lastChain) {
     throw new Violation("prefix", "an image identifies the last entry of its log", {
       node,
       last,
       has: formatEntry(log),
     });
+  }
   history.log = log;
 }

@@ -131,51 +131,61 @@ export class SafetyChecker implements ClusterObserver {
   turned(process: ObservedProcess, actions: Actions): void {
     const history = this.#historyOf(process);
     if (actions.fence !== undefined) {
-      if (!this.#mayHalt.has(process.node))
+      if (!this.#mayHalt.has(process.node)) {
         throw new Violation("fence", "a node stops only if its disk was damaged", {
           node: process.node,
           reason: actions.fence,
         });
-      for (const settled of actions.settled)
+      }
+      for (const settled of actions.settled) {
         this.#proposals.settled(history.application, settled, this.#chosen);
+      }
       return;
     }
     const view = process.turn.replica.inspect();
     const { slot: lastBefore } = history.log;
     followLog(history, view.image, this.#tree);
     for (const event of actions.events) this.#onEvent(history, event, view);
-    if (history.isLeader && history.leadership !== undefined)
+    if (history.isLeader && history.leadership !== undefined) {
       this.#chosen.extend(history.leadership, history.log);
+    }
     if (actions.write !== undefined) assertWrite(history, actions.write, this.#tree, this.#chosen);
     for (const { message } of actions.sends) this.#messages.onSend(history, message);
     if (actions.installed !== undefined) assertInstalled(history, actions.installed, this.#chosen);
-    if (view.role !== "leader") history.isLeader = false;
-    else {
+    if (view.role !== "leader") {
+      history.isLeader = false;
+    } else {
       this.#assertLeads(history, view);
       assertCountedIsClaimed(process.node, process.turn.replica.state);
     }
     this.#assertDecided(history, view.image.decidedThrough);
     assertSkipped(history.application, process.turn.appliedThrough, this.#chosen);
-    if (history.application.applied > view.image.decidedThrough)
+    if (history.application.applied > view.image.decidedThrough) {
       throw new Violation("apply-order", "only decided entries are applied", {
         node: process.node,
         applied: history.application.applied,
       });
-    for (const settled of actions.settled)
+    }
+    for (const settled of actions.settled) {
       this.#proposals.settled(history.application, settled, this.#chosen);
-    for (const answered of actions.answered)
+    }
+    for (const answered of actions.answered) {
       assertFresh(history.application, answered, history.leadership);
-    if (actions.leadership !== undefined)
+    }
+    if (actions.leadership !== undefined) {
       assertNoOlderEpoch(history.application, actions.leadership);
+    }
     assertSizes(view, this.#options.core);
-    if (view.image.last > lastBefore)
+    if (view.image.last > lastBefore) {
       assertProposalsFit(
         view,
         process.turn.replica.cachedEntry(view.image.last),
         this.#options.core,
       );
-    if (view.image.promised.round > this.#highestRound)
+    }
+    if (view.image.promised.round > this.#highestRound) {
       this.#highestRound = view.image.promised.round;
+    }
   }
 
   applied(process: ObservedProcess, at: Slot, payload: Uint8Array): void {
@@ -197,7 +207,7 @@ export class SafetyChecker implements ClusterObserver {
   /** Checks that ballots rise with the number of faults, and not with time. */
   checkBallots(faults: number): void {
     const allowed = (this.#options.roundsPerFault ?? 20) * (faults + 1);
-    if (this.#highestRound > allowed)
+    if (this.#highestRound > allowed) {
       throw new Violation(
         "ballot-growth",
         "the rounds of ballots rise only with the number of faults",
@@ -207,6 +217,7 @@ export class SafetyChecker implements ClusterObserver {
           faults,
         },
       );
+    }
   }
 
   /**
@@ -216,28 +227,31 @@ export class SafetyChecker implements ClusterObserver {
   checkConvergence(processes: readonly ObservedProcess[]): void {
     for (const { node, turn } of processes) {
       const { image } = turn.replica.inspect();
-      if (image.decidedThrough !== this.#decidedThrough)
+      if (image.decidedThrough !== this.#decidedThrough) {
         throw new Violation("convergence", "every healed node knows all decided entries", {
           node,
           decided: image.decidedThrough,
           elsewhere: this.#decidedThrough,
         });
+      }
       const tip = this.#tree.known(image.last, image.lastOrigin, image.lastChain, node);
       const decided = tip === undefined ? undefined : ancestorAt(tip, image.decidedThrough);
-      if (decided === undefined || decided !== this.#chosen.at(image.decidedThrough))
+      if (decided === undefined || decided !== this.#chosen.at(image.decidedThrough)) {
         throw new Violation("convergence", "every healed node has the chosen log", {
           node,
           decided: decided === undefined ? "unknown" : formatEntry(decided),
         });
+      }
     }
   }
 
   #historyOf(process: ObservedProcess): ProcessHistory {
     const history = this.#processes.get(process);
-    if (history === undefined)
+    if (history === undefined) {
       throw new Error(
         `process ${process.boot} of node ${process.node} has not been started, or was stopped: the simulator must call started() first`,
       );
+    }
     return history;
   }
 
@@ -246,12 +260,13 @@ export class SafetyChecker implements ClusterObserver {
     const { image } = process.disk;
     const known = this.#disks.get(process.disk);
     if (known !== undefined) {
-      if (boot <= known.boot && !known.damaged)
+      if (boot <= known.boot && !known.damaged) {
         throw new Violation("mono", "every start on a disk has a higher boot number", {
           node,
           boot,
           before: known.boot,
         });
+      }
       known.boot = boot;
       this.#rememberDisk(known, process);
       return known;
@@ -281,12 +296,13 @@ export class SafetyChecker implements ClusterObserver {
       this.#tree.known(compactedThrough, compactedOrigin, compactedChain, node) ?? this.#tree.root;
     while (log.slot < disk.image.last) {
       const entry = disk.entry((log.slot + 1) as Slot);
-      if (entry === undefined)
+      if (entry === undefined) {
         throw new Violation("prefix", "a log has no gaps", {
           node,
           after: formatEntry(log),
           last: disk.image.last,
         });
+      }
       log = this.#tree.add(entry, log, node);
     }
     return log;
@@ -302,13 +318,14 @@ export class SafetyChecker implements ClusterObserver {
     const { last } = image;
     const log = this.#tree.known(last, image.lastOrigin, image.lastChain, node);
     const there = last > image.compactedThrough ? disk.entry(last)?.chain : image.lastChain;
-    if (log === undefined || there !== image.lastChain)
+    if (log === undefined || there !== image.lastChain) {
       throw new Violation("prefix", "a disk holds the last entry that its image identifies", {
         node,
         last,
         has: there,
         image: image.lastChain,
       });
+    }
     history.log = log;
   }
 
@@ -320,8 +337,9 @@ export class SafetyChecker implements ClusterObserver {
         history.leadership !== undefined &&
         sameBallot(image.accepted, history.leadership.ballot) &&
         hasEntry(history.log, history.leadership.tip)
-      )
+      ) {
         history.leadership.tip = history.log;
+      }
       return;
     }
     history.leadership = this.#chosen.begin(
@@ -333,11 +351,12 @@ export class SafetyChecker implements ClusterObserver {
   }
 
   #assertLeads({ process, leadership, isLeader }: ProcessHistory, { ballot }: ReplicaView): void {
-    if (!isLeader || leadership === undefined || !sameBallot(leadership.ballot, ballot))
+    if (!isLeader || leadership === undefined || !sameBallot(leadership.ballot, ballot)) {
       throw new Violation("one-leader-per-ballot", "a node that leads has reported its ballot", {
         node: process.node,
         ballot: ballot && formatBallot(ballot),
       });
+    }
   }
 
   /**
@@ -346,18 +365,20 @@ export class SafetyChecker implements ClusterObserver {
    */
   #assertDecided(history: ProcessHistory, decidedThrough: Slot): void {
     const { node } = history.process;
-    if (decidedThrough < history.decidedThrough)
+    if (decidedThrough < history.decidedThrough) {
       throw new Violation("mono", "a decided entry stays decided", {
         node,
         before: history.decidedThrough,
         after: decidedThrough,
       });
-    if (decidedThrough > history.log.slot)
+    }
+    if (decidedThrough > history.log.slot) {
       throw new Violation("agreement", "a decided entry is in the log", {
         node,
         decidedThrough,
         last: history.log.slot,
       });
+    }
     const here = ancestorAt(history.log, decidedThrough);
     const chosen = this.#chosen.at(decidedThrough);
     if (here !== chosen) {

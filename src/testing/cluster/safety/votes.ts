@@ -45,7 +45,7 @@ export function assertCountedIsClaimed(node: NodeId, { role, claims }: ObservedV
         : compareBallots(claimed.accepted, role.ballot) ||
           claimed.cut - before.cut ||
           claimed.last - match;
-    if (order < 0)
+    if (order < 0) {
       throw new Violation("counted-claimed", "a leader remembers each acknowledgement it counts", {
         node,
         follower: id,
@@ -53,6 +53,7 @@ export function assertCountedIsClaimed(node: NodeId, { role, claims }: ObservedV
         ballot: formatBallot(role.ballot),
         claimed: claimed && `${claimed.last}@${formatBallot(claimed.accepted)}`,
       });
+    }
   }
 }
 
@@ -140,32 +141,37 @@ export class ChosenLog {
     const { node, storageId, boot } = process;
     const details = { ballot: formatBallot(ballot), node, boot };
     const earlier = this.leadershipWith(ballot);
-    if (earlier !== undefined)
+    if (earlier !== undefined) {
       throw new Violation("one-leader-per-ballot", "a ballot has one leader, once", {
         ...details,
         earlier: earlier.leader?.node,
         earlierBoot: earlier.leader?.boot,
       });
-    if (ballot.node !== node)
+    }
+    if (ballot.node !== node) {
       throw new Violation(
         "one-leader-per-ballot",
         "a node leads only with its own ballots",
         details,
       );
-    if (!sameBallot(process.disk.image.promised, ballot))
+    }
+    if (!sameBallot(process.disk.image.promised, ballot)) {
       throw new Violation("ack-durable", "a leader has promised its ballot on its own disk", {
         ...details,
         promised: formatBallot(process.disk.image.promised),
       });
-    if (!isVoter(configuration, node, storageId))
+    }
+    if (!isVoter(configuration, node, storageId)) {
       throw new Violation(
         "identity",
         "a leader is a voter of its configuration, on the disk that it lists",
         details,
       );
+    }
     for (const leadership of this.#leaderships) {
-      if (compareBallots(leadership.ballot, ballot) < 0)
+      if (compareBallots(leadership.ballot, ballot) < 0) {
         assertComplete(tip, ballot, leadership.chosen, leadership.ballot);
+      }
     }
     return this.#add(ballot, process, tip, configuration);
   }
@@ -173,12 +179,13 @@ export class ChosenLog {
   /** The leader's log has grown. `tip` is its last entry now. */
   extend(leadership: LeadershipRecord, tip: LogNode): void {
     if (tip === leadership.tip) return;
-    if (!hasEntry(tip, leadership.tip))
+    if (!hasEntry(tip, leadership.tip)) {
       throw new Violation("prefix", "a leader's log only grows", {
         ballot: formatBallot(leadership.ballot),
         before: formatEntry(leadership.tip),
         after: formatEntry(tip),
       });
+    }
     leadership.tip = tip;
   }
 
@@ -190,8 +197,9 @@ export class ChosenLog {
     const votes = votesOf(leadership, node, storageId);
     if (through <= votes.through) return;
     votes.through = through;
-    if (through > leadership.chosen.slot && leadership.voters.includes(votes))
+    if (through > leadership.chosen.slot && leadership.voters.includes(votes)) {
       this.#count(leadership);
+    }
   }
 
   /**

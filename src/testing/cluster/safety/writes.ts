@@ -27,41 +27,46 @@ export function assertWrite(
     if (op.type === "install") {
       const point = assertChosen(node, op.point, chosen);
       const details = { node, at: op.point.slot, has: formatEntry(log) };
-      if (op.keepTail && !hasEntry(log, point))
+      if (op.keepTail && !hasEntry(log, point)) {
         throw new Violation(
           "prefix",
           "a log keeps the entries after a snapshot only if it has the snapshot's last entry",
           details,
         );
-      if (!op.keepTail && hasEntry(log, point) && log.slot > point.slot)
+      }
+      if (!op.keepTail && hasEntry(log, point) && log.slot > point.slot) {
         throw new Violation(
           "prefix",
           "a log that has the snapshot's last entry keeps the entries after it",
           details,
         );
+      }
       if (!op.keepTail) log = point;
       continue;
     }
-    if (op.from <= history.disk.image.decidedThrough)
+    if (op.from <= history.disk.image.decidedThrough) {
       throw new Violation("agreement", "a decided entry is never removed", {
         node,
         from: op.from,
         decidedThrough: history.disk.image.decidedThrough,
       });
-    if (op.last !== log.slot)
+    }
+    if (op.last !== log.slot) {
       throw new Violation("prefix", "a truncation identifies the last entry of the log", {
         node,
         claimed: op.last,
         has: formatEntry(log),
       });
+    }
     log = ancestorAt(log, op.from - 1);
   }
-  if (image.last !== log.slot || image.lastChain !== log.chain)
+  if (image.last !== log.slot || image.lastChain !== log.chain) {
     throw new Violation("prefix", "a write's image identifies the last entry after the write", {
       node,
       last: image.last,
       has: formatEntry(log),
     });
+  }
   assertMembersOnDisk(node, image, log);
   history.requestedLog = log;
 }
@@ -74,18 +79,20 @@ export function assertInstalled(
 ): void {
   const { node, disk } = process;
   assertChosen(node, meta, chosen);
-  if (meta.slot < application.applied)
+  if (meta.slot < application.applied) {
     throw new Violation("apply-order", "a machine never goes back to an earlier slot", {
       node,
       to: meta.slot,
       applied: application.applied,
     });
-  if (disk.image.compactedThrough > meta.slot || disk.image.decidedThrough < meta.slot)
+  }
+  if (disk.image.compactedThrough > meta.slot || disk.image.decidedThrough < meta.slot) {
     throw new Violation(
       "apply-order",
       "a machine installs a snapshot only after the node's disk has recorded it",
       { node, at: meta.slot, begins: disk.image.compactedThrough },
     );
+  }
   application.applied = meta.slot;
 }
 
@@ -103,20 +110,22 @@ export function assertChosen(
     chosen === undefined ||
     !sameBallot(chosen.origin, point.origin) ||
     chosen.chain !== point.chain
-  )
+  ) {
     throw new Violation("agreement", "a snapshot ends with a chosen entry", {
       node,
       point: formatEntry(point),
       chosen: chosen && formatEntry(chosen),
     });
+  }
   if (
     point.configuration !== undefined &&
     point.configuration.version !== log.configurationAt(point.slot).version
-  )
+  ) {
     throw new Violation("config-lemma", "a snapshot has the configuration of its slot", {
       node,
       point: formatEntry(point),
       version: point.configuration.version,
     });
+  }
   return chosen;
 }

@@ -74,15 +74,17 @@ export class Tracer {
     const process = index === undefined ? undefined : this.#byNode.get(index + 1);
     const happening: TracedHappening =
       change === undefined ? { type: "note", what, details } : { type: change, details };
-    if (process === undefined)
+    if (process === undefined) {
       return this.#emit(
         happening,
         index === undefined ? undefined : ((index + 1) as NodeId),
         false,
         undefined,
       );
-    if (change === "crash" || change === "fenced")
+    }
+    if (change === "crash" || change === "fenced") {
       this.#updateState(process, change === "crash" ? "down" : "fenced");
+    }
     if (change === "pause") this.#updateState(process, "paused");
     if (change === "resume") this.#updateState(process, process.turn.replica.inspect().role);
     this.#emitAt(process, happening);
@@ -202,10 +204,12 @@ export class Tracer {
   #traceUnfinished(process: SimulatedProcess): void {
     const actions = this.#actions;
     if (actions === undefined) return;
-    for (const { to, message } of actions.sends.slice(this.#sent))
+    for (const { to, message } of actions.sends.slice(this.#sent)) {
       this.sent(process, to, message, { type: "ended" });
-    if (actions.write !== undefined && this.#seen.get(process)?.write === 0)
+    }
+    if (actions.write !== undefined && this.#seen.get(process)?.write === 0) {
       this.writeBegun(process, actions.write, undefined);
+    }
     this.carriedOut(process, actions);
   }
 
@@ -215,8 +219,9 @@ export class Tracer {
     before: Slot | undefined,
     through: Slot | undefined,
   ): void {
-    if (before !== undefined && through !== undefined && through > before)
+    if (before !== undefined && through !== undefined && through > before) {
       this.#emitAt(process, { type, after: before, through });
+    }
   }
 
   /** Updates what is remembered of the state of a process. */
@@ -254,7 +259,7 @@ function roleOf({ alive, paused, turn }: SimulatedProcess): TracedRole {
 
 function stateOf({ turn, disk, boot }: SimulatedProcess, role: TracedRole): TracedState {
   const onDisk = imageOf(disk.image);
-  if (role === "down" || role === "fenced")
+  if (role === "down" || role === "fenced") {
     return {
       role,
       boot,
@@ -265,6 +270,7 @@ function stateOf({ turn, disk, boot }: SimulatedProcess, role: TracedRole): Trac
       disk: onDisk,
       appliedThrough: undefined,
     };
+  }
   const { ballot, happy, image } = turn.replica.inspect();
   const inside = turn.replica.state.role;
   const match = inside.type === "follower" && inside.synced ? inside.match : undefined;
@@ -290,8 +296,9 @@ function violationOf(error: unknown): {
   readonly details: unknown;
 } {
   if (error instanceof Violation) return error;
-  if (error instanceof InvariantViolation)
+  if (error instanceof InvariantViolation) {
     return { check: error.name, claim: error.claim, details: error.details };
+  }
   return isError(error)
     ? { check: error.name, claim: error.message, details: {} }
     : { check: "error", claim: String(error), details: {} };

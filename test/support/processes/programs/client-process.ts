@@ -94,8 +94,13 @@ class Caller {
   async call(pace: () => Pace): Promise<void> {
     while (pace() !== "stop") {
       await this.#askOne();
-      for (let left = this.#random.below(THINK_MS); left > 0 && pace() === "calm"; left -= TELL_MS)
+      for (
+        let left = this.#random.below(THINK_MS);
+        left > 0 && pace() === "calm";
+        left -= TELL_MS
+      ) {
         await delay(Math.min(left, TELL_MS));
+      }
     }
   }
 
@@ -143,8 +148,9 @@ class Caller {
       invokedAt,
       respondedAt,
     } = await this.#call("getTs", (limits) => client.getTs(limits));
-    if (first !== undefined)
+    if (first !== undefined) {
       this.#seen().timestamps.push({ first, count: 1, invokedAt, respondedAt });
+    }
   }
 
   async #getTsRange(): Promise<void> {
@@ -152,7 +158,7 @@ class Caller {
     const { value, invokedAt, respondedAt } = await this.#call("getTsRange", (limits) =>
       this.#client.getTsRange(count, limits),
     );
-    if (value !== undefined)
+    if (value !== undefined) {
       this.#seen().timestamps.push({
         first: value.first,
         count,
@@ -160,6 +166,7 @@ class Caller {
         invokedAt,
         respondedAt,
       });
+    }
   }
 
   async #getSeq(): Promise<void> {
@@ -191,37 +198,40 @@ class Caller {
   ): void {
     const request = { blocks, caller: this.#number, invokedAt };
     const starts = value?.map(({ start }) => start);
-    if (starts !== undefined)
+    if (starts !== undefined) {
       this.#seen().sequences.push({
         ...request,
         epoch: value?.[0]?.epoch,
         answer: { starts, respondedAt },
       });
-    else if (outcome === "unknown")
+    } else if (outcome === "unknown") {
       this.#seen().sequences.push({ ...request, endedAt: respondedAt });
+    }
   }
 
   async #getSafeFrontier(): Promise<void> {
     const { value, ...times } = await this.#call("getSafeFrontier", (limits) =>
       this.#client.getSafeFrontier(limits),
     );
-    if (value !== undefined)
+    if (value !== undefined) {
       this.#seen().frontiers.push({
         frontierMs: BigInt(value.physicalMs),
         atMs: BigInt(Date.now()),
         ...read(value, times),
       });
+    }
   }
 
   async #getCurrentMaxSafe(): Promise<void> {
     const { value, ...times } = await this.#call("getCurrentMaxSafe", (limits) =>
       this.#client.getCurrentMaxSafe(limits),
     );
-    if (value !== undefined)
+    if (value !== undefined) {
       this.#seen().safePoints.push({
         safePhysicalMs: BigInt(value.physicalMs),
         ...read(value, times),
       });
+    }
   }
 
   async #getTooMany(): Promise<void> {
@@ -259,10 +269,12 @@ class Caller {
     const { outcome, value, invokedAt, respondedAt } = told;
     if (value !== undefined) return this.#sawGrant("renew", lease, value, told);
     // If the lease has ended, an earlier attempt of the same call may still have raised its bound.
-    if (outcome === "unknown" || outcome === "lease over")
+    if (outcome === "unknown" || outcome === "lease over") {
       this.#seen().uncertainRenewals.push({ id: lease.id, invokedAt, endedAt: respondedAt });
-    if (outcome === "lease over")
+    }
+    if (outcome === "lease over") {
       this.#seen().unknown.push({ id: lease.id, atMs: BigInt(Date.now()), invokedAt, respondedAt });
+    }
     if (outcome === "lease over" || outcome === "fenced") this.#lease = undefined;
   }
 

@@ -25,11 +25,12 @@ function say(news: ClientNews): void {
 async function getTs(client: OracleClient): Promise<void> {
   const invokedAt = process.hrtime.bigint();
   const first = await client.getTs({ deadlineMs: DEADLINE_MS }).catch(orExpected);
-  if (typeof first === "bigint")
+  if (typeof first === "bigint") {
     say({
       type: "timestamp",
       grant: { first, count: 1, invokedAt, respondedAt: process.hrtime.bigint() },
     });
+  }
 }
 
 async function getSeqBatch(
@@ -41,12 +42,13 @@ async function getSeqBatch(
   say({ type: "asks", request });
   const answer = await client.getSeqBatch(blocks, { deadlineMs: DEADLINE_MS }).catch(orExpected);
   const now = process.hrtime.bigint();
-  if (answer instanceof OracleError)
+  if (answer instanceof OracleError) {
     return say({
       type: "told",
       request: { ...request, endedAt: now },
       isRefused: answer.outcome !== "unknown",
     });
+  }
   const starts = answer.map(({ start }) => start);
   say({
     type: "told",
@@ -58,8 +60,9 @@ async function getSeqBatch(
 /** Time that ran out, and outcomes that are unknown. */
 function orExpected(error: unknown): OracleError {
   if (!(error instanceof OracleError)) throw error;
-  if (!["TSO_DEADLINE", "TSO_NO_LEADER", "TSO_OUTCOME_UNKNOWN"].includes(error.code))
+  if (!["TSO_DEADLINE", "TSO_NO_LEADER", "TSO_OUTCOME_UNKNOWN"].includes(error.code)) {
     say({ type: "wrong", detail: messageOf(error) });
+  }
   return error;
 }
 
@@ -88,8 +91,9 @@ async function run({
     const random = createPrng(seed + caller);
     while (!isOver) {
       await delay(random.below(THINK_MS));
-      if (random.chance(0.5)) await getTs(client);
-      else {
+      if (random.chance(0.5)) {
+        await getTs(client);
+      } else {
         // counts that differ tell many batches apart
         const shared = { key: random.pick(keys), count: 1 + random.below(2_000) };
         await getSeqBatch(client, caller, [{ key: ownKey(caller), count: 1 }, shared]);

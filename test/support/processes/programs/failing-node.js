@@ -28,9 +28,10 @@ Journal.prototype.append = function (content, options) {
 // server is given, so where this is empty it keeps its own two.
 const { FAILPOINTS_AT_START: atStart, CLOCK_BEHIND_MS: behindMs = "0" } = process.env;
 const { start: serve } = OracleServer;
-if (behindMs !== "")
+if (behindMs !== "") {
   OracleServer.start = (options) =>
     serve.call(OracleServer, { ...options, clock: () => Date.now() - Number(behindMs) });
+}
 
 if (atStart !== undefined) arm(JSON.parse(atStart));
 

@@ -46,10 +46,11 @@ const count = () => node.read((all) => all.store.rows.size);
 const errors: unknown[] = [];
 
 async function fill(shape: string, batches: number): Promise<never> {
-  for (const known = errors.length; errors.length === known; )
+  for (const known = errors.length; errors.length === known; ) {
     await Promise.all(
       [1, 2, 3, 4].map(() => add({ shape, batches }).catch((each) => errors.push(each))),
     );
+  }
   throw errors.at(-1);
 }
 

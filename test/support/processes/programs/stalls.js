@@ -7,12 +7,14 @@ const stalls = new Map();
 
 process.on("message", (message) => {
   const [verb, site = ""] = String(message).split(" ");
-  if (verb === "stall" || verb === "drop")
+  if (verb === "stall" || verb === "drop") {
     stalls.set(
       site,
       armFailures(`${site}=${verb}`, { onFailure: () => process.send?.(`reached ${site}`) }),
     );
-  else stalls.get(site)?.disarm();
+  } else {
+    stalls.get(site)?.disarm();
+  }
   process.send?.(`done ${message}`);
 });
 process.channel?.unref(); // the command ends as it would without a test

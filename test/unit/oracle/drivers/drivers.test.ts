@@ -52,8 +52,9 @@ describe("the file driver on the file system", () => {
 
 test("a driver that lacks what a test needs fails it", async () => {
   for (const { name, needs, run } of driverConformance(async () => ({ driver: memoryDriver() }))) {
-    if (needs !== undefined)
+    if (needs !== undefined) {
       await expect(run(), name).rejects.toThrow(`this test needs \`${needs}\``);
+    }
   }
 });
 
@@ -71,8 +72,9 @@ test("a driver whose leadership ends while it is open fails with that reason", a
 });
 
 function conforms(make: Make, offers: readonly string[]): void {
-  for (const { name, needs, run } of driverConformance(make))
+  for (const { name, needs, run } of driverConformance(make)) {
     if (needs === undefined || offers.includes(needs)) test(name, run);
+  }
 }
 
 function onMemory(options: { readonly leads?: boolean } = {}) {

@@ -40,8 +40,9 @@ beforeEach(async () => {
     maxClockJumpMs: 86_400_000,
     limits: resolveLimits({ maxKeys: 20_000 }),
   });
-  for (const from of [0, 1_000, 2_000])
+  for (const from of [0, 1_000, 2_000]) {
     await driver.submit(grant(...range(from + 1, from + KEYS / 3).map(String)));
+  }
 });
 
 async function start(on: FaultyDisk) {
@@ -259,21 +260,23 @@ test("the commit after a base finds room in it, however much was changed meanwhi
 });
 
 async function takeSequences(): Promise<void> {
-  for (let from = KEYS; from <= 10_000; from += 1_000)
+  for (let from = KEYS; from <= 10_000; from += 1_000) {
     await driver.submit(grant(...range(from + 1, from + 1_000).map(String)));
+  }
 }
 
 async function takeClaims(): Promise<void> {
   const settings = { maxClaims: 20_000, retentionMs: 0, maxSessions: 10 };
   await driver.submit({ type: "claim-settings", epoch: leader, now: NOW, settings });
   const blocks = [{ key: "1", count: 1 }];
-  for (let from = 0; from < 10_000; from += 1_000)
+  for (let from = 0; from < 10_000; from += 1_000) {
     await driver.submit({
       type: "claim-blocks",
       epoch: leader,
       now: NOW,
       requests: range(1, 1_000).map((at) => ({ type: "claim", name: `${from + at}`, blocks })),
     });
+  }
 }
 
 test.each([

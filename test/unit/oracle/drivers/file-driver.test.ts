@@ -133,10 +133,11 @@ describe("segmentBytes", () => {
     let next = 0n;
     for (const segmentBytes of [4_096, 16_384, 4_096, undefined]) {
       const { driver } = await led({ ...place, segmentBytes });
-      for (let i = 0; i < 20; i++)
+      for (let i = 0; i < 20; i++) {
         expect(await driver.submit(grant("key"))).toMatchObject({
           outcome: { groups: [{ starts: [next++] }] },
         });
+      }
       await driver.close();
     }
   });
@@ -217,8 +218,9 @@ describe("compaction", () => {
         driver.submit(grant(`key ${turn % 50}`)),
         driver.submit(advance(leaderEpoch, NOW + turn)),
       ]);
-      if (turn % 20 === 0)
+      if (turn % 20 === 0) {
         written.most = Math.max(written.most, (await place.disk.list(DIRECTORY)).length);
+      }
     }
     expect(written.bytes).toBeGreaterThan(100 * 4_096);
     expect(written.most).toBeLessThanOrEqual(12);
@@ -464,10 +466,11 @@ describe("on the file system", () => {
     let next = 0n;
     for (let restart = 1; restart <= 12; restart++) {
       const { driver } = await led(place);
-      for (let i = 0; i < 10; i++)
+      for (let i = 0; i < 10; i++) {
         expect(await driver.submit(grant("key"))).toMatchObject({
           outcome: { groups: [{ starts: [next++] }] },
         });
+      }
       await driver.close();
     }
     const names = await readdir(directory);
@@ -475,8 +478,9 @@ describe("on the file system", () => {
       names.filter((name) => !/^wal-[0-9a-f]{16}\.seg$/.test(name) && name !== "LOCK"),
     ).toEqual([]);
     expect(names.length).toBeLessThan(8);
-    for (const name of names)
+    for (const name of names) {
       if (name !== "LOCK") expect((await readFile(join(directory, name))).length % 4_096).toBe(0);
+    }
   });
 
   test("damage is refused, and a directory with the restored file opens again", async () => {
@@ -540,8 +544,9 @@ async function twoSegments() {
   const { driver, leaderEpoch } = await led(place);
   const { length } = await place.disk.list(DIRECTORY);
   expect(length).toBe(1);
-  for (let turn = 1; turn <= 2; turn++)
+  for (let turn = 1; turn <= 2; turn++) {
     await driver.submit(advance(leaderEpoch, NOW + 1_000 * turn));
+  }
   await driver.close();
   const { driver: next, leaderEpoch: later } = await led(place);
   for (let turn = 1; turn <= 3; turn++) await next.submit(advance(later, NOW + 10_000 * turn));

@@ -38,8 +38,9 @@ describe("on three nodes, one of which leads", () => {
 });
 
 function conforms(make: () => Promise<DriverUnderTest>, offers: readonly string[]): void {
-  for (const { name, needs, run } of driverConformance(make))
+  for (const { name, needs, run } of driverConformance(make)) {
     if (needs === undefined || offers.includes(needs)) test(name, run);
+  }
 }
 
 /**
@@ -58,8 +59,9 @@ async function onNodes(count: number): Promise<DriverUnderTest> {
     return logDriver({ log: channel(node, "oracle"), machine });
   };
   const hold = (id: number, held: boolean): void => {
-    for (const other of world.ids)
+    for (const other of world.ids) {
       if (other !== id) world.network.hold(`node-${id}:7000`, `node-${other}:7000`, held);
+    }
   };
   const leads = (id: number): boolean => world.running(id).node.status().epoch !== undefined;
   /** Any other leader is disconnected until the first node leads. */
@@ -103,11 +105,12 @@ describe("a node that follows", () => {
     const world = new NodeWorld();
     try {
       const machine = new OracleMachine();
-      for (const id of world.ids)
+      for (const id of world.ids) {
         await world.start(id, {
           machine: id === 2 ? machine : new OracleMachine(),
           ...(id === FIRST ? {} : PATIENT),
         });
+      }
       const leader = (await world.leader()).node;
       const log = world.running(2).node;
       const endpointOf = (id: number): string => `10.0.0.${id}:50551`;
@@ -133,11 +136,12 @@ test("a driver can be closed without a quorum: its commands then have an unknown
   const world = new NodeWorld();
   try {
     const machine = new OracleMachine();
-    for (const id of world.ids)
+    for (const id of world.ids) {
       await world.start(id, {
         machine: id === FIRST ? machine : new OracleMachine(),
         ...(id === FIRST ? {} : PATIENT),
       });
+    }
     const { node } = await world.leader();
     expect(node.node).toBe(FIRST);
     for (const id of world.ids) if (id !== FIRST) world.crash(id);
@@ -378,7 +382,7 @@ test("claims need every member to be heard only before the first one: later, non
     const leader = node.status().epoch ?? expect.fail("it leads");
     await driver.submit({ type: "take-over", epoch: leader, ...window, limits: DEFAULT_LIMITS });
     const answers = [];
-    for (const type of commands)
+    for (const type of commands) {
       answers.push(
         await driver.submit(
           type === "claim-settings"
@@ -391,6 +395,7 @@ test("claims need every member to be heard only before the first one: later, non
               },
         ),
       );
+    }
     return answers;
   };
   const restartTwo = async (): Promise<void> => {

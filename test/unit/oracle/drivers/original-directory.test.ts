@@ -152,8 +152,9 @@ describe("refused, and left as it is:", () => {
 
 test("the way back: with its old files and without our journal, the original's data is taken over anew", async () => {
   await takeOver();
-  for (const name of ["state", "dense"])
+  for (const name of ["state", "dense"]) {
     await disk.rename(`${directory}/${name}.before-takeover`, `${directory}/${name}`);
+  }
   await disk.remove(`${directory}/${SEGMENT}`);
   await write("dense", denseFile([["a", 9n]]));
   expect((await taken()).sequence("a")).toEqual({ first: 0n, next: 9n });

@@ -113,10 +113,15 @@ property(
     const at = drawn % file.length;
     const flipped = file.slice();
     flipped[at] = (flipped[at] ?? 0) ^ bits;
-    for (const bytes of [flipped, file.subarray(0, at), Buffer.concat([file, Uint8Array.of(bits)])])
+    for (const bytes of [
+      flipped,
+      file.subarray(0, at),
+      Buffer.concat([file, Uint8Array.of(bits)]),
+    ]) {
       expect(() => decodeAny(name, bytes)).toThrow(
         new RegExp(`^TSO_STORAGE: ${name} at byte \\d+: `),
       );
+    }
   }),
 );
 

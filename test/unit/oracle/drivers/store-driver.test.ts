@@ -90,10 +90,11 @@ describe("group commit", () => {
       name,
       claim: { first: BigInt(order + 1), count: 1, atMs: expect.any(Number) },
     }));
-    for (const changes of [row.commits.at(-1)?.changes ?? [], row.tables.capture()])
+    for (const changes of [row.commits.at(-1)?.changes ?? [], row.tables.capture()]) {
       expect(
         [...changes].map((change) => ({ ...change })).filter(({ type }) => type === "claim"),
       ).toEqual(claims);
+    }
   });
 
   test("the state is not visible before its commit returned", async () => {
@@ -203,8 +204,9 @@ describe("a commit that rejects", () => {
         driver.submit({ type: "advance", epoch: leaderEpoch, now: 1_000, atLeast: 90_000 }),
       ]);
       const detail = stored ? "the answer was lost" : "the connection broke";
-      for (const submitted of lost)
+      for (const submitted of lost) {
         expect(submitted).toEqual({ type: "unknown", reason: "unavailable", detail });
+      }
       expect(driver.view().highWater, "what was shown stays shown, and no more than that").toBe(
         1_100,
       );
@@ -689,8 +691,9 @@ function applied(outcome: Extract<Submitted, { type: "applied" }>["outcome"]): S
 /** The first values that were granted for `ONE`. */
 function starts(submitted: readonly Submitted[]): bigint[] {
   return submitted.flatMap((each) => {
-    if (each.type !== "applied" || each.outcome.type !== "sequence")
+    if (each.type !== "applied" || each.outcome.type !== "sequence") {
       throw new Error(`not granted: ${each.type}`);
+    }
     return each.outcome.groups.flatMap((group) => (group.type === "granted" ? group.starts : []));
   });
 }

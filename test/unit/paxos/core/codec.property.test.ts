@@ -37,8 +37,9 @@ for (const type of MESSAGE_TYPES) {
     `a message of type ${type} is decoded as it was encoded`,
     fc.property(anyMessageOf(type), (message) => {
       const encoded = messageCodec.encode(message);
-      for (const source of [encoded, Buffer.from(encoded)])
+      for (const source of [encoded, Buffer.from(encoded)]) {
         expect(messageCodec.decode(source)).toEqual(message);
+      }
     }),
   );
 }
@@ -154,8 +155,9 @@ describe.each(CARRIERS)("entries in a message of type %s", (type, messageOf, raw
         if (at < entries.length - 1) refused({ ...piece, entries: entries.toSpliced(at, 1) });
         // Entries from another log, or one slot too late. Only an accept tells what its first entry
         // must follow.
-        if (at > 0 || type === "accept")
+        if (at > 0 || type === "accept") {
           refused({ ...piece, entries: rebuilt(piece, { at, flip: 1, skip: 0 }) });
+        }
         refused({ ...piece, entries: rebuilt(piece, { at, flip: 0, skip: 1 }) });
       },
     ),
@@ -355,10 +357,11 @@ function checkCodec<T>(what: string, codec: Codec<T>, any: fc.Arbitrary<T>): voi
       `${what} that is cut off is refused`,
       fc.property(any, fc.array(fc.nat(), { minLength: 1, maxLength: 10 }), (value, lengths) => {
         const encoded = codec.encode(value);
-        for (const length of lengths)
+        for (const length of lengths) {
           expect(checkPaxosDecoder(codec, encoded.subarray(0, length % encoded.length))).toBe(
             "refused",
           );
+        }
         expect(checkPaxosDecoder(codec, Uint8Array.of(...encoded, 0))).toBe("refused");
       }),
     );
@@ -371,11 +374,12 @@ function checkCodec<T>(what: string, codec: Codec<T>, any: fc.Arbitrary<T>): voi
         fc.uint8Array({ maxLength: 60 }),
         (value, places, noise) => {
           const flipped = new Uint8Array(codec.encode(value));
-          for (const place of places)
+          for (const place of places) {
             flipped.set(
               [(flipped[(place >> 3) % flipped.length] ?? 0) ^ (1 << (place & 7))],
               (place >> 3) % flipped.length,
             );
+          }
           checkPaxosDecoder(codec, flipped);
           checkPaxosDecoder(codec, Uint8Array.of(0x92, 1, ...noise));
         },

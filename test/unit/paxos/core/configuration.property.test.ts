@@ -24,8 +24,9 @@ property(
   "the voters are all members except the learners, in order",
   fc.property(anyConfiguration, (configuration) => {
     const expected: number[] = [];
-    for (const member of configuration.members)
+    for (const member of configuration.members) {
       if (member.role === "voter") expected.push(member.id);
+    }
     expect(votersOf(configuration)).toEqual(expected);
     expect(votersOf(configuration)).toEqual(expected.toSorted((a, b) => a - b));
   }),
@@ -92,8 +93,9 @@ describe("genesis", () => {
         });
       }
       expect(image.configuration).toMatchObject({ version: 1, slot: 1, members: ordered });
-      for (const { id } of members)
+      for (const { id } of members) {
         expect(image.configuration.nextNodeId, "a later member's id is new").toBeGreaterThan(id);
+      }
       expect(imageCodec.decode(imageCodec.encode(image))).toEqual(image);
     }),
   );
@@ -119,8 +121,9 @@ describe("genesis", () => {
     });
     const voters = (count: number): Configuration["members"] =>
       Array.from({ length: count }, (_, index) => member(index + 1, "voter"));
-    for (const members of [[], [member(1, "learner")], voters(VOTERS_MAX + 1)])
+    for (const members of [[], [member(1, "learner")], voters(VOTERS_MAX + 1)]) {
       expect(() => genesisOf(members)).toThrow(InvariantViolation);
+    }
     expect(
       votersOf(genesisOf([...voters(VOTERS_MAX), member(9, "learner")]).image.configuration),
     ).toHaveLength(VOTERS_MAX);

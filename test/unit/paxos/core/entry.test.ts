@@ -90,15 +90,17 @@ describe.each(GOLDEN)("a record of kind %s", (_, values, spaced) => {
         "TSO_WRONG_FORMAT: not a log record: ",
       );
     }
-    for (const other of [`${hex}00`, `00${hex}`, hex + hex])
+    for (const other of [`${hex}00`, `00${hex}`, hex + hex]) {
       expect(() => decodeEntry(fromHex(other))).toThrow("TSO_WRONG_FORMAT");
+    }
   });
 
   test("continues only the chain that it was created for", () => {
     const entry = decodeEntry(fromHex(hex));
     expect(continues(values.previousChain, entry)).toBe(true);
-    for (let bit = 0; bit < 32; bit++)
+    for (let bit = 0; bit < 32; bit++) {
       expect(continues((values.previousChain ^ (1 << bit)) >>> 0, entry), `bit ${bit}`).toBe(false);
+    }
   });
 });
 

@@ -319,8 +319,9 @@ test("a proposal whose slot is replaced by a snapshot has an unknown outcome (D4
   step({ type: "campaign" });
   const [first] = genesis.entries;
   const ballot = node.inspect().ballot;
-  if (first === undefined || ballot === undefined)
+  if (first === undefined || ballot === undefined) {
     throw new TypeError("it campaigns, on a log that has a first entry");
+  }
   const state = {
     accepted: BALLOT_ZERO,
     last: slot(1),

@@ -76,8 +76,9 @@ class Host {
   /** Runs a turn, and completes its write. */
   run(): Actions {
     const actions = this.turn.run(0);
-    for (const op of actions.write?.ops ?? [])
+    for (const op of actions.write?.ops ?? []) {
       if (op.type === "append") this.disk.push(...op.entries);
+    }
     if (actions.write !== undefined) this.turn.put({ type: "written" });
     return actions;
   }
@@ -292,8 +293,9 @@ describe("beyond a limit the answer comes at once, and nothing is done (F4)", ()
     while (host.turn.replica.leading === undefined) {
       host.turn.put({ type: "tick" });
       const { write } = host.turn.run(0);
-      if (write !== undefined && host.turn.replica.leading === undefined)
+      if (write !== undefined && host.turn.replica.leading === undefined) {
         host.turn.put({ type: "written" });
+      }
     }
     const ids = [host.read(), host.read()];
     expect(host.turn.run(0).answered).toEqual([{ id: ids[1], ok: false, reason: "overloaded" }]);

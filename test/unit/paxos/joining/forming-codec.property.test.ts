@@ -87,8 +87,9 @@ function checkCodec<T>(what: string, codec: Codec<T>, any: fc.Arbitrary<T>): voi
       `${what} is decoded as it was encoded, also from a Buffer`,
       fc.property(any, (value) => {
         const encoded = codec.encode(value);
-        for (const source of [encoded, Buffer.from(encoded)])
+        for (const source of [encoded, Buffer.from(encoded)]) {
           expect(codec.decode(source)).toEqual(value);
+        }
         expect(checkPaxosDecoder(codec, encoded)).toBe("decoded");
       }),
     );
@@ -97,10 +98,11 @@ function checkCodec<T>(what: string, codec: Codec<T>, any: fc.Arbitrary<T>): voi
       `${what} that is cut off, or has more bytes, is refused`,
       fc.property(any, fc.array(fc.nat(), { minLength: 1, maxLength: 10 }), (value, lengths) => {
         const encoded = codec.encode(value);
-        for (const length of lengths)
+        for (const length of lengths) {
           expect(checkPaxosDecoder(codec, encoded.subarray(0, length % encoded.length))).toBe(
             "refused",
           );
+        }
         expect(checkPaxosDecoder(codec, Uint8Array.of(...encoded, 0))).toBe("refused");
       }),
     );
@@ -113,11 +115,12 @@ function checkCodec<T>(what: string, codec: Codec<T>, any: fc.Arbitrary<T>): voi
         fc.uint8Array({ maxLength: 60 }),
         (value, places, noise) => {
           const flipped = new Uint8Array(codec.encode(value));
-          for (const place of places)
+          for (const place of places) {
             flipped.set(
               [(flipped[(place >> 3) % flipped.length] ?? 0) ^ (1 << (place & 7))],
               (place >> 3) % flipped.length,
             );
+          }
           checkPaxosDecoder(codec, flipped);
           checkPaxosDecoder(codec, Uint8Array.of(0x92, 1, ...noise));
         },
@@ -210,8 +213,9 @@ describe("an invalid charter is neither encoded nor decoded", () => {
     expect(() => charterCodec.decode(unchecked(charter))).toThrow(
       "TSO_WRONG_FORMAT: a charter is malformed",
     );
-    for (const type of ["pledged", "formed"] as const)
+    for (const type of ["pledged", "formed"] as const) {
       expect(() => foundingCodec.encode({ type, charter })).toThrow("TSO_WRONG_FORMAT: expected");
+    }
     expect(() => formingCodec.encode({ type: "form-pledge", charter })).toThrow(
       "TSO_WRONG_FORMAT: expected",
     );

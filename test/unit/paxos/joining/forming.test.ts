@@ -663,12 +663,13 @@ describe("the answer of a formed peer", () => {
   test("ends the forming: later messages have no effect", () => {
     const forming = newForming({ storageId: idOf("9") });
     expect(receivesFormed(forming).fatal).toBeDefined();
-    for (const [sender, said] of everything())
+    for (const [sender, said] of everything()) {
       expect(forming.step([message(sender, said)])).toEqual({
         sends: [],
         problems: [],
         dropped: ["over"],
       });
+    }
     expect(forming.step([{ type: "tick" }])).toEqual({ sends: [], problems: [], dropped: [] });
   });
 });
@@ -677,8 +678,9 @@ describe("no disk pledges itself to a charter", () => {
   const offered = (offer: Charter, from = peer(1)) =>
     newForming({ node: two }).step([message(from, { type: "form-pledge", charter: offer })]);
   const [first, second, third] = charter.founders;
-  if (first === undefined || second === undefined || third === undefined)
+  if (first === undefined || second === undefined || third === undefined) {
     throw new Error("there are three");
+  }
 
   test("unless the charter names the disk and has the same list", () => {
     expect(offered(charter)).toEqual({ sends: [], problems: [], dropped: [], persist: pledged });
@@ -810,8 +812,9 @@ test("a problem is reported when it begins, and again when it returns", () => {
   expect(hello(listed(1, 2, 3))).toHaveLength(0);
   expect(forming.state.problems.size).toBe(0);
   expect(hello(listed(1, 3))).toHaveLength(1);
-  for (let id = 10; id < 1_000; id++)
+  for (let id = 10; id < 1_000; id++) {
     forming.step([message(peer(id), { type: "form-hello", list: listed(id) })]);
+  }
   expect(forming.state.problems.size).toBe(2);
 });
 

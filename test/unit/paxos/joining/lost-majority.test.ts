@@ -118,8 +118,9 @@ describe.each([
     await world.start(1, { core });
     await world.apply("later");
     await world.until("it has all", () => commandsOf(2).length === 74);
-    for (const id of [1, 2])
+    for (const id of [1, 2]) {
       expect(commandsOf(id)).toEqual(["one", "recovered", "served", ...appended, "later"]);
+    }
   });
 
   test("of a node that had replaced another", async () => {

@@ -85,8 +85,9 @@ describe("a channel that one member does not have", () => {
     await world.until("both have heard it", () =>
       [1, 2].every((id) => world.running(id).node.membersWithoutChannel("audit").length > 0),
     );
-    for (const id of [1, 2])
+    for (const id of [1, 2]) {
       expect(world.running(id).node.membersWithoutChannel("audit")).toEqual([3]);
+    }
     expect(world.running(1).node.lacking("audit"), "its deprecated name").toEqual([3]);
     expect(await propose("audit", "early")).toMatchObject({
       type: "not-applied",

@@ -101,8 +101,9 @@ test("a node that gets the configuration with a snapshot keeps to its new addres
   );
   for (const id of [1, 2]) await stop(id);
   for (const id of IDS) await setAddresses(id, clusterId, IDS.map(moved));
-  for (const id of IDS)
+  for (const id of IDS) {
     await world.start(id, { core, transport: world.network.transport(moved(id)) });
+  }
   await world.until("node 3 has it", () =>
     world.lines.some(({ event }) => event === "snapshot-installed"),
   );
@@ -152,8 +153,9 @@ test.each<readonly [string, readonly (readonly string[] | undefined)[]]>([
 ])("%s: the cluster goes on, and is whole once that is mended", async (_, wrong) => {
   const clusterId = await stoppedCluster();
   const right = IDS.map(moved);
-  for (const [index, addresses = right] of wrong.entries())
+  for (const [index, addresses = right] of wrong.entries()) {
     if (addresses.length > 0) await setAddresses(index + 1, clusterId, addresses);
+  }
   await startMoved();
   await world.apply("one");
   await world.apply("two");
@@ -171,8 +173,9 @@ test("every node has other addresses: no two lead at a time, and nothing is lost
     [9, 2, 3],
     [1, 9, 3],
   ]; // 1 reaches 2, 2 reaches 3, and 3 reaches 1
-  for (const [index, list] of lists.entries())
+  for (const [index, list] of lists.entries()) {
     await setAddresses(index + 1, clusterId, list.map(moved));
+  }
   await startMoved();
   await world.pass(60_000);
   expect(

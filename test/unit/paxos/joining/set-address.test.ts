@@ -95,8 +95,9 @@ test("M7: a former leader is announced while it is down, first with a wrong addr
   await world.apply("meanwhile");
   await world.pass(1_000);
   leader = (await world.leader()).node;
-  for (const address of ["typo:7000", "new:7000"])
+  for (const address of ["typo:7000", "new:7000"]) {
     expect(await move(moved, address)).toMatchObject({ type: "changed" });
+  }
   await startAt(moved, "new:7000");
   await expectToFollow(moved);
 });
@@ -112,11 +113,12 @@ test("M7: a member that has only just failed is not counted for the majority", a
 });
 
 test("the status of a node has the endpoints of all members", () => {
-  for (const id of world.ids)
+  for (const id of world.ids) {
     expect(
       world
         .running(id)
         .node.status()
         .members.map(({ endpoint }) => endpoint),
     ).toEqual(world.ids.map((each) => `node-${each}:50551`));
+  }
 });

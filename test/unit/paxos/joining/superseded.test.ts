@@ -139,10 +139,11 @@ test("M10: survivors that were recovered separately do not stop each other, and 
   await stop(4);
   await world.start(2);
   await expectToRun(1, 2);
-  for (const node of [1, 2])
+  for (const node of [1, 2]) {
     expect(world.lines).toContainEqual(
       expect.objectContaining({ node, text: expect.stringContaining("Both were recovered from") }),
     );
+  }
 });
 
 test("M10: a cluster that is not related keeps running", async () => {

@@ -18,8 +18,9 @@ test("a node that was away pulls the snapshot of another follower", async () => 
   await world.pass(2_000);
   // the leader can neither read its snapshots nor take another
   world.disk(leader).before = ({ name, path }) => {
-    if ((name === "readPart" || name === "create") && path.startsWith("/data/snapshots/"))
+    if ((name === "readPart" || name === "create") && path.startsWith("/data/snapshots/")) {
       throw Object.assign(new Error("EIO: i/o error"), { code: "EIO" });
+    }
   };
   await world.running(source).node.close();
   world.forget(source);

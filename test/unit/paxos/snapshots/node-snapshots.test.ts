@@ -67,8 +67,9 @@ describe("the log is compacted", () => {
       );
       expect(world.running(id).storage.snapshots()[0]?.slot).toBe(compactedThrough);
       // a dropped snapshot leaves the list before its files are deleted
-      for (let ms = 0; ms < 1_000 && (await snapshotFiles(id)).length > 4; ms++)
+      for (let ms = 0; ms < 1_000 && (await snapshotFiles(id)).length > 4; ms++) {
         await world.pass(1);
+      }
       expect(await snapshotFiles(id)).toHaveLength(4);
     }
   });
@@ -123,8 +124,9 @@ describe("a node that was away while the log was compacted", () => {
     const { machine } = await world.start(id, { core: SMALL });
     await applyMany(30, "meanwhile");
     await world.until("it has caught up", () => machine.commands.length === 200);
-    for (const other of world.ids)
+    for (const other of world.ids) {
       await world.until("all are alike", () => isSame(world.running(other), world.running(id)));
+    }
     const said = world.lines.filter((line) => line.node === id).map(({ text }) => text);
     expect(said).toContain("receiving a snapshot from a peer");
     expect(said).toContain("a snapshot was installed");
@@ -245,8 +247,9 @@ describe("a snapshot that cannot be read", () => {
 
   // Found by seed 102183 of the simulator, profile crash-storm.
   test("is replaced by a new one, if the peers' snapshots end before this log begins", async () => {
-    for (const id of world.ids)
+    for (const id of world.ids) {
       await world.start(id, { core: { ...SMALL, snapshotEntries: id === 3 ? 10 : 45 } });
+    }
     await applyMany(80);
     await world.until(
       "its log begins after the others' snapshots end",
@@ -291,8 +294,9 @@ describe("a snapshot that the disk cannot store", () => {
     const { snapshot } = world.running(1).node.status();
     const disk = world.disk(1);
     disk.before = ({ name, path }) => {
-      if (name === "write" && path.startsWith("/data/snapshots"))
+      if (name === "write" && path.startsWith("/data/snapshots")) {
         throw Object.assign(new Error("EIO"), { code: "EIO" });
+      }
     };
     await applyMany(30, "more");
     await world.until("the failure is logged", () =>
@@ -490,8 +494,9 @@ test("a state machine whose snapshot stalls delays neither its node nor `close()
   world = new NodeWorld(1);
   const { node } = await world.start(1, { core: SMALL, init: true, machine: new Stalling() });
   await world.leader();
-  for (let each = 0; each < 40; each++)
+  for (let each = 0; each < 40; each++) {
     expect(await node.propose(encodeUtf8("command"))).toMatchObject({ type: "applied" });
+  }
   expect(node.status()).toMatchObject({ snapshot: undefined, work: [{ type: "taking" }] });
   await node.close();
   world.forget(1);

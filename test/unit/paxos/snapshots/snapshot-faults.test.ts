@@ -30,8 +30,9 @@ function flipBit(id: number, file = "data"): void {
 
 function failReads(id: number): void {
   world.disk(id).before = ({ name, path }) => {
-    if (name === "readPart" && path.startsWith("/data/snapshots/"))
+    if (name === "readPart" && path.startsWith("/data/snapshots/")) {
       throw Object.assign(new Error("EIO: i/o error, read"), { code: "EIO" });
+    }
   };
 }
 

@@ -25,8 +25,9 @@ afterEach(() => world.end());
 
 function failReads(file: string): void {
   world.disk(1).before = ({ name, path }) => {
-    if ((name === "read" || name === "readPart") && path.endsWith(file))
+    if ((name === "read" || name === "readPart") && path.endsWith(file)) {
       throw Object.assign(new Error("EIO: i/o error, read"), { code: "EIO" });
+    }
   };
 }
 

@@ -32,13 +32,13 @@ async function diskWith(addresses?: NewAddresses): Promise<FaultyDisk> {
 }
 
 describe("a process that dies while it writes", () => {
-  for (const before of [undefined, FIRST])
+  for (const before of [undefined, FIRST]) {
     test(`leaves the file as it was or as it will be: ${before === undefined ? "none yet" : "an earlier one"}`, async () => {
       const whole = await diskWith(before);
       const from = whole.operations;
       await writeNewAddresses(whole, DIRECTORY, SECOND);
       const found = new Set<NewAddresses | undefined>();
-      for (let operation = from + 1; operation <= whole.operations; operation++)
+      for (let operation = from + 1; operation <= whole.operations; operation++) {
         for (const end of ["drops", "keeps", "kill"] as const) {
           const disk = await diskWith(before);
           let after = disk;
@@ -53,8 +53,10 @@ describe("a process that dies while it writes", () => {
           await writeNewAddresses(after, DIRECTORY, SECOND); // whatever was left, it can be repeated
           expect(await readNewAddresses(after, DIRECTORY)).toEqual(SECOND);
         }
+      }
       expect([...found]).toEqual([before, SECOND]);
     });
+  }
 
   test("once it has returned, a power cut keeps the file", async () => {
     const disk = await diskWith(FIRST);
@@ -80,10 +82,11 @@ describe("refused, with what to do", () => {
   test("the file of another cluster, and any on a disk that belongs to none", async () => {
     const disk = await diskWith(FIRST);
     expect(await newAddressesIn(CLUSTER, disk, DIRECTORY)).toEqual(FIRST);
-    for (const other of ["d".repeat(32), undefined])
+    for (const other of ["d".repeat(32), undefined]) {
       await expect(newAddressesIn(other, disk, DIRECTORY)).rejects.toThrow(
         `${PATH} belongs to cluster ${CLUSTER}, but this disk's cluster is ${other ?? "none"}: remove the file`,
       );
+    }
   });
 
   test("a newer format", async () => {

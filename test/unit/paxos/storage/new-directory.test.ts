@@ -35,7 +35,7 @@ const origin = { round: 3, prio: 0, node: NODE };
 /** Entries 2 to 5, the log beginning after 3, where its snapshot ends. */
 function content(): NewDirectory & { readonly command: string } {
   const entries = [...genesis.entries];
-  for (let at = 2; at <= 5; at++)
+  for (let at = 2; at <= 5; at++) {
     entries.push(
       createEntry({
         slot: slot(at),
@@ -45,6 +45,7 @@ function content(): NewDirectory & { readonly command: string } {
         previousChain: entries.at(-1)?.chain ?? 0,
       }),
     );
+  }
   const begin = entries[2];
   const last = entries[4];
   if (begin === undefined || last === undefined) throw new Error("there are five entries");
@@ -114,7 +115,7 @@ test("whatever a process that dies has left, the next run completes it", async (
   const whole = new FaultyDisk();
   await make(whole);
   const ends = new Set<string>();
-  for (let operation = 1; operation <= whole.operations; operation++)
+  for (let operation = 1; operation <= whole.operations; operation++) {
     for (const end of ["drops", "kill"] as const) {
       const disk = new FaultyDisk();
       let after = disk;
@@ -129,6 +130,7 @@ test("whatever a process that dies has left, the next run completes it", async (
       await completeDirectory(after, "/data");
       await expectWhole(after, "/data");
     }
+  }
   expect([...ends]).toEqual(["incomplete", "complete"]);
 });
 

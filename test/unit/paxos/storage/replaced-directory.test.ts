@@ -171,7 +171,7 @@ test("whenever it dies, the old files or the new ones can be used, and it can be
   };
   await recover(whole);
   const ends = new Set<string>();
-  for (let operation = 1; operation <= whole.operations; operation++)
+  for (let operation = 1; operation <= whole.operations; operation++) {
     for (const end of ["kill", "drops", "keeps", "random"] as const) {
       if (operation < sealing && end !== "kill") continue; // it only writes files of its own
       const disk = made();
@@ -204,6 +204,7 @@ test("whenever it dies, the old files or the new ones can be used, and it can be
       const clusterId = founding.type === "formed" ? founding.charter.clusterId : "";
       expect((await readLineage(after, "/data")).predecessorsOf(clusterId)).toHaveLength(1);
     }
+  }
   expect([...ends]).toEqual(["old", "neither", "new"]);
 });
 
@@ -219,7 +220,7 @@ test("a power cut may follow a kill that left names in the page cache", async ()
   };
   await recover(whole);
   expect(flushes.length).toBeGreaterThan(5);
-  for (const flush of flushes)
+  for (const flush of flushes) {
     for (let later = 1; ; later++) {
       const killed = made();
       let left = killed;
@@ -238,6 +239,7 @@ test("a power cut may follow a kill that left names in the page cache", async ()
       if (found?.payloads.includes("five") !== true) await recover(cut);
       expect((await start(cut)).payloads).toEqual(["one", "two", "three", "four", "five", "six"]);
     }
+  }
 });
 
 /** The old node serves again, and takes another command. */
@@ -258,8 +260,9 @@ test("a system file in the database of RocksDB does not keep it from being repla
   const directory = mkdtempSync(join(tmpdir(), "replaced-"));
   onTestFinished(() => rmSync(directory, { recursive: true }));
   mkdirSync(join(directory, "log/db"), { recursive: true });
-  for (const name of ["ENGINE.sealed", "log/db/CURRENT", "log/db/.DS_Store"])
+  for (const name of ["ENGINE.sealed", "log/db/CURRENT", "log/db/.DS_Store"]) {
     writeFileSync(join(directory, name), "");
+  }
   await finishReplacement(nodeDisk, directory);
   expect(readdirSync(join(directory, "log"))).toEqual([]);
   expect(readdirSync(join(oldPlace(directory), "log/db"))).toEqual(["CURRENT"]);

@@ -237,8 +237,9 @@ describe("a directory whose ENGINE file", () => {
     for (const refused of [
       openWal({ directory: "/data", node: NODE, disk: after }),
       inspectWal({ directory: "/data", disk: after }),
-    ])
+    ]) {
       await expect(refused).rejects.toThrow(`TSO_WRONG_FORMAT: ${says}`);
+    }
     expect(await after.list("/data/log")).toEqual(before);
     expect(await after.read("/data/ENGINE")).toEqual(encodeUtf8(text));
   });

@@ -92,8 +92,9 @@ property(
 
 test("a byte order mark is accepted in UTF-8, and UTF-16 is rejected", () => {
   const text = `\ufeff{"constructor": {"tokens": ["${hash}"]}}`;
-  for (const file of [text, Buffer.from(text)])
+  for (const file of [text, Buffer.from(text)]) {
     expect(parseAccess(file).findByToken(token)?.name).toBe("constructor");
+  }
   expect(parseAccess(text).findByName("toString")).toBeUndefined();
   expect(problemOf(Buffer.from(text, "utf16le"))).toContain("UTF-8");
 });

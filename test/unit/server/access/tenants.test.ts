@@ -234,8 +234,9 @@ test("refusals are all counted, logged at a bounded rate, and never contain a to
     { forwardedUser: token, isPrivate: true },
   ];
   const answers = [];
-  for (const who of [...callers, "shop", "shop", "shop"] as const)
+  for (const who of [...callers, "shop", "shop", "shop"] as const) {
     answers.push(await call(who, tso.getTs, { count: 1 }));
+  }
   await pass(10_000);
   await call("shop", tso.getTs, { count: 1 });
   expect(

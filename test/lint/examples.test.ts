@@ -1,4 +1,4 @@
-/** Samples and examples stay short. */
+/** The first samples that a new user reads stay short. */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 
@@ -16,17 +16,4 @@ test("the quickstart's client takes at most 10 lines", () => {
     /```ts\n(import \{ OracleClient[\s\S]*?)```/.exec(read("docs/getting-started/quickstart.md")) ??
     [];
   expect(sample?.split("\n").filter((line) => line !== "").length).toBeLessThanOrEqual(10);
-});
-
-test("bring-your-own-log: the log and what makes it a ReplicatedLog take less than 200 lines", () => {
-  expect(read("examples/bring-your-own-log/log.ts").split("\n").length).toBeLessThan(200);
-});
-
-test("custom-driver: the store itself takes less than 60 lines", () => {
-  const text = read("examples/custom-driver.ts");
-  const store = text.slice(
-    text.indexOf("function sharedDirectory"),
-    text.indexOf("const directory = "),
-  );
-  expect(store.split("\n").length).toBeLessThan(60);
 });

@@ -152,7 +152,8 @@ async function checkFile(
     const name = option.attributeName();
     const was = before[name];
     const is = after[name];
-    const expected = was !== undefined ? typeof was : option.isBoolean() ? "boolean" : "string";
+    const declared = option.isBoolean() ? "boolean" : "string";
+    const expected = was === undefined ? declared : typeof was;
     const isKnown = was !== undefined || option.parseArg === undefined;
     if (is !== undefined && isKnown && typeof is !== expected) {
       throw new Error(`${name} is ${JSON.stringify(is)} of type ${typeof is}, not ${expected}`);

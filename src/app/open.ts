@@ -239,6 +239,7 @@ async function openLog(
   }
   const members = membersOn(storage);
   const isSole = members?.length === 1 && (isAlone || members[0]?.id === storage.node);
+  const configuredPeers = isAlone ? [ALONE] : options.peers;
   return PaxosNode.start({
     ...parts,
     storage,
@@ -253,7 +254,7 @@ async function openLog(
     random: world.random,
     diskRoom: world.diskRoom,
     // A sole member moves to its new address by a change of the configuration, once it leads.
-    peers: isSole && join === undefined ? members : isAlone ? [ALONE] : options.peers,
+    peers: isSole && join === undefined ? members : configuredPeers,
     dumpDirectory: world.storage === undefined ? directory : undefined,
   });
 }

@@ -3,7 +3,7 @@
  * exact cover problem, so the search has a limit. It is fast for the requests that a crash leaves
  * behind: many small counts, few of which fit into any one gap.
  */
-import { compare } from "./real-time.ts";
+import { compare } from "../base/compare.ts";
 
 /** The values `[start, end)` of a key that no response contains. */
 export interface Gap {

@@ -1,5 +1,7 @@
 /** Compares the order of values with the order of events in real time, for all history checkers. */
 
+import { compare } from "../base/compare.ts";
+
 /**
  * An operation that allocated or read the values `[start, end)` of an increasing counter. It took
  * effect at one instant between `invokedAt` and `respondedAt`.
@@ -56,9 +58,4 @@ export function overlaps<S extends Span>(spans: readonly S[]): readonly Pair<S>[
     if (highest === undefined || next.end > highest.end) highest = next;
   }
   return found;
-}
-
-export function compare(a: bigint, b: bigint): number {
-  if (a === b) return 0;
-  return a < b ? -1 : 1;
 }

@@ -5,9 +5,11 @@
  * requests that agrees with real time, and in which each request allocated all of its blocks or
  * none.
  */
+
+import { compare } from "../base/compare.ts";
 import { invariant } from "../base/invariant.ts";
 import { assignGaps, type Claim, type Gap } from "./gap-assignment.ts";
-import { compare, overlaps, type Span, stepsBack } from "./real-time.ts";
+import { overlaps, type Span, stepsBack } from "./real-time.ts";
 
 /**
  * One GetSeq or GetSeqBatch call, which allocates all of its blocks or none. Omit requests that are

@@ -171,9 +171,10 @@ export function resolveClientOptions(
     );
   }
   const logger = guardedLogger(detachLogger(options.logger ?? silentLogger));
+  const tlsSettings = typeof options.tls === "object" ? options.tls : {};
   return {
     endpoints: resolved.endpoints,
-    tls: resolved.secure ? (typeof options.tls === "object" ? options.tls : {}) : undefined,
+    tls: resolved.secure ? tlsSettings : undefined,
     token: token === undefined || typeof token === "function" ? token : parseToken("token", token),
     deadlineMs: integerOption("deadlineMs", options.deadlineMs ?? 10_000, {
       from: 1,

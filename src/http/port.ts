@@ -239,7 +239,8 @@ export class HttpPort {
       response.shouldKeepAlive = false;
     }
     const body = answer === undefined ? "" : `${JSON.stringify(answer)}\n`;
-    const status = answer instanceof Problem ? answer.status : answer === undefined ? 204 : 200;
+    const successStatus = answer === undefined ? 204 : 200;
+    const status = answer instanceof Problem ? answer.status : successStatus;
     this.#count(status);
     response.writeHead(status, createHeaders(answer, body)).end(body, () => {
       connection.unanswered -= 1;

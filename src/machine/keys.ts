@@ -1,4 +1,5 @@
 /** The keys of a table, and their order. */
+
 import { kindOf } from "../base/encoding/bytes.ts";
 import { U64_MAX } from "../base/encoding/u64.ts";
 import { OracleError } from "../base/errors.ts";
@@ -21,7 +22,10 @@ const TUPLE_LENGTH_MAX = 16;
 const AFTER_EVERY_SUFFIX = "\uffff".repeat(STRING_LENGTH_MAX + 1);
 
 export function compareKeys(a: Position, b: Position): number {
-  if (typeof a === "string" && typeof b === "string") return a < b ? -1 : a === b ? 0 : 1;
+  if (typeof a === "string" && typeof b === "string") {
+    if (a < b) return -1;
+    return a === b ? 0 : 1;
+  }
   if (typeof a === "object" && typeof b === "object") {
     for (let index = 0; ; index++) {
       const part = a[index];
@@ -31,11 +35,15 @@ export function compareKeys(a: Position, b: Position): number {
       if (order !== 0) return order;
     }
   }
-  return rankOf(a) - rankOf(b) || (a < b ? -1 : a > b ? 1 : 0);
+  const byRank = rankOf(a) - rankOf(b);
+  if (byRank !== 0) return byRank;
+  if (a < b) return -1;
+  return a > b ? 1 : 0;
 }
 
 function rankOf(key: Position): number {
-  return typeof key === "object" ? 2 : typeof key === "string" ? 1 : 0;
+  if (typeof key === "object") return 2;
+  return typeof key === "string" ? 1 : 0;
 }
 
 /** Returns the position after all keys that start with `prefix`. */

@@ -139,10 +139,11 @@ export class History {
       const sawStart =
         leader?.isThisNode === true ||
         (last !== undefined && atMs - (last.throughMs ?? atMs) <= ELECTION_MS);
+      const startMs = sawStart ? atMs : undefined;
       this.#leaderships.push({
         name,
         epoch: isSame ? (epoch ?? last?.epoch) : epoch,
-        sinceMs: isSame ? last?.sinceMs : sawStart ? atMs : undefined,
+        sinceMs: isSame ? last?.sinceMs : startMs,
         fromMs: atMs,
         throughMs: undefined,
       });

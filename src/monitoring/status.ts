@@ -138,13 +138,14 @@ export function statusOf({ server, process, history, nowMs }: StatusParts): Stat
   const outage = findOutage(server);
   const archive = log?.application?.archive;
   const isFine = warnings.every(({ severity }) => severity === "note");
+  const servingHealth = isFine ? "ok" : "degraded";
   const nodes = log === undefined ? [] : describeNodes(log, leader?.node, serving);
   return {
     version: server.version,
     nowMs,
     startedAtMs: server.startedAtMs,
     node: log?.node,
-    health: outage !== undefined ? "down" : isFine ? "ok" : "degraded",
+    health: outage === undefined ? servingHealth : "down",
     summary: outage?.problem ?? qualifySummary(summarize(server, nodes), log?.machines ?? []),
     serving,
     leader: leader && {
@@ -204,10 +205,12 @@ function describeNodes(
   serving: boolean,
 ): readonly NodeStatus[] {
   return log.members.map(({ id, role, address, endpoint }) => {
-    const lag = id === log.node ? ownLag(log) : serving ? findPeer(log, id)?.lag : undefined;
+    const peerLag = serving ? findPeer(log, id)?.lag : undefined;
+    const lag = id === log.node ? ownLag(log) : peerLag;
+    const followingRole = role === "learner" ? "learner" : "follower";
     return {
       node: id,
-      role: id === leader ? "leader" : role === "learner" ? "learner" : "follower",
+      role: id === leader ? "leader" : followingRole,
       isThisNode: id === log.node,
       address: endpoint ?? address,
       lag,
@@ -267,16 +270,17 @@ function describeMachines(log: LogStatus): readonly MachineRow[] | undefined {
 }
 
 function storeMember(member: StoreMember): StoreMemberStatus {
-  const { endpoint, problem, version, leads = false, sizeBytes, quotaBytes } = member;
+  const { endpoint, problem, version, leads = false } = member;
   if (problem !== undefined) return { endpoint, leads, state: problem, isFine: false };
-  const size =
-    sizeBytes === undefined
-      ? "responding"
-      : quotaBytes === undefined
-        ? formatSmallSize(sizeBytes)
-        : `${formatCount(sizeBytes / 2 ** 20)} of ${formatSize(quotaBytes)}`;
+  const size = describeSize(member);
   const state = version === undefined ? size : `${size}, release ${version}`;
   return { endpoint, leads, state, isFine: true };
+}
+
+function describeSize({ sizeBytes, quotaBytes }: StoreMember): string {
+  if (sizeBytes === undefined) return "responding";
+  if (quotaBytes === undefined) return formatSmallSize(sizeBytes);
+  return `${formatCount(sizeBytes / 2 ** 20)} of ${formatSize(quotaBytes)}`;
 }
 
 function findPeer(log: LogStatus, id: number): LogStatus["peers"][number] | undefined {

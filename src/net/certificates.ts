@@ -158,11 +158,12 @@ function requireKey(pem: Pem, name: string): KeyObject {
   try {
     return nodeCrypto().createPrivateKey(Buffer.from(pem));
   } catch (error) {
-    const problem = isDer(text)
-      ? "is in DER format, not PEM: convert it with openssl pkey -inform der"
-      : !PRIVATE_KEY.test(text) && readCertificates(pem).length > 0
-        ? "is a certificate, not a private key: check whether the files are exchanged"
-        : "contains no private key in PEM format, or a damaged one";
+    let problem = "contains no private key in PEM format, or a damaged one";
+    if (isDer(text)) {
+      problem = "is in DER format, not PEM: convert it with openssl pkey -inform der";
+    } else if (!PRIVATE_KEY.test(text) && readCertificates(pem).length > 0) {
+      problem = "is a certificate, not a private key: check whether the files are exchanged";
+    }
     throw invalidOption(`${name} ${problem}`, { cause: error });
   }
 }

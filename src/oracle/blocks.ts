@@ -123,12 +123,8 @@ function refusalIn(
   outcome: OracleOutcome,
 ): Refusal | ClaimRefusal | { readonly reason: "claim-known"; readonly first: bigint } | undefined {
   if (outcome.type === "refused") return outcome.refusal;
-  const answers =
-    outcome.type === "sequence"
-      ? outcome.groups
-      : outcome.type === "claimed"
-        ? outcome.answers
-        : [];
+  if (outcome.type !== "sequence" && outcome.type !== "claimed") return undefined;
+  const answers = outcome.type === "sequence" ? outcome.groups : outcome.answers;
   for (const answer of answers) if (answer.type !== "granted") return answer.refusal;
   for (const answer of answers) {
     if (answer.type === "granted" && "isRepeated" in answer && answer.isRepeated) {

@@ -213,7 +213,8 @@ export class OracleServer {
       const { opened, address } = await openPort(grpcAt, { ...parts, connectionsMax }, listen);
       const isOpen = resolved.access === undefined && tls?.clientCa === undefined;
       const isExposed = (at: Address | undefined) => at && !isLoopbackHost(bareHost(at.host));
-      const exposed = isExposed(grpcAt) ? address : isExposed(httpAt) ? http?.address : undefined;
+      const exposedHttp = isExposed(httpAt) ? http?.address : undefined;
+      const exposed = isExposed(grpcAt) ? address : exposedHttp;
       if (isOpen && exposed !== undefined) {
         resolved.logger.warn(
           { event: "no-authentication", address: exposed },

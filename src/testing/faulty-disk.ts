@@ -116,7 +116,7 @@ export class FaultyDisk implements ReplacingDisk {
       for (const name of [...new Set([...current.keys(), ...durable.keys()])].sort()) {
         const now = current.get(name);
         const then = durable.get(name);
-        const inode = now === then ? now : survives(cut) ? now : then;
+        const inode = now === then || survives(cut) ? now : then;
         if (inode !== undefined) names.set(name, survivorOf(inode));
       }
       directories.set(path, { current: names, durable: new Map(names) });

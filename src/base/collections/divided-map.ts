@@ -92,5 +92,6 @@ function isDivisible({ bits }: Part<unknown, unknown>, key: unknown): boolean {
 }
 
 function hashOf(key: unknown): number {
-  return typeof key === "string" ? hashString(key) : typeof key === "number" ? hashNumber(key) : 0;
+  if (typeof key === "string") return hashString(key);
+  return typeof key === "number" ? hashNumber(key) : 0;
 }

@@ -57,7 +57,8 @@ export function compareUtf8(a: string, b: string): number {
     const inA = a.charCodeAt(i);
     const inB = b.charCodeAt(i);
     if (inA === inB) continue;
-    return isSurrogate(inA) === isSurrogate(inB) ? inA - inB : isSurrogate(inA) ? 1 : -1;
+    if (isSurrogate(inA) === isSurrogate(inB)) return inA - inB;
+    return isSurrogate(inA) ? 1 : -1;
   }
   return a.length - b.length;
 }

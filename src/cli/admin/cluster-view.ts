@@ -167,6 +167,7 @@ function buildView(log: LogStatus): ClusterView {
       const peer = peers.find(({ node }) => node === id);
       const isSelf = id === seenBy;
       const reads = isSelf ? formats : (peer?.formats ?? []);
+      const peerLag = peer?.lag === undefined ? undefined : Number(peer.lag);
       return {
         id,
         isVoter: voter,
@@ -175,7 +176,7 @@ function buildView(log: LogStatus): ClusterView {
         endpoint,
         isConnected: isSelf || peer?.connected === true,
         problem: peer?.problem,
-        lag: isSelf ? 0 : peer?.lag === undefined ? undefined : Number(peer.lag),
+        lag: isSelf ? 0 : peerLag,
         formats: reads.length === 0 ? undefined : reads,
       };
     }),

@@ -127,7 +127,9 @@ async function awaitCurrentView(
     const ids = view.members.map(({ id }) => id);
     // IDs increase, so a node that knows a higher ID has also seen the old node join.
     const isOldUnknown = !isOldGone && old > Math.max(...ids);
-    const missing = !ids.includes(fresh) ? fresh : isOldUnknown ? old : undefined;
+    let missing: number | undefined;
+    if (!ids.includes(fresh)) missing = fresh;
+    else if (isOldUnknown) missing = old;
     const leader = view.members.find(({ leads }) => leads);
     if (leader !== undefined && missing === undefined) return view;
     if (isLeadersView(view) && missing !== fresh) return view;

@@ -236,14 +236,14 @@ function buildImportReport(
   const { needsNewClients, machines } = imported;
   const { value, lines } = buildRestoreReport(restored, "the backup");
   const unraised = restored.unlisted.filter(({ isSkipped }) => !isSkipped).map(({ key }) => key);
-  const restart =
-    "store" in location
-      ? [
-          `restart all clients, unless they have only ever used servers on ${location.store.kind}: they may have cached higher epochs`,
-        ]
-      : needsNewClients === true
-        ? ["restart all clients: they may have cached higher epochs"]
-        : [];
+  const restart: string[] = [];
+  if ("store" in location) {
+    restart.push(
+      `restart all clients, unless they have only ever used servers on ${location.store.kind}: they may have cached higher epochs`,
+    );
+  } else if (needsNewClients === true) {
+    restart.push("restart all clients: they may have cached higher epochs");
+  }
   return {
     value: { ...value, unraised, goOn, machines },
     lines: [
@@ -311,14 +311,19 @@ export function addBackup(program: Command): void {
         `backed up ${flags.endpoints.join(", ")} to ${outputName(file)}: ${holds.sequences} sequences, ${holds.leases} leases, high water ${holds.highWater} ms, ${bytes} bytes`,
         `the state ${running?.entry === undefined ? "" : `after entry ${running.entry} of cluster ${running.clusterId}, `}at ${at}`,
         `sha256 ${sha256}`,
-        ...(machines !== undefined
-          ? [`machines: ${machines.join(", ")}`]
-          : leftOut.length > 0
-            ? describeLeftOut(leftOut)
-            : // An earlier release, or a server without `logStatus`, does not report its channels.
-              ["the file contains only the oracle, and no application that may share its log"]),
+        ...describeMachines(machines, leftOut),
       ]);
     });
+}
+
+function describeMachines(
+  machines: readonly string[] | undefined,
+  leftOut: readonly string[],
+): readonly string[] {
+  if (machines !== undefined) return [`machines: ${machines.join(", ")}`];
+  if (leftOut.length > 0) return describeLeftOut(leftOut);
+  // An earlier release, or a server without `logStatus`, does not report its channels.
+  return ["the file contains only the oracle, and no application that may share its log"];
 }
 
 /** Returns the machines that share the oracle's log, as far as the server reports them. */

@@ -117,11 +117,9 @@ export class LineWriter {
     for (let left = bytesMax; left > 0; ) {
       const isRest = this.#rest.length > 0;
       const isGap = !isRest && this.#gap > 0 && this.#gapLine !== undefined;
-      const bytes = isRest
-        ? this.#rest
-        : isGap
-          ? Buffer.from(this.#gapLine?.(this.#gap) ?? "")
-          : this.#first?.line;
+      let bytes = this.#first?.line;
+      if (isRest) bytes = this.#rest;
+      else if (isGap) bytes = Buffer.from(this.#gapLine?.(this.#gap) ?? "");
       if (bytes === undefined) return true;
       const written = this.#put(bytes);
       if (written === 0) return this.#first === undefined && this.#rest.length === 0;

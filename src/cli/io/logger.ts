@@ -29,8 +29,8 @@ export function createLogger(level: LogLevel, ignored: readonly string[] = []): 
 function stringifyBigints(fields: object): Record<string, unknown> {
   const converted: Record<string, unknown> = {};
   for (const [name, value] of Object.entries(fields as LogFields)) {
-    converted[name] =
-      typeof value === "bigint" ? String(value) : isPlain(value) ? stringifyBigints(value) : value;
+    if (typeof value === "bigint") converted[name] = String(value);
+    else converted[name] = isPlain(value) ? stringifyBigints(value) : value;
   }
   return converted;
 }

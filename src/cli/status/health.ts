@@ -126,12 +126,8 @@ export function readCluster(responses: readonly NodeResponse[]): ClusterReport {
       .filter(({ severity }) => severity !== StoreWarning_Severity.SEVERITY_NOTE)
       .map(({ problem, advice }) => `${problem}. ${advice}`),
   ];
-  const health =
-    outage !== undefined
-      ? "down"
-      : unreachable.length > 0 || findings.length > 0
-        ? "degraded"
-        : "ok";
+  const servingHealth = unreachable.length > 0 || findings.length > 0 ? "degraded" : "ok";
+  const health = outage === undefined ? servingHealth : "down";
   const nodes = responses.map((response): NodeReport => {
     const node =
       nodeIdOf(response) ?? members.find(({ endpoint }) => endpoint === response.endpoint)?.node;

@@ -206,12 +206,9 @@ export function replyOf<T>(
 ): Reply<T> {
   if (end.type === "lost") {
     const { isUnprocessed, isUnreadable, reason: details } = end;
-    return {
-      type: "lost",
-      sent: !isUnprocessed,
-      reason: isUnprocessed ? "connect_failure" : isUnreadable ? "decode_error" : "transport",
-      details,
-    };
+    if (isUnprocessed) return { type: "lost", sent: false, reason: "connect_failure", details };
+    const reason = isUnreadable ? "decode_error" : "transport";
+    return { type: "lost", sent: true, reason, details };
   }
   const hint = findLeaderHint(end.trailers);
   if (end.code !== Status.OK || message === undefined) {

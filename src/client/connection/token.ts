@@ -22,8 +22,7 @@ const FORM = /^[A-Za-z0-9._~+/-]+=*$/;
  */
 export function parseToken(source: string, value: unknown): string {
   if (typeof value !== "string") {
-    const kind = types.isPromise(value) ? "a promise" : value === null ? "null" : typeof value;
-    throw invalidOption(`${source} must be a string, not ${kind}`);
+    throw invalidOption(`${source} must be a string, not ${describeType(value)}`);
   }
   const token = value.trim();
   if (token === "") throw invalidOption(`${source} is empty`);
@@ -93,7 +92,16 @@ function callSource(source: () => unknown): unknown {
     return token;
   } catch (error) {
     // The message is omitted, because it may quote the token, as those of `JSON.parse` do.
-    const kind = isError(error) ? ("code" in error ? error.code : error.name) : "a value";
-    throw invalidOption(`the token function threw ${String(kind)}`);
+    throw invalidOption(`the token function threw ${nameThrown(error)}`);
   }
+}
+
+function describeType(value: unknown): string {
+  if (types.isPromise(value)) return "a promise";
+  return value === null ? "null" : typeof value;
+}
+
+function nameThrown(thrown: unknown): string {
+  if (!isError(thrown)) return "a value";
+  return String("code" in thrown ? thrown.code : thrown.name);
 }

@@ -13,7 +13,9 @@ export class Texts {
 
   /** Formats a latency with fewer decimals as it grows: 0.42, 3.1, 27. */
   ms(value: number): string {
-    const digits = value < 1 ? 2 : value < 10 ? 1 : 0;
+    let digits = 0;
+    if (value < 1) digits = 2;
+    else if (value < 10) digits = 1;
     return value.toLocaleString("en-US", { maximumFractionDigits: digits });
   }
 

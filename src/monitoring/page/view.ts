@@ -179,7 +179,8 @@ export class View {
         heading.append(" ", this.#elements.create("small", "", versions));
         const counts = this.#elements.create("td");
         counts.append(...tables.map((table) => this.#elements.create("div", "", table)));
-        const mark = isFine === undefined ? "" : isFine ? "fine" : "off";
+        let mark = "";
+        if (isFine !== undefined) mark = isFine ? "fine" : "off";
         row.append(heading, counts, this.#elements.create("td", mark, state));
         return row;
       }),

@@ -134,7 +134,8 @@ export class StoreHealth {
     const sequence = changes.find((change) => change.type === "sequence");
     this.#sequence = sequence?.key ?? this.#sequence;
     const hasItem = changes.some(({ type }) => ITEMS.has(type));
-    const call = this.#begin(hasItem ? "item" : changes.length > 0 ? "commit" : "confirm");
+    const kindWithoutItem = changes.length > 0 ? "commit" : "confirm";
+    const call = this.#begin(hasItem ? "item" : kindWithoutItem);
     try {
       const committed = await this.#options.store.commit(changes, epoch);
       if (typeof committed !== "object") this.#succeed(call);

@@ -169,14 +169,14 @@ export function onAccept(replica: ReplicaState, from: NodeId, m: AcceptMessage):
     requestSync(follower);
     return replica.drop(from, "accept", "stale");
   }
-  const refusal = m.base > follower.match ? "gap" : replica.overfull ? "busy" : undefined;
-  if (refusal !== undefined) {
-    mark(refusal === "gap" ? "accept-gap-nack" : "busy-nack");
+  const hasGap = m.base > follower.match;
+  if (hasGap || replica.overfull) {
+    mark(hasGap ? "accept-gap-nack" : "busy-nack");
     return replica.send(from, {
       type: "nack",
       ballot: m.ballot,
       match: follower.match,
-      reason: refusal,
+      reason: hasGap ? "gap" : "busy",
     });
   }
   const chain = log.chainAt(m.base);

@@ -185,7 +185,10 @@ function seekSnapshot(
 function bestOffer(replica: ReplicaState): SnapshotToPull | undefined {
   const { role, snapshots } = replica;
   const leader = role.type === "follower" ? role.leader?.node : undefined;
-  const rank = (from: NodeId): number => (hasRefused(replica, from) ? 0 : from === leader ? 1 : 2);
+  const rank = (from: NodeId): number => {
+    if (hasRefused(replica, from)) return 0;
+    return from === leader ? 1 : 2;
+  };
   let best: SnapshotToPull | undefined;
   for (const [from, meta] of snapshots.offers) {
     if (meta === undefined) continue;

@@ -65,13 +65,13 @@ export function onHeartbeat(
   // D3: send what is decided now, even if this node's clock has stopped.
   if (peer !== undefined) peer.decideFrom = replica.now;
   const { durable } = images;
+  const followed = role.type === "follower" ? role.leader : undefined;
   replica.send(from, {
     type: "heartbeat-reply",
     round: m.round,
     // This may not be durable yet. It only shows that this node has promised no higher ballot.
     promised: replica.promised,
-    leader:
-      role.type === "leader" ? role.ballot : role.type === "follower" ? role.leader : undefined,
+    leader: role.type === "leader" ? role.ballot : followed,
     happy: replica.election.happy,
     hasRoom: replica.room === "enough",
     configVersion: replica.configuration.version,

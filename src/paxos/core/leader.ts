@@ -103,16 +103,14 @@ export function onPropose(replica: ReplicaState, input: Extract<Input, { type: "
     // The followers' disks can decide entries without this disk, so its backlog needs a limit.
     replica.unpersistedBytes > options.maxUnpersistedBytes ||
     replica.decidedThrough - replica.appliedThrough >= options.maxUnappliedEntries;
-  const refusal = full
-    ? "overloaded"
-    : payload.length > options.maxEntryBytes
-      ? "too-large"
-      : reserveDiskSpace(replica, payload.length)
-        ? undefined
-        : "disk-low";
-  if (refusal !== undefined) {
-    if (refusal !== "too-large") mark(refusal === "overloaded" ? "overload-drop" : "disk-low-drop");
-    return refuse(replica, id, refusal, replica.node);
+  if (full) {
+    mark("overload-drop");
+    return refuse(replica, id, "overloaded", replica.node);
+  }
+  if (payload.length > options.maxEntryBytes) return refuse(replica, id, "too-large", replica.node);
+  if (!reserveDiskSpace(replica, payload.length)) {
+    mark("disk-low-drop");
+    return refuse(replica, id, "disk-low", replica.node);
   }
   if (replica.pendingConfig !== undefined) {
     mark("proposal-held");

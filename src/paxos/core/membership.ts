@@ -37,15 +37,13 @@ export function onConfigure(
   { id, ...request }: Extract<Input, { readonly type: "configure" }>,
 ): void {
   const { role } = replica;
-  const next =
-    role.type !== "leader"
-      ? "not-leader"
-      : isReady(replica, role)
-        ? nextConfiguration(replica, role, request)
-        : "busy";
-  if (role.type !== "leader" || typeof next === "string") {
-    const reason = typeof next === "string" ? next : "not-leader";
-    replica.changeResults.push({ id, type: "refused", reason });
+  if (role.type !== "leader") {
+    replica.changeResults.push({ id, type: "refused", reason: "not-leader" });
+    return;
+  }
+  const next = isReady(replica, role) ? nextConfiguration(replica, role, request) : "busy";
+  if (typeof next === "string") {
+    replica.changeResults.push({ id, type: "refused", reason: next });
     return;
   }
   const entry = appendOwn(replica, role, "config", configurationCodec.encode(next));
@@ -137,17 +135,12 @@ function changedMembers(
   const member = members.find(({ id }) => id === change.id);
   if (member === undefined) return "unknown-member";
   const others = members.filter((each) => each !== member);
-  const changed =
-    change.type === "remove"
-      ? undefined
-      : change.type === "set-address"
-        ? { ...member, address: change.address }
-        : {
-            ...member,
-            role: change.type === "promote" ? ("voter" as const) : ("learner" as const),
-          };
-  if (changed?.role === member.role && changed.address === member.address) return "unchanged";
-  return changed === undefined ? others : [...others, changed].sort((a, b) => a.id - b.id);
+  if (change.type === "remove") return others;
+  const changed = { ...member };
+  if (change.type === "set-address") changed.address = change.address;
+  else changed.role = change.type === "promote" ? "voter" : "learner";
+  if (changed.role === member.role && changed.address === member.address) return "unchanged";
+  return [...others, changed].sort((a, b) => a.id - b.id);
 }
 
 /** M4. Starts replicating to new members, and sends removed members a final `decide`. */

@@ -259,8 +259,8 @@ function onMessage(replica: ReplicaState, input: MessageInput): void {
  * raise the node's promise, because nodes would then push each other's ballots up indefinitely.
  */
 function learnRound({ election }: ReplicaState, message: ProtocolMessage): void {
-  const ballot =
-    "promised" in message ? message.promised : "ballot" in message ? message.ballot : undefined;
+  const sentUnder = "ballot" in message ? message.ballot : undefined;
+  const ballot = "promised" in message ? message.promised : sentUnder;
   if (ballot !== undefined && ballot.round > election.highestBallotRound) {
     election.highestBallotRound = ballot.round;
   }

@@ -52,13 +52,9 @@ export function onSnapshotPulled(replica: ReplicaState, meta: SnapshotMeta): voi
   // The log has these entries, so only the state machine needs the snapshot.
   if (meta.slot <= replica.decidedThrough) return;
   const keepTail = meta.slot <= log.last && sameBallot(log.originAt(meta.slot), meta.origin);
-  mark(
-    keepTail
-      ? "snapshot-keeps-tail"
-      : log.last > replica.decidedThrough
-        ? "snapshot-drops-tail"
-        : "snapshot-install",
-  );
+  if (keepTail) mark("snapshot-keeps-tail");
+  else if (log.last > replica.decidedThrough) mark("snapshot-drops-tail");
+  else mark("snapshot-install");
   // This removes undecided entries without a new accepted ballot (I3).
   if (!keepTail && log.last > replica.decidedThrough) replica.cut += 1;
   skipProposals(replica, meta.slot);

@@ -64,7 +64,8 @@ export function roomOf(
 ): DiskRoom {
   const none = before === "none" ? noneBytes * MARGIN : noneBytes;
   const low = before === "enough" ? lowBytes : lowBytes * MARGIN;
-  return freeBytes < none ? "none" : freeBytes < low ? "low" : "enough";
+  if (freeBytes < none) return "none";
+  return freeBytes < low ? "low" : "enough";
 }
 
 export interface DiskSpaceMonitorParts {

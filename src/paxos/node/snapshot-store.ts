@@ -229,7 +229,8 @@ export class SnapshotStore {
         { id, error: error.message },
       );
       await this.#discard(id).catch(() => undefined); // the next start deletes what is left
-      const reason = isDamaged ? "damaged" : isFull(error) ? "no-room" : "disk";
+      const diskReason = isFull(error) ? "no-room" : "disk";
+      const reason = isDamaged ? "damaged" : diskReason;
       this.#report({ type: "snapshot-refused", id, reason });
     }
   }

@@ -212,6 +212,8 @@ export function buildStatus({
       problem: problem?.detail,
     };
   };
+  const runningRole = view === undefined || view.role === "fenced" ? "forming" : view.role;
+  const followed = leadership.role === "follower" ? leadership.leader?.node : undefined;
   return {
     node,
     storageId,
@@ -219,19 +221,10 @@ export function buildStatus({
     engine,
     founding: founding.type,
     clusterId: founding.type === "unformed" ? undefined : founding.charter.clusterId,
-    role: isStopping
-      ? "stopped"
-      : view === undefined || view.role === "fenced"
-        ? "forming"
-        : view.role,
+    role: isStopping ? "stopped" : runningRole,
     ballot: view?.ballot === undefined ? undefined : formatBallot(view.ballot),
     epoch: leadership.role === "leader" ? leadership.epoch : undefined,
-    leader:
-      leadership.role === "leader"
-        ? node
-        : leadership.role === "follower"
-          ? leadership.leader?.node
-          : undefined,
+    leader: leadership.role === "leader" ? node : followed,
     last: view?.image.last,
     durableThrough: view?.durable.last,
     decidedThrough,

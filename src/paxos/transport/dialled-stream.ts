@@ -192,12 +192,8 @@ export class DialledStream implements StreamHandler, FrameCounts {
   }
 
   #onGreeting(frame: ResponseFrame): void {
-    const other =
-      frame.type === "welcome"
-        ? frame.claim
-        : frame.type === "refusal"
-          ? frame.successor
-          : undefined;
+    const successor = frame.type === "refusal" ? frame.successor : undefined;
+    const other = frame.type === "welcome" ? frame.claim : successor;
     if (other !== undefined && this.#stream.isUnverified !== true) {
       this.#context.admission.noteLineage(other);
     }

@@ -378,7 +378,8 @@ export class Turn {
       newest !== undefined && compareBallots(newest, this.#newestReported) >= 0
         ? newest
         : undefined;
-    const role = ballot === undefined ? "unknown" : leads ? "leader" : "follower";
+    const knownRole = leads ? "leader" : "follower";
+    const role = ballot === undefined ? "unknown" : knownRole;
     if (role === this.#reported.role && sameBallot(ballot, this.#reported.ballot)) return undefined;
     this.#reported = { role, ballot };
     if (ballot === undefined) return { role: "unknown" };

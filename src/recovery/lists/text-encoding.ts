@@ -6,18 +6,19 @@ import { usageError } from "../../base/exit-codes.ts";
  * @throws ExitError with `EXIT.usage`, the file name and, for UTF-8, the first invalid line.
  */
 export function decodeText(name: string, bytes: Uint8Array): string {
-  const encoding =
-    bytes[0] === 0xff && bytes[1] === 0xfe
-      ? "utf-16le"
-      : bytes[0] === 0xfe && bytes[1] === 0xff
-        ? "utf-16be"
-        : "utf-8";
+  const encoding = detectEncoding(bytes);
   try {
     return new TextDecoder(encoding, { fatal: true }).decode(bytes);
   } catch {
     if (encoding !== "utf-8") throw usageError(`${name} is not valid ${encoding.toUpperCase()}`);
     throw usageError(`${name} line ${firstBadLine(bytes)}: invalid UTF-8: save the file as UTF-8`);
   }
+}
+
+function detectEncoding(bytes: Uint8Array): "utf-8" | "utf-16le" | "utf-16be" {
+  if (bytes[0] === 0xff && bytes[1] === 0xfe) return "utf-16le";
+  if (bytes[0] === 0xfe && bytes[1] === 0xff) return "utf-16be";
+  return "utf-8";
 }
 
 function firstBadLine(bytes: Uint8Array): number {

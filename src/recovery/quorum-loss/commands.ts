@@ -102,12 +102,8 @@ function executeAll(tables: OracleTables, commands: readonly OracleCommand[], ep
   const transaction = new OracleMachine(tables).begin({ epoch });
   for (const command of commands) {
     const outcome = transaction.apply(command);
-    const refused =
-      outcome.type === "sequence"
-        ? outcome.groups.find(({ type }) => type === "refused")
-        : outcome.type === "refused" || outcome.type === "fenced"
-          ? outcome
-          : undefined;
+    const results = outcome.type === "sequence" ? outcome.groups : [outcome];
+    const refused = results.find(({ type }) => type === "refused" || type === "fenced");
     if (refused === undefined) continue;
     transaction.abandon();
     throw new ExitError(

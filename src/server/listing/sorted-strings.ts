@@ -119,5 +119,6 @@ const SORTS_DIFFERENTLY = /[\ud800-\uffff]/;
  * comparing bytes.
  */
 function compareUnits(a: string, b: string): number {
-  return a < b ? -1 : a > b ? 1 : 0;
+  if (a < b) return -1;
+  return a > b ? 1 : 0;
 }

@@ -3,6 +3,7 @@
  * All keys must be read at the same revision.
  */
 
+import { compare } from "../../base/compare.ts";
 import type { Codec } from "../../base/encoding/shape.ts";
 import { OracleError } from "../../base/errors.ts";
 import type { KeyValue } from "../../gen/etcdserverpb/rpc.ts";
@@ -69,7 +70,7 @@ export class Audit {
     const order = [...this.#items.keys()].sort((a, b) => {
       const first = this.#made[a] ?? 0n;
       const second = this.#made[b] ?? 0n;
-      return first < second ? -1 : first > second ? 1 : a - b;
+      return compare(first, second) || a - b;
     });
     for (const at of order) {
       const item = this.#items[at];

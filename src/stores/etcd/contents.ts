@@ -1,4 +1,6 @@
 /** Reads the oracle's keys as they were at one revision. */
+
+import { compare } from "../../base/compare.ts";
 import type { KeyValue } from "../../gen/etcdserverpb/rpc.ts";
 import type { OracleChange } from "../../oracle/rules/state.ts";
 import type { Head } from "../shared/head.ts";
@@ -84,6 +86,6 @@ async function readItems(
   for await (const page of readPages(members, keys, part)) {
     for (const each of page) found.push({ made: each.createRevision, change: keys.itemIn(each) });
   }
-  found.sort((a, b) => (a.made < b.made ? -1 : a.made > b.made ? 1 : 0));
+  found.sort((a, b) => compare(a.made, b.made));
   return found.map(({ change }) => change);
 }

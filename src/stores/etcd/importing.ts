@@ -211,12 +211,9 @@ function sizeOf(changes: readonly OracleChange[]): number {
 }
 
 function bytesOf(change: OracleChange): number {
-  const names =
-    change.type === "sequence"
-      ? change.key
-      : change.type === "claim"
-        ? change.key + change.name
-        : "";
+  let names = "";
+  if (change.type === "sequence") names = change.key;
+  else if (change.type === "claim") names = change.key + change.name;
   return encodeItem(change).length + Buffer.byteLength(names) + OVERHEAD_BYTES;
 }
 

@@ -253,14 +253,7 @@ function resolveTls(
 ): Pick<Target, "verify" | "files"> & { readonly mode: string } {
   const isSystem = settings.sslrootcert === "system";
   const { sslmode = isSystem ? "verify-full" : "prefer" } = settings;
-  const needsTls =
-    settings.channel_binding === "require"
-      ? "channel_binding=require"
-      : settings.sslnegotiation === "direct"
-        ? "sslnegotiation=direct"
-        : (["sslrootcert", "sslcert", "sslkey", "sslcrl"] as const).find(
-            (name) => name in settings,
-          );
+  const needsTls = findSettingThatNeedsTls(settings);
   if (sslmode === "disable" && needsTls !== undefined) {
     throw invalidOption(`${needsTls} needs TLS, but sslmode is disable`);
   }
@@ -278,7 +271,9 @@ function resolveTls(
   const findDefault = (name: string): string | undefined =>
     [join(home, ".postgresql", name)].find((path) => existsSync(path));
   const ca = isSystem ? undefined : (settings.sslrootcert ?? findDefault("root.crt"));
-  const verify = sslmode === "verify-full" ? "full" : ca === undefined ? "nothing" : "ca";
+  let verify: Target["verify"] = "nothing";
+  if (sslmode === "verify-full") verify = "full";
+  else if (ca !== undefined) verify = "ca";
   if (verify === "nothing" && (sslmode === "verify-ca" || settings.sslcrl !== undefined)) {
     throw invalidOption(`${sslmode === "verify-ca" ? sslmode : "sslcrl"} needs sslrootcert`);
   }
@@ -332,4 +327,10 @@ function systemUser(): string {
       cause,
     });
   }
+}
+
+function findSettingThatNeedsTls(settings: Settings): string | undefined {
+  if (settings.channel_binding === "require") return "channel_binding=require";
+  if (settings.sslnegotiation === "direct") return "sslnegotiation=direct";
+  return ["sslrootcert", "sslcert", "sslkey", "sslcrl"].find((name) => name in settings);
 }

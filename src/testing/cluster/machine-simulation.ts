@@ -277,12 +277,9 @@ class MachineUsers<M extends StateMachine> implements ClusterUsers {
       if (outcome?.type === "applied") break;
       await this.#tasks.sleep(drawBetween(this.#prng, this.#cluster.settings.workload.retryUs));
       // A node that knows of no leader may be partitioned from it, so another node is tried.
-      node =
-        outcome?.type !== "not-applied"
-          ? home
-          : outcome.leader === undefined
-            ? this.#prng.below(this.#cluster.nodes.length)
-            : outcome.leader - 1;
+      if (outcome?.type !== "not-applied") node = home;
+      else if (outcome.leader === undefined) node = this.#prng.below(this.#cluster.nodes.length);
+      else node = outcome.leader - 1;
     }
     this.#probes -= 1;
   }

@@ -82,12 +82,9 @@ export class Nemesis {
   /** Draws the next faults. @returns the faults in chronological order, starting now */
   draw(): readonly ScheduledFault[] {
     const kind = this.#drawKind();
-    const faults =
-      kind === undefined
-        ? NOTHING
-        : kind === "attack"
-          ? this.#drawAttack()
-          : this.#scheduleNow(this.#drawSingle(kind));
+    let faults: readonly ScheduledFault[] = NOTHING;
+    if (kind === "attack") faults = this.#drawAttack();
+    else if (kind !== undefined) faults = this.#scheduleNow(this.#drawSingle(kind));
     if (kind !== undefined && faults.length > 0) this.counts[kind] += 1;
     return [...this.#drawAdditional(), ...faults];
   }

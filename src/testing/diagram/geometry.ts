@@ -59,20 +59,16 @@ export class Geometry {
       from === undefined ? { x: this.laneX(sender), y: this.y(to ?? 0) - 14 } : this.pointOf(from);
     if (to !== undefined) {
       const arrival = events[to]?.arrival;
-      return {
-        from: start,
-        to: this.pointOf(to),
-        end: arrival === "accepted" ? "arrow" : arrival === "refused" ? "ring" : "cross",
-      };
+      const line = { from: start, to: this.pointOf(to) };
+      if (arrival === "accepted") return { ...line, end: "arrow" };
+      return { ...line, end: arrival === "refused" ? "ring" : "cross" };
     }
     // The fraction of its path that is drawn for a message that does not arrive.
     const share = { lost: 0.55, cut: 0.25, nowhere: 0.25, ended: 0.2, open: 0.7, arrived: 1 }[end];
     const x = start.x + (receiver < 0 ? 30 : this.laneX(receiver) - start.x) * share;
-    return {
-      from: start,
-      to: { x, y: start.y + 14 * share },
-      end: end === "cut" ? "bar" : end === "lost" || end === "nowhere" ? "cross" : "dots",
-    };
+    const line = { from: start, to: { x, y: start.y + 14 * share } };
+    if (end === "cut") return { ...line, end: "bar" };
+    return { ...line, end: end === "lost" || end === "nowhere" ? "cross" : "dots" };
   }
 
   /** @returns the event whose mark, text or arrow is at this point */

@@ -113,7 +113,8 @@ export class Layout {
     const { events } = this.data;
     const at = this.shown.findIndex((index) => index >= from);
     const start = at < 0 ? this.shown.length : at;
-    const begin = this.shown[start] === from ? start + step : step > 0 ? start : start - 1;
+    // If `from` is hidden, `start` is already the row after it.
+    const begin = step > 0 && this.shown[start] !== from ? start : start + step;
     for (let row = begin; row >= 0 && row < this.shown.length; row += step) {
       const index = this.shown[row];
       if (index !== undefined && (lane === undefined || events[index]?.lane === lane)) return index;
@@ -145,7 +146,8 @@ export class Layout {
         ? { ...details, type: undefined }
         : details,
     );
-    const text = event === undefined ? "" : rest === "" ? event.what : `${event.what}  ${rest}`;
+    const suffix = rest === "" ? "" : `  ${rest}`;
+    const text = event === undefined ? "" : `${event.what}${suffix}`;
     this.#texts[index] = text;
     return text;
   }

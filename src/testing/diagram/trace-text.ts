@@ -60,9 +60,8 @@ function describeEvent(event: TraceEvent): readonly [what: string, details?: unk
         { ops: event.batch.ops, ...event.batch.image },
       ];
     case "write-ended":
-      return [
-        `write ${WRITE_ENDS[event.how]}${event.how === "done" ? "" : event.durable ? ", on the disk" : ", not on the disk"}`,
-      ];
+      if (event.how === "done") return [`write ${WRITE_ENDS.done}`];
+      return [`write ${WRITE_ENDS[event.how]}, ${event.durable ? "on" : "not on"} the disk`];
     case "decided":
     case "applied":
       return [

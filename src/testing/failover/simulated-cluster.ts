@@ -571,8 +571,10 @@ export abstract class SimulatedCluster<Node> {
   #processesAt(place: FailurePlace): readonly VirtualProcess[] {
     if (place === "client") return [this.#clientProcess];
     const leader = this.leader;
-    const isAt = (id: number): boolean =>
-      place === "leader" ? id === leader : place === "others" ? id !== leader : id === place;
+    const isAt = (id: number): boolean => {
+      if (place === "leader") return id === leader;
+      return place === "others" ? id !== leader : id === place;
+    };
     return [...this.#processes].flatMap(([id, process]) => (isAt(id) ? [process] : []));
   }
 }

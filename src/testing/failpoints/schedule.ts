@@ -108,8 +108,8 @@ function checkFailure(failure: ScheduledFailure): ScheduledFailure {
 export function formatFailures(failures: readonly ScheduledFailure[]): string {
   return failures
     .map(({ site, action, code, ms, nth, chance }) => {
-      const argument =
-        action === "error" ? code : action === "delay" && ms !== undefined ? `${ms}ms` : undefined;
+      const delay = action === "delay" && ms !== undefined ? `${ms}ms` : undefined;
+      const argument = action === "error" ? code : delay;
       const when = nth ?? (chance === undefined ? undefined : `${chance * 100}%`);
       return `${site}=${action}${argument === undefined ? "" : `:${argument}`}${when === undefined ? "" : `@${when}`}`;
     })

@@ -29,7 +29,8 @@ export class NodeClock {
   constructor(kind: ClockKind, prng: Prng) {
     this.#kind = kind;
     this.#prng = prng;
-    this.#rate = kind === "skewed" ? 0.5 + prng.next() : kind === "frozen" ? 0 : 1;
+    if (kind === "skewed") this.#rate = 0.5 + prng.next();
+    else this.#rate = kind === "frozen" ? 0 : 1;
     this.#offsetMs = kind === "steady" ? 0 : prng.pick([0, 1, -1, 500, -500, HOUR_MS, -HOUR_MS]);
   }
 

@@ -59,8 +59,7 @@ export class LeaseClockRecord {
     // A fenced command stores nothing.
     const isFenced = command.epoch !== epoch || command.epoch !== state.fence;
     if (issuedAtMs === undefined || isFenced) return;
-    const carries =
-      command.type === "take-over" ? "take-over" : "now" in command ? "clock" : "no clock";
+    const carries = classifyCommand(command);
     if (carries === "no clock" && issuedAtMs > this.#timersEndedAtMs) return;
     this.#readings.push({ epoch, issuedAtMs, clockMs: state.clock, carries, hadLeases });
   }
@@ -72,4 +71,9 @@ export class LeaseClockRecord {
 
 function keyOf(command: OracleCommand): string {
   return Buffer.from(commandCodec.encode(command)).toString("latin1");
+}
+
+function classifyCommand(command: OracleCommand): LeaseClockReading["carries"] {
+  if (command.type === "take-over") return "take-over";
+  return "now" in command ? "clock" : "no clock";
 }

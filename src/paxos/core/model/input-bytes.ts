@@ -6,11 +6,10 @@ export function bytesOfInput(input: Input): number {
   if (input.type === "propose") return input.payload.length;
   if (input.type !== "message") return 0;
   const { message } = input;
-  const entries: readonly Entry[] =
-    "entries" in message
-      ? message.entries
-      : message.type === "promise"
-        ? (message.tail?.entries ?? [])
-        : [];
+  if ("entries" in message) return sumRecordBytes(message.entries);
+  return message.type === "promise" ? sumRecordBytes(message.tail?.entries ?? []) : 0;
+}
+
+function sumRecordBytes(entries: readonly Entry[]): number {
   return entries.reduce((sum, { record }) => sum + record.length, 0);
 }

@@ -113,12 +113,12 @@ export class Acceptor {
       this.#tls.emit("connection", socket);
       return;
     }
+    if (!isTls && security?.isOptional !== false) {
+      return serve(socket, { isUnverified: security !== undefined });
+    }
     const reason = isTls
       ? `it speaks TLS, and this node has no certificate: ${PEER_USE.forPlain}`
-      : security?.isOptional === false
-        ? `it does not speak TLS: it needs ${PEER_USE.cert}, with its key and CA`
-        : undefined;
-    if (reason === undefined) return serve(socket, { isUnverified: security !== undefined });
+      : `it does not speak TLS: it needs ${PEER_USE.cert}, with its key and CA`;
     onUnidentified(hostOf(socket), reason);
     this.#refuse(socket, reason);
   }

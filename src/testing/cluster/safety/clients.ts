@@ -250,12 +250,8 @@ export function assertFresh(
 
 /** Callers follow the last leader that a node reports, so it must not report an older one later. */
 export function assertNoOlderEpoch(application: ApplicationHistory, leadership: Leadership): void {
-  const epoch =
-    leadership.role === "leader"
-      ? leadership.epoch
-      : leadership.role === "follower"
-        ? leadership.leader?.epoch
-        : undefined;
+  if (leadership.role === "unknown") return;
+  const epoch = leadership.role === "leader" ? leadership.epoch : leadership.leader?.epoch;
   if (epoch === undefined) return;
   const { process, reportedEpoch } = application;
   if (reportedEpoch !== undefined && epoch < reportedEpoch) {

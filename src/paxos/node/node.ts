@@ -1,50 +1,27 @@
-/**
- * A node of the replicated log, which connects the pure replica to a disk, to peers and to a clock.
- * The node first becomes a member of a cluster (`bootstrap.ts`), and `runtime.ts` then runs it. A
- * node that can no longer trust its disk or its own state stops.
- */
+/** The public interface of a node of the replicated log. `lifecycle.ts` starts and stops it. */
 
 import { Aborts } from "../../base/aborts.ts";
 import { isBytes, kindOf } from "../../base/encoding/bytes.ts";
 import type { Epoch } from "../../base/epoch.ts";
-import { invalidOption, messageOf, OracleError } from "../../base/errors.ts";
+import { OracleError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
-import { InvariantViolation } from "../../base/invariant.ts";
-import { withResolvers } from "../../base/resolvers.ts";
-import { Watched } from "../../base/watched.ts";
 import { runDetached } from "../../context.ts";
 import type { Leadership, ProposalOutcome, ReplicatedLog } from "../../log.ts";
-import { realTimers } from "../../timers.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { Configuration, Member, MemberChange } from "../core/model/configuration.ts";
-import type { PaxosMessage } from "../core/model/messages.ts";
-import type { Charter } from "../forming/charter.ts";
-import { answerForming } from "../forming/forming.ts";
-import type { FormingMessage } from "../forming/messages.ts";
 import type { ChangeOutcome } from "../joining/admission.ts";
-import type { PeerIdentity, PeerTransport, TransportReceiver } from "../transport/transport.ts";
 import type { ReadFailure } from "../turn/actions.ts";
 import { checkAddress } from "./address-check.ts";
-import { Bootstrap } from "./bootstrap.ts";
-import { type FreshSnapshot, takeSnapshot } from "./fresh-snapshot.ts";
 import { findLeaderAfter, type TransferOutcome } from "./hand-over.ts";
 import { Holds } from "./holds.ts";
-import { clusterIdOf, createIdentity } from "./identity.ts";
-import { LineageKeeper } from "./lineage-keeper.ts";
+import { Lifecycle } from "./lifecycle.ts";
 import { membersOf } from "./member-addresses.ts";
-import { MemberChannels } from "./member-channels.ts";
 import { type PaxosNodeOptions, type ResolvedNodeOptions, resolveNodeOptions } from "./options.ts";
 import { Questions } from "./questions.ts";
-import { Roster } from "./roster.ts";
-import { dumpRun } from "./run-dump.ts";
-import { Runtime } from "./runtime.ts";
-import { SnapshotStore } from "./snapshot-store.ts";
-import { buildStatus, type NodeStatus, snapshotWork } from "./status.ts";
-
-/** The interval between log lines about snapshots in progress, in milliseconds. */
-const PROGRESS_EVERY_MS = 5_000;
-/** A process that reports this format can read the message `pause`. */
-const PAUSE_FORMAT = 7;
+import { createReceiver } from "./receiver.ts";
+import type { Runtime } from "./runtime.ts";
+import { type FreshSnapshot, takeSnapshot } from "./snapshots/fresh-snapshot.ts";
+import type { NodeStatus } from "./status.ts";
 
 /**
  * One node of a replicated log. Every node of the cluster applies the same commands in the same
@@ -69,46 +46,21 @@ export class PaxosNode implements ReplicatedLog {
    * `close()` has returned.
    */
   readonly done: Promise<void>;
-  readonly #settleDone: {
-    readonly resolve: () => void;
-    readonly reject: (fault: unknown) => void;
-  };
   readonly #options: ResolvedNodeOptions;
   readonly #aborts = new Aborts();
-  readonly #leadership = new Watched<Leadership>({ role: "unknown" });
-  readonly #claim: PeerIdentity;
-  readonly #channels: MemberChannels;
-  readonly #lineage: LineageKeeper;
-  readonly #roster: Roster;
+  readonly #lifecycle: Lifecycle;
   readonly #questions: Questions;
   readonly #holds: Holds;
-  #transport: PeerTransport | undefined;
-  /** Set until the disk belongs to a cluster. */
-  #bootstrap: Bootstrap | undefined;
-  /** Settles once the state machine is restored and the runtime has started. */
-  #beginning: Promise<void> | undefined;
-  #snapshots: SnapshotStore | undefined;
-  #runtime: Runtime | undefined;
-  #stopReporting: () => void = () => undefined;
-  #fault: unknown;
-  #closing: Promise<void> | undefined;
-  /**
-   * Keeps the process alive, as a server socket does. Otherwise a program that awaits this node
-   * would exit whenever the node has no connection to a peer.
-   */
-  #keepAlive: NodeJS.Timeout | undefined;
 
   private constructor(options: ResolvedNodeOptions) {
     this.#options = options;
-    this.#claim = createIdentity(options);
-    this.#channels = new MemberChannels(this.#claim, options.logger);
-    this.#lineage = new LineageKeeper(options);
-    this.#roster = new Roster(options, (peers) => this.#transport?.setPeers(peers));
-    this.#questions = new Questions(options, this.#roster, {
+    this.#lifecycle = new Lifecycle(options, () => this.#holds.flush());
+    this.done = this.#lifecycle.done;
+    this.#questions = new Questions(options, this.#lifecycle.roster, {
       configuration: () => this.#runtime && this.#configurationInForce(this.#runtime),
-      leadership: () => this.#leadership.value,
-      hasSpoken: (disk) => this.#channels.hasSpoken(disk),
-      invite: (members) => this.#bootstrap?.invite(members) ?? false,
+      leadership: () => this.#lifecycle.leadership.value,
+      hasSpoken: (disk) => this.#lifecycle.channels.hasSpoken(disk),
+      invite: (members) => this.#lifecycle.bootstrap?.invite(members) ?? false,
       change: (change) => this.changeMembers(change),
       handOver: async () => {
         const outcome = await this.transferLeadership();
@@ -119,13 +71,9 @@ export class PaxosNode implements ReplicatedLog {
       queuedMax: options.core.maxProposals,
       propose: (command, limits) => this.#append(command, limits),
       settled: () => this.#runtime?.proposalsSettled(),
-      isLeading: () => !this.#isStopping && this.#runtime?.turn.replica.leading !== undefined,
+      isLeading: () =>
+        !this.#lifecycle.isStopping && this.#runtime?.turn.replica.leading !== undefined,
     });
-    const { promise, resolve, reject } = withResolvers<void>();
-    this.#settleDone = { resolve, reject };
-    this.done = promise;
-    // An application that ignores `done` must not crash with an unhandled rejection.
-    this.done.catch(() => undefined);
   }
 
   /**
@@ -144,30 +92,13 @@ export class PaxosNode implements ReplicatedLog {
     let node: PaxosNode | undefined;
     try {
       node = new PaxosNode(resolveNodeOptions(options));
-      await node.#start();
+      await node.#lifecycle.start(createReceiver(node.#lifecycle, node.#questions, node.#options));
       return node;
     } catch (error) {
-      const closing =
-        node === undefined
-          ? options?.storage?.close?.()
-          : node.#stop((transport) => transport.abandon());
+      const closing = node === undefined ? options?.storage?.close?.() : node.#lifecycle.abandon();
       await closing?.catch(() => undefined); // the caller needs the first error
       throw error;
     }
-  }
-
-  async #start(): Promise<void> {
-    this.#bootstrap = new Bootstrap(this.#options, {
-      onEntered: (charter, introduction) => this.#begin(charter, introduction),
-      onFault: (fault) => this.#onFault(fault),
-    });
-    const defaults = this.#options.transportDefaults;
-    this.#transport = await this.#options.transport(this.#claim, this.#receiver(), defaults);
-    // A simulated node may never be closed, and must not keep a test runner from exiting.
-    if (this.#options.timers === realTimers) {
-      this.#keepAlive = setInterval(() => undefined, 2 ** 30);
-    }
-    this.#bootstrap.start(this.#transport);
   }
 
   /** The id of this node, as recorded in its storage. */
@@ -228,7 +159,7 @@ export class PaxosNode implements ReplicatedLog {
     options: Parameters<ReplicatedLog["propose"]>[1] = {},
   ): Promise<ProposalOutcome> {
     if (this.#runtime !== undefined) return this.#runtime.propose(command, options);
-    const reason = this.#isStopping ? "closed" : "not-leader";
+    const reason = this.#lifecycle.isStopping ? "closed" : "not-leader";
     return Promise.resolve({ type: "not-applied", reason });
   }
 
@@ -246,7 +177,7 @@ export class PaxosNode implements ReplicatedLog {
     const { signal } = options;
     signal?.throwIfAborted();
     if (this.#runtime === undefined) {
-      throw createReadError(this.#isStopping ? "closed" : "not-leader");
+      throw createReadError(this.#lifecycle.isStopping ? "closed" : "not-leader");
     }
     const failure = await this.#aborts.until(signal, this.#runtime.barrier(), () =>
       Promise.reject(signal?.reason),
@@ -294,7 +225,7 @@ export class PaxosNode implements ReplicatedLog {
     options: { readonly signal?: AbortSignal | undefined } = {},
   ): AsyncIterable<Leadership> {
     warnOfUnknownOptions("leadership", options, { signal: true });
-    return this.#leadership.values(options.signal);
+    return this.#lifecycle.leadership.values(options.signal);
   }
 
   /**
@@ -310,15 +241,18 @@ export class PaxosNode implements ReplicatedLog {
     options: { readonly to?: NodeId | undefined } = {},
   ): Promise<TransferOutcome> {
     warnOfUnknownOptions("transferLeadership", options, { to: true });
-    const before = this.#leadership.value;
+    const before = this.#lifecycle.leadership.value;
     if (before.role !== "leader" || this.#runtime === undefined) {
-      return { type: "not-transferred", reason: this.#isStopping ? "closed" : "not-leader" };
+      return {
+        type: "not-transferred",
+        reason: this.#lifecycle.isStopping ? "closed" : "not-leader",
+      };
     }
     const failure = await this.#runtime.transfer(options.to);
     if (failure !== undefined) return { type: "not-transferred", reason: failure };
     return {
       type: "transferred",
-      leader: await findLeaderAfter(before.epoch, this.#leadership, this.#options),
+      leader: await findLeaderAfter(before.epoch, this.#lifecycle.leadership, this.#options),
     };
   }
 
@@ -331,9 +265,9 @@ export class PaxosNode implements ReplicatedLog {
    */
   async changeMembers(change: MemberChange): Promise<ChangeOutcome> {
     const runtime = this.#runtime;
-    const transport = this.#transport;
+    const transport = this.#lifecycle.transport;
     if (runtime?.turn.replica.state.role.type !== "leader" || transport === undefined) {
-      return { type: "not-changed", reason: this.#isStopping ? "closed" : "not-leader" };
+      return { type: "not-changed", reason: this.#lifecycle.isStopping ? "closed" : "not-leader" };
     }
     const inForce = this.#configurationInForce(runtime);
     if (change.type !== "set-address") return runtime.changeMembers({ change, inForce });
@@ -363,7 +297,7 @@ export class PaxosNode implements ReplicatedLog {
   /** Returns the HOST:PORT at which clients reach a member, if it has advertised an `endpoint`. */
   endpointOf(node: NodeId): string | undefined {
     const member = this.#members.find(({ id }) => id === node);
-    return member && this.#channels.endpointOf(member.storageId);
+    return member && this.#lifecycle.channels.endpointOf(member.storageId);
   }
 
   /**
@@ -371,7 +305,7 @@ export class PaxosNode implements ReplicatedLog {
    * `ReplicatedLog.membersWithoutChannel`.
    */
   membersWithoutChannel(channel: string): readonly NodeId[] {
-    return this.#channels.membersWithoutChannel(channel, this.#members);
+    return this.#lifecycle.channels.membersWithoutChannel(channel, this.#members);
   }
 
   /**
@@ -379,7 +313,7 @@ export class PaxosNode implements ReplicatedLog {
    * `ReplicatedLog.membersWithoutFormat`.
    */
   membersWithoutFormat(format: number): readonly NodeId[] {
-    return this.#channels.membersWithoutFormat(format, this.#members);
+    return this.#lifecycle.channels.membersWithoutFormat(format, this.#members);
   }
 
   /** @deprecated Use `membersWithoutChannel`. */
@@ -394,7 +328,7 @@ export class PaxosNode implements ReplicatedLog {
 
   /** Sends a message, which may be lost, to the host application of another node. @internal */
   sendToHost(to: NodeId, bytes: Uint8Array): void {
-    this.#transport?.sendToHost?.(to, bytes);
+    this.#lifecycle.transport?.sendToHost?.(to, bytes);
   }
 
   /** Reports that callers on `peer` wait for the next decisions (rule D3). @internal */
@@ -409,15 +343,15 @@ export class PaxosNode implements ReplicatedLog {
    */
   async snapshot(limits: Parameters<typeof takeSnapshot>[1]): Promise<FreshSnapshot> {
     const runtime = this.#runtime;
-    const store = this.#snapshots;
+    const store = this.#lifecycle.snapshots;
     if (runtime === undefined || store === undefined) throw createReadError("not-leader");
-    const isStopping = (): boolean => this.#isStopping;
+    const isStopping = (): boolean => this.#lifecycle.isStopping;
     return takeSnapshot({ ...this.#options, turn: runtime.turn, store, isStopping }, limits);
   }
 
   /** Whether a snapshot before a stop would shorten the next start. @internal */
   get isSnapshotWorthTaking(): boolean {
-    return !this.#isStopping && this.#runtime?.turn.isSnapshotWorthTaking === true;
+    return !this.#lifecycle.isStopping && this.#runtime?.turn.isSnapshotWorthTaking === true;
   }
 
   /** Returns the members, with the releases that they have reported so far. @internal */
@@ -431,13 +365,13 @@ export class PaxosNode implements ReplicatedLog {
       id,
       storageId,
       isVoter: role === "voter",
-      release: this.#channels.releaseOf(storageId),
+      release: this.#lifecycle.channels.releaseOf(storageId),
     }));
   }
 
   /** Whether this node has learned of its removal from the cluster. @internal */
   get isRemoved(): boolean {
-    return this.#roster.isRemoved;
+    return this.#lifecycle.roster.isRemoved;
   }
 
   /** The members of the current configuration, or only this node if it has none yet. */
@@ -450,17 +384,7 @@ export class PaxosNode implements ReplicatedLog {
 
   /** Returns the node's current status. The call is cheap and never throws. */
   status(): NodeStatus {
-    return buildStatus({
-      storage: this.#options.storage,
-      links: this.#transport?.links() ?? [],
-      runtime: this.#runtime,
-      snapshots: this.#snapshots,
-      channels: this.#channels,
-      problems: this.#bootstrap?.problems ?? [],
-      leadership: this.#leadership.value,
-      isStopping: this.#isStopping,
-      fault: this.#fault,
-    });
+    return this.#lifecycle.status();
   }
 
   /**
@@ -471,14 +395,7 @@ export class PaxosNode implements ReplicatedLog {
    * @throws OracleError TSO_STORAGE if the storage cannot be closed.
    */
   close(): Promise<void> {
-    this.#closing ??= this.#stop((transport) => transport.close()).then(
-      this.#settleDone.resolve,
-      (error: unknown) => {
-        this.#settleDone.reject(error);
-        throw error;
-      },
-    );
-    return this.#closing;
+    return this.#lifecycle.close();
   }
 
   /** The same as `close()`, for `await using`. */
@@ -486,177 +403,8 @@ export class PaxosNode implements ReplicatedLog {
     await this.close();
   }
 
-  get #isStopping(): boolean {
-    return this.#closing !== undefined || this.#fault !== undefined;
-  }
-
-  #receiver(): TransportReceiver {
-    return {
-      onMessage: (from, message) => {
-        // This precedes counting the vote: a leader must know which channels its voters can apply.
-        this.#channels.noteClaim(from);
-        const { node, storageId, boot } = from;
-        this.#runtime?.put({ type: "message", from: node, storageId, boot, message });
-      },
-      onHostMessage: (from, bytes) => {
-        this.#channels.noteClaim(from);
-        this.#options.host?.onMessage(from.node, bytes);
-      },
-      onForming: (from, message) => this.#onForming(from, message),
-      onConnectionLost: (peer, boot) => this.#runtime?.put({ type: "connection-lost", peer, boot }),
-      onPeerAbsent: (peer) => this.#runtime?.put({ type: "peer-absent", peer }),
-      onSendBlocked: (peer, blocked) => this.#runtime?.put({ type: "send-blocked", peer, blocked }),
-      onLaneStalled: (peer, lane, stalled) => this.#runtime?.onLaneStalled(peer, lane, stalled),
-      onProblem: ({ node: peer, fault, detail }) =>
-        this.#options.logger.warn({ event: "peer-problem", peer, fault }, detail),
-      onDamaged: () => this.#runtime?.countDropped("damaged"),
-      onNotice: (detail) => this.#options.logger.warn({ event: "peer-notice" }, detail),
-      onSuperseded: (successor) => this.#onSuperseded(successor),
-      onPredecessors: (clusterId, predecessors) => this.#lineage.store(clusterId, predecessors),
-      onQuestion: (question, certificateFault, certificate) =>
-        this.#questions.answer(question, { certificateFault, certificate }),
-      onHello: (certificateFault, certificate) =>
-        this.#questions.refusalOfHello({ certificateFault, certificate }),
-    };
-  }
-
-  /** A member replies to nodes that are still forming a cluster, so that they join it or stop. */
-  #onForming(from: PeerIdentity, message: FormingMessage): void {
-    const { founding } = this.#options.storage;
-    if (this.#runtime === undefined) return this.#bootstrap?.onForming(from, message);
-    if (founding.type !== "formed") return;
-    const { configuration } = this.#runtime.turn.replica.state;
-    const answer = answerForming({ charter: founding.charter, configuration }, from, message);
-    if (answer !== undefined) this.#transport?.sendForming(answer.to, answer.message);
-  }
-
-  /** Starts the node as a member, once its disk belongs to the cluster of `charter`. */
-  #begin(charter: Charter, introduction: Configuration | undefined): void {
-    void this.#bootstrap?.stop();
-    this.#bootstrap = undefined;
-    this.#roster.introduction = introduction;
-    // This fails if the disk fails, or the state machine throws.
-    this.#beginning = this.#run(charter).catch((error: unknown) => this.#onFault(error));
-  }
-
-  async #run(charter: Charter): Promise<void> {
-    const { storage, machine, timers, logger, random, diskRoom, core } = this.#options;
-    const now = () => timers.now();
-    const isSimulated = this.#options.timers !== realTimers;
-    const snapshots = new SnapshotStore({ storage, machine, diskRoom, logger, now, isSimulated });
-    this.#snapshots = snapshots;
-    this.#reportProgress();
-    const stored = storage.recovered();
-    // Peers are identified by address, so set them before the potentially slow snapshot restore.
-    this.#roster.update(stored.image.configuration);
-    const snapshot = await snapshots.restoreNewest(stored.image);
-    if (this.#isStopping) return;
-    const olderSnapshot = snapshot && snapshots.olderThan(snapshot);
-    const { introduction } = this.#roster;
-    const recovered = { ...stored, snapshot, olderSnapshot, introduction };
-    this.#roster.logStart(charter, stored.image.configuration);
-    this.#transport?.joinCluster(charter.clusterId);
-    this.#runtime = new Runtime({
-      recovered,
-      machine,
-      storage,
-      snapshots,
-      timers,
-      logger,
-      random,
-      diskRoom,
-      options: core,
-      send: (to, message) => this.#transport?.send(to, this.#readableBy(to, message)),
-      onLeadership: (leadership) => {
-        if (leadership.role !== "leader") this.#holds.flush();
-        this.#leadership.set(leadership);
-      },
-      onConfiguration: (configuration) => this.#roster.update(configuration),
-      onFault: (fault) => this.#onFault(fault),
-    });
-  }
-
-  /** E7. A process that cannot read a `pause` receives an ordinary heartbeat instead. */
-  #readableBy(peer: NodeId, message: PaxosMessage): PaxosMessage {
-    if (message.type !== "pause") return message;
-    const link = this.#transport?.links().find(({ node }) => node === peer);
-    if (link?.claim?.formats?.includes(PAUSE_FORMAT)) return message;
-    const { ms: _, ...heartbeat } = message;
-    return { ...heartbeat, type: "heartbeat" };
-  }
-
-  /** Periodically logs the progress of long-running snapshot operations. */
-  #reportProgress(): void {
-    const { logger, timers } = this.#options;
-    this.#stopReporting = timers.after(PROGRESS_EVERY_MS, () => {
-      for (const { type, ...rest } of snapshotWork(this.#snapshots, this.#runtime)) {
-        logger.info({ event: "snapshot-progress", ...rest }, `snapshot in progress: ${type}`);
-      }
-      this.#reportProgress();
-    });
-  }
-
-  /** M10. The node stops serving immediately, and reports the fault once the marker is durable. */
-  #onSuperseded(successor: PeerIdentity): void {
-    if (this.#isStopping) return;
-    const { storage, logger } = this.#options;
-    const reason = `cluster ${clusterIdOf(storage)} of node ${this.node} was replaced by cluster ${successor.clusterId}, which \`tsoracle recover\` made from one of its disks, as node ${successor.node} of that cluster has reported`;
-    this.#fault = invalidOption(reason);
-    const marked = this.#lineage.mark(reason);
-    const stopped = this.#stop((transport) => transport.abandon()).catch(() => undefined);
-    this.#closing = marked.then((fault) => {
-      this.#fault = fault;
-      logger.error(
-        { event: "superseded", node: this.node, successor: successor.clusterId },
-        fault.detail,
-      );
-      this.#settleDone.reject(fault);
-      return stopped;
-    });
-  }
-
-  #onFault(fault: unknown): void {
-    if (this.#isStopping) return;
-    this.#fault = fault;
-    this.#options.logger.error(
-      { event: "node-failed", node: this.node, error: messageOf(fault) },
-      "the node is stopping because of an error",
-    );
-    this.#closing = this.#stopAfterFault(fault);
-  }
-
-  /**
-   * A write to a broken disk may never complete. `done` therefore rejects without waiting for the
-   * write, so that the peers can elect another leader. Only `close()` waits for it.
-   */
-  async #stopAfterFault(fault: unknown): Promise<void> {
-    const dumped = dumpRun(
-      fault instanceof InvariantViolation ? this.#runtime?.recorder.run() : undefined,
-      this.#options,
-    );
-    const stopped = this.#stop((transport) => transport.abandon()).catch(() => undefined);
-    await dumped;
-    this.#settleDone.reject(fault);
-    await stopped;
-  }
-
-  async #stop(leave: (transport: PeerTransport) => Promise<void>): Promise<void> {
-    const entered = this.#bootstrap?.stop();
-    this.#stopReporting();
-    // A snapshot may still be loading if the runtime has not started.
-    const written = (this.#runtime ?? this.#snapshots)?.stop();
-    this.#holds.flush();
-    this.#leadership.set({ role: "unknown" });
-    this.#leadership.end();
-    try {
-      if (this.#transport !== undefined) await leave(this.#transport);
-    } finally {
-      await written;
-      await entered;
-      await this.#beginning;
-      await this.#lineage.written;
-      await this.#options.storage.close().finally(() => clearInterval(this.#keepAlive));
-    }
+  get #runtime(): Runtime | undefined {
+    return this.#lifecycle.runtime;
   }
 }
 

@@ -42,7 +42,7 @@ import type { Answered, Begun, Finished, ReadFailure, TurnInput } from "../turn/
 import { Turn } from "../turn/turn.ts";
 import { type DiskRoomLimits, DiskSpaceMonitor } from "./disk-room.ts";
 import { InputRecorder } from "./recorder.ts";
-import type { SnapshotStore } from "./snapshot-store.ts";
+import type { SnapshotStore } from "./snapshots/snapshot-store.ts";
 
 export interface RuntimeParts {
   readonly recovered: Recovered;

@@ -12,7 +12,7 @@ import { FORMATS, type PeerLink } from "../transport/transport.ts";
 import { membersOf } from "./member-addresses.ts";
 import type { MemberChannels } from "./member-channels.ts";
 import type { Runtime } from "./runtime.ts";
-import type { SnapshotStore } from "./snapshot-store.ts";
+import type { SnapshotStore } from "./snapshots/snapshot-store.ts";
 
 /** The state of a node at the time of `PaxosNode.status()`. */
 export interface NodeStatus {

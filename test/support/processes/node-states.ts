@@ -6,7 +6,7 @@ import { silentLogger } from "../../../src/base/logger.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import { epochOf } from "../../../src/paxos/core/model/ballot.ts";
-import { SnapshotStore } from "../../../src/paxos/node/snapshot-store.ts";
+import { SnapshotStore } from "../../../src/paxos/node/snapshots/snapshot-store.ts";
 import { openWal } from "../../../src/paxos/storage/wal.ts";
 import { printView } from "../oracle/oracle-runs.ts";
 import { until } from "../until.ts";

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { type NodeId, slot } from "../../../../src/base/ids.ts";
 import { silentLogger } from "../../../../src/base/logger.ts";
-import { SnapshotStore } from "../../../../src/paxos/node/snapshot-store.ts";
+import { SnapshotStore } from "../../../../src/paxos/node/snapshots/snapshot-store.ts";
 import { openWal } from "../../../../src/paxos/storage/wal.ts";
 import type { TurnInput } from "../../../../src/paxos/turn/actions.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";

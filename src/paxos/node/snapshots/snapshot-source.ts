@@ -1,11 +1,11 @@
 /** Serves local snapshots to peers, and verifies snapshots that could not be used. */
 
-import { ReusedBuffers } from "../../base/encoding/reused-buffers.ts";
-import { messageOf, OracleError } from "../../base/errors.ts";
-import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
-import type { SnapshotMeta } from "../core/model/snapshot.ts";
-import type { SnapshotInput } from "../turn/actions.ts";
-import type { SnapshotPiece } from "../turn/snapshot-transfer.ts";
+import { ReusedBuffers } from "../../../base/encoding/reused-buffers.ts";
+import { messageOf, OracleError } from "../../../base/errors.ts";
+import { failpoint, failpointsArmed } from "../../../base/failpoints.ts";
+import type { SnapshotMeta } from "../../core/model/snapshot.ts";
+import type { SnapshotInput } from "../../turn/actions.ts";
+import type { SnapshotPiece } from "../../turn/snapshot-transfer.ts";
 import { IO_BYTES, Pauses, type SnapshotStoreParts } from "./snapshot-io.ts";
 import type { SnapshotLoader } from "./snapshot-loader.ts";
 

@@ -1,12 +1,12 @@
 /** Helpers shared by the code that takes, receives and loads snapshots. */
 import { setImmediate as nextTurn, setTimeout as pause } from "node:timers/promises";
-import { isError, messageOf } from "../../base/errors.ts";
-import type { Slot } from "../../base/ids.ts";
-import type { Logger } from "../../base/logger.ts";
-import { isErrno } from "../../disk/disk.ts";
-import type { StateMachine } from "../../log.ts";
-import type { LogStorage } from "../storage/log-storage.ts";
-import { type DiskRoomLimits, roomOf } from "./disk-room.ts";
+import { isError, messageOf } from "../../../base/errors.ts";
+import type { Slot } from "../../../base/ids.ts";
+import type { Logger } from "../../../base/logger.ts";
+import { isErrno } from "../../../disk/disk.ts";
+import type { StateMachine } from "../../../log.ts";
+import type { LogStorage } from "../../storage/log-storage.ts";
+import { type DiskRoomLimits, roomOf } from "../disk-room.ts";
 import type { SnapshotFailures } from "./snapshot-failures.ts";
 
 export interface SnapshotStoreParts {

@@ -1,11 +1,11 @@
 /** Takes a snapshot on request and reads it back, for backups. */
-import { OracleError } from "../../base/errors.ts";
-import type { Slot } from "../../base/ids.ts";
-import { SnapshotReader } from "../../disk/snapshot-format.ts";
-import type { PeerTimers } from "../../timers.ts";
-import type { SnapshotMeta } from "../core/model/snapshot.ts";
-import type { LogStorage } from "../storage/log-storage.ts";
-import type { Turn } from "../turn/turn.ts";
+import { OracleError } from "../../../base/errors.ts";
+import type { Slot } from "../../../base/ids.ts";
+import { SnapshotReader } from "../../../disk/snapshot-format.ts";
+import type { PeerTimers } from "../../../timers.ts";
+import type { SnapshotMeta } from "../../core/model/snapshot.ts";
+import type { LogStorage } from "../../storage/log-storage.ts";
+import type { Turn } from "../../turn/turn.ts";
 import type { SnapshotStore } from "./snapshot-store.ts";
 
 export interface FreshSnapshot {

@@ -1,10 +1,10 @@
 /** Writes a captured state to the disk as a snapshot, while the state machine keeps running. */
 import { randomBytes } from "node:crypto";
-import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
-import { chunkHead, snapshotEnd, snapshotHead } from "../../disk/snapshot-format.ts";
-import type { SnapshotView } from "../../log.ts";
-import type { SnapshotMeta } from "../core/model/snapshot.ts";
-import type { Capture } from "../turn/actions.ts";
+import { failpoint, failpointsArmed } from "../../../base/failpoints.ts";
+import { chunkHead, snapshotEnd, snapshotHead } from "../../../disk/snapshot-format.ts";
+import type { SnapshotView } from "../../../log.ts";
+import type { SnapshotMeta } from "../../core/model/snapshot.ts";
+import type { Capture } from "../../turn/actions.ts";
 import {
   concatenate,
   hasRoom,

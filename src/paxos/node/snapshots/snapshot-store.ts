@@ -2,13 +2,13 @@
  * Writes captured states to the disk and stores snapshots received from peers. A disk failure here
  * does not stop the node, because its log is complete without the new snapshot.
  */
-import { OracleError } from "../../base/errors.ts";
-import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
-import type { Image } from "../core/model/image.ts";
-import type { SnapshotMeta } from "../core/model/snapshot.ts";
-import type { SnapshotSink } from "../storage/log-storage.ts";
-import type { Capture, TurnInput } from "../turn/actions.ts";
-import type { SnapshotWork } from "../turn/snapshot-transfer.ts";
+import { OracleError } from "../../../base/errors.ts";
+import { failpoint, failpointsArmed } from "../../../base/failpoints.ts";
+import type { Image } from "../../core/model/image.ts";
+import type { SnapshotMeta } from "../../core/model/snapshot.ts";
+import type { SnapshotSink } from "../../storage/log-storage.ts";
+import type { Capture, TurnInput } from "../../turn/actions.ts";
+import type { SnapshotWork } from "../../turn/snapshot-transfer.ts";
 import { SnapshotFailures } from "./snapshot-failures.ts";
 import {
   concatenate,

@@ -6,7 +6,7 @@ const UNTRUSTED = "its certificate is not signed by a trusted CA";
 const NO_TLS = "it does not speak TLS";
 const NO_HTTP2 = "it does not speak HTTP/2 over TLS";
 
-const WORDS: Readonly<Record<string, string>> = {
+const SYSTEM_WORDS: Readonly<Record<string, string>> = {
   ECONNRESET: "it reset the connection",
   EPIPE: "it closed the connection",
   ENOTFOUND: "name not found",
@@ -19,7 +19,9 @@ const WORDS: Readonly<Record<string, string>> = {
   EPERM: "this machine does not permit the connection",
   EMFILE: "this process has no file descriptor left",
   ENFILE: "this machine has no file descriptor left",
+};
 
+const TLS_WORDS: Readonly<Record<string, string>> = {
   DEPTH_ZERO_SELF_SIGNED_CERT: UNTRUSTED,
   SELF_SIGNED_CERT_IN_CHAIN: UNTRUSTED,
   UNABLE_TO_GET_ISSUER_CERT: UNTRUSTED,
@@ -66,14 +68,25 @@ export function reasonOfCode(code: string, remedies: Remedies): string {
   return reasonOf(Object.assign(new Error(code), { code }), remedies);
 }
 
+/** Whether TLS failed, as opposed to the connection underneath it. */
+export function isTlsError(error: Error): boolean {
+  const code = readStringProperty(error, "code");
+  return code in TLS_WORDS || /^ERR_(SSL|OSSL|TLS)_|^EPROTO$/.test(code);
+}
+
+/** Whether the other end reset or closed the connection, or ended it with a TLS alert. */
+export function isClosedByPeer(error: Error): boolean {
+  return /^(ECONNRESET|EPIPE)$|^ERR_SSL_.*ALERT/.test(readStringProperty(error, "code"));
+}
+
 function advise(
   code: string,
   { ca, usage, cert, forName, forPlain }: Remedies,
 ): string | undefined {
-  if (WORDS[code] === UNTRUSTED) {
+  if (TLS_WORDS[code] === UNTRUSTED) {
     return `add its CA to ${ca}, or append the intermediate CAs to its certificate`;
   }
-  if (WORDS[code] === NO_TLS) return forPlain;
+  if (TLS_WORDS[code] === NO_TLS) return forPlain;
   switch (code) {
     case "CERT_HAS_EXPIRED":
     case "CERT_NOT_YET_VALID":
@@ -97,7 +110,7 @@ function describe(error: Error): string {
       .join("; ");
   }
   const code = readStringProperty(error, "code");
-  const words = WORDS[code];
+  const words = SYSTEM_WORDS[code] ?? TLS_WORDS[code];
   if (words !== undefined) return `${words} (${code})`;
   if (code === "ERR_TLS_CERT_ALTNAME_INVALID") {
     return `its certificate is for another name: ${readStringProperty(error, "reason")}`;

@@ -5,7 +5,7 @@ import type { SecureContext } from "node:tls";
 import { invalidOption } from "../base/errors.ts";
 import { findFlaw, loadTls, type TlsSet, type TlsUse } from "./certificates.ts";
 import { bareHost } from "./host.ts";
-import { type Remedies, reasonOf } from "./reasons.ts";
+import { isClosedByPeer, type Remedies, reasonOf } from "./reasons.ts";
 
 export interface ClientTls {
   /** PEM certificates of the CAs to trust. @defaultValue the system's CAs */
@@ -78,9 +78,7 @@ export function explainEarlyClose(
 ): string {
   const reason =
     error === undefined ? "the server closed the connection" : reasonOf(error, security?.use);
-  if (error !== undefined && !/\((ECONNRESET|EPIPE|ERR_SSL_\w*ALERT\w*)\)/.test(reason)) {
-    return reason;
-  }
+  if (error !== undefined && !isClosedByPeer(error)) return reason;
   if (security === undefined) {
     return `${reason}; if it uses TLS, set tls.ca (--client-tls-ca, or --etcd-ca for etcd)`;
   }

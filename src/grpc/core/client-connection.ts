@@ -23,7 +23,7 @@ export interface ClientConnectionOptions {
   /**
    * Called when the server stops accepting calls. Calls in progress continue or fail right after.
    */
-  readonly onGoaway: (reason: string) => void;
+  readonly onGoaway: (reason: string, code: number) => void;
   /** Called when the server has acknowledged a PING. */
   readonly onProof: () => void;
 }
@@ -58,8 +58,8 @@ export class ClientConnection {
         onSent: (stream) => stream.call?.onSent(),
         onProof: () => options.onProof(),
         onSettings: () => options.onReady(),
-        onGoaway: (reason) => {
-          options.onGoaway(reason);
+        onGoaway: (reason, code) => {
+          options.onGoaway(reason, code);
           this.#refuseWaiting(reason);
         },
       },

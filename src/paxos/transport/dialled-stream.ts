@@ -40,6 +40,8 @@ export interface DialledEnd {
   readonly detail: string;
   /** Whether the connection was refused, which means that no process listens at the address. */
   readonly refused: boolean;
+  /** See `StreamEnd.isTlsFailure`. */
+  readonly isTlsFailure: boolean;
   /** Whether the stream was open but the peer did not acknowledge this node's frames. */
   readonly isSilent: boolean;
 }
@@ -178,7 +180,7 @@ export class DialledStream implements StreamHandler, FrameCounts {
     else this.#onAnswer(frame);
   }
 
-  onEnd({ detail, refused, malformed }: StreamEnd): void {
+  onEnd({ detail, refused, malformed, isTlsFailure = false }: StreamEnd): void {
     this.#cancelTimer();
     this.#close(
       {
@@ -186,7 +188,7 @@ export class DialledStream implements StreamHandler, FrameCounts {
         fault: malformed ? "malformed" : "unreachable",
         detail: this.#describe(detail),
       },
-      refused,
+      { refused, isTlsFailure },
     );
     this.#owner.onEnded(this);
   }
@@ -268,12 +270,15 @@ export class DialledStream implements StreamHandler, FrameCounts {
   }
 
   /** Only the first call has an effect. @returns whether this was the first call. */
-  #close(why: Pick<DialledEnd, "ending" | "fault" | "detail">, refused = false): boolean {
+  #close(
+    why: Pick<DialledEnd, "ending" | "fault" | "detail">,
+    cause = { refused: false, isTlsFailure: false },
+  ): boolean {
     if (this.#isClosing) return false;
     this.#isClosing = true;
     this.#cancelTimer();
     this.#cancelTimer = ignore;
-    this.#owner.onClosing(this, { ...why, claim: this.#claim, refused, isSilent: this.#isSilent });
+    this.#owner.onClosing(this, { ...why, ...cause, claim: this.#claim, isSilent: this.#isSilent });
     return true;
   }
 }

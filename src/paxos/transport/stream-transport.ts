@@ -75,7 +75,6 @@ const UNLISTED_MAX = 16;
 const QUESTIONS_MAX = 64;
 /** The maximum number of nodes whose last fault is tracked, so that it is reported only once. */
 const REFUSED_MAX = 256;
-const TLS_FAILURE = /\bTLS\b|\bcertificate\b/;
 
 export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   readonly #receiver: TransportReceiver;
@@ -276,7 +275,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     }
     if (lane === "control" && current && end.isSilent) this.#renewOtherLanes(node);
     if (current && (claim === undefined || ending === "given-up")) {
-      this.#onProblem({ node, fault, detail });
+      this.#onProblem({ node, fault, detail }, end.isTlsFailure);
     }
   }
 
@@ -476,13 +475,13 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
    * Reports why a lane to a peer is not open. While the control lane is open, the peer counts as
    * connected, so the other lanes are redialled without a report.
    */
-  #onProblem(problem: PeerProblem): void {
+  #onProblem(problem: PeerProblem, isTlsFailure: boolean): void {
     const peer = this.#peers.get(problem.node);
     if (peer === undefined || peer.lanes.get("control")?.isOpen) return;
     const known = peer.problem;
     peer.problem = problem;
     // A TLS failure counts as unreachable, but an earlier timeout or a late start must not hide it.
-    const isNewTls = TLS_FAILURE.test(problem.detail) && !peer.hasTlsFailure;
+    const isNewTls = isTlsFailure && !peer.hasTlsFailure;
     if (isNewTls) peer.hasTlsFailure = true;
     if (isNewTls || known?.fault !== problem.fault) this.#report((to) => to.onProblem(problem));
   }

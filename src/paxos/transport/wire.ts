@@ -16,6 +16,8 @@ export interface StreamEnd {
    * Whether the wire itself ended the stream because it received bytes that violate the protocol.
    */
   readonly malformed: boolean;
+  /** Whether the TLS handshake failed, or one end rejected the other's certificate or lack of one. */
+  readonly isTlsFailure?: boolean;
 }
 
 export interface StreamHandler {

@@ -183,6 +183,8 @@ class DialledCall implements PeerStream {
 
 /** Matches the details of a status that grpc-js derives from a system error. */
 const REFUSED = /\bECONNREFUSED\b/;
+/** grpc-js keeps the message of a failed handshake, but drops its code. */
+const TLS_FAILURE = /\bTLS\b|\bSSL routines\b|\bcertificate\b/;
 
 function toStreamEnd(code: status, raw: string): StreamEnd {
   const details = raw
@@ -195,6 +197,7 @@ function toStreamEnd(code: status, raw: string): StreamEnd {
   return {
     detail: details === "" ? (status[code] ?? `status ${code}`) : details,
     refused: code === status.UNAVAILABLE && REFUSED.test(details),
+    isTlsFailure: TLS_FAILURE.test(details),
     // RESOURCE_EXHAUSTED means a frame above the size limit, and UNIMPLEMENTED a server without
     // this method. INTERNAL and UNKNOWN usually mean a response that is not gRPC.
     malformed: [

@@ -8,7 +8,9 @@ import { ClientConnection } from "../../../grpc/core/client-connection.ts";
 import type { ClientStream } from "../../../grpc/core/client-stream.ts";
 import { requestBlock } from "../../../grpc/core/request-block.ts";
 import { Status, statusName } from "../../../grpc/core/status.ts";
+import { ErrorCode } from "../../../http2/codes.ts";
 import { dial } from "../../../net/dial.ts";
+import { isTlsError } from "../../../net/reasons.ts";
 import { FRAME_BYTES_MAX } from "../frames.ts";
 import type { PeerTransportSettings } from "../options.ts";
 import type { PeerStream, StreamEnd, StreamHandler } from "../wire.ts";
@@ -58,6 +60,7 @@ export class Http2Dial implements PeerStream {
   #tlsFault: string | undefined;
   /** Cancels the connection attempt. */
   #cancel: () => void = () => undefined;
+  #isTlsFailure = false;
   #isHalfClosed = false;
   #hasEnded = false;
 
@@ -103,8 +106,9 @@ export class Http2Dial implements PeerStream {
 
   #secure(socket: Socket, security: DialSecurity): void {
     const secured = securePeer(socket, this.#host, security.context, (result) => {
-      if (result.status === "secured") this.#open(secured, security);
-      else this.#fail(result.reason, security);
+      if (result.status === "secured") return this.#open(secured, security);
+      this.#isTlsFailure = result.isTlsFailure;
+      this.#fail(result.reason, security);
     });
     this.#cancel = () => secured.destroy();
   }
@@ -116,7 +120,9 @@ export class Http2Dial implements PeerStream {
       allowance: ALLOWANCE,
       onOutput: () => this.#socket?.schedule(),
       onReady: () => undefined,
-      onGoaway: () => undefined,
+      onGoaway: (_reason, code) => {
+        this.#isTlsFailure ||= code === ErrorCode.INADEQUATE_SECURITY;
+      },
       onProof: () => undefined,
     });
     const head = requestBlock({
@@ -144,6 +150,10 @@ export class Http2Dial implements PeerStream {
     });
     this.#stream = stream;
     this.#cancel = () => undefined;
+    // With TLS 1.3, an alert about this node's certificate arrives after the handshake.
+    socket.on("error", (error) => {
+      this.#isTlsFailure ||= isTlsError(error);
+    });
     this.#socket = new PeerSocket(socket, connection, {
       ...settings,
       onRoom: () => this.#room.onRoom(),
@@ -179,7 +189,7 @@ export class Http2Dial implements PeerStream {
     if (this.#hasEnded) return;
     this.#hasEnded = true;
     this.#release(end.detail);
-    this.#options.handler.onEnd(end);
+    this.#options.handler.onEnd({ ...end, isTlsFailure: this.#isTlsFailure });
   }
 
   #release(reason: string): void {

@@ -7,18 +7,18 @@ tests:
   - name: a cluster without a majority
     interval: 1m
     input_series:
-      - series: 'up{job="tsoracle",instance="a:9551"}'
-        values: "1+0x10"
-      - series: 'up{job="tsoracle",instance="b:9551"}'
-        values: "1+0x3 0+0x7"
-      - series: 'up{job="tsoracle",instance="c:9551"}'
-        values: "1+0x3 0+0x7"
-      - series: 'tsoracle_serving{job="tsoracle",instance="a:9551"}'
-        values: "0+0x10"
-      - series: 'tsoracle_serving{job="tsoracle",instance="b:9551"}'
-        values: "1+0x3 stale"
-      - series: 'tsoracle_serving{job="tsoracle",instance="c:9551"}'
-        values: "0+0x3 stale"
+      - series: up{job="tsoracle",instance="a:9551"}
+        values: 1+0x10
+      - series: up{job="tsoracle",instance="b:9551"}
+        values: 1+0x3 0+0x7
+      - series: up{job="tsoracle",instance="c:9551"}
+        values: 1+0x3 0+0x7
+      - series: tsoracle_serving{job="tsoracle",instance="a:9551"}
+        values: 0+0x10
+      - series: tsoracle_serving{job="tsoracle",instance="b:9551"}
+        values: 1+0x3 stale
+      - series: tsoracle_serving{job="tsoracle",instance="c:9551"}
+        values: 0+0x3 stale
     alert_rule_test:
       - eval_time: 3m
         alertname: TsoracleNotServing
@@ -32,17 +32,16 @@ tests:
               job: tsoracle
             exp_annotations:
               summary: No node of tsoracle is serving requests
-              description: >-
-                Clients cannot get timestamps or sequence numbers. Start any nodes that are down, because a
-                cluster needs a majority. If a majority is running, `tsoracle status` reports why there is no
-                leader.
-  - name: "every node is down, and none has any metrics"
+              description: Clients cannot get timestamps or sequence numbers. Start any nodes that are down,
+                because a cluster needs a majority. If a majority is running, `tsoracle status`
+                reports why there is no leader.
+  - name: every node is down, and none has any metrics
     interval: 1m
     input_series:
-      - series: 'up{job="tsoracle",instance="a:9551"}'
-        values: "0+0x10"
-      - series: 'up{job="tsoracle",instance="b:9551"}'
-        values: "0+0x10"
+      - series: up{job="tsoracle",instance="a:9551"}
+        values: 0+0x10
+      - series: up{job="tsoracle",instance="b:9551"}
+        values: 0+0x10
     alert_rule_test:
       - eval_time: 3m
         alertname: TsoracleNotServing
@@ -52,19 +51,18 @@ tests:
               job: tsoracle
             exp_annotations:
               summary: No node of tsoracle is serving requests
-              description: >-
-                Clients cannot get timestamps or sequence numbers. Start any nodes that are down, because a
-                cluster needs a majority. If a majority is running, `tsoracle status` reports why there is no
-                leader.
-  - name: "every pod of one namespace disappears, while another namespace has the same job"
+              description: Clients cannot get timestamps or sequence numbers. Start any nodes that are down,
+                because a cluster needs a majority. If a majority is running, `tsoracle status`
+                reports why there is no leader.
+  - name: every pod of one namespace disappears, while another namespace has the same job
     interval: 1m
     input_series:
-      - series: 'up{job="tsoracle",instance="a:9551",namespace="prod"}'
-        values: "1+0x3 stale"
-      - series: 'up{job="tsoracle",instance="b:9551",namespace="prod"}'
-        values: "1+0x9 stale"
-      - series: 'up{job="tsoracle",instance="c:9551",namespace="test"}'
-        values: "1+0x60"
+      - series: up{job="tsoracle",instance="a:9551",namespace="prod"}
+        values: 1+0x3 stale
+      - series: up{job="tsoracle",instance="b:9551",namespace="prod"}
+        values: 1+0x9 stale
+      - series: up{job="tsoracle",instance="c:9551",namespace="test"}
+        values: 1+0x60
     alert_rule_test:
       - eval_time: 9m
         alertname: TsoracleTargetsGone
@@ -79,17 +77,16 @@ tests:
               namespace: prod
             exp_annotations:
               summary: All nodes of tsoracle have disappeared from service discovery
-              description: >-
-                Prometheus has no node to scrape, so clients are probably not being served. In Kubernetes, check
-                for pods that are missing or pending. The alert ends after a day. If you removed the deployment
-                on purpose, silence it until then.
+              description: Prometheus has no node to scrape, so clients are probably not being served. In
+                Kubernetes, check for pods that are missing or pending. The alert ends after a day.
+                If you removed the deployment on purpose, silence it until then.
   - name: TsoracleNodeDown
     interval: 1m
     input_series:
-      - series: 'up{job="tsoracle",instance="a:9551"}'
-        values: "1+0x3 0+0x10"
-      - series: 'up{job="tsoracle",instance="b:9551"}'
-        values: "1+0x13"
+      - series: up{job="tsoracle",instance="a:9551"}
+        values: 1+0x3 0+0x10
+      - series: up{job="tsoracle",instance="b:9551"}
+        values: 1+0x13
     alert_rule_test:
       - eval_time: 8m
         alertname: TsoracleNodeDown
@@ -99,20 +96,19 @@ tests:
           - exp_labels:
               severity: warning
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
             exp_annotations:
-              summary: "a:9551 is down"
-              description: >-
-                Prometheus cannot scrape the node: the process has exited, or its metrics port is unreachable.
-                Check the end of its log for the cause, then restart it. A three-node cluster stays available
-                with two nodes, but not with one.
+              summary: a:9551 is down
+              description: "Prometheus cannot scrape the node: the process has exited, or its metrics port is
+                unreachable. Check the end of its log for the cause, then restart it. A three-node
+                cluster stays available with two nodes, but not with one."
   - name: TsoraclePeerNotConnected
     interval: 1m
     input_series:
-      - series: 'up{job="tsoracle",instance="a:9551"}'
-        values: "1+0x13"
-      - series: 'tsoracle_peer_connected{job="tsoracle",instance="a:9551",peer="2"}'
-        values: "1+0x3 0+0x10"
+      - series: up{job="tsoracle",instance="a:9551"}
+        values: 1+0x13
+      - series: tsoracle_peer_connected{job="tsoracle",instance="a:9551",peer="2"}
+        values: 1+0x3 0+0x10
     alert_rule_test:
       - eval_time: 8m
         alertname: TsoraclePeerNotConnected
@@ -122,35 +118,34 @@ tests:
           - exp_labels:
               severity: warning
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
               peer: "2"
             exp_annotations:
-              summary: "a:9551 has no connection to node 2"
-              description: >-
-                All scraped nodes are up, so check the path between these two: the network, firewalls, the
-                certificates, and the address in --peers or an application's peers. The logs of both nodes
-                contain the error.
+              summary: a:9551 has no connection to node 2
+              description: "All scraped nodes are up, so check the path between these two: the network, firewalls,
+                the certificates, and the address in --peers or an application's peers. The logs of
+                both nodes contain the error."
   - name: a peer that is down does not also raise connection alerts
     interval: 1m
     input_series:
-      - series: 'up{job="tsoracle",instance="a:9551"}'
-        values: "1+0x20"
-      - series: 'up{job="tsoracle",instance="b:9551"}'
-        values: "0+0x20"
-      - series: 'tsoracle_peer_connected{job="tsoracle",instance="a:9551",peer="2"}'
-        values: "0+0x20"
+      - series: up{job="tsoracle",instance="a:9551"}
+        values: 1+0x20
+      - series: up{job="tsoracle",instance="b:9551"}
+        values: 0+0x20
+      - series: tsoracle_peer_connected{job="tsoracle",instance="a:9551",peer="2"}
+        values: 0+0x20
     alert_rule_test:
       - eval_time: 15m
         alertname: TsoraclePeerNotConnected
   - name: TsoraclePeerLags
     interval: 1m
     input_series:
-      - series: 'tsoracle_serving{job="tsoracle",instance="a:9551"}'
-        values: "1+0x30"
-      - series: 'tsoracle_peer_connected{job="tsoracle",instance="a:9551",peer="2"}'
-        values: "1+0x30"
-      - series: 'tsoracle_peer_lag_entries{job="tsoracle",instance="a:9551",peer="2"}'
-        values: "0+0x3 50000+0x27"
+      - series: tsoracle_serving{job="tsoracle",instance="a:9551"}
+        values: 1+0x30
+      - series: tsoracle_peer_connected{job="tsoracle",instance="a:9551",peer="2"}
+        values: 1+0x30
+      - series: tsoracle_peer_lag_entries{job="tsoracle",instance="a:9551",peer="2"}
+        values: 0+0x3 50000+0x27
     alert_rule_test:
       - eval_time: 15m
         alertname: TsoraclePeerLags
@@ -160,28 +155,27 @@ tests:
           - exp_labels:
               severity: warning
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
               peer: "2"
             exp_annotations:
               summary: Node 2 is 50k entries behind
-              description: >-
-                The node is connected but is not catching up, so it cannot take over quickly. Check it for a
-                slow disk, high CPU load or a slow network.
-  - name: "a peer that repeatedly catches up, and lag reported by a follower"
+              description: The node is connected but is not catching up, so it cannot take over quickly. Check it
+                for a slow disk, high CPU load or a slow network.
+  - name: a peer that repeatedly catches up, and lag reported by a follower
     interval: 1m
     input_series:
-      - series: 'tsoracle_serving{job="tsoracle",instance="a:9551"}'
-        values: "1+0x30"
-      - series: 'tsoracle_serving{job="tsoracle",instance="b:9551"}'
-        values: "0+0x30"
-      - series: 'tsoracle_peer_connected{job="tsoracle",instance="a:9551",peer="2"}'
-        values: "1+0x30"
-      - series: 'tsoracle_peer_connected{job="tsoracle",instance="b:9551",peer="1"}'
-        values: "1+0x30"
-      - series: 'tsoracle_peer_lag_entries{job="tsoracle",instance="a:9551",peer="2"}'
-        values: "50000 50000 0 50000 50000 0 50000+0x3 0+0x20"
-      - series: 'tsoracle_peer_lag_entries{job="tsoracle",instance="b:9551",peer="1"}'
-        values: "50000+0x30"
+      - series: tsoracle_serving{job="tsoracle",instance="a:9551"}
+        values: 1+0x30
+      - series: tsoracle_serving{job="tsoracle",instance="b:9551"}
+        values: 0+0x30
+      - series: tsoracle_peer_connected{job="tsoracle",instance="a:9551",peer="2"}
+        values: 1+0x30
+      - series: tsoracle_peer_connected{job="tsoracle",instance="b:9551",peer="1"}
+        values: 1+0x30
+      - series: tsoracle_peer_lag_entries{job="tsoracle",instance="a:9551",peer="2"}
+        values: 50000 50000 0 50000 50000 0 50000+0x3 0+0x20
+      - series: tsoracle_peer_lag_entries{job="tsoracle",instance="b:9551",peer="1"}
+        values: 50000+0x30
     alert_rule_test:
       - eval_time: 8m
         alertname: TsoraclePeerLags
@@ -190,10 +184,10 @@ tests:
   - name: a leader that changes every two minutes
     interval: 1m
     input_series:
-      - series: 'tsoracle_epoch{job="tsoracle",instance="a:9551"}'
-        values: "7 7 8 8 9 9 10 10 11 11 12 12 13 13 14 14"
-      - series: 'tsoracle_epoch{job="tsoracle",instance="b:9551"}'
-        values: "7 7 8 8 9 9 10 10 11 11 12 12 13 13 14 14"
+      - series: tsoracle_epoch{job="tsoracle",instance="a:9551"}
+        values: 7 7 8 8 9 9 10 10 11 11 12 12 13 13 14 14
+      - series: tsoracle_epoch{job="tsoracle",instance="b:9551"}
+        values: 7 7 8 8 9 9 10 10 11 11 12 12 13 13 14 14
     alert_rule_test:
       - eval_time: 10m
         alertname: TsoracleLeaderChangesOften
@@ -205,29 +199,27 @@ tests:
               job: tsoracle
             exp_annotations:
               summary: tsoracle changed its leader 6 times in 30 minutes
-              description: >-
-                Each leader change briefly delays calls. Check for node restarts, slow flushes, high CPU load
-                and packet loss between the nodes.
-  - name: "three new leaders, each after a period without a leader"
+              description: Each leader change briefly delays calls. Check for node restarts, slow flushes, high
+                CPU load and packet loss between the nodes.
+  - name: three new leaders, each after a period without a leader
     interval: 1m
     input_series:
-      - series: 'tsoracle_epoch{job="tsoracle",instance="a:9551"}'
-        values: "7 0 8 0 9 0 10+0x20"
+      - series: tsoracle_epoch{job="tsoracle",instance="a:9551"}
+        values: 7 0 8 0 9 0 10+0x20
     alert_rule_test:
       - eval_time: 10m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 20m
         alertname: TsoracleLeaderChangesOften
-  - name: "10% of calls fail, and redirects are not failures"
+  - name: 10% of calls fail, and redirects are not failures
     interval: 1m
     input_series:
-      - series: 'tsoracle_calls_total{job="tsoracle",instance="a:9551",method="GetTs",status="OK"}'
-        values: "0+900x20"
-      - series: 'tsoracle_calls_total{job="tsoracle",instance="a:9551",method="GetTs",status="UNAVAILABLE"}'
-        values: "0x5 0+100x15"
-      - series: >-
-          tsoracle_calls_total{job="tsoracle",instance="b:9551",method="GetTs",status="FAILED_PRECONDITION"}
-        values: "0+0x20"
+      - series: tsoracle_calls_total{job="tsoracle",instance="a:9551",method="GetTs",status="OK"}
+        values: 0+900x20
+      - series: tsoracle_calls_total{job="tsoracle",instance="a:9551",method="GetTs",status="UNAVAILABLE"}
+        values: 0x5 0+100x15
+      - series: tsoracle_calls_total{job="tsoracle",instance="b:9551",method="GetTs",status="FAILED_PRECONDITION"}
+        values: 0+0x20
     alert_rule_test:
       - eval_time: 6m
         alertname: TsoracleCallsFail
@@ -238,16 +230,15 @@ tests:
               severity: critical
               job: tsoracle
             exp_annotations:
-              summary: "10% of the calls to tsoracle are failing"
-              description: >-
-                The dashboard shows the failures by status. RESOURCE_EXHAUSTED means that a limit was reached or
-                the leader is overloaded. For other statuses, check the log of the leader. Calls that a follower
-                redirects do not count as failures.
+              summary: 10% of the calls to tsoracle are failing
+              description: The dashboard shows the failures by status. RESOURCE_EXHAUSTED means that a limit was
+                reached or the leader is overloaded. For other statuses, check the log of the
+                leader. Calls that a follower redirects do not count as failures.
   - name: TsoracleWindowWaits
     interval: 1m
     input_series:
-      - series: 'tsoracle_window_waits_total{job="tsoracle",instance="a:9551"}'
-        values: "0+0x3 1+1x30"
+      - series: tsoracle_window_waits_total{job="tsoracle",instance="a:9551"}
+        values: 0+0x3 1+1x30
     alert_rule_test:
       - eval_time: 17m
         alertname: TsoracleWindowWaits
@@ -257,21 +248,20 @@ tests:
           - exp_labels:
               severity: warning
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
             exp_annotations:
-              summary: "Timestamp requests on a:9551 are waiting for the disk"
-              description: >-
-                The timestamp window is extended in advance, so calls should never wait for it. Commits are too
-                slow. Check the flush latency, or raise --window-ahead.
+              summary: Timestamp requests on a:9551 are waiting for the disk
+              description: The timestamp window is extended in advance, so calls should never wait for it. Commits
+                are too slow. Check the flush latency, or raise --window-ahead.
   - name: TsoracleFlushesSlow
     interval: 1m
     input_series:
-      - series: 'tsoracle_flush_duration_seconds_bucket{job="tsoracle",instance="a:9551",le="0.2048"}'
-        values: "0+0x30"
-      - series: 'tsoracle_flush_duration_seconds_bucket{job="tsoracle",instance="a:9551",le="0.4096"}'
-        values: "0+100x30"
-      - series: 'tsoracle_flush_duration_seconds_bucket{job="tsoracle",instance="a:9551",le="+Inf"}'
-        values: "0+100x30"
+      - series: tsoracle_flush_duration_seconds_bucket{job="tsoracle",instance="a:9551",le="0.2048"}
+        values: 0+0x30
+      - series: tsoracle_flush_duration_seconds_bucket{job="tsoracle",instance="a:9551",le="0.4096"}
+        values: 0+100x30
+      - series: tsoracle_flush_duration_seconds_bucket{job="tsoracle",instance="a:9551",le="+Inf"}
+        values: 0+100x30
     alert_rule_test:
       - eval_time: 9m
         alertname: TsoracleFlushesSlow
@@ -281,19 +271,19 @@ tests:
           - exp_labels:
               severity: warning
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
             exp_annotations:
-              summary: "The p99 flush latency of a:9551 is 407.6ms"
-              description: >-
-                Every sequence request waits for a flush, which should take less than 10 ms on a local SSD.
-                Check for other programs that write to the same disk, and for throttling of a cloud volume.
+              summary: The p99 flush latency of a:9551 is 407.6ms
+              description: Every sequence request waits for a flush, which should take less than 10 ms on a local
+                SSD. Check for other programs that write to the same disk, and for throttling of a
+                cloud volume.
   - name: TsoracleWriteHangs
     interval: 1m
     input_series:
-      - series: 'tsoracle_write_in_progress_seconds{job="tsoracle",instance="a:9551"}'
-        values: "0 0.01 0 60+60x10"
-      - series: 'tsoracle_serving{job="tsoracle",instance="a:9551"}'
-        values: "1+0x13"
+      - series: tsoracle_write_in_progress_seconds{job="tsoracle",instance="a:9551"}
+        values: 0 0.01 0 60+60x10
+      - series: tsoracle_serving{job="tsoracle",instance="a:9551"}
+        values: 1+0x13
     alert_rule_test:
       - eval_time: 3m
         alertname: TsoracleWriteHangs
@@ -303,20 +293,19 @@ tests:
           - exp_labels:
               severity: critical
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
             exp_annotations:
-              summary: "A write on a:9551 has been stalled for 3m 0s"
-              description: >-
-                The disk of the leader is not responding, so calls are blocked. Check the kernel log for disk
-                errors. In a cluster, stop the node so that another one takes over. If the volume does not
-                recover, move the node to another machine.
+              summary: A write on a:9551 has been stalled for 3m 0s
+              description: The disk of the leader is not responding, so calls are blocked. Check the kernel log
+                for disk errors. In a cluster, stop the node so that another one takes over. If the
+                volume does not recover, move the node to another machine.
   - name: TsoracleFollowerWriteHangs
     interval: 1m
     input_series:
-      - series: 'tsoracle_write_in_progress_seconds{job="tsoracle",instance="a:9551"}'
-        values: "0 0.01 0 60+60x10"
-      - series: 'tsoracle_serving{job="tsoracle",instance="a:9551"}'
-        values: "0+0x13"
+      - series: tsoracle_write_in_progress_seconds{job="tsoracle",instance="a:9551"}
+        values: 0 0.01 0 60+60x10
+      - series: tsoracle_serving{job="tsoracle",instance="a:9551"}
+        values: 0+0x13
     alert_rule_test:
       - eval_time: 7m
         alertname: TsoracleFollowerWriteHangs
@@ -326,18 +315,17 @@ tests:
           - exp_labels:
               severity: warning
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
             exp_annotations:
-              summary: "A write on a:9551 has been stalled for 7m 0s"
-              description: >-
-                The disk of a follower is not responding. A three-node cluster keeps serving, but cannot
-                tolerate another failure. Check the kernel log for disk errors, and move the node if the volume
-                does not recover.
+              summary: A write on a:9551 has been stalled for 7m 0s
+              description: The disk of a follower is not responding. A three-node cluster keeps serving, but
+                cannot tolerate another failure. Check the kernel log for disk errors, and move the
+                node if the volume does not recover.
   - name: TsoracleDiskNearlyFull
     interval: 1m
     input_series:
-      - series: 'tsoracle_disk_free_bytes{job="tsoracle",instance="a:9551"}'
-        values: "1000000000+0x3 209715200+0x10"
+      - series: tsoracle_disk_free_bytes{job="tsoracle",instance="a:9551"}
+        values: 1000000000+0x3 209715200+0x10
     alert_rule_test:
       - eval_time: 8m
         alertname: TsoracleDiskNearlyFull
@@ -347,17 +335,16 @@ tests:
           - exp_labels:
               severity: critical
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
             exp_annotations:
-              summary: "a:9551 has 200MiB of free disk space"
-              description: >-
-                Free up space or enlarge the volume. A cluster node stops accepting entries below 96 MiB, and
-                any server exits if a write fails because the disk is full.
+              summary: a:9551 has 200MiB of free disk space
+              description: Free up space or enlarge the volume. A cluster node stops accepting entries below 96
+                MiB, and any server exits if a write fails because the disk is full.
   - name: TsoracleDiskFullSoon
     interval: 1m
     input_series:
-      - series: 'tsoracle_disk_free_bytes{job="tsoracle",instance="a:9551"}'
-        values: "10000000000-10000000x240"
+      - series: tsoracle_disk_free_bytes{job="tsoracle",instance="a:9551"}
+        values: 10000000000-10000000x240
     alert_rule_test:
       - eval_time: 100m
         alertname: TsoracleDiskFullSoon
@@ -367,17 +354,16 @@ tests:
           - exp_labels:
               severity: warning
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
             exp_annotations:
-              summary: "The disk of a:9551 will be full within a day"
-              description: >-
-                The prediction is based on the last 6 hours. The replicated log stops growing at the next
-                snapshot, so check for other files on the volume first.
+              summary: The disk of a:9551 will be full within a day
+              description: The prediction is based on the last 6 hours. The replicated log stops growing at the
+                next snapshot, so check for other files on the volume first.
   - name: a new node whose log grows until its first snapshot
     interval: 1m
     input_series:
-      - series: 'tsoracle_disk_free_bytes{job="tsoracle",instance="a:9551"}'
-        values: "1000000000 900000000-200000x240"
+      - series: tsoracle_disk_free_bytes{job="tsoracle",instance="a:9551"}
+        values: 1000000000 900000000-200000x240
     alert_rule_test:
       - eval_time: 10m
         alertname: TsoracleDiskFullSoon
@@ -390,8 +376,8 @@ tests:
   - name: TsoracleStoreUnavailable
     interval: 1m
     input_series:
-      - series: 'tsoracle_store_unavailable{job="tsoracle",instance="a:9551"}'
-        values: "0+0x3 1+0x5"
+      - series: tsoracle_store_unavailable{job="tsoracle",instance="a:9551"}
+        values: 0+0x3 1+0x5
     alert_rule_test:
       - eval_time: 4m
         alertname: TsoracleStoreUnavailable
@@ -401,18 +387,17 @@ tests:
           - exp_labels:
               severity: warning
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
             exp_annotations:
-              summary: "a:9551 cannot use its store"
-              description: >-
-                The server neither serves nor can take over. `tsoracle status`, the status page and
-                tsoracle_store_error_info show the last error of etcd or PostgreSQL. The server resumes
-                automatically once the cause is fixed.
+              summary: a:9551 cannot use its store
+              description: The server neither serves nor can take over. `tsoracle status`, the status page and
+                tsoracle_store_error_info show the last error of etcd or PostgreSQL. The server
+                resumes automatically once the cause is fixed.
   - name: an etcd database that fills up
     interval: 1m
     input_series:
-      - series: 'tsoracle_store_warning{job="tsoracle",instance="a:9551",about="quota"}'
-        values: "1+0x20 2+0x10"
+      - series: tsoracle_store_warning{job="tsoracle",instance="a:9551",about="quota"}
+        values: 1+0x20 2+0x10
     alert_rule_test:
       - eval_time: 14m
         alertname: TsoracleStoreFails
@@ -427,14 +412,13 @@ tests:
               about: quota
             exp_annotations:
               summary: "The store of tsoracle is failing or about to fail: quota"
-              description: >-
-                No server can serve requests unless the store accepts writes. `tsoracle status` and the status
-                page show the problem and the commands to fix it.
+              description: No server can serve requests unless the store accepts writes. `tsoracle status` and the
+                status page show the problem and the commands to fix it.
   - name: an outdated etcd version
     interval: 1m
     input_series:
-      - series: 'tsoracle_store_warning{job="tsoracle",instance="a:9551",about="release"}'
-        values: "1+0x30"
+      - series: tsoracle_store_warning{job="tsoracle",instance="a:9551",about="release"}
+        values: 1+0x30
     alert_rule_test:
       - eval_time: 14m
         alertname: TsoracleNotServing
@@ -509,16 +493,15 @@ tests:
               about: release
             exp_annotations:
               summary: "The store of tsoracle needs attention: release"
-              description: >-
-                Requests are still being served. `tsoracle status` and the status page show what to fix in etcd
-                or PostgreSQL, such as a setting, the version, or a member that is down.
+              description: Requests are still being served. `tsoracle status` and the status page show what to fix
+                in etcd or PostgreSQL, such as a setting, the version, or a member that is down.
   - name: a differing replica that only one scrape sees
     interval: 1m
     input_series:
-      - series: 'tsoracle_machine_differing_replicas{job="tsoracle",instance="a:9551",state_machine="ledger"}'
-        values: "0+0x3 1 0+0x20"
-      - series: 'tsoracle_machine_differing_replicas{job="tsoracle",instance="a:9551",state_machine="jobs"}'
-        values: "0+0x25"
+      - series: tsoracle_machine_differing_replicas{job="tsoracle",instance="a:9551",state_machine="ledger"}
+        values: 0+0x3 1 0+0x20
+      - series: tsoracle_machine_differing_replicas{job="tsoracle",instance="a:9551",state_machine="jobs"}
+        values: 0+0x25
     alert_rule_test:
       - eval_time: 3m
         alertname: TsoracleReplicasDiffer
@@ -533,17 +516,16 @@ tests:
               state_machine: ledger
             exp_annotations:
               summary: The replicas of ledger in tsoracle differ
-              description: >-
-                The nodes may return different results. The log event replicas-differ names the nodes, the range
-                of slots and the likely cause. Take a backup on each node before you restart it, then replace
-                the nodes that differ from the majority.
+              description: The nodes may return different results. The log event replicas-differ names the nodes,
+                the range of slots and the likely cause. Take a backup on each node before you
+                restart it, then replace the nodes that differ from the majority.
   - name: a migration that fails on one leader after the other
     interval: 1m
     input_series:
-      - series: 'tsoracle_machine_migration_failed{job="tsoracle",instance="a:9551",state_machine="ledger"}'
-        values: "0+0x3 1+0x2 0+0x10"
-      - series: 'tsoracle_machine_migration_failed{job="tsoracle",instance="b:9551",state_machine="ledger"}'
-        values: "0+0x6 1+0x10"
+      - series: tsoracle_machine_migration_failed{job="tsoracle",instance="a:9551",state_machine="ledger"}
+        values: 0+0x3 1+0x2 0+0x10
+      - series: tsoracle_machine_migration_failed{job="tsoracle",instance="b:9551",state_machine="ledger"}
+        values: 0+0x6 1+0x10
     alert_rule_test:
       - eval_time: 8m
         alertname: TsoracleMigrationFails
@@ -556,16 +538,14 @@ tests:
               state_machine: ledger
             exp_annotations:
               summary: The migration of ledger in tsoracle is failing
-              description: >-
-                No data has changed, and the active version is still served, but commands that only the new
-                version has are refused. `tsoracle status` shows the error. Fix `migrate`, and deploy the fix to
-                every node.
+              description: No data has changed, and the active version is still served, but commands that only the
+                new version has are refused. `tsoracle status` shows the error. Fix `migrate`, and
+                deploy the fix to every node.
   - name: a consumer whose failing stays at 1
     interval: 1m
     input_series:
-      - series: >-
-          tsoracle_machine_consumer_failing{job="tsoracle",instance="a:9551",state_machine="ledger",state_consumer="email"}
-        values: "0+0x3 1+0x10 0+0x10"
+      - series: tsoracle_machine_consumer_failing{job="tsoracle",instance="a:9551",state_machine="ledger",state_consumer="email"}
+        values: 0+0x3 1+0x10 0+0x10
     alert_rule_test:
       - eval_time: 8m
         alertname: TsoracleConsumerStalled
@@ -581,15 +561,14 @@ tests:
               state_consumer: email
             exp_annotations:
               summary: Consumer email in tsoracle is failing or far behind
-              description: >-
-                `tsoracle status` shows its error and its lag. Fix it before the feed drops the changes that it
-                has not handled. If no node runs it any more, call `node.removeConsumer`.
+              description: "`tsoracle status` shows its error and its lag. Fix it before the feed drops the
+                changes that it has not handled. If no node runs it any more, call
+                `node.removeConsumer`."
   - name: a consumer whose lag_seconds stays at 300
     interval: 1m
     input_series:
-      - series: >-
-          tsoracle_machine_consumer_lag_seconds{job="tsoracle",instance="a:9551",state_machine="ledger",state_consumer="email"}
-        values: "0+0x3 300+0x10 0+0x10"
+      - series: tsoracle_machine_consumer_lag_seconds{job="tsoracle",instance="a:9551",state_machine="ledger",state_consumer="email"}
+        values: 0+0x3 300+0x10 0+0x10
     alert_rule_test:
       - eval_time: 8m
         alertname: TsoracleConsumerStalled
@@ -605,15 +584,14 @@ tests:
               state_consumer: email
             exp_annotations:
               summary: Consumer email in tsoracle is failing or far behind
-              description: >-
-                `tsoracle status` shows its error and its lag. Fix it before the feed drops the changes that it
-                has not handled. If no node runs it any more, call `node.removeConsumer`.
+              description: "`tsoracle status` shows its error and its lag. Fix it before the feed drops the
+                changes that it has not handled. If no node runs it any more, call
+                `node.removeConsumer`."
   - name: a consumer whose retention_ratio stays at 0.5
     interval: 1m
     input_series:
-      - series: >-
-          tsoracle_machine_consumer_retention_ratio{job="tsoracle",instance="a:9551",state_machine="ledger",state_consumer="email"}
-        values: "0+0x3 0.5+0x10 0+0x10"
+      - series: tsoracle_machine_consumer_retention_ratio{job="tsoracle",instance="a:9551",state_machine="ledger",state_consumer="email"}
+        values: 0+0x3 0.5+0x10 0+0x10
     alert_rule_test:
       - eval_time: 8m
         alertname: TsoracleConsumerStalled
@@ -629,16 +607,16 @@ tests:
               state_consumer: email
             exp_annotations:
               summary: Consumer email in tsoracle is failing or far behind
-              description: >-
-                `tsoracle status` shows its error and its lag. Fix it before the feed drops the changes that it
-                has not handled. If no node runs it any more, call `node.removeConsumer`.
-  - name: "an archive that fails on one of two nodes, and is repaired"
+              description: "`tsoracle status` shows its error and its lag. Fix it before the feed drops the
+                changes that it has not handled. If no node runs it any more, call
+                `node.removeConsumer`."
+  - name: an archive that fails on one of two nodes, and is repaired
     interval: 1m
     input_series:
-      - series: 'tsoracle_archive_failing{job="tsoracle",instance="a:9551"}'
-        values: "0+0x3 1+0x10 0+0x10"
-      - series: 'tsoracle_archive_failing{job="tsoracle",instance="b:9551"}'
-        values: "0+0x25"
+      - series: tsoracle_archive_failing{job="tsoracle",instance="a:9551"}
+        values: 0+0x3 1+0x10 0+0x10
+      - series: tsoracle_archive_failing{job="tsoracle",instance="b:9551"}
+        values: 0+0x25
     alert_rule_test:
       - eval_time: 8m
         alertname: TsoracleNotServing
@@ -774,19 +752,18 @@ tests:
           - exp_labels:
               severity: warning
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
             exp_annotations:
-              summary: "The archive of a:9551 is failing or far behind"
-              description: >-
-                `tsoracle status` shows the cause. Commands are not affected, but recent ones may be impossible
-                to restore or undo. Check the free space, the mount and the permissions of the archive's
-                directory. With the option `archive`, the node then repairs the archive itself. A stopped
-                `node.archive` must be called again.
+              summary: The archive of a:9551 is failing or far behind
+              description: "`tsoracle status` shows the cause. Commands are not affected, but recent ones may be
+                impossible to restore or undo. Check the free space, the mount and the permissions
+                of the archive's directory. With the option `archive`, the node then repairs the
+                archive itself. A stopped `node.archive` must be called again."
   - name: an archive that repairs itself within minutes
     interval: 1m
     input_series:
-      - series: 'tsoracle_archive_failing{job="tsoracle",instance="a:9551"}'
-        values: "0+0x3 1+0x3 0+0x10"
+      - series: tsoracle_archive_failing{job="tsoracle",instance="a:9551"}
+        values: 0+0x3 1+0x3 0+0x10
     alert_rule_test:
       - eval_time: 7m
         alertname: TsoracleNotServing
@@ -983,12 +960,12 @@ tests:
   - name: a state that passes its warning size
     interval: 1m
     input_series:
-      - series: 'tsoracle_state_bytes{job="tsoracle",instance="a:9551"}'
-        values: "499+0x3 500+0x30"
-      - series: 'tsoracle_state_warning_bytes{job="tsoracle",instance="a:9551"}'
-        values: "500+0x40"
-      - series: 'tsoracle_state_limit_bytes{job="tsoracle",instance="a:9551"}'
-        values: "1000+0x40"
+      - series: tsoracle_state_bytes{job="tsoracle",instance="a:9551"}
+        values: 499+0x3 500+0x30
+      - series: tsoracle_state_warning_bytes{job="tsoracle",instance="a:9551"}
+        values: 500+0x40
+      - series: tsoracle_state_limit_bytes{job="tsoracle",instance="a:9551"}
+        values: 1000+0x40
     alert_rule_test:
       - eval_time: 18m
         alertname: TsoracleNotServing
@@ -1062,17 +1039,16 @@ tests:
               job: tsoracle
             exp_annotations:
               summary: The state of tsoracle is outgrowing its memory
-              description: >-
-                A member that falls behind may have no room for a snapshot. Delete rows, or restart the nodes
-                one at a time with more memory (--max-old-space-size and any container limit). Raise
-                maxStateBytes if you have set it. The smallest member sets the limit.
+              description: A member that falls behind may have no room for a snapshot. Delete rows, or restart the
+                nodes one at a time with more memory (--max-old-space-size and any container limit).
+                Raise maxStateBytes if you have set it. The smallest member sets the limit.
   - name: a state that is almost full
     interval: 1m
     input_series:
-      - series: 'tsoracle_state_bytes{job="tsoracle",instance="a:9551"}'
-        values: "940+0x3 960+0x10"
-      - series: 'tsoracle_state_limit_bytes{job="tsoracle",instance="a:9551"}'
-        values: "1000+0x20"
+      - series: tsoracle_state_bytes{job="tsoracle",instance="a:9551"}
+        values: 940+0x3 960+0x10
+      - series: tsoracle_state_limit_bytes{job="tsoracle",instance="a:9551"}
+        values: 1000+0x20
     alert_rule_test:
       - eval_time: 5m
         alertname: TsoracleNotServing
@@ -1145,18 +1121,18 @@ tests:
               severity: critical
               job: tsoracle
             exp_annotations:
-              summary: "The state of tsoracle is at 96% of its limit"
-              description: >-
-                At the limit, commands that grow the state fail, while reads and deletes keep working. Delete
-                rows, or restart the nodes one at a time with more memory (--max-old-space-size and any
-                container limit). Raise maxStateBytes if you have set it. The smallest member sets the limit.
+              summary: The state of tsoracle is at 96% of its limit
+              description: At the limit, commands that grow the state fail, while reads and deletes keep working.
+                Delete rows, or restart the nodes one at a time with more memory
+                (--max-old-space-size and any container limit). Raise maxStateBytes if you have set
+                it. The smallest member sets the limit.
   - name: TsoracleSequencesNearLimit
     interval: 1m
     input_series:
-      - series: 'tsoracle_sequences{job="tsoracle",instance="a:9551"}'
-        values: "8000+0x3 8500+0x30"
-      - series: 'tsoracle_sequences_limit{job="tsoracle",instance="a:9551"}'
-        values: "10000+0x40"
+      - series: tsoracle_sequences{job="tsoracle",instance="a:9551"}
+        values: 8000+0x3 8500+0x30
+      - series: tsoracle_sequences_limit{job="tsoracle",instance="a:9551"}
+        values: 10000+0x40
     alert_rule_test:
       - eval_time: 18m
         alertname: TsoracleSequencesNearLimit
@@ -1166,20 +1142,19 @@ tests:
           - exp_labels:
               severity: warning
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
             exp_annotations:
-              summary: "a:9551 is at 85% of its sequence limit"
-              description: >-
-                At the limit, requests for a new sequence fail, while existing sequences keep working. Raise
-                --max-seq-keys, or an application's oracle.limits.maxKeys, on every node, or look for a client
-                that creates a new key for each request.
+              summary: a:9551 is at 85% of its sequence limit
+              description: At the limit, requests for a new sequence fail, while existing sequences keep working.
+                Raise --max-seq-keys, or an application's oracle.limits.maxKeys, on every node, or
+                look for a client that creates a new key for each request.
   - name: TsoracleClaimsNearLimit
     interval: 1m
     input_series:
-      - series: 'tsoracle_claims{job="tsoracle",instance="a:9551"}'
-        values: "790+0x3 800+0x30"
-      - series: 'tsoracle_claims_limit{job="tsoracle",instance="a:9551"}'
-        values: "1000+0x40"
+      - series: tsoracle_claims{job="tsoracle",instance="a:9551"}
+        values: 790+0x3 800+0x30
+      - series: tsoracle_claims_limit{job="tsoracle",instance="a:9551"}
+        values: 1000+0x40
     alert_rule_test:
       - eval_time: 8m
         alertname: TsoracleClaimsNearLimit
@@ -1189,22 +1164,22 @@ tests:
           - exp_labels:
               severity: warning
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
             exp_annotations:
-              summary: "a:9551 is at 80% of its claim limit"
-              description: >-
-                At the limit, every request with a new claim fails. Raise --claims-max on every node. To expire
-                old claims, also set --claim-retention, with --date-claims-on-arrival if any caller sends no
-                since. If retention is already enabled, look for claims-kept in the log.
+              summary: a:9551 is at 80% of its claim limit
+              description: At the limit, every request with a new claim fails. Raise --claims-max on every node.
+                To expire old claims, also set --claim-retention, with --date-claims-on-arrival if
+                any caller sends no since. If retention is already enabled, look for claims-kept in
+                the log.
   - name: TsoracleSessionsNearLimit
     interval: 1m
     input_series:
-      - series: 'tsoracle_sessions_limit{job="tsoracle",instance="a:9551"}'
-        values: "100+0x40"
-      - series: 'tsoracle_session_answers_limit{job="tsoracle",instance="a:9551"}'
-        values: "1000+0x40"
-      - series: 'tsoracle_sessions{job="tsoracle",instance="a:9551"}'
-        values: "79+0x3 80+0x30"
+      - series: tsoracle_sessions_limit{job="tsoracle",instance="a:9551"}
+        values: 100+0x40
+      - series: tsoracle_session_answers_limit{job="tsoracle",instance="a:9551"}
+        values: 1000+0x40
+      - series: tsoracle_sessions{job="tsoracle",instance="a:9551"}
+        values: 79+0x3 80+0x30
     alert_rule_test:
       - eval_time: 18m
         alertname: TsoracleSessionsNearLimit
@@ -1214,22 +1189,21 @@ tests:
           - exp_labels:
               severity: warning
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
             exp_annotations:
-              summary: "Sessions or their stored responses on a:9551 are at 80% of the limit"
-              description: >-
-                The leader is evicting the least recently used sessions. Calls are still served, but error.claim
-                expires sooner. Look for a client that aborts many calls, or raise --sessions-max, or an
-                application's oracle.claims.maxSessions.
+              summary: Sessions or their stored responses on a:9551 are at 80% of the limit
+              description: The leader is evicting the least recently used sessions. Calls are still served, but
+                error.claim expires sooner. Look for a client that aborts many calls, or raise
+                --sessions-max, or an application's oracle.claims.maxSessions.
   - name: TsoracleSessionsNearLimit
     interval: 1m
     input_series:
-      - series: 'tsoracle_sessions_limit{job="tsoracle",instance="a:9551"}'
-        values: "100+0x40"
-      - series: 'tsoracle_session_answers_limit{job="tsoracle",instance="a:9551"}'
-        values: "1000+0x40"
-      - series: 'tsoracle_session_answers{job="tsoracle",instance="a:9551"}'
-        values: "799+0x3 800+0x30"
+      - series: tsoracle_sessions_limit{job="tsoracle",instance="a:9551"}
+        values: 100+0x40
+      - series: tsoracle_session_answers_limit{job="tsoracle",instance="a:9551"}
+        values: 1000+0x40
+      - series: tsoracle_session_answers{job="tsoracle",instance="a:9551"}
+        values: 799+0x3 800+0x30
     alert_rule_test:
       - eval_time: 18m
         alertname: TsoracleSessionsNearLimit
@@ -1239,22 +1213,21 @@ tests:
           - exp_labels:
               severity: warning
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
             exp_annotations:
-              summary: "Sessions or their stored responses on a:9551 are at 80% of the limit"
-              description: >-
-                The leader is evicting the least recently used sessions. Calls are still served, but error.claim
-                expires sooner. Look for a client that aborts many calls, or raise --sessions-max, or an
-                application's oracle.claims.maxSessions.
+              summary: Sessions or their stored responses on a:9551 are at 80% of the limit
+              description: The leader is evicting the least recently used sessions. Calls are still served, but
+                error.claim expires sooner. Look for a client that aborts many calls, or raise
+                --sessions-max, or an application's oracle.claims.maxSessions.
   - name: TsoracleSessionsNearLimit
     interval: 1m
     input_series:
-      - series: 'tsoracle_sessions_limit{job="tsoracle",instance="a:9551"}'
-        values: "100+0x40"
-      - series: 'tsoracle_session_answers_limit{job="tsoracle",instance="a:9551"}'
-        values: "1000+0x40"
-      - series: 'tsoracle_sessions_evicted_total{job="tsoracle",instance="a:9551"}'
-        values: "0+0x3 1+1x30"
+      - series: tsoracle_sessions_limit{job="tsoracle",instance="a:9551"}
+        values: 100+0x40
+      - series: tsoracle_session_answers_limit{job="tsoracle",instance="a:9551"}
+        values: 1000+0x40
+      - series: tsoracle_sessions_evicted_total{job="tsoracle",instance="a:9551"}
+        values: 0+0x3 1+1x30
     alert_rule_test:
       - eval_time: 18m
         alertname: TsoracleSessionsNearLimit
@@ -1264,32 +1237,31 @@ tests:
           - exp_labels:
               severity: warning
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
             exp_annotations:
-              summary: "Sessions or their stored responses on a:9551 are at 80% of the limit"
-              description: >-
-                The leader is evicting the least recently used sessions. Calls are still served, but error.claim
-                expires sooner. Look for a client that aborts many calls, or raise --sessions-max, or an
-                application's oracle.claims.maxSessions.
+              summary: Sessions or their stored responses on a:9551 are at 80% of the limit
+              description: The leader is evicting the least recently used sessions. Calls are still served, but
+                error.claim expires sooner. Look for a client that aborts many calls, or raise
+                --sessions-max, or an application's oracle.claims.maxSessions.
   - name: sessions that expire after they were turned off
     interval: 1m
     input_series:
-      - series: 'tsoracle_sessions{job="tsoracle",instance="a:9551"}'
-        values: "5+0x30"
-      - series: 'tsoracle_sessions_limit{job="tsoracle",instance="a:9551"}'
-        values: "0+0x30"
+      - series: tsoracle_sessions{job="tsoracle",instance="a:9551"}
+        values: 5+0x30
+      - series: tsoracle_sessions_limit{job="tsoracle",instance="a:9551"}
+        values: 0+0x30
     alert_rule_test:
       - eval_time: 20m
         alertname: TsoracleSessionsNearLimit
   - name: TsoracleFileDescriptorsNearLimit
     interval: 1m
     input_series:
-      - series: 'process_open_fds{job="tsoracle",instance="a:9551"}'
-        values: "100+0x3 900+0x30"
-      - series: 'process_max_fds{job="tsoracle",instance="a:9551"}'
-        values: "1000+0x40"
-      - series: 'tsoracle_build_info{job="tsoracle",instance="a:9551",version="1.0.0"}'
-        values: "1+0x40"
+      - series: process_open_fds{job="tsoracle",instance="a:9551"}
+        values: 100+0x3 900+0x30
+      - series: process_max_fds{job="tsoracle",instance="a:9551"}
+        values: 1000+0x40
+      - series: tsoracle_build_info{job="tsoracle",instance="a:9551",version="1.0.0"}
+        values: 1+0x40
     alert_rule_test:
       - eval_time: 13m
         alertname: TsoracleFileDescriptorsNearLimit
@@ -1299,23 +1271,22 @@ tests:
           - exp_labels:
               severity: warning
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
             exp_annotations:
-              summary: "a:9551 is at 90% of its open file limit"
-              description: >-
-                At the limit, new connections are refused. Raise the limit (LimitNOFILE= under systemd), or look
-                for a client that opens too many connections.
+              summary: a:9551 is at 90% of its open file limit
+              description: At the limit, new connections are refused. Raise the limit (LimitNOFILE= under
+                systemd), or look for a client that opens too many connections.
   - name: another program on the same Prometheus
     interval: 1m
     input_series:
-      - series: 'process_open_fds{job="other",instance="x"}'
-        values: "900+0x40"
-      - series: 'process_max_fds{job="other",instance="x"}'
-        values: "1000+0x40"
-      - series: 'process_start_time_seconds{job="other",instance="x"}'
-        values: "0+60x40"
-      - series: 'up{job="other",instance="x"}'
-        values: "0+0x40"
+      - series: process_open_fds{job="other",instance="x"}
+        values: 900+0x40
+      - series: process_max_fds{job="other",instance="x"}
+        values: 1000+0x40
+      - series: process_start_time_seconds{job="other",instance="x"}
+        values: 0+60x40
+      - series: up{job="other",instance="x"}
+        values: 0+0x40
     alert_rule_test:
       - eval_time: 30m
         alertname: TsoracleNotServing
@@ -1384,8 +1355,8 @@ tests:
   - name: TsoracleEventLoopSlow
     interval: 1m
     input_series:
-      - series: 'tsoracle_event_loop_delay_seconds{job="tsoracle",instance="a:9551",quantile="0.99"}'
-        values: "0.01+0x3 0.5+0x30"
+      - series: tsoracle_event_loop_delay_seconds{job="tsoracle",instance="a:9551",quantile="0.99"}
+        values: 0.01+0x3 0.5+0x30
     alert_rule_test:
       - eval_time: 13m
         alertname: TsoracleEventLoopSlow
@@ -1395,20 +1366,19 @@ tests:
           - exp_labels:
               severity: warning
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
               quantile: "0.99"
             exp_annotations:
-              summary: "The p99 event loop delay of a:9551 is 500ms"
-              description: >-
-                The process is not getting enough CPU time, which can cause unnecessary elections. Check the CPU
-                limit of the container and other programs on the machine.
+              summary: The p99 event loop delay of a:9551 is 500ms
+              description: The process is not getting enough CPU time, which can cause unnecessary elections.
+                Check the CPU limit of the container and other programs on the machine.
   - name: TsoracleCertificateExpiresSoon
     interval: 1m
     input_series:
-      - series: 'tsoracle_certificate_expiry_timestamp_seconds{job="tsoracle",instance="a:9551",use="peer-ca"}'
-        values: "1210200+0x20"
-      - series: 'tsoracle_certificate_lifetime_seconds{job="tsoracle",instance="a:9551",use="peer-ca"}'
-        values: "31536000+0x20"
+      - series: tsoracle_certificate_expiry_timestamp_seconds{job="tsoracle",instance="a:9551",use="peer-ca"}
+        values: 1210200+0x20
+      - series: tsoracle_certificate_lifetime_seconds{job="tsoracle",instance="a:9551",use="peer-ca"}
+        values: 31536000+0x20
     alert_rule_test:
       - eval_time: 14m
         alertname: TsoracleCertificateExpiresSoon
@@ -1418,20 +1388,20 @@ tests:
           - exp_labels:
               severity: warning
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
               use: peer-ca
             exp_annotations:
-              summary: "The peer-ca certificate of a:9551 expires in 13d 23h 50m 0s"
-              description: >-
-                New connections will fail once it has expired. `tsoracle status` names the certificate and its
-                option. If it has been renewed already, the node's log says why it refuses the new files.
+              summary: The peer-ca certificate of a:9551 expires in 13d 23h 50m 0s
+              description: New connections will fail once it has expired. `tsoracle status` names the certificate
+                and its option. If it has been renewed already, the node's log says why it refuses
+                the new files.
   - name: a certificate for one hour that is renewed in time
     interval: 1m
     input_series:
-      - series: 'tsoracle_certificate_expiry_timestamp_seconds{job="tsoracle",instance="a:9551",use="server"}'
-        values: "3600+0x39 6000+0x30"
-      - series: 'tsoracle_certificate_lifetime_seconds{job="tsoracle",instance="a:9551",use="server"}'
-        values: "3600+0x70"
+      - series: tsoracle_certificate_expiry_timestamp_seconds{job="tsoracle",instance="a:9551",use="server"}
+        values: 3600+0x39 6000+0x30
+      - series: tsoracle_certificate_lifetime_seconds{job="tsoracle",instance="a:9551",use="server"}
+        values: 3600+0x70
     alert_rule_test:
       - eval_time: 10m
         alertname: TsoracleNotServing
@@ -1628,8 +1598,8 @@ tests:
   - name: TsoracleCertificateExpired
     interval: 1m
     input_series:
-      - series: 'tsoracle_certificate_expiry_timestamp_seconds{job="tsoracle",instance="a:9551",use="server"}'
-        values: "300+0x10"
+      - series: tsoracle_certificate_expiry_timestamp_seconds{job="tsoracle",instance="a:9551",use="server"}
+        values: 300+0x10
     alert_rule_test:
       - eval_time: 4m
         alertname: TsoracleCertificateExpired
@@ -1639,18 +1609,18 @@ tests:
           - exp_labels:
               severity: critical
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
               use: server
             exp_annotations:
-              summary: "The server certificate of a:9551 has expired"
-              description: >-
-                Open connections continue, but new ones that depend on the certificate fail. Renew it, or remove
-                it from its file if it is no longer needed. `tsoracle status` or the status page names it.
+              summary: The server certificate of a:9551 has expired
+              description: Open connections continue, but new ones that depend on the certificate fail. Renew it,
+                or remove it from its file if it is no longer needed. `tsoracle status` or the
+                status page names it.
   - name: TsoracleReloadFails
     interval: 1m
     input_series:
-      - series: 'tsoracle_reload_failed{job="tsoracle",instance="a:9551",files="access"}'
-        values: "0+0x3 1+0x10"
+      - series: tsoracle_reload_failed{job="tsoracle",instance="a:9551",files="access"}
+        values: 0+0x3 1+0x10
     alert_rule_test:
       - eval_time: 8m
         alertname: TsoracleReloadFails
@@ -1660,20 +1630,19 @@ tests:
           - exp_labels:
               severity: warning
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
               files: access
             exp_annotations:
-              summary: "a:9551 refuses its changed access files"
-              description: >-
-                The previous certificates, password or access rules stay in use, so a revoked token still works.
-                The log has the reason. Correct the files before the node restarts.
+              summary: a:9551 refuses its changed access files
+              description: The previous certificates, password or access rules stay in use, so a revoked token
+                still works. The log has the reason. Correct the files before the node restarts.
   - name: TsoracleRestartsOften
     interval: 1m
     input_series:
-      - series: 'process_start_time_seconds{job="tsoracle",instance="a:9551"}'
-        values: "0 0 120 120 stale 300 300 stale 480 480 stale 660 stale"
-      - series: 'tsoracle_build_info{job="tsoracle",instance="a:9551",version="1.0.0"}'
-        values: "1 1 1 1 stale 1 1 stale 1 1 stale 1 stale"
+      - series: process_start_time_seconds{job="tsoracle",instance="a:9551"}
+        values: 0 0 120 120 stale 300 300 stale 480 480 stale 660 stale
+      - series: tsoracle_build_info{job="tsoracle",instance="a:9551",version="1.0.0"}
+        values: 1 1 1 1 stale 1 1 stale 1 1 stale 1 stale
     alert_rule_test:
       - eval_time: 9m
         alertname: TsoracleRestartsOften
@@ -1683,18 +1652,17 @@ tests:
           - exp_labels:
               severity: warning
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
             exp_annotations:
-              summary: "a:9551 restarted 4 times in an hour"
-              description: >-
-                Check the log before each restart. A node that exits because of a failure logs the reason. If
-                there is none, the process was killed, for example by the OOM killer or after a failed liveness
-                probe.
+              summary: a:9551 restarted 4 times in an hour
+              description: Check the log before each restart. A node that exits because of a failure logs the
+                reason. If there is none, the process was killed, for example by the OOM killer or
+                after a failed liveness probe.
   - name: TsoracleLogLinesDropped
     interval: 1m
     input_series:
-      - series: 'tsoracle_log_lines_dropped_total{job="tsoracle",instance="a:9551"}'
-        values: "0+0x3 100+10x20"
+      - series: tsoracle_log_lines_dropped_total{job="tsoracle",instance="a:9551"}
+        values: 0+0x3 100+10x20
     alert_rule_test:
       - eval_time: 6m
         alertname: TsoracleLogLinesDropped
@@ -1704,141 +1672,122 @@ tests:
           - exp_labels:
               severity: warning
               job: tsoracle
-              instance: "a:9551"
+              instance: a:9551
             exp_annotations:
-              summary: "a:9551 dropped log lines"
-              description: >-
-                The process that reads stderr is too slow, so the log has gaps. Calls are not affected. Check
-                the log collector, or reduce the output with --log warn.
-  - name: "three nodes that start, serve, and are restarted one after the other"
+              summary: a:9551 dropped log lines
+              description: The process that reads stderr is too slow, so the log has gaps. Calls are not affected.
+                Check the log collector, or reduce the output with --log warn.
+  - name: three nodes that start, serve, and are restarted one after the other
     interval: 1m
     input_series:
-      - series: 'up{job="tsoracle",instance="a:9551"}'
-        values: "1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 0 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1"
-      - series: 'tsoracle_serving{job="tsoracle",instance="a:9551"}'
-        values: "0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 1 1 1 1 1 stale stale 0 0 0 0 0 0 0 0 0 0 0 0 0 0"
-      - series: 'tsoracle_epoch{job="tsoracle",instance="a:9551"}'
-        values: "0 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 6 6 6 6 6 stale stale 7 7 7 7 7 7 7 7 7 7 7 7 7 7"
-      - series: 'tsoracle_build_info{job="tsoracle",instance="a:9551",version="1.0.0"}'
-        values: "1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 stale stale 1 1 1 1 1 1 1 1 1 1 1 1 1 1"
-      - series: 'process_start_time_seconds{job="tsoracle",instance="a:9551"}'
-        values: >-
-          0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 stale stale 1620 1620 1620 1620 1620 1620 1620
-          1620 1620 1620 1620 1620 1620 1620
-      - series: 'tsoracle_disk_free_bytes{job="tsoracle",instance="a:9551"}'
-        values: >-
-          900000000 849900000 849800000 849700000 849600000 849500000 849400000 849300000 849200000
+      - series: up{job="tsoracle",instance="a:9551"}
+        values: 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 0 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1
+      - series: tsoracle_serving{job="tsoracle",instance="a:9551"}
+        values: 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 1 1 1 1 1 stale stale 0 0 0 0 0 0 0 0 0 0 0 0 0 0
+      - series: tsoracle_epoch{job="tsoracle",instance="a:9551"}
+        values: 0 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 6 6 6 6 6 stale stale 7 7 7 7 7 7 7 7 7 7 7 7 7 7
+      - series: tsoracle_build_info{job="tsoracle",instance="a:9551",version="1.0.0"}
+        values: 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 stale stale 1 1 1 1 1 1 1 1 1 1 1 1 1 1
+      - series: process_start_time_seconds{job="tsoracle",instance="a:9551"}
+        values: 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 stale stale 1620 1620 1620 1620 1620 1620
+          1620 1620 1620 1620 1620 1620 1620 1620
+      - series: tsoracle_disk_free_bytes{job="tsoracle",instance="a:9551"}
+        values: 900000000 849900000 849800000 849700000 849600000 849500000 849400000 849300000 849200000
           849100000 849000000 848900000 848800000 848700000 848600000 848500000 848400000 848300000
-          848200000 848100000 848000000 847900000 847800000 847700000 847600000 stale stale 847300000
-          847200000 847100000 847000000 846900000 846800000 846700000 846600000 846500000 846400000
-          846300000 846200000 846100000 846000000
-      - series: 'tsoracle_window_waits_total{job="tsoracle",instance="a:9551"}'
-        values: "0 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 stale stale 0 1 1 1 1 1 1 1 1 1 1 1 1 1"
-      - series: 'tsoracle_calls_total{job="tsoracle",instance="a:9551",method="GetTs",status="OK"}'
-        values: >-
-          0 1000 2000 3000 4000 5000 6000 7000 8000 9000 10000 11000 12000 13000 14000 15000 16000 17000
-          18000 19000 20000 21000 22000 23000 24000 stale stale 0 1000 2000 3000 4000 5000 6000 7000 8000
-          9000 10000 11000 12000 13000
-      - series: 'tsoracle_calls_total{job="tsoracle",instance="a:9551",method="GetTs",status="UNAVAILABLE"}'
-        values: >-
-          0 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 stale stale 0 10 10 10
-          10 10 10 10 10 10 10 10 10 10
-      - series: 'tsoracle_peer_connected{job="tsoracle",instance="a:9551",peer="2"}'
-        values: "1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 0 0 1 1 1 stale stale 1 1 1 1 1 1 1 1 1 1 1 1 1 1"
-      - series: 'tsoracle_peer_lag_entries{job="tsoracle",instance="a:9551",peer="2"}'
-        values: >-
-          5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 30000 30000 30000 5 5 stale stale 5 5 5 5 5 5 5 5 5 5 5
-          5 5 5
-      - series: 'tsoracle_peer_connected{job="tsoracle",instance="a:9551",peer="3"}'
-        values: "1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 0 0 1 1 1 1 1 1 1 1 stale stale 1 1 1 1 1 1 1 1 1 1 1 1 1 1"
-      - series: 'tsoracle_peer_lag_entries{job="tsoracle",instance="a:9551",peer="3"}'
-        values: >-
-          5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 30000 30000 30000 5 5 5 5 5 5 5 stale stale 5 5 5 5 5 5 5 5 5 5 5
-          5 5 5
-      - series: 'up{job="tsoracle",instance="b:9551"}'
-        values: "1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 0 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1"
-      - series: 'tsoracle_serving{job="tsoracle",instance="b:9551"}'
-        values: "0 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 stale stale 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0"
-      - series: 'tsoracle_epoch{job="tsoracle",instance="b:9551"}'
-        values: "0 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 stale stale 6 6 6 7 7 7 7 7 7 7 7 7 7 7 7 7 7 7 7"
-      - series: 'tsoracle_build_info{job="tsoracle",instance="b:9551",version="1.0.0"}'
-        values: "1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 stale stale 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1"
-      - series: 'process_start_time_seconds{job="tsoracle",instance="b:9551"}'
-        values: >-
-          0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 stale stale 1320 1320 1320 1320 1320 1320 1320 1320 1320
-          1320 1320 1320 1320 1320 1320 1320 1320 1320 1320
-      - series: 'tsoracle_disk_free_bytes{job="tsoracle",instance="b:9551"}'
-        values: >-
-          900000000 849900000 849800000 849700000 849600000 849500000 849400000 849300000 849200000
+          848200000 848100000 848000000 847900000 847800000 847700000 847600000 stale stale
+          847300000 847200000 847100000 847000000 846900000 846800000 846700000 846600000 846500000
+          846400000 846300000 846200000 846100000 846000000
+      - series: tsoracle_window_waits_total{job="tsoracle",instance="a:9551"}
+        values: 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 stale stale 0 1 1 1 1 1 1 1 1 1 1 1 1 1
+      - series: tsoracle_calls_total{job="tsoracle",instance="a:9551",method="GetTs",status="OK"}
+        values: 0 1000 2000 3000 4000 5000 6000 7000 8000 9000 10000 11000 12000 13000 14000 15000 16000
+          17000 18000 19000 20000 21000 22000 23000 24000 stale stale 0 1000 2000 3000 4000 5000
+          6000 7000 8000 9000 10000 11000 12000 13000
+      - series: tsoracle_calls_total{job="tsoracle",instance="a:9551",method="GetTs",status="UNAVAILABLE"}
+        values: 0 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 stale stale 0 10
+          10 10 10 10 10 10 10 10 10 10 10 10
+      - series: tsoracle_peer_connected{job="tsoracle",instance="a:9551",peer="2"}
+        values: 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 0 0 1 1 1 stale stale 1 1 1 1 1 1 1 1 1 1 1 1 1 1
+      - series: tsoracle_peer_lag_entries{job="tsoracle",instance="a:9551",peer="2"}
+        values: 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 30000 30000 30000 5 5 stale stale 5 5 5 5 5 5 5 5 5
+          5 5 5 5 5
+      - series: tsoracle_peer_connected{job="tsoracle",instance="a:9551",peer="3"}
+        values: 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 0 0 1 1 1 1 1 1 1 1 stale stale 1 1 1 1 1 1 1 1 1 1 1 1 1 1
+      - series: tsoracle_peer_lag_entries{job="tsoracle",instance="a:9551",peer="3"}
+        values: 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 30000 30000 30000 5 5 5 5 5 5 5 stale stale 5 5 5 5 5 5 5 5 5
+          5 5 5 5 5
+      - series: up{job="tsoracle",instance="b:9551"}
+        values: 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 0 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1
+      - series: tsoracle_serving{job="tsoracle",instance="b:9551"}
+        values: 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 stale stale 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0
+      - series: tsoracle_epoch{job="tsoracle",instance="b:9551"}
+        values: 0 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 stale stale 6 6 6 7 7 7 7 7 7 7 7 7 7 7 7 7 7 7 7
+      - series: tsoracle_build_info{job="tsoracle",instance="b:9551",version="1.0.0"}
+        values: 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 stale stale 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1
+      - series: process_start_time_seconds{job="tsoracle",instance="b:9551"}
+        values: 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 stale stale 1320 1320 1320 1320 1320 1320 1320 1320
+          1320 1320 1320 1320 1320 1320 1320 1320 1320 1320 1320
+      - series: tsoracle_disk_free_bytes{job="tsoracle",instance="b:9551"}
+        values: 900000000 849900000 849800000 849700000 849600000 849500000 849400000 849300000 849200000
           849100000 849000000 848900000 848800000 848700000 848600000 848500000 848400000 848300000
-          848200000 848100000 stale stale 847800000 847700000 847600000 847500000 847400000 847300000
-          847200000 847100000 847000000 846900000 846800000 846700000 846600000 846500000 846400000
-          846300000 846200000 846100000 846000000
-      - series: 'tsoracle_window_waits_total{job="tsoracle",instance="b:9551"}'
-        values: "0 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 stale stale 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1"
-      - series: 'tsoracle_calls_total{job="tsoracle",instance="b:9551",method="GetTs",status="OK"}'
-        values: >-
-          0 1000 2000 3000 4000 5000 6000 7000 8000 9000 10000 11000 12000 13000 14000 15000 16000 17000
-          18000 19000 stale stale 0 1000 2000 3000 4000 5000 6000 7000 8000 9000 10000 11000 12000 13000
-          14000 15000 16000 17000 18000
-      - series: 'tsoracle_calls_total{job="tsoracle",instance="b:9551",method="GetTs",status="UNAVAILABLE"}'
-        values: >-
-          0 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 stale stale 0 10 10 10 10 10 10 10 10
-          10 10 10 10 10 10 10 10 10 10
-      - series: 'tsoracle_peer_connected{job="tsoracle",instance="b:9551",peer="1"}'
-        values: "1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 stale stale 1 1 1 0 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1"
-      - series: 'tsoracle_peer_lag_entries{job="tsoracle",instance="b:9551",peer="1"}'
-        values: >-
-          5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 stale stale 5 5 5 30000 30000 30000 5 5 5 5 5 5 5 5 5 5
-          5 5 5
-      - series: 'tsoracle_peer_connected{job="tsoracle",instance="b:9551",peer="3"}'
-        values: "1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 0 0 1 1 1 stale stale 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1"
-      - series: 'tsoracle_peer_lag_entries{job="tsoracle",instance="b:9551",peer="3"}'
-        values: >-
-          5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 30000 30000 30000 5 5 stale stale 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5
-          5 5 5
-      - series: 'up{job="tsoracle",instance="c:9551"}'
-        values: "1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 0 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1"
-      - series: 'tsoracle_serving{job="tsoracle",instance="c:9551"}'
-        values: "0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 stale stale 0 0 0 0 0 0 0 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1"
-      - series: 'tsoracle_epoch{job="tsoracle",instance="c:9551"}'
-        values: "0 5 5 5 5 5 5 5 5 5 5 5 5 5 5 stale stale 5 5 5 6 6 6 6 6 7 7 7 7 7 7 7 7 7 7 7 7 7 7 7 7"
-      - series: 'tsoracle_build_info{job="tsoracle",instance="c:9551",version="1.0.0"}'
-        values: "1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 stale stale 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1"
-      - series: 'process_start_time_seconds{job="tsoracle",instance="c:9551"}'
-        values: >-
-          0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 stale stale 1020 1020 1020 1020 1020 1020 1020 1020 1020 1020 1020
-          1020 1020 1020 1020 1020 1020 1020 1020 1020 1020 1020 1020 1020
-      - series: 'tsoracle_disk_free_bytes{job="tsoracle",instance="c:9551"}'
-        values: >-
-          900000000 849900000 849800000 849700000 849600000 849500000 849400000 849300000 849200000
-          849100000 849000000 848900000 848800000 848700000 848600000 stale stale 848300000 848200000
-          848100000 848000000 847900000 847800000 847700000 847600000 847500000 847400000 847300000
-          847200000 847100000 847000000 846900000 846800000 846700000 846600000 846500000 846400000
-          846300000 846200000 846100000 846000000
-      - series: 'tsoracle_window_waits_total{job="tsoracle",instance="c:9551"}'
-        values: "0 1 1 1 1 1 1 1 1 1 1 1 1 1 1 stale stale 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1"
-      - series: 'tsoracle_calls_total{job="tsoracle",instance="c:9551",method="GetTs",status="OK"}'
-        values: >-
-          0 1000 2000 3000 4000 5000 6000 7000 8000 9000 10000 11000 12000 13000 14000 stale stale 0 1000
-          2000 3000 4000 5000 6000 7000 8000 9000 10000 11000 12000 13000 14000 15000 16000 17000 18000
-          19000 20000 21000 22000 23000
-      - series: 'tsoracle_calls_total{job="tsoracle",instance="c:9551",method="GetTs",status="UNAVAILABLE"}'
-        values: >-
-          0 10 10 10 10 10 10 10 10 10 10 10 10 10 10 stale stale 0 10 10 10 10 10 10 10 10 10 10 10 10 10
-          10 10 10 10 10 10 10 10 10 10
-      - series: 'tsoracle_peer_connected{job="tsoracle",instance="c:9551",peer="1"}'
-        values: "1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 stale stale 1 1 1 1 1 1 1 1 0 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1"
-      - series: 'tsoracle_peer_lag_entries{job="tsoracle",instance="c:9551",peer="1"}'
-        values: >-
-          5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 stale stale 5 5 5 5 5 5 5 5 30000 30000 30000 5 5 5 5 5 5 5 5 5 5
-          5 5 5
-      - series: 'tsoracle_peer_connected{job="tsoracle",instance="c:9551",peer="2"}'
-        values: "1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 stale stale 1 1 1 0 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1"
-      - series: 'tsoracle_peer_lag_entries{job="tsoracle",instance="c:9551",peer="2"}'
-        values: >-
-          5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 stale stale 5 5 5 30000 30000 30000 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5
-          5 5 5
+          848200000 848100000 stale stale 847800000 847700000 847600000 847500000 847400000
+          847300000 847200000 847100000 847000000 846900000 846800000 846700000 846600000 846500000
+          846400000 846300000 846200000 846100000 846000000
+      - series: tsoracle_window_waits_total{job="tsoracle",instance="b:9551"}
+        values: 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 stale stale 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1
+      - series: tsoracle_calls_total{job="tsoracle",instance="b:9551",method="GetTs",status="OK"}
+        values: 0 1000 2000 3000 4000 5000 6000 7000 8000 9000 10000 11000 12000 13000 14000 15000 16000
+          17000 18000 19000 stale stale 0 1000 2000 3000 4000 5000 6000 7000 8000 9000 10000 11000
+          12000 13000 14000 15000 16000 17000 18000
+      - series: tsoracle_calls_total{job="tsoracle",instance="b:9551",method="GetTs",status="UNAVAILABLE"}
+        values: 0 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 10 stale stale 0 10 10 10 10 10 10
+          10 10 10 10 10 10 10 10 10 10 10 10
+      - series: tsoracle_peer_connected{job="tsoracle",instance="b:9551",peer="1"}
+        values: 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 stale stale 1 1 1 0 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1
+      - series: tsoracle_peer_lag_entries{job="tsoracle",instance="b:9551",peer="1"}
+        values: 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 stale stale 5 5 5 30000 30000 30000 5 5 5 5 5 5 5 5
+          5 5 5 5 5
+      - series: tsoracle_peer_connected{job="tsoracle",instance="b:9551",peer="3"}
+        values: 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 0 0 1 1 1 stale stale 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1
+      - series: tsoracle_peer_lag_entries{job="tsoracle",instance="b:9551",peer="3"}
+        values: 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 30000 30000 30000 5 5 stale stale 5 5 5 5 5 5 5 5 5 5 5 5 5 5
+          5 5 5 5 5
+      - series: up{job="tsoracle",instance="c:9551"}
+        values: 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 0 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1
+      - series: tsoracle_serving{job="tsoracle",instance="c:9551"}
+        values: 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 stale stale 0 0 0 0 0 0 0 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1
+      - series: tsoracle_epoch{job="tsoracle",instance="c:9551"}
+        values: 0 5 5 5 5 5 5 5 5 5 5 5 5 5 5 stale stale 5 5 5 6 6 6 6 6 7 7 7 7 7 7 7 7 7 7 7 7 7 7 7 7
+      - series: tsoracle_build_info{job="tsoracle",instance="c:9551",version="1.0.0"}
+        values: 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 stale stale 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1
+      - series: process_start_time_seconds{job="tsoracle",instance="c:9551"}
+        values: 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 stale stale 1020 1020 1020 1020 1020 1020 1020 1020 1020 1020
+          1020 1020 1020 1020 1020 1020 1020 1020 1020 1020 1020 1020 1020 1020
+      - series: tsoracle_disk_free_bytes{job="tsoracle",instance="c:9551"}
+        values: 900000000 849900000 849800000 849700000 849600000 849500000 849400000 849300000 849200000
+          849100000 849000000 848900000 848800000 848700000 848600000 stale stale 848300000
+          848200000 848100000 848000000 847900000 847800000 847700000 847600000 847500000 847400000
+          847300000 847200000 847100000 847000000 846900000 846800000 846700000 846600000 846500000
+          846400000 846300000 846200000 846100000 846000000
+      - series: tsoracle_window_waits_total{job="tsoracle",instance="c:9551"}
+        values: 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1 stale stale 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1
+      - series: tsoracle_calls_total{job="tsoracle",instance="c:9551",method="GetTs",status="OK"}
+        values: 0 1000 2000 3000 4000 5000 6000 7000 8000 9000 10000 11000 12000 13000 14000 stale stale 0
+          1000 2000 3000 4000 5000 6000 7000 8000 9000 10000 11000 12000 13000 14000 15000 16000
+          17000 18000 19000 20000 21000 22000 23000
+      - series: tsoracle_calls_total{job="tsoracle",instance="c:9551",method="GetTs",status="UNAVAILABLE"}
+        values: 0 10 10 10 10 10 10 10 10 10 10 10 10 10 10 stale stale 0 10 10 10 10 10 10 10 10 10 10 10
+          10 10 10 10 10 10 10 10 10 10 10 10
+      - series: tsoracle_peer_connected{job="tsoracle",instance="c:9551",peer="1"}
+        values: 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 stale stale 1 1 1 1 1 1 1 1 0 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1
+      - series: tsoracle_peer_lag_entries{job="tsoracle",instance="c:9551",peer="1"}
+        values: 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 stale stale 5 5 5 5 5 5 5 5 30000 30000 30000 5 5 5 5 5 5 5 5
+          5 5 5 5 5
+      - series: tsoracle_peer_connected{job="tsoracle",instance="c:9551",peer="2"}
+        values: 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 stale stale 1 1 1 0 0 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1 1
+      - series: tsoracle_peer_lag_entries{job="tsoracle",instance="c:9551",peer="2"}
+        values: 5 5 5 5 5 5 5 5 5 5 5 5 5 5 5 stale stale 5 5 5 30000 30000 30000 5 5 5 5 5 5 5 5 5 5 5 5 5
+          5 5 5 5 5
     alert_rule_test:
       - eval_time: 1m
         alertname: TsoracleNotServing

@@ -3,76 +3,67 @@ groups:
   - name: tsoracle
     rules:
       - alert: TsoracleNotServing
-        expr: 'max by (cluster, namespace, job) (tsoracle_serving or 0 * up{job=~".*tsoracle.*"}) == 0'
+        expr: max by (cluster, namespace, job) (tsoracle_serving or 0 * up{job=~".*tsoracle.*"}) == 0
         for: 2m
         labels:
           severity: critical
         annotations:
-          summary: "No node of {{ $labels.job }} is serving requests"
-          description: >-
-            Clients cannot get timestamps or sequence numbers. Start any nodes that are down, because a
-            cluster needs a majority. If a majority is running, `tsoracle status` reports why there is no
-            leader.
+          summary: No node of {{ $labels.job }} is serving requests
+          description: Clients cannot get timestamps or sequence numbers. Start any nodes that are down,
+            because a cluster needs a majority. If a majority is running, `tsoracle status` reports
+            why there is no leader.
       - alert: TsoracleTargetsGone
-        expr: >-
-          max by (cluster, namespace, job) (max_over_time(up{job=~".*tsoracle.*"}[1d])) unless on
+        expr: max by (cluster, namespace, job) (max_over_time(up{job=~".*tsoracle.*"}[1d])) unless on
           (cluster, namespace, job) up{job=~".*tsoracle.*"}
         for: 2m
         labels:
           severity: critical
         annotations:
-          summary: "All nodes of {{ $labels.job }} have disappeared from service discovery"
-          description: >-
-            Prometheus has no node to scrape, so clients are probably not being served. In Kubernetes, check
-            for pods that are missing or pending. The alert ends after a day. If you removed the deployment
-            on purpose, silence it until then.
+          summary: All nodes of {{ $labels.job }} have disappeared from service discovery
+          description: Prometheus has no node to scrape, so clients are probably not being served. In
+            Kubernetes, check for pods that are missing or pending. The alert ends after a day. If
+            you removed the deployment on purpose, silence it until then.
       - alert: TsoracleNodeDown
-        expr: 'up{job=~".*tsoracle.*"} == 0'
+        expr: up{job=~".*tsoracle.*"} == 0
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} is down"
-          description: >-
-            Prometheus cannot scrape the node: the process has exited, or its metrics port is unreachable.
-            Check the end of its log for the cause, then restart it. A three-node cluster stays available
-            with two nodes, but not with one.
+          description: "Prometheus cannot scrape the node: the process has exited, or its metrics port is
+            unreachable. Check the end of its log for the cause, then restart it. A three-node
+            cluster stays available with two nodes, but not with one."
       - alert: TsoraclePeerNotConnected
-        expr: "tsoracle_peer_connected == 0 unless on (cluster, namespace, job) up == 0"
+        expr: tsoracle_peer_connected == 0 unless on (cluster, namespace, job) up == 0
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has no connection to node {{ $labels.peer }}"
-          description: >-
-            All scraped nodes are up, so check the path between these two: the network, firewalls, the
-            certificates, and the address in --peers or an application's peers. The logs of both nodes
-            contain the error.
+          description: "All scraped nodes are up, so check the path between these two: the network, firewalls,
+            the certificates, and the address in --peers or an application's peers. The logs of both
+            nodes contain the error."
       - alert: TsoraclePeerLags
-        expr: >-
-          min_over_time(tsoracle_peer_lag_entries[5m]) > 10000 and tsoracle_peer_connected == 1 and on
+        expr: min_over_time(tsoracle_peer_lag_entries[5m]) > 10000 and tsoracle_peer_connected == 1 and on
           (job, instance) tsoracle_serving == 1
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "Node {{ $labels.peer }} is {{ $value | humanize }} entries behind"
-          description: >-
-            The node is connected but is not catching up, so it cannot take over quickly. Check it for a
-            slow disk, high CPU load or a slow network.
+          summary: Node {{ $labels.peer }} is {{ $value | humanize }} entries behind
+          description: The node is connected but is not catching up, so it cannot take over quickly. Check it
+            for a slow disk, high CPU load or a slow network.
       - alert: TsoracleLeaderChangesOften
-        expr: "max by (cluster, namespace, job) (changes((tsoracle_epoch > 0)[30m:])) > 5"
+        expr: max by (cluster, namespace, job) (changes((tsoracle_epoch > 0)[30m:])) > 5
         for: 1m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.job }} changed its leader {{ $value }} times in 30 minutes"
-          description: >-
-            Each leader change briefly delays calls. Check for node restarts, slow flushes, high CPU load
-            and packet loss between the nodes.
+          description: Each leader change briefly delays calls. Check for node restarts, slow flushes, high
+            CPU load and packet loss between the nodes.
       - alert: TsoracleCallsFail
-        expr: >-
-          sum by (cluster, namespace, job)
+        expr: sum by (cluster, namespace, job)
           (rate(tsoracle_calls_total{status=~"DEADLINE_EXCEEDED|INTERNAL|RESOURCE_EXHAUSTED|UNAVAILABLE|UNKNOWN"}[5m]))
           / sum by (cluster, namespace, job) (rate(tsoracle_calls_total[5m])) > 0.05
         for: 5m
@@ -80,287 +71,258 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.job }} are failing"
-          description: >-
-            The dashboard shows the failures by status. RESOURCE_EXHAUSTED means that a limit was reached or
-            the leader is overloaded. For other statuses, check the log of the leader. Calls that a follower
-            redirects do not count as failures.
+          description: The dashboard shows the failures by status. RESOURCE_EXHAUSTED means that a limit was
+            reached or the leader is overloaded. For other statuses, check the log of the leader.
+            Calls that a follower redirects do not count as failures.
       - alert: TsoracleWindowWaits
-        expr: "rate(tsoracle_window_waits_total[5m]) > 0"
+        expr: rate(tsoracle_window_waits_total[5m]) > 0
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "Timestamp requests on {{ $labels.instance }} are waiting for the disk"
-          description: >-
-            The timestamp window is extended in advance, so calls should never wait for it. Commits are too
-            slow. Check the flush latency, or raise --window-ahead.
+          summary: Timestamp requests on {{ $labels.instance }} are waiting for the disk
+          description: The timestamp window is extended in advance, so calls should never wait for it. Commits
+            are too slow. Check the flush latency, or raise --window-ahead.
       - alert: TsoracleFlushesSlow
-        expr: >-
-          histogram_quantile(0.99, sum by (cluster, namespace, job, instance, le)
+        expr: histogram_quantile(0.99, sum by (cluster, namespace, job, instance, le)
           (rate(tsoracle_flush_duration_seconds_bucket[5m]))) > 0.25
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "The p99 flush latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}"
-          description: >-
-            Every sequence request waits for a flush, which should take less than 10 ms on a local SSD.
-            Check for other programs that write to the same disk, and for throttling of a cloud volume.
+          summary: The p99 flush latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}
+          description: Every sequence request waits for a flush, which should take less than 10 ms on a local
+            SSD. Check for other programs that write to the same disk, and for throttling of a cloud
+            volume.
       - alert: TsoracleWriteHangs
-        expr: "tsoracle_write_in_progress_seconds > 10 and on (job, instance) tsoracle_serving == 1"
+        expr: tsoracle_write_in_progress_seconds > 10 and on (job, instance) tsoracle_serving == 1
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "A write on {{ $labels.instance }} has been stalled for {{ $value | humanizeDuration }}"
-          description: >-
-            The disk of the leader is not responding, so calls are blocked. Check the kernel log for disk
-            errors. In a cluster, stop the node so that another one takes over. If the volume does not
-            recover, move the node to another machine.
+          summary: A write on {{ $labels.instance }} has been stalled for {{ $value | humanizeDuration }}
+          description: The disk of the leader is not responding, so calls are blocked. Check the kernel log
+            for disk errors. In a cluster, stop the node so that another one takes over. If the
+            volume does not recover, move the node to another machine.
       - alert: TsoracleFollowerWriteHangs
-        expr: "tsoracle_write_in_progress_seconds > 10 unless on (job, instance) tsoracle_serving == 1"
+        expr: tsoracle_write_in_progress_seconds > 10 unless on (job, instance) tsoracle_serving == 1
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "A write on {{ $labels.instance }} has been stalled for {{ $value | humanizeDuration }}"
-          description: >-
-            The disk of a follower is not responding. A three-node cluster keeps serving, but cannot
-            tolerate another failure. Check the kernel log for disk errors, and move the node if the volume
-            does not recover.
+          summary: A write on {{ $labels.instance }} has been stalled for {{ $value | humanizeDuration }}
+          description: The disk of a follower is not responding. A three-node cluster keeps serving, but
+            cannot tolerate another failure. Check the kernel log for disk errors, and move the node
+            if the volume does not recover.
       - alert: TsoracleDiskNearlyFull
-        expr: "tsoracle_disk_free_bytes < 256 * 1024 * 1024"
+        expr: tsoracle_disk_free_bytes < 256 * 1024 * 1024
         for: 5m
         labels:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space"
-          description: >-
-            Free up space or enlarge the volume. A cluster node stops accepting entries below 96 MiB, and
-            any server exits if a write fails because the disk is full.
+          description: Free up space or enlarge the volume. A cluster node stops accepting entries below 96
+            MiB, and any server exits if a write fails because the disk is full.
       - alert: TsoracleDiskFullSoon
-        expr: >-
-          predict_linear(tsoracle_disk_free_bytes[6h], 24 * 3600) < 0 and tsoracle_disk_free_bytes offset
-          1h
+        expr: predict_linear(tsoracle_disk_free_bytes[6h], 24 * 3600) < 0 and tsoracle_disk_free_bytes
+          offset 1h
         for: 1h
         labels:
           severity: warning
         annotations:
-          summary: "The disk of {{ $labels.instance }} will be full within a day"
-          description: >-
-            The prediction is based on the last 6 hours. The replicated log stops growing at the next
-            snapshot, so check for other files on the volume first.
+          summary: The disk of {{ $labels.instance }} will be full within a day
+          description: The prediction is based on the last 6 hours. The replicated log stops growing at the
+            next snapshot, so check for other files on the volume first.
       - alert: TsoracleStoreUnavailable
-        expr: "tsoracle_store_unavailable == 1"
+        expr: tsoracle_store_unavailable == 1
         for: 1m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} cannot use its store"
-          description: >-
-            The server neither serves nor can take over. `tsoracle status`, the status page and
+          description: The server neither serves nor can take over. `tsoracle status`, the status page and
             tsoracle_store_error_info show the last error of etcd or PostgreSQL. The server resumes
             automatically once the cause is fixed.
       - alert: TsoracleStoreFails
-        expr: "max by (cluster, namespace, job, about) (tsoracle_store_warning) == 2"
+        expr: max by (cluster, namespace, job, about) (tsoracle_store_warning) == 2
         for: 3m
         labels:
           severity: critical
         annotations:
           summary: "The store of {{ $labels.job }} is failing or about to fail: {{ $labels.about }}"
-          description: >-
-            No server can serve requests unless the store accepts writes. `tsoracle status` and the status
-            page show the problem and the commands to fix it.
+          description: No server can serve requests unless the store accepts writes. `tsoracle status` and the
+            status page show the problem and the commands to fix it.
       - alert: TsoracleStoreNeedsCare
-        expr: "max by (cluster, namespace, job, about) (tsoracle_store_warning) == 1"
+        expr: max by (cluster, namespace, job, about) (tsoracle_store_warning) == 1
         for: 15m
         labels:
           severity: warning
         annotations:
           summary: "The store of {{ $labels.job }} needs attention: {{ $labels.about }}"
-          description: >-
-            Requests are still being served. `tsoracle status` and the status page show what to fix in etcd
-            or PostgreSQL, such as a setting, the version, or a member that is down.
+          description: Requests are still being served. `tsoracle status` and the status page show what to fix
+            in etcd or PostgreSQL, such as a setting, the version, or a member that is down.
       - alert: TsoracleReplicasDiffer
-        expr: >-
-          max by (cluster, namespace, job, state_machine)
+        expr: max by (cluster, namespace, job, state_machine)
           (max_over_time(tsoracle_machine_differing_replicas[15m])) > 0
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "The replicas of {{ $labels.state_machine }} in {{ $labels.job }} differ"
-          description: >-
-            The nodes may return different results. The log event replicas-differ names the nodes, the range
-            of slots and the likely cause. Take a backup on each node before you restart it, then replace
-            the nodes that differ from the majority.
+          summary: The replicas of {{ $labels.state_machine }} in {{ $labels.job }} differ
+          description: The nodes may return different results. The log event replicas-differ names the nodes,
+            the range of slots and the likely cause. Take a backup on each node before you restart
+            it, then replace the nodes that differ from the majority.
       - alert: TsoracleMigrationFails
-        expr: "max by (cluster, namespace, job, state_machine) (tsoracle_machine_migration_failed) == 1"
+        expr: max by (cluster, namespace, job, state_machine) (tsoracle_machine_migration_failed) == 1
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "The migration of {{ $labels.state_machine }} in {{ $labels.job }} is failing"
-          description: >-
-            No data has changed, and the active version is still served, but commands that only the new
-            version has are refused. `tsoracle status` shows the error. Fix `migrate`, and deploy the fix to
-            every node.
+          summary: The migration of {{ $labels.state_machine }} in {{ $labels.job }} is failing
+          description: No data has changed, and the active version is still served, but commands that only the
+            new version has are refused. `tsoracle status` shows the error. Fix `migrate`, and
+            deploy the fix to every node.
       - alert: TsoracleConsumerStalled
-        expr: >-
-          max by (cluster, namespace, job, state_machine, state_consumer)
+        expr: max by (cluster, namespace, job, state_machine, state_consumer)
           (tsoracle_machine_consumer_failing == 1 or tsoracle_machine_consumer_lag_seconds >= 300 or
           tsoracle_machine_consumer_retention_ratio >= 0.5)
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "Consumer {{ $labels.state_consumer }} in {{ $labels.job }} is failing or far behind"
-          description: >-
-            `tsoracle status` shows its error and its lag. Fix it before the feed drops the changes that it
-            has not handled. If no node runs it any more, call `node.removeConsumer`.
+          summary: Consumer {{ $labels.state_consumer }} in {{ $labels.job }} is failing or far behind
+          description: "`tsoracle status` shows its error and its lag. Fix it before the feed drops the
+            changes that it has not handled. If no node runs it any more, call
+            `node.removeConsumer`."
       - alert: TsoracleArchiveFails
-        expr: "tsoracle_archive_failing == 1"
+        expr: tsoracle_archive_failing == 1
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "The archive of {{ $labels.instance }} is failing or far behind"
-          description: >-
-            `tsoracle status` shows the cause. Commands are not affected, but recent ones may be impossible
-            to restore or undo. Check the free space, the mount and the permissions of the archive's
-            directory. With the option `archive`, the node then repairs the archive itself. A stopped
-            `node.archive` must be called again.
+          summary: The archive of {{ $labels.instance }} is failing or far behind
+          description: "`tsoracle status` shows the cause. Commands are not affected, but recent ones may be
+            impossible to restore or undo. Check the free space, the mount and the permissions of
+            the archive's directory. With the option `archive`, the node then repairs the archive
+            itself. A stopped `node.archive` must be called again."
       - alert: TsoracleStateLarge
-        expr: "max by (cluster, namespace, job) (tsoracle_state_bytes / tsoracle_state_warning_bytes) >= 1"
+        expr: max by (cluster, namespace, job) (tsoracle_state_bytes / tsoracle_state_warning_bytes) >= 1
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "The state of {{ $labels.job }} is outgrowing its memory"
-          description: >-
-            A member that falls behind may have no room for a snapshot. Delete rows, or restart the nodes
-            one at a time with more memory (--max-old-space-size and any container limit). Raise
-            maxStateBytes if you have set it. The smallest member sets the limit.
+          summary: The state of {{ $labels.job }} is outgrowing its memory
+          description: A member that falls behind may have no room for a snapshot. Delete rows, or restart the
+            nodes one at a time with more memory (--max-old-space-size and any container limit).
+            Raise maxStateBytes if you have set it. The smallest member sets the limit.
       - alert: TsoracleStateFull
-        expr: "max by (cluster, namespace, job) (tsoracle_state_bytes / tsoracle_state_limit_bytes) >= 0.95"
+        expr: max by (cluster, namespace, job) (tsoracle_state_bytes / tsoracle_state_limit_bytes) >= 0.95
         for: 2m
         labels:
           severity: critical
         annotations:
-          summary: "The state of {{ $labels.job }} is at {{ $value | humanizePercentage }} of its limit"
-          description: >-
-            At the limit, commands that grow the state fail, while reads and deletes keep working. Delete
-            rows, or restart the nodes one at a time with more memory (--max-old-space-size and any
-            container limit). Raise maxStateBytes if you have set it. The smallest member sets the limit.
+          summary: The state of {{ $labels.job }} is at {{ $value | humanizePercentage }} of its limit
+          description: At the limit, commands that grow the state fail, while reads and deletes keep working.
+            Delete rows, or restart the nodes one at a time with more memory (--max-old-space-size
+            and any container limit). Raise maxStateBytes if you have set it. The smallest member
+            sets the limit.
       - alert: TsoracleSequencesNearLimit
-        expr: "tsoracle_sequences / tsoracle_sequences_limit > 0.8"
+        expr: tsoracle_sequences / tsoracle_sequences_limit > 0.8
         for: 15m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of its sequence limit"
-          description: >-
-            At the limit, requests for a new sequence fail, while existing sequences keep working. Raise
-            --max-seq-keys, or an application's oracle.limits.maxKeys, on every node, or look for a client
-            that creates a new key for each request.
+          description: At the limit, requests for a new sequence fail, while existing sequences keep working.
+            Raise --max-seq-keys, or an application's oracle.limits.maxKeys, on every node, or look
+            for a client that creates a new key for each request.
       - alert: TsoracleClaimsNearLimit
-        expr: "tsoracle_claims / tsoracle_claims_limit >= 0.8"
+        expr: tsoracle_claims / tsoracle_claims_limit >= 0.8
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of its claim limit"
-          description: >-
-            At the limit, every request with a new claim fails. Raise --claims-max on every node. To expire
-            old claims, also set --claim-retention, with --date-claims-on-arrival if any caller sends no
-            since. If retention is already enabled, look for claims-kept in the log.
+          description: At the limit, every request with a new claim fails. Raise --claims-max on every node.
+            To expire old claims, also set --claim-retention, with --date-claims-on-arrival if any
+            caller sends no since. If retention is already enabled, look for claims-kept in the log.
       - alert: TsoracleSessionsNearLimit
-        expr: >-
-          tsoracle_sessions / (tsoracle_sessions_limit > 0) >= 0.8 or tsoracle_session_answers /
+        expr: tsoracle_sessions / (tsoracle_sessions_limit > 0) >= 0.8 or tsoracle_session_answers /
           tsoracle_session_answers_limit >= 0.8 or rate(tsoracle_sessions_evicted_total[10m]) > 0
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "Sessions or their stored responses on {{ $labels.instance }} are at 80% of the limit"
-          description: >-
-            The leader is evicting the least recently used sessions. Calls are still served, but error.claim
-            expires sooner. Look for a client that aborts many calls, or raise --sessions-max, or an
-            application's oracle.claims.maxSessions.
+          summary: Sessions or their stored responses on {{ $labels.instance }} are at 80% of the limit
+          description: The leader is evicting the least recently used sessions. Calls are still served, but
+            error.claim expires sooner. Look for a client that aborts many calls, or raise
+            --sessions-max, or an application's oracle.claims.maxSessions.
       - alert: TsoracleFileDescriptorsNearLimit
-        expr: "process_open_fds / process_max_fds > 0.8 and on (job, instance) tsoracle_build_info"
+        expr: process_open_fds / process_max_fds > 0.8 and on (job, instance) tsoracle_build_info
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of its open file limit"
-          description: >-
-            At the limit, new connections are refused. Raise the limit (LimitNOFILE= under systemd), or look
-            for a client that opens too many connections.
+          description: At the limit, new connections are refused. Raise the limit (LimitNOFILE= under
+            systemd), or look for a client that opens too many connections.
       - alert: TsoracleEventLoopSlow
-        expr: 'tsoracle_event_loop_delay_seconds{quantile="0.99"} > 0.2'
+        expr: tsoracle_event_loop_delay_seconds{quantile="0.99"} > 0.2
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "The p99 event loop delay of {{ $labels.instance }} is {{ $value | humanizeDuration }}"
-          description: >-
-            The process is not getting enough CPU time, which can cause unnecessary elections. Check the CPU
-            limit of the container and other programs on the machine.
+          summary: The p99 event loop delay of {{ $labels.instance }} is {{ $value | humanizeDuration }}
+          description: The process is not getting enough CPU time, which can cause unnecessary elections.
+            Check the CPU limit of the container and other programs on the machine.
       - alert: TsoracleRestartsOften
-        expr: >-
-          changes(process_start_time_seconds[1h]) > 3 and on (job, instance)
+        expr: changes(process_start_time_seconds[1h]) > 3 and on (job, instance)
           last_over_time(tsoracle_build_info[1h])
         for: 1m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} restarted {{ $value }} times in an hour"
-          description: >-
-            Check the log before each restart. A node that exits because of a failure logs the reason. If
-            there is none, the process was killed, for example by the OOM killer or after a failed liveness
-            probe.
+          description: Check the log before each restart. A node that exits because of a failure logs the
+            reason. If there is none, the process was killed, for example by the OOM killer or after
+            a failed liveness probe.
       - alert: TsoracleCertificateExpiresSoon
-        expr: >-
-          tsoracle_certificate_expiry_timestamp_seconds - time() > 0 < 14 * 86400 < 0.2 *
+        expr: tsoracle_certificate_expiry_timestamp_seconds - time() > 0 < 14 * 86400 < 0.2 *
           tsoracle_certificate_lifetime_seconds
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: >-
-            The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value |
+          summary: The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value |
             humanizeDuration }}
-          description: >-
-            New connections will fail once it has expired. `tsoracle status` names the certificate and its
-            option. If it has been renewed already, the node's log says why it refuses the new files.
+          description: New connections will fail once it has expired. `tsoracle status` names the certificate
+            and its option. If it has been renewed already, the node's log says why it refuses the
+            new files.
       - alert: TsoracleCertificateExpired
-        expr: "tsoracle_certificate_expiry_timestamp_seconds - time() <= 0"
+        expr: tsoracle_certificate_expiry_timestamp_seconds - time() <= 0
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} has expired"
-          description: >-
-            Open connections continue, but new ones that depend on the certificate fail. Renew it, or remove
-            it from its file if it is no longer needed. `tsoracle status` or the status page names it.
+          summary: The {{ $labels.use }} certificate of {{ $labels.instance }} has expired
+          description: Open connections continue, but new ones that depend on the certificate fail. Renew it,
+            or remove it from its file if it is no longer needed. `tsoracle status` or the status
+            page names it.
       - alert: TsoracleReloadFails
-        expr: "tsoracle_reload_failed == 1"
+        expr: tsoracle_reload_failed == 1
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} refuses its changed {{ $labels.files }} files"
-          description: >-
-            The previous certificates, password or access rules stay in use, so a revoked token still works.
-            The log has the reason. Correct the files before the node restarts.
+          description: The previous certificates, password or access rules stay in use, so a revoked token
+            still works. The log has the reason. Correct the files before the node restarts.
       - alert: TsoracleLogLinesDropped
-        expr: "increase(tsoracle_log_lines_dropped_total[10m]) > 0"
+        expr: increase(tsoracle_log_lines_dropped_total[10m]) > 0
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} dropped log lines"
-          description: >-
-            The process that reads stderr is too slow, so the log has gaps. Calls are not affected. Check
-            the log collector, or reduce the output with --log warn.
+          description: The process that reads stderr is too slow, so the log has gaps. Calls are not affected.
+            Check the log collector, or reduce the output with --log warn.

@@ -1,7 +1,7 @@
-/**
- * A minimal PromQL tokenizer. It finds the series and labels in a query, and adds matchers to its
- * selectors.
- */
+/** Finds the series and labels in a query, and adds matchers to its selectors. */
+import { parser } from "@prometheus-io/lezer-promql";
+
+type SyntaxNode = ReturnType<typeof parser.parse>["topNode"];
 
 export interface Selector {
   readonly series: string;
@@ -20,67 +20,43 @@ export interface Names {
   readonly labels: readonly string[];
 }
 
-interface Token {
-  readonly type: "selector" | "labels" | "other";
-  /** The source text. Concatenating all tokens reproduces the query. */
-  readonly text: string;
-}
-
-const NAME = "[a-zA-Z_:][\\w:]*";
-const STRING = '"(?:[^"\\\\]|\\\\.)*"';
-const TOKENS = new RegExp(
-  [
-    // A grouping or join clause.
-    `(?<labels>\\b(?:by|without|on|ignoring|group_left|group_right)\\s*\\([^)]*\\))`,
-    `(?<skipped>${STRING}|\\[[^\\]]*\\]|\\$\\w+|\\d[\\w.]*|${NAME}(?=\\s*\\()|\\s+)`,
-    `(?<name>${NAME})(?<matchers>\\s*\\{(?:${STRING}|[^"}])*\\})?`,
-    ".",
-  ].join("|"),
-  "gs",
-);
-const MATCHER = new RegExp(`(${NAME})\\s*(=~|!~|!=|=)\\s*(${STRING})`, "g");
-const OPERATORS = new Set(["and", "or", "unless", "bool", "offset"]);
-/** Aggregations can be followed by `by` instead of a parenthesis, so they look like series. */
-const AGGREGATIONS = new Set(["sum", "min", "max", "avg", "count", "topk", "bottomk"]);
-
 export function namesIn(query: string): Names {
-  const tokens = tokensOf(query);
-  const texts = (type: Token["type"]): readonly string[] =>
-    tokens.filter((token) => token.type === type).map(({ text }) => text);
+  const textOf = (node: SyntaxNode | null): string => (node ? query.slice(node.from, node.to) : "");
+  const matcherOf = (node: SyntaxNode): Matcher => ({
+    label: textOf(node.getChild("LabelName")),
+    operator: textOf(node.getChild("MatchOp")),
+    value: JSON.parse(textOf(node.getChild("StringLiteral"))),
+  });
   return {
-    selectors: texts("selector").map((text) => ({
-      series: text.replace(/\s*\{.*$/s, ""),
-      matchers: [...text.matchAll(MATCHER)].map(([, label = "", operator = "", value = '""']) => ({
-        label,
-        operator,
-        value: JSON.parse(value),
-      })),
+    selectors: findNodes(query, "VectorSelector").map((node) => ({
+      series: textOf(node.getChild("Identifier")),
+      matchers:
+        node.getChild("LabelMatchers")?.getChildren("UnquotedLabelMatcher").map(matcherOf) ?? [],
     })),
-    labels: texts("labels").flatMap((text) =>
-      text
-        .slice(text.indexOf("(") + 1, -1)
-        .split(",")
-        .map((label) => label.trim())
-        .filter((label) => label !== ""),
+    labels: findNodes(query, "GroupingLabels").flatMap((node) =>
+      node.getChildren("LabelName").map(textOf),
     ),
   };
 }
 
 /** @param matchers added to every series of the query: `job="a",instance=~"b"`. */
 export function narrow(query: string, matchers: string): string {
-  return tokensOf(query)
-    .map(({ type, text }) => {
-      if (type !== "selector") return text;
-      return text.endsWith("}") ? `${text.slice(0, -1)},${matchers}}` : `${text}{${matchers}}`;
-    })
-    .join("");
+  return findNodes(query, "VectorSelector").reduceRight((text, { to }) => {
+    const head = text[to - 1] === "}" ? `${text.slice(0, to - 1)},` : `${text.slice(0, to)}{`;
+    return `${head}${matchers}}${text.slice(to)}`;
+  }, query);
 }
 
-function tokensOf(query: string): readonly Token[] {
-  return [...query.matchAll(TOKENS)].map(({ 0: text, groups }) => {
-    if (groups?.["labels"] !== undefined) return { type: "labels", text };
-    const name = groups?.["name"];
-    const isSeries = name !== undefined && !OPERATORS.has(name) && !AGGREGATIONS.has(name);
-    return { type: isSeries ? "selector" : "other", text };
+/** @throws SyntaxError if the query is not valid PromQL. */
+function findNodes(query: string, name: string): readonly SyntaxNode[] {
+  // Grafana's variables are not PromQL. A duration of the same length preserves all offsets.
+  const plain = query.replace(/\$__\w+/g, (variable) => "1m".padEnd(variable.length));
+  const nodes: SyntaxNode[] = [];
+  parser.parse(plain).iterate({
+    enter: ({ type, node, from }) => {
+      if (type.isError) throw new SyntaxError(`invalid PromQL at offset ${from}: ${query}`);
+      if (type.name === name) nodes.push(node);
+    },
   });
+  return nodes;
 }

@@ -7,6 +7,7 @@ import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
+import { PNG } from "pngjs";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { slot } from "../../../src/base/ids.ts";
 import { drawSettings } from "../../../src/testing/cluster/settings.ts";
@@ -23,7 +24,6 @@ import {
   node,
   prepare,
 } from "../../support/paxos/traces.ts";
-import { type Colour, Picture } from "../../support/png.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 import { isMissing } from "../../support/tools.ts";
 
@@ -391,7 +391,7 @@ async function drawn(): Promise<void> {
 /** A screenshot, and where the page reports events and arrows in it. */
 async function lookAt() {
   await drawn();
-  const picture = new Picture(await page.screenshot());
+  const picture = PNG.sync.read(await page.screenshot());
   const corner = await page.evaluate<Point>(
     "({ x: canvas.getBoundingClientRect().left, y: canvas.getBoundingClientRect().top })",
   );
@@ -402,15 +402,37 @@ async function lookAt() {
   return {
     pointOf,
     /** Of the background, from 0 to 255. */
-    brightness: Math.max(...picture.at(corner.x + 3, corner.y + 60)),
+    brightness: Math.max(...colourAt(picture, corner.x + 3, corner.y + 60)),
     arrowsOf: (number: number) =>
       page.evaluate<readonly { readonly from: Point; readonly to: Point }[]>(
         `diagram.arrowsOf(${number})`,
       ),
     /** Whether the canvas has this colour within so many pixels of a point. */
     shows: (colour: string, { x, y }: Point, within: number): boolean =>
-      picture.has(rgb(colours[colour] ?? ""), x + corner.x, y + corner.y, within),
+      hasColour(picture, rgb(colours[colour] ?? ""), x + corner.x, y + corner.y, within),
   };
+}
+
+type Colour = readonly number[];
+
+/** The tolerance in each channel: a line that lies between two pixels is paler in both. */
+const COLOUR_TOLERANCE = 40;
+
+function colourAt({ data, width }: PNG, x: number, y: number): Colour {
+  const offset = (Math.round(y) * width + Math.round(x)) * 4;
+  const [red = 0, green = 0, blue = 0] = data.subarray(offset, offset + 3);
+  return [red, green, blue];
+}
+
+function hasColour(picture: PNG, colour: Colour, x: number, y: number, within: number): boolean {
+  const isNear = (channel: number, i: number) =>
+    Math.abs(channel - (colour[i] ?? 0)) <= COLOUR_TOLERANCE;
+  for (let dy = -within; dy <= within; dy++) {
+    for (let dx = -within; dx <= within; dx++) {
+      if (colourAt(picture, x + dx, y + dy).every(isNear)) return true;
+    }
+  }
+  return false;
 }
 
 function rgb(colour: string): Colour {

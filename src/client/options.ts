@@ -60,7 +60,8 @@ export interface ClientOptions {
   readonly queueMax?: number | undefined;
   /**
    * Maximum number of sequence, lease and time-bound calls in flight (1 to 100000). Further calls
-   * fail immediately with TSO_OVERLOADED.
+   * fail immediately with TSO_OVERLOADED. Lease renewals and releases are exempt, so that a busy
+   * client does not lose its leases.
    * @defaultValue 8192
    */
   readonly callsMax?: number | undefined;

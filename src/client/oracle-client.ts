@@ -48,7 +48,8 @@ export interface AcquireLeaseOptions extends CallOptions {
   readonly ttlMs?: number | undefined;
   /**
    * The holder's fencing number, 0 to 2^64-1. A higher epoch takes the lease over from a lower
-   * epoch of the same holder, which can then no longer acquire or renew it.
+   * epoch of the same holder, which can then no longer acquire or renew it. Callers with the same
+   * epoch receive the same lease and ID, so pass a new timestamp for each run.
    * @defaultValue 0
    */
   readonly holderEpoch?: bigint | undefined;
@@ -117,8 +118,8 @@ export class OracleClient implements AsyncDisposable {
   /**
    * Creates a client and returns immediately. Connections are opened on first use and then reused.
    *
-   * @param endpoints One or more `host:port` addresses in the same cluster, as an array or a
-   * comma-separated string.
+   * @param endpoints 1 to 64 addresses in one cluster, as an array or a comma-separated string.
+   * Each is `host:port` or `[ipv6]:port`, optionally prefixed with `http://` or `https://`.
    * @throws OracleError TSO_INVALID_OPTION if an option or an endpoint is invalid.
    */
   static connect(endpoints: readonly string[] | string, options: ClientOptions = {}): OracleClient {

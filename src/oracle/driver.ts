@@ -221,5 +221,6 @@ export interface FencedStore {
   readonly disk?: (() => DiskReadings | undefined) | undefined;
   /** Returns the cached status of a remote store for monitoring. It must not contact the store. */
   readonly status?: (() => StoreStatus | undefined) | undefined;
+  /** Releases all resources and ends `leadership`. The driver calls it after the last commit. */
   close(): Promise<void>;
 }

@@ -12,25 +12,28 @@ const rowsOf = (heading: string): string[][] => {
   return rows.map((row) => row.split("|").map((cell) => cell.trim().replaceAll("`", "")));
 };
 
-describe("docs/reference/client.md", () => {
-  test("has every option, with its default and its range", () => {
-    const source =
-      read("src/client/options.ts").split("export interface ClientOptions {")[1]?.split("\n}")[0] ??
-      "";
-    const names = [...source.matchAll(/readonly (\w+)\?:/g)].map(([, name = ""]) => name);
-    const rows = rowsOf("Options");
-    expect(rows.map(([, name]) => name)).toEqual(names);
-    const { backoff, ...resolved } = resolveClientOptions("a:1", {});
-    const defaults: Readonly<Record<string, unknown>> = {
-      ...resolved,
-      backoffBaseMs: backoff.baseMs,
-      backoffMaxMs: backoff.maxMs,
-    };
-    for (const [, name = "", value] of rows) {
-      if (typeof defaults[name] === "number") expect(value, name).toBe(String(defaults[name]));
+test("the TSDoc of ClientOptions describes every option, with its actual default", () => {
+  const source =
+    read("src/client/options.ts").split("export interface ClientOptions {")[1]?.split("\n}")[0] ??
+    "";
+  const names = [...source.matchAll(/readonly (\w+)\?:/g)].map(([, name]) => name);
+  const documented = [...source.matchAll(/\/\*\*(.*?)\*\/\s+readonly (\w+)\?:/gs)];
+  expect(names).toContain("deadlineMs");
+  expect(documented.map(([, , name]) => name)).toEqual(names);
+  const { backoff, ...resolved } = resolveClientOptions("a:1", {});
+  const defaults: Readonly<Record<string, unknown>> = {
+    ...resolved,
+    backoffBaseMs: backoff.baseMs,
+    backoffMaxMs: backoff.maxMs,
+  };
+  for (const [, comment = "", name = ""] of documented) {
+    if (typeof defaults[name] === "number") {
+      expect(/@defaultValue (\d+)/.exec(comment)?.[1], name).toBe(String(defaults[name]));
     }
-  });
+  }
+});
 
+describe("docs/reference/client.md", () => {
   test("has every metric", () => {
     const names = [...read("src/client/metrics.ts").matchAll(/"(tsoracle_client_\w+)"/g)].map(
       ([, name = ""]) => name,

@@ -28,7 +28,8 @@ import { type NumberingCallbacks, Table } from "./table.ts";
 /** Options of `OracleClient.numbering`. Each callback must finish within the client's deadline. */
 export interface NumberingOptions<Id extends RowId = RowId> extends NumberingCallbacks<Id> {
   /**
-   * The first number of each sequence that does not exist yet, as for `getSeq`.
+   * The first number of each sequence that does not exist yet, as for `getSeq`. On a server that
+   * does not support it, rows fail and take no number.
    * @defaultValue 0
    */
   readonly first?: bigint | undefined;

@@ -3,7 +3,10 @@ import { inspect, types } from "node:util";
 import { checkBlock, invalid } from "../arguments.ts";
 import { resolveClaim } from "../sequences/options.ts";
 
-/** The ID of a row. `7`, `7n` and `"7"` are the same ID, and have the claim `"7"`. */
+/**
+ * The ID of a row. A number must be a safe integer. `7`, `7n` and `"7"` are the same ID, and have
+ * the claim `"7"`.
+ */
 export type RowId = string | number | bigint;
 
 /** Identifies a row and its sequence. */

@@ -21,13 +21,15 @@ import { LOST_PREFIX } from "./lost-request.ts";
 export interface ClaimOptions {
   /**
    * An idempotency key of 1 to 256 bytes, such as an order ID. Every call with the same key, count
-   * and claim returns the same values, even from another process. A placeholder for a missing ID,
-   * such as "undefined", is rejected.
+   * and claim returns the same values, even from another process. A placeholder for a missing ID is
+   * rejected: "undefined", "null", "NULL", "NaN", "None", "nil", `"<nil>"`, "Array", the all-zero
+   * UUID, and "[object Object]" with any class name. The prefix `tsoracle-lost:` is reserved.
    */
   readonly claim?: string | undefined;
   /**
    * A time before the claim was first used, such as the order's creation time, as a `Date` or in ms
-   * since the Unix epoch. It is required if the server discards old claims.
+   * since the Unix epoch. It is required if the server discards old claims. It must be the same on
+   * every retry, so never pass `Date.now()`.
    */
   readonly since?: Date | number | undefined;
 }

@@ -52,6 +52,7 @@ export interface EtcdStoreOptions extends EtcdAccess {
    * @defaultValue true
    */
   readonly create?: boolean | undefined;
+  /** Receives warnings about etcd. By default, nothing is logged. */
   readonly logger?: Logger | undefined;
 }
 

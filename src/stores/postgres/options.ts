@@ -59,6 +59,7 @@ export interface PostgresStoreOptions extends PostgresAccess {
    * @defaultValue true
    */
   readonly create?: boolean | undefined;
+  /** Receives warnings about the database. By default, nothing is logged. */
   readonly logger?: Logger | undefined;
 }
 

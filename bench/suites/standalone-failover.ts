@@ -209,8 +209,10 @@ function summarise(results: readonly Failover[]): void {
 
 /** Prints a JSON line. Numbers are rounded, and those that were not measured are left out. */
 function print(fields: object): void {
-  const round = (_: string, value: unknown): unknown =>
-    typeof value !== "number" ? value : Number.isNaN(value) ? undefined : Math.round(value);
+  const round = (_: string, value: unknown): unknown => {
+    if (typeof value !== "number") return value;
+    return Number.isNaN(value) ? undefined : Math.round(value);
+  };
   console.log(JSON.stringify(fields, round));
 }
 

@@ -198,12 +198,10 @@ function conclude<SideName extends string>(
   if (of === undefined) return;
   const ratio = (figure: Figure): number | undefined => round3(medianRatio(figure, measured));
   const reached = aim === undefined ? undefined : medianRatio(aim.figure, measured);
-  const met =
-    aim === undefined || reached === undefined
-      ? undefined
-      : "atMost" in aim
-        ? reached <= aim.atMost
-        : reached >= aim.atLeast;
+  let met: boolean | undefined;
+  if (aim !== undefined && reached !== undefined) {
+    met = "atMost" in aim ? reached <= aim.atMost : reached >= aim.atLeast;
+  }
   const named =
     over.side === of.side
       ? { of: `${of.side} of ${of.callers}`, over: `${over.side} of ${over.callers}` }

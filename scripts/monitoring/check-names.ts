@@ -47,8 +47,9 @@ function labelsOf({ series: name }: Selector): readonly string[] | undefined {
   if (name === UP) return TARGET_LABELS;
   const series = METRICS.find((each) => namesOf(each).includes(name));
   if (series === undefined) return undefined;
-  const own = name.endsWith("_bucket") ? ["le"] : series.type === "summary" ? ["quantile"] : [];
-  return [...TARGET_LABELS, ...(series.labels ?? []), ...own];
+  const labels = [...TARGET_LABELS, ...(series.labels ?? [])];
+  if (name.endsWith("_bucket")) return [...labels, "le"];
+  return series.type === "summary" ? [...labels, "quantile"] : labels;
 }
 
 function namesOf({ name, type }: Series): readonly string[] {

@@ -73,11 +73,14 @@ function isDown({ stoppedAt }: Node, minute: number): boolean {
 
 /** There is no leader in the first minute. When a leader stops, another node takes over. */
 function leaderAt(minute: number): number {
-  return minute < 1 ? 0 : minute < 20 ? 2 : minute < 25 ? 1 : 3;
+  if (minute < 1) return 0;
+  if (minute < 20) return 2;
+  return minute < 25 ? 1 : 3;
 }
 
 function leadersBefore(minute: number): number {
-  return minute < 20 ? 0 : minute < 25 ? 1 : 2;
+  if (minute < 20) return 0;
+  return minute < 25 ? 1 : 2;
 }
 
 function minutes(valueAt: (minute: number) => number | undefined): string {

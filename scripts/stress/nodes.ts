@@ -211,5 +211,6 @@ function nodeOf(target: Target, leader: NodeNumber): NodeNumber {
 }
 
 function next(node: NodeNumber): NodeNumber {
-  return node === 1 ? 2 : node === 2 ? 3 : 1;
+  if (node === 1) return 2;
+  return node === 2 ? 3 : 1;
 }

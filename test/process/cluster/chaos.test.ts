@@ -115,5 +115,6 @@ function disturb(links: PeerLinks, what: Round["links"]): readonly Link[] {
 }
 
 function othersThan(node: NodeNumber): readonly [NodeNumber, NodeNumber] {
-  return node === 1 ? [2, 3] : node === 2 ? [1, 3] : [1, 2];
+  if (node === 1) return [2, 3];
+  return node === 2 ? [1, 3] : [1, 2];
 }

@@ -154,11 +154,7 @@ async function replace(
     const command = changes.machines.admin("replace", ...ids.map(String));
     await delay(afterMs);
     const killed =
-      victim === "command"
-        ? command
-        : victim === "leader"
-          ? await changes.machines.leader()
-          : { old, new: fresh }[victim];
+      victim === "leader" ? await changes.machines.leader() : { command, old, new: fresh }[victim];
     await changes.kill(killed);
     if (killed !== old && killed !== command) (killed as Machine).start();
     const { code, stderr } = await command.ended;

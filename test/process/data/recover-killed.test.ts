@@ -72,7 +72,8 @@ test.skipIf(isMissing("strace")).each([
 
     const opened = await openWal({ directory, node: SURVIVOR }).catch(String);
     const voters = typeof opened === "string" ? 0 : opened.configuration?.members.length;
-    expect(voters === 3 ? "old" : voters === 1 ? "new" : "neither").toBe(state);
+    const states: Record<number, string> = { 3: "old", 1: "new" };
+    expect(states[voters ?? 0] ?? "neither").toBe(state);
     if (typeof opened === "string") expect(opened).toContain("is being recovered: run");
     else await opened.close();
 

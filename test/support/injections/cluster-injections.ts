@@ -81,7 +81,8 @@ class ClusterInjection {
 
     // either of the other two may be elected, or promise first
     const isBeforeElection = role === "next" || trigger === "election";
-    const armed = isBeforeElection ? others : trigger === "serve" ? [leader, other] : [target];
+    const involved = trigger === "serve" ? [leader, other] : [target];
+    const armed = isBeforeElection ? others : involved;
     await Promise.all(armed.map((node) => this.#arm(node, { rolls: trigger === "roll" })));
     if (isBeforeElection) {
       return this.#stop(

@@ -118,14 +118,11 @@ async function run({
   });
   process.on("message", async ({ number, text, what, arm, load, blockMs }: Asked) => {
     if (arm !== undefined) dieAt(arm);
-    const answer =
-      load !== undefined
-        ? await underLoad(node, load)
-        : what === "status"
-          ? statusOf(node)
-          : text === undefined
-            ? await all(node, machine)
-            : await propose(node, text, blockMs);
+    let answer: unknown;
+    if (load !== undefined) answer = await underLoad(node, load);
+    else if (what === "status") answer = statusOf(node);
+    else if (text === undefined) answer = await all(node, machine);
+    else answer = await propose(node, text, blockMs);
     process.send?.({ number, answer: JSON.parse(json(answer)) } satisfies Told);
   });
   for await (const { role } of node.leadership()) say({ role });

@@ -5,11 +5,11 @@ import { afterAll, describe, expect, test } from "vitest";
 import { createPrng } from "../../src/base/prng.ts";
 import { OracleClient } from "../../src/client/index.ts";
 import { Claimants } from "../support/client/claimants.ts";
-import { CuttingProxy } from "../support/client/cutting-proxy.ts";
 import { serve } from "../support/oracle/served.ts";
 import { type Ended, Processes, type Server } from "../support/processes/server-process.ts";
 import { isQuick, SEEDED } from "../support/seeds.ts";
 import { until } from "../support/until.ts";
+import { cutAtRandom, FaultProxy } from "../support/wire/fault-proxy.ts";
 
 /** `npm run nightly` has more. */
 const KILLS = Number(process.env["KILLS"] ?? (isQuick ? 3 : 12));
@@ -105,7 +105,9 @@ test(`${KILLS} kills and ${CUTS} cut connections: every number belongs to exactl
   const random = createPrng(seed);
   const directory = processes.directory();
   let server = await processes.serve(directory);
-  const proxy = await CuttingProxy.open({ target: () => server.address, random, cutShare: 0.1 });
+  let cutsSoFar = 0;
+  const faults = cutAtRandom(random, 0.1, () => cutsSoFar++);
+  const proxy = await FaultProxy.start(() => server.address, faults);
   const claimants = new Claimants({
     endpoints: () => proxy.address,
     key: "invoices",
@@ -119,7 +121,7 @@ test(`${KILLS} kills and ${CUTS} cut connections: every number belongs to exactl
     const cuts = (kill * CUTS) / KILLS;
     await until(
       "enough connections are cut, and numbers taken",
-      () => (proxy.cuts >= cuts && claimants.claims > 2 * kill) || undefined,
+      () => (cutsSoFar >= cuts && claimants.claims > 2 * kill) || undefined,
     );
     server.killNow();
     await server.ended;

@@ -1,7 +1,5 @@
 /** curl, a stock grpc-js client and `tsoracle call` use an application on real ports. */
 import { execFile } from "node:child_process";
-import { once } from "node:events";
-import { type AddressInfo, connect, createServer } from "node:net";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { Client, credentials, Metadata, type ServiceError, status } from "@grpc/grpc-js";
@@ -13,6 +11,7 @@ import { createToken } from "../../../src/server/access/rules.ts";
 import { reservePort, reservePorts } from "../../support/processes/ports.ts";
 import { COMMAND, commandEnvironment, Processes } from "../../support/processes/server-process.ts";
 import { CURL_ENV, isMissing } from "../../support/tools.ts";
+import { FaultProxy } from "../../support/wire/fault-proxy.ts";
 
 const counter = defineMachine({
   state: { totals: table<string, number>() },
@@ -193,16 +192,11 @@ describe("tsoracle call", () => {
 
   test("does not repeat a command whose response is lost", async () => {
     const before = await readTotal();
-    const proxy = createServer((near) => {
-      const far = connect(Number(target.server.address?.split(":")[1]), "127.0.0.1");
-      near.on("error", () => undefined).pipe(far);
-      far.on("error", () => undefined).on("close", () => near.destroy());
-      far.on("data", (bytes) => (bytes.includes("writer") ? far.destroy() : near.write(bytes)));
-    }).listen(0, "127.0.0.1");
-    onTestFinished(() => void proxy.close());
-    await once(proxy, "listening");
-    const { port } = proxy.address() as AddressInfo;
-    const ended = await cli(["add"], `127.0.0.1:${port},${target.server.address}`);
+    const proxy = await FaultProxy.start(`${target.server.address}`, (_, far) => ({
+      responses: { chunk: (bytes) => (bytes.includes("writer") ? void far.destroy() : bytes) },
+    }));
+    onTestFinished(() => proxy.close());
+    const ended = await cli(["add"], `${proxy.address},${target.server.address}`);
     expect(ended).toMatchObject({ code: 4, stderr: expect.stringContaining("outcome is unknown") });
     expect(await readTotal()).toBe(before + 1);
   });

@@ -3,12 +3,12 @@ import { execFile } from "node:child_process";
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
 import { createPrng } from "../../../src/base/prng.ts";
-import { CuttingProxy } from "../../support/client/cutting-proxy.ts";
 import { NODES, type NodeNumber, OracleCluster } from "../../support/processes/oracle-cluster.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { logLines } from "../../support/processes/server-process.ts";
 import { CURL_ENV, isMissing } from "../../support/tools.ts";
 import { until } from "../../support/until.ts";
+import { cutAtRandom, FaultProxy } from "../../support/wire/fault-proxy.ts";
 
 const CALLERS = 3;
 const KILLS = 2;
@@ -97,10 +97,12 @@ test("each Idempotency-Key gets one number, without a gap", OPTIONS, async () =>
   expect(numbersOf(repeated)).toEqual({ ...numbersOf(grants), last: String(claims.length) });
 });
 
-async function cut(seed: number, target: () => string): Promise<CuttingProxy> {
-  const proxy = await CuttingProxy.open({ target, random: createPrng(seed), cutShare: 0.06 });
+async function cut(seed: number, target: () => string) {
+  const counted = { cuts: 0 };
+  const faults = cutAtRandom(createPrng(seed), 0.06, () => counted.cuts++);
+  const proxy = await FaultProxy.start(target, faults);
   onTestFinished(() => proxy.close());
-  return proxy;
+  return Object.assign(counted, { address: proxy.address });
 }
 
 /** Follows the manual: repeats a request after a connection error or status 503. */

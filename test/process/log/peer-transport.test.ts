@@ -32,8 +32,9 @@ import {
   type PeerTransport,
 } from "../../../src/paxos/transport/transport.ts";
 import { transportConformance } from "../../../src/testing/conformance/transport.ts";
+import { reservePort, reservePorts } from "../../support/processes/ports.ts";
+import { FaultProxy } from "../../support/wire/fault-proxy.ts";
 import { type OptionsOf, PeerNetwork } from "../../support/wire/peer-network.ts";
-import { PeerProxy } from "../../support/wire/peer-proxy.ts";
 import { claimOf, helloOf, listenRaw, RawPeer, ReceivedLog } from "../../support/wire/peer-raw.ts";
 import { grpcFrame } from "../../support/wire/raw-http2.ts";
 
@@ -61,7 +62,9 @@ describe.each<[string, OptionsOf]>([
   ],
   ["between grpc-js and HTTP/2", (index) => (index % 2 === 0 ? ON_GRPC_JS : {})],
 ])("%s", (_, optionsOf) => {
-  for (const { name, run } of transportConformance(async () => new PeerNetwork(optionsOf))) {
+  for (const { name, run } of transportConformance(
+    async () => new PeerNetwork(await reservePorts(20), optionsOf),
+  )) {
     test(name, run);
   }
 });
@@ -87,9 +90,9 @@ function raw(address: string): RawPeer {
   return peer;
 }
 
-function proxied(): PeerProxy {
-  const proxy = new PeerProxy();
-  cleanups.push(() => proxy.end());
+async function createProxy(): Promise<FaultProxy> {
+  const proxy = new FaultProxy(await reservePort());
+  cleanups.push(() => proxy.close());
   return proxy;
 }
 
@@ -101,13 +104,13 @@ function peersOf(transport: PeerTransport, node: number, address: string): void 
 async function pair(options: PeerTransportOptions = {}): Promise<{
   readonly a: Node;
   readonly b: Node;
-  readonly toB: PeerProxy;
-  readonly toA: PeerProxy;
+  readonly toB: FaultProxy;
+  readonly toA: FaultProxy;
 }> {
   const a = await opened(1, options);
   const b = await opened(2, options);
-  const toB = proxied();
-  const toA = proxied();
+  const toB = await createProxy();
+  const toA = await createProxy();
   toB.open(b.transport.address);
   toA.open(a.transport.address);
   peersOf(a.transport, 2, toB.address);
@@ -229,8 +232,8 @@ describe("a slow connection", () => {
 
   test("control messages overtake bulk messages, which wait in the buffer and not in the socket", async () => {
     const { a, b, toB, toA } = await pair();
-    toB.throttle(8 * MIB);
-    toA.throttle(8 * MIB);
+    toB.bytesPerSecond = 8 * MIB;
+    toA.bytesPerSecond = 8 * MIB;
     /** Round trips on the control lane, and bytes that waited, when each piece arrived. */
     const passed: number[] = [];
     const waited: number[] = [];
@@ -282,11 +285,11 @@ describe("a slow connection", () => {
 
   test("a process is reported as lost only when the connections in both directions are broken", async () => {
     const { a, toB, toA } = await pair({ reconnectMaxMs: 20 });
-    toB.refuse();
+    toB.close();
     const { attempts } = linkOf(a.transport);
     await until(() => linkOf(a.transport).attempts > attempts + 9);
     expect(a.received.lost).toEqual([]);
-    toA.refuse();
+    toA.close();
     await until(() => a.received.lost.length > 0);
     expect(a.received.lost).toEqual([1]);
   });
@@ -627,7 +630,7 @@ describe("bytes that are not gRPC", () => {
       }).listen(0, "127.0.0.1");
       cleanups.push(() => server.close());
       await once(server, "listening");
-      const proxy = proxied();
+      const proxy = await createProxy();
       proxy.open(`127.0.0.1:${(server.address() as AddressInfo).port}`);
       const { transport, received } = await opened(1, {
         connectTimeoutMs: 300,
@@ -719,8 +722,8 @@ describe("sockets", () => {
     );
     await until(() => (a.transport.links()[1]?.attempts ?? 0) > 6);
     await Promise.all([a.transport.close(), b.transport.close()]);
-    toB.end();
-    toA.end();
+    toB.close();
+    toA.close();
     silent.close();
     await until(() => sockets() <= 0);
   });
@@ -737,7 +740,7 @@ describe("sockets", () => {
 
   test("stay few while an unreachable peer is dialled again and again", async () => {
     await until(() => sockets() <= 0);
-    const proxy = proxied();
+    const proxy = await createProxy();
     const { transport } = await opened(1, { reconnectMinMs: 1, reconnectMaxMs: 1 });
     peersOf(transport, 2, proxy.address);
     await until(() => linkOf(transport).attempts > 300);

@@ -38,7 +38,7 @@ class PostgresOracles extends StoreOracles {
 async function start(): Promise<PostgresOracles> {
   const postgres = await PostgresServer.start();
   const pooler = await PgBouncer.start(postgres);
-  return new PostgresOracles(await reservePorts(2), postgres, pooler, await Relay.start(pooler));
+  return new PostgresOracles(await reservePorts(2), postgres, pooler, await Relay.to(pooler));
 }
 
 const rounds: Rounds<PostgresOracles> = {
@@ -51,7 +51,7 @@ const rounds: Rounds<PostgresOracles> = {
     await run.cluster.postgres.start();
   },
   "the database is unreachable": async (run) => {
-    await run.strike(() => run.cluster.relay.cut());
+    await run.strike(() => run.cluster.relay.partition());
     await outage();
     run.cluster.relay.reconnect();
   },

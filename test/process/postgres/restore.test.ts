@@ -96,7 +96,7 @@ describe.skipIf(isMissing("postgres"))("nothing is granted until the operator re
   test("a copy of the files, which only a standby's memory reveals", async ({ scene }) => {
     const schema = "copied";
     const leader = await scene.serve(postgres.url, { schema });
-    const relay = await scene.add(Relay.start(postgres));
+    const relay = await scene.add(Relay.to(postgres));
     const standby = await scene.serve(relay.url, { schema, leaseSeconds: 60 });
     const copy = await backUpMidway(leader, () => scene.add(postgres.copy()));
     // When the standby sends its second read from now, it has received the first.
@@ -106,7 +106,7 @@ describe.skipIf(isMissing("postgres"))("nothing is granted until the operator re
       return undefined;
     };
     await until("the standby has read the state", () => reads >= 2 || undefined);
-    relay.cut();
+    relay.partition();
     await leader.close();
     await copy.start();
     relay.reconnect(copy);

@@ -154,7 +154,7 @@ describe.skipIf(isMissing("postgres"))("a store on PostgreSQL", () => {
   test.for(["lose-answer", "withhold-answer"] as const)(
     "a commit is stored once, and reported, after the fault %s",
     async (type, { scene }) => {
-      const relay = await scene.add(Relay.start(postgres));
+      const relay = await scene.add(Relay.to(postgres));
       const fixture = await open(scene, relay.url, type);
       await fixture.takeOver();
       disturbOnce(relay, "orders", { type });
@@ -165,7 +165,7 @@ describe.skipIf(isMissing("postgres"))("a store on PostgreSQL", () => {
   );
 
   test("a copy of a commit that arrives after later commits changes nothing", async ({ scene }) => {
-    const relay = await scene.add(Relay.start(postgres));
+    const relay = await scene.add(Relay.to(postgres));
     const first = await open(scene, relay.url, "late");
     await first.takeOver();
     const delivery = deferred<void>();
@@ -182,7 +182,7 @@ describe.skipIf(isMissing("postgres"))("a store on PostgreSQL", () => {
 
   test("a leader that vanishes in mid-statement leaves no lock", async ({ scene }) => {
     const schema = `it's "$1" \\ $$ %`;
-    const relay = await scene.add(Relay.start(postgres));
+    const relay = await scene.add(Relay.to(postgres));
     const first = await scene.serve(relay.url, { schema });
     await first.take(3);
     disturbOnce(relay, "execute ", { type: "truncate" });
@@ -192,7 +192,7 @@ describe.skipIf(isMissing("postgres"))("a store on PostgreSQL", () => {
 
   test("a server that vanishes while it creates the tables leaves no lock", async ({ scene }) => {
     const schema = "half";
-    const relay = await scene.add(Relay.start(postgres));
+    const relay = await scene.add(Relay.to(postgres));
     disturbOnce(relay, "create table", { type: "truncate" });
     await scene.serve(relay.url, { schema });
     expect(await (await scene.serve(postgres.url, { schema })).take()).toEqual([0]);
@@ -212,7 +212,7 @@ describe.skipIf(isMissing("postgres"))("a store on PostgreSQL", () => {
 
   test("a leader that cannot load the state makes way for a standby", async ({ scene }) => {
     const schema = "unloaded";
-    const relay = await scene.add(Relay.start(postgres));
+    const relay = await scene.add(Relay.to(postgres));
     relay.faultOf = (request) =>
       request.includes("order by key") ? { type: "lose-answer" } : undefined;
     const first = await scene.serve(relay.url, { schema, leaseSeconds: 2 });
@@ -233,10 +233,10 @@ describe.skipIf(isMissing("postgres"))("a store on PostgreSQL", () => {
 
   test("a leader that is cut off reports it, is replaced, and returns", async ({ scene }) => {
     const schema = "cut";
-    const relay = await scene.add(Relay.start(postgres));
+    const relay = await scene.add(Relay.to(postgres));
     const first = await scene.serve(relay.url, { schema });
     await first.take(3);
-    relay.cut();
+    relay.partition();
     expect(await until("the server reports it", () => first.problem)).toMatch(/respon/);
     await until("it no longer claims to serve", () => !first.isServing || undefined);
 

@@ -142,19 +142,19 @@ describe.skipIf(isMissing("postgres"))("on PostgreSQL", () => {
   });
 
   test("another cluster is not used while the last one may accept writes", async ({ scene }) => {
-    const first = await scene.add(Relay.start(main));
-    const second = await scene.add(Relay.start(other));
+    const first = await scene.add(Relay.to(main));
+    const second = await scene.add(Relay.to(other));
     const url = `${urlOf([first, second])}?connect_timeout=2`;
     const connections = await scene.add(new Connections({ url }));
     const reconnect = () => {
       connections.failOver();
       return connections.query("select inet_server_port() as port", [], 60_000);
     };
-    second.cut();
+    second.partition();
     await reconnect();
     second.reconnect();
     expect(await reconnect()).toEqual([{ port: main.port }]);
-    first.cut();
+    first.partition();
     await expect(reconnect()).rejects.toThrow("may still accept writes");
     first.close();
     expect(await reconnect()).toEqual([{ port: other.port }]);

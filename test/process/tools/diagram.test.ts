@@ -391,7 +391,7 @@ async function drawn(): Promise<void> {
 /** A screenshot, and where the page reports events and arrows in it. */
 async function lookAt() {
   await drawn();
-  const picture = PNG.sync.read(await page.screenshot());
+  const picture = PNG.sync.read(Buffer.from(await page.screenshot()));
   const corner = await page.evaluate<Point>(
     "({ x: canvas.getBoundingClientRect().left, y: canvas.getBoundingClientRect().top })",
   );

@@ -1,6 +1,7 @@
 /** A TCP relay in front of PostgreSQL or PgBouncer that loses, withholds and delays messages. */
-import { once } from "node:events";
-import { type AddressInfo, connect, createServer, type Socket } from "node:net";
+import type { Socket } from "node:net";
+import { reservePort } from "../processes/ports.ts";
+import { FaultProxy, type Filter, type Filters } from "../wire/fault-proxy.ts";
 import { type Host, urlOf } from "./postgres-server.ts";
 
 /** What happens to one request. */
@@ -14,78 +15,59 @@ export type Fault =
   /** The request is delivered late, even if its sender has closed the connection by then. */
   | { readonly type: "delay"; readonly until: Promise<unknown> };
 
-export class Relay {
+export class Relay extends FaultProxy {
   /** Called with each chunk that a client sends. A short statement is a single chunk. */
   faultOf: (request: string) => Fault | undefined = () => undefined;
   /** The number of requests with a fault that the database has answered. */
   executed = 0;
-  #target: Host;
-  #isCut = false;
-  readonly #sockets = new Set<Socket>();
-  readonly #server = createServer({ noDelay: true }, (near) => this.#accept(near));
+  #isPartitioned = false;
 
-  private constructor(target: Host) {
-    this.#target = target;
-  }
-
-  static async start(target: Host): Promise<Relay> {
-    const relay = new Relay(target);
-    await once(relay.#server.listen(0, "127.0.0.1"), "listening");
+  static async to(target: Host): Promise<Relay> {
+    const relay: Relay = new Relay(await reservePort(), (near, far) => relay.#filtersOf(near, far));
+    relay.reconnect(target);
     return relay;
-  }
-
-  get port(): number {
-    return (this.#server.address() as AddressInfo).port;
   }
 
   get url(): string {
     return urlOf([this]);
   }
 
-  /** Silently drops everything in both directions, as a network partition does. */
-  cut(): void {
-    this.#isCut = true;
+  /** Silently drops everything in both directions. */
+  partition(): void {
+    this.#isPartitioned = true;
   }
 
-  /** Ends a cut, closes all connections, and relays new ones to `target`. */
-  reconnect(target = this.#target): void {
-    this.#isCut = false;
-    this.#target = target;
-    for (const socket of this.#sockets) socket.destroy();
+  /** Ends a partition, closes all connections, and relays new ones to `target`. */
+  reconnect(target?: Host): void {
+    this.#isPartitioned = false;
+    this.cut();
+    if (target !== undefined) this.open(`127.0.0.1:${target.port}`);
   }
 
-  close(): void {
-    this.#server.close();
-    this.reconnect();
-  }
-
-  #accept(near: Socket): void {
-    const far = connect({ host: "127.0.0.1", port: this.#target.port, noDelay: true });
-    for (const socket of [near, far]) {
-      this.#sockets.add(socket);
-      socket.on("error", () => undefined).on("close", () => this.#sockets.delete(socket));
-    }
+  #filtersOf(near: Socket, far: Socket): Filters {
     let fault: Fault | undefined;
-    near.on("data", (request) => {
-      if (this.#isCut) return;
-      fault ??= this.faultOf(request.toString("latin1"));
-      if (fault?.type === "delay") void fault.until.then(() => far.write(request));
-      else far.write(fault?.type === "truncate" ? request.subarray(0, -5) : request);
-      if (fault?.type === "truncate") this.cut();
-    });
-    far.on("data", (answer) => {
-      if (this.#isCut) return;
-      if (fault === undefined) return void near.write(answer);
-      this.executed += 1;
-      if (fault.type !== "delay" || near.destroyed) return void far.destroy();
-      fault = undefined;
-      near.write(answer);
-    });
-    near.on("close", () => {
-      if (fault === undefined) far.end();
-    });
-    far.on("close", () => {
-      if (!this.#isCut && fault?.type !== "withhold-answer") near.end();
-    });
+    const requests: Filter = {
+      chunk: (request) => {
+        if (this.#isPartitioned) return undefined;
+        fault ??= this.faultOf(request.toString("latin1"));
+        if (fault?.type === "delay") return fault.until.then(() => request);
+        if (fault?.type !== "truncate") return request;
+        this.partition();
+        return request.subarray(0, -5);
+      },
+      passesEnd: () => fault === undefined,
+    };
+    const responses: Filter = {
+      chunk: (answer) => {
+        if (this.#isPartitioned) return undefined;
+        if (fault === undefined) return answer;
+        this.executed += 1;
+        if (fault.type !== "delay" || near.destroyed) return void far.destroy();
+        fault = undefined;
+        return answer;
+      },
+      passesEnd: () => !this.#isPartitioned && fault?.type !== "withhold-answer",
+    };
+    return { requests, responses };
   }
 }

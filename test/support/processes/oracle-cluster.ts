@@ -121,7 +121,7 @@ export class OracleCluster {
 
   signal(node: NodeNumber, signal: "SIGKILL" | "SIGTERM" | "SIGSTOP" | "SIGCONT"): void {
     this.#last(node).signal(signal);
-    if (signal === "SIGKILL") this.links.refuse(node);
+    if (signal === "SIGKILL") this.links.proxies.get(node)?.refuse();
     if (signal === "SIGKILL" || signal === "SIGTERM") this.#node(node).mayEnd = true;
   }
 
@@ -150,7 +150,7 @@ export class OracleCluster {
   /** Once the process of that node is gone. */
   async ended(node: NodeNumber): Promise<Ended> {
     const ended = await this.#last(node).ended;
-    this.links.refuse(node);
+    this.links.proxies.get(node)?.refuse();
     return ended;
   }
 
@@ -158,7 +158,7 @@ export class OracleCluster {
   restart(node: NodeNumber, env?: Readonly<Record<string, string>>): void {
     const known = this.#node(node);
     known.mayEnd = false;
-    this.links.admit(node);
+    this.links.proxies.get(node)?.open();
     this.#start(node, env);
     known.stubs.close(); // a channel that was refused for long takes its time to try again
     known.stubs = new Stubs(known.address);

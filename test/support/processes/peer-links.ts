@@ -1,87 +1,64 @@
 /**
- * A proxy in front of each node of a cluster, whose nodes have one list of addresses in common. A
- * peer says who it is in the first message of a stream, so what goes on can depend on the two
- * nodes: what one says to another travels on connections that it dialled, and only on those.
+ * Faults on the links between nodes, with a proxy in front of each node. A node sends only on
+ * connections that it has dialled, and identifies itself in their first message.
  */
-import { once } from "node:events";
-import { connect, createServer, type Server, type Socket } from "node:net";
+import type { Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
+import { withResolvers } from "../../../src/base/resolvers.ts";
 import { decodeRequest, type HelloFrame } from "../../../src/paxos/transport/frames.ts";
 import type { Lane } from "../../../src/paxos/transport/transport.ts";
-import { type Deferred, deferred } from "../deferred.ts";
-import { reservePort } from "./ports.ts";
+import { FaultProxy, type Filter, type Filters } from "../wire/fault-proxy.ts";
 
-/** What one node says to another. */
+/** The messages from one node to another. */
 export interface Link {
   readonly from: number;
   readonly to: number;
 }
 
 interface Connection {
-  /** Until it is known, what was said goes no further. */
+  /** Unknown until the hello arrives. */
   from: number | undefined;
   readonly to: number;
   lane?: Lane | undefined;
-  /** Set while this connection is blackholed. */
-  stalled?: Deferred<void> | undefined;
-  /** The node that was dialled does not hear of its end. */
-  isHalfOpen: boolean;
+  isStalled?: boolean;
+  isHalfOpen?: boolean;
   readonly near: Socket;
   readonly far: Socket;
 }
 
 export class PeerLinks {
-  readonly #servers = new Map<number, { readonly server: Server; readonly port: number }>();
+  readonly proxies = new Map<number, FaultProxy>();
   readonly #connections = new Set<Connection>();
-  /** Those that nothing gets through, and what waits for the end of that. */
-  readonly #held = new Map<string, Deferred<void>>();
+  readonly #held = new Set<string>();
   readonly #stalledLanes = new Set<string>();
   readonly #delays = new Map<string, number>();
-  readonly #from: number | undefined;
-
-  private constructor(from: number | undefined) {
-    this.#from = from;
-  }
+  #healed = withResolvers<void>();
 
   /**
-   * Listens in front of each node. `portOf`: where the nodes themselves listen, by the time that
-   * they are dialled. `from`: what dials, where it is no peer that says who it is.
+   * @param portOf returns the port of the node itself, whenever it is dialled
+   * @param from identifies callers that are not peers, and so send no hello
    */
   static async open(
     nodes: readonly number[],
     portOf: (node: number) => number,
     from?: number,
   ): Promise<PeerLinks> {
-    const links = new PeerLinks(from);
-    for (const node of nodes) {
-      const port = await reservePort();
-      const server = createServer((near) => links.#accept(near, node, portOf(node)));
-      await once(server.listen(port, "127.0.0.1"), "listening");
-      links.#servers.set(node, { server, port });
+    const links = new PeerLinks();
+    for (const to of nodes) {
+      const filtersOf = (near: Socket, far: Socket) => links.#filtersOf({ from, to, near, far });
+      links.proxies.set(to, await FaultProxy.start(() => `127.0.0.1:${portOf(to)}`, filtersOf));
     }
     return links;
   }
 
   /** Where others dial `node`. */
   address(node: number): string {
-    return `127.0.0.1:${this.#servers.get(node)?.port}`;
+    return `${this.proxies.get(node)?.address}`;
   }
 
-  /** Nobody listens there any more, as where a process has ended. */
-  refuse(node: number): void {
-    this.#servers.get(node)?.server.close();
-  }
-
-  /** Listens there again. */
-  admit(node: number): void {
-    const door = this.#servers.get(node);
-    if (door === undefined || door.server.listening) return;
-    door.server.listen(door.port, "127.0.0.1");
-  }
-
-  /** From now on nothing gets through, and the end of a connection does not either. */
+  /** Holds back all data and closes until `heal`. */
   hold(link: Link): void {
-    if (!this.#held.has(nameOf(link))) this.#held.set(nameOf(link), deferred());
+    this.#held.add(nameOf(link));
   }
 
   /**
@@ -91,16 +68,15 @@ export class PeerLinks {
   stall(from: number, lane: Lane, { isLasting = false } = {}): void {
     if (isLasting) this.#stalledLanes.add(`${from} ${lane}`);
     for (const connection of this.#connections) {
-      if (connection.from === from && connection.lane === lane) connection.stalled ??= deferred();
+      if (connection.from === from && connection.lane === lane) connection.isStalled = true;
     }
   }
 
-  /** Whatever comes takes so much longer. */
   delay(link: Link, ms: number): void {
     this.#delays.set(nameOf(link), ms);
   }
 
-  /** Ends the connections: they may be made again at once. */
+  /** Closes the connections. The node can reconnect immediately. */
   cut(link: Link): void {
     for (const { from, to, near, far } of this.#connections) {
       if (from !== link.from || to !== link.to) continue;
@@ -109,10 +85,7 @@ export class PeerLinks {
     }
   }
 
-  /**
-   * Ends the connections for the node that dialled them: the other still believes in them when the
-   * next ones come.
-   */
+  /** Leaves the connections half open: only the node that dialled them sees them close. */
   halve(link: Link): void {
     for (const connection of this.#connections) {
       if (connection.from !== link.from || connection.to !== link.to) continue;
@@ -121,79 +94,54 @@ export class PeerLinks {
     }
   }
 
-  /** Everything gets through, and what was held goes on. */
+  /** Ends all faults, and delivers what was held back. */
   heal(): void {
-    for (const { resolve } of this.#held.values()) resolve();
     this.#held.clear();
     this.#stalledLanes.clear();
-    for (const connection of this.#connections) {
-      connection.stalled?.resolve();
-      connection.stalled = undefined;
-    }
     this.#delays.clear();
+    for (const connection of this.#connections) connection.isStalled = false;
+    this.#healed.resolve();
+    this.#healed = withResolvers();
   }
 
   close(): void {
-    for (const { server } of this.#servers.values()) server.close();
-    this.#servers.clear();
-    for (const { near, far } of this.#connections) {
-      near.destroy();
-      far.destroy();
-    }
+    for (const proxy of this.proxies.values()) proxy.close();
+    this.proxies.clear();
     this.heal();
   }
 
-  #accept(near: Socket, to: number, port: number): void {
-    const far = connect({ host: "127.0.0.1", port });
-    const connection: Connection = { from: this.#from, to, isHalfOpen: false, near, far };
+  #filtersOf(connection: Connection): Filters {
     this.#connections.add(connection);
-    // both ends hear of it: see `#pass`
-    for (const socket of [near, far]) socket.setNoDelay().on("error", () => undefined);
-    const opening = new Opening();
-    const identify = (bytes: Buffer): void => {
-      const hello = connection.from === undefined ? opening.read(bytes) : undefined;
-      if (hello === undefined) return;
-      connection.from = hello.claim.node;
-      connection.lane = hello.lane;
-      if (this.#stalledLanes.has(`${connection.from} ${hello.lane}`)) {
-        connection.stalled = deferred();
-      }
+    let directions = 2;
+    const filter: Filter = {
+      chunk: (bytes) => this.#waitForLink(connection).then(() => bytes),
+      passesEnd: async () => {
+        await this.#waitForLink(connection);
+        directions -= 1;
+        if (directions === 0) this.#connections.delete(connection);
+        return !connection.isHalfOpen;
+      },
     };
-    void Promise.all([
-      this.#pass(near, far, connection, identify),
-      this.#pass(far, near, connection),
-    ]).then(() => this.#connections.delete(connection));
-  }
-
-  async #pass(
-    from: Socket,
-    to: Socket,
-    connection: Connection,
-    look?: (bytes: Buffer) => void,
-  ): Promise<void> {
-    try {
-      for await (const bytes of from) {
-        look?.(bytes);
-        await this.#passage(connection);
-        if (!to.write(bytes)) await Promise.race([once(to, "drain"), once(to, "close")]);
+    const opening = new Opening();
+    const identify = (bytes: Buffer) => {
+      const hello = connection.from === undefined ? opening.read(bytes) : undefined;
+      if (hello !== undefined) {
+        connection.from = hello.claim.node;
+        connection.lane = hello.lane;
+        connection.isStalled = this.#stalledLanes.has(`${connection.from} ${hello.lane}`);
       }
-    } catch {
-      // It was broken off, or the other side was: its end is passed on as well.
-    }
-    await this.#passage(connection);
-    if (!connection.isHalfOpen) to.end(() => to.destroy());
+      return filter.chunk(bytes);
+    };
+    return { requests: { ...filter, chunk: identify }, responses: filter };
   }
 
-  /** Returns when what goes from one node to the other gets through. */
-  async #passage({ from, to, stalled }: Connection): Promise<void> {
-    if (stalled !== undefined) await stalled.promise;
-    if (from === undefined) return; // the greeting of the two ends: it says nothing
+  async #waitForLink({ from, to, isStalled }: Connection): Promise<void> {
+    if (isStalled) await this.#healed.promise;
+    if (from === undefined) return; // The HTTP/2 handshake carries no message.
     const name = nameOf({ from, to });
     const ms = this.#delays.get(name);
     if (ms !== undefined) await delay(ms);
-    for (let held = this.#held.get(name); held !== undefined; held = this.#held.get(name)) {
-      await held.promise;
-    }
+    while (this.#held.has(name)) await this.#healed.promise;
   }
 }
 

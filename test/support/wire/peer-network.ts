@@ -5,22 +5,25 @@ import type {
   TransportNetwork,
   TransportProcess,
 } from "../../../src/testing/conformance/transport-fixture.ts";
-import { PeerProxy } from "./peer-proxy.ts";
+import { FaultProxy } from "./fault-proxy.ts";
 
 /** Options besides the address, for the first, second, third... process that is opened. */
 export type OptionsOf = (index: number) => Partial<GrpcPeerOptions>;
 
 export class PeerNetwork implements TransportNetwork {
   readonly #optionsOf: OptionsOf;
+  readonly #ports: readonly number[];
   #opened = 0;
   readonly #proxies = new Map<
     string,
-    { readonly from: string; readonly to: string; readonly proxy: PeerProxy }
+    { readonly from: string; readonly to: string; readonly proxy: FaultProxy }
   >();
   readonly #transports = new Map<string, PeerTransport>();
   readonly #dead = new Set<string>();
 
-  constructor(optionsOf: OptionsOf = () => ({})) {
+  /** @param ports reserved, one for each direction between two places */
+  constructor(ports: readonly number[], optionsOf: OptionsOf = () => ({})) {
+    this.#ports = ports;
     this.#optionsOf = optionsOf;
   }
 
@@ -38,11 +41,13 @@ export class PeerNetwork implements TransportNetwork {
     return this.proxy(from, to).address;
   }
 
-  proxy(from: string, to: string): PeerProxy {
+  proxy(from: string, to: string): FaultProxy {
     const name = `${from} ${to}`;
     const known = this.#proxies.get(name);
     if (known !== undefined) return known.proxy;
-    const proxy = new PeerProxy();
+    const port = this.#ports[this.#proxies.size];
+    if (port === undefined) throw new RangeError("the network needs more reserved ports");
+    const proxy = new FaultProxy(port);
     this.#proxies.set(name, { from, to, proxy });
     this.#arrange();
     return proxy;
@@ -64,10 +69,10 @@ export class PeerNetwork implements TransportNetwork {
   }
 
   cleanUp(): void {
-    for (const { proxy } of this.#proxies.values()) proxy.end();
+    for (const { proxy } of this.#proxies.values()) proxy.close();
   }
 
-  #between(place: string, other: string): PeerProxy[] {
+  #between(place: string, other: string): FaultProxy[] {
     return [this.proxy(place, other), this.proxy(other, place)];
   }
 
@@ -77,7 +82,7 @@ export class PeerNetwork implements TransportNetwork {
       if (upstream !== undefined && !this.#dead.has(from) && !this.#dead.has(to)) {
         proxy.open(upstream);
       } else {
-        proxy.refuse();
+        proxy.close();
       }
     }
   }

@@ -55,7 +55,7 @@ async function startOracles(driver: Driver, place: Place): Promise<BenchCluster 
   }
   const etcd = await startEtcd(join(place.directory, "members"));
   if (etcd === undefined) return undefined;
-  const endpoints = etcd.nodes.map(({ address }) => address);
+  const endpoints = etcd.nodes.map(({ endpoint }) => endpoint);
   const nodes = await startOraclesOnEtcd(place, endpoints);
   return { ...nodes, close: () => nodes.close().finally(() => etcd.close()) };
 }

@@ -37,7 +37,7 @@ const directory = mkdtempSync(join(tmpdir(), "tsoracle-bench-"));
 const start = driver === "file" ? startSingleOracle : startOracleCluster;
 const cluster = await start({ directory: join(directory, "nodes") });
 try {
-  const timesMs = await measureHandovers(cluster.nodes.map(({ address }) => address));
+  const timesMs = await measureHandovers(cluster.nodes.map(({ endpoint }) => endpoint));
   const medianMs = round3(median(timesMs));
   const worstMs = round3(Math.max(...timesMs));
   const met = timesMs.every((ms) => ms <= AIM_MS);

@@ -1,16 +1,3 @@
-/**
- * Measures how long a client that calls continuously receives no answer after the leader is killed,
- * stopped or paused, or its replication connections stall. Uses three `tsoracle serve paxos`
- * processes, or two processes of `serve postgres` or `serve etcd`. Prints JSON lines;
- * `bench/README.md` explains them.
- *
- *     npm run bench -- standalone-failover --rounds 20
- *     npm run bench -- standalone-failover --signal SIGSTOP --election-timeout 300ms
- *     npm run bench -- standalone-failover --stall lasting
- *     npm run bench -- standalone-failover --driver postgres --rounds 5
- *     npm run bench -- standalone-failover --driver etcd --signal SIGTERM --sequences 1000
- */
-import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -127,7 +114,7 @@ let servingAt = 0;
 const cluster = await startOracles();
 try {
   await makeSequences(cluster, Number(values.sequences));
-  const client = OracleClient.connect(cluster.nodes.map(({ address }) => address));
+  const client = OracleClient.connect(cluster.nodes.map(({ endpoint }) => endpoint));
   // Timestamps need no replication while their window lasts, so they would not notice a stall.
   const caller = new Caller(() =>
     stall === undefined ? client.getTsRange(1) : client.getSeq("failover", 1),
@@ -139,7 +126,7 @@ try {
     const index = await cluster.leader();
     const result = await disturb(index, caller);
     results.push(result);
-    print({ line: "failover", round, killed: cluster.nodes[index]?.name, ...result });
+    print({ line: "failover", round, killed: `node-${index + 1}`, ...result });
     await repair(index);
   }
   await caller.close();
@@ -161,7 +148,7 @@ interface Failover {
 async function disturb(index: number, caller: Caller): Promise<Failover> {
   const answered = stall === undefined ? caller.nextEpoch() : caller.nextCall();
   const began = performance.now();
-  if (stall === undefined) cluster.nodes[index]?.process.kill(signal);
+  if (stall === undefined) cluster.nodes[index]?.signal(signal);
   else cluster.links?.stall(index + 1, "bulk", { isLasting: stall === "lasting" });
   await answered;
   const ms = Math.round(performance.now() - began);
@@ -173,14 +160,12 @@ async function repair(index: number): Promise<void> {
   const node = cluster.nodes[index];
   if (stall !== undefined || node === undefined) return cluster.links?.heal();
   if (signal === "SIGSTOP") {
-    node.process.kill("SIGCONT");
+    node.signal("SIGCONT");
   } else {
-    if (node.process.exitCode === null && node.process.signalCode === null) {
-      await once(node.process, "exit");
-    }
-    cluster.restart(index);
+    await node.process.ended;
+    node.launch();
   }
-  await follows(node.address);
+  await follows(node.endpoint);
 }
 
 function summarise(results: readonly Failover[]): void {
@@ -229,7 +214,7 @@ async function startOracles(): Promise<BenchCluster & { readonly links?: PeerLin
   const url = driver === "postgres" ? await startPostgres() : undefined;
   if (url !== undefined) return startOraclesOnPostgres(place, url);
   if (members === undefined) throw new Error(`${driver} is not installed`);
-  const endpoints = members.nodes.map(({ address }) => address);
+  const endpoints = members.nodes.map(({ endpoint }) => endpoint);
   return startOraclesOnEtcd(place, endpoints);
 }
 
@@ -240,7 +225,7 @@ function oneOf<T extends string>(flag: string, value: string, known: readonly T[
 }
 
 async function makeSequences(nodes: BenchCluster, count: number): Promise<void> {
-  const client = OracleClient.connect(nodes.nodes.map(({ address }) => address));
+  const client = OracleClient.connect(nodes.nodes.map(({ endpoint }) => endpoint));
   for (let at = 0; at < count; at += 100) {
     const keys = Array.from({ length: Math.min(100, count - at) }, (_, each) => `key ${at + each}`);
     await client.getSeqBatch(keys.map((key) => ({ key, count: 1 })));

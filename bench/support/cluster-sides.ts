@@ -17,7 +17,7 @@ export type LoadedNode = Child<{ readonly leads: boolean; readonly address?: str
 export async function clusterSide(cluster: BenchCluster, method: Method): Promise<Side> {
   const leader = cluster.nodes[await cluster.leader()];
   const served: Served = {
-    address: leader?.address ?? "",
+    address: leader?.endpoint ?? "",
     counters: async () => ({ cpuUs: clusterCpuUs(cluster), flushes: 0 }),
     close: () => cluster.close(),
   };

@@ -1,28 +1,21 @@
 /** Clusters of processes on this machine, for benchmarks that compare replicated logs. */
 
-import { type ChildProcess, execFileSync, spawn } from "node:child_process";
-import { once } from "node:events";
+import { execFileSync } from "node:child_process";
 import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { freePorts } from "../../examples/free-ports.ts";
+import { ManagedNode } from "../../test/support/processes/node-group.ts";
+import { Running } from "../../test/support/processes/server-process.ts";
+import { until } from "../../test/support/until.ts";
 import { startLinks } from "./arrivals/links.ts";
 import { programsOf } from "./installed.ts";
 
-export interface ClusterNode {
-  readonly name: string;
-  /** The address for clients. */
-  readonly address: string;
-  readonly process: ChildProcess;
-}
-
 export interface BenchCluster {
-  readonly nodes: readonly ClusterNode[];
+  readonly nodes: readonly ManagedNode[];
   /** Returns the index of the last known leader. Waits until there is one. */
   leader(): Promise<number>;
-  /** Restarts a killed node. */
-  restart(index: number): void;
   close(): Promise<void>;
 }
 
@@ -33,31 +26,20 @@ const NODES = [0, 1, 2];
 export async function startMap(directory: string): Promise<BenchCluster> {
   const ports = await freePorts(6);
   const peers = NODES.map((index) => `${index + 1}=127.0.0.1:${ports[index]}`).join(",");
-  const leads = { index: -1 };
-  const start = (index: number): ClusterNode => {
-    const address = `127.0.0.1:${ports[index + 3]}`;
-    const args = [
-      "--import",
-      "tsx",
-      join(ROOT, "examples/replicated-map.ts"),
-      String(index + 1),
-      peers,
-      address,
-      join(directory, String(index + 1)),
-    ];
-    const child = spawn(process.execPath, args, {
-      cwd: ROOT,
-      stdio: ["ignore", "pipe", "inherit"],
-    });
-    child.stdout.setEncoding("utf8").on("data", (text: string) => {
-      if (text.includes("leads")) leads.index = index;
-    });
-    return { name: `map-${index + 1}`, address, process: child };
-  };
-  mkdirSync(directory, { recursive: true });
-  return clusterOf("replicated-map", start, async () => {
-    while (leads.index < 0) await delay(5);
-    return leads.index;
+  const endpoints = ports.slice(3).map((port) => `127.0.0.1:${port}`);
+  const example = ["--import", "tsx", "examples/replicated-map.ts"];
+  return startCluster("replicated-map", {
+    directory,
+    endpoints,
+    spawn: (index, endpoint) => {
+      const id = String(index + 1);
+      const args = [...example, id, peers, endpoint, join(directory, id)];
+      return new Running(args, { program: process.execPath, cwd: ROOT }).onLine(
+        "stderr",
+        console.error,
+      );
+    },
+    leader: /leads/,
   });
 }
 
@@ -75,80 +57,66 @@ export async function startEtcd(directory: string, delayMs = 0): Promise<BenchCl
   const advertised = links.ports.map((port) => `http://127.0.0.1:${port}`);
   const cluster = advertised.map((url, index) => `etcd-${index + 1}=${url}`).join(",");
   const isNew = new Set(NODES);
-  mkdirSync(directory, { recursive: true });
-  const start = (index: number): ClusterNode => {
+  const spawn = (index: number): Running => {
     const peer = `http://127.0.0.1:${ports[index]}`;
     const client = `http://127.0.0.1:${ports[index + 3]}`;
     const name = `etcd-${index + 1}`;
     const args = [
-      ...[
-        "--name",
-        name,
-        "--data-dir",
-        join(directory, name),
-        "--listen-peer-urls",
-        peer,
-        "--initial-advertise-peer-urls",
-        advertised[index] ?? peer,
-      ],
-      ...[
-        "--listen-client-urls",
-        client,
-        "--advertise-client-urls",
-        client,
-        "--initial-cluster",
-        cluster,
-      ],
-      ...[
-        "--initial-cluster-state",
-        isNew.delete(index) ? "new" : "existing",
-        "--log-level",
-        "error",
-      ],
+      ...["--name", name, "--data-dir", join(directory, name), "--log-level", "error"],
+      ...["--listen-peer-urls", peer, "--initial-advertise-peer-urls", advertised[index] ?? peer],
+      ...["--listen-client-urls", client, "--advertise-client-urls", client],
+      ...["--initial-cluster", cluster],
+      ...["--initial-cluster-state", isNew.delete(index) ? "new" : "existing"],
     ];
-    const child = spawn(process.env["ETCD"] ?? "etcd", args, {
-      stdio: ["ignore", "ignore", "ignore"],
-    });
-    return { name, address: `127.0.0.1:${ports[index + 3]}`, process: child };
+    return new Running(args, { program: process.env["ETCD"] ?? "etcd" });
   };
-  const endpoints = NODES.map((index) => `127.0.0.1:${ports[index + 3]}`).join(",");
-  const members = await clusterOf("etcd", start, () => etcdLeader(endpoints, ports));
+  const endpoints = ports.slice(3).map((port) => `127.0.0.1:${port}`);
+  const leader = () => etcdLeader(endpoints.join(","), ports);
+  const members = await startCluster("etcd", { directory, endpoints, spawn, leader });
   return { ...members, close: () => members.close().then(() => links.close()) };
 }
 
-/**
- * Resolves once a node is leader. `signal` stops the nodes on close. A node can write a CPU profile
- * only if that signal can be caught.
- */
-export async function clusterOf(
+interface ClusterOptions {
+  /** Created before the nodes start. */
+  readonly directory: string;
+  readonly endpoints: readonly string[];
+  readonly spawn: (index: number, endpoint: string) => Running;
+  /** Matches the line that a new leader prints, or finds the leader's index. */
+  readonly leader: RegExp | (() => Promise<number>);
+  /** Stops the nodes with SIGTERM instead of SIGKILL, so that they can write a CPU profile. */
+  readonly isGraceful?: boolean;
+}
+
+/** Resolves once a node is leader. */
+export async function startCluster(
   what: string,
-  start: (index: number) => ClusterNode,
-  leader: () => Promise<number>,
-  {
-    count = NODES.length,
-    signal = "SIGKILL",
-  }: { readonly count?: number; readonly signal?: NodeJS.Signals } = {},
+  { directory, endpoints, spawn, leader, isGraceful }: ClusterOptions,
 ): Promise<BenchCluster> {
-  const nodes = Array.from({ length: count }, (_, index) => start(index));
-  console.log(
-    JSON.stringify({ line: "cluster", what, pids: nodes.map((node) => node.process.pid) }),
-  );
-  await leader();
-  return {
+  mkdirSync(directory, { recursive: true });
+  let announced: number | undefined;
+  const nodes = endpoints.map((endpoint, index) => {
+    const read = (line: string): void => {
+      if (leader instanceof RegExp && leader.test(line)) announced = index;
+    };
+    return new ManagedNode(endpoint, () =>
+      spawn(index, endpoint).onLine("stdout", read).onLine("stderr", read),
+    );
+  });
+  const pids = nodes.map((node) => node.launch().pid);
+  console.log(JSON.stringify({ line: "cluster", what, pids }));
+  const findAnnounced = (): number | undefined => {
+    for (const node of nodes) node.check();
+    return announced;
+  };
+  const cluster: BenchCluster = {
     nodes,
-    leader,
-    restart: (index) => {
-      nodes[index] = start(index);
-    },
+    leader: leader instanceof RegExp ? () => until(`${what} has a leader`, findAnnounced) : leader,
     close: async () => {
-      for (const { process: child } of nodes) {
-        if (child.exitCode !== null || child.signalCode !== null) continue;
-        const ended = once(child, "exit");
-        child.kill(signal);
-        await ended;
-      }
+      for (const node of nodes) await (isGraceful ? node.stop() : node.kill());
     },
   };
+  await cluster.leader();
+  return cluster;
 }
 
 async function etcdLeader(endpoints: string, ports: readonly number[]): Promise<number> {
@@ -180,11 +148,7 @@ async function etcdLeader(endpoints: string, ports: readonly number[]): Promise<
 }
 
 /** Returns the total CPU time of all nodes in microseconds. Linux counts in ticks of 10 ms. */
-export function clusterCpuUs({
-  nodes,
-}: {
-  readonly nodes: readonly Pick<ClusterNode, "process">[];
-}): number {
+export function clusterCpuUs({ nodes }: BenchCluster): number {
   return nodes.reduce((sum, { process: child }) => {
     const fields = readFileSync(`/proc/${child.pid}/stat`, "utf8").split(") ")[1]?.split(" ") ?? [];
     return sum + (Number(fields[11]) + Number(fields[12])) * 10_000;

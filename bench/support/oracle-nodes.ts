@@ -1,17 +1,10 @@
-/**
- * Starts `tsoracle serve` processes with default settings and separate directories, as a cluster or
- * as a single node.
- */
-import { spawn } from "node:child_process";
-import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { createInterface } from "node:readline";
-import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { freePorts } from "../../examples/free-ports.ts";
 import { PeerLinks } from "../../test/support/processes/peer-links.ts";
 import { reservePorts } from "../../test/support/processes/ports.ts";
-import { type BenchCluster, type ClusterNode, clusterCpuUs, clusterOf } from "./clusters.ts";
+import { Running } from "../../test/support/processes/server-process.ts";
+import { type BenchCluster, clusterCpuUs, startCluster } from "./clusters.ts";
 import type { Served } from "./served.ts";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
@@ -88,7 +81,7 @@ export async function startOraclesOnPostgres(
 /** Wraps the cluster as a server for `remoteSide`. Its clients are given all node addresses. */
 export function servedBy(cluster: BenchCluster): Served {
   return {
-    address: cluster.nodes.map(({ address }) => address).join(","),
+    address: cluster.nodes.map(({ endpoint }) => endpoint).join(","),
     counters: async () => ({ cpuUs: clusterCpuUs(cluster), flushes: Number.NaN }),
     close: () => cluster.close(),
   };
@@ -106,34 +99,18 @@ async function startNodes(
     onLog === undefined
       ? ["--heartbeat-interval", "0s", "--no-metrics"]
       : ["--heartbeat-interval", "1s"];
-  const leads = { index: -1 };
-  const start = (index: number): ClusterNode => {
-    const address = `127.0.0.1:${ports[index]}`;
-    const command = [
-      ...profiling,
-      join(checkout, "bin/tsoracle.js"),
-      "serve",
-      ...args(index),
-      "--listen",
-      address,
-      ...log,
-      ...flags,
-    ];
-    const child = spawn(process.execPath, command, { stdio: ["ignore", "ignore", "pipe"] });
-    createInterface({ input: child.stderr }).on("line", (line) => {
-      if (line.includes('"event":"serving"')) leads.index = index;
-      if (onLog !== undefined) onLog(line, index);
-      else if (!/"level":"(?:info|warn)"/.test(line)) process.stderr.write(`${line}\n`);
-    });
-    return { name: `node-${index + 1}`, address, process: child };
-  };
-  mkdirSync(directory, { recursive: true });
-  const leader = async (): Promise<number> => {
-    while (leads.index < 0) await delay(5);
-    return leads.index;
-  };
-  return clusterOf(what, start, leader, {
-    count: ports.length,
-    signal: profile === undefined ? "SIGKILL" : "SIGTERM",
+  const command = [...profiling, join(checkout, "bin/tsoracle.js"), "serve"];
+  return startCluster(what, {
+    directory,
+    endpoints: ports.map((port) => `127.0.0.1:${port}`),
+    spawn: (index, endpoint) => {
+      const all = [...command, ...args(index), "--listen", endpoint, ...log, ...flags];
+      return new Running(all, { program: process.execPath }).onLine("stderr", (line) => {
+        if (onLog !== undefined) onLog(line, index);
+        else if (!/"level":"(?:info|warn)"/.test(line)) process.stderr.write(`${line}\n`);
+      });
+    },
+    leader: /"event":"serving"/,
+    isGraceful: profile !== undefined,
   });
 }

@@ -62,7 +62,7 @@ export class StressedNodes implements StruckNodes {
   }
 
   get pids(): readonly number[] {
-    return NODES.map((node) => this.#cluster.process(node).pid);
+    return this.#cluster.pids;
   }
 
   checkNodes(): void {
@@ -177,7 +177,7 @@ export class StressedNodes implements StruckNodes {
     const [failure] = parseFailures(failures);
     if (failure === undefined) throw new RangeError("there is no failure to arm");
     const isFatal = failure.action === "kill" || failure.action === "error";
-    if (isFatal) this.#cluster.excuse(node, true);
+    if (isFatal) this.#cluster.node(node).mayEnd = true;
     const armed = await ArmedNode.arm(this.#cluster.process(node), failure, { seed: 0 });
     return async () => {
       await armed.order({ type: "disarm" });
@@ -186,7 +186,7 @@ export class StressedNodes implements StruckNodes {
         await this.#cluster.ended(node);
         this.#cluster.restart(node, CLOCK);
       } else if (isFatal) {
-        this.#cluster.excuse(node, false);
+        this.#cluster.node(node).mayEnd = false;
       }
       return armed.hasHappened;
     };

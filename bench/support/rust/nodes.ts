@@ -1,11 +1,9 @@
 /** Starts Rust tsoracle with default settings and state on disk. */
-import { execFileSync, spawn } from "node:child_process";
-import { mkdirSync } from "node:fs";
+import { execFileSync } from "node:child_process";
 import { join } from "node:path";
-import { createInterface } from "node:readline";
-import { setTimeout as delay } from "node:timers/promises";
 import { reservePorts } from "../../../test/support/processes/ports.ts";
-import { type BenchCluster, type ClusterNode, clusterOf } from "../clusters.ts";
+import { Running } from "../../../test/support/processes/server-process.ts";
+import { type BenchCluster, startCluster } from "../clusters.ts";
 import type { OracleNodesOptions } from "../oracle-nodes.ts";
 import { RUST_SERVER } from "./programs.ts";
 
@@ -55,36 +53,26 @@ function startNodes(
   addresses: readonly string[],
   args: (index: number) => readonly string[],
 ): Promise<BenchCluster> {
-  let leaderIndex = -1;
-  let lastLine = "";
-  let hasExited = false;
-  const start = (index: number): ClusterNode => {
-    const address = addresses[index] ?? "";
-    const child = spawn(
-      RUST_SERVER,
-      ["serve", driver, ...args(index), "--listen", address, "--log", "info", ...flags],
-      {
-        stdio: ["ignore", "pipe", "pipe"],
-        env: { ...process.env, NO_COLOR: "1", RUST_BACKTRACE: "0" },
-      },
-    );
-    for (const input of [child.stdout, child.stderr]) {
-      createInterface({ input }).on("line", (line) => {
-        lastLine = line || lastLine;
-        if (/\bserving=true\b/.test(line)) leaderIndex = index;
-        onLog?.(line, index);
-      });
-    }
-    child.once("close", () => {
-      hasExited = true;
-    });
-    return { name: `rust-${index + 1}`, address, process: child };
-  };
-  const leader = async (): Promise<number> => {
-    while (leaderIndex < 0 && !hasExited) await delay(5);
-    if (hasExited) throw new Error(`${RUST_SERVER} serve ${driver} exited: ${lastLine}`);
-    return leaderIndex;
-  };
-  mkdirSync(directory, { recursive: true });
-  return clusterOf(`Rust tsoracle serve ${driver}`, start, leader, { count: addresses.length });
+  return startCluster(`Rust tsoracle serve ${driver}`, {
+    directory,
+    endpoints: addresses,
+    spawn: (index, endpoint) => {
+      const all = [
+        "serve",
+        driver,
+        ...args(index),
+        "--listen",
+        endpoint,
+        "--log",
+        "info",
+        ...flags,
+      ];
+      const read = (line: string) => onLog?.(line, index);
+      const env = { NO_COLOR: "1", RUST_BACKTRACE: "0" };
+      return new Running(all, { program: RUST_SERVER, env })
+        .onLine("stdout", read)
+        .onLine("stderr", read);
+    },
+    leader: /\bserving=true\b/,
+  });
 }

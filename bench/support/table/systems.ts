@@ -135,7 +135,7 @@ async function startOracle(
 }
 
 async function leaderOf(cluster: BenchCluster): Promise<Served> {
-  const { address = "" } = cluster.nodes[await cluster.leader()] ?? {};
+  const { endpoint: address = "" } = cluster.nodes[await cluster.leader()] ?? {};
   return { ...servedBy(cluster), address, close: async () => undefined };
 }
 

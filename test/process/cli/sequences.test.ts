@@ -162,7 +162,7 @@ describe("a file of sequences", () => {
     const moving = seq(["init", "--from", fileOf(text), "--timeout", "30s"], cluster.endpoints);
     const leader = await until("a node leads", () => cluster.leader());
     await until("the first sequence is set", async () =>
-      ((await cluster.status(leader))?.sequences ?? 0) > 0 ? true : undefined,
+      ((await cluster.node(leader).status())?.sequences ?? 0) > 0 ? true : undefined,
     );
     cluster.signal(leader, "SIGKILL");
     expect(await moving).toMatchObject({

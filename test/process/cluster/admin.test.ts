@@ -25,23 +25,23 @@ const summary = ({ code, stdout, stderr }: Ended) => ({ code, stdout, stderr });
 
 describe("three founders, and machines that come and go", () => {
   let cluster: Machines;
-  const machine = (number: number): Machine => cluster.machine(number);
+  const machine = (number: number): Machine => cluster.node(number);
   const admin = (...args: readonly string[]): Running => cluster.admin(...args);
   /** According to the leader, as in `1, 2, 4 learns`. */
   const members = async (): Promise<string> => {
-    const status = await (await cluster.leader()).status();
+    const status = await (await cluster.waitForLeader()).status();
     const all = status?.log?.members ?? [];
     return all.map(({ node, voter }) => `${node}${voter ? "" : " learns"}`).join(", ");
   };
   beforeAll(async () => {
     cluster = await machines(7);
     cluster.found(3);
-    await cluster.leader();
+    await cluster.waitForLeader();
     await cluster.allAnswer();
   });
 
   test("are shown with their addresses, and with what they read", async () => {
-    const leader = await cluster.leader();
+    const leader = await cluster.waitForLeader();
     const [table, json, formats] = await Promise.all([
       printed(admin("members")),
       printed(admin("members", "--json")),
@@ -62,7 +62,7 @@ describe("three founders, and machines that come and go", () => {
   });
 
   test("are shown while one of them hangs", async () => {
-    const leader = await cluster.leader();
+    const leader = await cluster.waitForLeader();
     const paused = machine(leader.number === 1 ? 2 : 1).process;
     paused.signal("SIGSTOP");
     // to wait for its answer would take longer than the test may
@@ -98,7 +98,7 @@ describe("three founders, and machines that come and go", () => {
       [address, /no node responded: .*UNIMPLEMENTED/],
     ] as const) {
       const command = ["admin", "remove", "1", "--endpoints", endpoints];
-      expect(await cluster.run(command)).toMatchObject({
+      expect(await cluster.processes.run(command)).toMatchObject({
         code: 3,
         stderr: expect.stringMatching(reason),
       });
@@ -128,7 +128,7 @@ describe("three founders, and machines that come and go", () => {
   });
 
   test("change while their leader hangs: another one takes over", async () => {
-    const leader = await cluster.leader();
+    const leader = await cluster.waitForLeader();
     leader.process.signal("SIGSTOP");
     // only a command that gives up the hanging node ends before the test does
     const changed = await admin("promote", "4", "--timeout", "10m").ended;
@@ -158,7 +158,7 @@ describe("three founders, and machines that come and go", () => {
     }
     expect(await printed(admin("demote", "4"))).toBe("node 4 is a learner\n");
     expect(await printed(admin("promote", "4"))).toBe("node 4 is a voter\n");
-    const leader = await cluster.leader();
+    const leader = await cluster.waitForLeader();
     const id = `${leader.number}`;
     for (const _ of ["the first time", "again"]) {
       expect(await printed(admin("remove", id))).toBe(`node ${id} has been removed\n`);
@@ -173,7 +173,7 @@ describe("three founders, and machines that come and go", () => {
   });
 
   test("would stop without one of them: it stays, until a machine with a lost disk is back", async () => {
-    const leader = await cluster.leader();
+    const leader = await cluster.waitForLeader();
     const voters = (await members()).split(", ").filter((each) => !each.endsWith("learns"));
     const [lost, other] = voters.map((id) => machine(Number(id))).filter((each) => each !== leader);
     if (lost === undefined || other === undefined) throw new Error("three nodes vote");
@@ -211,7 +211,7 @@ test("a server without a cluster has no members", async () => {
   const server = await cluster.serveAlone();
   for (const command of ["members", "remove 1"]) {
     expect(
-      summary(await cluster.run(["admin", ...command.split(" "), "--endpoints", server])),
+      summary(await cluster.processes.run(["admin", ...command.split(" "), "--endpoints", server])),
     ).toEqual({
       code: 2,
       stdout: "",
@@ -232,9 +232,9 @@ describe("nodes that use TLS", () => {
   test("admit machines and commands with a certificate of theirs", async () => {
     const cluster = await machines(2);
     cluster.found(1, certificate("node"));
-    await cluster.leader();
-    const founder = cluster.machine(1);
-    const fresh = cluster.machine(2);
+    await cluster.waitForLeader();
+    const founder = cluster.node(1);
+    const fresh = cluster.node(2);
     // it names another host
     expect(await fresh.join(founder.address, certificate("elsewhere")).ended).toMatchObject({
       code: 2,

@@ -56,7 +56,7 @@ test("a limit is raised once every node reads the command; until then the missin
       ({ event, msg }) => event === "limits-wait" && named.test(`${msg}`),
     ),
   );
-  expect((await nodes.status(leader))?.waitingLimits).toBe(waiting);
+  expect((await nodes.node(leader).status())?.waitingLimits).toBe(waiting);
   expect((await nodes.report()).health, "the update can go on").toBe("ok");
   await expect(getSeq("c")).rejects.toThrow("cap 2 reached");
 
@@ -72,11 +72,11 @@ test("a limit is raised once every node reads the command; until then the missin
   await expect(getSeq("d")).rejects.toThrow("cap 3 reached");
 
   updated.delete(LAST);
-  nodes.excuse(LAST, true);
+  nodes.node(LAST).mayEnd = true;
   nodes.signal(LAST, "SIGTERM");
   await nodes.ended(LAST);
   nodes.restart(LAST);
-  nodes.excuse(LAST, true);
+  nodes.node(LAST).mayEnd = true;
   const { code, stderr } = await nodes.ended(LAST);
   expect(code).toBe(1);
   expect(stderr, "the old build stops at the command, and says why").toContain(

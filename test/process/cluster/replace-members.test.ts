@@ -80,7 +80,7 @@ class Changes {
   }
 
   async voters(): Promise<readonly number[]> {
-    const status = await (await this.machines.leader()).status();
+    const status = await (await this.machines.waitForLeader()).status();
     const members = status?.log?.members ?? [];
     return members.filter(({ voter }) => voter).map(({ node }) => node);
   }
@@ -154,7 +154,9 @@ async function replace(
     const command = changes.machines.admin("replace", ...ids.map(String));
     await delay(afterMs);
     const killed =
-      victim === "leader" ? await changes.machines.leader() : { command, old, new: fresh }[victim];
+      victim === "leader"
+        ? await changes.machines.waitForLeader()
+        : { command, old, new: fresh }[victim];
     await changes.kill(killed);
     if (killed !== old && killed !== command) (killed as Machine).start();
     const { code, stderr } = await command.ended;
@@ -189,7 +191,7 @@ test("one node becomes three, then five, then three others", {
   expect(await grown.voters()).toHaveLength(5);
   for (const what of ["the leader leaves", "the next leader leaves"]) {
     await grown.during(what, async () => {
-      const leader = await machines.leader();
+      const leader = await machines.waitForLeader();
       await grown.admin("remove", await leader.memberId());
       await leader.stop();
     });

@@ -106,13 +106,13 @@ describe.skipIf(await isRocksdbMissing())("on RocksDB with grpc-js peers", () =>
       numbers.push(Number(start));
     };
 
-    const leader = await machines.leader();
+    const leader = await machines.waitForLeader();
     await killUnderLoad(leader.process, allocate);
     leader.start();
-    const added = machines.machine(4);
+    const added = machines.node(4);
     await added.join(machines.addresses(3)).logged("snapshot-installed");
     await allocate();
-    const appliedThrough = (await (await machines.leader()).status())?.log?.appliedThrough;
+    const appliedThrough = (await (await machines.waitForLeader()).status())?.log?.appliedThrough;
     for (const machine of [leader, added]) {
       await expect
         .poll(async () => (await machine.status())?.log?.appliedThrough)
@@ -124,7 +124,7 @@ describe.skipIf(await isRocksdbMissing())("on RocksDB with grpc-js peers", () =>
       await machine.stop();
       // A node may stop before it has stored that its last entry is decided (rule W5).
       const source = ["--data-dir", machine.directory, "--with-undecided"];
-      const { stdout } = await machines.run(["seq", "list", ...source]);
+      const { stdout } = await machines.processes.run(["seq", "list", ...source]);
       expect(stdout).toBe(`invoices\t0\t${numbers.length}\n`);
       expectRocksdb(machine.directory);
     }

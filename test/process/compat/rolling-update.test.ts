@@ -73,7 +73,7 @@ test("every node is updated from the released build, back, and again, under load
   await update();
   await until("a new format is in use", async () => {
     const leader = await nodes.leader();
-    const status = leader && (await nodes.status(leader));
+    const status = leader && (await nodes.node(leader).status());
     return status?.maxSequences === RAISED || undefined;
   });
   await load.progress(PROGRESS);

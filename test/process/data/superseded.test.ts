@@ -6,12 +6,18 @@ import { Machines } from "../../support/processes/machines.ts";
 test("an old node ends, does not start again, and its data can still be read", async () => {
   const cluster = await Machines.of(2);
   onTestFinished(() => cluster.end());
-  const survivor = cluster.machine(1);
-  const old = cluster.machine(2);
+  const survivor = cluster.node(1);
+  const old = cluster.node(2);
   cluster.found(2);
-  await cluster.leader();
+  await cluster.waitForLeader();
   await Promise.all([survivor.kill(), old.kill()]);
-  const recovery = await cluster.run(["recover", "--data-dir", survivor.directory, "--skip", "9"]);
+  const recovery = await cluster.processes.run([
+    "recover",
+    "--data-dir",
+    survivor.directory,
+    "--skip",
+    "9",
+  ]);
   expect(recovery.code, recovery.stderr).toBe(0);
   survivor.start();
   const marker = join(old.directory, "SUPERSEDED");
@@ -22,8 +28,8 @@ test("an old node ends, does not start again, and its data can still be read", a
     });
     await survivor.kill();
   }
-  const doctor = await cluster.run(["doctor", "--data-dir", old.directory]);
+  const doctor = await cluster.processes.run(["doctor", "--data-dir", old.directory]);
   expect(doctor).toMatchObject({ code: 1, stdout: expect.stringContaining(marker) });
-  const exported = await cluster.run(["export", "-", "--data-dir", old.directory]);
+  const exported = await cluster.processes.run(["export", "-", "--data-dir", old.directory]);
   expect(exported.code, exported.stderr).toBe(0);
 });

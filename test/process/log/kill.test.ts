@@ -44,30 +44,29 @@ test(`${ROUNDS} rounds of kills and pauses leave what clients saw linearizable`,
   for (let round = 0; round < ROUNDS; round++) {
     const fault = FAULTS[round % FAULTS.length] ?? "kill one";
     counts[fault] = (counts[fault] ?? 0) + 1;
-    const { leader } = nodes;
+    const leader = nodes.lastLeader;
     switch (fault) {
       case "kill the leader":
-        await nodes.kill(leader);
+        await nodes.node(leader).kill();
         await progress(PER_ROUND);
         break;
       case "kill one":
-        await nodes.kill(prng.below(3));
+        await nodes.node(prng.below(3)).kill();
         await progress(PER_ROUND);
         break;
       case "pause the leader": {
-        const { reigns } = nodes;
+        const { elections } = nodes;
         nodes.signal(leader, "SIGSTOP");
-        await until("another leads", () => nodes.reigns > reigns);
+        await until("another leads", () => nodes.elections > elections);
         await progress(PER_ROUND);
         nodes.signal(leader, "SIGCONT");
         await progress(20);
         break;
       }
       default:
-        for (const index of [0, 1, 2]) nodes.signal(index, "SIGKILL");
-        await until("all are gone", () => [0, 1, 2].every((index) => !nodes.isUp(index)));
+        await Promise.all(nodes.all.map((node) => node.kill()));
     }
-    for (const index of [0, 1, 2]) nodes.startNode(index);
+    for (const node of nodes.all) if (node.process.isOver) node.launch();
     await progress(20);
   }
   await load.stop();
@@ -79,7 +78,7 @@ test(`${ROUNDS} rounds of kills and pauses leave what clients saw linearizable`,
   expect(contents[1]).toEqual(contents[0]);
   expect(contents[2]).toEqual(contents[0]);
   process.stdout.write(
-    `log: ${JSON.stringify({ rounds: ROUNDS, ...counts, ...load.counts, reigns: nodes.reigns })}\n`,
+    `log: ${JSON.stringify({ rounds: ROUNDS, ...counts, ...load.counts, elections: nodes.elections })}\n`,
   );
   const verdict = checkLinearizability(load.history);
   if (verdict.type === "violation") {

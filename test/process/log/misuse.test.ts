@@ -71,7 +71,7 @@ describe("a node of a cluster that is formed", () => {
     await three.kill();
     rmSync(processes.directory(3), { recursive: true });
     const again = start(3);
-    expect(await again.ended).toBe(1);
+    expect(await again.ended).toMatchObject({ code: 1 });
     expect(again.stderr).toMatch(
       /^TSO_INVALID_OPTION: node 3 .*another disk.* [0-9a-f]{32}\b.*--join.*\n$/,
     );
@@ -104,7 +104,7 @@ describe("a node of a cluster that is formed", () => {
   test("a second process on its directory ends at once", async () => {
     const nodes = await startThree();
     const second = start(3);
-    expect(await second.ended).toBe(1);
+    expect(await second.ended).toMatchObject({ code: 1 });
     expect(second.stderr).toMatch(/^TSO_LOCKED: .*3\/log is in use by another process/);
     await goesOn(nodes);
   });
@@ -113,7 +113,7 @@ describe("a node of a cluster that is formed", () => {
     const nodes = await startThree();
     copyDirectory(processes.directory(3), processes.directory("copy"));
     const second = start(3, { directory: processes.directory("copy") });
-    expect(await second.ended).toBe(1);
+    expect(await second.ended).toMatchObject({ code: 1 });
     expect(second.stderr).toMatch(/^TSO_INVALID_OPTION: .*127\.0\.0\.1:\d+.*EADDRINUSE/);
     await goesOn(nodes);
   });
@@ -146,7 +146,7 @@ describe("a node of a cluster that is formed", () => {
     await three.kill();
     const before = contentsOf(processes.directory(3));
     const wrong = start(4, { peers: listOf([1, 2, 4]), directory: processes.directory(3) });
-    expect(await wrong.ended).toBe(1);
+    expect(await wrong.ended).toMatchObject({ code: 1 });
     expect(wrong.stderr).toMatch(
       /^TSO_WRONG_FORMAT: .* belongs to node 3, but this is node 4: use this node's own directory\n$/,
     );
@@ -195,7 +195,7 @@ describe("a disk that does not take what is written", () => {
       const log = join(directory, "log");
       chmodSync(log, 0o555);
       const refused = start(3, {}, ...(isRoot ? [{ uid: NOBODY }] : []));
-      expect(await refused.ended).toBe(1);
+      expect(await refused.ended).toMatchObject({ code: 1 });
       chmodSync(log, 0o755);
       expect(refused.stderr).toMatch(
         /^TSO_STORAGE: the disk under .*3\/log failed: EACCES: permission denied/,
@@ -244,7 +244,7 @@ describe("a disk that does not take what is written", () => {
         expect(one.stderr).toBe("");
         await one.kill();
         const full = start(1, small);
-        expect(await full.ended).toBe(1);
+        expect(await full.ended).toMatchObject({ code: 1 });
         expect(full.stderr).toMatch(
           /^TSO_STORAGE: the disk under .* failed: ENOSPC: no space left on device, write/,
         );

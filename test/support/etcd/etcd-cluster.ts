@@ -1,13 +1,13 @@
 /** Real members of etcd on loopback, on ports of the system. */
 
-import { type ChildProcess, spawn } from "node:child_process";
-import { once } from "node:events";
 import { cpSync, mkdtempSync, rmSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
+import { ManagedNode } from "../processes/node-group.ts";
 import { reservePorts } from "../processes/ports.ts";
+import { Running } from "../processes/server-process.ts";
 import { ETCD } from "../tools.ts";
 
 export interface EtcdClusterOptions {
@@ -19,40 +19,18 @@ export interface EtcdClusterOptions {
   readonly isSecure?: boolean;
 }
 
-export class EtcdMember {
-  readonly endpoint: string;
-  readonly #args: readonly string[];
-  #process: ChildProcess | undefined;
-
+export class EtcdMember extends ManagedNode {
   constructor(endpoint: string, args: readonly string[]) {
-    this.endpoint = endpoint;
-    this.#args = args;
+    super(endpoint, () => new Running(args, { program: ETCD }));
   }
 
   /** Returns when it accepts connections. */
   async start(): Promise<void> {
-    const started = spawn(ETCD, this.#args, { stdio: "ignore" });
-    this.#process = started;
+    this.launch();
     while (!(await accepts(this.endpoint))) {
-      if (started.exitCode !== null) throw new Error(`etcd ended with ${started.exitCode}`);
+      if (this.process.isOver) throw new Error(`etcd exited:\n${this.process.stderr}`);
       await delay(20);
     }
-  }
-
-  signal(signal: NodeJS.Signals): void {
-    this.#process?.kill(signal);
-  }
-
-  /**
-   * A member without its peers does not end on SIGTERM, and one that is paused on none but this.
-   */
-  async kill(): Promise<void> {
-    const ending = this.#process;
-    this.#process = undefined;
-    if (ending === undefined || ending.exitCode !== null || ending.signalCode !== null) return;
-    const ended = once(ending, "exit");
-    ending.kill("SIGKILL");
-    await ended;
   }
 }
 

@@ -118,7 +118,7 @@ class ClusterInjection {
       role === "next" && failure.site !== first && failure.site !== "peers/lost"
         ? first
         : undefined;
-    if (isFatal(this.#injection)) this.#cluster.excuse(node, true);
+    if (isFatal(this.#injection)) this.#cluster.node(node).mayEnd = true;
     this.#armed.set(
       node,
       await ArmedNode.arm(this.#cluster.process(node), failure, {
@@ -142,12 +142,14 @@ class ClusterInjection {
     const { failure } = this.#injection;
     const last = await until(
       "the node reports the end of its log",
-      async () => (await this.#cluster.status(node))?.log?.last,
+      async () => (await this.#cluster.node(node).status())?.log?.last,
     );
     this.#cluster.signal(node, "SIGKILL");
     await this.#cluster.ended(node);
     await until("the others have deleted entries that it lacks", async () => {
-      const others = await Promise.all(othersThan(node).map((each) => this.#cluster.status(each)));
+      const others = await Promise.all(
+        othersThan(node).map((each) => this.#cluster.node(each).status()),
+      );
       return (
         others.every((status) => status?.log !== undefined && status.log.compactedThrough > last) ||
         undefined
@@ -158,7 +160,7 @@ class ClusterInjection {
       isArmed ? ArmedNode.atStart(failure, { seed: this.#seed }) : undefined,
     );
     if (!isArmed) return;
-    if (isFatal(this.#injection)) this.#cluster.excuse(node, true);
+    if (isFatal(this.#injection)) this.#cluster.node(node).mayEnd = true;
     this.#armed.set(node, ArmedNode.startedWith(this.#cluster.process(node), failure));
   }
 
@@ -186,7 +188,7 @@ class ClusterInjection {
     for (const each of this.#all) await each.order({ type: "disarm" });
     if (action === "delay") await delay(ms); // one may have begun a moment ago
     await this.#restart();
-    for (const node of this.#armed.keys()) this.#cluster.excuse(node, false);
+    for (const node of this.#armed.keys()) this.#cluster.node(node).mayEnd = false;
     await this.#cluster.inStep();
     await this.#run.settle();
   }

@@ -24,7 +24,7 @@ export async function formCluster(
     env: (node) => (node === victim ? ArmedNode.atStart(failure, { seed }) : undefined),
   });
   const armed = ArmedNode.startedWith(cluster.process(victim), failure);
-  cluster.excuse(victim, isFatal(injection));
+  cluster.node(victim).mayEnd = isFatal(injection);
   await waitForFailure([armed], prng);
   await armed.order({ type: "release" });
   await armed.order({ type: "disarm" });
@@ -32,6 +32,6 @@ export async function formCluster(
     await cluster.ended(victim);
     cluster.restart(victim);
   }
-  cluster.excuse(victim, false);
+  cluster.node(victim).mayEnd = false;
   return { cluster, count: armed.count };
 }

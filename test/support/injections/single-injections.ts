@@ -21,27 +21,27 @@ export async function injectIntoSingleNode(
   const prng = prngOf(seed, injection);
   const armed = await run.strike(() => trigger(node, injection, prng, seed));
   const isBroken = (await waitForFailure([armed], prng)) && isFatal(injection);
-  if (injection.failure.action === "stall" && !node.isSentAway && prng.chance(KILL_STALLED)) {
-    node.signal("SIGKILL");
+  if (injection.failure.action === "stall" && !node.isStopped && prng.chance(KILL_STALLED)) {
+    node.stop("SIGKILL");
   }
   await armed.order({ type: "release" });
   await armed.order({ type: "disarm" });
 
   // A fatal failure ends the server; otherwise it is stopped here.
-  if (!isBroken && !node.isSentAway) node.signal(prng.pick(["SIGKILL", "SIGTERM"]));
+  if (!isBroken && !node.isStopped) node.stop(prng.pick(["SIGKILL", "SIGTERM"]));
   const { code, signal, stderr } = await until("the server ends", () =>
-    armed.running.isOver ? node.ended() : undefined,
+    armed.running.isOver ? node.server.process.ended : undefined,
   );
   const isExplained =
     signal === "SIGKILL"
-      ? node.isSentAway || injection.failure.action === "kill"
+      ? node.isStopped || injection.failure.action === "kill"
       : code === 0 || (code === 1 && isBroken);
   if (!isExplained) {
     throw new Error(
       `the server ended with ${signal ?? code}, which no failure explains:\n${stderr}`,
     );
   }
-  node.restart();
+  node.server.launch();
   const servedAgainMs = await timed(() => run.progress());
   await run.settle();
   return { ...armed.count, servedAgainMs };
@@ -56,14 +56,17 @@ async function trigger(
   const { failure } = injection;
   const trigger = triggerOf(failure.site, "single");
   if (trigger === "start") {
-    node.signal(prng.pick(["SIGKILL", "SIGTERM"]));
-    await node.ended();
-    node.restart(ArmedNode.atStart(failure, { seed }));
-    node.mayEnd = isFatal(injection);
-    return ArmedNode.startedWith(node.process, failure);
+    node.stop(prng.pick(["SIGKILL", "SIGTERM"]));
+    await node.server.process.ended;
+    node.server.launch(ArmedNode.atStart(failure, { seed }));
+    node.server.mayEnd = isFatal(injection);
+    return ArmedNode.startedWith(node.server.process, failure);
   }
-  node.mayEnd = isFatal(injection);
-  const armed = await ArmedNode.arm(node.process, failure, { seed, rolls: trigger === "roll" });
-  if (trigger === "stop") node.signal("SIGTERM");
+  node.server.mayEnd = isFatal(injection);
+  const armed = await ArmedNode.arm(node.server.process, failure, {
+    seed,
+    rolls: trigger === "roll",
+  });
+  if (trigger === "stop") node.stop("SIGTERM");
   return armed;
 }

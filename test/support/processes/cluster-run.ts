@@ -19,6 +19,7 @@ import { OracleClient } from "../../../src/client/index.ts";
 import { until } from "../until.ts";
 import { ownKey, Seen } from "./client-history.ts";
 import { ClientProcesses } from "./client-processes.ts";
+import type { NodeGroup } from "./node-group.ts";
 import { type ClusterOptions, OracleCluster } from "./oracle-cluster.ts";
 
 /** How many clients there are. */
@@ -46,15 +47,10 @@ interface Settlement {
 }
 
 /** What clients ask: a cluster, or a single node. */
-export interface ServedNodes {
-  readonly endpoints: readonly string[];
-  /** @throws Error where a node has ended by itself. */
-  checkNodes(): void;
-  /** Returns when every node has answered. */
-  allAnswer(): Promise<void>;
-  saveLogs(folder: string): void;
-  end(): Promise<void>;
-}
+export type ServedNodes = Pick<
+  NodeGroup,
+  "endpoints" | "checkNodes" | "allAnswer" | "saveLogs" | "end"
+>;
 
 export class ClusterRun<Nodes extends ServedNodes = OracleCluster> {
   readonly cluster: Nodes;

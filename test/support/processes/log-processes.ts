@@ -1,13 +1,11 @@
-/** Nodes of the log as processes, on directories of this machine. */
-import { type ChildProcess, spawn } from "node:child_process";
-import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { NodeStatus } from "../../../src/paxos/node/status.ts";
+import { until } from "../until.ts";
 import type { Arm, Asked, LoadFigures, LogProcessOptions, Told } from "./programs/log-process.ts";
-import { programOf } from "./programs.ts";
+import { Running } from "./server-process.ts";
 
 const PROGRAM = fileURLToPath(new URL("./programs/log-process.ts", import.meta.url));
 /** For one step to be seen: only a hang takes as long. */
@@ -20,38 +18,23 @@ interface Line {
   readonly detail?: string;
 }
 
-export class LogProcess {
+export class LogProcess extends Running {
   readonly lines: Line[] = [];
-  stderr = "";
-  readonly ended: Promise<number | null>;
-  readonly #child: ChildProcess;
   readonly #waiting = new Map<number, (answer: unknown) => void>();
   #asked = 0;
 
   constructor(options: LogProcessOptions, { uid }: { readonly uid?: number } = {}) {
-    const { path, execArgv } = programOf(PROGRAM);
-    const child = spawn(process.execPath, [...execArgv, path, JSON.stringify(options)], {
-      stdio: ["ignore", "pipe", "pipe", "ipc"],
-      ...(uid === undefined ? {} : { uid }),
+    super([JSON.stringify(options)], { script: PROGRAM, ipc: true, uid });
+    this.onLine("stdout", (line) => {
+      if (line.endsWith("}")) this.lines.push(JSON.parse(line)); // A kill may truncate the last line.
     });
-    this.#child = child;
-    let rest = "";
-    child.stdout?.setEncoding("utf8").on("data", (text: string) => {
-      const lines = (rest + text).split("\n");
-      rest = lines.pop() ?? "";
-      for (const line of lines) this.lines.push(JSON.parse(line));
-    });
-    child.stderr?.setEncoding("utf8").on("data", (text: string) => {
-      this.stderr += text;
-    });
-    child.on("message", ({ number, answer }: Told) => this.#waiting.get(number)?.(answer));
-    this.ended = once(child, "close").then(([code]) => code as number | null);
+    this.child.on("message", ({ number, answer }: Told) => this.#waiting.get(number)?.(answer));
   }
 
   get leads(): boolean {
     return (
-      this.#child.exitCode === null &&
-      this.#child.signalCode === null &&
+      this.child.exitCode === null &&
+      this.child.signalCode === null &&
       this.lines.findLast(({ role }) => role !== undefined)?.role === "leader"
     );
   }
@@ -97,20 +80,15 @@ export class LogProcess {
     await this.#ask({ what: "status", arm });
   }
 
-  async kill(): Promise<void> {
-    this.#child.kill("SIGKILL");
-    await this.ended;
-  }
-
   #ask(what: object): Promise<unknown> {
     this.#asked += 1;
     const number = this.#asked;
     return new Promise((resolve, reject) => {
       this.#waiting.set(number, resolve);
-      void this.ended.then((code) =>
+      void this.ended.then(({ code }) =>
         reject(new Error(`the process has ended with ${code}: ${this.stderr}`)),
       );
-      this.#child.send({ number, ...what }, (error) => error !== null && reject(error));
+      this.child.send({ number, ...what }, (error) => error !== null && reject(error));
     });
   }
 }
@@ -118,11 +96,6 @@ export class LogProcess {
 export class LogProcesses {
   readonly root = mkdtempSync(join(tmpdir(), "tsoracle-log-"));
   readonly #processes: LogProcess[] = [];
-  readonly #patienceMs: number;
-
-  constructor(patienceMs = PATIENCE_MS) {
-    this.#patienceMs = patienceMs;
-  }
 
   directory(name: string | number): string {
     return join(this.root, `${name}`);
@@ -134,16 +107,14 @@ export class LogProcesses {
     return process;
   }
 
-  async until<T>(what: string, look: () => T | undefined | false): Promise<T> {
-    const endsAt = performance.now() + this.#patienceMs;
-    for (;;) {
-      const found = look();
-      if (found !== undefined && found !== false) return found;
-      if (performance.now() > endsAt) {
-        throw new Error(`timed out waiting until ${what}; ${this.#report()}`);
-      }
-      await new Promise((resolve) => setTimeout(resolve, 5));
-    }
+  /** Adds the output of all processes to a timeout. */
+  until<T>(what: string, look: () => T | undefined | false): Promise<T> {
+    return until<T>(what, () => look() || undefined, 5).catch((cause) => {
+      const logs = this.#processes.map(
+        ({ stdout, stderr }, i) => `process ${i}: ${stdout}${stderr}`,
+      );
+      throw new Error([cause, ...logs].join("\n"), { cause });
+    });
   }
 
   /** Proposes at whoever of them leads, until it is applied. */
@@ -161,14 +132,5 @@ export class LogProcesses {
   async end(): Promise<void> {
     await this.stopAll();
     rmSync(this.root, { recursive: true, force: true });
-  }
-
-  #report(): string {
-    return this.#processes
-      .map(
-        ({ lines, stderr }, index) =>
-          `process ${index}: ${lines.map((line) => JSON.stringify(line)).join("\n")}\n${stderr}`,
-      )
-      .join("\n");
   }
 }

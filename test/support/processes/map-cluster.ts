@@ -1,11 +1,3 @@
-/**
- * Three real nodes of `examples/replicated-map.ts`, and clients that note when they asked what, and
- * what they were told.
- */
-import { type ChildProcess, spawn } from "node:child_process";
-import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -17,6 +9,7 @@ import {
   status,
 } from "@grpc/grpc-js";
 import type { KeyOperation } from "../../../src/checkers/linearizability.ts";
+import { ManagedNode, NodeGroup } from "./node-group.ts";
 import { reservePorts } from "./ports.ts";
 
 const EXAMPLE = fileURLToPath(new URL("../../../examples/replicated-map.ts", import.meta.url));
@@ -59,95 +52,37 @@ const NOT_APPLIED: ReadonlySet<string> = new Set([
 const UNSENT = /^No connection established/;
 /** Between a refusal and the next attempt. */
 const PAUSE_MS = 5;
+const BACKOFF = { "grpc.max_reconnect_backoff_ms": 100, "grpc.initial_reconnect_backoff_ms": 50 };
 
-interface MapNode {
-  child: ChildProcess | undefined;
-  readonly client: Client & Record<"put" | "get", Call>;
-  readonly start: () => ChildProcess;
-}
-
-export class MapCluster {
-  readonly nodes: readonly MapNode[];
-  readonly #root: string;
-  /** That said so last. */
-  leader = 0;
-  /** How often somebody said so. */
-  reigns = 0;
-  stderr = "";
-
-  private constructor(root: string, nodes: readonly MapNode[]) {
-    this.#root = root;
-    this.nodes = nodes;
-  }
+export class MapCluster extends NodeGroup {
+  /** The node that most recently reported that it leads. */
+  lastLeader = 0;
+  elections = 0;
+  readonly #clients: (Client & Record<"put" | "get", Call>)[] = [];
 
   static async start(): Promise<MapCluster> {
-    const root = mkdtempSync(join(tmpdir(), "tsoracle-map-"));
+    const cluster = new MapCluster();
     const ports = await reservePorts(6);
     const peers = [0, 1, 2].map((index) => `${index + 1}=127.0.0.1:${ports[index]}`).join(",");
-    const nodes: MapNode[] = [];
-    const cluster = new MapCluster(root, nodes);
     for (const index of [0, 1, 2]) {
       const address = `127.0.0.1:${ports[index + 3]}`;
-      nodes.push({
-        child: undefined,
-        client: new MapClient(address, credentials.createInsecure(), {
-          "grpc.max_reconnect_backoff_ms": 100,
-          "grpc.initial_reconnect_backoff_ms": 50,
-        }) as never,
-        start: () =>
-          spawn(
-            process.execPath,
-            [
-              "--import",
-              "tsx",
-              EXAMPLE,
-              String(index + 1),
-              peers,
-              address,
-              join(root, String(index + 1)),
-            ],
-            {
-              stdio: ["ignore", "pipe", "pipe"],
-            },
-          ),
-      });
-      cluster.startNode(index);
+      const directory = join(cluster.processes.directory(), "data");
+      const args = ["--import", "tsx", EXAMPLE, String(index + 1), peers, address, directory];
+      const spawn = () =>
+        cluster.processes.start(args, { program: process.execPath }).onLine("stdout", (line) => {
+          if (!line.includes("leads")) return;
+          cluster.lastLeader = index;
+          cluster.elections += 1;
+        });
+      cluster.#clients.push(new MapClient(address, credentials.createInsecure(), BACKOFF) as never);
+      cluster.nodes.set(index, new ManagedNode(address, spawn));
+      cluster.restart(index);
     }
     return cluster;
   }
 
-  startNode(index: number): void {
-    const node = this.#node(index);
-    if (node.child !== undefined) return;
-    const child = node.start();
-    node.child = child;
-    child.stdout?.setEncoding("utf8").on("data", (text: string) => {
-      if (!text.includes("leads")) return;
-      this.leader = index;
-      this.reigns += 1;
-    });
-    child.stderr?.setEncoding("utf8").on("data", (text: string) => {
-      this.stderr += `node ${index + 1}: ${text}`;
-    });
-    child.once("exit", () => {
-      if (node.child === child) node.child = undefined;
-    });
-  }
-
-  isUp(index: number): boolean {
-    return this.#node(index).child !== undefined;
-  }
-
-  signal(index: number, name: NodeJS.Signals): void {
-    this.#node(index).child?.kill(name);
-  }
-
-  async kill(index: number): Promise<void> {
-    const { child } = this.#node(index);
-    if (child === undefined) return;
-    const exited = once(child, "exit");
-    child.kill("SIGKILL");
-    await exited;
+  get stderr(): string {
+    return this.all.map(({ log }) => log).join("");
   }
 
   /** One attempt at one node. */
@@ -158,10 +93,8 @@ export class MapCluster {
     timeoutMs: number,
   ): Promise<{ readonly error?: ServiceError; readonly value?: string | undefined }> {
     return new Promise((resolve) => {
-      this.#node(index).client[name](
-        request,
-        { deadline: Date.now() + timeoutMs },
-        (error, value) => resolve(error === null ? { value: value.value } : { error }),
+      this.#clients[index]?.[name](request, { deadline: Date.now() + timeoutMs }, (error, value) =>
+        resolve(error === null ? { value: value.value } : { error }),
       );
     });
   }
@@ -181,18 +114,9 @@ export class MapCluster {
     return values;
   }
 
-  async end(): Promise<void> {
-    for (const [index, node] of this.nodes.entries()) {
-      node.client.close();
-      await this.kill(index);
-    }
-    rmSync(this.#root, { recursive: true, force: true });
-  }
-
-  #node(index: number): MapNode {
-    const node = this.nodes[index];
-    if (node === undefined) throw new RangeError(`there is no node ${index}`);
-    return node;
+  override end(): Promise<void> {
+    for (const client of this.#clients) client.close();
+    return super.end();
   }
 }
 
@@ -284,7 +208,7 @@ export class MapLoad {
 
   /** Mostly the leader. */
   #someone(): number {
-    return this.#random() < 0.7 ? this.#cluster.leader : Math.floor(this.#random() * 3);
+    return this.#random() < 0.7 ? this.#cluster.lastLeader : Math.floor(this.#random() * 3);
   }
 }
 

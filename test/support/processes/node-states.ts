@@ -22,7 +22,7 @@ const READ_BYTES = 1024 * 1024;
  */
 export async function compareStates(cluster: OracleCluster): Promise<readonly string[]> {
   const { through, told } = await until("all nodes have applied as much", async () => {
-    const statuses = await Promise.all(NODES.map((node) => cluster.status(node)));
+    const statuses = await Promise.all(NODES.map((node) => cluster.node(node).status()));
     const [through, ...others] = statuses.map((status) => status?.log?.appliedThrough);
     if (through === undefined || !others.every((each) => each === through)) return undefined;
     return {

@@ -1,9 +1,6 @@
-/** A Prometheus of Debian's package, with a configuration and data of its own. */
-import { type ChildProcess, spawn } from "node:child_process";
-import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { Processes, type Running } from "./server-process.ts";
 
 export interface PrometheusOptions {
   /** Addresses to read metrics from, by job. */
@@ -25,14 +22,13 @@ export interface Rule {
 }
 
 export class Prometheus {
-  readonly #child: ChildProcess;
-  readonly #folder: string;
-  readonly #address: Promise<string>;
+  readonly #processes = new Processes();
+  readonly #running: Running;
 
   /** It reads the metrics and evaluates the rules every second. */
   constructor({ targets, ruleFiles }: PrometheusOptions) {
-    this.#folder = mkdtempSync(join(tmpdir(), "tsoracle-prometheus-"));
-    const configuration = join(this.#folder, "prometheus.yml");
+    const folder = this.#processes.directory();
+    const configuration = join(folder, "prometheus.yml");
     // JSON is YAML
     writeFileSync(
       configuration,
@@ -45,18 +41,15 @@ export class Prometheus {
         })),
       }),
     );
-    this.#child = spawn(
-      "prometheus",
+    this.#running = this.#processes.start(
       [
         `--config.file=${configuration}`,
-        `--storage.tsdb.path=${join(this.#folder, "data")}`,
+        `--storage.tsdb.path=${join(folder, "data")}`,
         "--web.listen-address=127.0.0.1:0",
         "--log.format=json",
       ],
-      { stdio: ["ignore", "ignore", "pipe"] },
+      { program: "prometheus" },
     );
-    process.once("exit", this.#kill);
-    this.#address = this.#listening();
   }
 
   async query(expression: string): Promise<readonly Sample[]> {
@@ -71,22 +64,12 @@ export class Prometheus {
     return groups.flatMap(({ rules }) => rules);
   }
 
-  async end(): Promise<void> {
-    process.off("exit", this.#kill);
-    if (this.#child.exitCode === null && this.#child.signalCode === null) {
-      const ended = once(this.#child, "exit");
-      this.#kill();
-      await ended;
-    }
-    rmSync(this.#folder, { recursive: true, force: true });
+  end(): Promise<void> {
+    return this.#processes.end();
   }
 
-  readonly #kill = (): void => {
-    this.#child.kill("SIGKILL");
-  };
-
   async #ask<Data>(path: string): Promise<Data> {
-    const response = await fetch(`http://${await this.#address}/api/v1/${path}`);
+    const response = await fetch(`http://${await this.#listening()}/api/v1/${path}`);
     const { status, data, error }: { status: string; data: Data; error?: string } = JSON.parse(
       await response.text(),
     );
@@ -96,15 +79,10 @@ export class Prometheus {
 
   /** Until it answers; its log says where. */
   #listening(): Promise<string> {
-    let log = "";
-    return new Promise((resolve, reject) => {
-      this.#child.once("error", reject);
-      this.#child.once("exit", () => reject(new Error(`Prometheus ended:\n${log}`)));
-      this.#child.stderr?.setEncoding("utf8").on("data", (text: string) => {
-        log += text;
-        const address = /"address":"([^"]*)".*"msg":"Listening on"/.exec(log)?.[1];
-        if (address !== undefined && log.includes("ready to receive")) resolve(address);
-      });
+    return this.#running.until("Prometheus was ready", () => {
+      const { stderr } = this.#running;
+      if (!stderr.includes("ready to receive")) return undefined;
+      return /"address":"([^"]*)".*"msg":"Listening on"/.exec(stderr)?.[1];
     });
   }
 }

@@ -6,6 +6,7 @@ import { type ChildProcess, type IOType, spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { programOf } from "./programs.ts";
 
@@ -26,6 +27,10 @@ export interface StartOptions {
   readonly wrapper?: readonly string[] | undefined;
   /** Run instead of the command, from its source: a program of the tests' own. */
   readonly script?: string | undefined;
+  /** An executable to run instead of the command. It inherits the whole environment. */
+  readonly program?: string | undefined;
+  /** Opens a channel for messages. */
+  readonly ipc?: boolean | undefined;
   /** Lets `stall` stop the process at a named place of the real code. */
   readonly stalls?: boolean | undefined;
   /** Lets an `ArmedNode` break the process at named places of the real code. */
@@ -60,38 +65,15 @@ export class Running {
   readonly #said = new Set<string>();
   readonly #watchers = new Set<() => void>();
 
-  constructor(
-    args: readonly string[],
-    {
-      env = {},
-      cwd,
-      uid,
-      wrapper = [],
-      script,
-      stalls = false,
-      fails = false,
-      stdout = "pipe",
-    }: StartOptions = {},
-  ) {
-    const { path, execArgv } =
-      script === undefined ? { path: COMMAND, execArgv: [] } : programOf(script);
-    const preloaded = [
-      ...(stalls ? ["--import", STALLS] : []),
-      ...(fails ? ["--import", FAILING] : []),
-    ];
-    const [file = process.execPath, ...rest] = [
-      ...wrapper,
-      process.execPath,
-      ...preloaded,
-      ...execArgv,
-      path,
-      ...args,
-    ];
+  constructor(args: readonly string[], options: StartOptions = {}) {
+    const { env, cwd, uid, program, wrapper = [], stdout = "pipe" } = options;
+    const [file = "", ...rest] = [...wrapper, ...commandOf(options), ...args];
+    const hasChannel = options.ipc || options.stalls || options.fails;
     this.child = spawn(file, rest, {
       cwd,
       uid,
-      env: { ...commandEnvironment(), ...env },
-      stdio: ["ignore", stdout, "pipe", ...(preloaded.length > 0 ? (["ipc"] as const) : [])],
+      env: { ...(program === undefined ? commandEnvironment() : process.env), ...env },
+      stdio: ["ignore", stdout, "pipe", ...(hasChannel ? (["ipc"] as const) : [])],
       // a group of its own, so that the wrapper does not leave the command behind
       detached: wrapper.length > 0,
     });
@@ -136,6 +118,13 @@ export class Running {
 
   get isOver(): boolean {
     return this.#isOver;
+  }
+
+  /** Reports each further line of an output stream. */
+  onLine(stream: "stdout" | "stderr", listener: (line: string) => void): this {
+    const input = this.child[stream];
+    if (input !== null) createInterface({ input }).on("line", listener);
+    return this;
   }
 
   /** Sends a signal to the process, by its pid. */
@@ -235,6 +224,17 @@ export class Running {
   #changed(): void {
     for (const watcher of [...this.#watchers]) watcher();
   }
+}
+
+function commandOf({ program, script, stalls, fails }: StartOptions): readonly string[] {
+  if (program !== undefined) return [program];
+  const { path, execArgv } =
+    script === undefined ? { path: COMMAND, execArgv: [] } : programOf(script);
+  const preloaded = [
+    ...(stalls ? ["--import", STALLS] : []),
+    ...(fails ? ["--import", FAILING] : []),
+  ];
+  return [process.execPath, ...preloaded, ...execArgv, path];
 }
 
 export interface Server extends Running {

@@ -1,97 +1,36 @@
-/**
- * One real server without a cluster, that is started again and again on one port and one directory.
- */
-import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { until } from "../until.ts";
-import type { ServedNodes } from "./cluster-run.ts";
-import { reservePorts } from "./ports.ts";
-import { type Ended, Processes, type Running } from "./server-process.ts";
-import { Stubs } from "./stubs.ts";
+import { ManagedNode, NodeGroup } from "./node-group.ts";
+import { reservePort } from "./ports.ts";
 
-export class SingleNode implements ServedNodes {
-  readonly endpoints: readonly [string];
-  /** It was broken, and may end by itself. */
-  mayEnd = false;
-  #isSentAway = false;
-  readonly #processes = new Processes();
-  readonly #args: readonly string[];
-  /** All that there were, in order. */
-  readonly #all: Running[] = [];
-  #stubs: Stubs;
+export class SingleNode extends NodeGroup<1> {
+  /** Whether the newest process was killed or asked to stop. */
+  isStopped = false;
 
-  private constructor(port: number, args: readonly string[]) {
-    const address = `127.0.0.1:${port}`;
-    this.endpoints = [address];
-    this.#args = [
-      "--listen",
-      address,
-      "--state-dir",
-      join(this.#processes.directory(), "data"),
-      ...args,
-    ];
-    this.#stubs = new Stubs(address);
-  }
-
-  /** `args`: of the command, beside where it serves and keeps its state. */
+  /** @param args further flags of the server */
   static async start(args: readonly string[]): Promise<SingleNode> {
-    const [port = 0] = await reservePorts(1);
-    const node = new SingleNode(port, args);
-    node.restart();
-    return node;
-  }
-
-  get process(): Running {
-    const running = this.#all.at(-1);
-    if (running === undefined) throw new RangeError("the node was not started");
-    return running;
-  }
-
-  /** The process before is gone. */
-  restart(env?: Readonly<Record<string, string>>): void {
-    this.mayEnd = false;
-    this.#isSentAway = false;
-    // between two starts it may be put back
-    const clock = { CLOCK_BEHIND_MS: String(700 * (this.#all.length % 3)) };
-    this.#all.push(this.#processes.start(this.#args, { fails: true, env: { ...clock, ...env } }));
-    this.#stubs.close(); // a channel that was refused for long takes its time to try again
-    this.#stubs = new Stubs(this.endpoints[0]);
-  }
-
-  signal(signal: "SIGKILL" | "SIGTERM"): void {
-    this.#isSentAway = true;
-    this.process.child.kill(signal); // one that has ended by itself is found out by how it ended
-  }
-
-  /** Killed, or asked to end. */
-  get isSentAway(): boolean {
-    return this.#isSentAway;
-  }
-
-  ended(): Promise<Ended> {
-    return this.process.ended;
-  }
-
-  checkNodes(): void {
-    const { isOver, stderr } = this.process;
-    if (isOver && !this.mayEnd && !this.#isSentAway) {
-      throw new Error(`the server has ended by itself:\n${stderr}`);
-    }
-  }
-
-  async allAnswer(): Promise<void> {
-    await until("the server answers", async () => {
-      this.checkNodes();
-      return (await this.#stubs.ask(this.#stubs.node, this.#stubs.node.status, {})).ok || undefined;
+    const single = new SingleNode();
+    const address = `127.0.0.1:${await reservePort()}`;
+    const own = ["--listen", address, "--state-dir", join(single.processes.directory(), "data")];
+    let starts = 0;
+    const server = new ManagedNode(address, (env) => {
+      single.isStopped = false;
+      // The clock may be set back between two starts.
+      const clock = { CLOCK_BEHIND_MS: String(700 * (starts++ % 3)) };
+      return single.processes.start([...own, ...args], { fails: true, env: { ...clock, ...env } });
     });
+    single.nodes.set(1, server);
+    server.launch();
+    return single;
   }
 
-  saveLogs(folder: string): void {
-    writeFileSync(join(folder, "server.log"), this.#all.map(({ stderr }) => stderr).join("\n"));
+  get server(): ManagedNode {
+    return this.node(1);
   }
 
-  async end(): Promise<void> {
-    this.#stubs.close();
-    await this.#processes.end();
+  /** Tolerates a process that has already exited, because the caller checks its exit status. */
+  stop(signal: "SIGKILL" | "SIGTERM"): void {
+    this.isStopped = true;
+    this.server.mayEnd = true;
+    this.server.process.child.kill(signal);
   }
 }

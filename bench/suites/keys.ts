@@ -33,7 +33,7 @@ const PARALLEL = 8;
 const PROBE_MS = 10_000;
 
 const COLUMNS = [
-  ["server", "keys", "created, s", "worst call meanwhile, ms", "started again, s"],
+  ["server", "keys", "created, s", "worst concurrent call, ms", "started again, s"],
   ["worst call after it, ms", "memory, MiB", "first line of seq list, s", "seq list, s"],
 ].flat();
 const line = (cells: readonly unknown[]): void => console.log(`| ${cells.join(" | ")} |`);

@@ -98,7 +98,7 @@ try {
   console.log();
   line(["growth with 1,000 requests", "heap, KiB", "resident, KiB", "descriptors", "handles", ""]);
   line(Array(6).fill("---"));
-  for (const each of measured) if (!judge(each)) process.exitCode = 1;
+  for (const each of measured) if (!check(each)) process.exitCode = 1;
 } finally {
   for (const child of children.reverse()) await stop(child);
   rmSync(place, { recursive: true, force: true });
@@ -182,7 +182,7 @@ function show(minutes: number, { name, samples }: Measured): void {
 }
 
 /** Prints the growth of each resource, and returns whether all of them are flat. */
-function judge({ name, samples }: Measured): boolean {
+function check({ name, samples }: Measured): boolean {
   const growth = FIGURES.map((figure) =>
     growthOf(samples.map((each) => ({ requests: each.requests, value: each[figure] }))),
   );

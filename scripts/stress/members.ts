@@ -35,7 +35,7 @@ export class ChangingMembers implements StruckNodes {
     return this.#machines.allAnswer();
   }
 
-  inStep(): Promise<void> {
+  waitForCatchUp(): Promise<void> {
     return this.allAnswer();
   }
 

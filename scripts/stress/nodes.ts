@@ -30,7 +30,7 @@ export interface StruckNodes extends ServedNodes {
   /** @returns a function that ends the fault and reports whether every part of it occurred */
   strike(blows: readonly Blow[]): Promise<Undo>;
   /** Resolves when all nodes are running and have nearly caught up with the leader. */
-  inStep(): Promise<void>;
+  waitForCatchUp(): Promise<void>;
 }
 
 export class StressedNodes implements StruckNodes {
@@ -73,8 +73,8 @@ export class StressedNodes implements StruckNodes {
     return this.#cluster.allAnswer();
   }
 
-  inStep(): Promise<void> {
-    return this.#cluster.inStep();
+  waitForCatchUp(): Promise<void> {
+    return this.#cluster.waitForCatchUp();
   }
 
   saveLogs(folder: string): void {

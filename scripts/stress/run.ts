@@ -8,7 +8,7 @@ import { changeAnswers, changeRecovery } from "./injections.ts";
 import { ChangingMembers } from "./members.ts";
 import { Meter, type Second } from "./meter.ts";
 import { StressedNodes, type StruckNodes } from "./nodes.ts";
-import { type FaultTimes, judgeRecovery, type Recovery, type RecoveryHistory } from "./recovery.ts";
+import { checkRecovery, type FaultTimes, type Recovery, type RecoveryHistory } from "./recovery.ts";
 import { type Fault, hasNewMembers, leavesMajority, QUIET_MS, type Schedule } from "./schedule.ts";
 
 const LOAD = { processes: 2, callers: 24, progress: 40 };
@@ -50,11 +50,11 @@ export async function runSchedule(
   const waits = new ProcessorWaits(() => [...nodes.pids, ...run.pids]);
   try {
     const stress = new Stress(nodes, run, watcher);
-    const trouble = await stress.suffer(schedule).then(
+    const errors = await stress.suffer(schedule).then(
       () => [],
       (error: unknown) => [messageOf(error)],
     );
-    const result = await stress.judge(trouble, injected, (from, to) => waits.between(from, to));
+    const result = await stress.check(failure, injected, (from, to) => waits.between(from, to));
     if (result.violations.length > 0 && injected.length === 0) run.save();
     return result;
   } finally {
@@ -97,8 +97,8 @@ class Stress {
   }
 
   /** Stops the load and checks the history. */
-  async judge(
-    trouble: readonly unknown[],
+  async check(
+    errors: readonly unknown[],
     injected: readonly string[],
     waitedMs: RecoveryHistory["waitedMs"],
   ): Promise<StressResult> {
@@ -107,7 +107,7 @@ class Stress {
     const { seen } = this.#run;
     for (const { grants } of seen) grants.splice(0, grants.length, ...grants.map(inRealTime));
     for (const one of seen.slice(0, 1)) changeAnswers(injected, one);
-    const told = await this.#run.judge().catch((error: unknown) => [messageOf(error)]);
+    const told = await this.#run.check().catch((error: unknown) => [messageOf(error)]);
     this.#meter.read(seen);
     const faults = this.#faults.map(
       (fault, index): FaultTimes => ({
@@ -126,13 +126,13 @@ class Stress {
         name: fault.name,
         fromS: this.#secondsAt(fault.beganAt),
         toS: this.#secondsAt(fault.endedAt),
-        ...judgeRecovery(fault, recovery),
+        ...checkRecovery(fault, recovery),
       }),
     );
     return {
       seconds: this.#meter.seconds().slice(0, this.#secondsAt(until)),
       faults: happened,
-      violations: [...trouble, ...told, ...happened.flatMap(({ violations }) => violations)],
+      violations: [...errors, ...told, ...happened.flatMap(({ violations }) => violations)],
       figures: this.#run.figures(),
     };
   }
@@ -154,7 +154,7 @@ class Stress {
     this.#faults.push({ name, beganAt, endedAt, leavesMajority: leavesMajority(fault) });
     this.#fault = undefined;
     await this.#run.settle();
-    await this.#nodes.inStep();
+    await this.#nodes.waitForCatchUp();
     await this.#passUntil(this.#secondsAt(endedAt) * 1_000 + QUIET_MS);
   }
 

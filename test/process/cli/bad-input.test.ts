@@ -104,7 +104,7 @@ describe("keys", () => {
     expect(await served.client.send("InitSeq", block(key, 1))).toMatchObject(refused);
   });
 
-  test("a key that comes twice in one message counts once, the last time", async () => {
+  test("the last value wins if a message has the key field twice", async () => {
     // As protobuf has it: so no check may look at the first.
     const message = join(field(1, "valid"), field(1, Uint8Array.of(0xff)), field(2, 1));
     expect(await served.client.send("GetSeq", message)).toMatchObject({
@@ -138,7 +138,7 @@ describe("numbers", () => {
     });
   });
 
-  test("batches of none, of too many and of the same key are refused", async () => {
+  test("empty batches, oversized batches and batches with a duplicate key are refused", async () => {
     const batch = (length: number, key: (index: number) => string): Uint8Array =>
       join(...Array.from({ length }, (_, index) => field(1, block(key(index), 1))));
     for (const request of [
@@ -157,7 +157,7 @@ describe("numbers", () => {
   describe("of 64 bits", () => {
     const holder = text("holder");
     test.each(EDGES)(
-      "%d as a time to live, a holder epoch and a lease's id is answered definitely",
+      "%d as a time to live, a holder epoch or a lease ID gets a definite outcome",
       async (edge) => {
         const { client, driver } = served;
         const requests: readonly (readonly [string, Fields])[] = [
@@ -182,7 +182,7 @@ describe("numbers", () => {
     );
 
     test.each(EDGES)(
-      "%d as a first value is kept to the last bit, and counting stops where it must",
+      "%d as a first value is stored exactly, and the sequence does not overflow",
       async (first) => {
         const key = `first ${first}`;
         granted(await served.client.call("InitSeq", { key, first }));
@@ -265,7 +265,7 @@ describe("size", () => {
   });
 
   test("a lease keeps no more of its request than the holder", async () => {
-    // Beside the holder, a field that nobody knows: it must not stay in memory for as long as the
+    // Beside the holder, an unknown field: it must not stay in memory for as long as the
     // lease does.
     const request = join(
       field(1, "holder of little"),
@@ -281,7 +281,7 @@ describe("size", () => {
   test.each([
     ["GetSeqBatch", (key: string) => join(field(1, block(key, 1)), field(1, block(key, 1)))],
     ["PeekSeq", (key: string) => field(1, key)],
-  ])("what %s says about a key does not grow with the key", async (method, request) => {
+  ])("the error message of %s does not grow with the key", async (method, request) => {
     const { code, message } = await served.client.send(method, request("k".repeat(100_000)));
     expect([status.INVALID_ARGUMENT, status.NOT_FOUND]).toContain(code);
     // it travels in a header, and many clients accept 8 KiB of headers
@@ -289,7 +289,7 @@ describe("size", () => {
   });
 
   // In the header, every byte that is not ASCII takes three.
-  test("what is said about a key fits a header though no byte of it is ASCII", async () => {
+  test("the error message for a non-ASCII key fits in a header", async () => {
     const key = "\u20ac".repeat(30_000);
     const { message } = await served.client.send(
       "GetSeqBatch",
@@ -320,7 +320,7 @@ describe("streams", () => {
       { body: [grpcFrame(gzipSync(good).subarray(0, 12), { flag: 1 })], headers: gzip },
     ],
     [
-      "a compression that nobody knows",
+      "an unknown compression",
       { body: [grpcFrame(good, { flag: 1 })], headers: { "grpc-encoding": "noise" } },
     ],
     [
@@ -348,7 +348,7 @@ describe("streams", () => {
 
   test.each([
     ["a flag that says compressed where nothing is", { body: [grpcFrame(good, { flag: 1 })] }],
-    ["a flag that nobody knows", { body: [grpcFrame(good, { flag: 7 })] }],
+    ["an unknown flag", { body: [grpcFrame(good, { flag: 7 })] }],
     [
       "a message and a part of another",
       { body: [Buffer.concat([grpcFrame(good), new Uint8Array(3)])] },
@@ -373,10 +373,10 @@ describe("streams", () => {
     expect(reply).toMatchObject({ code: status.UNIMPLEMENTED, hint: undefined });
   });
 
-  test("thousands of calls that are opened and reset hold nobody up", async () => {
+  test("thousands of calls that are opened and reset do not block other clients", async () => {
     const session = await openSession(address);
     let opened = 0;
-    // A server may refuse to go on with such a client: it ends the session.
+    // A server may refuse to continue with such a client: it ends the session.
     while (opened < 5_000 && !session.closed && !session.destroyed) {
       openAndReset(session, path);
       opened += 1;
@@ -386,7 +386,7 @@ describe("streams", () => {
     session.destroy();
   });
 
-  test("thousands of calls that never send their message hold nobody up", async () => {
+  test("thousands of calls that never send their message do not block other clients", async () => {
     const session = await openSession(address);
     for (let opened = 0; opened < 3_000; opened++) {
       const stream = session.request({
@@ -442,7 +442,7 @@ describe("sockets", () => {
       "a continuation of nothing",
       Buffer.concat([PREFACE, SETTINGS, frame(9, 0, 1, noise.subarray(0, 100))]),
     ],
-  ])("a connection that begins with %s is told to go away", async (_, bytes) => {
+  ])("a connection that begins with %s receives GOAWAY", async (_, bytes) => {
     const socket = await openSocket(address);
     socket.write(bytes);
     await untilGoaway(socket);
@@ -457,16 +457,19 @@ describe("sockets", () => {
       "headers that are never continued",
       Buffer.concat([PREFACE, SETTINGS, frame(1, 0, 1, Uint8Array.of(0x83))]),
     ],
-  ])("connections that say %s and then fall silent hold nobody up", async (_, bytes) => {
-    const sockets = await Promise.all(Array.from({ length: 100 }, () => openSocket(address)));
-    for (const socket of sockets) if (bytes.length > 0) socket.write(bytes);
-    await expectUnharmed();
-    const late = new RawClient(address);
-    await nextTimestamp(late);
-    late.close();
-    before = new Map(served.driver.view().sequences());
-    for (const socket of sockets) socket.destroy();
-  });
+  ])(
+    "connections that send %s and then fall silent do not block other clients",
+    async (_, bytes) => {
+      const sockets = await Promise.all(Array.from({ length: 100 }, () => openSocket(address)));
+      for (const socket of sockets) if (bytes.length > 0) socket.write(bytes);
+      await expectUnharmed();
+      const late = new RawClient(address);
+      await nextTimestamp(late);
+      late.close();
+      before = new Map(served.driver.view().sequences());
+      for (const socket of sockets) socket.destroy();
+    },
+  );
 });
 
 /** Until the other side says GOAWAY, or closes. */

@@ -40,7 +40,7 @@ async function taken(key: string): Promise<number> {
 }
 
 describe.concurrent("bench", () => {
-  test("ts: JSON with every documented field, and counts that fit together", async () => {
+  test("ts prints JSON with every documented field and consistent counts", async () => {
     const report = await benched([...SHORT, "--endpoints", server.address]);
     expect(report).toEqual({
       command: `tsoracle bench --endpoints ${server.address} --mode ts --callers 8 --duration 500ms --warmup 200ms --timeout 5s --json`,
@@ -85,7 +85,7 @@ describe.concurrent("bench", () => {
     );
   });
 
-  test("batch: a call is as many values as --batch says", async () => {
+  test("batch requests --batch values in each call", async () => {
     const report = await benched([
       ...SHORT,
       "--mode",
@@ -100,7 +100,7 @@ describe.concurrent("bench", () => {
     expect(report.calls).toBeGreaterThan(0);
   });
 
-  test("seq: without errors the report tells of every value that the sequence has given", async () => {
+  test("seq reports every granted value if there are no errors", async () => {
     for (const [key, args] of [
       ["bench/own", ["--key", "bench/own"]],
       ["tsoracle-bench", []],
@@ -120,7 +120,7 @@ describe.concurrent("bench", () => {
     }
   });
 
-  test("seq: a server that dies and comes back ends nothing; what it did in doubt is counted by code", async () => {
+  test("seq survives a server crash, and counts the unknown outcomes by error code", async () => {
     const directory = processes.directory();
     const first = await processes.serve(directory);
     const bench = processes.start([
@@ -164,7 +164,7 @@ describe.concurrent("bench", () => {
     await again.stop();
   });
 
-  test("without --json: a report for an issue on stdout, a line a second on stderr", async () => {
+  test("without --json, prints a report on stdout and progress every second on stderr", async () => {
     const { code, stdout, stderr } = await processes.run([
       "bench",
       "--duration",
@@ -199,7 +199,7 @@ describe.concurrent("bench", () => {
     }
   });
 
-  test("SIGINT ends it early, with the report of what there was", async () => {
+  test("SIGINT ends the run early, with a partial report", async () => {
     const bench = processes.start([
       "bench",
       "--duration",
@@ -217,7 +217,7 @@ describe.concurrent("bench", () => {
     expect(stdout).toMatch(/^calls {9}[1-9][\d,]*, [1-9]/m);
   });
 
-  test("SIGINT in the warm-up: nothing was measured, and the report says so", async () => {
+  test("after SIGINT in the warm-up, the report says that nothing was measured", async () => {
     const bench = processes.start([
       "bench",
       "--json",
@@ -238,7 +238,7 @@ describe.concurrent("bench", () => {
     expect(report).not.toHaveProperty("latency");
   });
 
-  test("3: not one call succeeded; the report counts why, and nobody spun", async () => {
+  test("exits with 3 if no call succeeds, counts the errors, and backs off between calls", async () => {
     const args = [
       "--callers",
       "4",
@@ -269,7 +269,7 @@ describe.concurrent("bench", () => {
     expect(stderr).toMatch(/^error: no call succeeded: TSO_DEADLINE: .*127\.0\.0\.1:1/m);
   });
 
-  test("3: answers that come after the time are waited for: a call that failed then is counted", async () => {
+  test("waits for the calls in flight at the end, counts their failures, and exits with 3", async () => {
     const report = await benched(
       [
         "--callers",
@@ -311,7 +311,7 @@ describe.concurrent("bench", () => {
     await small.stop();
   });
 
-  test("2: a key that the server refuses ends the run at once", async () => {
+  test("exits immediately with 2 if the server refuses the key", async () => {
     const args = [
       "bench",
       "--mode",

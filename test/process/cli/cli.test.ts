@@ -83,8 +83,8 @@ describe.concurrent("a server", () => {
   );
 });
 
-describe.concurrent("verbs", () => {
-  test("ts: a timestamp a line, rising by one within a grant", async () => {
+describe.concurrent("client commands", () => {
+  test("ts prints one timestamp per line, consecutive within a grant", async () => {
     const [single = ""] = await linesOf(ask("ts"));
     expect(single).toMatch(/^\d{18}$/);
     const lines = await linesOf(ask("ts", "-n", "3"));
@@ -98,7 +98,7 @@ describe.concurrent("verbs", () => {
     });
   });
 
-  test("ts: more than one grant can hold", async () => {
+  test("ts prints more timestamps than fit in one grant", async () => {
     const lines = await linesOf(ask("ts", "-n", "300000"));
     expect(lines).toHaveLength(300_000);
     const values = lines.map(BigInt);
@@ -107,7 +107,7 @@ describe.concurrent("verbs", () => {
     ).toBe(true);
   });
 
-  test("decode takes a timestamp apart, and asks nobody", async () => {
+  test("decode prints the parts of a timestamp without contacting a server", async () => {
     expect(await linesOf(run(["decode", "470668800000000123"]))).toEqual([
       "physical ms  1795458984375",
       "time         2026-11-23T18:36:24.375Z",
@@ -126,7 +126,7 @@ describe.concurrent("verbs", () => {
     ]);
   });
 
-  test("seq next: the values of the block, a line each; seq peek takes nothing", async () => {
+  test("seq next prints one value per line, and seq peek allocates nothing", async () => {
     expect(await linesOf(ask("seq", "next", "plain"))).toEqual(["0"]);
     expect(await linesOf(ask("seq", "next", "plain", "-n", "3"))).toEqual(["1", "2", "3"]);
     expect(await jsonOf(ask("seq", "next", "plain", "--count", "2", "--json"))).toEqual({
@@ -143,7 +143,7 @@ describe.concurrent("verbs", () => {
     });
   });
 
-  test("64-bit numbers are whole, up to the last: texts in JSON", async () => {
+  test("64-bit numbers are exact, and are strings in JSON", async () => {
     const first = "18446744073709551600";
     expect(await linesOf(ask("seq", "init", "high", "--first", first))).toEqual([first]);
     expect(await jsonOf(ask("seq", "init", "high", "--first", first, "--json"))).toEqual({
@@ -175,7 +175,7 @@ describe.concurrent("verbs", () => {
     });
   });
 
-  test("seq list: key, first, next; from a key on, and no more than asked for", async () => {
+  test("seq list prints each key with its first and next value, and accepts a start key and a limit", async () => {
     for (const key of ["list/a", "list/b", "list/ä"]) {
       await linesOf(ask("seq", "init", key, "--first", "7"));
     }
@@ -200,7 +200,7 @@ describe.concurrent("verbs", () => {
     expect([await next("1"), await next("50")]).toEqual([["1"], ["2"]]);
   });
 
-  test("lease list: ID, quoted holder, holder epoch, expiry, state", async () => {
+  test("lease list prints the ID, quoted holder, holder epoch, expiry and state", async () => {
     const holder = "two\tcolumns";
     for (const epoch of ["1", "2"]) {
       await linesOf(askHere("lease", "acquire", holder, "--ttl", "5m", "--holder-epoch", epoch));
@@ -217,7 +217,7 @@ describe.concurrent("verbs", () => {
     });
   });
 
-  test("lease: acquire, find it held, renew, release", async () => {
+  test("a lease is acquired, reported as held, renewed and released", async () => {
     const lines = await linesOf(ask("lease", "acquire", "me", "--ttl", "20s"));
     expect(lines).toEqual([
       expect.stringMatching(/^lease id {5}\d{13}$/),
@@ -295,7 +295,7 @@ describe.concurrent("verbs", () => {
 });
 
 describe.concurrent("exit codes", () => {
-  test("0: --help and --version", async () => {
+  test("--help and --version exit with 0", async () => {
     expect((await linesOf(run(["--help"])))[0]).toMatch(/^Usage: tsoracle/);
     expect(await linesOf(run(["--version"]))).toEqual([version]);
   });
@@ -303,7 +303,7 @@ describe.concurrent("exit codes", () => {
   test.each([
     [["ts", "--cuont", "1"], "--cuont"],
     [["--tls-cert", "no.pem", "--tls-key", "no.pem"], "no.pem"],
-  ])("2: %s", async (args, value) => {
+  ])("exits with 2: %s", async (args, value) => {
     const refusal = await refusalOf(run(args, { cwd: processes.directory() }));
     expect(refusal).toEqual({ code: 2, reason: expect.stringContaining(value) });
   });
@@ -368,7 +368,7 @@ describe.concurrent("exit codes", () => {
     ],
   ];
   test.each(refusedByServer)(
-    "what the server or the client refuses: %s is %i",
+    "a refusal by the server or the client (%s) exits with %i",
     async (_, code, args, reason) => {
       const refusal = await refusalOf(runInProcess([...args, "--endpoints", server.address]));
       expect(refusal.reason).toMatch(reason);
@@ -377,7 +377,7 @@ describe.concurrent("exit codes", () => {
     },
   );
 
-  test("3: a holder's lower epoch, and a first value that is fixed", async () => {
+  test("exits with 3 for a lower holder epoch, and for a first value that can no longer change", async () => {
     // it must live as long as the next commands take
     await linesOf(ask("lease", "acquire", "epochs", "--holder-epoch", "5", "--ttl", "300s"));
     expect(await refusalOf(ask("lease", "acquire", "epochs", "--holder-epoch", "4"))).toMatchObject(
@@ -400,7 +400,7 @@ describe.concurrent("exit codes", () => {
     });
   });
 
-  test("3: nothing listens there, and nothing was asked for", async () => {
+  test("exits with 3 if no server listens", async () => {
     const free = await reservePort();
     for (const args of [["ts"], ["seq", "next", "a"], ["lease", "acquire", "a"], ["frontier"]]) {
       const refusal = await refusalOf(
@@ -424,7 +424,7 @@ describe.concurrent("exit codes", () => {
     });
   });
 
-  test("3: more sequences than there may be", async () => {
+  test("exits with 3 if the limit on sequences is reached", async () => {
     const small = await processes.serve(processes.directory(), ["--max-seq-keys", "1"]);
     await linesOf(run(["seq", "next", "a", "--endpoints", small.address]));
     expect(await refusalOf(run(["seq", "next", "b", "--endpoints", small.address]))).toMatchObject({
@@ -440,7 +440,7 @@ describe.concurrent("exit codes", () => {
     ["lease", "acquire", "a"],
     ["lease", "renew", "ID"],
     ["lease", "release", "ID"],
-  ])("4: the server dies while it decides %s %s", async (...args) => {
+  ])("exits with 4 if the server dies while it decides %s %s", async (...args) => {
     const directory = processes.directory();
     // a client with a session sends its request again
     const flags = [...LASTING, "--sessions-max", "0"];
@@ -471,7 +471,7 @@ describe.concurrent("exit codes", () => {
     expect(refusal.reason, "says where").toContain(dying.address);
   });
 
-  test("4: the time is over while the server decides; the block is used up all the same", async () => {
+  test("exits with 4 on a timeout while the server decides, and the block is still allocated", async () => {
     const flags = [...LASTING, "--sessions-max", "0"];
     const stalling = await processes.serve(processes.directory(), flags, { stalls: true });
     const endpoint = ["--endpoints", stalling.address];
@@ -497,7 +497,7 @@ describe.concurrent("exit codes", () => {
     await stalling.kill();
   });
 
-  test("3, not 4: the same for a timestamp, which nobody has seen", async () => {
+  test("exits with 3 instead of 4 if the unanswered call was for a timestamp", async () => {
     const args = [
       "--window-ahead",
       "1ms",
@@ -508,7 +508,7 @@ describe.concurrent("exit codes", () => {
     ];
     const dying = await processes.serve(processes.directory(), args, { stalls: true });
     await dying.stall("journal/before-write");
-    // the window is used up at once, and its extension stands still
+    // the window is used up immediately, and its extension stands still
     await dying.stalled("journal/before-write");
     const asked = processes.start(["ts", "--timeout", "10s", "--endpoints", dying.address]);
     await dying.until("the request came", () =>
@@ -523,7 +523,7 @@ describe.concurrent("exit codes", () => {
 });
 
 describe.concurrent("several endpoints", () => {
-  test("what a cluster grants comes from the one that answers, given again or with commas, by flag or environment", async () => {
+  test("commands find the endpoint that answers in repeated flags, a list or the environment", async () => {
     const free = `127.0.0.1:${await reservePort()}`;
     const key = "several";
     expect(
@@ -553,7 +553,7 @@ describe.concurrent("several endpoints", () => {
     }
   });
 
-  test("the administration of sequences finds the leader among them, too", async () => {
+  test("the commands that manage sequences also find the leader", async () => {
     const free = `127.0.0.1:${await reservePort()}`;
     const among = ["--endpoints", `${free},${server.address}`];
     expect(await linesOf(run(["seq", "init", "found", "--first", "7", ...among]))).toEqual(["7"]);
@@ -596,7 +596,7 @@ describe.concurrent("where options come from", () => {
     return path;
   }
 
-  test("a flag over the environment, that over the file, that over the default; each option by itself", async () => {
+  test("each option comes from its flag, the environment, the file or its default, in that order", async () => {
     const config = configFile({ "lease-ttl-floor": "2s", "lease-ttl-ceiling": "60s", log: "warn" });
     const env = { TSORACLE_LEASE_TTL_FLOOR: "3s" };
     expect(await boundsOf([])).toBe("5000, 300000");
@@ -612,7 +612,7 @@ describe.concurrent("where options come from", () => {
     ).toBe("5000, 60000");
   });
 
-  test("a file may hold numbers as numbers, and true or false for what takes no value", async () => {
+  test("the file accepts numbers, and booleans for flags without a value", async () => {
     const directory = processes.directory();
     const config = configFile({
       "max-seq-count": 2,
@@ -630,7 +630,7 @@ describe.concurrent("where options come from", () => {
     await running.kill();
   });
 
-  test("verbs read the environment too", async () => {
+  test("client commands also read the environment", async () => {
     expect(
       await linesOf(
         run(["seq", "next", "by-environment"], { env: { TSORACLE_ENDPOINTS: server.address } }),

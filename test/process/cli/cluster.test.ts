@@ -71,7 +71,7 @@ async function begin(directory: string): Promise<Cluster> {
 
 const LEADS = /^node (\d) leads \(pid (\d+)\)\n/m;
 
-test("three nodes serve what the printed commands ask for, go on without their leader, stop together, and go on at the next start", async () => {
+test("three nodes serve the printed commands, survive the loss of their leader, stop together, and resume at the next start", async () => {
   const directory = join(processes.directory(), "made", "for it");
   const first = await begin(directory);
   const ts = await first.suggested("ts");
@@ -104,7 +104,7 @@ test("three nodes serve what the printed commands ask for, go on without their l
 
 test("the first start takes the usual ports if they are free, and others if one is not; the next start takes the same", async () => {
   const taken = createServer().listen(50_552, "127.0.0.1");
-  await once(taken, "listening").catch(() => undefined); // or somebody else has it
+  await once(taken, "listening").catch(() => undefined); // or another program has it
   const directory = processes.directory();
   const first = await planCluster(directory, undefined);
   expect(first.clients).not.toContain(50_552);
@@ -191,7 +191,7 @@ describe("cluster.json has the only copy of the ports that the nodes use for eac
   });
 });
 
-test("the nodes end with it, also where it is killed and can tell them nothing", async () => {
+test("the nodes exit with the command, even if it is killed", async () => {
   const cluster = await begin(processes.directory());
   const [endpoints = ""] = (await cluster.suggested("ts")).slice(-1);
   const ports = endpoints.split(",").map((endpoint) => Number(endpoint.split(":")[1]));
@@ -200,7 +200,7 @@ test("the nodes end with it, also where it is killed and can tell them nothing",
   for (const port of ports) while (await isServed(port)) await delay(20);
 });
 
-test("a node that cannot be started again, for its log cannot be written, ends them all", async () => {
+test("all nodes stop if one cannot be restarted because its log is not writable", async () => {
   const directory = processes.directory();
   const cluster = await begin(directory);
   await cluster.line(LEADS);
@@ -214,7 +214,7 @@ test("a node that cannot be started again, for its log cannot be written, ends t
   expect(cluster.pids.filter(isAlive)).toEqual([]);
 });
 
-test("a node whose disk is gone stays away, with the reason, and two of them end it all", async () => {
+test("a node that has lost its disk is reported and not restarted, and two such nodes stop the cluster", async () => {
   const directory = processes.directory();
   const first = await begin(directory);
   await first.line(LEADS);
@@ -237,8 +237,8 @@ test("a node whose disk is gone stays away, with the reason, and two of them end
   });
 });
 
-describe("what cannot be started is refused, with the reason, and nothing is changed", () => {
-  test("a port that is taken: this cluster runs already, or somebody else has it", async () => {
+describe("a start is refused with the reason, and changes nothing", () => {
+  test("if a port is in use by this cluster or by another program", async () => {
     const ports = (await reservePorts(3)).join(",");
     const directory = processes.directory();
     const first = new Cluster(directory, ["--ports", ports]);
@@ -257,14 +257,14 @@ describe("what cannot be started is refused, with the reason, and nothing is cha
     await first.running.stop();
   });
 
-  const NOBODY = 65_534;
-  const user = process.getuid?.() === 0 ? { uid: NOBODY } : {};
+  const UNPRIVILEGED_ID = 65_534;
+  const user = process.getuid?.() === 0 ? { uid: UNPRIVILEGED_ID } : {};
   const mayRun = spawnSync(process.execPath, [COMMAND, "--version"], user).status === 0;
   const PRIVILEGED = "/proc/sys/net/ipv4/ip_unprivileged_port_start";
   const isRefused = mayRun && existsSync(PRIVILEGED) && Number(readFileSync(PRIVILEGED)) > 82;
 
   test.skipIf(!isRefused)(
-    "ports that only root may use: no other cluster is to blame",
+    "if the ports are privileged, without blaming another cluster",
     async () => {
       const parent = processes.directory();
       chmodSync(parent, 0o755); // the other user must see that the directory is new
@@ -282,7 +282,7 @@ describe("what cannot be started is refused, with the reason, and nothing is cha
     },
   );
 
-  test("a directory that holds something else", async () => {
+  test("if the directory has unrelated files", async () => {
     const directory = processes.directory();
     mkdirSync(join(directory, "photos"));
     const refused = (why: string) => ({

@@ -126,7 +126,7 @@ describe("a file of sequences", () => {
     });
   });
 
-  test("ends whole when the command is run again after the server was killed in the middle", async () => {
+  test("is imported completely by a second run if the server was killed during the first", async () => {
     const directory = processes.directory();
     const server = await processes.serve(directory);
     const text = Array.from({ length: MANY }, (_, index) => `key ${index}\t${index + 1}\n`).join(
@@ -157,7 +157,7 @@ describe("a file of sequences", () => {
   test("is carried out by the next leader if the first one is killed in the middle", async () => {
     const cluster = await OracleCluster.start();
     ends.push(() => cluster.end());
-    await cluster.inStep();
+    await cluster.waitForCatchUp();
     const text = Array.from({ length: MANY }, (_, index) => `key ${index}\t5\n`).join("");
     const moving = seq(["init", "--from", fileOf(text), "--timeout", "30s"], cluster.endpoints);
     const leader = await until("a node leads", () => cluster.leader());

@@ -77,7 +77,7 @@ const leaderIn = ({ nodes: reports }: Report): number =>
   reports.findIndex(({ leads }) => leads === true);
 
 describe("a cluster's status", () => {
-  test("nobody is there: a row for each, with the reason, and exit code 1", async () => {
+  test("lists each unreachable node with the reason, and exits with 1", async () => {
     const { code, stdout, stderr } = await ask(endpoints);
     expect(stdout.split("\n")).toEqual([
       "down: none of the 3 nodes answers",
@@ -111,7 +111,7 @@ describe("a cluster's status", () => {
     });
   });
 
-  test("a whole cluster: who leads, all that the logs say, and exit code 0; also for each node alone", async () => {
+  test("shows the leader and the logs of a healthy cluster or of any of its nodes, and exits with 0", async () => {
     started(1);
     started(2);
     const { report, code, stderr } = await until(({ health }) => health === "ok");
@@ -164,7 +164,7 @@ describe("a cluster's status", () => {
     }
   });
 
-  test("a node that stands still is a row like the others, once its time is over", async () => {
+  test("lists a paused node after the timeout", async () => {
     const { report: before } = await until(({ health }) => health === "ok");
     const paused = (leaderIn(before) + 1) % 3;
     nodes[paused]?.signal("SIGSTOP");
@@ -179,7 +179,7 @@ describe("a cluster's status", () => {
     expect(code).toBe(1);
   });
 
-  test("--watch tells of a failover as it comes, and SIGINT ends it with 0", async () => {
+  test("--watch reports a failover as it happens, and exits with 0 on SIGINT", async () => {
     const { report } = await until(({ health }) => health === "ok");
     const leader = leaderIn(report);
     const watching = processes.start([
@@ -211,7 +211,7 @@ describe("a cluster's status", () => {
     expect(await watching.ended).toMatchObject({ code: 0, stderr: "" });
   });
 
-  test("--watch ends when nobody reads it any more", async () => {
+  test("--watch exits when its output is closed", async () => {
     const command = `"$0" "$1" status --watch --endpoints ${endpoints.join(",")} | head -n 1`;
     const piped = processes.start([], { wrapper: ["bash", "-o", "pipefail", "-c", command] });
     expect(await piped.ended).toMatchObject({
@@ -221,7 +221,7 @@ describe("a cluster's status", () => {
     });
   });
 
-  test("a majority is gone: who is left names no leader, and ends with 1", async () => {
+  test("shows no leader and exits with 1 if a majority is down", async () => {
     const { report } = await until(({ health }) => health === "degraded");
     await nodes[leaderIn(report)]?.kill();
     const left = nodes.findIndex(({ isOver }) => !isOver);

@@ -46,7 +46,7 @@ const all = (result: string, but: Readonly<Record<string, string>> = {}) => ({
   ...but,
 });
 
-test("0: every promise of a correct server holds, and has a line", async () => {
+test("reports that a correct server keeps every guarantee, and exits with 0", async () => {
   const { code, stdout, stderr } = await verify(server.address);
   expect({ code, stderr }).toEqual({
     code: 0,
@@ -61,7 +61,7 @@ test("0: every promise of a correct server holds, and has a line", async () => {
   expect(lines[0]).toMatch(/timestamps in \d+ calls .* over \d+ connections? of \d process/);
 });
 
-test("two runs at once take nothing for a gap, and use the same eight sequences", async () => {
+test("two concurrent runs report no false gap, and use the same eight sequences", async () => {
   const runs = await Promise.all([reported(server.address), reported(server.address)]);
   for (const { code, results, text } of runs) {
     expect({ code, results }, text).toEqual({ code: 0, results: all("holds") });
@@ -104,21 +104,21 @@ test("SIGINT ends it early, with what it found, and with its lease released", as
   expect([...live]).toEqual([]);
 });
 
-test("--no-leases asks for none", async () => {
+test("--no-leases requests no lease", async () => {
   proxy = await AlteringProxy.open(server.address);
   const { code, results } = await reported(proxy.address, "--no-leases");
   expect({ code, results }).toEqual({ code: 0, results: all("holds", { leases: "absent" }) });
   expect([...proxy.calls.keys()].filter((method) => method.endsWith("Lease"))).toEqual([]);
 });
 
-describe("a server of tsoracle in Rust", () => {
-  test("0: every promise holds", async () => {
+describe("Rust tsoracle", () => {
+  test("keeps every guarantee", async () => {
     proxy = await AlteringProxy.open(server.address, originalNode());
     const { code, results, text } = await reported(proxy.address);
     expect({ code, results }, text).toEqual({ code: 0, results: all("holds") });
   });
 
-  test("0: leases have put the timestamps an hour ahead of its clock", async () => {
+  test("passes although leases have moved its timestamps an hour ahead of its clock", async () => {
     proxy = await AlteringProxy.open(server.address, originalNode({ aheadMs: 3_600_000n }));
     const { code, results, text } = await reported(proxy.address);
     expect({ code, results }, text).toEqual({ code: 0, results: all("holds") });
@@ -151,7 +151,7 @@ test("a server without sequences and leases keeps what it promises", async () =>
   });
 });
 
-test("3: a node that cannot be reached has its line; 3 as well if there is no other", async () => {
+test("reports an unreachable node and exits with 3, even if it is the only one", async () => {
   const { code, results, text } = await reported(`${server.address},127.0.0.1:1`);
   expect({ code, results }).toEqual({ code: 3, results: all("holds", { nodes: "unchecked" }) });
   expect(text).toContain("127.0.0.1:1: No connection established: connect ECONNREFUSED");
@@ -162,10 +162,10 @@ test("3: a node that cannot be reached has its line; 3 as well if there is no ot
   });
 });
 
-test("nothing is broken while the leader is killed and comes back", async () => {
+test("reports no violation while the leader is killed and restarted", async () => {
   const cluster = await OracleCluster.start();
   try {
-    await cluster.inStep();
+    await cluster.waitForCatchUp();
     const endpoints = cluster.endpoints.join(",");
     const running = processes.start([
       ...["verify", "--json", "--duration", "10m", "--timeout", "1s", "--endpoints", endpoints],
@@ -176,7 +176,7 @@ test("nothing is broken while the leader is killed and comes back", async () => 
     cluster.signal(leader, "SIGKILL");
     await cluster.ended(leader);
     cluster.restart(leader);
-    await cluster.inStep();
+    await cluster.waitForCatchUp();
     const before = rounds();
     await running.until("it has asked every node again", () => rounds() > before || undefined);
     running.signal("SIGINT");
@@ -193,7 +193,7 @@ test("nothing is broken while the leader is killed and comes back", async () => 
   }
 });
 
-describe("1: finds what no correct server does", () => {
+describe("detects an incorrect server, and exits with 1", () => {
   let asked = 0;
   /** Calls `now` every third time, and returns what it returns. */
   const sometimes = <T>(now: () => T): T | undefined => (++asked % 3 === 0 ? now() : undefined);

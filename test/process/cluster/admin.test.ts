@@ -23,7 +23,7 @@ async function printed(command: Running): Promise<string> {
 
 const summary = ({ code, stdout, stderr }: Ended) => ({ code, stdout, stderr });
 
-describe("three founders, and machines that come and go", () => {
+describe("the members of a cluster with three founders", () => {
   let cluster: Machines;
   const machine = (number: number): Machine => cluster.node(number);
   const admin = (...args: readonly string[]): Running => cluster.admin(...args);
@@ -40,7 +40,7 @@ describe("three founders, and machines that come and go", () => {
     await cluster.allAnswer();
   });
 
-  test("are shown with their addresses, and with what they read", async () => {
+  test("are listed with their addresses and the formats that they read", async () => {
     const leader = await cluster.waitForLeader();
     const [table, json, formats] = await Promise.all([
       printed(admin("members")),
@@ -71,7 +71,7 @@ describe("three founders, and machines that come and go", () => {
     expect(table).toContain(`SEEN BY NODE ${leader.number}\n`);
   });
 
-  test("stay as they are where a command is wrong, and it says why", async () => {
+  test("are not changed by an invalid command, which reports the reason", async () => {
     const { address, endpoint } = machine(1);
     const off = machine(7);
     const cases: readonly (readonly [string, number, RegExp])[] = [
@@ -137,7 +137,7 @@ describe("three founders, and machines that come and go", () => {
     expect(await printed(admin("demote", "4"))).toBe("node 4 is a learner\n");
   });
 
-  test("one of which moves", async () => {
+  test("can move to another address", async () => {
     await machine(5).stop();
     const { address } = machine(6);
     const listen = ["--listen", machine(5).endpoint, "--peer-listen", address];
@@ -152,7 +152,7 @@ describe("three founders, and machines that come and go", () => {
     );
   });
 
-  test("get votes, lose them and leave, the leader too", async () => {
+  test("can be promoted, demoted and removed, including the leader", async () => {
     for (const _ of ["the first time", "again"]) {
       expect(await printed(admin("promote", "4"))).toBe("node 4 is a voter\n");
     }
@@ -165,14 +165,14 @@ describe("three founders, and machines that come and go", () => {
     }
     await leader.process.until("it knows", () => /"event":"removed"/.exec(leader.process.stderr));
     expect((await leader.stop()).code).toBe(0);
-    expect(await leader.startInVain()).toMatchObject({
+    expect(await leader.startExpectingExit()).toMatchObject({
       code: 2,
       stderr: expect.stringContaining(`node ${id} was removed from cluster`),
     });
     leader.loseDisk();
   });
 
-  test("would stop without one of them: it stays, until a machine with a lost disk is back", async () => {
+  test("cannot be removed while the quorum needs them, until a node with a lost disk is replaced", async () => {
     const leader = await cluster.waitForLeader();
     const voters = (await members()).split(", ").filter((each) => !each.endsWith("learns"));
     const [lost, other] = voters.map((id) => machine(Number(id))).filter((each) => each !== leader);

@@ -32,7 +32,7 @@ const prng = createPrng(SEED);
 let run: ClusterRun | undefined;
 afterAll(() => run?.end());
 
-test(`${ROUNDS} rounds of faults under ${CALLERS_IN_ALL} callers: all that they were told fits together, and came in time`, {
+test(`responses are consistent and timely through ${ROUNDS} rounds of faults with ${CALLERS_IN_ALL} callers`, {
   timeout: 120_000 + ROUNDS * 60_000,
 }, async ({ onTestFailed }) => {
   onTestFailed(() => run?.save());
@@ -47,7 +47,7 @@ test(`${ROUNDS} rounds of faults under ${CALLERS_IN_ALL} callers: all that they 
       `round ${number + 1}: ${signal} to a ${victim}, links ${links}: ${Math.round(performance.now() - began)} ms\n`,
     );
   }
-  const violations = await run.judge();
+  const violations = await run.check();
   process.stdout.write(`${run.figures()}\n`);
   expect({ violations: violations.length, first: violations.slice(0, 3) }).toEqual({
     violations: 0,
@@ -80,8 +80,8 @@ async function suffer(run: ClusterRun, { signal, victim, links }: Round): Promis
     cluster.signal(node, signal);
   });
   // the other two are enough
-  const canGoOn = held.every(({ from, to }) => from === node || to === node);
-  if (canGoOn) await run.progress();
+  const canProgress = held.every(({ from, to }) => from === node || to === node);
+  if (canProgress) await run.progress();
   else await delay(500 + prng.below(3_000)); // so long it lasts: nothing can come of it
   cluster.links.heal();
   if (signal === "SIGSTOP") {

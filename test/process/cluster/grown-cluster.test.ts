@@ -1,4 +1,4 @@
-/** One node becomes three, five and three again, while the same clients go on. */
+/** One node becomes three, five and three again, while the same clients continue. */
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { OracleClient } from "../../../src/client/index.ts";

@@ -67,21 +67,21 @@ test("clients that know only the .proto files follow the leader's hints through 
     () => new Caller([endpointOf(1), endpointOf(2), endpointOf(3)]),
   );
   const working = callers.map((caller) => caller.work());
-  const goOn = () =>
+  const waitForProgress = () =>
     Promise.race([
       Promise.all(callers.map((caller) => caller.answered(ANSWERS))),
       Promise.all(working),
     ]); // or one has failed
-  await goOn();
+  await waitForProgress();
 
   const first = await leaderAmong(IDS);
   await nodes.get(first)?.kill();
-  await goOn();
+  await waitForProgress();
 
   const second = await leaderAmong(IDS.filter((id) => id !== first));
   start(first);
   expect(await nodes.get(second)?.stop()).toMatchObject({ code: 0 });
-  await goOn();
+  await waitForProgress();
 
   for (const caller of callers) caller.stop();
   await Promise.all(working);
@@ -139,7 +139,7 @@ class Caller {
       };
       this.sequences.push({ blocks, invokedAt, answer });
     } catch (error) {
-      // the number may be taken, and nobody has it
+      // the number may be taken, and no caller has it
       expect(error).toMatchObject({ code: status.UNAVAILABLE });
       this.sequences.push({ blocks, invokedAt });
       await delay(20);

@@ -72,7 +72,7 @@ afterAll(async () => {
   await processes.end();
 });
 
-test(`${ROUNDS} leaders are paused, wake up to ${WAITING} requests each, and grant nothing below what anyone held who asked`, {
+test(`${ROUNDS} paused leaders each resume with ${WAITING} waiting requests, and grant nothing stale`, {
   timeout: 60_000 + ROUNDS * 30_000,
 }, async () => {
   await startNodes();
@@ -107,7 +107,7 @@ interface Round {
   readonly wokenAt: bigint;
   /** Sent to the old leader while it stood still, and others granted. */
   readonly waiting: readonly Call[];
-  /** Those of its callers that were under way when it was stopped, or asked after the wake. */
+  /** Those of its callers that were in flight when it was stopped, or asked after the wake. */
   readonly later: readonly Call[];
 }
 
@@ -167,7 +167,7 @@ async function whoGrants(among: readonly OracleNode[]): Promise<OracleNode> {
     for (const node of among) if ((await getTs(node)).answer === "timestamp") return node;
     if (performance.now() > endsAt) {
       throw new Error(
-        `nobody serves: ${nodes.map(({ process: { stderr } }) => stderr).join("\n")}`,
+        `no node serves: ${nodes.map(({ process: { stderr } }) => stderr).join("\n")}`,
       );
     }
     await delay(PAUSE_MS);
@@ -251,7 +251,7 @@ function figures(rounds: readonly Round[]): string {
   const at = (part: number): number | undefined => times[Math.floor((times.length - 1) * part)];
   const groups = {
     "sent while it stood still": rounds.flatMap(({ waiting }) => waiting),
-    "under way when it was stopped": rounds.flatMap(({ later, wokenAt }) =>
+    "in flight when it was stopped": rounds.flatMap(({ later, wokenAt }) =>
       later.filter(({ invokedAt }) => invokedAt < wokenAt),
     ),
     "sent after the wake": rounds.flatMap(({ later, wokenAt }) =>

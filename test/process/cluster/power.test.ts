@@ -21,7 +21,7 @@ afterAll(async () => {
   for (const close of closings.toReversed()) await close();
 });
 
-test("bytes that were not flushed are lost, and names that were not synced come and go back", async () => {
+test("a simulated power cut loses unflushed bytes, and reverts unsynced directory entries", async () => {
   const root = mkdtempSync(join(tmpdir(), "tsoracle-power-"));
   closings.push(() => rmSync(root, { recursive: true }));
   const directory = join(root, "data");
@@ -58,7 +58,7 @@ test("bytes that were not flushed are lost, and names that were not synced come 
   });
 });
 
-test(`what ${CALLERS_IN_ALL} callers were told holds after ${CUTS} power cuts of the whole cluster`, {
+test(`the responses to ${CALLERS_IN_ALL} callers remain valid after ${CUTS} power cuts of the whole cluster`, {
   timeout: 120_000 + CUTS * 60_000,
 }, async ({ onTestFailed }) => {
   const run = await ClusterRun.start(SEED, { losesPower: true });
@@ -73,7 +73,7 @@ test(`what ${CALLERS_IN_ALL} callers were told holds after ${CUTS} power cuts of
     await run.progress();
     await run.settle();
   }
-  const violations = await run.judge();
+  const violations = await run.check();
   process.stdout.write(`power cuts ${CUTS}; ${run.figures()}\n`);
   expect({ violations: violations.length, first: violations.slice(0, 3) }).toEqual({
     violations: 0,

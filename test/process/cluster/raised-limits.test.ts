@@ -31,7 +31,7 @@ test("a limit is raised once every node reads the command; until then the missin
     startArgs: () => flags,
   });
   cluster = nodes;
-  await nodes.inStep();
+  await nodes.waitForCatchUp();
   client = OracleClient.connect(nodes.endpoints, { deadlineMs: 30_000 });
   const caller = client;
   const getSeq = (key: string) => caller.getSeq(key);
@@ -57,7 +57,7 @@ test("a limit is raised once every node reads the command; until then the missin
     ),
   );
   expect((await nodes.node(leader).status())?.waitingLimits).toBe(waiting);
-  expect((await nodes.report()).health, "the update can go on").toBe("ok");
+  expect((await nodes.report()).health, "the update can continue").toBe("ok");
   await expect(getSeq("c")).rejects.toThrow("cap 2 reached");
 
   updated.add(LAST);

@@ -92,8 +92,8 @@ class Changes {
   }
 
   /** Ends the load. Callers were told nothing wrong, and did not wait for long. */
-  async judge(): Promise<void> {
-    const violations = await this.run.judge();
+  async check(): Promise<void> {
+    const violations = await this.run.check();
     this.#waits.stop();
     const { seen } = this.run;
     const long = this.#changes.filter((change) => {
@@ -135,10 +135,10 @@ test(`${ROUNDS * 3} nodes are replaced, one after another, while processes are k
     if (old === undefined || fresh === undefined) throw new RangeError("there are six machines");
     await replace(changes, { old, fresh, victim });
   }
-  await changes.judge();
+  await changes.check();
 });
 
-/** A node that is killed starts again at once, but for the one that is to be replaced. */
+/** A node that is killed starts again immediately, but for the one that is to be replaced. */
 async function replace(
   changes: Changes,
   {
@@ -197,7 +197,7 @@ test("one node becomes three, then five, then three others", {
     });
   }
   expect(await grown.voters()).toHaveLength(3);
-  await grown.judge();
+  await grown.check();
 });
 
 function shuffled<T>(items: readonly T[]): readonly T[] {

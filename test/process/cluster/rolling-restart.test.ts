@@ -26,7 +26,7 @@ test(`every node is restarted, ${ROUNDS} time(s), under load: no call fails`, {
 }, async () => {
   const nodes = await OracleCluster.start();
   cluster = nodes;
-  await nodes.inStep();
+  await nodes.waitForCatchUp();
   client = OracleClient.connect(nodes.endpoints);
   const load = new CallLoad(client, CALLERS);
   let handedOver = 0;

@@ -33,7 +33,7 @@ test("a cluster moves to TLS between its nodes, and back, under load: no call fa
   let args = PLAIN;
   const nodes = await OracleCluster.start({ startArgs: () => args });
   cluster = nodes;
-  await nodes.inStep();
+  await nodes.waitForCatchUp();
   client = OracleClient.connect(nodes.endpoints);
   const load = new CallLoad(client, CALLERS);
   const restartAll = async (next: readonly string[]): Promise<void> => {

@@ -31,13 +31,13 @@ test("calls leave a stopped leader for its successor without a timeout, and lose
   cluster.signal(old, "SIGSTOP");
   const [timestamp, numbers] = await Promise.all([
     client.getTs(),
-    takeNumbers("meanwhile"),
+    takeNumbers("concurrent"),
     client.renewLease(lease.id),
   ]).finally(() => cluster.signal(old, "SIGCONT"));
   expect(timestamp).toBeGreaterThan(before);
   expect(numbers).toEqual([2n, 3n]);
 
-  await cluster.inStep();
+  await cluster.waitForCatchUp();
   expect(await takeNumbers("after")).toEqual([4n, 5n]);
   cluster.checkNodes();
 });

@@ -18,7 +18,7 @@ afterAll(async () => {
 test("a default lease is kept while the existing connections stall, and then all new ones", async () => {
   const nodes = await OracleCluster.start();
   cluster = nodes;
-  await nodes.inStep();
+  await nodes.waitForCatchUp();
   const oracle = OracleClient.connect(nodes.endpoints);
   client = oracle;
   const findLeader = () => until("a node leads", () => nodes.leader());

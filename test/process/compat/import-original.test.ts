@@ -13,7 +13,7 @@ afterAll(() => processes.end());
 const BIG = 2n ** 64n - 10n;
 
 /** Ends with the numbers that a server on the directory grants next. */
-async function expectGoesOn(directory: string, highWater: number): Promise<void> {
+async function expectContinuation(directory: string, highWater: number): Promise<void> {
   const server = await processes.serve(directory);
   const client = OracleClient.connect([server.address], { deadlineMs: 60_000 });
   expect(await client.getSeq("orders")).toMatchObject({ start: 7n });
@@ -36,7 +36,7 @@ test("a stopped server's directory is imported, and stays as it is", async () =>
     stderr: expect.stringContaining(`never start Rust tsoracle on ${root} again`),
   });
   expect(readdirSync(root)).toEqual(["LOCK", "dense", "state"]);
-  await expectGoesOn(to, highWater);
+  await expectContinuation(to, highWater);
 
   // a directory of this program is none of the original
   expect(await processes.run(["import", to, "--data-dir", join(to, "x")])).toMatchObject({
@@ -69,10 +69,10 @@ test("its receipt is imported, with numbers that JSON.parse would round", async 
   expect(await processes.run(["import", file, "--data-dir", to])).toMatchObject({
     stdout: expect.stringContaining("nothing was changed"),
   });
-  await expectGoesOn(to, highWater);
+  await expectContinuation(to, highWater);
 });
 
-test("a cluster that runs begins with it, once nothing of the old server is above its clock", async () => {
+test("a running cluster imports the receipt once its clock has passed the old server's reservations", async () => {
   const [peer, port] = await reservePorts(2);
   const endpoint = `127.0.0.1:${port}`;
   const node = processes.start([

@@ -198,7 +198,7 @@ class MixedCluster {
 
   /** Puts both followers on `release`, and restarts the leader, so that one of them takes over. */
   async elect(release: Release): Promise<void> {
-    await this.#nodes.inStep();
+    await this.#nodes.waitForCatchUp();
     for (;;) {
       const leader = await until("a node leads", () => this.#nodes.leader());
       if (this.#releases[leader] === release) return;

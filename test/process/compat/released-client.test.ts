@@ -29,7 +29,7 @@ test("its timestamps, leases and new sequences wait for the next leader", async 
   );
   const nodes = await OracleCluster.start();
   cluster = nodes;
-  await nodes.inStep();
+  await nodes.waitForCatchUp();
   const user = released.OracleClient.connect(nodes.endpoints, { deadlineMs: 60_000 });
   client = user;
   const lease = await user.acquireLease("holder", { ttlMs: 120_000 });

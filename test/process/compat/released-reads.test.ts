@@ -13,11 +13,11 @@ afterAll(() => processes.end());
 
 const KEYS = 3_000;
 
-test("also if the present build wrote the whole state beside its commits", async () => {
+test("the released build opens a directory that this build has compacted", async () => {
   const directory = join(processes.directory(), "data");
   const driver = await fileDriver({ directory, segmentBytes: 8_192 });
   const { value } = await driver.leadership()[Symbol.asyncIterator]().next();
-  if (value?.role !== "leader") throw new Error("who opens a directory leads at once");
+  if (value?.role !== "leader") throw new Error("a file driver leads immediately");
   await driver.submit({
     type: "take-over",
     epoch: value.epoch,

@@ -2,7 +2,7 @@
  * A rolling update as an operator makes it: SIGTERM to one node after the other, the next build on
  * the same directory with the same flags, and the next node when `tsoracle status` says ok. The
  * operator goes back to the released build, which is possible until a new format is in use, and
- * updates again for good. Callers notice nothing but a longer wait.
+ * updates again permanently. Callers notice nothing but a longer wait.
  */
 import { afterAll, expect, test } from "vitest";
 import { OracleClient } from "../../../src/client/index.ts";
@@ -36,7 +36,7 @@ afterAll(async () => {
 test("every node is updated from the released build, back, and again, under load: no call fails", async () => {
   const released = unpackReleasedBuild(processes.directory());
   const updated = new Set<NodeNumber>();
-  // a client's session is on record in a format of its own
+  // a client's session is stored in a format of its own
   let flags: readonly string[] = ["--sessions-max", "0"];
   const nodes = await OracleCluster.start({
     command: (node) => (updated.has(node) ? undefined : released),
@@ -48,7 +48,7 @@ test("every node is updated from the released build, back, and again, under load
     },
   });
   cluster = nodes;
-  await nodes.inStep();
+  await nodes.waitForCatchUp();
   client = OracleClient.connect(nodes.endpoints);
   const load = new CallLoad(client, CALLERS);
   const restart = async (node: NodeNumber): Promise<void> => {

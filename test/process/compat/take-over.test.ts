@@ -58,7 +58,7 @@ function contentsOf(directory: string): unknown {
   ]);
 }
 
-test("it goes on: every next value, timestamps above all earlier ones, and leases", async () => {
+test("the new server continues its sequences and leases, with higher timestamps", async () => {
   const { directory, highWater } = originalDirectory();
   const server = processes.start(serve(directory));
   const client = connect(await server.serving());

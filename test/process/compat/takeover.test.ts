@@ -1,4 +1,4 @@
-/** `tsoracle takeover`: a new server goes on after a cluster of the original. */
+/** `tsoracle takeover`: a new server continues after a cluster of the original. */
 import {
   appendFileSync,
   existsSync,
@@ -57,7 +57,7 @@ class Move {
 
 const STOPPED = "--callers-are-stopped";
 
-test("a new server goes on where an openraft cluster has ended, and clients follow at once", async () => {
+test("a new server continues from an openraft cluster, and clients follow immediately", async () => {
   const next = { invoices: 42n, "a\tb": 7n, "not named": 3n };
   const old = await oldCluster({ epoch: epoch(700n), next });
   const [port = 0] = await reservePorts(1);
@@ -91,7 +91,7 @@ test("a new server goes on where an openraft cluster has ended, and clients foll
   expect(after >> 18n).toBeGreaterThan(promised);
 });
 
-test("nothing is asked before the callers are stopped, and nothing twice", async () => {
+test("no request is sent before the callers are stopped, and none is sent twice", async () => {
   const old = await oldCluster({ epoch: epoch(1n), next: { a: 5n, b: 5n }, maxKeys: 2 });
   const move = new Move();
   expect(await move.run(old.endpoints, ["a", "b"])).toMatchObject({
@@ -161,7 +161,7 @@ test("a receipt that was changed is refused, by its line", async () => {
   expect(existsSync(move.directory)).toBe(false);
 });
 
-test("a cluster of ours goes on after one with Paxos, whose epochs are the highest", async () => {
+test("a cluster continues from a Rust Paxos cluster, whose epochs are the highest", async () => {
   const highest = epochFromParts((1n << 32n) + 9n, 3n);
   const old = await oldCluster({ epoch: highest, leases: "none" });
   const move = new Move();

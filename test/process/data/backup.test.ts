@@ -130,7 +130,7 @@ test("a backup goes through pipes completely, or the command fails", async () =>
   expect(readdirSync(cwd).sort()).toEqual(["copy", "new", "saved"]);
 });
 
-test("a backup is never taken for an export, also by the first release", async () => {
+test("a backup is never mistaken for an export, even by the first release", async () => {
   const server = await processes.serve(processes.directory());
   await next(server, "invoices");
   await next(server, "orders");
@@ -148,7 +148,7 @@ test("a backup is never taken for an export, also by the first release", async (
   });
 });
 
-test("a backup is written as a whole, or not at all, and overwrites nothing", async () => {
+test("a backup is written atomically, and overwrites nothing", async () => {
   const directory = processes.directory();
   const file = join(directory, "oracle.backup");
   const [refused] = await Promise.all([

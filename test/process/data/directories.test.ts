@@ -83,7 +83,7 @@ describe.concurrent("init", () => {
     expect(await server.stop()).toMatchObject({ code: 0 });
   });
 
-  test("without a seed it only says that this is where the data is", async () => {
+  test("without a seed, creates a directory that --require-data accepts", async () => {
     const directory = processes.directory();
     expect(await run(["init", "--state-dir", directory])).toMatchObject({ code: 0 });
     const server = await processes.serve(directory, ["--require-data"]);
@@ -133,7 +133,7 @@ describe.concurrent("--require-data", () => {
     expect(readdirSync(empty)).toEqual([]);
   });
 
-  test("without it a missing directory is made, and said", async () => {
+  test("without the flag, a missing directory is created and reported", async () => {
     const directory = join(processes.directory(), "new");
     const server = await processes.serve(directory);
     expect(await server.logged("data-created")).toMatchObject({
@@ -153,7 +153,7 @@ describe.concurrent("--require-data", () => {
 });
 
 describe.concurrent("a clock far ahead of the data", () => {
-  test("is refused, with the way out; accepted once, it is accepted from then on", async () => {
+  test("is refused with the remedy, and needs to be accepted only once", async () => {
     const directory = processes.directory();
     await run([
       "init",
@@ -194,7 +194,7 @@ describe.concurrent("a clock far ahead of the data", () => {
     await server.stop();
   });
 
-  test("data far ahead of the clock is no trouble: timestamps go on above it", async () => {
+  test("data far ahead of the clock is accepted, and timestamps continue above it", async () => {
     const directory = processes.directory();
     const seed = Date.UTC(2100, 0, 1);
     await run(["init", "--state-dir", directory, "--seed-physical-ms", String(seed)]);
@@ -205,7 +205,7 @@ describe.concurrent("a clock far ahead of the data", () => {
 });
 
 describe.concurrent("limits", () => {
-  test("are those on record: a higher flag raises them, a lower one and a default change nothing", async () => {
+  test("are stored, and are raised by a higher flag but not changed by a lower one or a default", async () => {
     const directory = processes.directory();
     /** The exit code of a request for `count` values from such a server, and its warnings. */
     const granted = async (count: number, ...flags: readonly string[]): Promise<unknown> => {
@@ -292,7 +292,7 @@ describe.concurrent("a directory that cannot be used", () => {
     return Math.ceil(bytes.readUInt32LE(at + 48) / SECTOR) * SECTOR;
   }
 
-  test("as it was left, it goes on", async () => {
+  test("the undamaged directory is served", async () => {
     const directory = damaged(() => undefined);
     const server = await processes.serve(directory, [...LASTING]);
     expect(await run(["seq", "next", "a", "--endpoints", server.address])).toMatchObject({
@@ -308,7 +308,7 @@ describe.concurrent("a directory that cannot be used", () => {
     reason: RegExp,
   ])[] = [
     [
-      "a file of somebody else's",
+      "a file of another program",
       (_, directory) => writeFileSync(join(directory, "notes.txt"), "mine"),
       /^TSO_WRONG_FORMAT: DIR\/notes\.txt is an unexpected file/,
     ],
@@ -403,7 +403,7 @@ describe.concurrent("a directory that cannot be used", () => {
     },
   );
 
-  test("a file in its place", async () => {
+  test("a file in place of the directory is refused", async () => {
     const file = join(processes.directory(), "file");
     writeFileSync(file, "mine");
     expect(await refusalOf(serve(file))).toMatchObject({
@@ -413,10 +413,10 @@ describe.concurrent("a directory that cannot be used", () => {
     expect(readFileSync(file, "utf8")).toBe("mine");
   });
 
-  /** Who may not write everywhere: nobody, where the tests run as root. */
+  /** An unprivileged user, for when the tests run as root. */
   const isRoot = process.getuid?.() === 0;
-  const NOBODY = 65_534;
-  const user = isRoot ? { uid: NOBODY } : {};
+  const UNPRIVILEGED_ID = 65_534;
+  const user = isRoot ? { uid: UNPRIVILEGED_ID } : {};
   const mayRun = spawnSync(process.execPath, [COMMAND, "--version"], user).status === 0;
 
   test.skipIf(!mayRun)(
@@ -427,9 +427,9 @@ describe.concurrent("a directory that cannot be used", () => {
         [0o000, /^TSO_STORAGE: the disk under DIR failed: EACCES: permission denied, scandir/],
       ] as const) {
         const directory = damaged(() => undefined);
-        if (isRoot) chownSync(join(directory, segment), NOBODY, NOBODY);
+        if (isRoot) chownSync(join(directory, segment), UNPRIVILEGED_ID, UNPRIVILEGED_ID);
         const before = contentsOf(directory);
-        if (isRoot) chownSync(directory, NOBODY, NOBODY);
+        if (isRoot) chownSync(directory, UNPRIVILEGED_ID, UNPRIVILEGED_ID);
         chmodSync(directory, mode);
         const refusal = await refusalOf(
           run(["--listen", "127.0.0.1:0", "--state-dir", directory, "--log", "error"], user),
@@ -491,7 +491,7 @@ describe.concurrent("a directory that cannot be used", () => {
   );
 
   test.skipIf(noMount)(
-    `a disk that is full when it starts again: refused, nothing lost, and good again once there is room${because}`,
+    `a restart on a full disk is refused, loses nothing, and succeeds once there is space${because}`,
     () =>
       onDisk(FOR_ONE, async (directory, disk) => {
         const first = await processes.serve(directory);
@@ -515,12 +515,10 @@ describe.concurrent("a directory that cannot be used", () => {
       }),
   );
 
-  test.skipIf(noMount)(
-    `what was written before the disk was full is taken away again${because}`,
-    () =>
-      onDisk(TOO_SMALL, async (directory) => {
-        await refusalOf(serve(directory));
-        expect(readdirSync(directory)).toEqual([]);
-      }),
+  test.skipIf(noMount)(`a first start that fills the disk removes its files${because}`, () =>
+    onDisk(TOO_SMALL, async (directory) => {
+      await refusalOf(serve(directory));
+      expect(readdirSync(directory)).toEqual([]);
+    }),
   );
 });

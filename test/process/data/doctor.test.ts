@@ -89,8 +89,8 @@ const newestSegment = (directory: string): string =>
     readdirSync(join(directory, "log")).findLast((name) => name.endsWith(".seg")) ?? "",
   );
 
-describe.concurrent("a directory that is sound", () => {
-  test("of a node: who it is, its cluster, its log, its snapshots", async () => {
+describe.concurrent("doctor on an intact directory", () => {
+  test("shows a node's identity, cluster, log and snapshots", async () => {
     const directory = copyOf("node");
     const { code, stdout, stderr } = await doctor(directory);
     expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
@@ -112,7 +112,7 @@ describe.concurrent("a directory that is sound", () => {
     );
   });
 
-  test("the same for a script", async () => {
+  test("prints the same report for scripts", async () => {
     const { code, stdout } = await doctor(copyOf("node"), "--json");
     expect(code).toBe(0);
     expect(JSON.parse(stdout)).toMatchObject({
@@ -126,14 +126,14 @@ describe.concurrent("a directory that is sound", () => {
     });
   });
 
-  test("of a node that belongs to no cluster yet", async () => {
+  test("describes a node that has no cluster yet", async () => {
     const { code, stdout } = await doctor(copyOf("unformed"));
     expect(code).toBe(0);
     expect(stdout).toMatch(/^cluster {6}none yet$/m);
     expect(stdout).toMatch(/^log {10}none yet$/m);
   });
 
-  test("of single node", async () => {
+  test("describes a single server", async () => {
     const directory = join(processes.directory(), "server");
     const server = await processes.serve(directory);
     await processes.run(["seq", "next", "invoices", "--endpoints", server.address]);
@@ -145,7 +145,7 @@ describe.concurrent("a directory that is sound", () => {
     expect(stdout).toMatch(/^ok: /m);
   });
 
-  test("whose last write a crash interrupted: that is said, and is no damage", async () => {
+  test("reports an interrupted last write, but not as damage", async () => {
     const directory = copyOf("unformed");
     const storage = await openWal({ directory, node: NODE });
     const history = await formAlone(storage);
@@ -168,8 +168,8 @@ describe.concurrent("a directory that is sound", () => {
   });
 });
 
-describe.concurrent("a directory that is not", () => {
-  test("a bit that flipped in the log: file and offset", async () => {
+describe.concurrent("doctor on an unusable directory", () => {
+  test("reports the file and offset of a flipped bit in the log", async () => {
     const directory = copyOf("node");
     const segment = newestSegment(directory);
     const bytes = readFileSync(segment);
@@ -184,7 +184,7 @@ describe.concurrent("a directory that is not", () => {
     expect(Number(offset)).toBeGreaterThan(at - 5_000);
   });
 
-  test("a bit that flipped in a snapshot: the rest is shown, and it ends with 1", async () => {
+  test("reports a flipped bit in a snapshot, shows the rest, and exits with 1", async () => {
     const directory = copyOf("node");
     const data = join(directory, "snapshots", `${SNAPSHOT.id}.data`);
     const bytes = readFileSync(data);
@@ -199,7 +199,7 @@ describe.concurrent("a directory that is not", () => {
     );
   });
 
-  test("in use", async () => {
+  test("reports that it is in use", async () => {
     const directory = copyOf("node");
     const storage = await openWal({ directory, node: NODE });
     try {
@@ -211,7 +211,7 @@ describe.concurrent("a directory that is not", () => {
     }
   });
 
-  test("empty, or somebody else's", async () => {
+  test("reports that it is empty or belongs to another program", async () => {
     const directory = processes.directory();
     expect(await doctor(directory)).toMatchObject({
       code: 1,
@@ -224,7 +224,7 @@ describe.concurrent("a directory that is not", () => {
     });
   });
 
-  test("missing, or a file; or not named", async () => {
+  test("reports a path that is missing, is a file or was not given", async () => {
     const directory = processes.directory();
     const missing = join(directory, "nowhere");
     expect(await processes.run(["doctor", "--data-dir", missing])).toMatchObject({
@@ -244,7 +244,7 @@ describe.concurrent("a directory that is not", () => {
     expect(readdirSync(directory)).toEqual(["file"]);
   });
 
-  test("of another engine, or format", async () => {
+  test("reports another engine or format", async () => {
     for (const [line, expected] of [
       ["tsoracle log, engine memory, format 1\n", /created by the memory engine/],
       ["tsoracle log, engine wal, format 9\n", /has format 9, but this release reads format 1/],

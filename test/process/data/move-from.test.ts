@@ -1,4 +1,4 @@
-/** A server with a directory of its own becomes the first node of a cluster; its clients go on. */
+/** A single server becomes the first node of a cluster; its clients continue. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
@@ -49,7 +49,7 @@ function connect(endpoint: string): OracleClient {
   return client;
 }
 
-test("clients go on at the same address: no gap, no duplicate, higher timestamps and epochs", async () => {
+test("clients continue at the same address: no gap, no duplicate, higher timestamps and epochs", async () => {
   const { old, endpoint, single, node } = await places();
   const first = processes.start([...single, "--max-seq-keys", "2"]);
   await first.serving();
@@ -127,7 +127,7 @@ test.each([
   expect(await client.getSeq("orders")).toMatchObject({ start: canServe ? 2n : 1n });
 });
 
-test("a directory that is in use is refused, and serves on", async () => {
+test("a directory that is in use is refused, and its server keeps serving", async () => {
   const { old, endpoint, single, node } = await places();
   await processes.start(single).serving();
   expect(await processes.run(node)).toMatchObject({
@@ -137,7 +137,7 @@ test("a directory that is in use is refused, and serves on", async () => {
   expect(await connect(endpoint).getSeq("orders")).toMatchObject({ start: 0n });
 });
 
-test("a directory of the original tsoracle is taken over on the way", async () => {
+test("a directory of Rust tsoracle is converted during the move", async () => {
   const { old, endpoint, node } = await places();
   mkdirSync(old);
   writeFileSync(join(old, "LOCK"), "");

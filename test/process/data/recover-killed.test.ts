@@ -82,7 +82,7 @@ test.skipIf(isMissing("strace")).each([
   },
 );
 
-test("from the files of RocksDB it makes those of the engine wal, and says so", async () => {
+test("recovery converts RocksDB files to the wal engine, and reports it", async () => {
   const directory = join(processes.directory(), "node");
   const storage: unknown = await openRocksdb({ directory, node: SURVIVOR }); // of the package
   await write(storage as LogStorage);

@@ -1,4 +1,4 @@
-/** `tsoracle recover`: two of three disks are lost, and the cluster goes on from the third. */
+/** `tsoracle recover`: two of three disks are lost, and the cluster continues from the third. */
 import { chownSync, cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -219,7 +219,7 @@ test("a second run only raises, in the same cluster, and counts --skip from the 
   expect((await next())["orders"]).toBe(600_000n);
 });
 
-test("the node goes on alone, above all that was received; its old files never run again", async () => {
+test("the node continues alone above all granted values, and its old files cannot be started again", async () => {
   for (const lost of [2, 3]) rmSync(dataDir(lost), { recursive: true });
   const records = [...received.next].map(([key, value]) => `${key}\t${value + 100n}\n`);
   const { code, stdout, stderr } = await recover(dataDir(1), "--sequences", fileOf(records));

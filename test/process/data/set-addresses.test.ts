@@ -116,7 +116,7 @@ describe("three nodes that are stopped", () => {
     moved = (await reservePorts(3)).map((port) => `127.0.0.1:${port}`);
   });
 
-  test("take no wrong list", async () => {
+  test("refuse an invalid list", async () => {
     const [one, two, three] = moved;
     for (const [peers, reason] of [
       [`1=${one},2=${two}`, "--peers has nodes 1, 2, but the cluster has 1, 2, 3"],
@@ -134,7 +134,7 @@ describe("three nodes that are stopped", () => {
     expect(filesOf(nodes.dataDir(1))).toEqual(before);
   });
 
-  test("take none while one runs, or a copy of it, or something that may be a copy", async () => {
+  test("refuse a list while a node, or a possible copy of one, is running", async () => {
     const original = join(nodes.directory, "original");
     cpSync(nodes.dataDir(1), original, { recursive: true });
     const refusal = async (dataDir: string, ...args: readonly string[]): Promise<string> => {
@@ -164,7 +164,7 @@ describe("three nodes that are stopped", () => {
     }
   });
 
-  test("go on at their new addresses with all their sequences", async () => {
+  test("continue at their new addresses with all their sequences", async () => {
     for (const node of [1, 2, 3]) {
       const { code, stdout, stderr } = await nodes.setAddresses(node, listOf(moved));
       expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
@@ -200,7 +200,7 @@ test("with TLS between the nodes, a copy of a node is recognised with a certific
   await running.stop();
 });
 
-test("a node on RocksDB moves as well; what a bad sector leaves is found, and written again", async () => {
+test("a node on RocksDB also moves, and damage from a bad sector is detected and rewritten", async () => {
   const nodes = await Nodes.of(1);
   const rocks = ["--storage", "rocksdb", "--init"];
   const first = nodes.start(1, nodes.peers, rocks);

@@ -48,8 +48,8 @@ function refusedWith(ended: Ended, code: number, why: RegExp): void {
   expect(ended.code).toBe(code);
 }
 
-describe.concurrent("an oracle that is carried to another place", () => {
-  test("goes on above everything that was granted", async () => {
+describe.concurrent("an exported oracle", () => {
+  test("continues above everything that was granted", async () => {
     const directory = join(root, "carried");
     const { code, stdout } = await processes.run(["import", "--data-dir", directory, exported]);
     expect(code).toBe(0);
@@ -88,7 +88,7 @@ describe.concurrent("an oracle that is carried to another place", () => {
     expect(older.stdout, "floors only move up").toMatch(/already has everything in/);
   });
 
-  test("is inspected, for people and for scripts", async () => {
+  test("can be inspected in a readable format and by scripts", async () => {
     const { code, stdout } = await processes.run(["snapshot", "inspect", exported]);
     expect(code).toBe(0);
     expect(stdout).toMatch(
@@ -106,7 +106,7 @@ describe.concurrent("an oracle that is carried to another place", () => {
     });
   });
 
-  test("is refused where it goes together with nothing", async () => {
+  test("is refused by a directory that is locked or has a conflicting sequence", async () => {
     const other = join(root, "other");
     const server = await processes.serve(other);
     await processes.run([
@@ -133,7 +133,7 @@ describe.concurrent("an oracle that is carried to another place", () => {
     await listed.stop();
   });
 
-  test("is refused where the file is damaged, cut off, or of something else; nothing is made of it", async () => {
+  test("is refused if the file is damaged, truncated or of another type, and nothing is created", async () => {
     const bytes = readFileSync(exported);
     const bad = Buffer.from(bytes);
     bad[bad.length - 30] = (bad[bad.length - 30] ?? 0) ^ 4;

@@ -25,7 +25,7 @@ function contentsOf(directory: string): readonly string[] {
 }
 
 test.each([1, 2, 3])(
-  "node %s: its sequences, leases and high water, and of which entry they are",
+  "node %s shows its sequences, leases and high water, and the entry that they reflect",
   async (node) => {
     const root = processes.directory();
     unpack(CLUSTER, root);

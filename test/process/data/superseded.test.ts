@@ -22,7 +22,7 @@ test("an old node ends, does not start again, and its data can still be read", a
   survivor.start();
   const marker = join(old.directory, "SUPERSEDED");
   for (const _ of ["it meets the survivor", "it finds the marker"]) {
-    expect(await old.startInVain()).toMatchObject({
+    expect(await old.startExpectingExit()).toMatchObject({
       code: 2,
       stderr: expect.stringContaining(`${marker} prevents the node from starting`),
     });

@@ -18,7 +18,7 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
   const example = ["--values", "examples/invoicing/values.yaml"];
   const postgres = ["--values", "deploy/helm/values/postgres.yaml"];
 
-  test("gives the nodes names before they are ready, and starts all at once", () => {
+  test("gives the nodes names before they are ready, and starts them in parallel", () => {
     const { text } = render(...tls);
     expect(text).toContain("publishNotReadyAddresses: true");
     expect(text).toContain("podManagementPolicy: Parallel");
@@ -248,7 +248,7 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
     expect(text).toContain('grafana_dashboard: "1"');
   });
 
-  test("takes a values file of the original", () => {
+  test("accepts a values file of Rust tsoracle", () => {
     const { text } = render("--values", "deploy/helm/values/from-rust.yaml");
     expect(text).toContain("replicas: 5");
     expect(text).toContain("oracle-4.oracle-peer.prod.svc.cluster.local:50551");

@@ -148,7 +148,7 @@ describe("the entrypoint", () => {
     for (const flag of ["--node-id", "--peers", "--tso-peers"]) expect(args).not.toContain(flag);
   });
 
-  test("begins a cluster with the data of a single node, and goes on once that is deleted", () => {
+  test("begins a cluster with the data of a single node, and continues once that is deleted", () => {
     const data = join(directory, "data");
     const oldFile = join(data, "wal-0000000000000001.seg");
     mkdirSync(data);
@@ -243,7 +243,7 @@ describe("the entrypoint", () => {
   test.each([
     ["a single server has no admin port", { ADMIN_PORT: "51002" }],
     ["it is not a number", { ...POD, DRIVER: "paxos", ADMIN_PORT: "tcp://10.0.0.1:80" }],
-  ])("says in a line of the log what has no effect: %s", (reason, variables) => {
+  ])("logs a setting that has no effect: %s", (reason, variables) => {
     const { status, args, stderr } = commandLine(variables);
     expect(args).not.toContain("--admin-listen");
     expect(status).toBe(0);

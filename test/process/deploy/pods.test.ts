@@ -52,7 +52,7 @@ describe.skipIf(isMissing("helm"))("pods of the chart", () => {
     const again = pods.start(1, 3);
     const command = await advice(again);
     expect(command).toEqual(["admin", "replace", "2", "4"]);
-    // so that Kubernetes stops no other pod meanwhile
+    // so that Kubernetes stops no other pod during that time
     await until("the probe says why", async () =>
       (await pods.readiness(1)).startsWith(
         "503 node 2 lost its disk at this address: run `tsoracle admin replace 2 4`",

@@ -64,7 +64,7 @@ async function startNode(directory: string, disk: Disk) {
 }
 
 test.skipIf(!existsSync("/dev/full"))(
-  "it stops at the first write that fails, and says why; what it had acknowledged is all there later",
+  "it stops with the reason at the first failed write, and keeps every acknowledged write",
   async () => {
     const directory = processes.directory();
     const filling = new FillingDisk();

@@ -76,7 +76,7 @@ test.skipIf(isMissing("strace"))(
       looping: flushesFor(calls, keys.looping),
     };
     process.stdout.write(
-      `flushes: ${flushes.sequential} for ${SEQUENTIAL} requests one after the other; ${flushes.concurrent} for ${CONCURRENT} at once; ` +
+      `flushes: ${flushes.sequential} for ${SEQUENTIAL} requests one after the other; ${flushes.concurrent} for ${CONCURRENT} concurrent ones; ` +
         `${flushes.looping} for ${keys.looping.length} of ${LOOPS.callers} callers (${(flushes.looping / keys.looping.length).toFixed(2)} a request)\n`,
     );
     expect(flushes.sequential).toBe(SEQUENTIAL);
@@ -169,7 +169,7 @@ function describeTrail(trail: ReturnType<typeof trailOf>): string {
   return lines.join(", ");
 }
 
-describe("the reading of a trace", () => {
+describe("the trace checker", () => {
   const hex = (text: string): string =>
     [...Buffer.from(text)].map((byte) => `\\x${byte.toString(16).padStart(2, "0")}`).join("");
   const WAL = `20<${hex("/d/wal-01.tmp")}>(deleted)`;

@@ -52,7 +52,7 @@ async function kill(child: ChildProcess): Promise<void> {
 }
 
 describe.runIf(process.platform === "linux")("the lock in a directory", () => {
-  test("of 20 processes that take it at once, at most one holds it; after its kill the next can", async () => {
+  test("is held by at most one of 20 competing processes, and is free once that one is killed", async () => {
     const directory = processes.directory();
     const all = await Promise.all(
       Array.from({ length: 20 }, async () => {
@@ -96,7 +96,7 @@ describe.runIf(process.platform === "linux")("the lock in a directory", () => {
     expect(readdirSync(directory)).toEqual([]);
   });
 
-  test("is no part of what the directory holds, which can be deleted after a kill", async () => {
+  test("does not count as content of the directory, which can be deleted after a kill", async () => {
     const directory = join(processes.directory(), "data");
     mkdirSync(directory);
     const lock = await lockInside(directory);
@@ -187,7 +187,7 @@ async function commandOf(kind: keyof typeof SERVE, directory: string): Promise<r
 
 describe.runIf(hasNamespaces)("of two servers in network namespaces of their own", () => {
   test.each(["file", "wal", ...(hasRocksdb ? ["rocksdb" as const] : [])] as const)(
-    "the second is refused, and serves at once when the first is killed (%s)",
+    "the second is refused, and serves immediately when the first is killed (%s)",
     async (kind) => {
       const directory = join(processes.directory(), "data");
       const args = await commandOf(kind, directory);
@@ -208,7 +208,7 @@ describe.runIf(hasNamespaces)("of two servers in network namespaces of their own
 });
 
 test.runIf(process.platform === "linux").each(["file", "wal"] as const)(
-  "a server ends once its lock is removed, as another machine does it that takes the directory (%s)",
+  "a server exits when its lock is removed, as in a takeover by another machine (%s)",
   async (kind) => {
     const directory = join(processes.directory(), "data");
     const server = processes.start(await commandOf(kind, directory));

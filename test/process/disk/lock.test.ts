@@ -45,7 +45,7 @@ afterAll(async () => {
   await rm(parent, { recursive: true });
 });
 
-describe("of two processes that take one directory at once", () => {
+describe("of two processes that lock one directory concurrently", () => {
   test.each<{ how: How; pairs: number }>([
     { how: "lock", pairs: 200 },
     { how: "driver", pairs: 20 },
@@ -116,7 +116,7 @@ describe("a directory that a process holds", () => {
     );
   });
 
-  test("is refused within the process that holds it, until it is given back", async () => {
+  test("is refused within the process that holds it, until it is released", async () => {
     const directory = await newDirectory();
     const other = await newDirectory();
     const lock = await lockDirectory(directory);
@@ -145,7 +145,7 @@ describe("a directory that a process holds", () => {
     await expect(lockDirectory(directory)).rejects.toThrow("in use by another process");
   });
 
-  test("is given back by a driver that is closed", async () => {
+  test("is released when its driver is closed", async () => {
     const directory = await newDirectory();
     const driver = await fileDriver({ directory, segmentBytes: 4_096 });
     expect((await start("driver", directory)).met).toBe("TSO_LOCKED");
@@ -153,7 +153,7 @@ describe("a directory that a process holds", () => {
     expect((await start("driver", directory)).met).toBe("holds");
   });
 
-  test("keeps no process from ending", async () => {
+  test("does not keep the process alive", async () => {
     const { process } = await start("lock", await newDirectory());
     process.stdin?.end();
     expect(await once(process, "exit")).toEqual([0, null]);
@@ -163,7 +163,7 @@ describe("a directory that a process holds", () => {
 // Some releases of Node fill an abstract name up with zeros and some do not: to the kernel these
 // would be two locks on one directory.
 test.runIf(process.platform === "linux")(
-  "the name of a lock fills a socket's name, so that it is one under every release of Node",
+  "a lock's name fills the socket address, so that it is the same in every release of Node",
   async () => {
     const directory = await newDirectory();
     const { dev, ino } = await stat(directory, { bigint: true });

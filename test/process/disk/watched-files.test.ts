@@ -1,5 +1,5 @@
 /**
- * Files that are replaced while somebody watches them, in every way that is in use for
+ * Files that are replaced while they are watched, in every way that is in use for
  * certificates.
  */
 import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
@@ -55,7 +55,7 @@ function replace(name: string, text: string): void {
   renameSync(at("next"), at(name));
 }
 
-test("changes are told once, with the contents of all files", async () => {
+test("a change is reported once, with the contents of all files", async () => {
   write({ cert: "1", key: "1" });
   const { files, said } = watching();
   await files.check();
@@ -85,7 +85,7 @@ test("a link that leads elsewhere is followed, as where Kubernetes replaces a se
   expect(said).toEqual(["2 2"]);
 });
 
-test("a file that is missing, empty or refused is told of once, and looked at again", async () => {
+test("a missing, empty or refused file is reported once, and is still watched", async () => {
   write({ cert: "1", key: "1" });
   const { files, said } = watching();
   const lookTwice = async (): Promise<string[]> => {
@@ -110,7 +110,7 @@ test("a file that is missing, empty or refused is told of once, and looked at ag
   expect(await lookTwice()).toEqual(["/cert is not a regular file"]);
 });
 
-test("it looks by itself, until it is stopped", async () => {
+test("the watcher polls until it is stopped", async () => {
   write({ cert: "1", key: "1" });
   const { files, said } = watching(1);
   replace("cert", "2");

@@ -19,9 +19,9 @@ const rounds: Rounds<EtcdOracles> = {
   "the member that leads etcd is killed": async (run) => kill(run, [await leading(run)]),
   "another member of etcd is killed": async (run) => kill(run, (await following(run)).slice(1)),
   "two members of etcd are killed": async (run) => kill(run, await following(run)),
-  "the member that leads etcd stands still": async (run) => pause(run, [await leading(run)]),
-  "another member of etcd stands still": async (run) => pause(run, (await following(run)).slice(1)),
-  "two members of etcd stand still": async (run) =>
+  "the member that leads etcd is paused": async (run) => pause(run, [await leading(run)]),
+  "another member of etcd is paused": async (run) => pause(run, (await following(run)).slice(1)),
+  "two members of etcd are paused": async (run) =>
     pause(run, [await leading(run), ...(await following(run)).slice(1)]),
 };
 

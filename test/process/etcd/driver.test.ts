@@ -35,7 +35,7 @@ describe.skipIf(isMissing("etcd"))("the oracle on three members of etcd", () => 
     const ask = (operation: Parameters<typeof transaction>[1][number]) =>
       members.callWithRetry(METHODS.txn, transaction([], [operation], []), { timeoutMs: 10_000 });
     const value = readBy(await ask(get(fence)), 0)?.value;
-    if (value === undefined) throw new Error("nobody has led yet");
+    if (value === undefined) throw new Error("no server has led yet");
     const reign = fenceCodec.decode(value).reign + 1n;
     await ask(put(fence, fenceCodec.encode({ reign, instance: "another" })));
     members.close();

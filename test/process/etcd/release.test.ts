@@ -36,7 +36,7 @@ test("with TLS, and not from a member that cannot be trusted", async () => {
   expect(await new GrpcMember(endpoint, trusting("stranger.pem")).version(30_000)).toBeUndefined();
 });
 
-test("a member that is paused tells none, and holds nobody up", async () => {
+test("a paused member reports no version, and does not block the caller", async () => {
   // it takes connections, and reads nothing
   const endpoint = await listen(createTcpServer({ pauseOnConnect: true }));
   expect(await new GrpcMember(endpoint, undefined).version(50)).toBeUndefined();

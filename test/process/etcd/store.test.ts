@@ -182,7 +182,7 @@ describe.skipIf(isMissing("etcd", "etcdctl"))("a store on etcd", () => {
     expect(await fixture.grant("key 0", 1)).toEqual([0n]);
   });
 
-  test("a write by somebody else stops the server", async () => {
+  test("a write by another client stops the server", async () => {
     const etcd = await startEtcd({ members: 1 });
     const [endpoint = ""] = etcd.endpoints;
     const { driver, fixture } = open(etcd);

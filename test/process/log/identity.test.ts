@@ -56,7 +56,7 @@ const otherDisk = { ...claimOf(1), storageId: "e".repeat(32) };
 test.each<readonly [string, Partial<GrpcPeerOptions>]>([
   ["without TLS", {}],
   ["with TLS", { tls }],
-])("%s: learns whether it is the disk in question, and disturbs nothing", async (_, options) => {
+])("%s: identifies the listener's disk without disturbing its connections", async (_, options) => {
   const [one, two] = await connected(options);
   const { address } = one.transport;
   const attempts = two.transport.links()[0]?.attempts;
@@ -74,7 +74,7 @@ test.each<readonly [string, Partial<GrpcPeerOptions>]>([
   expect([...one.received.lost, ...two.received.lost]).toEqual([]);
 });
 
-test("without a certificate it is told nothing by a node that wants one", async () => {
+test("a node that requires a certificate reveals nothing to a caller without one", async () => {
   const { transport } = await opened(1, { tls });
   expect(await whoListens(transport.address, claimOf(1))).toEqual({
     type: "unknown",
@@ -82,12 +82,12 @@ test("without a certificate it is told nothing by a node that wants one", async 
   });
 });
 
-test("nobody listens", async () => {
+test("reports that nothing listens", async () => {
   const [port] = await reservePorts(1);
   expect(await whoListens(`127.0.0.1:${port}`, claimOf(1))).toEqual({ type: "nobody" });
 });
 
-test("something else listens", async () => {
+test("reports that another program listens", async () => {
   const server = createServer((socket) => socket.on("error", () => undefined).end("hello"));
   cleanups.push(() => server.close());
   await once(server.listen(0, "127.0.0.1"), "listening");

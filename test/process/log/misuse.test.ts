@@ -1,6 +1,6 @@
 /**
  * Real nodes that are started wrong, or on a disk that does not take what they write: each is told
- * so in a sentence, and nobody comes to harm.
+ * so in a sentence, and no data is damaged.
  */
 import { spawnSync } from "node:child_process";
 import { chmodSync, chownSync, readdirSync, rmSync, writeFileSync } from "node:fs";
@@ -59,14 +59,14 @@ async function startThree(): Promise<readonly [LogProcess, LogProcess, LogProces
   return nodes;
 }
 
-/** The cluster goes on as if nothing had been. */
-async function goesOn(nodes: readonly LogProcess[]): Promise<void> {
+/** The cluster continues unaffected. */
+async function expectProgress(nodes: readonly LogProcess[]): Promise<void> {
   await processes.apply(nodes, "after");
   for (const node of nodes) expect(await node.commands()).toEqual(["before", "after"]);
 }
 
 describe("a node of a cluster that is formed", () => {
-  test("whose disk was wiped ends with the reason and the way out, and counts for nothing", async () => {
+  test("exits with the reason and the remedy if its disk was wiped, and the others continue", async () => {
     const [one, two, three] = await startThree();
     await three.kill();
     rmSync(processes.directory(3), { recursive: true });
@@ -75,10 +75,10 @@ describe("a node of a cluster that is formed", () => {
     expect(again.stderr).toMatch(
       /^TSO_INVALID_OPTION: node 3 .*another disk.* [0-9a-f]{32}\b.*--join.*\n$/,
     );
-    await goesOn([one, two]);
+    await expectProgress([one, two]);
   });
 
-  test("started on the disk of another cluster is heard by nobody, and both sides say which clusters they are of", async () => {
+  test("is ignored on the disk of another cluster, and both sides report the mismatch", async () => {
     const [one, two, three] = await startThree();
     await three.kill();
     const other = start(3, {
@@ -90,55 +90,55 @@ describe("a node of a cluster that is formed", () => {
     await other.kill();
     const stranger = start(3, { directory: processes.directory("other") });
     await processes.until("it says so", () =>
-      stranger.said(/differs from the cluster's members and is ignored/),
+      stranger.findLine(/differs from the cluster's members and is ignored/),
     );
     await processes.until("a member says so", () =>
-      one.said(/belongs to cluster [0-9a-f]{32}, but node 3 .* to cluster [0-9a-f]{32}/),
+      one.findLine(/belongs to cluster [0-9a-f]{32}, but node 3 .* to cluster [0-9a-f]{32}/),
     );
-    await goesOn([one, two]);
+    await expectProgress([one, two]);
     expect(await stranger.commands()).toEqual(["elsewhere"]);
     await stranger.kill();
-    await goesOnWith([one, two, start(3)]);
+    await expectProgressWith([one, two, start(3)]);
   });
 
-  test("a second process on its directory ends at once", async () => {
+  test("a second process on its directory ends immediately", async () => {
     const nodes = await startThree();
     const second = start(3);
     expect(await second.ended).toMatchObject({ code: 1 });
     expect(second.stderr).toMatch(/^TSO_LOCKED: .*3\/log is in use by another process/);
-    await goesOn(nodes);
+    await expectProgress(nodes);
   });
 
-  test("a second process on a copy of its directory, at the same address, ends at once", async () => {
+  test("a second process on a copy of its directory, at the same address, ends immediately", async () => {
     const nodes = await startThree();
     copyDirectory(processes.directory(3), processes.directory("copy"));
     const second = start(3, { directory: processes.directory("copy") });
     expect(await second.ended).toMatchObject({ code: 1 });
     expect(second.stderr).toMatch(/^TSO_INVALID_OPTION: .*127\.0\.0\.1:\d+.*EADDRINUSE/);
-    await goesOn(nodes);
+    await expectProgress(nodes);
   });
 
-  test("a second process on a copy of its directory, at another address: both are refused, and named, and the others go on", async () => {
+  test("a second process on a copy of its directory, at another address: both are refused, and named, and the others continue", async () => {
     const [one, two, three] = await startThree();
-    await processes.until("somebody leads", () => one.leads || two.leads || three.leads);
+    await processes.until("a node leads", () => one.leads || two.leads || three.leads);
     await three.kill();
     copyDirectory(processes.directory(3), processes.directory("copy"));
     start(3);
     start(3, { directory: processes.directory("copy"), listen: addressOf(4) });
     await processes.until("it is found out", () =>
-      one.said(/^two processes run as node 3 .*refuses both until one of them is stopped/),
+      one.findLine(/^two processes run as node 3 .*refuses both until one of them is stopped/),
     );
-    await goesOn([one, two]);
+    await expectProgress([one, two]);
   });
 
-  test("started with another list keeps to the membership, and says so", async () => {
+  test("keeps the stored membership if it is started with another peer list, and reports it", async () => {
     const [one, two, three] = await startThree();
     await three.kill();
     const again = start(3, { peers: listOf([1, 3, 4]) });
     await processes.until("it says so", () =>
-      again.said(/the peer list differs from the cluster's members and is ignored/),
+      again.findLine(/the peer list differs from the cluster's members and is ignored/),
     );
-    await goesOn([one, two, again]);
+    await expectProgress([one, two, again]);
   });
 
   test("started under another node's id is refused by its own files", async () => {
@@ -151,33 +151,35 @@ describe("a node of a cluster that is formed", () => {
       /^TSO_WRONG_FORMAT: .* belongs to node 3, but this is node 4: use this node's own directory\n$/,
     );
     expect(contentsOf(processes.directory(3))).toEqual(before);
-    await goesOnWith([one, two, start(3)]);
+    await expectProgressWith([one, two, start(3)]);
   });
 });
 
-async function goesOnWith(nodes: readonly LogProcess[]): Promise<void> {
+async function expectProgressWith(nodes: readonly LogProcess[]): Promise<void> {
   await processes.apply(nodes, "with all");
   for (const node of nodes) expect(await node.commands()).toContain("with all");
 }
 
-test("lists that differ form no cluster, both sides say both lists, and the right list forms it later", async () => {
+test("nodes with different peer lists report both, and form a cluster only once they agree", async () => {
   const one = start(1);
   const two = start(2);
   const wrong = start(3, { peers: listOf([1, 3, 4]) });
-  await processes.until("node 1 says so", () => one.said(/has a different peer list/));
-  await processes.until("node 3 says so", () => wrong.said(/has a different peer list/));
+  await processes.until("node 1 says so", () => one.findLine(/has a different peer list/));
+  await processes.until("node 3 says so", () => wrong.findLine(/has a different peer list/));
   expect(
-    one.said(/has a different peer list/)?.detail ?? one.said(/has a different peer list/)?.text,
+    one.findLine(/has a different peer list/)?.detail ??
+      one.findLine(/has a different peer list/)?.text,
   ).toContain(listOf([1, 3, 4]));
   await wrong.kill();
   await processes.apply([one, two, start(3)], "formed");
 });
 
-describe("a disk that does not take what is written", () => {
-  const NOBODY = 65_534;
+describe("a disk that rejects writes", () => {
+  const UNPRIVILEGED_ID = 65_534;
   const isRoot = process.getuid?.() === 0;
   const mayRun =
-    !isRoot || spawnSync(process.execPath, ["--version"], { uid: NOBODY, cwd: "/" }).status === 0;
+    !isRoot ||
+    spawnSync(process.execPath, ["--version"], { uid: UNPRIVILEGED_ID, cwd: "/" }).status === 0;
 
   test.skipIf(!mayRun)(
     "a directory that may not be written: refused with its name, and nothing is changed",
@@ -190,18 +192,18 @@ describe("a disk that does not take what is written", () => {
         ({ parentPath, name }) => join(parentPath, name),
       );
       for (const path of [processes.root, directory, ...files]) {
-        if (isRoot) chownSync(path, NOBODY, NOBODY);
+        if (isRoot) chownSync(path, UNPRIVILEGED_ID, UNPRIVILEGED_ID);
       }
       const log = join(directory, "log");
       chmodSync(log, 0o555);
-      const refused = start(3, {}, ...(isRoot ? [{ uid: NOBODY }] : []));
+      const refused = start(3, {}, ...(isRoot ? [{ uid: UNPRIVILEGED_ID }] : []));
       expect(await refused.ended).toMatchObject({ code: 1 });
       chmodSync(log, 0o755);
       expect(refused.stderr).toMatch(
         /^TSO_STORAGE: the disk under .*3\/log failed: EACCES: permission denied/,
       );
       expect(contentsOf(directory)).toEqual(before);
-      await goesOnWith([one, two, start(3)]);
+      await expectProgressWith([one, two, start(3)]);
     },
   );
 
@@ -214,7 +216,7 @@ describe("a disk that does not take what is written", () => {
   rmSync(probe.root, { recursive: true });
 
   test.skipIf(!mayMount)(
-    "a disk that fills up: the leader hands over before a write fails; one that is full after all ends it; with room it has all",
+    "a leader hands over as its disk fills, exits when it is full, and catches up once there is space",
     async () => {
       const disk = processes.directory(1);
       spawnSync("mkdir", [disk]);
@@ -228,17 +230,17 @@ describe("a disk that does not take what is written", () => {
         const [one, two, three] = nodes;
         await processes.apply(nodes, "before");
         for (const node of nodes) expect(await node.commands()).toEqual(["before"]);
-        writeFileSync(join(disk, "somebody-elses"), Buffer.alloc(2_000_000));
+        writeFileSync(join(disk, "filler"), Buffer.alloc(2_000_000));
         await processes.until("it is seen", () =>
-          one.said(/the disk is nearly full: only small entries are accepted/),
+          one.findLine(/the disk is nearly full: only small entries are accepted/),
         );
         await processes.until("another leads", () => two.leads || three.leads);
         await processes.apply([two, three], "after");
-        // Everything is taken, by somebody else; the node goes on until it must write where there
+        // Another program fills the disk; the node continues until it must write where there
         // is nothing left.
-        spawnSync("sh", ["-c", `cat /dev/zero > ${join(disk, "somebody-elses")}`]);
+        spawnSync("sh", ["-c", `cat /dev/zero > ${join(disk, "filler")}`]);
         await processes.until("that is seen", () =>
-          one.said(/the disk is full: this node still votes/),
+          one.findLine(/the disk is full: this node still votes/),
         );
         for (let count = 0; count < 5; count++) await processes.apply([two, three], "more");
         expect(one.stderr).toBe("");
@@ -248,7 +250,7 @@ describe("a disk that does not take what is written", () => {
         expect(full.stderr).toMatch(
           /^TSO_STORAGE: the disk under .* failed: ENOSPC: no space left on device, write/,
         );
-        rmSync(join(disk, "somebody-elses"));
+        rmSync(join(disk, "filler"));
         const again = start(1, small);
         expect(await again.commands()).toEqual([
           "before",

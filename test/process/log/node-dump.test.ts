@@ -15,7 +15,7 @@ const root = fileURLToPath(new URL("../../../", import.meta.url));
 const processes = new Processes();
 let dump: string;
 
-/** A node that is told of a write which nobody asked for. */
+/** A node that is told of a write that it did not request. */
 beforeAll(async () => {
   const dumpDirectory = processes.directory();
   const put = vi.spyOn(Runtime.prototype, "put");
@@ -47,7 +47,7 @@ function replay(file: string) {
   });
 }
 
-test("its dump is run again, step by step, to the same end", () => {
+test("its dump replays to the same final state", () => {
   const { status, stdout, stderr } = replay(dump);
   expect(status).toBe(1);
   expect(stdout).toMatch(/node: 1,\n.*boot: 1,\n.*role: 'leader'/);

@@ -39,9 +39,9 @@ test.each([0, 2])(
   async (count) => {
     const followers = nodes.filter((node) => node !== leader);
     const proposed = leader.propose("never", 600_000).catch(() => "killed");
-    await processes.until("it blocks", () => leader.said(/^blocking$/));
+    await processes.until("it blocks", () => leader.findLine(/^blocking$/));
     for (const follower of followers.slice(0, count)) {
-      await processes.until("it is silent", () => follower.said(/was silent for/));
+      await processes.until("it is silent", () => follower.findLine(/was silent for/));
     }
     await leader.kill();
     await processes.apply(followers, "next");

@@ -63,7 +63,7 @@ const said = ({ received }: Node): string =>
 
 const heartbeat = { type: "heartbeat", decidedThrough: 0 as Slot, readSeq: 0, configVersion: 1 };
 
-describe("a node that is not admitted, with the reason on both sides, while the others go on", () => {
+describe("a node that is not admitted, with the reason on both sides, while the others continue", () => {
   test.each<[string, Partial<GrpcPeerOptions>, RegExp, RegExp]>([
     [
       "its certificate is from another authority",
@@ -195,7 +195,7 @@ test("a process without a certificate is refused, also when it resumes its sessi
 });
 
 describe("where TLS is optional", () => {
-  test("nodes with and without it connect, and the connections without it are told", async () => {
+  test("nodes with and without TLS connect, and plaintext connections are reported", async () => {
     const one = await opened(1, { tls: tlsOf("node"), tlsOptional: true });
     const two = await opened(2, { tls: tlsOf("node"), tlsOptional: true });
     const plain = await opened(3, {});
@@ -211,7 +211,7 @@ describe("where TLS is optional", () => {
     expect(one.received.problems).toEqual([]);
   });
 
-  test("a node that demands it is reached with it", async () => {
+  test("a node that requires TLS is reached over TLS", async () => {
     const one = await opened(1, { tls: tlsOf("node"), tlsOptional: true });
     const strict = await opened(2, { tls: tlsOf("node") });
     connect(one, strict);

@@ -460,7 +460,7 @@ describe("a peer that dials", () => {
     ]);
   });
 
-  test("is refused for a message in too many pieces, however small they are", async () => {
+  test("is refused for a message in too many chunks, however small they are", async () => {
     const { transport, received } = await opened(1);
     const peer = raw(transport.address);
     peer.send(helloOf(2, 1, "bulk"));

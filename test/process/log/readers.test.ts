@@ -29,7 +29,7 @@ const lastWords = fileURLToPath(
   new URL("../../support/processes/programs/last-words.ts", import.meta.url),
 );
 
-/** A pipe as `2>` gives it to a process. Nobody reads it until `read`. */
+/** A pipe as `2>` gives it to a process. It is not read until `read`. */
 class LogPipe {
   readonly path = join(processes.directory(), "log");
   readonly wrapper = ["sh", "-c", 'log=$1; shift; exec "$@" 2>"$log"', "sh", this.path];
@@ -82,7 +82,7 @@ function changesOf({ stdout }: Pick<Running, "stdout">): number {
   return Number([...stdout.matchAll(/changes (\d+) /g)].at(-1)?.[1] ?? 0);
 }
 
-test("a server whose log nobody reads answers thousands of calls through thousands of leader changes; the next reader is told how many lines are missing", async () => {
+test("a server with an unread log keeps serving through thousands of leader changes, and later reports the number of dropped lines", async () => {
   const log = new LogPipe();
   const server = processes.start([], { script: restless, wrapper: log.wrapper });
   const address = await server.serving();
@@ -109,7 +109,7 @@ test("a server whose log nobody reads answers thousands of calls through thousan
   expect(changes.at(-1), "up to the end").toBe(changesOf(server));
 });
 
-test("a reader that keeps reading loses no line, however many come at once", async () => {
+test("a reader that keeps reading loses no line of a burst", async () => {
   const log = new LogPipe();
   const server = processes.start([], { script: restless, wrapper: log.wrapper });
   const address = await server.serving();
@@ -123,12 +123,12 @@ test("a reader that keeps reading loses no line, however many come at once", asy
 });
 
 describe("a terminal that shows nothing more, as after Ctrl-S, does not stop the server", () => {
-  const NOBODY = 65_534;
+  const UNPRIVILEGED_ID = 65_534;
   const mayRun =
     process.getuid?.() === 0 &&
-    spawnSync(process.execPath, [COMMAND, "--version"], { uid: NOBODY }).status === 0;
+    spawnSync(process.execPath, [COMMAND, "--version"], { uid: UNPRIVILEGED_ID }).status === 0;
 
-  async function expectToGoOn(prefix = ""): Promise<void> {
+  async function expectStillServing(prefix = ""): Promise<void> {
     const out = join(processes.directory(), "out");
     const terminal = processes.start([], {
       script: restless,
@@ -147,14 +147,16 @@ describe("a terminal that shows nothing more, as after Ctrl-S, does not stop the
     });
   }
 
-  test("its user's own", () => expectToGoOn());
+  test("if it belongs to the server's user", () => expectStillServing());
 
-  test.skipIf(!mayRun)("another user's, as with su", () =>
-    expectToGoOn(`setpriv --reuid ${NOBODY} --regid ${NOBODY} --clear-groups`),
+  test.skipIf(!mayRun)("if it belongs to another user, as with su", () =>
+    expectStillServing(
+      `setpriv --reuid ${UNPRIVILEGED_ID} --regid ${UNPRIVILEGED_ID} --clear-groups`,
+    ),
   );
 });
 
-test("a server whose log reader is gone goes on", async () => {
+test("a server keeps serving after its log reader has exited", async () => {
   const log = new LogPipe();
   const server = processes.start([], { script: restless, wrapper: log.wrapper });
   const address = await server.serving();

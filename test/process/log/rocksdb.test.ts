@@ -28,7 +28,7 @@ describe.skipIf(await isRocksdbMissing())("rocksdb", () => {
     test(name, { timeout: 60_000 }, check);
   }
 
-  test("a node on it takes snapshots, lets go of its log, and begins with them when it is started again", async () => {
+  test("a node takes snapshots, compacts its log, and restarts from a snapshot", async () => {
     const directory = await mkdtemp(join(tmpdir(), "tsoracle-rocksdb-"));
     const machine = () => {
       let count = 0;
@@ -92,7 +92,7 @@ describe.skipIf(await isRocksdbMissing())("rocksdb", () => {
   });
 });
 
-test("where the package is missing, that is said, and what to do", async () => {
+test("reports how to install the missing package", async () => {
   const program = `
     import { createRequire, Module } from "node:module";
     const resolve = Module._resolveFilename;

@@ -101,7 +101,7 @@ class Load {
    * Everything that was applied is there once, in one order on all nodes, and nothing that was not
    * asked for.
    */
-  async judge(): Promise<void> {
+  async check(): Promise<void> {
     this.stop();
     await Promise.all(this.#callers);
     const [first = [], ...others] = await Promise.all(nodes.map((node) => node.commands()));
@@ -131,7 +131,7 @@ async function compactions(node: LogProcess, count: number, load: Load): Promise
   }
 }
 
-test("a follower that was down while the log was let go of five times catches up, under load", async () => {
+test("a follower that missed five compactions catches up under load", async () => {
   load = new Load();
   await load.more(50);
   const { away, index } = await aFollower();
@@ -139,10 +139,10 @@ test("a follower that was down while the log was let go of five times catches up
   await compactions(await leader(), 5, load);
   nodes[index] = start(index + 1);
   await processes.until("it gets a snapshot", () =>
-    nodes[index]?.said(/^a snapshot was installed$/),
+    nodes[index]?.findLine(/^a snapshot was installed$/),
   );
   await load.more(200);
-  await load.judge();
+  await load.check();
 });
 
 async function aFollower(): Promise<{ readonly away: LogProcess; readonly index: number }> {
@@ -172,10 +172,10 @@ test("a source that is killed in the middle of a transfer is replaced by another
   nodes[index] = start(index + 1);
   await processes.until("a source is killed", () => killed > 0);
   await processes.until("it gets a snapshot", () =>
-    nodes[index]?.said(/^a snapshot was installed$/),
+    nodes[index]?.findLine(/^a snapshot was installed$/),
   );
   await load.more(100);
-  await load.judge();
+  await load.check();
 });
 
 test("a receiver that is killed at each stage begins again, and catches up", async () => {
@@ -196,10 +196,10 @@ test("a receiver that is killed at each stage begins again, and catches up", asy
   }
   nodes[index] = start(index + 1);
   await processes.until("it gets a snapshot", () =>
-    nodes[index]?.said(/^a snapshot was installed$/),
+    nodes[index]?.findLine(/^a snapshot was installed$/),
   );
   await load.more(100);
-  await load.judge();
+  await load.check();
 });
 
 test("a leader that is killed while it takes a snapshot, and when it has just taken one, loses nothing", async () => {
@@ -213,5 +213,5 @@ test("a leader that is killed while it takes a snapshot, and when it has just ta
     nodes[index] = start(index + 1);
     await load.more(300);
   }
-  await load.judge();
+  await load.check();
 });

@@ -75,7 +75,7 @@ describe.concurrent("requests", () => {
     expect(`${withoutDate(head)}/some\n`).toBe(withoutDate(whole));
   });
 
-  test("other methods are refused at once, whatever body follows", async () => {
+  test("other methods are refused immediately, whatever body follows", async () => {
     const port = await open();
     for (const method of ["POST", "PUT", "DELETE", "OPTIONS", "PATCH"]) {
       const sent = `${method} /x HTTP/1.1\r\nhost: x\r\ncontent-length: 1000000\r\n\r\nbegun`;
@@ -111,7 +111,7 @@ describe.concurrent("requests", () => {
     expect(await said(port, absolute)).toContain("\r\n\r\n/livez\n");
   });
 
-  test("a failure while an answer is made is told to the reader, and to nobody after he has left", async () => {
+  test("a failing handler returns status 500, and a client that leaves early does no harm", async () => {
     const made = deferred<HttpAnswer>();
     const port = await open({}, (path) => {
       if (path === "/late") return made.promise;
@@ -164,7 +164,7 @@ describe.concurrent("bounds", () => {
     expect(await said(port, "GET /x HTTP/1.1\r\nhost: x\r\n\r\n".repeat(1_000))).toBe("");
   });
 
-  test("for one connection more, that which has gone longest without an answer is closed", async () => {
+  test("at the connection limit, the one that has gone longest without a response is closed", async () => {
     const port = await open({ connectionsMax: 3 }, (path) =>
       path === "/large" ? LARGE : textAnswer(200, path),
     );

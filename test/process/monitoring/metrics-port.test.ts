@@ -110,7 +110,7 @@ describe("a single node", () => {
     await running.kill();
   });
 
-  test("answers while 1,500 connections do not read, and none of them holds up its end", async () => {
+  test("answers while 1,500 connections do not read, and they do not delay its shutdown", async () => {
     const { running, address } = await serveFile();
     await running.serving();
     const [host, port] = address.split(":");
@@ -162,7 +162,7 @@ test("a cluster has one node that is ready for callers of the leader, and none w
 });
 
 describe("an address that is taken", () => {
-  /** Held by this test, or by somebody else on this machine. */
+  /** Held by this test, or by another program on this machine. */
   async function taken(port: number): Promise<string> {
     const server = createServer().listen(port, "127.0.0.1");
     await once(server, "listening").catch(() => undefined);
@@ -170,7 +170,7 @@ describe("an address that is taken", () => {
     return `127.0.0.1:${typeof address === "object" && address !== null ? address.port : port}`;
   }
 
-  test("is no hindrance if it is the default, given or not: a warning, and no metrics", async () => {
+  test("only causes a warning and disables metrics if it is the default, even when given explicitly", async () => {
     await taken(9551);
     const config = join(processes.directory(), "tsoracle.json");
     writeFileSync(config, JSON.stringify({ "metrics-listen": "127.0.0.1:9551" }));
@@ -185,7 +185,7 @@ describe("an address that is taken", () => {
     }
   });
 
-  test("ends the command if it was given, wherever, and no data directory is created", async () => {
+  test("otherwise fails the command, however it was set, and no data directory is created", async () => {
     const address = await taken(0);
     const directory = join(processes.directory(), "new");
     const config = join(processes.directory(), "tsoracle.json");

@@ -37,7 +37,7 @@ test.skipIf(isMissing("prometheus", "promtool"))(
       () => processes.end(),
     );
     const single = await processes.serve(processes.directory(), METRICS, { env });
-    await cluster.inStep();
+    await cluster.waitForCatchUp();
     for (const endpoints of [cluster.endpoints, [single.address]]) {
       const client = OracleClient.connect(endpoints);
       const load = new CallLoad(client, 2);

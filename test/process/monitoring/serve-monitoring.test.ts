@@ -80,7 +80,7 @@ test("a flood of scrapes reads the metrics ten times a second at most", async ()
   expect(read).toBeLessThanOrEqual(10 * seconds);
 });
 
-test("metrics that cannot be read are an error of that answer", async () => {
+test("a failure to read the metrics fails only that request", async () => {
   let isBroken = true;
   const registry = {
     contentType: "text/plain",

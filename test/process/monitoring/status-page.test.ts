@@ -113,7 +113,7 @@ describe.skipIf(isMissing("chromium"))("the status page", () => {
     expect(await textOf("about")).toMatch(/Clients reach it at 127\.0\.0\.1:\d+\./);
   });
 
-  test("reads only news aloud, not each number that changes", async () => {
+  test("announces changes of state to screen readers, but not every changing number", async () => {
     await open(await leader());
     await page.evaluate(
       "{ globalThis.said = 0; new MutationObserver(() => said++).observe(document.getElementById('said'), { childList: true, subtree: true, characterData: true }); }",
@@ -197,7 +197,7 @@ describe.skipIf(isMissing("chromium"))("the status page", () => {
     await port.close();
   });
 
-  test("shows a single server without peers, and that it is starting before", async () => {
+  test("shows a single server as starting, and then without peers", async () => {
     const port = await MonitoringPort.listen({ listen: "127.0.0.1:0" });
     mayFail = true;
     await open(`http://${port.address}/`, PHONE);

@@ -67,7 +67,7 @@ interface Services {
 test("all methods answer on every node of a cluster, also while one is down", async () => {
   const nodes = await OracleCluster.start({ args: ADMIN_ANYWHERE });
   cluster = nodes;
-  await nodes.inStep();
+  await nodes.waitForCatchUp();
   const leader = String(await nodes.leader());
   const ask = async (node: NodeNumber): Promise<AdminClient> =>
     clientOf(await adminAddress(nodes.process(node)));

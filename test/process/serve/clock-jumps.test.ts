@@ -1,4 +1,4 @@
-/** Whatever was off, or asleep, for days goes on with the next number, without a flag. */
+/** Whatever was off, or asleep, for days continues with the next number, without a flag. */
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { reservePorts } from "../../support/processes/ports.ts";
@@ -89,7 +89,7 @@ test.each([
   ["serve paxos", "a year", [0, 365], logNode],
   ["cluster", "a year", [0, 365], cluster],
 ] as const)(
-  "%s goes on after %s, and after a sleep of three days",
+  "%s continues after %s, and after a sleep of three days",
   async (name, _, starts, make) => {
     const place = await make();
     let next = 0;

@@ -21,20 +21,20 @@ afterAll(async () => {
   await processes.end();
 });
 
-const FOR_EVER = ["--shutdown-grace", "1h"];
+const FOREVER = ["--shutdown-grace", "1h"];
 const SHORT = ["--shutdown-grace", "1s"];
 const pem = (name: string): string =>
   fileURLToPath(new URL(`../../fixtures/tls/${name}`, import.meta.url));
 
-/** Connects, and sends `octets`. */
-async function sending(address: string, ...octets: readonly Uint8Array[]): Promise<void> {
+/** Connects, and sends `bytes`. */
+async function sending(address: string, ...bytes: readonly Uint8Array[]): Promise<void> {
   const socket = await connected(address);
   socket.on("error", () => undefined);
-  for (const part of octets) socket.write(part);
+  for (const part of bytes) socket.write(part);
   ends.push(() => socket.destroy());
 }
 
-/** Two calls under way at any time, from a process that stands still. */
+/** Two calls in flight at any time, from a process that stands still. */
 async function frozen(server: Server): Promise<void> {
   const client = processes.start([
     "bench",
@@ -78,27 +78,27 @@ async function neverReading(server: Server): Promise<void> {
 }
 
 /**
- * The clients, and the grace that the server gives them: for ever, where they have no call under
- * way that could end.
+ * The clients, and the grace that the server gives them: forever, where they have no call in
+ * flight that could end.
  */
 const CLIENTS: readonly (readonly [
   string,
   readonly string[],
   (server: Server) => Promise<void>,
 ])[] = [
-  ["asks nothing now", FOR_EVER, async (server) => void (await nextTimestamp(clientOf(server)))],
-  ["says nothing", FOR_EVER, ({ address }) => sending(address)],
+  ["asks nothing now", FOREVER, async (server) => void (await nextTimestamp(clientOf(server)))],
+  ["says nothing", FOREVER, ({ address }) => sending(address)],
   [
     "has said half of the preface",
-    FOR_EVER,
+    FOREVER,
     ({ address }) => sending(address, PREFACE.subarray(0, 10)),
   ],
   [
     "has begun, and answers nothing",
-    FOR_EVER,
+    FOREVER,
     ({ address }) => sending(address, PREFACE, settings()),
   ],
-  ["stands still with calls under way", SHORT, frozen],
+  ["stands still with calls in flight", SHORT, frozen],
   ["never reads", SHORT, neverReading],
   [
     "is within a TLS handshake",
@@ -125,7 +125,7 @@ test("a disk that fails ends the process, whatever clients do: a supervisor can 
   expect((await asked).code).not.toBe(status.OK);
 });
 
-test("64 callers who repeat by themselves what was not processed have each number once, over restarts", async () => {
+test("64 callers with gRPC's transparent retries receive each number once across restarts", async () => {
   const directory = processes.directory();
   let server = await processes.serve(directory);
   const { address } = server;

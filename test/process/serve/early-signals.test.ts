@@ -10,7 +10,7 @@ import { Processes } from "../../support/processes/server-process.ts";
 const processes = new Processes();
 afterAll(() => processes.end());
 
-test("while it reads its options: it starts, closes what it has opened, and ends with 0", async () => {
+test("while it reads its options, it starts, closes what it has opened, and exits with 0", async () => {
   const directory = processes.directory();
   const config = join(directory, "config");
   execFileSync("mkfifo", [config]);
@@ -29,7 +29,7 @@ test("while it reads its options: it starts, closes what it has opened, and ends
   expect(await again.stop()).toMatchObject({ code: 0 });
 });
 
-test("while it starts, and that takes long: it ends with 0 nevertheless, and a second signal ends it at once", async () => {
+test("during a slow start, it still exits with 0, and a second signal ends it immediately", async () => {
   const script = fileURLToPath(
     new URL("../../support/processes/programs/slow-start.ts", import.meta.url),
   );
@@ -47,7 +47,7 @@ test("while it starts, and that takes long: it ends with 0 nevertheless, and a s
   expect(await patient.ended).toMatchObject({ code: 0 });
 });
 
-test("while a node waits for a majority: it has said where it listens, once, and ends with 0", async () => {
+test("while a node waits for a majority, it has printed its address once, and exits with 0", async () => {
   const ports = await reservePorts(6);
   const listOf = (from: number): string =>
     [1, 2, 3].map((id) => `${id}=127.0.0.1:${ports[from + id - 1]}`).join(",");

@@ -23,7 +23,7 @@ const FLAG = "--enable-failpoints";
 const environment = (schedule: string, seed = "") => ({
   env: { TSORACLE_FAILPOINTS: schedule, TSORACLE_FAILPOINTS_SEED: seed },
 });
-/** A caller does not ask again for numbers that it may have got. */
+/** A caller does not retry a call for numbers that it may have got. */
 const ONCE = ["--sessions-max", "0"];
 const serve = (
   schedule: string,
@@ -53,7 +53,7 @@ describe.concurrent("the variable without the flag", () => {
     ]);
   });
 
-  test("breaks nothing with the flag in the environment, where nobody sees it either", async () => {
+  test("injects nothing if the flag is set only in the environment", async () => {
     const { env } = environment("journal/after-write=kill, server/request=kill");
     const server = await processes.serve(processes.directory(), [], {
       env: { ...env, TSORACLE_ENABLE_FAILPOINTS: "true" },
@@ -120,8 +120,8 @@ describe.concurrent("wrong usage is refused before anything is opened, with 2 an
   });
 });
 
-describe.concurrent("with both", () => {
-  test("kill: the process dies there, after it has said so, and what was durable is", async () => {
+describe.concurrent("with both the variable and the flag", () => {
+  test("kill logs the failpoint and kills the process, and durable writes survive", async () => {
     const directory = processes.directory();
     const server = await serve("server/after-sequence=kill@2", [], directory);
     expect(await server.logged("failpoints-armed")).toMatchObject({
@@ -158,7 +158,7 @@ describe.concurrent("with both", () => {
     });
   });
 
-  test("stall: nothing goes on there until SIGUSR2", async () => {
+  test("stall blocks at the failpoint until SIGUSR2", async () => {
     const server = await serve("server/after-sequence=stall@1");
     const asked = next(server);
     expect(await server.logged("failpoint")).toMatchObject({
@@ -176,7 +176,7 @@ describe.concurrent("with both", () => {
     expect(await server.stop()).toMatchObject({ code: 0 });
   });
 
-  test("what still stalls does not keep a server that was asked to stop", async () => {
+  test("a stalled failpoint does not prevent a shutdown", async () => {
     const server = await serve("server/after-sequence=stall", ["--shutdown-grace", "1ms"]);
     const asked = next(server);
     await server.logged("failpoint");
@@ -202,7 +202,7 @@ describe.concurrent("with both", () => {
     expect(happened.length).toBeGreaterThan(0);
   });
 
-  test("the log reminds of it as often as of everything else", async () => {
+  test("the armed failpoints are logged at the heartbeat interval", async () => {
     const server = await serve("server/request=delay:1ms@1, log/before-write=kill", [
       "--heartbeat-interval",
       "20ms",

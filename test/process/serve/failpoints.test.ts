@@ -35,7 +35,7 @@ const SINGLE = `
   single:server/before-answer=drop@20%`;
 
 test.each([
-  ["a cluster goes on, and its clients get no wrong answer,", CLUSTER],
+  ["a cluster continues, and its clients get no wrong answer,", CLUSTER],
   ["a single server starts again, and its clients get no wrong answer,", SINGLE],
 ])("%s when it fails between a decision and its answer", { timeout: 300_000 }, async (_, text) => {
   const injections = parseInjections(text);

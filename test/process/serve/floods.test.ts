@@ -1,6 +1,6 @@
 /**
  * Clients that flood a server with what costs them little: others are answered all the while, its
- * memory stays bounded, and it goes on.
+ * memory stays bounded, and it continues.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -11,7 +11,7 @@ import { RawClient } from "../../support/wire/raw-client.ts";
 
 const SECONDS = 1;
 const CALLERS = 4;
-/** A server that nobody floods has 100 to 150 MB. */
+/** A server that is not flooded has 100 to 150 MB. */
 const MEMORY_MAX_KB = 400_000;
 
 const processes = new Processes();
@@ -49,9 +49,9 @@ test.each(FLOODS)("$name", async (each) => {
     }
     return answers;
   });
-  const { octets } = await flood(server.address, each, SECONDS);
+  const { bytes } = await flood(server.address, each, SECONDS);
   isOver = true;
-  expect(octets, "octets of the flood").toBeGreaterThan(1_000);
+  expect(bytes, "bytes of the flood").toBeGreaterThan(1_000);
   for (const answers of await Promise.all(answered)) {
     expect(answers, "answers to an honest caller").toBeGreaterThan(0);
   }

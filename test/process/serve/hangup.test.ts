@@ -46,7 +46,7 @@ const reloads = (server: Running, count: number) =>
   });
 
 describe("without a terminal", () => {
-  test("a server reads its certificates again, says what came of it, and goes on", async () => {
+  test("a server reloads its certificates, logs the result, and keeps serving", async () => {
     const tls = certificate("--tls", "server");
     const server = await processes.serve(processes.directory(), tls.args);
     server.signal("SIGHUP");
@@ -65,7 +65,7 @@ describe("without a terminal", () => {
     expect(await server.stop()).toMatchObject({ code: 0 });
   });
 
-  test("a node reads those for its peers, too", async () => {
+  test("a node also reloads its peer certificates", async () => {
     const [client = 0, peer = 0] = await reservePorts(2);
     const tls = certificate("--tls", "server");
     const peerTls = certificate("--peer-tls", "nodes/node");
@@ -123,7 +123,7 @@ describe("without a terminal", () => {
     },
   );
 
-  test("the nodes of `tsoracle cluster` go on", async () => {
+  test("the nodes of `tsoracle cluster` continue", async () => {
     const ports = (await reservePorts(3)).join(",");
     const directory = processes.directory();
     const cluster = processes.start(["cluster", "--data-dir", directory, "--ports", ports]);
@@ -202,7 +202,7 @@ describe("with a terminal", () => {
     ["SIGTERM", "SIGHUP"],
     ["SIGHUP", "SIGHUP"],
   ] as const)(
-    "%s and %s at once, as shells and systemd send them, are one request",
+    "%s and %s together, as shells and systemd send them, count as one request",
     async (...signals) => {
       const server = new InTerminal(serve());
       await server.output(/^serving on /m);

@@ -177,7 +177,7 @@ test("--no-reflection turns it off, but not the health checks", async () => {
   expect(await check(clientOf(address), TSO)).toBe("SERVING");
 });
 
-test("a host's own health service stays its own: attach adds the oracle's services only", async () => {
+test("attach adds only the oracle's services, and leaves the host's health service in place", async () => {
   const host = new Server();
   cleanups.push(() => host.forceShutdown());
   host.addService(HEALTH, {

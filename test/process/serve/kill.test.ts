@@ -62,7 +62,7 @@ test(`${ROUNDS} kills under ${CALLERS} callers: no timestamp repeats or goes bac
   process.stdout.write(`${figures(seed, callers, kills)}\n${assignment(report)}\n`);
 
   expect(records.unexpected).toEqual([]);
-  expect(epochs, "each start is a reign of its own").toEqual(
+  expect(epochs, "each start has a new epoch").toEqual(
     [...new Set(epochs)].sort((a, b) => Number(a - b)),
   );
   expect(checkTimestampOrder(records.timestamps)).toEqual([]);

@@ -28,7 +28,7 @@ const start = (args: readonly string[] = [], options?: StartOptions): Promise<Se
 
 /** Nothing is written but for requests. */
 const LASTING = ["--window-ahead", "1h", "--failover-advance", "1h"] as const;
-/** A caller does not ask again for numbers that it may have got. */
+/** A caller does not retry a call for numbers that it may have got. */
 const ONCE = ["--sessions-max", "0"] as const;
 
 describe.concurrent("how a server ends", () => {
@@ -74,7 +74,7 @@ describe.concurrent("how a server ends", () => {
     ["SIGTERM", "SIGTERM", 143],
     ["SIGINT", "SIGINT", 130],
     ["SIGTERM", "SIGINT", 130],
-  ] as const)("%s, then %s: ends at once", async (first, second, code) => {
+  ] as const)("%s, then %s: ends immediately", async (first, second, code) => {
     const { server, asked } = await busy();
     server.signal(first);
     await server.logged("shutdown");
@@ -114,7 +114,7 @@ describe.concurrent("how a server ends", () => {
     expect(await server.stop()).toMatchObject({ code: 0 });
   });
 
-  test("clients that are connected and ask nothing do not hold it up", async () => {
+  test("idle clients do not delay the exit", async () => {
     const server = await start(["--shutdown-grace", "1h"]);
     const idle = new Stubs(server.address);
     expect((await idle.ask(idle.tso, idle.tso.getTs, { count: 1 })).ok).toBe(true);
@@ -136,7 +136,7 @@ describe.concurrent("how a server ends", () => {
     expect(await starting.ended).toMatchObject({ code: 0 });
   });
 
-  test("after it ended the directory is free at once, and the address too", async () => {
+  test("after it ended the directory is free immediately, and the address too", async () => {
     const directory = processes.directory();
     const first = await processes.serve(directory);
     await first.stop();
@@ -145,7 +145,7 @@ describe.concurrent("how a server ends", () => {
     await again.stop();
   });
 
-  test("nobody reading its stdout any more does not end it", async () => {
+  test("it keeps running when its stdout is closed", async () => {
     const server = spawn(
       process.execPath,
       [COMMAND, "--listen", "127.0.0.1:0", "--state-dir", processes.directory()],
@@ -159,7 +159,7 @@ describe.concurrent("how a server ends", () => {
     server.stderr.setEncoding("utf8").on("data", (text: string) => {
       stderr += text;
       const serving = logLines(stderr).some(({ event }) => event === "serving");
-      if (serving && !asked) asked = server.kill("SIGTERM"); // a second one would end it at once
+      if (serving && !asked) asked = server.kill("SIGTERM"); // a second one would end it immediately
     });
     const code = await new Promise((resolve) => server.once("close", resolve));
     expect({ code, stderr }).toMatchObject({
@@ -168,7 +168,7 @@ describe.concurrent("how a server ends", () => {
     });
   });
 
-  test("nobody reading its log any more does not end it", async () => {
+  test("it keeps running when its log pipe is closed", async () => {
     const server = spawn(
       process.execPath,
       [
@@ -201,7 +201,7 @@ describe.concurrent("how a server ends", () => {
 });
 
 describe.concurrent("one directory, one server", () => {
-  test("a second one is refused with TSO_LOCKED and 1, by any path; the first goes on unharmed", async () => {
+  test("a second one is refused with TSO_LOCKED and 1, by any path; the first continues unharmed", async () => {
     const directory = processes.directory();
     const first = await processes.serve(directory);
     const alias = join(processes.directory(), "alias");
@@ -299,26 +299,26 @@ describe.concurrent("the log", () => {
   });
 
   test.each([
-    { level: "debug", atStart: true, atTrouble: true },
-    { level: "info", atStart: true, atTrouble: true },
-    { level: "warn", atStart: false, atTrouble: true },
-    { level: "error", atStart: false, atTrouble: true },
-    { level: "silent", atStart: false, atTrouble: false },
-  ])("$level", async ({ level, atStart, atTrouble }) => {
+    { level: "debug", atStart: true, atFailure: true },
+    { level: "info", atStart: true, atFailure: true },
+    { level: "warn", atStart: false, atFailure: true },
+    { level: "error", atStart: false, atFailure: true },
+    { level: "silent", atStart: false, atFailure: false },
+  ])("$level", async ({ level, atStart, atFailure }) => {
     const directory = processes.directory();
     const server = await processes.serve(directory, ["--log", level]);
     const { stderr } = await server.stop();
     expect(stderr !== "").toBe(atStart);
     const old = processes.directory();
     await run(["init", "--state-dir", old, "--seed-physical-ms", String(Date.UTC(2000, 0, 1))]);
-    const trouble = await run(["--listen", "127.0.0.1:0", "--state-dir", old, "--log", level]);
-    expect(logLines(trouble.stderr).some((line) => line["level"] === "error")).toBe(atTrouble);
-    expect(trouble.stderr, "why it ended is said in any case").toMatch(
+    const failure = await run(["--listen", "127.0.0.1:0", "--state-dir", old, "--log", level]);
+    expect(logLines(failure.stderr).some((line) => line["level"] === "error")).toBe(atFailure);
+    expect(failure.stderr, "why it ended is said in any case").toMatch(
       /^error: TSO_LIMIT_REACHED: the clock reads /m,
     );
   });
 
-  test("a heartbeat says in one line how things stand", async () => {
+  test("a heartbeat reports the status in one line", async () => {
     const server = await start(["--heartbeat-interval", "20ms"]);
     expect(await ask(server, "seq", "next", "a", "-n", "5")).toMatchObject({ code: 0 });
     expect(await ask(server, "ts", "-n", "7")).toMatchObject({ code: 0 });
@@ -379,7 +379,7 @@ describe.concurrent("TLS", () => {
   };
   const SHORT = ["--timeout", "1s"];
 
-  test("a client that knows the authority is served, by all verbs; one that does not, or speaks plainly, is not", async () => {
+  test("all client commands work with the CA, and fail without it or without TLS", async () => {
     const server = await start(SERVER);
     const to = endpointOf(server);
     for (const verb of [
@@ -404,7 +404,7 @@ describe.concurrent("TLS", () => {
     await server.stop();
   });
 
-  test("with an authority for clients, only whom it certified is served", async () => {
+  test("with a client CA, only clients with a certificate from it are served", async () => {
     const server = await start([...SERVER, "--tls-client-ca", pem("authority")]);
     const to = endpointOf(server);
     expect(await run(["seq", "next", "a", ...to, ...certified("client")])).toMatchObject({
@@ -422,7 +422,7 @@ describe.concurrent("TLS", () => {
     await server.stop();
   });
 
-  test("the environment and the file say it as well", async () => {
+  test("can be configured through the environment", async () => {
     const server = await start([], {
       env: { TSORACLE_TLS_CERT: pem("server"), TSORACLE_TLS_KEY: key("server") },
     });
@@ -452,7 +452,7 @@ describe.concurrent("TLS", () => {
       socket.on("error", reject);
     });
 
-  test("a renewed certificate is served without a restart, once its key is there as well; calls under way go on", async () => {
+  test("a renewed certificate is served without a restart, once its key is there as well; calls in flight continue", async () => {
     const folder = processes.directory();
     mkdirSync(folder, { recursive: true });
     const cert = join(folder, "tls.pem");
@@ -520,7 +520,7 @@ describe.concurrent("TLS", () => {
     expect({ code, stderr }).toEqual({ code: 2, stderr: expect.stringContaining(key("server")) });
   });
 
-  test("a verb that goes to an address prints no warning of Node's", async () => {
+  test("a client command that connects to an IP address prints no Node warning", async () => {
     const server = await start(SERVER);
     expect(await ask(server, "ts", ...CLIENT)).toMatchObject({ code: 0, stderr: "" });
   });

@@ -182,7 +182,7 @@ describe("a cluster of one node", () => {
   const next = (): Promise<Ended> =>
     run(["seq", "next", "orders", "--endpoint", endpoint, "--timeout", "30s"]);
 
-  test("serves where --tso-peers says, and goes on at its second start with the same command line", async () => {
+  test("serves where --tso-peers says, and continues at its second start with the same command line", async () => {
     const first = start(flags, ["--init"]);
     expect(await first.leading()).toBe(endpoint);
     expect(await next()).toMatchObject({ code: 0, stdout: "0\n" });
@@ -249,7 +249,7 @@ describe("a cluster of one node", () => {
     },
   );
 
-  test("a limit lower than that on record is ignored with a warning, a higher one raises it", async () => {
+  test("a limit below the stored one is ignored with a warning, and a higher one raises it", async () => {
     const { "tso-peers": own = "" } = flags;
     const accepts = async (count: number, limit: string): Promise<Ended> => {
       const node = start(flags, ["--max-seq-count", limit]);
@@ -332,7 +332,7 @@ test("a renewed certificate for the other nodes is used without a restart, once 
   expect(await node.stop()).toMatchObject({ code: 0 });
 });
 
-test("--storage rocksdb keeps the state, too, over a kill", async () => {
+test("--storage rocksdb also preserves the state across a kill", async () => {
   const { flags, endpoint } = await alone();
   for (const value of ["0", "1"]) {
     const node = start({ ...flags, storage: "rocksdb" }, ["--init"]);

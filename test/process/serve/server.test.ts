@@ -113,7 +113,7 @@ describe("starting", () => {
     },
   );
 
-  test("answers before its first take-over: not leader", async () => {
+  test("answers that it is not the leader before its first takeover", async () => {
     const { client } = await served({ memory: { leads: false } });
     expect(failureOf(await client.call("GetTs", { count: 1 }))).toEqual({
       code: status.FAILED_PRECONDITION,
@@ -175,7 +175,7 @@ describe("attached to a host's own server", () => {
     });
   });
 
-  test("thousands of calls that were given up end the connection on Node 20 alone", async () => {
+  test("thousands of cancelled calls close the connection only on Node 20", async () => {
     const { port } = await hosted();
     const session = await openSession(`127.0.0.1:${port}`);
     const ended = new Promise((resolve) => session.on("close", () => resolve("ended")));
@@ -201,7 +201,7 @@ describe("attached to a host's own server", () => {
     expect(fate).toBe(Number(process.versions.node.split(".")[0]) < 22 ? "ended" : "open");
   });
 
-  test("closing ends what it does, and the host's server goes on", async () => {
+  test("closing stops the oracle, and leaves the host's server running", async () => {
     const { oracle, client } = await hosted();
     await oracle.close();
     expect(failureOf(await client.call("GetTs", { count: 1 }))).toEqual({
@@ -280,7 +280,7 @@ describe("closing", () => {
     await world.server.close({ graceMs: 600_000 });
   });
 
-  test("is safe twice, at once and later, and by `await using`", async () => {
+  test("can be repeated, concurrently or later, and works with `await using`", async () => {
     const server = await started(LISTEN);
     const first = server.close();
     const second = server.close({ graceMs: 0 });
@@ -299,7 +299,7 @@ describe("closing", () => {
   });
 
   test.each([-1, 0.5, Number.NaN, 86_400_001])(
-    "refuses a grace of %d ms, and goes on serving",
+    "refuses a grace of %d ms, and keeps serving",
     async (graceMs) => {
       const { server, client } = await served();
       const refused = (): unknown => server.close({ graceMs });
@@ -334,7 +334,7 @@ describe("closing", () => {
 });
 
 describe("done and states", () => {
-  test("states tell the current one first, then changes, and end when serving ends", async () => {
+  test("states yields the current state and then each change, until the server stops", async () => {
     const { driver, server } = await served();
     const states: ServingState[] = [];
     const reading = (async () => {
@@ -351,7 +351,7 @@ describe("done and states", () => {
     ]);
   });
 
-  test("states end when whoever reads them says so", async () => {
+  test("states ends when its reader cancels it", async () => {
     const { server } = await served();
     const enough = new AbortController();
     for await (const state of server.states({ signal: enough.signal })) {
@@ -377,7 +377,7 @@ describe("done and states", () => {
     await server.close();
   });
 
-  test("a second server on one driver ends, and the first goes on", async () => {
+  test("a second server on one driver ends, and the first continues", async () => {
     const { driver, client } = await served();
     const second = await started({ driver });
     await expect(second.done).rejects.toMatchObject({ code: "TSO_ALREADY_SUBSCRIBED" });
@@ -397,7 +397,7 @@ describe("TLS", () => {
     return (await connected(addressOf(server), security).call("GetTs", { count: 1 })).code;
   }
 
-  test("a client that knows the authority is served, others and plain ones are not", async () => {
+  test("a client that trusts the CA is served, and other or plaintext clients are not", async () => {
     const server = await started({ ...LISTEN, tls });
     expect(await answered(server, credentials.createSsl(authority))).toBe(status.OK);
     expect(await answered(server, credentials.createSsl(pem("stranger.pem")))).toBe(
@@ -406,7 +406,7 @@ describe("TLS", () => {
     expect(await answered(server)).toBe(status.UNAVAILABLE);
   });
 
-  test("with an authority for clients, only one whose certificate it signed is served", async () => {
+  test("with a client CA, only clients with a certificate from it are served", async () => {
     const server = await started({ ...LISTEN, tls: { ...tls, clientCa: authority } });
     expect(
       await answered(
@@ -431,11 +431,11 @@ describe("TLS", () => {
     await expectRefused(wrong);
   });
 
-  test("an authority for clients that is none is refused, and nothing listens", async () => {
+  test("an invalid client CA is refused, and nothing listens", async () => {
     await expectRefused({ ...tls, clientCa: Buffer.from("noise") });
   });
 
-  test("a renewal that would admit other clients than before is refused", async () => {
+  test("a renewal that adds or removes the client CA is refused", async () => {
     const secured = { ...tls, clientCa: authority };
     const closed = await started({ ...LISTEN, tls: secured });
     expect(() => closed.renewTls(tls)).toThrow("clientCa is missing");
@@ -597,7 +597,7 @@ describe("the heartbeat", () => {
     vi.useRealTimers();
   });
 
-  test("says in one line what was done and how it stands, and stops with the server", async () => {
+  test("reports activity and status in one line, and stops with the server", async () => {
     vi.useFakeTimers({ toFake: ["setInterval", "clearInterval"] });
     const lines: LogFields[] = [];
     const keep = (fields: LogFields, message: string) =>
@@ -648,7 +648,7 @@ describe("the heartbeat", () => {
     expect(lines).toHaveLength(1);
   });
 
-  test("is what it is after a loss: not serving, without an epoch, with the last fault", async () => {
+  test("reports the last fault, no epoch and no service after leadership is lost", async () => {
     vi.useFakeTimers({ toFake: ["setInterval", "clearInterval"] });
     const lines: LogFields[] = [];
     const keep = (fields: LogFields, message: string) =>

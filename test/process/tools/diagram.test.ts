@@ -554,16 +554,16 @@ function everyKind() {
     trace.add(1_000, undefined, { type: "note", what: "nothing" });
   }
   const down = trace.is(2, "down").add(0, 2, { type: "crash" });
-  const toNobody = { message: 5, body: accepted(9) };
+  const undelivered = { message: 5, body: accepted(9) };
   trace.add(0, 1, {
     type: "sent",
-    ...toNobody,
+    ...undelivered,
     to: node(2),
     fate: { type: "arrives", atUs: [13_000] },
   });
   const dead = trace.add(1_000, 2, {
     type: "received",
-    ...toNobody,
+    ...undelivered,
     from: node(1),
     arrival: "dead",
   });

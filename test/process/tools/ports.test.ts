@@ -26,7 +26,7 @@ test("a reserved port refuses connections", async () => {
 });
 
 test.runIf(process.platform === "linux")(
-  "nobody else is given a reserved port, before and after a server on it",
+  "the system does not reassign a reserved port, before or after a server uses it",
   async () => {
     const ports = await reservePorts(RESERVED_MAX);
     expect(await givenToOthers(ports)).toEqual([]);
@@ -36,7 +36,7 @@ test.runIf(process.platform === "linux")(
 );
 
 test.runIf(process.platform === "linux")(
-  `the system has a port back once ${RESERVED_MAX} others were reserved`,
+  `a port is released once ${RESERVED_MAX} others have been reserved`,
   async () => {
     const oldest = await reservePorts(RESERVED_MAX);
     await reservePorts(RESERVED_MAX);

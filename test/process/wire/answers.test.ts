@@ -29,7 +29,7 @@ const LEASE = { holder: new Uint8Array([1]), holder_epoch: 5n, ttl_ms: 10_000n }
 let served: Served;
 afterEach(() => served.close());
 
-/** Serves in a reign whose epoch needs both halves, with a first window of a second. */
+/** Serves in a leadership whose epoch needs both halves, with a first window of a second. */
 async function begin(options: ServedOptions = {}): Promise<void> {
   served = await serve({
     windowAheadMs: 1_000,
@@ -143,7 +143,7 @@ test("the longest holder, the bounds of the time to live and the extremes of a h
 });
 
 test.each([0n, 7n, 2n ** 46n, 2n ** 53n + 1n, 2n ** 64n - 1n])(
-  "releasing the lease %d, which nobody holds, is no error and changes nothing",
+  "releasing the unknown lease %d succeeds and changes nothing",
   async (lease_id) => {
     await begin();
     await call("AcquireLease", LEASE);
@@ -195,7 +195,7 @@ describe("GetCurrentMaxSafe and GetSafeFrontier", () => {
   });
 });
 
-test("GetTs says so where the last millisecond of the range is used up", async () => {
+test("GetTs reports that the last millisecond of the range is exhausted", async () => {
   served = await serve({
     memory: { highWater: PHYSICAL_MS_MAX - 1_001 },
     startMs: PHYSICAL_MS_MAX - 1_000,
@@ -233,7 +233,7 @@ test("a reason that is too long for a header is cut, and the call is answered", 
   expect(encodeURI(message).length).toBeLessThan(8_000);
 });
 
-describe("bytes that are no message", () => {
+describe("malformed messages", () => {
   /** A number where its bytes end too early: no field of any request can be this. */
   const TRUNCATED = new Uint8Array([0x08, 0xff]);
 
@@ -252,7 +252,7 @@ describe("bytes that are no message", () => {
 });
 
 describe("the node's own service", () => {
-  test("InitSeq sets the first value, once more until something was granted, and PeekSeq takes nothing", async () => {
+  test("InitSeq can change the first value before the first grant, and PeekSeq allocates nothing", async () => {
     await begin();
     for (const first of [3n, 2n ** 64n - 1n, 9n]) {
       expect(await call("InitSeq", { key: "k", first })).toEqual({
@@ -271,7 +271,7 @@ describe("the node's own service", () => {
     });
   });
 
-  test("ListSeqs goes through all keys in the order of their bytes, whatever is created meanwhile", async () => {
+  test("ListSeqs lists all keys in byte order, even while others are created", async () => {
     await begin();
     // In UTF-16 the last two would change places.
     const keys = ["a", "a\u0000", "aa", "b", "é", "\uffff", "\u{10000}"];
@@ -287,7 +287,7 @@ describe("the node's own service", () => {
     expect(seen).toEqual(keys.map((key) => ({ key, first: 0n, next: 1n })));
   });
 
-  test("ListSeqs answers with a hundred where no size is said, and with up to a thousand", async () => {
+  test("ListSeqs returns 100 keys by default, and at most 1,000", async () => {
     await begin();
     for (let at = 0; at < 1_001; at += 91) {
       await call("GetSeqBatch", {
@@ -359,7 +359,7 @@ describe("the node's own service", () => {
   });
 });
 
-test("a text that is not UTF-8 in a page token is refused like one in a key", async () => {
+test("invalid UTF-8 is refused in a page token as it is in a key", async () => {
   await begin();
   const reply = failureOf(await served.client.send("ListSeqs", field(2, new Uint8Array([0xff]))));
   expect(reply).toEqual({

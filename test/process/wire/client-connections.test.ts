@@ -80,7 +80,7 @@ async function listening(
   return { address: `127.0.0.1:${(server.address() as AddressInfo).port}`, open };
 }
 
-describe("a connection that was forgotten on its way while nobody used it", () => {
+describe("an idle connection that the network has dropped", () => {
   /**
    * A proxy that forgets: what comes on connections that it has then is answered with a reset, or
    * with nothing.
@@ -92,9 +92,9 @@ describe("a connection that was forgotten on its way while nobody used it", () =
       const server = connect({ port, host: "127.0.0.1", noDelay: true });
       ends.push(() => server.destroy());
       server.on("error", () => undefined);
-      server.on("data", (octets) => forgotten.has(socket) || socket.write(octets));
-      socket.on("data", (octets) => {
-        if (!forgotten.has(socket)) server.write(octets);
+      server.on("data", (bytes) => forgotten.has(socket) || socket.write(bytes));
+      socket.on("data", (bytes) => {
+        if (!forgotten.has(socket)) server.write(bytes);
         else if (how === "resets") socket.resetAndDestroy();
       });
     });
@@ -225,7 +225,7 @@ test("a server that ends connections after 1,000 calls each is not noticed: the 
   ).toBeLessThanOrEqual(2);
 });
 
-test("what a server says that it did not look at is asked again, and nothing else", async () => {
+test("only the calls that a server reports as unprocessed are retried", async () => {
   const counter = new Counter();
   const { address } = await counter.listen({}, (peer, stream, count) => {
     if (count % 7 === 0) {
@@ -242,7 +242,7 @@ test("what a server says that it did not look at is asked again, and nothing els
   await callAll(clientOf(address).client, counter, { callers: 32, calls: 1_600 });
 });
 
-test("a server that takes one call at a time, and for a moment none, gets no more", async () => {
+test("the client respects a limit of one concurrent call, and a temporary limit of zero", async () => {
   const counter = new Counter();
   let most = 0;
   let under = 0;
@@ -287,7 +287,7 @@ test("no socket is left after close(), nor does memory grow with calls", async (
     return usedHeap();
   };
   const before = await ask(20_000);
-  expect((await ask(100_000)) - before, "octets for 100,000 calls").toBeLessThan(2_000_000);
+  expect((await ask(100_000)) - before, "bytes for 100,000 calls").toBeLessThan(2_000_000);
   expect(proxy.open.size).toBe(1);
   await client.close();
   await until("its socket is closed", () => proxy.open.size === 0 || undefined);

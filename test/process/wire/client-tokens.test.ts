@@ -11,7 +11,7 @@ import { addressOf, type Served, serve } from "../../support/oracle/served.ts";
 
 const shop = createToken();
 const rotated = createToken();
-const nobody = createToken();
+const guest = createToken();
 const stranger = createToken();
 const RIGHTS = { timestamps: true, take: ["shop/"], leases: ["shop-"] };
 
@@ -22,7 +22,7 @@ const logged: unknown[] = [];
 beforeEach(async () => {
   logged.length = 0;
   served = await serve({
-    access: { shop: { tokens: [shop.hash], ...RIGHTS }, nobody: { tokens: [nobody.hash] } },
+    access: { shop: { tokens: [shop.hash], ...RIGHTS }, guest: { tokens: [guest.hash] } },
   });
 });
 afterEach(async () => {
@@ -61,7 +61,7 @@ const CALLS: Readonly<Record<string, (client: OracleClient) => Promise<unknown>>
 
 test.each([
   ["a user with the rights", shop.token, "ok"],
-  ["a user without rights", nobody.token, "TSO_DENIED"],
+  ["a user without rights", guest.token, "TSO_DENIED"],
   ["an unknown token", stranger.token, "TSO_UNAUTHENTICATED"],
   ["no token", undefined, "TSO_UNAUTHENTICATED"],
 ])("every call of %s has the same result, which shows no token", async (_, token, expected) => {

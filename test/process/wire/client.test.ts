@@ -102,7 +102,7 @@ const hinting = (hint: LeaderHint): UntypedHandleCall => {
 
 const EPOCH = { hi: 0n, lo: 1n };
 
-test("everything works against a server, and the process it talks to may be any", async () => {
+test("the client's methods work against a real server", async () => {
   const { address } = await served();
   await using client = connect(address);
   const first = await client.getTs();
@@ -189,7 +189,7 @@ function idleClient(address: string): {
   return { client, transport };
 }
 
-test("a server that stands still costs callers their deadline, and none more when it goes on", async () => {
+test("calls to a paused server fail at their deadline, and succeed once it resumes", async () => {
   const server = await processes.serve(processes.directory());
   const client = connect(server.address, { attemptTimeoutMs: 300 });
   const before = await client.getTs();
@@ -209,10 +209,10 @@ test("a server that stands still costs callers their deadline, and none more whe
   const claim = lost?.status === "rejected" ? (lost.reason as OracleError).claim : undefined;
   const { start: next } = await client.getSeq("a");
   const { start } = await connect(server.address).getSeq("a", 1, { claim });
-  expect([start, next].sort(), "whoever asks again gets the lost one").toEqual([0n, 1n]);
+  expect([start, next].sort(), "a retry gets the lost one").toEqual([0n, 1n]);
 });
 
-test("10,000 callers of a server that is stopped for a while: everyone has an answer or a code, and the memory its bound", async () => {
+test("10,000 calls to a paused server each get a result or an error code, within bounded memory", async () => {
   const server = await processes.serve(processes.directory());
   const client = connect(server.address, { queueMax: 5_000, deadlineMs: 2_000 });
   await client.getTs();
@@ -294,7 +294,7 @@ describe("a sequence's outcome, where the node answers", () => {
     });
   });
 
-  test("not the leader, and who is", async () => {
+  test("a leader hint is followed and cached", async () => {
     const leader = await scripted({
       getSeq: answering({ key: "a", start: 7n, count: 1, epoch: EPOCH }),
     });
@@ -388,7 +388,7 @@ describe("a sequence's outcome, where the connection fails", () => {
     expect(asked).toBe(1);
   });
 
-  test("a stream that is refused was not looked at, and is asked again", async () => {
+  test("a refused stream was not processed, and is retried", async () => {
     let asked = 0;
     const server = createHttp2Server();
     onRequest(server, (stream) => {
@@ -402,7 +402,7 @@ describe("a sequence's outcome, where the connection fails", () => {
     expect(asked).toBe(2);
   });
 
-  test("nobody listens: nothing has happened, and the cause is told", async () => {
+  test("a call to a closed port has no effect, and reports the cause", async () => {
     const server = createTcpServer();
     const address = await listening(server);
     await new Promise((resolve) => server.close(resolve));
@@ -417,7 +417,7 @@ describe("a sequence's outcome, where the connection fails", () => {
     });
   });
 
-  test("somebody listens and says nothing: nothing has happened", async () => {
+  test("a call to a silent listener has no effect", async () => {
     const client = connect(await listening(createTcpServer()), { attemptTimeoutMs: 200 });
     const calls = [client.getSeq("a", 1, { deadlineMs: 700 }), client.getTs({ deadlineMs: 700 })];
     for (const call of calls) {
@@ -428,7 +428,7 @@ describe("a sequence's outcome, where the connection fails", () => {
     }
   });
 
-  test("a name that is none: nothing has happened, and the cause is told", async () => {
+  test("a call to an unresolvable name has no effect, and reports the cause", async () => {
     const client = connect("no-such-host.invalid:50551");
     const error: unknown = await client
       .getSeq("a", 1, { deadlineMs: 1_500 })
@@ -453,7 +453,7 @@ async function listening(server: Http2Server | TcpServer, host = "127.0.0.1"): P
   return `127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-test("after a timeout there is a new connection, and what is under way on the old one ends well", async () => {
+test("a timeout opens a new connection, and calls in flight on the old one still succeed", async () => {
   const replies: (() => void)[] = [];
   const peers = new Set<string>();
   const address = await scripted({
@@ -492,7 +492,7 @@ test("after a timeout there is a new connection, and what is under way on the ol
   expect(await slow).toMatchObject({ type: "answer", value: { key: "slow" } });
 });
 
-test("a connection that takes its time is made, however impatient the callers are, and whoever leads is believed to", async () => {
+test("a slow connection to the leader is opened only once, although calls time out while they wait", async () => {
   const { address } = await served();
   let opened = 0;
   const [host = "", port] = address.split(":");
@@ -541,7 +541,7 @@ async function silentAtFirst(
   return { address: await listening(proxy), counts };
 }
 
-test("a handshake that never ends is given up, however impatient the callers are, and its socket is closed", async () => {
+test("a stalled handshake is abandoned and its socket closed, even if calls have shorter deadlines", async () => {
   const { address } = await served();
   const proxy = await silentAtFirst(address, 2);
   const client = connect(proxy.address, { attemptTimeoutMs: 1_500 });
@@ -572,7 +572,7 @@ test.each([{}, { tls: true }] as const)(
   },
 );
 
-test("hints to many silent endpoints at once cost one connection each, and those beyond 32 none", async () => {
+test("concurrent hints to silent endpoints open one connection each, up to 32", async () => {
   const proxy = createTcpServer();
   let opened = 0;
   proxy.on("connection", () => {
@@ -607,7 +607,7 @@ test("hints to many silent endpoints at once cost one connection each, and those
   ).toHaveLength(8);
 });
 
-test("a node that speaks as the network layer does is taken at its word: a sequence's request that it had was sent", async () => {
+test("a server's error that resembles a connection failure has an unknown outcome, and is not retried", async () => {
   let asked = 0;
   const handler = failing(status.UNAVAILABLE, "No connection established. Last error: upstream");
   const client = connect(
@@ -639,7 +639,7 @@ test("channels that hints led to are closed when there are too many, and one tha
       );
     });
   expect(await ask(`127.0.0.1:${port}`)).toBe("answer");
-  // Nobody listens at these; a channel they have all the same.
+  // Nothing listens at these, but each still gets a channel.
   for (let host = 2; host <= HINTED_CHANNELS_MAX; host++) {
     expect(await ask(`127.0.0.${host}:${port}`)).toBe("lost");
   }
@@ -669,12 +669,12 @@ describe("TLS", () => {
     return server.address ?? "";
   }
 
-  test("a server with a certificate of the authority is trusted", async () => {
+  test("a server with a certificate from the CA is trusted", async () => {
     const client = connect(await secured(), { tls });
     expect(await client.getTs()).toBeGreaterThan(0n);
   });
 
-  test("one of another authority is not, and the cause is told", async () => {
+  test("a server with a certificate from another CA is refused, with the cause", async () => {
     const client = connect(await secured(), { tls: { ...tls, ca: pem("stranger.pem") } });
     await expect(client.getTs({ deadlineMs: 1_000 })).rejects.toThrow(
       /TSO_DEADLINE.*(certificate|issuer)/i,
@@ -693,7 +693,7 @@ describe("TLS", () => {
     });
   });
 
-  test("a plain server is not spoken to by a client that uses TLS, and the other way round", async () => {
+  test("a TLS client cannot call a plaintext server, or the reverse", async () => {
     const { address } = await served();
     await expect(connect(address, { tls }).getTs({ deadlineMs: 1_000 })).rejects.toMatchObject({
       code: "TSO_DEADLINE",
@@ -743,8 +743,8 @@ test("a program that forgets to close its client ends by itself; one that waits 
     import { OracleClient } from ${JSON.stringify(source)};
     const client = OracleClient.connect(${JSON.stringify(address)});
     console.log(typeof await client.getTs());
-    const nobody = OracleClient.connect("127.0.0.1:1");
-    await nobody.getTs({ deadlineMs: 600 }).catch((error) => console.log(error.code));
+    const unreachable = OracleClient.connect("127.0.0.1:1");
+    await unreachable.getTs({ deadlineMs: 600 }).catch((error) => console.log(error.code));
     const untilAborted = ({ signal }) => new Promise((resolve) => signal.addEventListener("abort", resolve));
     // that timer keeps nothing alive
     await client.withLease("h", { signal: AbortSignal.timeout(500) }, untilAborted);

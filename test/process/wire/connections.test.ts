@@ -54,7 +54,7 @@ function clientOf(
   return client;
 }
 
-describe("a connection that says nothing", () => {
+describe("a silent connection", () => {
   /** A second is 10 ms here. */
   async function listening(options: Partial<ListenerOptions> = {}): Promise<string> {
     const listener = await Listener.listen({
@@ -74,7 +74,7 @@ describe("a connection that says nothing", () => {
     return `127.0.0.1:${listener.port}`;
   }
 
-  test("is asked for a sign of life, and kept while it gives one", async () => {
+  test("is pinged, and stays open while it responds", async () => {
     const peer = await Http2Peer.open(await listening());
     ends.push(() => peer.destroy());
     let pings = 0;
@@ -85,7 +85,7 @@ describe("a connection that says nothing", () => {
     expect(peer.isOver).toBe(false);
   });
 
-  test("is given up where it gives none", async () => {
+  test("is closed if it does not respond to a ping", async () => {
     const peer = await Http2Peer.open(await listening());
     let pings = 0;
     peer.onFrame = ({ type, flags }) => {
@@ -100,7 +100,7 @@ describe("a connection that says nothing", () => {
     ["nothing at all", []],
     ["half of a preface", [PREFACE.subarray(0, 10)]],
     ["a preface and no settings", [PREFACE]],
-  ])("is told so and given up where it begins with %s", async (_, parts) => {
+  ])("receives an error and is closed if it begins with %s", async (_, parts) => {
     const peer = new Http2Peer(await connected(await listening()));
     peer.isPolite = false;
     for (const part of parts) peer.write(part);
@@ -108,20 +108,20 @@ describe("a connection that says nothing", () => {
     expect(peer.goaway?.reason).toBe("no SETTINGS within 10 s");
   });
 
-  test("is given up within a TLS handshake", async () => {
+  test("is closed during a TLS handshake", async () => {
     const peer = new Http2Peer(await connected(await listening({ tls: TLS })));
     peer.write(Buffer.of(22, 3, 1));
     await peer.ended;
   });
 
-  test("is given up where it never ends the headers that it began", async () => {
+  test("is closed if it never completes its headers", async () => {
     const peer = await Http2Peer.open(await listening());
     peer.write(callFrames(1, "GetTs", { count: 1 }).subarray(0, 20));
     await peer.ended;
   });
 });
 
-test("with few file descriptors, connections beyond them are refused, and the disk has its own", async () => {
+test("with few file descriptors, excess connections are refused, and some are reserved for the disk", async () => {
   const wrapper = ["bash", "-c", 'ulimit -n 200; exec "$@"', "bash"];
   const server = await processes.serve(processes.directory(), [], { wrapper });
   const early = clientOf(server.address);
@@ -147,7 +147,7 @@ test("with few file descriptors, connections beyond them are refused, and the di
   expect(await server.stop()).toMatchObject({ code: 0 });
 });
 
-test("thousands of calls that are given up on one connection cost the others on it nothing", async () => {
+test("thousands of cancelled calls do not affect the others on their connection", async () => {
   const { server } = await serving();
   const client = new Client(addressOf(server), credentials.createInsecure());
   ends.push(() => client.close());
@@ -156,8 +156,8 @@ test("thousands of calls that are given up on one connection cost the others on 
       const request = Buffer.from(encodeRequest(method, { key, count: 1 }));
       client.makeUnaryRequest(
         pathOf(method),
-        (octets: Buffer) => octets,
-        (octets: Buffer) => octets,
+        (bytes: Buffer) => bytes,
+        (bytes: Buffer) => bytes,
         request,
         new Metadata(),
         { deadline },
@@ -198,7 +198,7 @@ describe("a client that ends its connection when its callers have too many short
   const CALLS = 1_000;
 
   /**
-   * Makes 1,000 calls at once, whose callers read their replies before a PING is answered, or
+   * Makes 1,000 concurrent calls, whose callers read their replies before a PING is answered, or
    * never. Returns the least that was left of the budget.
    */
   async function least(
@@ -228,13 +228,13 @@ describe("a client that ends its connection when its callers have too many short
     return lowest;
   }
 
-  test("can make 1,000 calls at once, where callers are not behind its answers to PINGs", async () => {
+  test("can make 1,000 concurrent calls if it reads the replies before it answers PINGs", async () => {
     const lowest = await least("any", { areRead: true });
     expect(lowest).toBeGreaterThanOrEqual(0);
     expect(lowest, "short replies were counted").toBeLessThan(BUDGET);
   });
 
-  test("can make them though no caller has read anything yet, where its name says what it is", async () => {
+  test("can make them without reading any reply if it identifies itself as tonic", async () => {
     expect(await least("tonic/0.14.2", { areRead: false })).toBe(BUDGET);
   });
 });
@@ -261,7 +261,7 @@ describe.each(["127.0.0.1", "[::1]"])("TLS on %s", (host) => {
     await nextTimestamp(client);
   });
 
-  test("one that chooses no protocol is told why it is not", async () => {
+  test("a client that negotiates no protocol is refused with the reason", async () => {
     const address = await secured();
     const port = Number(address.slice(address.lastIndexOf(":") + 1));
     const socket = connectTls({

@@ -157,20 +157,20 @@ describe("a plain connection", () => {
     },
   );
 
-  test("is refused where nothing listens, and the cause is told", async () => {
+  test("fails with the cause if nothing listens", async () => {
     const port = await closedPort();
     expect(await failure(port)).toBe(`connect ECONNREFUSED 127.0.0.1:${port}`);
     expect(await failure(port, { host: "localhost" })).toContain("ECONNREFUSED");
   });
 
-  test("to a name that is none fails, and the cause is told", async () => {
+  test("fails with the cause if the name cannot be resolved", async () => {
     expect(await failure(50_551, { host: "no-such-host.invalid" })).toMatch(
       /^name not found \(ENOTFOUND\)$|^name lookup failed.* \(EAI_AGAIN\)$/,
     );
   });
 });
 
-describe("giving up", () => {
+describe("cancelling", () => {
   test("closes a connection that is being made, and nothing is called back", async () => {
     const server = createTcpServer();
     const port = await listening(server);
@@ -280,7 +280,7 @@ describe("an encrypted connection", () => {
     );
   });
 
-  test("with a server that asks for a certificate: it gets it, or says that it wants one", async () => {
+  test("presents a client certificate on request, or reports that one is required", async () => {
     const port = await tls({
       requestCert: true,
       rejectUnauthorized: true,
@@ -351,12 +351,12 @@ describe("through a proxy", () => {
     [`HTTP/1.1 200 OK\r\nA: ${"x".repeat(20_000)}`, " did not respond as an HTTP proxy"],
     ["HTTP/1.1 200 OK\r\nA: b\r\n", ": it closed the connection"],
     ["", ": it closed the connection"],
-  ])("a proxy that answers %j is the cause", async (answer, details) => {
+  ])("the error names a proxy that answers %j", async (answer, details) => {
     const { proxy, name } = await proxyServer(answer);
     expect(await failure(1, { host: "oracle.invalid", proxy })).toBe(`${name}${details}`);
   });
 
-  test("a proxy that is not there is the cause", async () => {
+  test("the error names a proxy that is unreachable", async () => {
     const port = await closedPort();
     const proxy = { host: "127.0.0.1", port, authorization: undefined };
     expect(await failure(1, { host: "oracle.invalid", proxy })).toBe(

@@ -44,15 +44,15 @@ interface Methods {
   readonly stream: (call: Duplex) => void;
 }
 
-const octets = {
+const bytes = {
   requestSerialize: asBuffer,
   requestDeserialize: asBuffer,
   responseSerialize: asBuffer,
   responseDeserialize: asBuffer,
 };
 const SERVICE: ServiceDefinition = {
-  unary: { path: UNARY, requestStream: false, responseStream: false, ...octets },
-  stream: { path: STREAM, requestStream: true, responseStream: true, ...octets },
+  unary: { path: UNARY, requestStream: false, responseStream: false, ...bytes },
+  stream: { path: STREAM, requestStream: true, responseStream: true, ...bytes },
 };
 
 /** Sends back what it gets, where `methods` do not say otherwise. */
@@ -96,14 +96,14 @@ async function calling(methods?: Partial<Methods>): Promise<Caller> {
 const isOk = { type: "status", code: Status.OK };
 
 describe("unary calls", () => {
-  test("an empty message, and an empty one in return", async () => {
+  test("exchange empty messages", async () => {
     expect(await (await calling()).unary(pattern(0))).toMatchObject({
       end: isOk,
       message: pattern(0),
     });
   });
 
-  test("more than the first windows of HTTP/2, both ways", async () => {
+  test("can exceed the initial HTTP/2 windows in both directions", async () => {
     const requests: Buffer[] = [];
     const caller = await calling({
       unary: ({ request }, done) => {
@@ -117,7 +117,7 @@ describe("unary calls", () => {
     );
   });
 
-  test("1,000 at once on one connection", async () => {
+  test("succeed with 1,000 in flight on one connection", async () => {
     const caller = await calling();
     const answers = await Promise.all(
       Array.from({ length: 1_000 }, (_, at) => caller.unary(pattern(100, at))),
@@ -127,7 +127,7 @@ describe("unary calls", () => {
     );
   });
 
-  test("over TLS, with a certificate of the client's own", async () => {
+  test("work over TLS with a client certificate", async () => {
     const identity = [{ private_key: pem("server.key"), cert_chain: pem("server.pem") }];
     const port = await listening(
       {},
@@ -158,11 +158,11 @@ describe("how calls end", () => {
     },
   );
 
-  test("metadata and trailers: text and octets, several of one name, in their order", async () => {
+  test("text and binary metadata and trailers arrive, with repeated names in order", async () => {
     const caller = await calling({
       unary: ({ metadata, request }, done) => {
         const trailers = new Metadata();
-        for (const name of ["x-text", "x-octets-bin"]) {
+        for (const name of ["x-text", "x-bytes-bin"]) {
           for (const value of metadata.get(name)) trailers.add(name, value);
         }
         done(null, request, trailers);
@@ -170,14 +170,14 @@ describe("how calls end", () => {
     });
     const texts = [["x-text", "first"] as const, ["x-text", "second"] as const];
     const binary = [0, 1, 2, 300].map(
-      (length) => ["x-octets-bin", pattern(length).toString("base64")] as const,
+      (length) => ["x-bytes-bin", pattern(length).toString("base64")] as const,
     );
     const { end } = await caller.unary(pattern(1), { metadata: [...texts, ...binary] });
     const trailers = end.type === "status" ? end.trailers : [];
     const valuesOf = (wanted: string) =>
       trailers.filter(([name]) => name === wanted).map(([, value]) => value);
     expect(valuesOf("x-text").join(", ")).toBe("first, second"); // Node joins those of one name
-    expect(valuesOf("x-octets-bin").join(", ")).toBe(binary.map(([, value]) => value).join(", "));
+    expect(valuesOf("x-bytes-bin").join(", ")).toBe(binary.map(([, value]) => value).join(", "));
   });
 
   test.each(["/interop.Test/Unknown", "/interop.Unknown/Unary"])(
@@ -262,14 +262,14 @@ describe("how calls end", () => {
 });
 
 describe("streams", () => {
-  test("no message at all", async () => {
+  test("can be empty", async () => {
     const call = (await calling()).open();
     call.stream.halfClose();
     expect(await call.ended).toMatchObject(isOk);
     expect(call.messages).toEqual([]);
   });
 
-  test("messages in turns", async () => {
+  test("carry alternating messages", async () => {
     const requests: number[] = [];
     const caller = await calling({
       stream: (call) => {
@@ -290,7 +290,7 @@ describe("streams", () => {
     expect(requests).toEqual(TURNS.map(({ request }) => request));
   });
 
-  test("1,000 messages each way at once, and more after the client has ended its half", async () => {
+  test("carry 1,000 messages each way concurrently, and more after the client half-closes", async () => {
     const got: Buffer[] = [];
     const caller = await calling({
       stream: (call) => {
@@ -312,7 +312,7 @@ describe("streams", () => {
     expect(marks(got)).toEqual(marks(Array.from({ length: 1_000 }, (_, at) => pattern(at, -at))));
   });
 
-  test("messages that are larger than the windows", async () => {
+  test("carry messages that are larger than the windows", async () => {
     const call = (await calling()).open();
     const sent = [1, 2].map((seed) => pattern(MESSAGE_MAX - seed, seed));
     for (const message of sent) call.stream.send(message);
@@ -323,13 +323,13 @@ describe("streams", () => {
 
   test("a method that does not read holds our client back, and gets everything once it does", async () => {
     const count = 400;
-    const octets = 8 * 1024;
+    const bytes = 8 * 1024;
     const begun = deferred<Duplex>();
     const caller = await calling({ stream: begun.resolve });
-    await caller.unary(pattern(1)); // now the call begins at once
+    await caller.unary(pattern(1)); // now the call begins immediately
     let sent = 0;
     const produce = (): void => {
-      while (sent < count) if (!call.stream.send(pattern(octets, sent++))) return;
+      while (sent < count) if (!call.stream.send(pattern(bytes, sent++))) return;
       call.stream.halfClose();
     };
     const call = caller.open({ onSent: produce });
@@ -345,12 +345,10 @@ describe("streams", () => {
     method.on("data", (message) => got.push(message));
     method.on("end", () => method.end());
     expect(await call.ended).toMatchObject(isOk);
-    expect(marks(got)).toEqual(
-      marks(Array.from({ length: count }, (_, at) => pattern(octets, at))),
-    );
+    expect(marks(got)).toEqual(marks(Array.from({ length: count }, (_, at) => pattern(bytes, at))));
   });
 
-  test("a client that pauses is sent one window, and gets everything once it goes on", async () => {
+  test("a client that pauses is sent one window, and gets everything once it continues", async () => {
     const count = 200;
     const caller = await calling({
       stream: (call) => {
@@ -374,7 +372,7 @@ describe("streams", () => {
     );
   });
 
-  test("a method may end while our client still sends: the connection goes on, however often", async () => {
+  test("the connection survives methods that repeatedly end while our client is still sending", async () => {
     const error = { code: status.ABORTED, details: "enough" };
     const caller = await calling({
       stream: (call) => call.once("data", () => call.emit("error", error)),

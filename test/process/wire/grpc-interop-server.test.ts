@@ -153,19 +153,19 @@ async function received(
 }
 
 describe("unary calls", () => {
-  test("an empty message, and an empty one in return", async () => {
+  test("exchange empty messages", async () => {
     expect(await unary(await calling(), pattern(0))).toMatchObject({
       code: status.OK,
       reply: pattern(0),
     });
   });
 
-  test("more than the first windows of HTTP/2, both ways", async () => {
+  test("can exceed the initial HTTP/2 windows in both directions", async () => {
     let request = pattern(0);
     const large: UnaryMethod = {
       path: UNARY,
-      handle: (octets, call) => {
-        request = asBuffer(octets);
+      handle: (bytes, call) => {
+        request = asBuffer(bytes);
         call.reply(pattern(LARGE.response, 1));
       },
     };
@@ -182,7 +182,7 @@ describe("unary calls", () => {
     expect((await unary(client, request)).reply?.equals(request)).toBe(true);
   });
 
-  test("1,000 at once on one connection", async () => {
+  test("succeed with 1,000 in flight on one connection", async () => {
     const client = await calling();
     const answers = await Promise.all(
       Array.from({ length: 1_000 }, (_, at) => unary(client, pattern(100, at))),
@@ -192,7 +192,7 @@ describe("unary calls", () => {
     );
   });
 
-  test("over TLS, where the client must show a certificate", async () => {
+  test("work over TLS with a required client certificate", async () => {
     const address = await listening([echoed], {
       cert: pem("server.pem"),
       key: pem("server.key"),
@@ -232,20 +232,20 @@ describe("how calls end", () => {
     },
   );
 
-  test("trailers: text and octets, several of one name, in their order", async () => {
+  test("text and binary trailers arrive, with repeated names in order", async () => {
     const own = ({ headers }: ServerStream) => headers.filter(([name]) => name.startsWith("x-"));
     const client = await calling(
       streaming((stream) => ({ onHalfClosed: () => stream.end(Status.OK, "", own(stream)) })),
     );
     const metadata = new Metadata();
     for (const value of ["first", "second, third"]) metadata.add("x-text", value);
-    for (const length of [0, 1, 2, 300]) metadata.add("x-octets-bin", pattern(length));
+    for (const length of [0, 1, 2, 300]) metadata.add("x-bytes-bin", pattern(length));
     const { stream, ended } = open(client, { metadata });
     stream.resume().end();
     const { metadata: trailers } = await ended;
     // Node joins those of one name
     expect(trailers.get("x-text").join(", ")).toBe("first, second, third");
-    expect(trailers.get("x-octets-bin")).toEqual([0, 1, 2, 300].map((length) => pattern(length)));
+    expect(trailers.get("x-bytes-bin")).toEqual([0, 1, 2, 300].map((length) => pattern(length)));
   });
 
   test.each(["/interop.Test/Unknown", "/interop.Unknown/Unary"])(
@@ -304,14 +304,14 @@ describe("how calls end", () => {
 });
 
 describe("streams", () => {
-  test("no message at all", async () => {
+  test("can be empty", async () => {
     const { stream, ended } = open(await calling(streaming()));
     stream.end();
     expect(await received(stream)).toEqual([]);
     expect((await ended).code).toBe(status.OK);
   });
 
-  test("messages in turns", async () => {
+  test("carry alternating messages", async () => {
     let turn = 0;
     const requests: number[] = [];
     const answering = streaming((stream) => ({
@@ -330,7 +330,7 @@ describe("streams", () => {
     expect(requests).toEqual(TURNS.map(({ request }) => request));
   });
 
-  test("1,000 messages each way at once, and more after the client has ended its half", async () => {
+  test("carry 1,000 messages each way concurrently, and more after the client half-closes", async () => {
     const got: Buffer[] = [];
     const both = streaming((stream) => {
       for (let at = 0; at < 1_000; at++) stream.send(pattern(at, at));
@@ -352,7 +352,7 @@ describe("streams", () => {
     expect((await ended).code).toBe(status.OK);
   });
 
-  test("messages that are larger than the windows", async () => {
+  test("carry messages that are larger than the windows", async () => {
     const { stream } = open(await calling(streaming()));
     for (const seed of [1, 2]) stream.write(pattern(MESSAGE_MAX - seed, seed));
     stream.end();
@@ -412,7 +412,7 @@ describe("streams", () => {
     );
   });
 
-  test("a method that pauses is sent one window, and gets everything once it goes on", async () => {
+  test("a method that pauses is sent one window, and gets everything once it continues", async () => {
     const count = 200;
     const got: Buffer[] = [];
     const paused = deferred<ServerStream>();
@@ -437,7 +437,7 @@ describe("streams", () => {
     expect(marks(got)).toEqual(marks(Array.from({ length: count }, (_, at) => pattern(CHUNK, at))));
   });
 
-  test("a method may end while its client still sends: the connection goes on, however often", async () => {
+  test("the connection survives methods that repeatedly end while their client is still sending", async () => {
     const client = await calling(
       streaming((stream) => ({ onMessage: () => stream.end(Status.ABORTED, "enough") })),
     );

@@ -76,7 +76,7 @@ describe("RST_STREAM", () => {
     ["after the headers", undefined],
     ["within a message", part],
     ["after a whole message", grpcFrame(pattern(1_000))],
-  ])("%s: no answer, and the connection goes on", async (_, data) => {
+  ])("%s: no answer, and the connection continues", async (_, data) => {
     const caller = await calling((stream, at) => {
       if (at > 0) return answer(stream, grpcFrame(pattern(5)));
       stream.respond(HEAD, { waitForTrailers: true });
@@ -104,7 +104,7 @@ describe("RST_STREAM", () => {
   });
 });
 
-test("PINGs around an answer are answered with their own octets", async () => {
+test("PINGs around a response are acknowledged with their payloads", async () => {
   const pongs: Buffer[] = [];
   const last = deferred<void>();
   const ping = (stream: ServerHttp2Stream, next: () => void): void => {
@@ -169,7 +169,7 @@ describe("a server that takes one call at a time", () => {
     );
   });
 
-  test("never hears of a call that was given up while it waited", async () => {
+  test("never receives a call that was cancelled while it waited", async () => {
     const held = deferred<ServerHttp2Stream>();
     let calls = 0;
     const caller = await calling(
@@ -191,20 +191,20 @@ describe("a server that takes one call at a time", () => {
   });
 });
 
-describe("a large answer in frames of five octets", () => {
+describe("a large answer in frames of five bytes", () => {
   test.each([
     ["without padding", constants.PADDING_STRATEGY_NONE],
-    ["with 255 octets of padding each", constants.PADDING_STRATEGY_MAX],
+    ["with 255 bytes of padding each", constants.PADDING_STRATEGY_MAX],
   ])("%s", async (_, paddingStrategy) => {
-    const octets = grpcFrame(pattern(LARGE.response));
+    const bytes = grpcFrame(pattern(LARGE.response));
     const caller = await calling(
       (stream) => {
         stream.respond(HEAD, { waitForTrailers: true });
         let at = 0;
         const next = (): void => {
-          if (at + 5 >= octets.length) return answer(stream, octets.subarray(at));
+          if (at + 5 >= bytes.length) return answer(stream, bytes.subarray(at));
           // each leaves before the next is there, or they would share a frame
-          stream.write(octets.subarray(at, at + 5), next);
+          stream.write(bytes.subarray(at, at + 5), next);
           at += 5;
         };
         next();

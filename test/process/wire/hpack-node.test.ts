@@ -36,7 +36,7 @@ interface Frame {
   readonly payload: Buffer;
 }
 
-test("what Node's client sends is decoded, with every octet that it can send, by the table or without", async () => {
+test("what Node's client sends is decoded, with every byte that it can send, by the table or without", async () => {
   const decoder = new HpackDecoder({ listMax: 100_000, interpret: ({ fields }) => fields });
   const received: (readonly Field[])[] = [];
   const session = await clientOf((frame, socket) => {
@@ -46,14 +46,14 @@ test("what Node's client sends is decoded, with every octet that it can send, by
       frameOf(HEADERS, END_HEADERS | END_STREAM, frame.stream, encodeFields([[":status", "200"]])),
     );
   });
-  // Letters around an octet make Huffman coding the shorter form, which the client then takes.
-  const octets = Array.from({ length: 256 }, (_, octet) => octet).filter(
-    (octet) => !FORBIDDEN.has(octet),
+  // Letters around a byte make Huffman coding the shorter form, which the client then takes.
+  const bytes = Array.from({ length: 256 }, (_, byte) => byte).filter(
+    (byte) => !FORBIDDEN.has(byte),
   );
   const requests = Array.from({ length: 60 }, (_, round): OutgoingHttpHeaders => {
-    const own = octets
-      .filter((octet) => octet % 20 === round % 20)
-      .map((octet) => [`x-${octet}`, `${"a".repeat(30)}${String.fromCharCode(octet)}e`]);
+    const own = bytes
+      .filter((byte) => byte % 20 === round % 20)
+      .map((byte) => [`x-${byte}`, `${"a".repeat(30)}${String.fromCharCode(byte)}e`]);
     return {
       ":method": "POST",
       ":path": `/service/Method${round % 7}`,

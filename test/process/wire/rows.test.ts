@@ -77,8 +77,8 @@ const timestampRows: readonly Row[] = [
   },
   ...driverRows("advance", { prefix: "persist: ", given: needsWindow }).map((row): Row => {
     // it may keep its office after all
-    const goesOn = row.answer.hint === "absent" || row.what.endsWith("transferring");
-    return goesOn ? row : { ...row, stepsDown: true };
+    const keepsLeading = row.answer.hint === "absent" || row.what.endsWith("transferring");
+    return keepsLeading ? row : { ...row, stepsDown: true };
   }),
   {
     what: "says so where an extension brought nothing",
@@ -199,7 +199,7 @@ const blockRows: readonly (Omit<Row, "request"> & { readonly block?: Uint8Array 
     answer: internal("the driver answered a sequence with released (the outcome is unknown)"),
   },
   {
-    what: "fails where the driver answers for nobody",
+    what: "fails where the driver returns no results",
     given: hears("sequence", applied({ type: "sequence", groups: [] })),
     answer: internal("the driver answered a sequence with sequence (the outcome is unknown)"),
   },

@@ -1,5 +1,5 @@
 /**
- * Runs injections in batches, each on new nodes. After a batch, checkers judge all answers that
+ * Runs injections in batches, each on new nodes. After a batch, checkers check all answers that
  * clients got, and the states of the nodes are compared.
  */
 import { ClusterRun, type Load, type ServedNodes } from "../processes/cluster-run.ts";
@@ -15,7 +15,7 @@ import type { Outcome } from "./outcome.ts";
 import { injectIntoSingleNode } from "./single-injections.ts";
 
 /**
- * The history of a batch is judged as a whole: a longer one takes longer, and its violations are
+ * The history of a batch is checked as a whole: a longer one takes longer, and its violations are
  * harder to trace to one failure.
  */
 const BATCH = 25;
@@ -78,11 +78,11 @@ async function onSingleNode(
   options: BatchOptions,
 ): Promise<readonly unknown[]> {
   const run = await ClusterRun.on(await SingleNode.start(NODE_ARGS), options.seed, LOAD);
-  return judgeAndEnd(run, async () => {
+  return checkAndEnd(run, async () => {
     await injectAll(batch, options, (injection) =>
       injectIntoSingleNode(run, injection, options.seed),
     );
-    return run.judge();
+    return run.check();
   });
 }
 
@@ -105,7 +105,7 @@ async function onCluster(
     onOutcome(forming, { ...formed.count, servedAgainMs: performance.now() - startedAt });
   }
   const direct = new DirectCallers(run.cluster.endpoints);
-  return judgeAndEnd(run, async () => {
+  return checkAndEnd(run, async () => {
     const rest = batch.slice(forming === undefined ? 0 : 1);
     try {
       await injectAll(rest, options, (injection) =>
@@ -114,7 +114,7 @@ async function onCluster(
     } finally {
       run.join(await direct.stop());
     }
-    return [...(await run.judge()), ...(await compareStates(run.cluster))];
+    return [...(await run.check()), ...(await compareStates(run.cluster))];
   });
 }
 
@@ -134,11 +134,11 @@ async function injectAll(
   }
 }
 
-async function judgeAndEnd<Nodes extends ServedNodes>(
+async function checkAndEnd<Nodes extends ServedNodes>(
   run: ClusterRun<Nodes>,
-  judge: () => Promise<readonly unknown[]>,
+  check: () => Promise<readonly unknown[]>,
 ): Promise<readonly unknown[]> {
-  const problems = await judge().catch((error: unknown) => [error]);
+  const problems = await check().catch((error: unknown) => [error]);
   if (problems.length > 0) run.save();
   await run.end();
   return problems;

@@ -1,5 +1,5 @@
 /**
- * Injects a failure into a process that runs clients. The cluster must go on, and every sequence
+ * Injects a failure into a process that runs clients. The cluster must continue, and every sequence
  * number that the process may have taken is passed to the checkers.
  */
 import { fileURLToPath } from "node:url";
@@ -24,7 +24,7 @@ const CALLERS = 8;
 let nextCaller = 1_000_000;
 
 /**
- * @throws Error where the cluster does not go on, or the clients end without a reason
+ * @throws Error where the cluster does not continue, or the clients end without a reason
  */
 export async function injectIntoClient(
   run: ClusterRun,
@@ -71,7 +71,7 @@ async function restartLeader({ cluster }: ClusterRun, clients: Running): Promise
   cluster.signal(leader, "SIGTERM");
   await cluster.ended(leader);
   cluster.restart(leader);
-  await cluster.inStep();
+  await cluster.waitForCatchUp();
 }
 
 /** The process has ended, so its calls without an answer have ended, too. */

@@ -189,7 +189,7 @@ class ClusterInjection {
     if (action === "delay") await delay(ms); // one may have begun a moment ago
     await this.#restart();
     for (const node of this.#armed.keys()) this.#cluster.node(node).mayEnd = false;
-    await this.#cluster.inStep();
+    await this.#cluster.waitForCatchUp();
     await this.#run.settle();
   }
 
@@ -205,7 +205,7 @@ class ClusterInjection {
 
   async #restart(): Promise<void> {
     for (const node of this.#gone) {
-      this.#judgeEnd(node, await this.#cluster.ended(node));
+      this.#checkEnd(node, await this.#cluster.ended(node));
       this.#stopped.delete(node);
       this.#cluster.restart(node);
     }
@@ -215,7 +215,7 @@ class ClusterInjection {
    * Accepts the end of a node that was stopped or whose injected failure is fatal, with the exit
    * code or signal that this explains.
    */
-  #judgeEnd(node: NodeNumber, { code, signal, stderr }: Ended): void {
+  #checkEnd(node: NodeNumber, { code, signal, stderr }: Ended): void {
     const isBroken = this.#armed.get(node)?.hasHappened === true && isFatal(this.#injection);
     const isKilled =
       signal === "SIGKILL" &&

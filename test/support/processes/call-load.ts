@@ -1,4 +1,4 @@
-/** Callers of one client that ask again as soon as they are answered, and what they were told. */
+/** Callers of one client that call again as soon as they are answered, and what they were told. */
 
 import { checkTimestampOrder } from "../../../src/checkers/oracle.ts";
 import { checkSequence } from "../../../src/checkers/sequences.ts";

@@ -26,7 +26,7 @@ export type CallOutcome =
   | "fenced"
   | `wrong: ${string}`;
 
-/** What may become of each kind of call. "getTooMany" asks for more than servers give at once. */
+/** The allowed outcomes of each kind of call. "getTooMany" exceeds the limit of one call. */
 const OUTCOMES = {
   getTs: ["value", "deadline"],
   getTsRange: ["value", "deadline"],
@@ -59,7 +59,7 @@ export function ownKey(caller: number): string {
   return `caller ${caller}`;
 }
 
-interface NamesReign {
+interface HasEpoch {
   readonly epoch: bigint;
 }
 
@@ -71,24 +71,24 @@ export interface Figures {
 
 /** Crosses from process to process as a plain object. */
 export class Seen {
-  readonly timestamps: (TimestampGrant & Partial<NamesReign>)[] = [];
-  readonly safePoints: (SafePointRead & NamesReign)[] = [];
+  readonly timestamps: (TimestampGrant & Partial<HasEpoch>)[] = [];
+  readonly safePoints: (SafePointRead & HasEpoch)[] = [];
   /** `endedAt`: when the caller was told that the outcome is unknown. */
   readonly sequences: (SequenceRequest & {
     readonly caller: number;
     readonly epoch?: bigint | undefined;
   })[] = [];
-  readonly grants: (RecordedLeaseGrant & NamesReign)[] = [];
+  readonly grants: (RecordedLeaseGrant & HasEpoch)[] = [];
   /** `endedAt` as of `sequences`. */
   readonly uncertainRenewals: LeaseHistory["uncertainRenewals"][number][] = [];
   readonly releases: Release[] = [];
   readonly unknown: UnknownLease[] = [];
-  readonly frontiers: (FrontierRead & NamesReign)[] = [];
+  readonly frontiers: (FrontierRead & HasEpoch)[] = [];
   /** Calls that ended after their time, however little. */
   readonly overdue: TimedRequest[] = [];
   readonly standstills: Standstill[] = [];
   readonly failed: FailedCall[] = [];
-  /** What nobody should be told. */
+  /** Responses that no caller should receive. */
   readonly unexpected: string[] = [];
   /** By kind and outcome, `getTs: value`. */
   readonly figures = new Map<string, Figures>();
@@ -105,7 +105,7 @@ export class Seen {
   }
 
   /** What came from another process is no instance of this class. */
-  join(other: Omit<Seen, "note" | "join" | "reigns">): void {
+  join(other: Omit<Seen, "note" | "join" | "epochs">): void {
     for (const [name, figures] of other.figures) this.#add(name, figures);
     const lists = this as unknown as Readonly<Record<string, unknown[]>>;
     for (const [name, items] of Object.entries(other)) {
@@ -113,8 +113,8 @@ export class Seen {
     }
   }
 
-  /** All answers that name the reign in which they were given. */
-  get reigns(): readonly EpochAnswer[] {
+  /** All answers that name the epoch in which they were given. */
+  get epochs(): readonly EpochAnswer[] {
     const blocks = this.sequences.flatMap(({ epoch, invokedAt, answer }) =>
       epoch === undefined || answer === undefined
         ? []

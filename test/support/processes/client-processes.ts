@@ -57,7 +57,7 @@ export class ClientProcesses {
     return this.#counted;
   }
 
-  /** "rush": every caller has a call under way all the time. */
+  /** "rush": every caller has a call in flight all the time. */
   pace(pace: Pace): void {
     for (const child of this.#children) if (child.connected) child.send(pace);
   }

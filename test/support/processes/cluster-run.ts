@@ -27,7 +27,7 @@ export interface Load {
   readonly processes: number;
   /** In each process. */
   readonly callers: number;
-  /** So many calls that brought a value show that clients go on. */
+  /** So many calls that brought a value show that clients continue. */
   readonly progress: number;
   /** Some nodes are off for long: no client knows only one of them. */
   readonly knowsAll?: boolean | undefined;
@@ -100,7 +100,7 @@ export class ClusterRun<Nodes extends ServedNodes = OracleCluster> {
     }
   }
 
-  /** Lets something happen while every caller has a call under way. */
+  /** Lets something happen while every caller has a call in flight. */
   async strike<T>(blow: () => T | Promise<T>): Promise<T> {
     this.#clients.pace("rush");
     await this.progress();
@@ -109,7 +109,7 @@ export class ClusterRun<Nodes extends ServedNodes = OracleCluster> {
     return struck;
   }
 
-  /** What clients of the caller's own asked and were told is judged, too. */
+  /** What clients of the caller's own asked and were told is checked, too. */
   join(seen: Seen): void {
     this.#own.join(seen);
   }
@@ -170,7 +170,7 @@ export class ClusterRun<Nodes extends ServedNodes = OracleCluster> {
    * Ends the load, and returns what no correct oracle, and no client that keeps its time, could
    * have said.
    */
-  async judge(): Promise<readonly unknown[]> {
+  async check(): Promise<readonly unknown[]> {
     const codes = await this.#clients.stop();
     const { processes, callers } = this.#load;
     await this.settle();
@@ -195,7 +195,7 @@ export class ClusterRun<Nodes extends ServedNodes = OracleCluster> {
     return [
       ...all.unexpected,
       ...checkTimestampOrder(all.timestamps),
-      ...checkEpochOrder(all.reigns),
+      ...checkEpochOrder(all.epochs),
       ...checkSafePoint(all.safePoints, all.timestamps),
       ...checkSequence({ requests: all.sequences.map(settled) }).violations,
       ...checkLeases({
@@ -237,7 +237,7 @@ export class ClusterRun<Nodes extends ServedNodes = OracleCluster> {
         )
         .reduce((worst, { lateMs }) => Math.max(worst, lateMs), 0);
     return [
-      `seed ${this.#seed}; reigns ${new Set(all.reigns.map(({ epoch }) => epoch)).size}; calls ${[...outcomes].map(([name, count]) => `${name} ${count}`).join(", ")}`,
+      `seed ${this.#seed}; epochs ${new Set(all.epochs.map(({ epoch }) => epoch)).size}; calls ${[...outcomes].map(([name, count]) => `${name} ${count}`).join(", ")}`,
       `latest after its deadline: ${Math.round(late(false))} ms, and ${Math.round(late(true))} ms of what the process had a processor for`,
       ...[...all.figures]
         .sort()

@@ -23,7 +23,7 @@ export function durationMs({ from, to }: Period): number {
   return Number(to - from) / 1e6;
 }
 
-/** Failed calls that were under way in none of these periods. */
+/** Failed calls that were in flight in none of these periods. */
 export function failedOutside(
   seen: readonly Seen[],
   periods: readonly Period[],

@@ -39,8 +39,8 @@ export class LogProcess extends Running {
     );
   }
 
-  /** What was said of this. */
-  said(text: RegExp): Line | undefined {
+  /** The first log line whose message or detail matches. */
+  findLine(text: RegExp): Line | undefined {
     return this.lines.find((line) => text.test(line.text ?? "") || text.test(line.detail ?? ""));
   }
 

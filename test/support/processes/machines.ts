@@ -50,7 +50,7 @@ export class Machine extends ManagedNode {
   }
 
   /** Starts a node that must not run. */
-  async startInVain(args?: readonly string[]): Promise<Ended> {
+  async startExpectingExit(args?: readonly string[]): Promise<Ended> {
     const running = this.start(args);
     this.mayEnd = true;
     return running.ended;

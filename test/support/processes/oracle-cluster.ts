@@ -101,7 +101,7 @@ export class OracleCluster extends NodeGroup<NodeNumber> {
       throw new Error(`node ${node} ended with ${ended.code}:\n${ended.stderr}`);
     }
     this.restart(node);
-    await this.inStep();
+    await this.waitForCatchUp();
     return ended;
   }
 
@@ -131,9 +131,9 @@ export class OracleCluster extends NodeGroup<NodeNumber> {
   }
 
   /** Returns when all nodes run, follow one leader, and have nearly all that it has. */
-  async inStep(): Promise<void> {
+  async waitForCatchUp(): Promise<void> {
     let last = "";
-    const isInStep = async (): Promise<true | undefined> => {
+    const hasCaughtUp = async (): Promise<true | undefined> => {
       this.checkNodes();
       const { health, summary, findings } = await this.report();
       last = [summary, ...findings].join("\n");
@@ -141,7 +141,7 @@ export class OracleCluster extends NodeGroup<NodeNumber> {
     };
     try {
       // nodes that start need the processor themselves
-      await until("all nodes are in sync", isInStep, 50);
+      await until("all nodes are in sync", hasCaughtUp, 50);
     } catch (cause) {
       throw new Error(`not all nodes are in sync: ${last}`, { cause });
     }

@@ -23,7 +23,7 @@ export async function reservePort(): Promise<number> {
   const { port } = server.address() as AddressInfo;
   const caller = connect(port, "127.0.0.1");
   const [[accepted]] = await Promise.all([once(server, "connection"), once(caller, "connect")]);
-  server.close(); // stops listening at once
+  server.close(); // stops listening immediately
   holders.push([caller.unref(), accepted.unref()]);
   // the caller first: the end that closes first keeps its port for another minute
   if (holders.length > RESERVED_MAX) for (const end of holders.shift() ?? []) end.destroy();

@@ -150,7 +150,7 @@ export class Running {
   }
 
   /**
-   * Waits until `isThere` says so; fails if the process ends first. Asked again whenever something
+   * Waits until `isThere` says so; fails if the process ends first. It is called whenever something
    * was written, or said by a stall.
    */
   async until<T>(what: string, isThere: () => T | undefined): Promise<T> {

@@ -17,7 +17,7 @@ export type Rounds<Oracles extends StoreOracles> = Readonly<
 
 const SERVER_ROUNDS: Rounds<StoreOracles> = {
   "the server that serves is killed": (run) => stopServer(run, "SIGKILL"),
-  "the server that serves stands still for longer than its lease": async (run) => {
+  "the server that serves is paused for longer than its lease": async (run) => {
     const server = await leaderOf(run);
     await run.strike(() => run.cluster.signal(server, "SIGSTOP"));
     await until("another one serves", () => run.cluster.leader(server));
@@ -34,7 +34,7 @@ export function testChaos<Oracles extends StoreOracles>(
 ): void {
   const all = [...Object.entries(SERVER_ROUNDS), ...Object.entries(storeRounds)];
   const rounds = Number(process.env["ROUNDS"] ?? all.length);
-  test(`${rounds} rounds of faults: all that callers were told fits together`, {
+  test(`responses are consistent through ${rounds} rounds of faults`, {
     timeout: 120_000 + rounds * 60_000,
   }, async ({ onTestFinished }) => {
     const load = { processes: 2, callers: 32, progress: 200 };
@@ -57,7 +57,7 @@ export function testChaos<Oracles extends StoreOracles>(
       );
     }
     await patient.check();
-    const violations = await run.judge();
+    const violations = await run.check();
     process.stdout.write(`${run.figures()}\n${patient.granted} numbers without a gap\n`);
     expect({ violations: violations.length, first: violations.slice(0, 3) }).toEqual({
       violations: 0,

@@ -7,8 +7,8 @@ import {
   isFound,
 } from "../../../scripts/stress/injections.ts";
 import {
+  checkRecovery,
   type FaultTimes,
-  judgeRecovery,
   type RecoveryHistory,
 } from "../../../scripts/stress/recovery.ts";
 import { checkDeadlines } from "../../../src/checkers/deadlines.ts";
@@ -71,7 +71,7 @@ function violationsOf(seen: Seen, recovery: RecoveryHistory): readonly unknown[]
     ...checkSequence({ requests: seen.sequences }).violations,
     ...checkLeases({ ...seen, highWaters: [] }),
     ...checkDeadlines(seen.overdue),
-    ...judgeRecovery(FAULT, recovery).violations,
+    ...checkRecovery(FAULT, recovery).violations,
   ];
 }
 

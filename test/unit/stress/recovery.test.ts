@@ -1,6 +1,6 @@
 /** How `npm run stress` judges that a cluster has recovered. */
 import { expect, test } from "vitest";
-import { judgeRecovery } from "../../../scripts/stress/recovery.ts";
+import { checkRecovery } from "../../../scripts/stress/recovery.ts";
 import type { FailedCall } from "../../support/processes/client-history.ts";
 
 const at = (ms: number): bigint => BigInt(ms) * 1_000_000n;
@@ -29,8 +29,8 @@ function judge({
   answeredAt = EVERY_SECOND,
   waitedMs = 0,
   fault = FAULT,
-}): ReturnType<typeof judgeRecovery> {
-  return judgeRecovery(fault, { failed: calls, answeredAt, waitedMs: () => waitedMs });
+}): ReturnType<typeof checkRecovery> {
+  return checkRecovery(fault, { failed: calls, answeredAt, waitedMs: () => waitedMs });
 }
 
 test("calls may fail during a fault, and if they begin soon after it", () => {

@@ -46,7 +46,7 @@ const TTL_MS = { from: 5_000, through: 8_000 };
 const HOLDERS = 8;
 /** One in so many comes anew with each call: it has heard of no leader, and asks any node. */
 const NEWCOMERS = 32;
-/** More than a server gives at once. */
+/** More than a server gives in one call. */
 const TOO_MANY = 65_537;
 const TELL_MS = 100;
 /** Up to so long a caller waits between two calls. */

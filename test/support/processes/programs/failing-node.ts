@@ -85,7 +85,7 @@ export class ArmedNode {
     return this.#lines().some(({ failpoints }) => failpoints === "happened");
   }
 
-  /** Whether the process ends, or has ended, because something went wrong that it cannot mend. */
+  /** Whether the process ends, or has ended, because something went wrong that it cannot fix. */
   get isEnding(): boolean {
     return (
       this.running.isOver ||

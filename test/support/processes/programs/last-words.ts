@@ -1,5 +1,5 @@
 /**
- * Logs more than a pipe holds, all at once, and ends in the way that its argument names. On stdout:
+ * Logs more than a pipe holds in one burst, and ends in the way that its argument names. On stdout:
  * when the lines are written.
  */
 import { createLogger } from "../../../../src/cli/io/logger.ts";

@@ -1,6 +1,6 @@
 /**
  * A node of the log as a process: what it logs and who leads goes to stdout, a JSON object a line;
- * a parent proposes by messages. It ends with 1, and the reason on stderr, where it must not go on.
+ * a parent proposes by messages. After a fatal error, it prints the reason and exits with 1.
  */
 import { Buffer } from "node:buffer";
 import type { FailpointName } from "../../../../src/base/failpoint-sites.ts";

@@ -1,6 +1,6 @@
 /**
  * A node of a log that carries an oracle, and serves it, as a process. It says on stdout where; and
- * ends with 1, and the reason on stderr, where it must not go on.
+ * ends with 1, and the reason on stderr, where it must not continue.
  */
 import { channel } from "../../../../src/channels/channel.ts";
 import { createLogger } from "../../../../src/cli/io/logger.ts";

@@ -1,5 +1,5 @@
 /**
- * Places orders until there are none left, and kills itself during some of them. Nobody retries an
+ * Places orders until there are none left, and kills itself during some of them. Nothing retries an
  * order. Arguments: the recipe, the oracle, the database, the number of orders, and a seed.
  */
 import pg from "pg";

@@ -1,268 +1,122 @@
 /**
- * Mutation tests: plants each deliberate bug of `test/mutants/` in a copy of the sources, and runs
- * what must find it. That is the tests that the mutant names, or else simulated clusters, seed
- * after seed, and then the scenarios of `test/sim`. Each mutant runs twice, the second time without
- * the assertions of the code, so that a checker or a test has to find it too.
+ * Mutation tests: applies each deliberate bug of `test/mutants/` to a copy of the sources, and runs
+ * the tests that it names, or else the scenarios of `test/sim` and then simulations, seed after
+ * seed. A mutant must be killed both with the assertions of the code and without them.
  *
- *     npm run mutants -- [--seeds N] [--only TEXT]
+ *     npm run mutants -- [--only TEXT]... [--list] [--from N] [--seeds N] [--seeds-first]
  *
- *     --seeds N      simulates up to N seeds for a mutant, 2,000 by default
- *     --only TEXT    only mutants whose name contains this text
+ *     --only TEXT      selects by a part of the name, or by the title of a guarantee; repeatable
+ *     --list           prints the selected mutants without running them
+ *     --from N         resumes an interrupted run at the mutant that it printed as number N
+ *     --seeds N        simulates up to N seeds for a mutant, 2,000 by default
+ *     --seeds-first    tries the scenarios last, which is slower but shows what the simulator finds
  *
- * Prints what found each mutant; ends with 1 where one survives.
+ * Prints what killed each mutant, and exits with 1 if one survives.
  */
-import { spawnSync } from "node:child_process";
-import {
-  cpSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import { APP_MUTANTS } from "../test/mutants/app.ts";
-import { ARCHIVE_MUTANTS } from "../test/mutants/archive.ts";
-import { CLIENT_MUTANTS } from "../test/mutants/clients.ts";
-import { ENVELOPE_MUTANTS } from "../test/mutants/envelope.ts";
-import { FAILOVER_MUTANTS } from "../test/mutants/failover.ts";
-import { LEASE_MUTANTS } from "../test/mutants/leases.ts";
-import { MEMBER_MUTANTS } from "../test/mutants/members.ts";
-import { ASSERTION, type Edit, type Mutant } from "../test/mutants/mutant.ts";
-import { NODE_MUTANTS } from "../test/mutants/node.ts";
-import { ORACLE_MUTANTS } from "../test/mutants/oracle.ts";
-import { PROTOCOL_MUTANTS } from "../test/mutants/protocol.ts";
-import { STACK_MUTANTS } from "../test/mutants/stack.ts";
+import { messageOf } from "../src/base/errors.ts";
+import { selectMutants } from "../test/mutants/all.ts";
+import type { Mutant } from "../test/mutants/mutant.ts";
+import { Copy } from "./mutants/copy.ts";
+import { killByTests, SCENARIOS } from "./mutants/tests.ts";
+import { STALE_MUTANT, type Verdict } from "./mutants/verdict.ts";
 
 const { values } = parseArgs({
-  options: { seeds: { type: "string", default: "2000" }, only: { type: "string", default: "" } },
+  options: {
+    seeds: { type: "string", default: "2000" },
+    only: { type: "string", multiple: true, default: [""] },
+    list: { type: "boolean", default: false },
+    "seeds-first": { type: "boolean", default: false },
+    from: { type: "string", default: "1" },
+  },
 });
-const SCENARIOS = ["test/sim/scenarios.test.ts"];
-/** A mutant may cause an endless loop. A run that is stopped for it has not found the mutant. */
-const TIMEOUT_MS = 15 * 60_000;
-/** Excludes the limit of a simulated cluster's `until`, which is in virtual time. */
-const REAL_TIMEOUT = /timed out(?! after \d+ s waiting until)|Property interrupted/;
-/** What a copy of the repository needs to run the tests and the simulations. */
-const COPIED = [
-  "src",
-  "scripts",
-  "test",
-  "examples",
-  "proto",
-  "bin",
-  "package.json",
-  "tsconfig.json",
-  "tsconfig.build.json",
-  "tsconfig.programs.json",
-  "vitest.config.ts",
-];
+const unknown = values.only.find((part) => selectMutants([part]).length === 0);
+if (unknown !== undefined) throw new Error(`no mutant matches "${unknown}"`);
+const selected = selectMutants(values.only);
+const first = Number(values.from);
+if (selected[first - 1] === undefined) {
+  throw new Error(`--from must be between 1 and ${selected.length}, not ${values.from}`);
+}
 
-const root = fileURLToPath(new URL("../", import.meta.url));
-const copies = mkdtempSync(join(tmpdir(), "tsoracle-mutants-"));
+if (values.list) console.log(selected.map(({ name }) => name).join("\n"));
+else runMutants();
 
-/** Whether the assertions of the code may find a mutant, or only checkers and tests. */
-type FoundBy = "assertions" | "checkers";
-
-/** Tests that fail without a mutant, by folder and test files. */
-const baselines = new Map<string, ReadonlySet<string>>();
-
-try {
-  const folders: readonly (readonly [FoundBy, string])[] = [
-    ["assertions", copyOfSources("assertions")],
-    ["checkers", copyOfSources("checkers")],
-  ];
-  silenceAssertions(join(copies, "checkers"));
-  let count = 0;
-  let survivors = 0;
-  for (const mutant of [
-    ...PROTOCOL_MUTANTS,
-    ...MEMBER_MUTANTS,
-    ...NODE_MUTANTS,
-    ...ORACLE_MUTANTS,
-    ...ENVELOPE_MUTANTS,
-    ...STACK_MUTANTS,
-    ...FAILOVER_MUTANTS,
-    ...LEASE_MUTANTS,
-    ...APP_MUTANTS,
-    ...ARCHIVE_MUTANTS,
-    ...CLIENT_MUTANTS,
-  ].filter(({ name }) => name.includes(values.only))) {
-    console.log(mutant.name);
-    count += 1;
-    for (const [foundBy, folder] of mutant.needsAssertions ? folders.slice(0, 1) : folders) {
-      if (!isKilled(mutant, foundBy, folder)) survivors += 1;
+function runMutants(): void {
+  const folder = mkdtempSync(join(tmpdir(), "tsoracle-mutants-"));
+  try {
+    const intact = new Copy(join(folder, "intact"), { hasAssertions: true });
+    const silenced = new Copy(join(folder, "silenced"), { hasAssertions: false });
+    const mutants = selected.slice(first - 1);
+    const survivors: string[] = [];
+    for (const [index, mutant] of mutants.entries()) {
+      console.log(`${first + index}/${selected.length} ${mutant.name}`);
+      if (!checkMutant(mutant, intact, silenced)) survivors.push(mutant.name);
     }
-  }
-  console.log(
-    `${count} mutants, each with assertions and without: ${survivors === 0 ? "all killed" : `${survivors} times ALIVE`}`,
-  );
-  process.exitCode = survivors === 0 && count > 0 ? 0 : 1;
-} finally {
-  rmSync(copies, { recursive: true });
-}
-
-function copyOfSources(name: string): string {
-  const folder = join(copies, name);
-  for (const part of COPIED) cpSync(join(root, part), join(folder, part), { recursive: true });
-  symlinkSync(join(root, "node_modules"), join(folder, "node_modules"));
-  return folder;
-}
-
-/** Everywhere but in `src/checkers` and `src/testing`. */
-function silenceAssertions(folder: string): void {
-  for (const name of readdirSync(join(folder, "src"), { recursive: true, encoding: "utf8" })) {
-    if (!name.endsWith(".ts") || /^(testing|checkers)/.test(name)) continue;
-    const path = join(folder, "src", name);
-    writeFileSync(path, readFileSync(path, "utf8").replaceAll(ASSERTION.find, ASSERTION.replace));
+    for (const name of survivors) console.log(`ALIVE: ${name}`);
+    console.log(`${mutants.length - survivors.length} of ${mutants.length} mutants were killed`);
+    process.exitCode = survivors.length === 0 ? 0 : 1;
+  } finally {
+    rmSync(folder, { recursive: true });
   }
 }
 
-function isKilled(
-  { name, edits, tests, simulation = "cluster", failures }: Mutant,
-  foundBy: FoundBy,
-  folder: string,
-): boolean {
-  const originals = edits.map(
-    ({ file }) => [join(folder, file), readFileSync(join(folder, file), "utf8")] as const,
-  );
-  const suite = tests ?? SCENARIOS;
-  const failingAnyway = baseline(suite, folder);
+/** Returns whether every required run killed the mutant. */
+function checkMutant(mutant: Mutant, intact: Copy, silenced: Copy): boolean {
+  const { needsAssertions = false, failures } = mutant;
+  if (!needsAssertions && !report("without assertions", () => kill(mutant, silenced))) return false;
+  // If no silenced assertion failed, a run with assertions would take exactly the same steps.
+  const mayDiffer = needsAssertions || silenced.hasFailedAssertion();
+  if (mayDiffer && !report("with assertions", () => kill(mutant, intact))) return false;
+  if (failures === undefined) return true;
+  return report("on real nodes", () => killByFailpoints(mutant, failures, intact));
+}
+
+function report(label: string, attempt: () => Verdict): boolean {
   const startedAt = performance.now();
   try {
-    for (const edit of edits) plant(name, edit, folder);
-    const verdicts = tests === undefined ? [simulateSeeds(simulation, foundBy, folder)] : [];
-    if (verdicts[0]?.startsWith("killed") !== true && simulation === "cluster") {
-      verdicts.push(runTests(suite, folder, failingAnyway));
-    }
-    const onNodes =
-      failures === undefined || foundBy === "checkers" ? undefined : failNodes(failures, folder);
-    const killed =
-      verdicts.some((verdict) => verdict.startsWith("killed")) &&
-      onNodes?.startsWith("not") !== true;
-    if (onNodes !== undefined) verdicts.push(onNodes);
+    const { isKilled, detail } = attempt();
     const seconds = Math.round((performance.now() - startedAt) / 1000);
-    console.log(
-      `    ${foundBy === "assertions" ? "with assertions" : "without"}: ${killed ? "" : "ALIVE: "}${verdicts.join("; ")}; ${seconds} s`,
-    );
-    return killed;
-  } finally {
-    for (const [path, source] of originals) writeFileSync(path, source);
+    console.log(`    ${label}: ${isKilled ? "" : "ALIVE: "}${detail}; ${seconds} s`);
+    return isKilled;
+  } catch (error) {
+    console.log(`    ${label}: ALIVE: ${messageOf(error)}`);
+    return false;
   }
 }
 
-function simulateSeeds(simulation: string, foundBy: FoundBy, folder: string): string {
-  const { stdout, stderr, error } = node(
-    folder,
-    "--import",
-    "tsx",
-    "scripts/seeds-to-kill.ts",
-    values.seeds,
-    foundBy,
-    simulation,
+function kill(mutant: Mutant, copy: Copy): Verdict {
+  if (mutant.tests !== undefined) return killByTests(mutant, mutant.tests, copy);
+  if (mutant.simulation === "stack") return killBySeeds(mutant, copy);
+  if (values["seeds-first"]) {
+    const verdict = killBySeeds(mutant, copy);
+    return verdict.isKilled ? verdict : killByTests(mutant, [SCENARIOS], copy);
+  }
+  const verdict = killByTests(mutant, [SCENARIOS], copy);
+  return verdict.isKilled ? verdict : killBySeeds(mutant, copy);
+}
+
+function killBySeeds(mutant: Mutant, copy: Copy): Verdict {
+  const foundBy = copy.hasAssertions ? "assertions" : "checkers";
+  const args = ["scripts/seeds-to-kill.ts", values.seeds, foundBy, mutant.simulation ?? "cluster"];
+  const { stdout, stderr, error } = copy.withMutant(mutant, () =>
+    copy.runNode(["--import", "tsx", ...args]),
   );
-  return stdout.trim() || (error?.message ?? stderr.trim());
+  if (error !== undefined) throw error;
+  if (STALE_MUTANT.test(stdout)) throw new Error(`the mutant is out of date: ${stdout}`);
+  return { isKilled: stdout.startsWith("killed"), detail: stdout.trim() || stderr.trim() };
 }
 
 /** Runs real nodes with these failures at their failpoints, as `npm run failpoints` does. */
-function failNodes(failures: string, folder: string): string {
-  const built = node(folder, "scripts/bundle.js");
-  if (built.stderr.trim() !== "") throw new Error(`the mutant does not compile: ${built.stderr}`);
-  const { stdout } = node(
-    folder,
-    "--import",
-    "tsx",
-    "scripts/failpoints.ts",
-    "--seed",
-    "1",
-    "--failures",
-    failures,
-  );
-  const [, problems] = /^FAILED, (\d+) problems/m.exec(stdout) ?? [];
-  return problems === undefined
-    ? "not by real nodes"
-    : `killed by real nodes, with ${problems} problems`;
-}
-
-/**
- * A test kills the mutant if it passes without it and fails with it. Tests of assertions fail in
- * any case where assertions are silenced. A timeout does not count: the machine may be busy.
- */
-function runTests(
-  files: readonly string[],
-  folder: string,
-  failingAnyway: ReadonlySet<string>,
-): string {
-  const failed = failedTests(files, folder).filter(({ fullName }) => !failingAnyway.has(fullName));
-  const [first] = failed.filter(({ failureMessages }) =>
-    failureMessages.every((message) => !REAL_TIMEOUT.test(message)),
-  );
-  if (first === undefined) return `not by ${files.join(", ")}`;
-  return `killed by the test "${first.title}"${failed.length > 1 ? ` and ${failed.length - 1} others` : ""}`;
-}
-
-/** Names of tests that fail while no mutant is planted. */
-function baseline(files: readonly string[], folder: string): ReadonlySet<string> {
-  const key = [folder, ...files].join(" ");
-  const known = baselines.get(key);
-  if (known !== undefined) return known;
-  const names = new Set(failedTests(files, folder).map(({ fullName }) => fullName));
-  baselines.set(key, names);
-  return names;
-}
-
-function failedTests(files: readonly string[], folder: string): readonly TestCase[] {
-  const { stdout, error } = node(
-    folder,
-    "node_modules/vitest/vitest.mjs",
-    "run",
-    ...files,
-    "--reporter=json",
-  );
-  const jsonStart = stdout.indexOf("{");
-  if (error !== undefined || jsonStart < 0) {
-    throw error ?? new Error(`${files.join(", ")} did not run: ${stdout}`);
-  }
-  const {
-    testResults,
-  }: { readonly testResults: readonly { readonly assertionResults: readonly TestCase[] }[] } =
-    JSON.parse(stdout.slice(jsonStart));
-  return testResults.flatMap(({ assertionResults }) =>
-    assertionResults.filter(({ status }) => status === "failed"),
-  );
-}
-
-interface TestCase {
-  readonly status: string;
-  readonly title: string;
-  readonly fullName: string;
-  readonly failureMessages: readonly string[];
-}
-
-function node(
-  cwd: string,
-  ...args: readonly string[]
-): { readonly stdout: string; readonly stderr: string; readonly error?: Error | undefined } {
-  return spawnSync(process.execPath, args, {
-    cwd,
-    encoding: "utf8",
-    timeout: TIMEOUT_MS,
-    maxBuffer: 1 << 28,
+function killByFailpoints(mutant: Mutant, failures: string, copy: Copy): Verdict {
+  const args = ["scripts/failpoints.ts", "--seed", "1", "--failures", failures];
+  const { stdout, stderr } = copy.withMutant(mutant, () => {
+    copy.build();
+    return copy.runNode(["--import", "tsx", ...args]);
   });
-}
-
-function plant(name: string, { file, find, replace }: Edit, folder: string): void {
-  const path = join(folder, file);
-  const source = readFileSync(path, "utf8");
-  const places = source.split(find).length - 1;
-  if (places !== 1) {
-    throw new Error(`${name}: ${file} must contain its text once, not ${places} times`);
-  }
-  writeFileSync(
-    path,
-    source.replace(find, () => replace),
-  );
+  const [, problems] = /^FAILED, (\d+) problems/m.exec(stdout) ?? [];
+  if (problems === undefined) return { isKilled: false, detail: `${stdout}${stderr}`.trim() };
+  return { isKilled: true, detail: `killed, with ${problems} problems` };
 }

@@ -1,30 +1,41 @@
 import { existsSync, readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
+import { fillMutantsColumn, PAGE, readRows } from "../../scripts/mutants/page.ts";
+import { selectMutants } from "../mutants/all.ts";
+import { GUARANTEES } from "../mutants/guarantees.ts";
 
 const root = new URL("../../", import.meta.url);
-const guarantees = readPage("docs/reference/guarantees.md").match(/(?<=^### ).*/gm) ?? [];
-const evidence = readFirstTable("docs/internals/guarantee-tests.md");
+const reference = readFileSync(new URL("docs/reference/guarantees.md", root), "utf8");
+const guarantees = reference.match(/(?<=^### ).*/gm) ?? [];
+const page = readFileSync(PAGE, "utf8");
+const rows = readRows(page);
+
+test("the mutants use the headings of docs/reference/guarantees.md", () => {
+  expect(Object.values(GUARANTEES)).toEqual(guarantees);
+});
 
 describe("docs/internals/guarantee-tests.md", () => {
   test("has a row for each guarantee of docs/reference/guarantees.md, and no other", () => {
     expect(guarantees.length).toBeGreaterThan(10);
-    expect(evidence.map(([title]) => title)).toEqual(guarantees);
+    expect(rows.map(([title]) => title)).toEqual(guarantees);
   });
 
-  test.each(evidence)("%s", (_title, _reason, tests = "") => {
+  test("lists the current mutants", () => {
+    expect(page, "run npm run generate").toBe(fillMutantsColumn(page));
+  });
+
+  test("selects a mutant in each example of --only", () => {
+    const filters = page.match(/(?<=--only ")[^"]+/g) ?? [];
+    expect(filters).not.toEqual([]);
+    for (const filter of filters) expect(selectMutants([filter]), filter).not.toEqual([]);
+  });
+
+  test.each(rows)("%s", (title = "", _reason, tests = "", mutants = "") => {
     const files = [...tests.matchAll(/`([^`]+)`/g)].map(([, file = ""]) => file);
     expect(files.length, "the row lists its tests").toBeGreaterThan(0);
     for (const file of files) expect(existsSync(new URL(file, root)), file).toBe(true);
+    const counts = (mutants.match(/\d+/g) ?? []).map(Number);
+    const total = counts.reduce((sum, count) => sum + count, 0);
+    expect(selectMutants([title]), "--only selects the row's mutants").toHaveLength(total);
   });
 });
-
-function readPage(path: string): string {
-  return readFileSync(new URL(path, root), "utf8");
-}
-
-/** Returns the cells of each row below the header. */
-function readFirstTable(path: string): string[][] {
-  const [table = ""] = /^\|.*(?:\n\|.*)*/m.exec(readPage(path)) ?? [];
-  const rows = table.split("\n").slice(2);
-  return rows.map((row) => row.slice(2, -2).split(" | "));
-}

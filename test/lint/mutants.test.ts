@@ -1,33 +1,33 @@
-import { readFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { APP_MUTANTS } from "../mutants/app.ts";
-import { ARCHIVE_MUTANTS } from "../mutants/archive.ts";
-import { ENVELOPE_MUTANTS } from "../mutants/envelope.ts";
-import { FAILOVER_MUTANTS } from "../mutants/failover.ts";
-import { LEASE_MUTANTS } from "../mutants/leases.ts";
-import { MEMBER_MUTANTS } from "../mutants/members.ts";
-import { NODE_MUTANTS } from "../mutants/node.ts";
-import { ORACLE_MUTANTS } from "../mutants/oracle.ts";
-import { PROTOCOL_MUTANTS } from "../mutants/protocol.ts";
-import { STACK_MUTANTS } from "../mutants/stack.ts";
+import { GROUPS, MUTANTS, selectMutants } from "../mutants/all.ts";
+import { applyEdits } from "../mutants/mutant.ts";
 
-describe("each mutant changes a text that stands in its file exactly once", () => {
-  test.each([
-    ...PROTOCOL_MUTANTS,
-    ...MEMBER_MUTANTS,
-    ...NODE_MUTANTS,
-    ...ORACLE_MUTANTS,
-    ...ENVELOPE_MUTANTS,
-    ...STACK_MUTANTS,
-    ...FAILOVER_MUTANTS,
-    ...LEASE_MUTANTS,
-    ...APP_MUTANTS,
-    ...ARCHIVE_MUTANTS,
-  ])("$name", ({ edits }) => {
-    for (const { file, find, replace } of edits) {
-      const source = readFileSync(new URL(`../../${file}`, import.meta.url), "utf8");
-      expect(source.split(find)).toHaveLength(2);
-      expect(replace).not.toBe(find);
-    }
+const root = new URL("../../", import.meta.url);
+const read = (file: string): string => readFileSync(new URL(file, root), "utf8");
+
+describe("a mutant applies cleanly, names existing tests, and can be selected by its name", () => {
+  test.each(MUTANTS)("$name", (mutant) => {
+    const { name, edits, tests = [] } = mutant;
+    expect(() => applyEdits(edits, read)).not.toThrow();
+    for (const { find, replace } of edits) expect(replace).not.toBe(find);
+    for (const file of tests) expect(existsSync(new URL(file, root)), file).toBe(true);
+    expect(selectMutants([name])).toEqual([mutant]);
   });
+});
+
+test("the list includes every file of mutants", () => {
+  const files = readdirSync(new URL("test/mutants/", root)).filter((file) =>
+    /^export const \w+_MUTANTS/m.test(read(`test/mutants/${file}`)),
+  );
+  expect(new Set(Object.keys(GROUPS).map((group) => `${group}.ts`))).toEqual(new Set(files));
+});
+
+test.each([
+  ["matches nothing", "c", "not 0 times"],
+  ["matches twice", "a", "not 2 times"],
+  ["breaks the syntax", "b", "no longer parses"],
+])("an edit that %s is rejected", (_, find, message) => {
+  const edit = { file: "sum.ts", find, replace: "" };
+  expect(() => applyEdits([edit], () => "a + a + b;")).toThrow(message);
 });

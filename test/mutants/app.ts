@@ -26,587 +26,833 @@ const CONTEXT = ["test/unit/app/async-context.test.ts"] as const;
 const PIPELINE = ["test/sim/app/pipeline.property.test.ts"] as const;
 const RELEASES = ["test/unit/app/releases.test.ts"] as const;
 
-function mutant(
-  name: string,
-  tests: Mutant["tests"],
-  file: string,
-  find: string,
-  replace: string,
-): Mutant {
-  return { name: `app: ${name}`, tests, edits: [{ file: `src/${file}`, find, replace }] };
-}
-
 export const APP_MUTANTS: readonly Mutant[] = [
-  mutant(
-    "code-free state: the release decides which tables a migration keeps",
-    EFFECTS,
-    "machine/stored-machine.ts",
-    "applyMigration(state, migration,",
-    "applyMigration(state, { ...migration, tables: Object.keys(Object(this).definition.state) },",
-  ),
-  mutant(
-    "values: a clone forgets the types of its keys",
-    QUERIES,
-    "machine/rows.ts",
-    "this.#typeCounts.slice()",
-    "[]",
-  ),
-  mutant(
-    "values: a page repeats the last row",
-    QUERIES,
-    "machine/queries/pages.ts",
-    ", after: last",
-    "",
-  ),
-  mutant(
-    "values: a replay follows the new rules",
-    MISTAKES,
-    "machine/transaction.ts",
-    "`, isReplay: indexes === undefined",
-    "`, isReplay: false",
-  ),
-  mutant(
-    "restart: a snapshot makes a differing replay permanent",
-    RESTART,
-    "app/machine.ts",
-    "this.hasInputs || this.replay.differsAt !== undefined",
-    "false",
-  ),
-  mutant(
-    "restart: a node closes before its snapshot can be used",
-    RESTART,
-    "paxos/node/fresh-snapshot.ts",
-    "turn.replica.state.snapshots.newest",
-    "storage.snapshots().at(-1)",
-  ),
-  mutant(
-    "the quota forgets the earlier calls of a round",
-    MEMORY,
-    "app/memory.ts",
-    "stateBytes += growth;",
-    "",
-  ),
-  mutant("a state above its quota cannot shrink", MEMORY, "app/memory.ts", "growth > 0 && ", ""),
-  mutant(
-    "atomic rounds: the base is ignored",
-    EFFECTS,
-    "machine/stored-machine.ts",
-    "part.base !== state.revision || ",
-    "",
-  ),
-  mutant(
-    "atomic rounds: the order of parts is ignored",
-    EFFECTS,
-    "machine/stored-machine.ts",
-    " || part.index !== earlier.length",
-    "",
-  ),
-  mutant(
-    "atomic rounds: part 0 keeps the staged parts",
-    EFFECTS,
-    "machine/stored-machine.ts",
-    "part.index === 0 ? [] : staged",
-    "staged",
-  ),
-  mutant(
-    "atomic rounds: a snapshot omits the staged parts",
-    EFFECTS,
-    "machine/state.ts",
-    "const part of state.staged",
-    "const part of []",
-  ),
-  mutant(
-    "atomic rounds: `next` is not compared",
-    EFFECTS,
-    "machine/stored-machine.ts",
-    " || now?.next !== before?.next",
-    "",
-  ),
-  mutant(
-    "atomic rounds: `first` is not compared",
-    EFFECTS,
-    "machine/stored-machine.ts",
-    "now?.first !== before?.first || ",
-    "",
-  ),
-  mutant(
-    "atomic rounds: the key limit is ignored",
-    EFFECTS,
-    "machine/stored-machine.ts",
-    "--room < 0",
-    "false",
-  ),
-  mutant(
-    "atomic rounds: the sequence of a refused call is omitted",
-    EFFECTS,
-    "machine/fork.ts",
-    "this.#keys.add(key);",
-    'if (result.type === "returned") this.#keys.add(key);',
-  ),
-  mutant(
-    "private forks: a command writes to the live tables",
-    EFFECTS,
-    "machine/scope.ts",
-    "this.read(name).clone()",
-    "this.#base.get(name) ?? new Rows()",
-  ),
-  mutant(
-    "private forks: later commands see the writes of a failed one",
-    EFFECTS,
-    "machine/fork.ts",
-    "!recorder.isEmpty",
-    "false",
-  ),
-  mutant(
-    "private forks: a failed command hides the writes of earlier ones",
-    EFFECTS,
-    "machine/fork.ts",
-    "this.#written.push(writes);",
-    "",
-  ),
-  mutant(
-    "exactly once: a repeated call runs again",
-    EFFECTS,
-    "machine/sessions.ts",
-    "serial <= session.applied",
-    "serial < session.applied",
-  ),
-  mutant(
-    "exactly once: a batch overtakes a lost one",
-    EFFECTS,
-    "machine/sessions.ts",
-    " || batch.after > session.applied",
-    "",
-  ),
-  mutant(
-    "exactly once: a failed command keeps its rows",
-    EFFECTS,
-    "machine/fork.ts",
-    "let writes = NO_WRITES;",
-    "let writes = recorder.encode();",
-  ),
-  mutant(
-    "exactly once: a failed command keeps its numbers",
-    EFFECTS,
-    "machine/fork.ts",
-    "let writes = NO_WRITES;",
-    "let writes = NO_WRITES; for (const each of sequences) this.#oracle.change(each);",
-  ),
-  mutant(
-    "exactly once: a round is proposed without its epoch",
-    ROUNDS,
-    "app/leader/appender.ts",
-    "propose(entry, { epoch })",
-    "propose(entry)",
-  ),
-  mutant(
-    "tables: a renamed table is not noticed",
-    EDITS,
-    "machine/declared-tables.ts",
-    "return !filled.includes(name);",
-    "return false;",
-  ),
-  mutant(
-    "tables: a migration deletes a table that a rollback has left",
-    RENAMES,
-    "app/leader/rounds.ts",
-    "...listOrphans(state, this.#machine.definition)",
-    "",
-  ),
-  mutant(
-    "tables: a call is sent before the check",
-    RENAMES,
-    "app/hosted-machine.ts",
-    "if (holdsCalls()) return false;",
-    "",
-  ),
-  mutant(
-    "tables: a table that was declared once is never taken for a renamed one",
-    RENAMES,
-    "machine/declared-tables.ts",
-    "!isRecorded(name, other)",
-    "false",
-  ),
-  mutant(
-    "a queued call never expires",
-    EXPIRY,
-    "app/leader/offer-queue.ts",
-    "return now >= expiresAt;",
-    "return false;",
-  ),
-  mutant(
-    "a call that expires while its round is delayed still runs",
-    EXPIRY,
-    "app/leader/rounds.ts",
-    "!hasExpired(offer, began) && ",
-    "",
-  ),
-  mutant(
-    "a call with a long deadline stays queued until then",
-    EXPIRY,
-    "app/leader/offer-queue.ts",
-    "Math.min(deadlineMs, QUEUED_MS_MAX)",
-    "deadlineMs",
-  ),
-  mutant(
-    "progress: a void round is retried without a hold",
-    ROUNDS,
-    "app/leader/rounds.ts",
-    "isHeld ? members.log.hold(run)",
-    "false ? members.log.hold(run)",
-  ),
-  mutant(
-    "progress: parts stay large on a nearly full disk",
-    ROUNDS,
-    "app/leader/appender.ts",
-    'outcome.reason === "disk-low"',
-    "false",
-  ),
-  mutant(
-    "one-way switch: an input applies after it",
-    EFFECTS,
-    "machine/stored-machine.ts",
-    "else if (state.revision === 0) this",
-    "else this",
-  ),
-  mutant(
-    "one-way switch: the leader returns to inputs while a member is down",
-    SWITCHOVER,
-    "app/legacy/switchover.ts",
-    "if (revision > 0) return true;",
-    "if (revision > 0) return this.#lacking.length === 0;",
-  ),
-  mutant(
-    "commands can be edited before the snapshots",
-    SWITCHOVER,
-    "app/legacy/switchover.ts",
-    "this.#parts.members.haveCompacted(switchedAt)",
-    "true",
-  ),
-  mutant(
-    "the switch ignores a follower's objection",
-    SWITCHOVER,
-    "app/legacy/switchover.ts",
-    "? consent.isGiven :",
-    "? true :",
-  ),
-  mutant(
-    "the results of a removed member stay",
-    ROUNDS,
-    "app/leader/proposer.ts",
-    "!members.hasDisk(id.disk)",
-    "false",
-  ),
-  mutant(
-    "a command can catch the failure of a write",
-    FAILURES,
-    "machine/scope.ts",
-    "this.#damage = error;",
-    "",
-  ),
-  mutant(
-    "a rollback withdraws a command that is in use",
-    RELEASES,
-    "app/activation.ts",
-    ".length < members.length",
-    ".length === 0",
-  ),
-  mutant(
-    "a version is activated although a member lacks it",
-    RELEASES,
-    "app/activation.ts",
-    "if (theirs.includes(undefined)) return undefined;",
-    "",
-  ),
-  mutant(
-    "a version is activated before every member has reported",
-    RELEASES,
-    "app/activation.ts",
-    "next !== undefined && haveAllReported",
-    "next !== undefined",
-  ),
-  mutant(
-    "a read skips its barrier",
-    CALLS,
-    "app/reads.ts",
-    "this.#log.barrier().then(",
-    "Promise.resolve().then(",
-  ),
-  mutant(
-    "the hash of inputs omits the contents of rows and results",
-    RELEASES,
-    "app/legacy/replay.ts",
-    "if (bytes !== undefined) this.hash = crc32(bytes, this.hash);",
-    "",
-  ),
   {
-    ...mutant(
-      "a replay that allocates other numbers continues",
-      RELEASES,
-      "app/legacy/replay.ts",
-      "recorded.numbersHash !== state.numbersHash",
-      "false",
-    ),
+    name: "app: code-free state: the release decides which tables a migration keeps",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/machine/stored-machine.ts",
+        find: "applyMigration(state, migration,",
+        replace:
+          "applyMigration(state, { ...migration, tables: Object.keys(Object(this).definition.state) },",
+      },
+    ],
+    tests: EFFECTS,
+  },
+  {
+    name: "app: values: a clone forgets the types of its keys",
+    edits: [{ file: "src/machine/rows.ts", find: "this.#typeCounts.slice()", replace: "[]" }],
+    tests: QUERIES,
+  },
+  {
+    name: "app: values: a page repeats the last row",
+    edits: [{ file: "src/machine/queries/pages.ts", find: ", after: last", replace: "" }],
+    tests: QUERIES,
+  },
+  {
+    name: "app: values: a replay follows the new rules",
+    edits: [
+      {
+        file: "src/machine/transaction.ts",
+        find: "`, isReplay: indexes === undefined",
+        replace: "`, isReplay: false",
+      },
+    ],
+    tests: MISTAKES,
+  },
+  {
+    name: "app: restart: a snapshot makes a differing replay permanent",
+    edits: [
+      {
+        file: "src/app/machine.ts",
+        find: "this.hasInputs || this.replay.differsAt !== undefined",
+        replace: "false",
+      },
+    ],
+    tests: RESTART,
+  },
+  {
+    name: "app: restart: a node closes before its snapshot can be used",
+    edits: [
+      {
+        file: "src/paxos/node/snapshots/fresh-snapshot.ts",
+        find: "turn.replica.state.snapshots.newest",
+        replace: "storage.snapshots().at(-1)",
+      },
+    ],
+    tests: RESTART,
+  },
+  {
+    name: "app: the quota forgets the earlier calls of a round",
+    edits: [{ file: "src/app/memory.ts", find: "stateBytes += growth;", replace: "" }],
+    tests: MEMORY,
+  },
+  {
+    name: "app: a state above its quota cannot shrink",
+    edits: [{ file: "src/app/memory.ts", find: "growth > 0 && ", replace: "" }],
+    tests: MEMORY,
+  },
+  {
+    name: "app: atomic rounds: the base is ignored",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/machine/stored-machine.ts",
+        find: "part.base !== state.revision || ",
+        replace: "",
+      },
+    ],
+    tests: EFFECTS,
+  },
+  {
+    name: "app: atomic rounds: the order of parts is ignored",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/machine/stored-machine.ts",
+        find: " || part.index !== earlier.length",
+        replace: "",
+      },
+    ],
+    tests: EFFECTS,
+  },
+  {
+    name: "app: atomic rounds: part 0 keeps the staged parts",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/machine/stored-machine.ts",
+        find: "part.index === 0 ? [] : staged",
+        replace: "staged",
+      },
+    ],
+    tests: EFFECTS,
+  },
+  {
+    name: "app: atomic rounds: a snapshot omits the staged parts",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/machine/state.ts",
+        find: "const part of state.staged",
+        replace: "const part of []",
+      },
+    ],
+    tests: EFFECTS,
+  },
+  {
+    name: "app: atomic rounds: `next` is not compared",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/machine/stored-machine.ts",
+        find: " || now?.next !== before?.next",
+        replace: "",
+      },
+    ],
+    tests: EFFECTS,
+  },
+  {
+    name: "app: atomic rounds: `first` is not compared",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/machine/stored-machine.ts",
+        find: "now?.first !== before?.first || ",
+        replace: "",
+      },
+    ],
+    tests: EFFECTS,
+  },
+  {
+    name: "app: atomic rounds: the key limit is ignored",
+    breaks: ["commands"],
+    edits: [{ file: "src/machine/stored-machine.ts", find: "--room < 0", replace: "false" }],
+    tests: EFFECTS,
+  },
+  {
+    name: "app: atomic rounds: the sequence of a refused call is omitted",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/machine/fork.ts",
+        find: "this.#keys.add(key);",
+        replace: 'if (result.type === "returned") this.#keys.add(key);',
+      },
+    ],
+    tests: EFFECTS,
+  },
+  {
+    name: "app: private forks: a command writes to the live tables",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/machine/scope.ts",
+        find: "this.read(name).clone()",
+        replace: "this.#base.get(name) ?? new Rows()",
+      },
+    ],
+    tests: EFFECTS,
+  },
+  {
+    name: "app: private forks: later commands see the writes of a failed one",
+    breaks: ["commands"],
+    edits: [{ file: "src/machine/fork.ts", find: "!recorder.isEmpty", replace: "false" }],
+    tests: EFFECTS,
+  },
+  {
+    name: "app: private forks: a failed command hides the writes of earlier ones",
+    breaks: ["commands"],
+    edits: [{ file: "src/machine/fork.ts", find: "this.#written.push(writes);", replace: "" }],
+    tests: EFFECTS,
+  },
+  {
+    name: "app: exactly once: a repeated call runs again",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/machine/sessions.ts",
+        find: "serial <= session.applied",
+        replace: "serial < session.applied",
+      },
+    ],
+    tests: EFFECTS,
+  },
+  {
+    name: "app: exactly once: a batch overtakes a lost one",
+    breaks: ["commands"],
+    edits: [
+      { file: "src/machine/sessions.ts", find: " || batch.after > session.applied", replace: "" },
+    ],
+    tests: EFFECTS,
+  },
+  {
+    name: "app: exactly once: a failed command keeps its rows",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/machine/fork.ts",
+        find: "let writes = NO_WRITES;",
+        replace: "let writes = recorder.encode();",
+      },
+    ],
+    tests: EFFECTS,
+  },
+  {
+    name: "app: exactly once: a failed command keeps its numbers",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/machine/fork.ts",
+        find: "let writes = NO_WRITES;",
+        replace: "let writes = NO_WRITES; for (const each of sequences) this.#oracle.change(each);",
+      },
+    ],
+    tests: EFFECTS,
+  },
+  {
+    name: "app: exactly once: a round is proposed without its epoch",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/app/leader/appender.ts",
+        find: "propose(entry, { epoch })",
+        replace: "propose(entry)",
+      },
+    ],
+    tests: ROUNDS,
+  },
+  {
+    name: "app: tables: a renamed table is not noticed",
+    breaks: ["renamed-tables"],
+    edits: [
+      {
+        file: "src/machine/declared-tables.ts",
+        find: "return !filled.includes(name);",
+        replace: "return false;",
+      },
+    ],
+    tests: EDITS,
+  },
+  {
+    name: "app: tables: a migration deletes a table that a rollback has left",
+    breaks: ["renamed-tables"],
+    edits: [
+      {
+        file: "src/app/leader/rounds.ts",
+        find: "...listOrphans(state, this.#machine.definition)",
+        replace: "",
+      },
+    ],
+    tests: RENAMES,
+  },
+  {
+    name: "app: tables: a call is sent before the check",
+    breaks: ["renamed-tables"],
+    edits: [
+      { file: "src/app/hosted-machine.ts", find: "if (holdsCalls()) return false;", replace: "" },
+    ],
+    tests: RENAMES,
+  },
+  {
+    name: "app: tables: a table that was declared once is never taken for a renamed one",
+    breaks: ["renamed-tables"],
+    edits: [
+      {
+        file: "src/machine/declared-tables.ts",
+        find: "!isRecorded(name, other)",
+        replace: "false",
+      },
+    ],
+    tests: RENAMES,
+  },
+  {
+    name: "app: a queued call never expires",
+    breaks: ["call-expiry"],
+    edits: [
+      {
+        file: "src/app/leader/offer-queue.ts",
+        find: "return now >= expiresAt;",
+        replace: "return false;",
+      },
+    ],
+    tests: EXPIRY,
+  },
+  {
+    name: "app: a call that expires while its round is delayed still runs",
+    breaks: ["call-expiry"],
+    edits: [
+      { file: "src/app/leader/rounds.ts", find: "!hasExpired(offer, began) && ", replace: "" },
+    ],
+    tests: EXPIRY,
+  },
+  {
+    name: "app: a call with a long deadline stays queued until then",
+    breaks: ["call-expiry"],
+    edits: [
+      {
+        file: "src/app/leader/offer-queue.ts",
+        find: "Math.min(deadlineMs, QUEUED_MS_MAX)",
+        replace: "deadlineMs",
+      },
+    ],
+    tests: EXPIRY,
+  },
+  {
+    name: "app: progress: a void round is retried without a hold",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/app/leader/rounds.ts",
+        find: "isHeld ? members.log.hold(run)",
+        replace: "false ? members.log.hold(run)",
+      },
+    ],
+    tests: ROUNDS,
+  },
+  {
+    name: "app: progress: parts stay large on a nearly full disk",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/app/leader/appender.ts",
+        find: 'outcome.reason === "disk-low"',
+        replace: "false",
+      },
+    ],
+    tests: ROUNDS,
+  },
+  {
+    name: "app: one-way switch: an input applies after it",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/machine/stored-machine.ts",
+        find: "else if (state.revision === 0) this",
+        replace: "else this",
+      },
+    ],
+    tests: EFFECTS,
+  },
+  {
+    name: "app: one-way switch: the leader returns to inputs while a member is down",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/app/legacy/switchover.ts",
+        find: "if (revision > 0) return true;",
+        replace: "if (revision > 0) return this.#lacking.length === 0;",
+      },
+    ],
+    tests: SWITCHOVER,
+  },
+  {
+    name: "app: commands can be edited before the snapshots",
+    breaks: ["activation"],
+    edits: [
+      {
+        file: "src/app/legacy/switchover.ts",
+        find: "this.#parts.members.haveCompacted(switchedAt)",
+        replace: "true",
+      },
+    ],
+    tests: SWITCHOVER,
+  },
+  {
+    name: "app: the switch ignores a follower's objection",
+    breaks: ["activation"],
+    edits: [
+      { file: "src/app/legacy/switchover.ts", find: "? consent.isGiven :", replace: "? true :" },
+    ],
+    tests: SWITCHOVER,
+  },
+  {
+    name: "app: the results of a removed member stay",
+    breaks: ["commands"],
+    edits: [
+      { file: "src/app/leader/proposer.ts", find: "!members.hasDisk(id.disk)", replace: "false" },
+    ],
+    tests: ROUNDS,
+  },
+  {
+    name: "app: a command can catch the failure of a write",
+    breaks: ["commands"],
+    edits: [{ file: "src/machine/scope.ts", find: "this.#damage = error;", replace: "" }],
+    tests: FAILURES,
+  },
+  {
+    name: "app: a rollback withdraws a command that is in use",
+    breaks: ["activation"],
+    edits: [
+      { file: "src/app/activation.ts", find: ".length < members.length", replace: ".length === 0" },
+    ],
+    tests: RELEASES,
+  },
+  {
+    name: "app: a version is activated although a member lacks it",
+    breaks: ["activation"],
+    edits: [
+      {
+        file: "src/app/activation.ts",
+        find: "if (theirs.includes(undefined)) return undefined;",
+        replace: "",
+      },
+    ],
+    tests: RELEASES,
+  },
+  {
+    name: "app: a version is activated before every member has reported",
+    breaks: ["activation"],
+    edits: [
+      {
+        file: "src/app/activation.ts",
+        find: "next !== undefined && haveAllReported",
+        replace: "next !== undefined",
+      },
+    ],
+    tests: RELEASES,
+  },
+  {
+    name: "app: a read skips its barrier",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/app/reads.ts",
+        find: "this.#log.barrier().then(",
+        replace: "Promise.resolve().then(",
+      },
+    ],
+    tests: CALLS,
+  },
+  {
+    name: "app: the hash of inputs omits the contents of rows and results",
+    breaks: ["activation"],
+    edits: [
+      {
+        file: "src/app/legacy/replay.ts",
+        find: "if (bytes !== undefined) this.hash = crc32(bytes, this.hash);",
+        replace: "",
+      },
+    ],
+    tests: RELEASES,
+  },
+  {
+    name: "app: a replay that allocates other numbers continues",
+    breaks: ["activation"],
+    edits: [
+      {
+        file: "src/app/legacy/replay.ts",
+        find: "recorded.numbersHash !== state.numbersHash",
+        replace: "false",
+      },
+    ],
+    tests: RELEASES,
     needsAssertions: true,
   },
-  mutant(
-    "indexes: a write keeps the old entry",
-    DATA,
-    "machine/indexes.ts",
-    "if (removed !== undefined)",
-    "if (false)",
-  ),
-  mutant(
-    "indexes: a write skips an index that is being built",
-    DATA,
-    "machine/apply.ts",
-    "open, state.catalog.indexes,",
-    "open, state.catalog.indexes.filter(({ build }) => !build),",
-  ),
-  mutant(
-    "indexes: a step of a build omits its last row",
-    DATA,
-    "machine/apply.ts",
-    "through) > 0",
-    "through) >= 0",
-  ),
-  mutant(
-    "indexes: a query sees a partial build",
-    DATA,
-    "machine/scope.ts",
-    " && stored.build === undefined",
-    "",
-  ),
-  mutant(
-    "indexes: a build accepts duplicates",
-    DATA,
-    "machine/catalog-plan.ts",
-    "checkIndexable(index, entries, key, row);",
-    "",
-  ),
-  mutant(
-    "indexes: a dropped index keeps its entries",
-    DATA,
-    "machine/apply.ts",
-    "state.tables.delete(id);",
-    ";",
-  ),
-  mutant(
-    "indexes: a migration empties them",
-    DATA,
-    "machine/apply.ts",
-    "!isHidden(name)",
-    "name !== FEED_TABLE",
-  ),
-  mutant(
-    "indexes: a snapshot loses their catalog",
-    DATA,
-    "machine/state.ts",
-    "indexes: chunk.indexes",
-    "indexes: []",
-  ),
-  mutant(
-    "indexes: a renamed unique index is dropped before its successor is built",
-    DATA,
-    "machine/catalog-plan.ts",
-    " || pending.some((spec) => isSameConstraint(index, spec))",
-    "",
-  ),
-  mutant(
-    "indexes: a retry continues after a write has violated it",
-    BUILDS,
-    "machine/fork.ts",
-    "this.#violated.add(id);",
-    ";",
-  ),
-  mutant(
-    "indexes: writes outrun a build",
-    BUILDS,
-    "machine/catalog-plan.ts",
-    "step.budget + extra",
-    "step.budget",
-  ),
-  mutant(
-    "indexes: a new leader counts an absence from before its election",
-    BUILDS,
-    "app/members.ts",
-    "this.#isAbsent(id, this.#leaderChangedAt)",
-    "this.#isAbsent(id)",
-  ),
-  mutant(
-    "indexes: a node is ready before its build",
-    INDEXES,
-    "app/application.ts",
-    "describeCatalog(each).building.length === 0",
-    "true",
-  ),
-  mutant(
-    "indexes: a later build ends the readiness",
-    INDEXES,
-    "app/application.ts",
-    'return this.#startup === "finished" &&',
-    'return this.#startup === "finished" && this.#parts.machines.every((each) => each.state.active.version === 0 || describeCatalog(each).building.length === 0) &&',
-  ),
-  mutant(
-    "indexes: readiness waits for a new machine",
-    INDEXES,
-    "app/application.ts",
-    "each.state.active.version === 0",
-    "false",
-  ),
-  mutant("feed: a scan reads the live tables", DATA, "app/scan.ts", "?.clone()", ""),
-  mutant(
-    "feed: a migration leaves no item",
-    DATA,
-    "machine/apply.ts",
-    'publish(state, { type: "migration", version });',
-    "",
-  ),
-  mutant(
-    "feed: an old cursor skips to the oldest item",
-    DATA,
-    "machine/feed.ts",
-    "const oldest = findOldest(rows);",
-    "const oldest = findOldest(rows); if (after.position < oldest.position) return readItem(rows, oldest);",
-  ),
-  mutant(
-    "async context: the context of the import is kept",
-    CONTEXT,
-    "context.ts",
-    "STORE_SYMBOLS.includes(symbol.description)",
-    "false",
-  ),
-  mutant(
-    "async context: waitFor runs in the context of the change",
-    CONTEXT,
-    "app/reads.ts",
-    "runAsCaller(read)",
-    "read()",
-  ),
-  mutant(
-    "async context: a turn runs in the context of its first input",
-    CONTEXT,
-    "paxos/node/runtime.ts",
-    "runDetached(() => this.#parts.timers.soon(() => this.#run()))",
-    "this.#parts.timers.soon(() => this.#run())",
-  ),
-  mutant(
-    "feed: loops compete with reads",
-    CHANGES,
-    "app/reads.ts",
-    "this.#loops.size >= max",
-    "this.#reads.size >= READS_MAX",
-  ),
-  mutant(
-    "feed: a missing key is deleted",
-    CHANGES,
-    "machine/writes.ts",
-    "skipsMissingKeys = true",
-    "skipsMissingKeys = false",
-  ),
-  mutant(
-    "consumer: the cursor moves before the handler has finished",
-    CONSUMING,
-    "app/consumers/term.ts",
-    "await this.#invoke(() => handler(",
-    "this.#advance(formatCursor(item.cursor)); await this.#invoke(() => handler(",
-  ),
-  mutant(
-    "consumer: a former runner moves the cursor",
-    CONSUMERS,
-    "machine/built-ins/cursors.ts",
-    "stored?.claim !== claim",
-    "false",
-  ),
-  mutant(
-    "consumer: a cursor is a change",
-    CONSUMERS,
-    "machine/apply.ts",
-    " && !isBookkeeping(command)",
-    "",
-  ),
-  mutant(
-    "consumer: any acceptLoss skips changes",
-    CONSUMERS,
-    "app/consumers/term.ts",
-    "cursor === options.acceptLoss",
-    "options.acceptLoss !== undefined",
-  ),
-  mutant(
-    "feed: the hash of a cursor is ignored",
-    INDEXES,
-    "machine/feed.ts",
-    "startsWith(toHex(cursor.hash))",
-    "startsWith('')",
-  ),
-  mutant(
-    "feed: a new leader trusts an old profile",
-    INDEXES,
-    "app/members.ts",
-    "this.#confirmed.clear();",
-    "",
-  ),
-  mutant(
-    "feed: the retention ignores the quota",
-    INDEXES,
-    "machine/catalog-plan.ts",
-    "fits ? longest",
-    "true ? longest",
-  ),
-  mutant(
-    "remote: a hidden command is callable through HTTP",
-    ["test/process/http/application.test.ts"],
-    "app/remote/exposed.ts",
-    'if (this.checkName(hosted, name, admitted) === "query") {',
-    "if (name in hosted.machine.definition.queries) {",
-  ),
-  mutant(
-    "pipeline: a round misses the writes in flight",
-    PIPELINE,
-    "machine/fork.ts",
-    "for (const write of decodeWrites(writes)) writeIndexed(open, state.catalog.indexes, write);",
-    "",
-  ),
-  mutant(
-    "pipeline: a round misses the index entries in flight",
-    PIPELINE,
-    "machine/fork.ts",
-    "writeIndexed(open, state.catalog.indexes, write);",
-    "writeIndexed(open, [], write);",
-  ),
-  mutant(
-    "pipeline: a round misses the calls in flight",
-    PIPELINE,
-    "machine/fork.ts",
-    "      this.#assumeResults(batch);\n",
-    "",
-  ),
-  mutant(
-    "pipeline: a round misses the numbers in flight",
-    PIPELINE,
-    "machine/fork.ts",
-    'this.#oracle.change({ type: "sequence", key, ...after });',
-    "",
-  ),
-  mutant(
-    "pipeline: a round misses the growth in flight",
-    PIPELINE,
-    "machine/fork.ts",
-    "    quota(growth);\n",
-    "",
-  ),
-  mutant(
-    "pipeline: a round is applied after a void one",
-    PIPELINE,
-    "machine/stored-machine.ts",
-    "part.base !== state.revision || ",
-    "",
-  ),
-  mutant(
-    "a read joins a barrier that began before it",
-    ["test/unit/app/reads/groups.test.ts"],
-    "app/reads.ts",
-    "this.#gathering.delete(deadlineMs);",
-    "",
-  ),
+  {
+    name: "app: indexes: a write keeps the old entry",
+    breaks: ["indexes"],
+    edits: [
+      { file: "src/machine/indexes.ts", find: "if (removed !== undefined)", replace: "if (false)" },
+    ],
+    tests: DATA,
+  },
+  {
+    name: "app: indexes: a write skips an index that is being built",
+    breaks: ["indexes"],
+    edits: [
+      {
+        file: "src/machine/apply.ts",
+        find: "open, state.catalog.indexes,",
+        replace: "open, state.catalog.indexes.filter(({ build }) => !build),",
+      },
+    ],
+    tests: DATA,
+  },
+  {
+    name: "app: indexes: a step of a build omits its last row",
+    breaks: ["indexes"],
+    edits: [{ file: "src/machine/apply.ts", find: "through) > 0", replace: "through) >= 0" }],
+    tests: DATA,
+  },
+  {
+    name: "app: indexes: a query sees a partial build",
+    breaks: ["indexes"],
+    edits: [{ file: "src/machine/scope.ts", find: " && stored.build === undefined", replace: "" }],
+    tests: DATA,
+  },
+  {
+    name: "app: indexes: a build accepts duplicates",
+    breaks: ["indexes"],
+    edits: [
+      {
+        file: "src/machine/catalog-plan.ts",
+        find: "checkIndexable(index, entries, key, row);",
+        replace: "",
+      },
+    ],
+    tests: DATA,
+  },
+  {
+    name: "app: indexes: a dropped index keeps its entries",
+    breaks: ["indexes"],
+    edits: [{ file: "src/machine/apply.ts", find: "state.tables.delete(id);", replace: ";" }],
+    tests: DATA,
+  },
+  {
+    name: "app: indexes: a migration empties them",
+    breaks: ["indexes"],
+    edits: [
+      { file: "src/machine/apply.ts", find: "!isHidden(name)", replace: "name !== FEED_TABLE" },
+    ],
+    tests: DATA,
+  },
+  {
+    name: "app: indexes: a snapshot loses their catalog",
+    breaks: ["indexes"],
+    edits: [
+      { file: "src/machine/state.ts", find: "indexes: chunk.indexes", replace: "indexes: []" },
+    ],
+    tests: DATA,
+  },
+  {
+    name: "app: indexes: a renamed unique index is dropped before its successor is built",
+    breaks: ["indexes"],
+    edits: [
+      {
+        file: "src/machine/catalog-plan.ts",
+        find: " || pending.some((spec) => isSameConstraint(index, spec))",
+        replace: "",
+      },
+    ],
+    tests: DATA,
+  },
+  {
+    name: "app: indexes: a retry continues after a write has violated it",
+    breaks: ["indexes"],
+    edits: [{ file: "src/machine/fork.ts", find: "this.#violated.add(id);", replace: ";" }],
+    tests: BUILDS,
+  },
+  {
+    name: "app: indexes: writes outrun a build",
+    breaks: ["indexes"],
+    edits: [
+      { file: "src/machine/catalog-plan.ts", find: "step.budget + extra", replace: "step.budget" },
+    ],
+    tests: BUILDS,
+  },
+  {
+    name: "app: indexes: a new leader counts an absence from before its election",
+    breaks: ["indexes"],
+    edits: [
+      {
+        file: "src/app/members.ts",
+        find: "this.#isAbsent(id, this.#leaderChangedAt)",
+        replace: "this.#isAbsent(id)",
+      },
+    ],
+    tests: BUILDS,
+  },
+  {
+    name: "app: indexes: a node is ready before its build",
+    breaks: ["indexes"],
+    edits: [
+      {
+        file: "src/app/application.ts",
+        find: "describeCatalog(each).building.length === 0",
+        replace: "true",
+      },
+    ],
+    tests: INDEXES,
+  },
+  {
+    name: "app: indexes: a later build ends the readiness",
+    breaks: ["indexes"],
+    edits: [
+      {
+        file: "src/app/application.ts",
+        find: 'return this.#startup === "finished" &&',
+        replace:
+          'return this.#startup === "finished" && this.#parts.machines.every((each) => each.state.active.version === 0 || describeCatalog(each).building.length === 0) &&',
+      },
+    ],
+    tests: INDEXES,
+  },
+  {
+    name: "app: indexes: readiness waits for a new machine",
+    breaks: ["indexes"],
+    edits: [
+      { file: "src/app/application.ts", find: "each.state.active.version === 0", replace: "false" },
+    ],
+    tests: INDEXES,
+  },
+  {
+    name: "app: feed: a scan reads the live tables",
+    breaks: ["feed"],
+    edits: [{ file: "src/app/scan.ts", find: "?.clone()", replace: "" }],
+    tests: DATA,
+  },
+  {
+    name: "app: feed: a migration leaves no item",
+    breaks: ["feed"],
+    edits: [
+      {
+        file: "src/machine/apply.ts",
+        find: 'publish(state, { type: "migration", version });',
+        replace: "",
+      },
+    ],
+    tests: DATA,
+  },
+  {
+    name: "app: feed: an old cursor skips to the oldest item",
+    breaks: ["feed"],
+    edits: [
+      {
+        file: "src/machine/feed.ts",
+        find: "const oldest = findOldest(rows);",
+        replace:
+          "const oldest = findOldest(rows); if (after.position < oldest.position) return readItem(rows, oldest);",
+      },
+    ],
+    tests: DATA,
+  },
+  {
+    name: "app: async context: the context of the import is kept",
+    edits: [
+      {
+        file: "src/context.ts",
+        find: "STORE_SYMBOLS.includes(symbol.description)",
+        replace: "false",
+      },
+    ],
+    tests: CONTEXT,
+  },
+  {
+    name: "app: async context: waitFor runs in the context of the change",
+    edits: [{ file: "src/app/reads.ts", find: "runAsCaller(read)", replace: "read()" }],
+    tests: CONTEXT,
+  },
+  {
+    name: "app: async context: a turn runs in the context of its first input",
+    edits: [
+      {
+        file: "src/paxos/node/runtime.ts",
+        find: "runDetached(() => this.#parts.timers.soon(() => this.#run()))",
+        replace: "this.#parts.timers.soon(() => this.#run())",
+      },
+    ],
+    tests: CONTEXT,
+  },
+  {
+    name: "app: feed: loops compete with reads",
+    edits: [
+      {
+        file: "src/app/reads.ts",
+        find: "this.#loops.size >= max",
+        replace: "this.#reads.size >= READS_MAX",
+      },
+    ],
+    tests: CHANGES,
+  },
+  {
+    name: "app: feed: a missing key is deleted",
+    edits: [
+      {
+        file: "src/machine/writes.ts",
+        find: "skipsMissingKeys = true",
+        replace: "skipsMissingKeys = false",
+      },
+    ],
+    tests: CHANGES,
+  },
+  {
+    name: "app: consumer: the cursor moves before the handler has finished",
+    breaks: ["consumers"],
+    edits: [
+      {
+        file: "src/app/consumers/term.ts",
+        find: "await this.#invoke(() => handler(",
+        replace: "this.#advance(formatCursor(item.cursor)); await this.#invoke(() => handler(",
+      },
+    ],
+    tests: CONSUMING,
+  },
+  {
+    name: "app: consumer: a former runner moves the cursor",
+    breaks: ["consumers"],
+    edits: [
+      {
+        file: "src/machine/built-ins/cursors.ts",
+        find: "stored?.claim !== claim",
+        replace: "false",
+      },
+    ],
+    tests: CONSUMERS,
+  },
+  {
+    name: "app: consumer: a cursor is a change",
+    breaks: ["consumers"],
+    edits: [{ file: "src/machine/apply.ts", find: " && !isBookkeeping(command)", replace: "" }],
+    tests: CONSUMERS,
+  },
+  {
+    name: "app: consumer: any acceptLoss skips changes",
+    breaks: ["consumers"],
+    edits: [
+      {
+        file: "src/app/consumers/term.ts",
+        find: "cursor === options.acceptLoss",
+        replace: "options.acceptLoss !== undefined",
+      },
+    ],
+    tests: CONSUMERS,
+  },
+  {
+    name: "app: feed: the hash of a cursor is ignored",
+    breaks: ["feed"],
+    edits: [
+      {
+        file: "src/machine/feed.ts",
+        find: "startsWith(toHex(cursor.hash))",
+        replace: "startsWith('')",
+      },
+    ],
+    tests: INDEXES,
+  },
+  {
+    name: "app: feed: a new leader trusts an old profile",
+    breaks: ["feed"],
+    edits: [{ file: "src/app/members.ts", find: "this.#confirmed.clear();", replace: "" }],
+    tests: INDEXES,
+  },
+  {
+    name: "app: feed: the retention ignores the quota",
+    breaks: ["feed"],
+    edits: [
+      { file: "src/machine/catalog-plan.ts", find: "fits ? longest", replace: "true ? longest" },
+    ],
+    tests: INDEXES,
+  },
+  {
+    name: "app: remote: a hidden command is callable through HTTP",
+    breaks: ["rights"],
+    edits: [
+      {
+        file: "src/app/remote/exposed.ts",
+        find: 'if (this.checkName(hosted, name, admitted) === "query") {',
+        replace: "if (name in hosted.machine.definition.queries) {",
+      },
+    ],
+    tests: ["test/process/http/application.test.ts"],
+  },
+  {
+    name: "app: pipeline: a round misses the writes in flight",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/machine/fork.ts",
+        find: "for (const write of decodeWrites(writes)) writeIndexed(open, state.catalog.indexes, write);",
+        replace: "",
+      },
+    ],
+    tests: PIPELINE,
+  },
+  {
+    name: "app: pipeline: a round misses the index entries in flight",
+    breaks: ["commands", "indexes"],
+    edits: [
+      {
+        file: "src/machine/fork.ts",
+        find: "writeIndexed(open, state.catalog.indexes, write);",
+        replace: "writeIndexed(open, [], write);",
+      },
+    ],
+    tests: PIPELINE,
+  },
+  {
+    name: "app: pipeline: a round misses the calls in flight",
+    breaks: ["commands"],
+    edits: [
+      { file: "src/machine/fork.ts", find: "      this.#assumeResults(batch);\n", replace: "" },
+    ],
+    tests: PIPELINE,
+  },
+  {
+    name: "app: pipeline: a round misses the numbers in flight",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/machine/fork.ts",
+        find: 'this.#oracle.change({ type: "sequence", key, ...after });',
+        replace: "",
+      },
+    ],
+    tests: PIPELINE,
+  },
+  {
+    name: "app: pipeline: a round misses the growth in flight",
+    breaks: ["commands"],
+    edits: [{ file: "src/machine/fork.ts", find: "    quota(growth);\n", replace: "" }],
+    tests: PIPELINE,
+  },
+  {
+    name: "app: pipeline: a round is applied after a void one",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/machine/stored-machine.ts",
+        find: "part.base !== state.revision || ",
+        replace: "",
+      },
+    ],
+    tests: PIPELINE,
+  },
+  {
+    name: "app: a read joins a barrier that began before it",
+    breaks: ["commands"],
+    edits: [{ file: "src/app/reads.ts", find: "this.#gathering.delete(deadlineMs);", replace: "" }],
+    tests: ["test/unit/app/reads/groups.test.ts"],
+  },
 ];

@@ -7,6 +7,7 @@ const examples = ["test/unit/app/archive/keeper.test.ts"] as const;
 export const ARCHIVE_MUTANTS: readonly Mutant[] = [
   {
     name: "an archive resumes after a record that is not durable",
+    breaks: ["archive"],
     edits: [
       {
         file: "src/app/archive/segment-writer.ts",
@@ -18,6 +19,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "an archive continues a shared sequence where the last machine left it",
+    breaks: ["archive"],
     edits: [
       {
         file: "src/app/archive/numbers.ts",
@@ -29,6 +31,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a restore to a point issues the later numbers again",
+    breaks: ["archive"],
     edits: [
       {
         file: "src/app/archive/replay.ts",
@@ -40,6 +43,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a restore to a point stops only the machine that has the cursor",
+    breaks: ["archive"],
     edits: [
       {
         file: "src/app/archive/points.ts",
@@ -51,6 +55,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "an archive prunes a base that keepDays still needs",
+    breaks: ["archive"],
     edits: [
       {
         file: "src/app/archive/keeper.ts",
@@ -62,6 +67,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "an archive lists a record that is not durable",
+    breaks: ["archive"],
     edits: [
       {
         file: "src/app/archive/segment-writer.ts",
@@ -73,6 +79,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "an archive continues a segment that was replaced",
+    breaks: ["archive"],
     edits: [
       {
         file: "src/app/archive/keeper.ts",
@@ -84,6 +91,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a revert overwrites a later write",
+    breaks: ["revert"],
     edits: [
       {
         file: "src/machine/built-ins/revert.ts",

@@ -1,9 +1,4 @@
-/**
- * Deliberate bugs in what lets several machines share a log: the envelope and its snapshots, the
- * channels, and the oracle as one of the machines. Replacements of texts that stand in their file
- * exactly once; each is found by the tests it names, and also where the assertions in `src` are
- * off.
- */
+/** Deliberate bugs in a shared log: envelopes, their snapshots, channels and the log driver. */
 import type { Mutant } from "./mutant.ts";
 
 const ENVELOPE = "src/envelope/envelope.ts";
@@ -17,7 +12,8 @@ const LOG_DRIVER = ["test/unit/oracle/drivers/log-driver.test.ts"] as const;
 
 export const ENVELOPE_MUTANTS: readonly Mutant[] = [
   {
-    name: "envelope: what the earlier parts did stays although a later one refused",
+    name: "envelope: earlier parts take effect although a later one is refused",
+    breaks: ["atomic-entry"],
     edits: [
       {
         file: ENVELOPE,
@@ -28,7 +24,8 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     tests: MODEL,
   },
   {
-    name: "envelope: the earlier parts take effect before the last one is asked",
+    name: "envelope: earlier parts take effect before the last one runs",
+    breaks: ["atomic-entry"],
     edits: [
       {
         file: ENVELOPE,
@@ -41,12 +38,14 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     tests: MODEL,
   },
   {
-    name: "envelope: the last part is not told of the results before it",
+    name: "envelope: the last part does not receive the earlier results",
+    breaks: ["atomic-entry"],
     edits: [{ file: ENVELOPE, find: "{ ...at, earlier: results }", replace: "at" }],
     tests: MODEL,
   },
   {
-    name: "envelope: each part of a machine begins a draft of its own, and the last one counts",
+    name: "envelope: each part for a machine has a separate draft, and only the last one counts",
+    breaks: ["atomic-entry"],
     edits: [
       {
         file: ENVELOPE,
@@ -57,7 +56,8 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     tests: MODEL,
   },
   {
-    name: "envelope: an entry for a channel that is not known here is passed over",
+    name: "envelope: an entry for an unknown channel is skipped",
+    breaks: ["new-channel"],
     edits: [
       {
         file: ENVELOPE,
@@ -70,7 +70,7 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/envelope/envelope.test.ts"],
   },
   {
-    name: "envelope: an entry of a later release is passed over",
+    name: "envelope: an entry from a later release is skipped",
     edits: [
       {
         file: ENVELOPE,
@@ -81,7 +81,8 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/envelope/envelope.test.ts"],
   },
   {
-    name: "envelope: the second half of a snapshot is captured when it is read",
+    name: "envelope: the second machine of a snapshot is captured only when it is read",
+    breaks: ["one-snapshot"],
     edits: [
       {
         file: SNAPSHOT,
@@ -93,7 +94,8 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     tests: MODEL,
   },
   {
-    name: "envelope: a half of a snapshot is installed before the others are built",
+    name: "envelope: one machine of a snapshot is installed before the others are built",
+    breaks: ["one-snapshot"],
     edits: [
       {
         file: SNAPSHOT,
@@ -104,7 +106,8 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     tests: MODEL,
   },
   {
-    name: "envelope: a snapshot may end before its last piece",
+    name: "envelope: a truncated snapshot is accepted",
+    breaks: ["one-snapshot"],
     edits: [
       {
         file: "src/envelope/snapshot.ts",
@@ -115,7 +118,8 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     tests: MODEL,
   },
   {
-    name: "envelope: a piece of a snapshot may be missing, or come twice",
+    name: "envelope: a missing or repeated snapshot chunk is accepted",
+    breaks: ["one-snapshot"],
     edits: [
       {
         file: SNAPSHOT,
@@ -128,11 +132,13 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "channel: an entry never leaves the window",
+    breaks: ["channel-queues"],
     edits: [{ file: CHANNEL, find: "      this.#leave(bytes);\n", replace: "" }],
     tests: LISTS,
   },
   {
-    name: "channel: an entry leaves the window when nobody waits for it, though the log still has it",
+    name: "channel: an aborted entry leaves the window while it is still in the log",
+    breaks: ["channel-queues"],
     edits: [
       {
         file: CHANNEL,
@@ -143,7 +149,8 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     tests: LISTS,
   },
   {
-    name: "channel: what was given up while it waited is proposed all the same",
+    name: "channel: an entry that was aborted in the queue is still proposed",
+    breaks: ["channel-queues"],
     edits: [
       {
         file: CHANNEL,
@@ -159,12 +166,14 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     tests: LISTS,
   },
   {
-    name: "channel: what waits behind a long entry goes on waiting when that is given up",
+    name: "channel: entries stay queued after the large entry ahead of them is aborted",
+    breaks: ["channel-queues"],
     edits: [{ file: CHANNEL, find: "this.#admitWaiting();\n        });", replace: "});" }],
     tests: ["test/unit/channels/channel.test.ts"],
   },
   {
-    name: "channel: a short entry overtakes a long one that waits",
+    name: "channel: a small entry overtakes a large one in the queue",
+    breaks: ["channel-queues"],
     edits: [
       {
         file: CHANNEL,
@@ -175,7 +184,7 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     tests: LISTS,
   },
   {
-    name: "channel: the log does not hear of the epoch, and appends in another reign",
+    name: "channel: the epoch is not passed to the log",
     edits: [
       {
         file: CHANNEL,
@@ -187,6 +196,7 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "compound: the oracle's part is accepted although one of its groups was refused",
+    breaks: ["atomic-entry"],
     edits: [
       {
         file: "src/oracle/rules/machine.ts",
@@ -197,7 +207,8 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/blocks.test.ts"],
   },
   {
-    name: "log driver: a command that the machine fenced is taken for applied",
+    name: "log driver: a fenced command counts as applied",
+    breaks: ["failover"],
     edits: [
       {
         file: DRIVER,
@@ -208,7 +219,8 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     tests: LOG_DRIVER,
   },
   {
-    name: "log driver: a block is read from the state, which others have moved on",
+    name: "log driver: a block is read from a state that later commands have changed",
+    breaks: ["sequences"],
     edits: [
       {
         file: DRIVER,

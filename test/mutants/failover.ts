@@ -1,13 +1,12 @@
 /**
- * Deliberate bugs in what stands between the protocol and the world: who may answer, when an answer
- * leaves, and what a client may ask again. Each is found by random failures at the failpoints, in
- * simulated clusters and on real processes.
+ * Deliberate bugs in how servers respond and clients retry during a failover. Failures at the
+ * failpoints must reveal each one, both in simulated clusters and on real processes.
  */
 import type { Mutant } from "./mutant.ts";
 import { ANSWERED_EARLY } from "./oracle.ts";
 
 const PROPERTY = ["test/sim/failover.property.test.ts"] as const;
-/** Leaders that stand still until another leads, and wake up with requests in their sockets. */
+/** Pauses leaders until they are replaced, so that they resume with requests in their sockets. */
 const FROZEN = Array.from(
   { length: 12 },
   (_, index) => `leader:server/request=delay:${1_600 + 550 * (index % 3)}ms@${1 + index}`,
@@ -16,6 +15,7 @@ const FROZEN = Array.from(
 export const FAILOVER_MUTANTS: readonly Mutant[] = [
   {
     name: 'failover: "not serving" is announced before the window is closed',
+    breaks: ["failover"],
     edits: [
       {
         file: "src/server/leader/gate.ts",
@@ -38,7 +38,8 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
     failures: FROZEN,
   },
   {
-    name: "failover: the answer to a take-over is used again in the next reign",
+    name: "failover: the result of a takeover is reused in the next epoch",
+    breaks: ["failover"],
     edits: [
       {
         file: "src/server/leader/gate.ts",
@@ -60,11 +61,12 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: PROPERTY,
-    // it serves no more, and each of these takes its time
+    // The mutant stops serving, which makes each further failure slow.
     failures: FROZEN.split(" ").slice(0, 4).join(" "),
   },
   {
-    name: "failover: a timestamp is granted without asking whether this reign is still the newest",
+    name: "failover: a timestamp is granted without confirming the leadership",
+    breaks: ["failover"],
     edits: [
       {
         file: "src/server/leader/gate.ts",
@@ -78,13 +80,15 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "failover: a block is answered before its flush",
+    breaks: ["durability", "failover"],
     edits: [ANSWERED_EARLY],
     tests: PROPERTY,
     failures:
       "single:journal/before-write=stall@2 single:journal/before-write=stall@3 single:journal/before-write=kill@2 single:journal/before-write=stall@4",
   },
   {
-    name: "failover: a new leader begins at its own clock, whatever was granted before",
+    name: "failover: a new leader starts from its clock and ignores the high water",
+    breaks: ["timestamps", "failover"],
     edits: [
       {
         file: "src/server/leader/take-over.ts",
@@ -98,7 +102,8 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
       "leader:server/after-sequence=kill@3 leader:server/before-sequence=kill@2 leader:server/request=kill@2 leader:server/request=kill@3",
   },
   {
-    name: "failover: a client sends a request for blocks again that got no answer",
+    name: "failover: a client retries a block request that received no response",
+    breaks: ["one-block", "failover"],
     edits: [
       {
         file: "src/client/routing/verdict.ts",
@@ -116,12 +121,13 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
       "leader:server/before-answer=drop@20% leader:server/after-sequence=kill@3 leader:server/after-sequence=kill@2",
   },
   {
-    name: "failover: a request that was lost with its connection is taken for one that never left",
+    name: "failover: a request that was lost with its connection counts as unsent",
+    breaks: ["one-block", "failover"],
     edits: [
       {
         file: "src/client/connection/grpc-transport.ts",
-        find: "sent: !isUnprocessed,",
-        replace: "sent: false,",
+        find: "sent: true, reason,",
+        replace: "sent: false, reason,",
       },
     ],
     tests: PROPERTY,
@@ -129,7 +135,8 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
       "leader:server/after-sequence=kill@3 leader:server/after-sequence=kill@2 leader:log/after-apply=kill@2",
   },
   {
-    name: "failover: a frontier is read without asking whether this reign is still the newest",
+    name: "failover: the frontier is read without confirming the leadership",
+    breaks: ["safe-frontier", "failover"],
     edits: [
       {
         file: "src/server/requests/serving.ts",
@@ -147,7 +154,8 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
     failures: FROZEN,
   },
   {
-    name: "failover: a caller whose request may have been carried out is told that this node does not lead",
+    name: 'failover: a request with an unknown outcome is refused as "not leader"',
+    breaks: ["one-block", "failover"],
     edits: [
       {
         file: "src/server/shared/answer.ts",
@@ -161,7 +169,8 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
       "leader:log/after-write=throw@2 leader:log/after-write=error@3 leader:log/after-write=throw@1 leader:log/after-write=error@2",
   },
   {
-    name: "failover: a server that has waited for the log too long says that it does not lead",
+    name: 'failover: a request that the log did not decide in time is refused as "not leader"',
+    breaks: ["one-block", "failover"],
     edits: [
       {
         file: "src/server/requests/batcher.ts",

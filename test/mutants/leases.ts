@@ -8,11 +8,13 @@ const SERVER = "src/server/requests/leases.ts";
 export const LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "exclusive lease: superseded leases are ignored",
+    breaks: ["exclusive-leases"],
     edits: [{ file: SERVER, find: " ?? live[0];", replace: ";" }],
     tests: COMPETITION,
   },
   {
     name: "exclusive lease: renewals are not queued",
+    breaks: ["exclusive-leases"],
     edits: [
       {
         file: SERVER,
@@ -24,6 +26,7 @@ export const LEASE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "exclusive lease: assertHeld passes after the release",
+    breaks: ["exclusive-leases"],
     edits: [
       {
         file: "src/client/with-lease.ts",
@@ -35,6 +38,7 @@ export const LEASE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "exclusive lease: a repeated grant is treated as new",
+    breaks: ["exclusive-leases"],
     edits: [
       {
         file: "src/client/exclusive-lease.ts",
@@ -46,6 +50,7 @@ export const LEASE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "exclusive lease: a newcomer overtakes the waiters",
+    breaks: ["exclusive-leases"],
     edits: [
       {
         file: SERVER,
@@ -57,6 +62,7 @@ export const LEASE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "exclusive lease: a vanished waiter blocks the queue",
+    breaks: ["exclusive-leases"],
     edits: [
       {
         file: "src/server/requests/lease-queues.ts",
@@ -68,11 +74,13 @@ export const LEASE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "exclusive lease: a short job releases immediately",
+    breaks: ["exclusive-leases"],
     edits: [{ file: "src/client/with-lease.ts", find: "releaseAt += holdAtLeastMs;", replace: "" }],
     tests: CASES,
   },
   {
     name: "exclusive lease: closing does not wait for the release",
+    breaks: ["exclusive-leases"],
     edits: [
       {
         file: "src/client/lease-shutdown.ts",

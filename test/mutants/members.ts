@@ -6,6 +6,7 @@ const CORE = "src/paxos/core/";
 export const MEMBER_MUTANTS: readonly Mutant[] = [
   {
     name: "11: promises are counted by the candidate's own configuration, which may be old (P5)",
+    breaks: ["membership"],
     edits: [
       {
         file: `${CORE}candidate.ts`,
@@ -18,6 +19,7 @@ export const MEMBER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "13: a configuration takes effect when it is appended (M4)",
+    breaks: ["membership"],
     edits: [
       {
         file: `${CORE}state.ts`,
@@ -35,19 +37,21 @@ export const MEMBER_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: "14: two voters change at once (M1)",
+    name: "14: two voters change concurrently (M1)",
+    breaks: ["membership"],
     edits: [
       {
         file: `${CORE}membership.ts`,
-        find: "return changed === undefined ? others : [...others, changed].sort(",
+        find: "return [...others, changed].sort(",
         replace: `if (change.type === "promote")
     return members.map((each) => ({ ...each, role: "voter" as const }));
-  return changed === undefined ? others : [...others, changed].sort(`,
+  return [...others, changed].sort(`,
       },
     ],
   },
   {
     name: "M4: removed nodes campaign, although they reach voters with a leader",
+    breaks: ["membership"],
     edits: [
       {
         file: `${CORE}candidate.ts`,
@@ -65,6 +69,7 @@ export const MEMBER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "22: a snapshot leaves the old configuration in place (S2)",
+    breaks: ["membership"],
     edits: [
       {
         file: `${CORE}snapshots.ts`,
@@ -75,6 +80,7 @@ export const MEMBER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "31: entries after a configuration are written in another batch than its decision (W6)",
+    breaks: ["membership"],
     edits: [
       {
         file: `${CORE}flush.ts`,

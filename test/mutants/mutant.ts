@@ -1,7 +1,7 @@
-/**
- * A replacement in the sources of a text that stands there exactly once. There is no switch for it
- * in `src`.
- */
+import { parseSync } from "oxc-parser";
+import type { Guarantee } from "./guarantees.ts";
+
+/** Replaces a string that occurs exactly once in its file. */
 export interface Edit {
   readonly file: string;
   readonly find: string;
@@ -11,6 +11,8 @@ export interface Edit {
 /** A deliberate bug. If two rules guard against it, it has an edit for each of them. */
 export interface Mutant {
   readonly name: string;
+  /** The guarantees that it violates, if any. Run `npm run generate` after a change. */
+  readonly breaks?: readonly Guarantee[] | undefined;
   readonly edits: readonly [Edit, ...Edit[]];
   /**
    * The simulation whose seeds must find it, unless `tests` is given.
@@ -26,10 +28,24 @@ export interface Mutant {
 }
 
 /**
- * Silences the assertions in `src`; they still cost the same. A checker or a test must find each
- * mutant without them, too.
+ * Returns the edited sources by file.
+ * @throws if an edit does not match exactly once, or a result does not parse
  */
-export const ASSERTION = {
-  find: "throw new InvariantViolation(",
-  replace: "void new InvariantViolation(",
-};
+export function applyEdits(
+  edits: readonly Edit[],
+  read: (file: string) => string,
+): ReadonlyMap<string, string> {
+  const sources = new Map<string, string>();
+  for (const { file, find, replace } of edits) {
+    const parts = (sources.get(file) ?? read(file)).split(find);
+    if (parts.length !== 2) {
+      throw new Error(`${file} must contain this once, not ${parts.length - 1} times: ${find}`);
+    }
+    sources.set(file, parts.join(replace));
+  }
+  for (const [file, source] of sources) {
+    const [error] = parseSync(file, source, { showSemanticErrors: true }).errors;
+    if (error !== undefined) throw new Error(`${file} no longer parses: ${error.message}`);
+  }
+  return sources;
+}

@@ -36,6 +36,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "E7: an unconfirmed pause keeps a leader without a quorum",
+    breaks: ["election"],
     edits: [
       { file: `${PAXOS}core/pause.ts`, find: "isConfirmed: false", replace: "isConfirmed: true" },
     ],
@@ -43,6 +44,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "E7: a minority that waits for a pause prevents an election",
+    breaks: ["election"],
     edits: [
       {
         file: `${PAXOS}core/election.ts`,
@@ -54,6 +56,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "E7: a pending migration prevents an election",
+    breaks: ["election"],
     edits: [
       { file: `${PAXOS}core/pause.ts`, find: "isConfirmed: false", replace: "isConfirmed: true" },
       {
@@ -77,6 +80,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "E7: a pause never expires",
+    breaks: ["election"],
     edits: [
       {
         file: `${PAXOS}core/pause.ts`,
@@ -88,6 +92,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "E7: followers wait for a dead leader",
+    breaks: ["election"],
     edits: [
       {
         file: `${PAXOS}core/replica.ts`,
@@ -100,7 +105,11 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   {
     name: "E7: a pause is sent to an older release",
     edits: [
-      { file: `${PAXOS}node/node.ts`, find: "this.#readableBy(to, message)", replace: "message" },
+      {
+        file: `${PAXOS}node/lifecycle.ts`,
+        find: "this.#readableBy(to, message)",
+        replace: "message",
+      },
     ],
     tests: PAUSES,
   },
@@ -117,6 +126,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "recovery: the new files can be used while the old ones can",
+    breaks: ["retired-files"],
     edits: [
       {
         file: `${PAXOS}storage/offline/replaced-directory.ts`,
@@ -128,7 +138,8 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     tests: RECOVERY,
   },
   {
-    name: "recovery: a seal that only the page cache has counts",
+    name: "recovery: a seal is trusted while it is only in the page cache",
+    breaks: ["retired-files"],
     edits: [
       {
         file: `${PAXOS}storage/offline/replaced-directory.ts`,
@@ -139,7 +150,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     tests: RECOVERY,
   },
   {
-    name: "recovery: machines that join begin with another first entry",
+    name: "recovery: joining nodes begin with a different first entry",
     edits: [
       {
         file: `${PAXOS}storage/offline/lone-voter.ts`,
@@ -150,7 +161,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     tests: RECOVERY,
   },
   {
-    name: "recovery: the lost nodes may have led under higher ballots",
+    name: "recovery: the ballots of the lost nodes are not exceeded",
     edits: [
       {
         file: `${PAXOS}storage/offline/lone-voter.ts`,
@@ -175,8 +186,8 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     name: "new addresses: a configuration from the log brings the old ones back",
     edits: [
       {
-        file: `${PAXOS}node/node.ts`,
-        find: "onConfiguration: (configuration) => this.#roster.update(configuration),",
+        file: `${PAXOS}node/lifecycle.ts`,
+        find: "onConfiguration: (configuration) => this.roster.update(configuration),",
         replace:
           "onConfiguration: ({ members }) => this.#transport?.setPeers(new Map(members.map(({ id, address }) => [id, address]))),",
       },
@@ -196,6 +207,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "move: the new directory can serve before the old one is sealed",
+    breaks: ["retired-files"],
     edits: [
       {
         file: "src/recovery/move-from.ts",
@@ -208,6 +220,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "move: a seal that a killed run has left is not flushed",
+    breaks: ["retired-files"],
     edits: [
       {
         file: "src/recovery/move-from.ts",
@@ -219,6 +232,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "move: the old directory is sealed with bytes that are not on disk",
+    breaks: ["retired-files"],
     edits: [
       { file: "src/oracle/drivers/moved.ts", find: "    await file.datasync();\n", replace: "" },
     ],
@@ -226,6 +240,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "wal: truncated entries come back with the next start",
+    breaks: ["durability"],
     edits: [
       {
         file: `${PAXOS}storage/log-replay.ts`,
@@ -244,6 +259,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "wal: the files of another node are opened",
+    breaks: ["wrong-disk"],
     edits: [
       {
         file: `${PAXOS}storage/node-id.ts`,
@@ -255,6 +271,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "wal: the index keeps the old address of the frame that a start writes again",
+    breaks: ["durability"],
     edits: [
       {
         file: `${PAXOS}storage/wal.ts`,
@@ -266,6 +283,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "wal: a segment that still has entries is deleted",
+    breaks: ["durability"],
     edits: [
       {
         file: `${PAXOS}storage/wal.ts`,
@@ -277,6 +295,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "wal: entries that do not continue each other are accepted",
+    breaks: ["damage"],
     edits: [
       {
         file: `${PAXOS}storage/log-replay.ts`,
@@ -304,6 +323,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "wal: two processes that create a directory use one unfinished file",
+    breaks: ["one-owner"],
     edits: [
       {
         file: `${PAXOS}storage/directory.ts`,
@@ -325,7 +345,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     tests: SNAPSHOTS,
   },
   {
-    name: "snapshots: one that the disk refused is pulled again at once",
+    name: "snapshots: one that the disk refused is pulled again immediately",
     edits: [
       {
         file: `${PAXOS}turn/snapshots.ts`,
@@ -336,7 +356,8 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     tests: SNAPSHOTS,
   },
   {
-    name: "S1: the source of a damaged snapshot is asked for it again and again",
+    name: "S1: a damaged snapshot is requested from the same source repeatedly",
+    breaks: ["bounded-log"],
     edits: [
       {
         file: `${PAXOS}core/catchup.ts`,
@@ -353,6 +374,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "S1: a node that builds the state of a snapshot is forgotten by its source",
+    breaks: ["bounded-log"],
     edits: [
       {
         file: `${PAXOS}turn/snapshot-transfer.ts`,
@@ -364,6 +386,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "S4: only the newest snapshot is kept",
+    breaks: ["bounded-log"],
     edits: [
       {
         file: `${PAXOS}turn/snapshot-server.ts`,
@@ -375,6 +398,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "runtime: a write counts as durable when it has begun",
+    breaks: ["durability"],
     edits: [
       {
         file: `${PAXOS}node/runtime.ts`,
@@ -386,6 +410,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "runtime: a failed write counts as durable",
+    breaks: ["failed-write"],
     edits: [
       {
         file: `${PAXOS}node/runtime.ts`,
@@ -399,7 +424,8 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     tests: NODE,
   },
   {
-    name: "runtime: all ticks that were missed are made up for",
+    name: "runtime: missed ticks are replayed",
+    breaks: ["clocks"],
     edits: [
       {
         file: `${PAXOS}node/runtime.ts`,
@@ -411,6 +437,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "runtime: a stopping node reports appended proposals as not applied",
+    breaks: ["outcomes"],
     edits: [
       {
         file: "src/paxos/turn/turn.ts",
@@ -422,9 +449,10 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "node: a broken invariant leaves no recorded run",
+    breaks: ["replay"],
     edits: [
       {
-        file: `${PAXOS}node/node.ts`,
+        file: `${PAXOS}node/lifecycle.ts`,
         find: "fault instanceof InvariantViolation ? this.#runtime?.recorder.run() : undefined",
         replace: "undefined as ReturnType<Runtime['recorder']['run']>",
       },
@@ -433,6 +461,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "node: entries are proposed on a channel that a member lacks",
+    breaks: ["new-channel"],
     edits: [
       {
         file: `${PAXOS}node/member-channels.ts`,
@@ -444,6 +473,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "node: only the first process of a member counts for its channels",
+    breaks: ["new-channel"],
     edits: [
       {
         file: `${PAXOS}node/member-channels.ts`,
@@ -455,6 +485,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "I7: a charter names a disk whose last hello was long ago",
+    breaks: ["forming"],
     edits: [
       {
         file: "src/paxos/forming/heard-peers.ts",
@@ -467,6 +498,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "I7: a cluster is formed with a pledge missing",
+    breaks: ["forming"],
     edits: [
       {
         file: `${PAXOS}forming/forming.ts`,
@@ -478,6 +510,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "I7: a pledge is exchanged for another",
+    breaks: ["forming"],
     edits: [
       {
         file: `${PAXOS}forming/forming.ts`,
@@ -489,6 +522,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "I7: a node whose disk differs from the one in the charter takes part",
+    breaks: ["forming"],
     edits: [
       {
         file: "src/paxos/forming/forming.ts",
@@ -544,7 +578,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     tests: TRANSPORT,
   },
   {
-    name: "transport: the other lanes of a peer whose control connection is silent keep theirs",
+    name: "transport: a peer's other lanes stay connected while its control lane is silent",
     edits: [
       {
         file: `${PAXOS}transport/stream-transport.ts`,
@@ -566,7 +600,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     tests: TRANSPORT,
   },
   {
-    name: "Q4: a batch that waits for others counts as the disk's silence",
+    name: "Q4: the time that a batch is queued counts as a disk stall",
     edits: [
       {
         file: `${PAXOS}core/model/image.ts`,
@@ -578,6 +612,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "S1: a late refusal ends the pull of another snapshot",
+    breaks: ["bounded-log"],
     edits: [
       {
         file: `${PAXOS}turn/snapshots.ts`,
@@ -588,7 +623,8 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/paxos/joining/late-refusal.test.ts"],
   },
   {
-    name: "S1: a peer that has neither entries nor a snapshot is asked for ever",
+    name: "S1: a peer that has neither entries nor a snapshot is asked forever",
+    breaks: ["bounded-log"],
     edits: [
       {
         file: `${PAXOS}core/catchup.ts`,
@@ -597,5 +633,29 @@ export const NODE_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: ["test/unit/paxos/snapshots/leader-without-snapshot.test.ts"],
+  },
+  {
+    name: "node: a read has no deadline",
+    breaks: ["internal-waits"],
+    edits: [
+      {
+        file: "src/paxos/core/reads.ts",
+        find: "replica.now - askedAt > options.readTicks",
+        replace: "false",
+      },
+    ],
+    tests: ["test/unit/paxos/node-trouble.test.ts"],
+  },
+  {
+    name: "node: a damaged recording is replayed",
+    breaks: ["replay"],
+    edits: [
+      {
+        file: "src/paxos/node/recorder.ts",
+        find: "checksum(content) !== expected",
+        replace: "false",
+      },
+    ],
+    tests: ["test/unit/paxos/recorder.test.ts"],
   },
 ];

@@ -1,9 +1,4 @@
-/**
- * Deliberate bugs in what hands out timestamps, sequences and leases, in who may, and in how the
- * client shares a request: replacements in the sources, of texts that stand there exactly once.
- * Each is found by the tests it names, and also where the assertions in `src` are off: then a
- * test's own check must tell.
- */
+/** Deliberate bugs in timestamps, sequences, leases and fencing, on servers and in the client. */
 import type { Edit, Mutant } from "./mutant.ts";
 
 const RULES = "src/oracle/rules/";
@@ -13,7 +8,7 @@ const TAKE_OVER = {
   tests: ["test/sim/take-over.test.ts"],
 } as const;
 
-/** Before the commit has returned. */
+/** Responds before the commit has returned. */
 export const ANSWERED_EARLY: Edit = {
   file: "src/oracle/drivers/store.ts",
   find: "    const mustCommit = ",
@@ -23,7 +18,8 @@ export const ANSWERED_EARLY: Edit = {
 
 export const ORACLE_MUTANTS: readonly Mutant[] = [
   {
-    name: "allocator: a millisecond that is used up begins again with its first number",
+    name: "allocator: an exhausted millisecond restarts at its first logical value",
+    breaks: ["timestamps"],
     edits: [
       {
         file: `${RULES}allocator.ts`,
@@ -34,7 +30,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/allocator.test.ts"],
   },
   {
-    name: "allocator: a grant takes one number more than 18 bits can say",
+    name: "allocator: a grant overflows the 18 logical bits by one",
+    breaks: ["timestamps"],
     edits: [
       {
         file: `${RULES}allocator.ts`,
@@ -45,7 +42,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/allocator.test.ts"],
   },
   {
-    name: "allocator: grants go back with the clock",
+    name: "allocator: grants follow the clock backwards",
+    breaks: ["timestamps"],
     edits: [
       {
         file: `${RULES}allocator.ts`,
@@ -56,7 +54,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/allocator.test.ts"],
   },
   {
-    name: "allocator: what is compared with the end of the window is where the last grant ended",
+    name: "allocator: the window is checked against the previous grant instead of the new one",
+    breaks: ["timestamps"],
     edits: [
       {
         file: `${RULES}allocator.ts`,
@@ -68,6 +67,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "allocator: a safe point follows the clock, and the next grant does not",
+    breaks: ["safe-frontier"],
     edits: [
       {
         file: `${RULES}allocator.ts`,
@@ -84,6 +84,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "window: it is raised before its extension is durable",
+    breaks: ["timestamps"],
     edits: [
       {
         file: "src/server/leader/window.ts",
@@ -97,7 +98,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/server/window.test.ts"],
   },
   {
-    name: "window: an extension whose outcome is unknown is taken for done",
+    name: "window: an extension with an unknown outcome counts as durable",
+    breaks: ["timestamps"],
     edits: [
       {
         file: "src/server/leader/window.ts",
@@ -110,6 +112,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "sequence: a block begins with the last value of the one before",
+    breaks: ["sequences"],
     edits: [
       {
         file: `${RULES}sequence.ts`,
@@ -120,7 +123,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/sequence.test.ts"],
   },
   {
-    name: "sequence: groups of one command count from what was there before all of them",
+    name: "sequence: all groups of a command start from the same counter",
+    breaks: ["sequences"],
     edits: [
       {
         file: `${RULES}state.ts`,
@@ -131,7 +135,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/sequence.test.ts"],
   },
   {
-    name: "sequence: a group is refused after its first keys were counted up",
+    name: "sequence: a group is refused after its first keys were advanced",
+    breaks: ["atomic-batch"],
     edits: [
       {
         file: "src/oracle/rules/sequence.ts",
@@ -156,6 +161,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "sequence: its first value can be moved up after grants, which leaves a gap",
+    breaks: ["sequences"],
     edits: [
       {
         file: `${RULES}sequence.ts`,
@@ -167,7 +173,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/sequence.test.ts"],
   },
   {
-    name: "sequence: a server submits a command once more when its outcome is unknown",
+    name: "sequence: a server resubmits a command whose outcome is unknown",
+    breaks: ["sequences", "one-block"],
     edits: [
       {
         file: "src/server/requests/batcher.ts",
@@ -179,7 +186,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/server/requests.test.ts"],
   },
   {
-    name: "sequence: what is in memory is granted from after a commit whose answer was lost",
+    name: "sequence: grants continue from memory after the response to a commit was lost",
+    breaks: ["sequences"],
     edits: [
       {
         file: "src/oracle/drivers/store.ts",
@@ -191,11 +199,13 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "sequence: a command is answered before its commit has returned",
+    breaks: ["sequences", "durability"],
     edits: [ANSWERED_EARLY],
     tests: ["test/unit/oracle/drivers/store-driver.test.ts"],
   },
   {
-    name: "sequence: a client asks again for a block whose request got no answer",
+    name: "sequence: a client retries a request that received no response",
+    breaks: ["one-block"],
     edits: [
       {
         file: `${CLIENT}routing/verdict.ts`,
@@ -206,7 +216,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/client/scenarios.test.ts"],
   },
   {
-    name: "lease: it is renewed as long as it is on record, though its time has passed",
+    name: "lease: an expired lease can be renewed while it is still stored",
+    breaks: ["one-lease"],
     edits: [
       {
         file: `${RULES}lease.ts`,
@@ -220,7 +231,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/lease.test.ts"],
   },
   {
-    name: "lease: an acquire is answered with the holder's lease though its time has passed",
+    name: "lease: an acquire returns the holder's expired lease",
+    breaks: ["one-lease"],
     edits: [
       {
         file: `${RULES}lease.ts`,
@@ -231,7 +243,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/lease.test.ts"],
   },
   {
-    name: "lease: it lives a millisecond longer than it was given",
+    name: "lease: a lease expires 1 ms late",
     edits: [
       {
         file: `${RULES}lease.ts`,
@@ -242,7 +254,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/lease.test.ts"],
   },
   {
-    name: "lease: the clock on record goes back with a leader's, and a lease that has expired is alive again",
+    name: "lease: the stored clock moves backwards, which revives an expired lease",
+    breaks: ["one-lease"],
     edits: [
       {
         file: `${RULES}machine.ts`,
@@ -253,7 +266,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/lease.test.ts"],
   },
   {
-    name: "lease: one that is superseded is renewed, and two believe that they hold it",
+    name: "lease: a superseded lease can be renewed",
+    breaks: ["one-lease"],
     edits: [
       {
         file: `${RULES}lease.ts`,
@@ -267,7 +281,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/lease.test.ts"],
   },
   {
-    name: "lease: one that is superseded is dropped, and the frontier passes it while its holder may still stamp",
+    name: "lease: a superseded lease is dropped before it expires",
+    breaks: ["safe-frontier"],
     edits: [
       {
         file: `${RULES}lease.ts`,
@@ -278,7 +293,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/lease.test.ts"],
   },
   {
-    name: "lease: the frontier looks at the leases that can be renewed, and no others",
+    name: "lease: the frontier ignores superseded leases",
+    breaks: ["safe-frontier"],
     edits: [
       {
         file: `${RULES}state.ts`,
@@ -290,7 +306,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/lease.test.ts"],
   },
   {
-    name: "lease: a renewal makes the bound what the clock gives, lower than it was",
+    name: "lease: a renewal computes the bound from the clock alone",
+    breaks: ["one-lease"],
     edits: [
       {
         file: `${RULES}lease.ts`,
@@ -301,7 +318,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/lease.test.ts"],
   },
   {
-    name: "lease: a renewal promises a bound above the high water that is durable",
+    name: "lease: a renewal promises a bound above the durable high water",
+    breaks: ["one-lease"],
     edits: [
       {
         file: `${RULES}lease.ts`,
@@ -312,7 +330,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/lease.test.ts"],
   },
   {
-    name: "lease: the bound of a new one is the high water, which is another's id or was granted already",
+    name: "lease: a new lease reuses the high water as its ID",
+    breaks: ["one-lease", "fencing-tokens"],
     edits: [
       {
         file: `${RULES}lease.ts`,
@@ -323,7 +342,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/lease.test.ts"],
   },
   {
-    name: "lease: its holder reckons its time from the answer to the renewal",
+    name: "lease: the holder measures the time to live from the response",
+    breaks: ["lease-expiry"],
     edits: [
       {
         file: `${CLIENT}with-lease.ts`,
@@ -334,7 +354,20 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/client/with-lease.test.ts"],
   },
   {
+    name: "lease: the holder omits the safety margin",
+    breaks: ["lease-expiry"],
+    edits: [
+      {
+        file: "src/client/with-lease.ts",
+        find: "heldMs: ttlMs - marginMs,",
+        replace: "heldMs: ttlMs,",
+      },
+    ],
+    tests: ["test/unit/client/with-lease.test.ts"],
+  },
+  {
     name: "fence: a command of an epoch that has not taken over is applied",
+    breaks: ["failover"],
     edits: [
       {
         file: "src/oracle/rules/machine.ts",
@@ -346,7 +379,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/machine.property.test.ts"],
   },
   {
-    name: "fence: a command counts in the entry of another leader",
+    name: "fence: a command takes effect in another leader's entry",
+    breaks: ["failover"],
     edits: [
       {
         file: "src/oracle/rules/machine.ts",
@@ -357,7 +391,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/machine.property.test.ts"],
   },
   {
-    name: "fence: epochs that differ in their upper half alone look alike",
+    name: "fence: the upper half of an epoch is ignored in comparisons",
+    breaks: ["failover"],
     edits: [
       {
         file: "src/base/epoch.ts",
@@ -369,6 +404,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "fence: the window of a new leader begins with the last millisecond of the one before",
+    breaks: ["timestamps", "failover"],
     edits: [
       {
         file: `${RULES}machine.ts`,
@@ -379,7 +415,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/machine.property.test.ts"],
   },
   {
-    name: "fence: a take-over leaves it where it was",
+    name: "fence: a takeover does not raise it",
+    breaks: ["failover"],
     edits: [
       {
         file: `${RULES}machine.ts`,
@@ -390,7 +427,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/machine.property.test.ts"],
   },
   {
-    name: "fence: the answer to an extension of an earlier reign raises the window of this one",
+    name: "fence: an extension from an earlier epoch raises the current window",
+    breaks: ["failover"],
     edits: [
       {
         file: `${RULES}allocator.ts`,
@@ -403,7 +441,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/allocator.test.ts"],
   },
   {
-    name: "fence: the window stays open when its reign ends, for requests that are under way",
+    name: "fence: the window stays open for requests in flight after the leadership ends",
+    breaks: ["failover"],
     edits: [
       {
         file: "src/server/leader/gate.ts",
@@ -414,7 +453,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/server/window.test.ts"],
   },
   {
-    name: "fence: a leader answers from its window without asking whether it still leads",
+    name: "fence: a leader grants from its window without confirming its leadership",
+    breaks: ["failover"],
     edits: [
       {
         file: "src/server/leader/gate.ts",
@@ -425,7 +465,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/process/cluster/paused-leader.test.ts"],
   },
   {
-    name: "fence: a confirmation counts for timestamps that are asked for while it is under way",
+    name: "fence: a confirmation covers requests that arrive while it is in flight",
+    breaks: ["failover"],
     edits: [
       {
         file: "src/server/requests/timestamp-batcher.ts",
@@ -442,7 +483,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/server/window.test.ts"],
   },
   {
-    name: "fence: a confirmation that comes when the reign has ended counts",
+    name: "fence: a confirmation is accepted after the leadership has ended",
+    breaks: ["failover"],
     edits: [
       {
         file: "src/server/leader/gate.ts",
@@ -453,7 +495,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/server/window.test.ts"],
   },
   {
-    name: "fence: a take-over whose leadership was lost meanwhile begins to serve",
+    name: "fence: a node serves although it lost the leadership during its takeover",
+    breaks: ["failover"],
     edits: [
       {
         file: "src/server/leader/gate.ts",
@@ -465,7 +508,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/server/serving.test.ts"],
   },
   {
-    name: "fence: one proof of leadership serves all who ask later in the same epoch",
+    name: "fence: one confirmation is reused for the whole epoch",
+    breaks: ["failover"],
     edits: [
       {
         file: "src/oracle/drivers/store.ts",
@@ -477,7 +521,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/drivers/store-driver.test.ts"],
   },
   {
-    name: "fence: a commit that the store fenced is taken for done",
+    name: "fence: a fenced commit counts as successful",
+    breaks: ["failover"],
     edits: [
       {
         file: "src/oracle/drivers/store.ts",
@@ -490,7 +535,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/drivers/store-driver.test.ts"],
   },
   {
-    name: "client: the shares of callers who want several overlap",
+    name: "client: the timestamp ranges of callers overlap",
+    breaks: ["timestamps"],
     edits: [
       {
         file: `${CLIENT}timestamp-queue.ts`,
@@ -501,7 +547,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/client/timestamp-queue.test.ts"],
   },
   {
-    name: "client: who comes while a request is under way joins the list of those inRequest, and has a share beyond the block",
+    name: "client: a caller is served by a request that was already in flight",
+    breaks: ["fresh-timestamps"],
     edits: [
       {
         file: `${CLIENT}timestamp-queue.ts`,
@@ -512,7 +559,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/client/timestamp-queue.test.ts"],
   },
   {
-    name: "client: of a block that was handed out it remembers the first timestamp as the highest",
+    name: "client: the first timestamp of a block is remembered as the highest",
+    breaks: ["fresh-timestamps"],
     edits: [
       {
         file: `${CLIENT}timestamp-queue.ts`,
@@ -523,7 +571,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/client/timestamp-queue.test.ts"],
   },
   {
-    name: "client: an answer may begin with the timestamp that was handed out last",
+    name: "client: a response may repeat the last timestamp",
+    breaks: ["fresh-timestamps"],
     edits: [
       {
         file: "src/client/timestamp-queue.ts",
@@ -534,7 +583,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/client/timestamp-queue.test.ts"],
   },
   {
-    name: "client: an answer of an earlier epoch is told of and handed out",
+    name: "client: a response from a deposed leader is accepted",
+    breaks: ["fresh-timestamps"],
     edits: [
       {
         file: "src/client/timestamp-queue.ts",
@@ -546,6 +596,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "claims: the dates of a batch of format 5 are ignored",
+    breaks: ["claims"],
     edits: [
       {
         file: "src/oracle/rules/claims/batch-formats.ts",
@@ -556,7 +607,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/claim-model.property.test.ts"],
   },
   {
-    name: "claims: a name that is not ASCII is not found again",
+    name: "claims: a non-ASCII name is not found",
+    breaks: ["claims"],
     edits: [
       {
         file: "src/oracle/rules/claims/page.ts",
@@ -567,7 +619,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/claim-model.property.test.ts"],
   },
   {
-    name: "claims: one that is dropped is missing from an open snapshot",
+    name: "claims: a dropped claim is missing from an open snapshot",
+    breaks: ["claims"],
     edits: [
       {
         file: "src/oracle/rules/claims/store.ts",
@@ -578,7 +631,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/oracle/claim-model.property.test.ts"],
   },
   {
-    name: "queue: a request that leaves a call in flight is said to have taken nothing",
+    name: "queue: a request that abandons a call in flight is reported as not applied",
+    breaks: ["one-block"],
     edits: [
       {
         file: "src/client/sequences/queue.ts",
@@ -590,6 +644,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "sessions: none is evicted",
+    breaks: ["aborted-calls"],
     edits: [
       {
         file: "src/server/requests/session-eviction.ts",
@@ -601,6 +656,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "sessions: a refused session is an error",
+    breaks: ["aborted-calls"],
     edits: [
       {
         file: "src/client/sequences/sessions.ts",
@@ -612,6 +668,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "sessions: a request that may have been granted is sent in a new session",
+    breaks: ["one-block"],
     edits: [
       {
         file: "src/client/sequences/sessions.ts",
@@ -633,7 +690,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/sim/first-claim.test.ts"],
   },
   {
-    name: "client: a frontier of an earlier epoch is told, which may lie below the one before",
+    name: "client: a frontier from an earlier epoch is accepted",
+    breaks: ["safe-frontier"],
     edits: [
       {
         file: "src/client/routing/calls.ts",
@@ -644,7 +702,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/client/scenarios.test.ts"],
   },
   {
-    name: "client: an answer with fewer timestamps than were asked for is shared out",
+    name: "client: a response with too few timestamps is accepted",
+    breaks: ["timestamps"],
     edits: [
       {
         file: "src/client/answers.ts",
@@ -655,7 +714,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/client/timestamp-queue.test.ts"],
   },
   {
-    name: "client: an answer whose end does not fit 18 bits is shared out into the next millisecond",
+    name: "client: a response that overflows the 18 logical bits is accepted",
+    breaks: ["timestamps"],
     edits: [
       {
         file: "src/client/answers.ts",
@@ -666,7 +726,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/client/timestamp-queue.test.ts"],
   },
   {
-    name: "take-over: the original's state is gone for a moment",
+    name: "takeover: the state file of Rust tsoracle is briefly missing",
+    breaks: ["migration"],
     edits: [
       {
         file: TAKE_OVER.file,
@@ -677,7 +738,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: TAKE_OVER.tests,
   },
   {
-    name: "take-over: our journal is there before the original is certainly locked out",
+    name: "takeover: the journal is created before Rust tsoracle is durably locked out",
+    breaks: ["migration"],
     edits: [
       {
         file: TAKE_OVER.file,
@@ -688,7 +750,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: TAKE_OVER.tests,
   },
   {
-    name: "take-over: the seal is there before the old state's second name",
+    name: "takeover: the seal is written before the old state has its second link",
+    breaks: ["migration"],
     edits: [
       {
         file: TAKE_OVER.file,
@@ -699,7 +762,8 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: TAKE_OVER.tests,
   },
   {
-    name: "take-over: a repeated one goes on from what the first has read",
+    name: "takeover: a repeated takeover resumes from the state that the first one read",
+    breaks: ["migration"],
     edits: [
       {
         file: "src/oracle/drivers/rust/directory.ts",
@@ -708,5 +772,78 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: TAKE_OVER.tests,
+  },
+  {
+    name: "state: an abandoned transaction is published",
+    breaks: ["atomic-batch"],
+    edits: [
+      {
+        file: "src/oracle/rules/machine.ts",
+        find: "abandon: close,",
+        replace:
+          "abandon: () => { close(); for (const each of draft.changes) this.#tables.change(each); },",
+      },
+    ],
+    tests: ["test/unit/oracle/transaction.property.test.ts"],
+  },
+  {
+    name: "state: a snapshot omits the leases",
+    breaks: ["safe-frontier"],
+    edits: [
+      {
+        file: "src/oracle/rules/state.ts",
+        find: 'for (const [, lease] of leases) yield { type: "lease", lease } as const;',
+        replace: "",
+      },
+    ],
+    tests: ["test/unit/oracle/machine.property.test.ts"],
+  },
+  {
+    name: "state: a backup changes while it is being read",
+    breaks: ["backup"],
+    edits: [
+      {
+        file: "src/oracle/rules/state.ts",
+        find: "const sequences = this.#sequences.freeze();",
+        replace: "const sequences = Object.assign(this.sequences(), { release() {} });",
+      },
+    ],
+    tests: ["test/process/data/backup.test.ts"],
+  },
+  {
+    name: "state: the safe point is 2 ms too high",
+    breaks: ["safe-frontier"],
+    edits: [
+      {
+        file: "src/oracle/rules/allocator.ts",
+        find: "window.nextPhysicalMs - 1));",
+        replace: "window.nextPhysicalMs - 1)) + 2;",
+      },
+    ],
+    tests: ["test/unit/oracle/allocator.property.test.ts"],
+  },
+  {
+    name: "state: a request in an unknown session is granted",
+    breaks: ["one-block"],
+    edits: [
+      {
+        file: "src/oracle/rules/claims/rules.ts",
+        find: 'return refused({ reason: "unknown-session", id });',
+        replace: "return toAnswer(grantGroup(draft, limits, blocks), false);",
+      },
+    ],
+    tests: ["test/unit/oracle/claims.property.test.ts"],
+  },
+  {
+    name: "state: an import accepts a sequence with a different first value",
+    breaks: ["import"],
+    edits: [
+      {
+        file: "src/oracle/rules/import.ts",
+        find: "hasGranted(ours) && ours.first !== theirs.first",
+        replace: "false",
+      },
+    ],
+    tests: ["test/unit/oracle/import.property.test.ts"],
   },
 ];

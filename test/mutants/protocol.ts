@@ -1,7 +1,4 @@
-/**
- * Deliberate bugs of the protocol. `docs/internals/guarantee-tests.md` refers to them by number, or
- * by the rule that they break.
- */
+/** Deliberate bugs in the protocol. A name begins with a number, or with the rule that it breaks. */
 import type { Mutant } from "./mutant.ts";
 
 const CORE = "src/paxos/core/";
@@ -9,6 +6,7 @@ const CORE = "src/paxos/core/";
 export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   {
     name: "1: a promise is sent before it is durable",
+    breaks: ["agreement"],
     edits: [
       {
         file: `${CORE}durable-replies.ts`,
@@ -21,6 +19,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "2: a candidate sends prepares before its own promise is durable",
+    breaks: ["agreement"],
     edits: [
       {
         file: `${CORE}candidate.ts`,
@@ -37,6 +36,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "3: a leader counts its own entries before they are durable",
+    breaks: ["agreement"],
     edits: [
       {
         file: `${CORE}leader.ts`,
@@ -50,6 +50,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "4: an acknowledgement covers entries that are only in memory",
+    breaks: ["agreement"],
     edits: [
       {
         file: `${CORE}durable-replies.ts`,
@@ -60,6 +61,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "5: a sync has only a part of the adopted log",
+    breaks: ["agreement"],
     edits: [
       {
         file: `${CORE}acceptor.ts`,
@@ -79,6 +81,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "6: a second sync under the same ballot may shorten the log",
+    breaks: ["agreement"],
     edits: [
       {
         file: `${CORE}acceptor.ts`,
@@ -91,6 +94,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "7: the base of a sync is not compared",
+    breaks: ["agreement"],
     edits: [
       {
         file: `${CORE}acceptor.ts`,
@@ -106,6 +110,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "8: the longest log is adopted, whatever its ballot",
+    breaks: ["agreement"],
     edits: [
       {
         file: `${CORE}candidate.ts`,
@@ -116,6 +121,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "9: a promise for another ballot is counted",
+    breaks: ["agreement"],
     edits: [
       {
         file: `${CORE}candidate.ts`,
@@ -126,6 +132,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "10: half of the voters are a quorum",
+    breaks: ["agreement"],
     edits: [
       {
         file: `${CORE}model/configuration.ts`,
@@ -136,6 +143,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "15: a read is confirmed by one voter too few",
+    breaks: ["barrier"],
     edits: [
       {
         file: `${CORE}reads.ts`,
@@ -146,6 +154,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "16: a new leader serves reads before it has decided an entry of its own",
+    breaks: ["barrier"],
     edits: [
       {
         file: `${CORE}reads.ts`,
@@ -156,6 +165,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "17: a read is confirmed by a voter that has promised another ballot",
+    breaks: ["barrier"],
     edits: [
       {
         file: `${CORE}heartbeat.ts`,
@@ -173,6 +183,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "18: a read joins a batch whose heartbeat was already sent",
+    breaks: ["barrier"],
     edits: [
       {
         file: `${CORE}reads.ts`,
@@ -184,7 +195,8 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: "19: a follower believes `decidedThrough` beyond the part of its log that equals the leader's",
+    name: "19: a follower trusts `decidedThrough` beyond the prefix that it shares with the leader",
+    breaks: ["agreement"],
     edits: [
       {
         file: `${CORE}acceptor.ts`,
@@ -196,6 +208,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "20: a leader takes decided entries from other nodes",
+    breaks: ["agreement"],
     edits: [
       {
         file: "src/paxos/core/candidate.ts",
@@ -219,6 +232,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "21: a node campaigns again under a ballot that it has used before",
+    breaks: ["agreement"],
     edits: [
       {
         file: `${CORE}candidate.ts`,
@@ -230,6 +244,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "25: messages from a disk that is not the member's are accepted",
+    breaks: ["wrong-disk"],
     edits: [
       {
         file: "src/paxos/core/identity.ts",
@@ -240,6 +255,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "26: a leader that steps down says that its proposals were not applied",
+    breaks: ["outcomes"],
     edits: [
       {
         file: `${CORE}roles.ts`,
@@ -254,6 +270,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "27: an entry is applied before it is on this node's disk",
+    breaks: ["agreement"],
     edits: [
       {
         file: "src/paxos/core/flush.ts",
@@ -266,18 +283,20 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "28: a failed write counts as durable",
+    breaks: ["failed-write", "agreement"],
     edits: [
       {
         file: "src/paxos/turn/turn.ts",
         find: `        this.#inbox.push({ type: "persist-failed", reason: input.reason });
         return;`,
-        replace: `        this.#inbox.push({ type: "persisted", seq: this.#takeInFlight().seq });
+        replace: `        this.#inbox.push({ type: "persisted", seq: this.#writes.end().seq });
         return;`,
       },
     ],
   },
   {
     name: "29: a node with a working leader promises any candidate",
+    breaks: ["election"],
     edits: [
       {
         file: `${CORE}acceptor.ts`,
@@ -290,6 +309,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "30: a node campaigns although a voter in reach has a leader",
+    breaks: ["election"],
     edits: [
       {
         file: "src/paxos/core/election.ts",
@@ -301,6 +321,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "32: after a new promise, the follower still counts as synced with its old leader",
+    breaks: ["agreement"],
     edits: [
       {
         file: `${CORE}acceptor.ts`,
@@ -314,6 +335,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "P6: a candidate adopts a log without the newest entry that a promise reports as decided",
+    breaks: ["agreement"],
     edits: [
       {
         file: `${CORE}candidate.ts`,
@@ -324,6 +346,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "C3: `cut` does not count entries that decided ones replace",
+    breaks: ["agreement"],
     edits: [
       {
         file: `${CORE}catchup.ts`,
@@ -335,6 +358,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "D4: another leader's entry counts as the proposal that had its slot",
+    breaks: ["outcomes"],
     edits: [
       {
         file: `${CORE}roles.ts`,
@@ -359,6 +383,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "E3: a follower protects a leader that decides nothing, although a quorum is in reach without it",
+    breaks: ["election"],
     edits: [
       {
         file: `${CORE}election.ts`,
@@ -373,15 +398,13 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: `${CORE}leader.ts`,
-        find: `full
-    ? "overloaded"
-    :`,
-        replace: "",
+        find: "if (full) {",
+        replace: "if (false) {",
       },
     ],
   },
   {
-    name: "F3: a leader takes proposals however much waits for its own disk",
+    name: "F3: a leader accepts proposals regardless of its own disk's backlog",
     edits: [
       {
         file: `${CORE}leader.ts`,
@@ -392,6 +415,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "I2: two processes on copies of one disk are both accepted",
+    breaks: ["wrong-disk"],
     edits: [
       {
         file: "src/paxos/transport/sessions.ts",
@@ -403,6 +427,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "I3: a rolled-back disk is not noticed",
+    breaks: ["wrong-disk"],
     edits: [
       {
         file: "src/paxos/core/identity.ts",
@@ -422,6 +447,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "I3: an acknowledgement that only a heartbeat reply repeats is counted, but not remembered",
+    breaks: ["wrong-disk"],
     edits: [
       {
         file: `${CORE}replica.ts`,
@@ -432,6 +458,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "F6: a node whose disk is full campaigns",
+    breaks: ["full-disk"],
     edits: [
       {
         file: `${CORE}candidate.ts`,
@@ -443,6 +470,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "F6: a leader whose disk is full does not step down",
+    breaks: ["full-disk"],
     edits: [
       { file: `${CORE}election.ts`, find: `stepDown(replica, "full-disk");`, replace: "return;" },
     ],
@@ -450,6 +478,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "F6: a follower whose disk is full takes entries",
+    breaks: ["full-disk"],
     edits: [
       {
         file: `${CORE}state.ts`,
@@ -461,6 +490,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "F6: a follower whose disk is full takes a sync",
+    breaks: ["full-disk"],
     edits: [
       {
         file: `${CORE}acceptor.ts`,
@@ -472,6 +502,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "F6: a leader takes large proposals although its disk is nearly full",
+    breaks: ["full-disk"],
     edits: [
       {
         file: `${CORE}low-disk.ts`,
@@ -483,6 +514,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "F6: a leader takes any number of small proposals although its disk is nearly full",
+    breaks: ["full-disk"],
     edits: [
       {
         file: `${CORE}low-disk.ts`,
@@ -494,6 +526,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "F6: a leader takes no proposals while its disk is nearly full",
+    breaks: ["full-disk"],
     edits: [
       {
         file: `${CORE}low-disk.ts`,
@@ -504,6 +537,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "F6: the log is not kept short while the disk is nearly full",
+    breaks: ["full-disk"],
     edits: [
       {
         file: `${CORE}low-disk.ts`,
@@ -515,6 +549,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "F6: a leader whose disk is nearly full does not step down for a voter with room",
+    breaks: ["full-disk"],
     edits: [
       {
         file: `${CORE}election.ts`,
@@ -525,7 +560,8 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
     tests: ["test/sim/scenarios.test.ts"],
   },
   {
-    name: "22: a snapshot keeps entries that continue another entry than its last one",
+    name: "22: a snapshot keeps entries that do not follow its last entry",
+    breaks: ["bounded-log"],
     edits: [
       {
         file: `${CORE}snapshots.ts`,
@@ -536,6 +572,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "23: the log is compacted through a snapshot whose slot is not durably decided",
+    breaks: ["bounded-log"],
     edits: [
       {
         file: `${CORE}snapshots.ts`,
@@ -546,6 +583,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "S2: `cut` does not count entries that a snapshot replaces",
+    breaks: ["bounded-log"],
     edits: [
       {
         file: `${CORE}snapshots.ts`,
@@ -556,6 +594,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "S2: a leader replaces its log by a snapshot",
+    breaks: ["bounded-log"],
     edits: [
       {
         file: `${CORE}snapshots.ts`,
@@ -577,6 +616,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "S3: a node without a snapshot asks only one peer, as long as that one replies",
+    breaks: ["bounded-log"],
     edits: [
       {
         file: `${CORE}catchup.ts`,
@@ -587,6 +627,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "S3: the state machine takes a snapshot's state before the log durably begins after it",
+    breaks: ["bounded-log"],
     edits: [
       {
         file: `${CORE}snapshots.ts`,
@@ -597,6 +638,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "S4: the newest snapshot is deleted with the older ones",
+    breaks: ["bounded-log"],
     edits: [
       {
         file: "src/paxos/turn/snapshot-server.ts",
@@ -607,6 +649,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "D4: a proposal whose slot came with a snapshot is reported as not applied",
+    breaks: ["outcomes"],
     edits: [
       {
         file: `${CORE}snapshots.ts`,
@@ -614,11 +657,12 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
         replace: 'replica.proposalResults.push({ id, type: "not-applied", reason: "superseded" });',
       },
     ],
-    // simulated clients have given up before, so simulated clusters do not find it
+    // Simulations miss it, because their clients have given up by then.
     tests: ["test/unit/paxos/core/replica.test.ts"],
   },
   {
     name: "D4: a decided entry of a leadership ends that leadership's own later proposals",
+    breaks: ["outcomes"],
     edits: [
       {
         file: `${CORE}roles.ts`,
@@ -628,7 +672,8 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: "S1: pieces of two snapshots are mixed",
+    name: "S1: chunks of two snapshots are mixed",
+    breaks: ["bounded-log"],
     edits: [
       {
         file: "src/paxos/turn/snapshot-transfer.ts",
@@ -655,6 +700,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "T2: a leader that transfers leadership reports its open proposals as not applied",
+    breaks: ["handover", "outcomes"],
     edits: [
       {
         file: `${CORE}roles.ts`,
@@ -667,6 +713,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "T2: followers refuse the successor that their leader has asked to campaign",
+    breaks: ["handover"],
     edits: [
       {
         file: `${CORE}acceptor.ts`,
@@ -677,6 +724,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "T2: a follower that lacks entries is asked to take over",
+    breaks: ["handover"],
     edits: [
       {
         file: `${CORE}transfer.ts`,
@@ -689,6 +737,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "T3: after a failed transfer, the leader still refuses proposals",
+    breaks: ["handover"],
     edits: [
       {
         file: `${CORE}transfer.ts`,
@@ -710,6 +759,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "12: entries follow a configuration that is not decided (M3)",
+    breaks: ["membership"],
     edits: [
       {
         file: `${CORE}leader.ts`,
@@ -721,6 +771,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "24: the votes of learners are counted",
+    breaks: ["membership"],
     edits: [
       {
         file: `${CORE}model/configuration.ts`,
@@ -730,7 +781,8 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: "M4: a removed member is not told",
+    name: "M4: a removed member is not notified",
+    breaks: ["membership"],
     edits: [
       {
         file: `${CORE}membership.ts`,
@@ -743,6 +795,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "M6: a change is complete before others know that it is decided",
+    breaks: ["membership"],
     edits: [
       {
         file: `${CORE}membership.ts`,
@@ -751,5 +804,16 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: ["test/unit/paxos/core/membership.test.ts"],
+  },
+  {
+    name: "W7: entries that an in-flight write replaces count as stored",
+    breaks: ["agreement"],
+    edits: [
+      {
+        file: "src/paxos/core/model/image.ts",
+        find: "for (const { keeps } of this.#inFlight) through = minSlot(through, keeps);",
+        replace: "",
+      },
+    ],
   },
 ];

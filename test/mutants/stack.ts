@@ -1,8 +1,4 @@
-/**
- * Deliberate bugs at the seams of the whole stack: between log, envelope, oracle and server. Each
- * must be found by seeds of `simulateStack`: where two rules guard against one bug, both are taken
- * away.
- */
+/** Deliberate bugs between the log, envelope, oracle and server, which `simulateStack` must find. */
 import type { Mutant } from "./mutant.ts";
 
 const LOG_DRIVER = "src/oracle/drivers/log.ts";
@@ -15,7 +11,8 @@ const CLAIM_RULES = "src/oracle/rules/claims/rules.ts";
 
 export const STACK_MUTANTS: readonly Mutant[] = [
   {
-    name: "stack: the epoch of a command is looked at by nobody",
+    name: "stack: the epoch of a command is never checked",
+    breaks: ["failover"],
     edits: [
       {
         file: LOG_DRIVER,
@@ -32,7 +29,8 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
-    name: "stack: a take-over is a load and an advance",
+    name: "stack: a takeover reads and advances the high water in separate steps",
+    breaks: ["failover"],
     edits: [
       {
         file: GATE,
@@ -50,7 +48,8 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
-    name: "stack: a take-over puts the wall clock on record, though there are leases",
+    name: "stack: a takeover stores the wall clock although leases exist",
+    breaks: ["lease-duration"],
     edits: [
       {
         file: "src/server/leader/clocks.ts",
@@ -61,7 +60,8 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
-    name: "stack: the wall clock goes on record when the window is extended",
+    name: "stack: extending the window stores the wall clock",
+    breaks: ["lease-duration"],
     edits: [
       { file: "src/server/leader/window.ts", find: "now: leaseClock.now(),", replace: "now," },
     ],
@@ -69,6 +69,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "stack: the window is served past its end",
+    breaks: ["timestamps"],
     edits: [
       {
         file: "src/oracle/rules/allocator.ts",
@@ -79,7 +80,8 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
-    name: "stack: nobody is asked who leads before an answer from memory",
+    name: "stack: a response from memory skips the confirmation of leadership",
+    breaks: ["failover"],
     edits: [
       {
         file: GATE,
@@ -90,7 +92,8 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
-    name: "stack: a confirmation that began before the question answers it",
+    name: "stack: a confirmation that began before the request is reused",
+    breaks: ["failover"],
     edits: [
       {
         file: LOG_DRIVER,
@@ -105,7 +108,8 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
-    name: "stack: what a sequence granted is read from the state, where others have gone on",
+    name: "stack: a block is read from a state that later commands have changed",
+    breaks: ["sequences"],
     edits: [
       {
         file: LOG_DRIVER,
@@ -124,7 +128,8 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
-    name: "stack: the snapshot has one half",
+    name: "stack: a snapshot omits a machine",
+    breaks: ["one-snapshot"],
     edits: [
       {
         file: SNAPSHOT,
@@ -140,7 +145,8 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
-    name: "stack: the halves of a snapshot are captured one after the other",
+    name: "stack: the machines of a snapshot are captured at different times",
+    breaks: ["one-snapshot"],
     edits: [
       {
         file: SNAPSHOT,
@@ -153,6 +159,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "stack: a compound entry takes its numbers before the application agrees",
+    breaks: ["atomic-entry"],
     edits: [
       {
         file: ENVELOPE,
@@ -164,7 +171,8 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
-    name: "stack: the lease table of a reign that may be over tells the frontier",
+    name: "stack: the frontier is read without confirming the leadership",
+    breaks: ["safe-frontier", "failover"],
     edits: [
       {
         file: SERVING,
@@ -184,7 +192,8 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
-    name: "stack: a leader shows what it has applied, though others have shown more",
+    name: "stack: a leader reads its applied state although other nodes have exposed a later one",
+    breaks: ["safe-frontier", "failover"],
     edits: [
       {
         file: LOG_DRIVER,
@@ -195,7 +204,8 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
-    name: "stack: sequences are read in a reign that may be over",
+    name: "stack: sequences are read without confirming the leadership",
+    breaks: ["failover"],
     edits: [
       {
         file: SERVING,
@@ -208,6 +218,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "stack: timestamps name an older leadership than theirs",
+    breaks: ["failover"],
     edits: [
       {
         file: "src/server/requests/timestamp-batcher.ts",
@@ -219,7 +230,8 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
-    name: "stack: what a deposed leader had proposed is told as fenced, though its successor has decided it",
+    name: "stack: a deposed leader reports a proposal as fenced although its successor decided it",
+    breaks: ["one-block", "failover"],
     edits: [
       {
         file: LOG_DRIVER,
@@ -238,6 +250,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "stack: leases end 20 ms early",
+    breaks: ["lease-duration"],
     edits: [
       {
         file: "src/oracle/rules/lease.ts",
@@ -248,7 +261,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
-    name: "stack: limits are raised though a member has not said that it reads the command",
+    name: "stack: limits are raised before every member supports the command",
     edits: [
       {
         file: RAISER,
@@ -264,7 +277,8 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
-    name: "stack: a claim is granted without a record of it",
+    name: "stack: a claim is granted but not stored",
+    breaks: ["claims"],
     edits: [
       {
         file: CLAIM_RULES,
@@ -275,7 +289,8 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
-    name: "stack: a request of a session is granted without a record of it",
+    name: "stack: the response to a session's request is not stored",
+    breaks: ["one-block"],
     edits: [
       {
         file: CLAIM_RULES,
@@ -286,7 +301,8 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
-    name: "stack: claims are dropped, and new ones of their time are granted",
+    name: "stack: dropping a claim does not raise `forgotten`",
+    breaks: ["claims"],
     edits: [
       {
         file: CLAIM_RULES,
@@ -297,7 +313,8 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
-    name: "stack: a take-over puts the wall clock on record, though claims end by that on record",
+    name: "stack: a takeover stores the wall clock although claims expire by the stored clock",
+    breaks: ["claims"],
     edits: [
       {
         file: "src/server/leader/clocks.ts",
@@ -308,7 +325,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     simulation: "stack",
   },
   {
-    name: "stack: a claim is accepted though a member has not said that it reads the command",
+    name: "stack: a claim is accepted before every member supports the command",
     edits: [
       {
         file: "src/server/leader/take-over.ts",

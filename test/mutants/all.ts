@@ -1,0 +1,50 @@
+import { APP_MUTANTS } from "./app.ts";
+import { ARCHIVE_MUTANTS } from "./archive.ts";
+import { CLIENT_MUTANTS } from "./clients.ts";
+import { DISK_MUTANTS } from "./disk.ts";
+import { ENVELOPE_MUTANTS } from "./envelope.ts";
+import { FAILOVER_MUTANTS } from "./failover.ts";
+import { GUARANTEES } from "./guarantees.ts";
+import { LEASE_MUTANTS } from "./leases.ts";
+import { MEMBER_MUTANTS } from "./members.ts";
+import type { Mutant } from "./mutant.ts";
+import { NODE_MUTANTS } from "./node.ts";
+import { ORACLE_MUTANTS } from "./oracle.ts";
+import { PROTOCOL_MUTANTS } from "./protocol.ts";
+import { REQUEST_MUTANTS } from "./requests.ts";
+import { STACK_MUTANTS } from "./stack.ts";
+import { STORE_MUTANTS } from "./stores.ts";
+import { TEST_KIT_MUTANTS } from "./test-kit.ts";
+
+/** The mutants, by the name of their file. */
+export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
+  protocol: PROTOCOL_MUTANTS,
+  members: MEMBER_MUTANTS,
+  node: NODE_MUTANTS,
+  oracle: ORACLE_MUTANTS,
+  envelope: ENVELOPE_MUTANTS,
+  stack: STACK_MUTANTS,
+  failover: FAILOVER_MUTANTS,
+  leases: LEASE_MUTANTS,
+  app: APP_MUTANTS,
+  archive: ARCHIVE_MUTANTS,
+  clients: CLIENT_MUTANTS,
+  disk: DISK_MUTANTS,
+  stores: STORE_MUTANTS,
+  requests: REQUEST_MUTANTS,
+  "test-kit": TEST_KIT_MUTANTS,
+};
+
+export const MUTANTS: readonly Mutant[] = Object.values(GROUPS).flat();
+
+/** Implements `--only`. Each filter is a part of a mutant's name, or the title of a guarantee. */
+export function selectMutants(filters: readonly string[]): readonly Mutant[] {
+  return MUTANTS.filter((mutant) =>
+    filters.some((filter) => mutant.name.includes(filter) || breaksGuarantee(mutant, filter)),
+  );
+}
+
+/** Backticks in the title are optional, because a shell would interpret them. */
+export function breaksGuarantee({ breaks = [] }: Mutant, title: string): boolean {
+  return breaks.some((key) => GUARANTEES[key].replaceAll("`", "") === title.replaceAll("`", ""));
+}

@@ -1,0 +1,210 @@
+/** Deliberate bugs in the journal, its recovery, and the lock of a data directory. */
+import type { Mutant } from "./mutant.ts";
+
+const CRASHES = ["test/sim/journal-crashes.test.ts"] as const;
+const DAMAGE = ["test/sim/journal-damage.test.ts"] as const;
+const JOURNAL = ["test/sim/journal.test.ts"] as const;
+const STRACE = ["test/process/disk/durability-strace.test.ts"] as const;
+const LOCK_INSIDE = ["test/process/disk/lock-inside.test.ts"] as const;
+
+export const DISK_MUTANTS: readonly Mutant[] = [
+  {
+    name: "disk: frames are not flushed",
+    breaks: ["durability", "sequences"],
+    edits: [{ file: "src/disk/spare-segment.ts", find: ".createDurable(", replace: ".create(" }],
+    tests: ["test/sim/file-driver-durability.test.ts"],
+  },
+  {
+    name: "disk: a file is opened without O_DSYNC",
+    breaks: ["durability"],
+    edits: [{ file: "src/disk/node-disk.ts", find: "O_EXCL | O_DSYNC", replace: "O_EXCL" }],
+    tests: STRACE,
+  },
+  {
+    name: "disk: a flush is reported one second early",
+    breaks: ["durability", "failover"],
+    edits: [
+      {
+        file: "src/disk/journal-writer.ts",
+        find: "await segment.file.write(encoded.bytes, segment.end);",
+        replace:
+          "setTimeout((at) => segment.file.write(encoded.bytes, at).catch(() => {}), 1000, segment.end);",
+      },
+    ],
+    tests: ["test/process/cluster/power.test.ts"],
+  },
+  {
+    name: "disk: the directory is not flushed after a segment is created",
+    breaks: ["durability"],
+    edits: [
+      {
+        file: "src/disk/journal-writer.ts",
+        find: "await this.#disk.syncDirectory(this.#directory);",
+        replace: "",
+      },
+    ],
+    tests: CRASHES,
+  },
+  {
+    name: "disk: the directory is not flushed at startup",
+    breaks: ["durability"],
+    edits: [
+      { file: "src/disk/journal.ts", find: "await disk.syncDirectory(directory);", replace: "" },
+    ],
+    tests: CRASHES,
+  },
+  {
+    name: "disk: flushing a directory makes no system call",
+    breaks: ["durability"],
+    edits: [{ file: "src/disk/node-disk.ts", find: "await flushAll(handle);", replace: "" }],
+    tests: STRACE,
+  },
+  {
+    name: "disk: flushing a file makes no system call",
+    breaks: ["durability"],
+    edits: [
+      {
+        file: "src/disk/node-disk.ts",
+        find: "datasync: () => flushData(handle),",
+        replace: "datasync: async () => {},",
+      },
+    ],
+    tests: STRACE,
+  },
+  {
+    name: "disk: recovery drops the newest frame",
+    breaks: ["durability", "sequences"],
+    edits: [
+      {
+        file: "src/disk/recovery.ts",
+        find: "const newest = newestSegment.frames.at(-1);",
+        replace:
+          "if (newestSegment.frames.length > 1) newestSegment.frames.pop();\nconst newest = newestSegment.frames.at(-1);",
+      },
+    ],
+    tests: ["test/sim/file-driver-durability.test.ts"],
+  },
+  {
+    name: "disk: the journal accepts frames after a failed write",
+    breaks: ["failed-write"],
+    edits: [
+      {
+        file: "src/disk/journal-writer.ts",
+        find: "this.#failure = storageError(",
+        replace: "return storageError(",
+      },
+    ],
+    tests: JOURNAL,
+  },
+  {
+    name: "disk: a damaged tail is treated as a torn write",
+    breaks: ["damage"],
+    edits: [
+      {
+        file: "src/disk/recovery.ts",
+        find: "hasUnwrittenSector(bytes, at, head)",
+        replace: "true",
+      },
+    ],
+    tests: DAMAGE,
+  },
+  {
+    name: "disk: a hole before a durable frame is treated as a torn write",
+    breaks: ["damage"],
+    edits: [
+      {
+        file: "src/disk/recovery.ts",
+        find: "found.syncedThrough >= expectedSeq",
+        replace: "false",
+      },
+    ],
+    tests: DAMAGE,
+  },
+  {
+    name: "disk: the chain of frames is not checked",
+    breaks: ["damage"],
+    edits: [
+      {
+        file: "src/disk/recovery.ts",
+        find: " || head.prevBodyCrc !== expected.prevBodyCrc",
+        replace: "",
+      },
+    ],
+    tests: DAMAGE,
+  },
+  {
+    name: "disk: the chain of segments is not checked",
+    breaks: ["damage"],
+    edits: [{ file: "src/disk/recovery.ts", find: "if (!continues)", replace: "if (false)" }],
+    tests: DAMAGE,
+  },
+  {
+    name: "disk: a missing segment is not noticed",
+    breaks: ["damage"],
+    edits: [{ file: "src/disk/recovery.ts", find: "number !== first + index", replace: "false" }],
+    tests: DAMAGE,
+  },
+  {
+    name: "disk: the checksum of a frame is ignored",
+    breaks: ["damage"],
+    edits: [
+      {
+        file: "src/disk/frame.ts",
+        find: "crc32(segment.subarray(at + HEAD, at + head.length)) !== head.bodyCrc",
+        replace: "false",
+      },
+    ],
+    tests: DAMAGE,
+  },
+  {
+    name: "disk: a damaged snapshot or export is accepted",
+    breaks: ["damage", "import"],
+    edits: [
+      { file: "src/disk/snapshot-format.ts", find: "crc32(chunk) !== crc", replace: "false" },
+    ],
+    tests: ["test/unit/disk/snapshot-format.test.ts"],
+  },
+  {
+    name: "disk: the lock is omitted",
+    breaks: ["one-owner"],
+    edits: [
+      {
+        file: "src/disk/lock.ts",
+        find: "return lockBySocket(directory);",
+        replace: "return { release: async () => {} };",
+      },
+    ],
+    tests: ["test/process/disk/lock.test.ts"],
+  },
+  {
+    name: "disk: the lock's socket is published after the search for other sockets",
+    breaks: ["one-owner"],
+    edits: [
+      {
+        file: "src/disk/lock-inside.ts",
+        find: "const elsewhere = await findOthers({ path, place, boot, own: own.name });",
+        replace: "",
+      },
+      {
+        file: "src/disk/lock-inside.ts",
+        find: "const own = await",
+        replace:
+          'const elsewhere = await findOthers({ path, place, boot, own: "" });\nconst own = await',
+      },
+    ],
+    tests: LOCK_INSIDE,
+  },
+  {
+    name: "disk: a segment name is reused",
+    breaks: ["one-owner"],
+    edits: [
+      {
+        file: "src/disk/journal-writer.ts",
+        find: "await this.#disk.link(unfinished, path);",
+        replace:
+          "await this.#disk.remove(path).catch(() => {});\nawait this.#disk.link(unfinished, path);",
+      },
+    ],
+    tests: JOURNAL,
+  },
+];

@@ -1,0 +1,178 @@
+/** Deliberate bugs in the etcd and PostgreSQL stores. The latter need PostgreSQL installed. */
+import type { Mutant } from "./mutant.ts";
+
+const HEAD = ["test/unit/stores/head.property.test.ts"] as const;
+const ETCD_CHAIN = ["test/unit/stores/etcd-chain.property.test.ts"] as const;
+const ETCD_ELECTION = ["test/unit/stores/etcd-election.test.ts"] as const;
+const POSTGRES = ["test/process/postgres/store.test.ts"] as const;
+
+export const STORE_MUTANTS: readonly Mutant[] = [
+  {
+    name: "stores: a rollback within an epoch is not noticed",
+    breaks: ["sequences"],
+    edits: [
+      { file: "src/stores/shared/head.ts", find: " || last.commit < seen.commit", replace: "" },
+    ],
+    tests: HEAD,
+  },
+  {
+    name: "stores: a commit that was stored before a takeover is reported as fenced",
+    breaks: ["failover", "one-block"],
+    edits: [
+      {
+        file: "src/stores/shared/head.ts",
+        find: 'return "committed";',
+        replace: 'return isFenced ? "fenced" : "committed";',
+      },
+    ],
+    tests: HEAD,
+  },
+  {
+    name: "stores: a rollback does not block the other servers",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/stores/shared/history.ts",
+        find: "await block(evidence)",
+        replace: "await Promise.resolve()",
+      },
+    ],
+    tests: ETCD_ELECTION,
+  },
+  {
+    name: "stores: a refusal is final although an earlier copy may still arrive",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/stores/shared/resend.ts",
+        find: "isLost || inFlight.size > 0",
+        replace: "false",
+      },
+    ],
+    tests: ETCD_CHAIN,
+  },
+  {
+    name: "stores: a claim is not written",
+    breaks: ["claims"],
+    edits: [
+      {
+        file: "src/stores/shared/writes.ts",
+        find: "write(keys.claim(change.key, change.name), change);",
+        replace: "",
+      },
+    ],
+    tests: ["test/unit/stores/etcd-claims.property.test.ts"],
+  },
+  {
+    name: "stores: etcd: a commit ignores the fence",
+    breaks: ["failover"],
+    edits: [
+      {
+        file: "src/stores/etcd/chain.ts",
+        find: "lastWrittenAt(keys.fence, leadership.fence), ",
+        replace: "",
+      },
+    ],
+    tests: ETCD_CHAIN,
+  },
+  {
+    name: "stores: etcd: a delayed copy of a commit is applied again",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/stores/etcd/chain.ts",
+        find: ", lastWrittenAt(keys.head, before.revision)",
+        replace: "",
+      },
+    ],
+    tests: ETCD_CHAIN,
+  },
+  {
+    name: "stores: etcd: a lost response counts as a refusal",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/stores/etcd/chain.ts",
+        find: 'if (fate === "lost") return undefined;',
+        replace: 'if (fate === "lost") return notApplied(error);',
+      },
+    ],
+    tests: ETCD_CHAIN,
+  },
+  {
+    name: "stores: etcd: a failed commit shares its number with the next one",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/stores/etcd/chain.ts",
+        find: "...before.value, commit: this.#nextNumber()",
+        replace: "...before.value, commit: before.value.commit + 1",
+      },
+    ],
+    tests: ["test/unit/stores/etcd-chain.test.ts"],
+  },
+  {
+    name: "stores: etcd: an epoch that began twice is not noticed",
+    breaks: ["failover"],
+    edits: [
+      { file: "src/stores/etcd/history.ts", find: "fence.instance !== instance", replace: "false" },
+    ],
+    tests: ETCD_ELECTION,
+  },
+  {
+    name: "stores: postgres: the role's synchronous_commit is not overridden",
+    breaks: ["durability"],
+    edits: [
+      {
+        file: "src/stores/postgres/statements.ts",
+        find: "set_config('synchronous_commit', 'on', true) || ",
+        replace: "",
+      },
+    ],
+    tests: POSTGRES,
+  },
+  {
+    name: "stores: postgres: a delayed copy of a commit overwrites the items",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/stores/postgres/statements.ts",
+        find: "u(k, v) where $2 = (select token from h)",
+        replace: "u(k, v) where exists (select from h)",
+      },
+    ],
+    tests: POSTGRES,
+  },
+  {
+    name: "stores: postgres: a restored dump is not noticed",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/stores/postgres/home.ts",
+        find: "before.head !== now.head || before.items !== now.items",
+        replace: "false",
+      },
+    ],
+    tests: ["test/process/postgres/restore.test.ts"],
+  },
+  {
+    name: "stores: postgres: every failover is assumed to be lossless",
+    breaks: ["failover"],
+    edits: [
+      { file: "src/stores/postgres/home.ts", find: "|| losslessFailover)", replace: "|| true)" },
+    ],
+    tests: ["test/process/postgres/failover.test.ts"],
+  },
+  {
+    name: "stores: postgres: row-level security may hide rows",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/stores/postgres/guard.ts",
+        find: "continue when not row_security_active(t);",
+        replace: "continue;",
+      },
+    ],
+    tests: ["test/process/postgres/trust.test.ts"],
+  },
+];

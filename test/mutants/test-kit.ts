@@ -1,0 +1,36 @@
+/** Deliberate bugs in the test kit. Its tests contain broken machines, which it must detect. */
+import type { Mutant } from "./mutant.ts";
+
+const MACHINE = ["test/sim/machine.test.ts"] as const;
+
+export const TEST_KIT_MUTANTS: readonly Mutant[] = [
+  {
+    name: "test kit: a nondeterministic result is not noticed",
+    breaks: ["determinism"],
+    edits: [
+      {
+        file: "src/testing/cluster/machine-simulation.ts",
+        find: "Buffer.compare(result, expected) !== 0",
+        replace: "false",
+      },
+    ],
+    tests: MACHINE,
+  },
+  {
+    name: "test kit: a snapshot that omits a field is not noticed",
+    breaks: ["determinism"],
+    edits: [
+      {
+        file: "src/testing/cluster/machine-simulation.ts",
+        find: "Buffer.compare(result, expected) !== 0",
+        replace: "false",
+      },
+      {
+        file: "src/testing/cluster/machine-simulation.ts",
+        find: "found !== expected",
+        replace: "false",
+      },
+    ],
+    tests: MACHINE,
+  },
+];

@@ -69,7 +69,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
         replace: "datasync: async () => {},",
       },
     ],
-    tests: STRACE,
+    tests: ["test/process/data/set-addresses-killed.test.ts"],
   },
   {
     name: "disk: recovery drops the newest frame",

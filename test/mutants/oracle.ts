@@ -348,7 +348,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
       {
         file: `${CLIENT}with-lease.ts`,
         find: "this.#renewed = began;",
-        replace: "this.#renewed = momentOf(this.#context.timers);",
+        replace: "this.#renewed = readClocks(this.#context.timers);",
       },
     ],
     tests: ["test/unit/client/with-lease.test.ts"],

@@ -1,7 +1,7 @@
 /**
  * Tests how an application survives the loss of its leader. A ledger writes invoices with numbers
  * from an oracle on the same log, while the leader is killed at each failpoint in turn. All nodes
- * run in this process, in virtual time. See `docs/guides/failpoints.md`.
+ * run in this process, in virtual time. See `docs/guides/testing.md`.
  *
  *     npx tsx examples/break-your-failover.ts
  */

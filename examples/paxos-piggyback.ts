@@ -2,7 +2,7 @@
  * An invoice ledger that shares its log with the oracle. An invoice and its number are one log
  * entry, so no number is lost or used twice, whichever process fails. The program starts three
  * processes, kills the leader with SIGKILL while invoices are being written, and then verifies the
- * ledger. It assembles the envelope by hand, as `docs/guides/shared-log.md` explains.
+ * ledger. It assembles the envelope by hand, as `docs/guides/piggybacking.md` explains.
  * `invoicing/service.ts` is a similar application on `tsoracle/app`.
  *
  *     npx tsx examples/paxos-piggyback.ts
@@ -45,7 +45,7 @@ type Invoice = {
 /**
  * The application's state machine. Every node applies the same commands in the same order. A real
  * application should give each command a type, and throw on a type that it does not know: see
- * `docs/guides/replicated-log.md`.
+ * `docs/guides/piggybacking.md`.
  */
 class Ledger implements StateMachine {
   customers = new SnapshotMap<string, number>(); // what each customer owes, in cents

@@ -25,7 +25,7 @@ const json = {
 /**
  * The replicated state. Every node applies the same commands in the same order, so all nodes have
  * the same map. A real application should give each command a type, and throw on a type that it
- * does not know: see `docs/guides/replicated-log.md`.
+ * does not know: see `docs/guides/piggybacking.md`.
  */
 class MapMachine implements StateMachine {
   map = new SnapshotMap<string, string>();

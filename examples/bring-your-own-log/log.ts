@@ -4,7 +4,7 @@
  * `SharedLog` represents a log that all nodes can reach, such as a table, a stream or a file. It is
  * totally ordered and fenced by terms: only the node that began the newest term can append. This
  * log is in memory, so it is not durable. `LogNode` is the part to copy. To support claims, add
- * `membersWithoutFormat` to it: see `docs/guides/custom-log.md`.
+ * `membersWithoutFormat` to it: see `docs/guides/piggybacking.md`.
  */
 import { randomUUID } from "node:crypto";
 import { EventEmitter, once } from "node:events";

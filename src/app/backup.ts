@@ -38,7 +38,8 @@ export interface RestoreOptions {
   readonly archive?: string | undefined;
   /**
    * Where all machines stop in the archive: a time, which needs a zone if it is a string, or the
-   * cursor of the first change to leave out. Later numbers in the archive are not issued again.
+   * cursor of the first change to leave out. Later numbers in the archive are not issued again. An
+   * explicit `undefined` is refused.
    * @defaultValue the end of the archive
    */
   readonly until?: Date | string;

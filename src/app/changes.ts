@@ -52,6 +52,7 @@ export interface ChangesOptions extends CallOptions {
   /**
    * What happens at a new version of the machine, whose migration's writes are not in the feed.
    * `"skip"` suits a consumer that reacts to commands, but would leave a copy of the rows outdated.
+   * `"throw"` fails with TSO_CURSOR_LOST, and `error.cursor` is the cursor after the migration.
    * @defaultValue "throw"
    */
   readonly migrations?: "throw" | "skip" | undefined;

@@ -14,7 +14,7 @@ export const ownSchemas = shareRegistry("ownSchemas", new WeakMap<object, InputS
 /**
  * Defines a command with a synchronous Standard Schema, such as one of Zod, Valibot or ArkType.
  * Callers pass the schema's input, the calling node validates it, and `run` receives the output.
- *
+ * The type of the tables is inferred only inside `defineMachine`, so annotate it elsewhere.
  * @returns a command for `defineMachine`. Its fourth parameter only carries the caller's type.
  * @throws OracleError TSO_INVALID_OPTION
  */

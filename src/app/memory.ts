@@ -11,7 +11,7 @@ import type { MemoryLimits } from "./messages.ts";
 
 /** The size of an application's state and its limits, in bytes. */
 export interface MemoryStatus {
-  /** The estimated memory of all tables and sequences. */
+  /** The estimated memory of all tables, indexes, feeds and sequences. */
   readonly stateBytes: number;
   /** The size from which the nodes warn, normally because a second copy would not fit. */
   readonly warningBytes: number;

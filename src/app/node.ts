@@ -107,7 +107,8 @@ export function startNode<M extends Machines>(options: NodeOptions<M>): Promise<
 export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   /**
    * The commands of the machines. A call works on any node and takes effect exactly once. The calls
-   * of one node to one machine take effect in call order.
+   * of one node to one machine take effect in call order. For a command without an input, pass
+   * `undefined` before the options.
    *
    * A call rejects with an `OracleError`. After TSO_OUTCOME_UNKNOWN the command may have taken
    * effect, or may still do so. After any other error, it had no effect.
@@ -203,7 +204,8 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
 
   /**
    * Calls `read` like {@link AppNode.read}, and again after changes of the defined machines, until
-   * it returns something other than `undefined`, `null` or `false`. It may skip intermediate states.
+   * it returns something other than `undefined`, `null` or `false`. It may skip intermediate
+   * states. Every waiting callback runs after every change, so keep it cheap.
    * @throws OracleError TSO_DEADLINE if the condition does not hold in time, or as `read`
    */
   async waitFor<T>(
@@ -218,7 +220,8 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
 
   /**
    * Yields the commands of a machine with a `feed`, in order, and waits for further ones until the
-   * signal is aborted or the iterator is closed. It works on any node.
+   * signal is aborted or the iterator is closed. It works on any node. `deadlineMs` limits only the
+   * initial wait for the leader.
    * @throws OracleError TSO_CURSOR_LOST instead of skipping a change, TSO_CLOSED on a removed
    * member, TSO_NOT_ACTIVE, or as `read`
    */
@@ -295,11 +298,11 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
 
   /**
    * Appends the feed of a machine durably to files, for `restoreBackup`. It works on any node, and
-   * continues where the archive ends. It runs until the signal is aborted or the node is closed, and
-   * resolves once everything that this node had applied by then is archived.
-   *
+   * continues where the archive ends. It runs until the signal is aborted or the node is closed,
+   * and resolves once everything that this node had applied by then is archived.
    * @throws OracleError TSO_CURSOR_LOST if the feed does not continue the archive, TSO_LOCKED,
    * TSO_STORAGE, TSO_WRONG_FORMAT, or as `changes`. Archiving has then stopped.
+   * @deprecated Use the option `archive` of `startNode`, which also takes and prunes the backups.
    */
   async archive(machine: keyof M & string, options: ArchiveOptions): Promise<void> {
     this.#checkRunning();
@@ -320,6 +323,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
    * and is safe to repeat.
    *
    * @param cursor that of the command's change
+   * @param options `deadlineMs` limits the whole revert, and defaults to ten minutes.
    * @throws OracleError TSO_COMMAND_REFUSED with the `refusal.code` `conflicts`, `gaps` or `migrated`,
    * TSO_INVALID_ARGUMENT, TSO_WRONG_FORMAT, TSO_STORAGE, TSO_LIMIT_REACHED, TSO_DEADLINE, or as a call
    */

@@ -49,7 +49,8 @@ export interface NodeOptions<M extends Machines = Machines> {
   readonly machines: M;
   /**
    * The names of defined machines that earlier releases had. They cannot be called or read, but
-   * their rows are kept, so a later release can define them again.
+   * their rows are kept, so a later release can define them again. A name that the data never had
+   * is accepted.
    * @defaultValue []
    */
   readonly retired?: readonly string[] | undefined;
@@ -69,7 +70,8 @@ export interface NodeOptions<M extends Machines = Machines> {
   readonly id?: number | undefined;
   /**
    * The founding nodes, as `"1=HOST:PORT,2=HOST:PORT,3=HOST:PORT"`. Without `peers` and `join`, the
-   * node runs alone and opens no port for peers.
+   * node runs alone and opens no port for peers. It then rejects `id`, `peerListen` and `peerTls`,
+   * so that an unset variable cannot turn a cluster into separate nodes.
    */
   readonly peers?: PeerList | undefined;
   /** Joins a running cluster as a learner if the directory is empty. */
@@ -124,17 +126,22 @@ export interface NodeOptions<M extends Machines = Machines> {
    * @defaultValue 1000
    */
   readonly electionTimeoutMs?: number | undefined;
-  /** Timeouts and limits of the log. Use the same values on every node. */
+  /**
+   * Timeouts and limits of the log. Use the same values on every node. `maxEntryBytes` must be at
+   * least 1 MiB.
+   */
   readonly core?: PaxosNodeOptions["core"];
   /**
    * Only for data whose log has the inputs of commands. `"inputs"` postpones the one-way switch to
-   * effects. `"effects"` allows it even if this node's replay differed from the log.
+   * effects. `"effects"` allows it even if this node's replay differed from the log. Neither undoes
+   * a switch. `"inputs"` cannot be combined with `expose` or `archive`.
    * @defaultValue switches once every member can, unless a replay differed
    */
   readonly replication?: "inputs" | "effects" | undefined;
   /**
-   * The estimated memory of all tables and sequences above which a command that grows them fails with
-   * TSO_LIMIT_REACHED, in bytes. The lowest value of all members applies.
+   * The estimated memory of all tables, indexes, feeds and sequences above which a command that
+   * grows them fails with TSO_LIMIT_REACHED, in bytes. The lowest value of all members applies,
+   * except those that have been absent for ten minutes.
    * @defaultValue about three quarters of what the heap or the container allows
    */
   readonly maxStateBytes?: number | undefined;

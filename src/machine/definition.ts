@@ -61,13 +61,14 @@ export interface Transaction {
    */
   readonly timestamp: Timestamp;
   /**
-   * The leader's wall clock. Use it for dates. Unlike `timestamp`, it can step backwards. Every read
-   * returns a new copy.
+   * The leader's wall clock. Use it for dates. Unlike `timestamp`, it can step backwards. Every
+   * read returns a new copy. Calls that run together have the same value.
    */
   readonly now: Date;
   /**
    * The physical part of `timestamp`, in ms since 1970. After a restart, a leader change or a
-   * restore, it can be minutes ahead of the wall clock.
+   * restore, it can be minutes ahead of the wall clock. It then stands still until the clock
+   * catches up.
    */
   readonly timeMs: number;
   /**
@@ -78,7 +79,8 @@ export interface Transaction {
   /**
    * Allocates the next number of a gapless sequence. If the command throws, the number is not used.
    * @param options `first` is the first number if the sequence does not exist yet (default 0).
-   * `count` allocates that many consecutive numbers, of which the lowest is returned (default 1).
+   * `count` allocates that many consecutive numbers, of which the lowest is returned (default 1,
+   * at most `oracle.limits.maxCount`).
    * @throws OracleError TSO_INVALID_ARGUMENT or TSO_LIMIT_REACHED
    */
   nextNumber(
@@ -167,8 +169,9 @@ export interface MachineOptions<
   /** The commands. Editing one changes only later calls, and never the stored data. */
   readonly commands: C;
   /**
-   * Named reads, for `node.queries` and for other processes. They are linearizable and write nothing
-   * to the log. A result can be any value that a row can have, of at most 256 KiB.
+   * Named reads, for `node.queries` and for other processes. They are linearizable and write
+   * nothing to the log. A result can be any value that a row can have, of at most 256 KiB. A query
+   * cannot have the name of a command, and needs no activation.
    */
   readonly queries?: Q | undefined;
   /**
@@ -178,10 +181,14 @@ export interface MachineOptions<
   readonly features?: readonly string[] | undefined;
   /**
    * Keeps the latest changes for `node.changes`, in `retentionBytes` of memory on every node (at
-   * least 1024). All of it counts towards `maxStateBytes`.
+   * least 1024). All of it counts towards `maxStateBytes`. All feeds together can have half of that
+   * limit. The highest value of all members applies.
    */
   readonly feed?: { readonly retentionBytes: number } | undefined;
-  /** Synchronous schemas, by command. Prefer `command`, which keeps a schema with its command. */
+  /**
+   * Synchronous schemas, by command.
+   * @deprecated Use `command(schema, run)`, which keeps a schema with its command.
+   */
   readonly inputs?: { readonly [Name in keyof C]?: InputSchema<InputOf<C[Name]>> } | undefined;
   /** The version of this definition. It must be above that of `previous`. @defaultValue 1 */
   readonly version?: number | undefined;
@@ -189,7 +196,8 @@ export interface MachineOptions<
   readonly previous?: Machine<Before, unknown> | undefined;
   /**
    * The tables of `previous` whose rows this version changes. All its other tables can be read
-   * during the rollout. Without this list, only those that reuse their declaration can.
+   * during the rollout. Without this list, only those that reuse their declaration can. A migration
+   * fails if it writes to an existing table that the list omits.
    */
   readonly changedTables?: readonly NoInfer<keyof S & string>[] | undefined;
   /**
@@ -372,7 +380,10 @@ export class Definition implements Machine {
  * Otherwise, a table cannot be read until that version is active.
  */
 export function table<K extends Key, Row>(): IndexableDeclaration<K, Row>;
-/** Declares a table with indexes. In TypeScript, prefer `indexed`, which also infers their names. */
+/**
+ * Declares a table with indexes.
+ * @deprecated Use `table().indexed(indexes)`, which also checks the names and values in queries.
+ */
 export function table<K extends Key, Row>(options: {
   readonly indexes: IndexDeclarations<NoInfer<Row>>;
 }): IndexableDeclaration<K, Row, IndexDeclarations<Row>>;

@@ -31,7 +31,7 @@ test("the table in docs/reference/failpoints.md is up to date", () => {
 });
 
 test("every schedule in the failpoint guide and reference can be parsed", () => {
-  const guide = readFileSync(new URL("../../docs/guides/failpoints.md", import.meta.url), "utf8");
+  const guide = readFileSync(new URL("../../docs/guides/testing.md", import.meta.url), "utf8");
   const shown = `${guide}\n${page}`.match(/[a-z]+\/[a-z-]+=[\w:.@%]+/g) ?? [];
   expect(shown.length).toBeGreaterThan(5);
   for (const failure of shown) expect(parseFailures(failure), failure).toHaveLength(1);

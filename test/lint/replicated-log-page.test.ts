@@ -1,58 +1,52 @@
 /**
- * Checks that `docs/reference/replicated-log.md` lists exactly the options, defaults and status
- * fields that the code has.
+ * Checks the TSDoc to which `docs/reference/replicated-log.md` refers for options, defaults and
+ * status fields.
  */
-import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { resolveCoreOptions } from "../../src/paxos/core/model/options.ts";
 import { resolvePeerTransportOptions } from "../../src/paxos/transport/options.ts";
+import { readFile } from "../support/manual.ts";
 import { NodeWorld } from "../support/paxos/node-world.ts";
 
-const page = readFileSync(
-  new URL("../../docs/reference/replicated-log.md", import.meta.url),
-  "utf8",
-);
+const UNITS: Readonly<Record<string, number>> = { KiB: 1024, MiB: 1024 * 1024 };
 
-/** Returns the first two cells of each table row in the section with this heading. */
-function rowsOf(heading: string): readonly (readonly [name: string, second: string])[] {
-  const section = page.split(`\n## ${heading}\n`)[1]?.split("\n## ")[0];
-  expect(section, heading).toBeDefined();
-  return [...(section ?? "").matchAll(/^\| `(\w+)` \| ([^|]*) \|/gm)].map(
-    ([, name = "", second = ""]) => [name, second],
-  );
+/** Returns the members of the declaration that begins with `opening`, with their comments. */
+function readMembers(path: string, opening: string) {
+  const body = readFile(path).split(`${opening} {`)[1]?.split("\n}")[0] ?? "";
+  const members = [...body.matchAll(/^(?: {2}\/\*\*(.*?)\*\/\n)? {2}(?:readonly )?(\w+)\??:/gms)];
+  expect(members, opening).not.toEqual([]);
+  return members.map(([, comment = "", name = ""]) => ({ name, comment }));
 }
 
-function defaultsOf(heading: string): Readonly<Record<string, number>> {
-  return Object.fromEntries(rowsOf(heading).map(([name, text]) => [name, parseNumber(text)]));
+function readDefaults(path: string): Readonly<Record<string, number>> {
+  const members = readMembers(path, "const DEFAULTS =");
+  return Object.fromEntries(members.map(({ name, comment }) => [name, parseDefault(comment)]));
 }
 
-function parseNumber(text: string): number {
-  const [, digits, unit] = /^([\d,]+)(?: (KiB|MiB))?$/.exec(text) ?? [];
-  return (
-    Number(digits?.replaceAll(",", "")) * (unit === "MiB" ? 1024 * 1024 : unit === "KiB" ? 1024 : 1)
-  );
+function parseDefault(comment: string): number {
+  const [, digits, unit = ""] = /@defaultValue (\d+)(?: (KiB|MiB))?\s*$/.exec(comment) ?? [];
+  return Number(digits) * (UNITS[unit] ?? 1);
 }
 
-test("the page has every option of the core, with its default", () => {
-  expect(defaultsOf("Protocol options")).toEqual(resolveCoreOptions());
+test("the TSDoc has every option of the core, with its default", () => {
+  expect(readDefaults("src/paxos/core/model/options.ts")).toEqual(resolveCoreOptions());
 });
 
-test("the page has every option of the transport, with its default", () => {
-  const {
-    listen: _,
-    tls: __,
-    tlsOptional: ___,
-    credentials: ____,
-    implementation: _____,
-    ...options
-  } = defaultsOf("Transport options");
-  expect(options).toEqual(resolvePeerTransportOptions());
+test("the TSDoc has every option of the transport, with its default", () => {
+  expect(readDefaults("src/paxos/transport/options.ts")).toEqual(resolvePeerTransportOptions());
 });
 
-test("the page has every field of a status", async () => {
+test("the TSDoc has a default for every option of a channel", () => {
+  const options = readMembers("src/channels/channel.ts", "interface ChannelOptions");
+  for (const { name, comment } of options) expect(parseDefault(comment), name).toBeGreaterThan(0);
+});
+
+test("the TSDoc describes every field of a status", async () => {
   const world = new NodeWorld(1);
   const { node } = await world.start(1, { init: true });
-  const documented = rowsOf("Node status").map(([name]) => name);
+  const documented = readMembers("src/paxos/node/status.ts", "interface NodeStatus")
+    .filter(({ comment }) => comment !== "")
+    .map(({ name }) => name);
   expect(documented.toSorted()).toEqual(Object.keys(node.status()).toSorted());
   await world.end();
 });

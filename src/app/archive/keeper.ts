@@ -21,9 +21,12 @@ import { isLate } from "./writer.ts";
 
 /** The option `archive` of `startNode`. */
 export interface NodeArchiveOptions {
-  /** It is created if necessary. Put it on storage that survives the loss of the data directories. */
+  /**
+   * It is created if necessary. Put it on storage that survives the loss of the data directories.
+   * It must not overlap the data directory.
+   */
   readonly directory: string;
-  /** For how many days every moment can be restored. @defaultValue 7 */
+  /** For how many days every moment can be restored. It must be above 0. @defaultValue 7 */
   readonly keepDays?: number | undefined;
 }
 
@@ -32,11 +35,14 @@ export interface ArchiveStatus {
   readonly directory: string;
   /** Whether another node writes to the same directory. This one takes over if that node stops. */
   readonly isStandby: boolean;
-  /** The times that can be restored, oldest first. A migration or an outage leaves a gap. */
+  /**
+   * The times that can be restored, oldest first. A migration or an outage leaves a gap. While no
+   * command runs, `through` advances every 10 seconds.
+   */
   readonly ranges: readonly { readonly from: Date; readonly through: Date }[];
   /** The age of the newest moment that can be restored, or the time since the start, in ms. */
   readonly lagMs: number;
-  /** Why the archive is not current, if it is failing or lagging. */
+  /** Why the archive is not current, if it is failing or more than 30 seconds behind. */
   readonly problem: string | undefined;
 }
 

@@ -23,7 +23,8 @@ export type ConsumerHandler<S extends StateDeclaration = StateDeclaration> = (
 export interface ConsumeOptions<S extends StateDeclaration = StateDeclaration> {
   /**
    * Where a new consumer begins: `"now"`, `"start"` for the moment at which the feed was added, or
-   * after a cursor. It has no effect once the cluster has stored a cursor under this name.
+   * after a cursor. It has no effect once the cluster has stored a cursor under this name. It is
+   * required, unless there is a `rebuild`.
    */
   readonly from?: "now" | "start" | (string & {}) | undefined;
   /**

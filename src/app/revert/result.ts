@@ -11,13 +11,22 @@ import type { Change } from "../changes.ts";
 
 /** The options of `node.revert`. `deadlineMs` limits the whole revert, and defaults to ten minutes. */
 export interface RevertOptions extends CallOptions {
-  /** Reports what would happen, including conflicts and numbers, and writes nothing. */
+  /**
+   * Reports what would happen, including conflicts and numbers, and writes nothing.
+   * @defaultValue false
+   */
   readonly dryRun?: boolean | undefined;
-  /** Leaves the rows that are in conflict as they are, and restores the others. */
+  /**
+   * Leaves the rows that are in conflict as they are, and restores the others.
+   * @defaultValue false
+   */
   readonly skipConflicts?: boolean | undefined;
-  /** Reverts a command that took numbers. They are never issued again. */
+  /** Reverts a command that took numbers. They are never issued again. @defaultValue false */
   readonly acceptGaps?: boolean | undefined;
-  /** The directory of an archive. @defaultValue that of this node's option `archive` */
+  /**
+   * The directory of an archive that has base backups.
+   * @defaultValue that of this node's option `archive`
+   */
   readonly archive?: string | undefined;
 }
 

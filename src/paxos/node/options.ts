@@ -80,7 +80,7 @@ export interface PaxosNodeOptions {
   /**
    * Timeouts and limits of the protocol; timeouts are in ticks of `tickMs`. Use the same values on
    * every node of a cluster.
-   * @defaultValue see the table in `docs/reference/replicated-log.md`
+   * @defaultValue see {@link CoreOptions}
    */
   readonly core?: { readonly [Name in keyof CoreOptions]?: number | undefined } | undefined;
   /** The free space thresholds below which the disk counts as nearly full and as full. */

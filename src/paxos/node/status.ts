@@ -16,6 +16,7 @@ import type { SnapshotStore } from "./snapshots/snapshot-store.ts";
 
 /** The state of a node at the time of `PaxosNode.status()`. */
 export interface NodeStatus {
+  /** The id of this node. */
   readonly node: NodeId;
   /** The id of this node's disk: 128 random bits in hex. */
   readonly storageId: string;

@@ -48,7 +48,8 @@ export interface GrpcPeerOptions extends PeerTransportOptions {
   readonly implementation?: "builtin" | "grpc-js" | undefined;
   /**
    * grpc-js credentials for outgoing (`dial`) and incoming (`accept`) peer connections, as an
-   * alternative to `tls`. This transport is slower.
+   * alternative to `tls`. This transport is slower. The node then does not check the host in the
+   * certificate of a peer that connects.
    */
   readonly credentials?:
     | { readonly dial: ChannelCredentials; readonly accept: ServerCredentials }

@@ -36,6 +36,7 @@ export type CommandArbitraries<C> = {
 
 /** The options of {@link checkMachine}. */
 export interface CheckMachineOptions<Commands, State = never> {
+  /** A generator of inputs for every command. Use `fc.constant(undefined)` for one without input. */
   readonly commands: Commands;
   /** A generator of `tx.user` for each command. @defaultValue no user, as in a call on a node */
   readonly user?: Arbitrary<string | undefined> | undefined;

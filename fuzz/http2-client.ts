@@ -5,11 +5,11 @@
 import { ErrorCode, FrameType, Setting, WINDOW_MAX } from "../src/http2/codes.ts";
 import { checkOctets, createClientEnd, realTraffic } from "../test/support/wire/grpc-octets.ts";
 import {
+  concatenate,
   data,
   frame,
   goaway,
   headers,
-  joined,
   RESPONSE,
   rst,
   settings,
@@ -24,7 +24,7 @@ await main({
   name: "http2-client",
   corpus: [
     realTraffic().fromServer,
-    joined([
+    concatenate([
       settings(),
       head,
       frame(FrameType.DATA, 0, 1, [0, 0, 0, 0, 1, 7]),
@@ -32,7 +32,7 @@ await main({
       rst(3, ErrorCode.REFUSED_STREAM),
       goaway(5, 0),
     ]),
-    joined([
+    concatenate([
       settings([Setting.MAX_CONCURRENT_STREAMS, 1]),
       headers(1, [[":status", "100"]]),
       headers(1, [[":status", "503"]], true),

@@ -5,11 +5,11 @@
 import { ErrorCode, FrameType, PREFACE, Setting, WINDOW_MAX } from "../src/http2/codes.ts";
 import { checkOctets, createServerEnd, realTraffic } from "../test/support/wire/grpc-octets.ts";
 import {
+  concatenate,
   data,
   frame,
   goaway,
   headers,
-  joined,
   REQUEST,
   rst,
   settings,
@@ -17,13 +17,13 @@ import {
 } from "../test/support/wire/http2-wire.ts";
 import { main } from "./harness.ts";
 
-const begin = joined([PREFACE, settings()]);
+const begin = concatenate([PREFACE, settings()]);
 
 await main({
   name: "http2-server",
   corpus: [
     realTraffic().fromClient,
-    joined([
+    concatenate([
       begin,
       headers(1),
       data(1, 9),
@@ -31,7 +31,7 @@ await main({
       headers(3, REQUEST, true),
       frame(FrameType.PING, 0, 0, new Uint8Array(8)),
     ]),
-    joined([
+    concatenate([
       begin,
       frame(FrameType.HEADERS, 0, 1, headers(1).subarray(9)),
       frame(FrameType.CONTINUATION, 4, 1),

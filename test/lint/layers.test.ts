@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import {
   findCycles,
-  type House,
+  type LayerRules,
   readModule,
   readSource,
   sourceFiles,
@@ -31,7 +31,7 @@ const ORACLE = ["oracle", "oracle/rules", "oracle/drivers"];
 const WIRE = ["@grpc/grpc-js", "@bufbuild/protobuf"];
 
 /** What each unit may import. */
-const HOUSE: House = {
+const HOUSE: LayerRules = {
   units: {
     // the pure parts stand on it; zlib for its crc32
     base: { imports: [], purity: "pure", node: ["node:zlib"] },
@@ -291,7 +291,7 @@ test("the baseline of the benchmarks imports nothing of ours", () => {
 });
 
 describe("the check catches what it is there for", () => {
-  const house: House = { ...HOUSE, lazy: { "cli/simulate.ts": ["testing"] } };
+  const house: LayerRules = { ...HOUSE, lazy: { "cli/simulate.ts": ["testing"] } };
   const planted: readonly (readonly [file: string, source: string, fault: RegExp])[] = [
     ["base/x.ts", 'import { a } from "../log.ts";', /base must not import log\.ts/],
     [

@@ -44,7 +44,7 @@ export interface UnitRules {
   readonly explicitExports?: boolean;
 }
 
-export interface House {
+export interface LayerRules {
   /**
    * By folder ("paxos/core") or file ("log.ts") under src/; the longest name that fits a file is
    * its unit.
@@ -57,7 +57,7 @@ export interface House {
 }
 
 /** What is wrong with one file of src/, a sentence each. `file` is relative to src/. */
-export function violations(file: string, source: string, house: House): string[] {
+export function violations(file: string, source: string, house: LayerRules): string[] {
   const unit = unitOf(file, house);
   const rules = unit === undefined ? undefined : house.units[unit];
   if (unit === undefined || rules === undefined) return [`${file} has no place in the house`];
@@ -80,7 +80,7 @@ export function violations(file: string, source: string, house: House): string[]
 }
 
 /** The unit of a file, `undefined` for one that has no place. */
-export function unitOf(file: string, house: House): string | undefined {
+export function unitOf(file: string, house: LayerRules): string | undefined {
   const fitting = Object.keys(house.units).filter(
     (name) => file === name || file.startsWith(`${name}/`),
   );
@@ -227,7 +227,7 @@ function importFault(
   unit: string,
   rules: UnitRules,
   target: ImportTarget,
-  house: House,
+  house: LayerRules,
 ): string | undefined {
   const { specifier } = target;
   if (specifier === undefined) {

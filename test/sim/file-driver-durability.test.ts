@@ -12,7 +12,7 @@ import { fileDriver } from "../../src/oracle/drivers/file.ts";
 import type { OracleCommand } from "../../src/oracle/rules/command.ts";
 import { resolveLimits } from "../../src/oracle/rules/limits.ts";
 import { FaultyDisk, type PowerCut } from "../../src/testing/faulty-disk.ts";
-import { type Death, dyingDisk, isDeath } from "../support/disk/crashes.ts";
+import { type CrashPoint, crashingDisk, isCrash } from "../support/disk/crashes.ts";
 import { range } from "../support/disk/journals.ts";
 import { drawRun, printView, type Run, runOf } from "../support/oracle/oracle-runs.ts";
 
@@ -116,17 +116,17 @@ async function goOn({ driver, reign }: Node): Promise<void> {
 async function crashed(
   run: Run,
   segmentBytes: number,
-  death: Death,
+  death: CrashPoint,
 ): Promise<{ readonly disk: FaultyDisk; readonly promised: Promised }> {
   const disk = new FaultyDisk();
   const promised = { begun: 0, acknowledged: 0, epoch: 0n };
-  await dies(live(dyingDisk(disk, death), run, segmentBytes, promised));
+  await dies(live(crashingDisk(disk, death), run, segmentBytes, promised));
   return { disk, promised };
 }
 
 async function dies(work: Promise<unknown>): Promise<void> {
   await work.catch((error: unknown) => {
-    if (!isDeath(error)) throw error;
+    if (!isCrash(error)) throw error;
   });
 }
 
@@ -147,7 +147,7 @@ const CUTS: readonly [() => PowerCut, ...(() => PowerCut)[]] = [
   () => "keeps",
   ...range(1, 4).map((seed) => () => createPrng(seed)),
 ];
-const WHEN: readonly [Death["when"], Death["when"]] = ["before", "after"];
+const WHEN: readonly [CrashPoint["when"], CrashPoint["when"]] = ["before", "after"];
 
 describe.each([
   { segmentBytes: 4_096, seed: 1 },
@@ -198,8 +198,11 @@ describe.each([
         if (!prng.chance(0.4)) continue;
         const second = disk.powerCut(cut());
         const again = { ...promised };
-        const next: Death = { operation: 1 + prng.below(found.operations), when: prng.pick(WHEN) };
-        await dies(recover(dyingDisk(second, next), run, segmentBytes, again));
+        const next: CrashPoint = {
+          operation: 1 + prng.below(found.operations),
+          when: prng.pick(WHEN),
+        };
+        await dies(recover(crashingDisk(second, next), run, segmentBytes, again));
         await recover(second.powerCut(prng.pick(CUTS)()), run, segmentBytes, again);
         counts.doubled += 1;
         await goOn(node);
@@ -226,7 +229,7 @@ describe.each([
       const { acknowledged } = promised;
       await dies(
         recover(
-          dyingDisk(recovering, { operation, when: prng.pick(WHEN) }),
+          crashingDisk(recovering, { operation, when: prng.pick(WHEN) }),
           run,
           segmentBytes,
           promised,

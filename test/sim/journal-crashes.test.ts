@@ -9,7 +9,7 @@ import type { Disk } from "../../src/disk/disk.ts";
 import { hasJournal } from "../../src/disk/journal.ts";
 import type { Journal } from "../../src/disk/journal-writer.ts";
 import { FaultyDisk, type Operation, type PowerCut } from "../../src/testing/faulty-disk.ts";
-import { type Death, dyingDisk, isDeath } from "../support/disk/crashes.ts";
+import { type CrashPoint, crashingDisk, isCrash } from "../support/disk/crashes.ts";
 import {
   contentOf,
   DIRECTORY,
@@ -89,17 +89,17 @@ async function wholeCourse(): Promise<Course> {
 
 /** The disk after a run that dies in this way, and how far the run got. */
 async function crashed(
-  death: Death,
+  death: CrashPoint,
 ): Promise<{ readonly disk: FaultyDisk; readonly reached: Reached }> {
   const disk = new FaultyDisk();
   const reached = { acknowledged: 0, begun: 0 };
-  await dies(live(dyingDisk(disk, death), reached));
+  await dies(live(crashingDisk(disk, death), reached));
   return { disk, reached };
 }
 
 async function dies(work: Promise<unknown>): Promise<void> {
   await work.catch((error: unknown) => {
-    if (!isDeath(error)) throw error;
+    if (!isCrash(error)) throw error;
   });
 }
 
@@ -151,7 +151,7 @@ const CUTS: readonly (() => PowerCut)[] = [
   () => "keeps",
   ...range(1, TEARS).map((seed) => () => createPrng(seed)),
 ];
-const WHEN: readonly [Death["when"], Death["when"]] = ["before", "after"];
+const WHEN: readonly [CrashPoint["when"], CrashPoint["when"]] = ["before", "after"];
 
 // Thousands of runs and recoveries; only a hang exceeds this limit.
 describe("a process that dies at each operation", { timeout: 120_000 }, async () => {
@@ -211,7 +211,7 @@ describe("a process that dies at each operation", { timeout: 120_000 }, async ()
       const { disk, reached } = await crashed(death);
       for (let operation = 1, died = true; died; operation++) {
         const recovering = disk.powerCut(draw());
-        await dies(start(dyingDisk(recovering, { operation, when: prng.pick(WHEN) })));
+        await dies(start(crashingDisk(recovering, { operation, when: prng.pick(WHEN) })));
         died = recovering.operations >= operation;
         await check(
           prng.chance(0.3) ? recovering.kill() : recovering.powerCut(draw()),
@@ -232,7 +232,7 @@ describe("a process that dies at each operation", { timeout: 120_000 }, async ()
       for (let operation = 1, died = true; died; operation++) {
         const { disk, reached } = await crashed(death);
         const recovering = disk.kill();
-        await dies(start(dyingDisk(recovering, { operation, when: prng.pick(WHEN) })));
+        await dies(start(crashingDisk(recovering, { operation, when: prng.pick(WHEN) })));
         died = recovering.operations >= operation;
         await check(
           recovering.powerCut(

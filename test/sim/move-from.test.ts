@@ -17,7 +17,7 @@ import { withStoppedWal } from "../../src/paxos/storage/offline/stopped-wal.ts";
 import { moveFrom } from "../../src/recovery/move-from.ts";
 import { readStoppedState } from "../../src/recovery/state/stopped-node.ts";
 import { FaultyDisk } from "../../src/testing/faulty-disk.ts";
-import { dyingDisk, isDeath } from "../support/disk/crashes.ts";
+import { crashingDisk, isCrash } from "../support/disk/crashes.ts";
 import { range } from "../support/disk/journals.ts";
 import { drawRun, printView } from "../support/oracle/oracle-runs.ts";
 
@@ -81,7 +81,7 @@ async function dies(work: Promise<unknown>): Promise<void> {
   await work.then(
     () => expect.fail("the process was to die"),
     (error: unknown) => {
-      if (!isDeath(error)) throw error;
+      if (!isCrash(error)) throw error;
     },
   );
 }
@@ -101,7 +101,7 @@ test("a move that dies at any moment leaves one directory that serves, or none, 
   for (const operation of range(1, operations)) {
     const interrupt = async (): Promise<FaultyDisk> => {
       const disk = single.powerCut("keeps");
-      dyingDisk(disk, { operation, when: "before" });
+      crashingDisk(disk, { operation, when: "before" });
       await dies(move(disk));
       return disk;
     };
@@ -121,9 +121,9 @@ test("a move that dies at any moment leaves one directory that serves, or none, 
       let repeated = found;
       if (prng.chance(0.3)) {
         const at = found.operations + 1 + prng.below(operations);
-        dyingDisk(found, { operation: at, when: "before" });
+        crashingDisk(found, { operation: at, when: "before" });
         await move(found).catch((error: unknown) => {
-          if (!isDeath(error)) throw error;
+          if (!isCrash(error)) throw error;
         });
         repeated = found.powerCut(prng);
       }

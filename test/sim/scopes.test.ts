@@ -9,10 +9,10 @@ import { PaxosReplica } from "../../src/paxos/core/replica.ts";
 import { genesisOf } from "../../src/paxos/forming/genesis.ts";
 import { explore } from "../support/scopes/explore.ts";
 import {
+  CONSTANT_PRNG,
   type Frozen,
   freeze,
   frozenText,
-  NO_CHANCE,
   storageOf,
   thaw,
 } from "../support/scopes/frozen.ts";
@@ -131,9 +131,9 @@ class Pair {
       runs: runsOf(log),
       tail: entries,
     };
-    this.#living = new PaxosReplica(recovered, core, NO_CHANCE);
+    this.#living = new PaxosReplica(recovered, core, CONSTANT_PRNG);
     this.#living.state.probation = undefined;
-    const other = new PaxosReplica(recovered, core, NO_CHANCE);
+    const other = new PaxosReplica(recovered, core, CONSTANT_PRNG);
     this.#frozen = freeze(other.state, this.#logs, { disk: { image, log }, batches: [] });
   }
 

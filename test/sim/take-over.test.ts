@@ -10,7 +10,7 @@ import type { ConsensusDriver } from "../../src/oracle/driver.ts";
 import { fileDriver } from "../../src/oracle/drivers/file.ts";
 import { takeOverRustDirectory } from "../../src/oracle/drivers/rust/migration.ts";
 import { FaultyDisk } from "../../src/testing/faulty-disk.ts";
-import { dyingDisk, isDeath } from "../support/disk/crashes.ts";
+import { crashingDisk, isCrash } from "../support/disk/crashes.ts";
 import { range } from "../support/disk/journals.ts";
 import {
   denseFile,
@@ -42,11 +42,11 @@ const takeOver = (disk: FaultyDisk): Promise<void> =>
 
 /** Whether the process died before this operation of the take-over, counted from 1. */
 async function dies(disk: FaultyDisk, operation: number): Promise<boolean> {
-  dyingDisk(disk, { operation: disk.operations + operation, when: "before" });
+  crashingDisk(disk, { operation: disk.operations + operation, when: "before" });
   return takeOver(disk).then(
     () => false,
     (error: unknown) => {
-      if (isDeath(error)) return true;
+      if (isCrash(error)) return true;
       throw error;
     },
   );

@@ -24,7 +24,7 @@ import {
   soleCharter,
 } from "../../src/testing/conformance/storage-batches.ts";
 import { FaultyDisk, type Operation, type PowerCut } from "../../src/testing/faulty-disk.ts";
-import { type Death, dyingDisk, isDeath } from "../support/disk/crashes.ts";
+import { type CrashPoint, crashingDisk, isCrash } from "../support/disk/crashes.ts";
 
 const DIRECTORY = "/data";
 const NODE = 1 as NodeId;
@@ -111,7 +111,7 @@ async function live(disk: Disk, life: Life): Promise<void> {
   }
 }
 
-async function crashed(death: Death): Promise<Life> {
+async function crashed(death: CrashPoint): Promise<Life> {
   const life: Life = {
     disk: new FaultyDisk(),
     states: [undefined],
@@ -119,13 +119,13 @@ async function crashed(death: Death): Promise<Life> {
     begun: 0,
     boot: 0,
   };
-  await dies(live(dyingDisk(life.disk, death), life));
+  await dies(live(crashingDisk(life.disk, death), life));
   return life;
 }
 
 async function dies(work: Promise<unknown>): Promise<void> {
   await work.catch((error: unknown) => {
-    if (!isDeath(error)) throw error;
+    if (!isCrash(error)) throw error;
   });
 }
 
@@ -183,7 +183,7 @@ const CUTS: readonly (() => PowerCut)[] = [
   () => "keeps",
   ...Array.from({ length: TEARS }, (_, seed) => () => createPrng(seed + 1)),
 ];
-const WHEN: readonly [Death["when"], Death["when"]] = ["before", "after"];
+const WHEN: readonly [CrashPoint["when"], CrashPoint["when"]] = ["before", "after"];
 
 // Thousands of lives and recoveries: the limit is one that only a hang can meet.
 describe("a process that dies at each operation", { timeout: 240_000 }, async () => {
@@ -259,7 +259,7 @@ describe("a process that dies at each operation", { timeout: 240_000 }, async ()
         const isKilled = prng.chance(0.3);
         const recovering = isKilled ? life.disk.kill() : life.disk.powerCut(draw());
         await dies(
-          start(dyingDisk(recovering, { operation, when: prng.pick(WHEN) })).then((storage) =>
+          start(crashingDisk(recovering, { operation, when: prng.pick(WHEN) })).then((storage) =>
             storage.close(),
           ),
         );

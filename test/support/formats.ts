@@ -19,7 +19,7 @@ import { Replay } from "../../src/oracle/drivers/file-ops.ts";
 import { ExportReader } from "../../src/oracle/portable.ts";
 import { type OracleChange, OracleTables } from "../../src/oracle/rules/state.ts";
 import { FaultyDisk } from "../../src/testing/faulty-disk.ts";
-import { at, atOnce, chunksOf } from "./oracle/oracle-life.ts";
+import { at, chunksOf, expectSynchronous } from "./oracle/oracle-life.ts";
 import { TallyMachine } from "./paxos/tally-machine.ts";
 
 export const CLUSTER = "c1".repeat(16);
@@ -48,7 +48,7 @@ export function rows<T>(
   );
 }
 
-export function coded<T>(codec: Codec<T>, values: Readonly<Record<string, T>>): Rows {
+export function codecRows<T>(codec: Codec<T>, values: Readonly<Record<string, T>>): Rows {
   return rows((value: T) => codec.encode(value), codec.decode, values);
 }
 
@@ -58,7 +58,7 @@ export function tablesOf(changes: readonly OracleChange[]): OracleTables {
   return tables;
 }
 
-export async function joined(
+export async function concatenateChunks(
   pieces: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
 ): Promise<Uint8Array> {
   const all: Uint8Array[] = [];
@@ -84,7 +84,7 @@ export function stateIn(tables: OracleTables): readonly OracleChange[] {
 }
 
 /** An envelope whose tally `a` has this value. */
-export function tallied(value: number): Uint8Array {
+export function snapshotWithTally(value: number): Uint8Array {
   const node = envelope({ app: new TallyMachine(), idle: new TallyMachine() });
   const command = encodeUtf8(`a${value}`);
   node.apply(frameCodec.encode([{ channel: "app", command }]), at(epoch(1n)));
@@ -96,8 +96,8 @@ export function tallied(value: number): Uint8Array {
 export function tallyIn(frozen: Uint8Array): number | undefined {
   const app = new TallyMachine();
   const sink = envelope({ app, idle: new TallyMachine() }).stage();
-  for (const chunk of new SnapshotReader().push(frozen)) atOnce(sink.write(chunk));
-  atOnce(sink.finish()).install();
+  for (const chunk of new SnapshotReader().push(frozen)) expectSynchronous(sink.write(chunk));
+  expectSynchronous(sink.finish()).install();
   return app.tallies.get("a");
 }
 

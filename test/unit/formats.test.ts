@@ -62,9 +62,9 @@ import { encodeItem } from "../../src/stores/shared/items.ts";
 import { fromHex, toHex } from "../support/decoding.ts";
 import {
   CLUSTER,
-  coded,
+  codecRows,
+  concatenateChunks,
   file,
-  joined,
   MS,
   type Row,
   type Rows,
@@ -72,9 +72,9 @@ import {
   receiptPath,
   replayed,
   rows,
+  snapshotWithTally,
   stateIn,
   tablesOf,
-  tallied,
   tallyIn,
   textIn,
 } from "../support/formats.ts";
@@ -223,11 +223,11 @@ const FORMATS: Readonly<Record<string, Rows>> = {
     ...rows(encodeEffectsFrame, frameCodec.decode, {
       envelope: [{ channel: "ledger", command: Uint8Array.of(1) }],
     }),
-    ...coded(entryCodec, {
+    ...codecRows(entryCodec, {
       part: { type: "effects", base: 7, index: 2, isLast: true, bytes: Uint8Array.of(1) },
     }),
     ...rows(encodeWrites, (frozen) => [...decodeWrites(frozen)], { writes: WRITES }),
-    ...coded(roundCodec, {
+    ...codecRows(roundCodec, {
       switch: EMPTY_ROUND,
       catalog: {
         ...EMPTY_ROUND,
@@ -286,7 +286,7 @@ const FORMATS: Readonly<Record<string, Rows>> = {
       },
       { snapshot: { revision: 7, switchedAt: 9, staged: [Uint8Array.of(1), Uint8Array.of(2)] } },
     ),
-    ...coded(messageCodec, {
+    ...codecRows(messageCodec, {
       offer: { type: "offer", machine: "ledger", batch, deadlineMs: 10_000, isResent: true },
       consent: { type: "consent", machine: "ledger", isGiven: true },
       profile: {
@@ -296,7 +296,7 @@ const FORMATS: Readonly<Record<string, Rows>> = {
         declared: [{ machine: "ledger", version: 2, indexes: [index], retentionBytes: 1_024 }],
       },
     }),
-    ...coded(itemCodec, {
+    ...codecRows(itemCodec, {
       "command in a feed": { type: "command", ...call, nowMs: 8, writes },
       "migration in a feed": { type: "migration", version: 2 },
     }),
@@ -310,18 +310,18 @@ const FORMATS: Readonly<Record<string, Rows>> = {
     ),
   },
   application: {
-    ...coded(entryCodec, {
+    ...codecRows(entryCodec, {
       calls: { type: "calls", batch, timestamp: 2n ** 60n },
       activate: { type: "activate", from: 1, to: active },
       check: { type: "check", hash: 0xffff_fffe, numbersHash: 1 },
     }),
-    ...coded(messageCodec, {
+    ...codecRows(messageCodec, {
       forward: { type: "calls", machine: "ledger", batch },
       request: { type: "request", path: "/a/B", ...response },
       response: { type: "response", code: 3, details: "é", ...response },
       report: { type: "report", compactedThrough: 8, machines: [{ name: "ledger", checks }] },
     }),
-    ...coded(releaseCodec, { release: [{ name: "ledger", versions: [active] }] }),
+    ...codecRows(releaseCodec, { release: [{ name: "ledger", versions: [active] }] }),
     ...rows((value) => encodeValue("a value", value), decodeValue, {
       value: {
         a: [null, undefined, true, -1, 1.5, 2 ** 40, 1n, "é", Uint8Array.of(1)],
@@ -356,8 +356,8 @@ const FORMATS: Readonly<Record<string, Rows>> = {
     }),
   },
   forming: {
-    ...coded(charterCodec, { charter }),
-    ...coded(formingCodec, {
+    ...codecRows(charterCodec, { charter }),
+    ...codecRows(formingCodec, {
       "form-hello": { type: "form-hello", list: [{ id: ONE, address: "a:1" }], heard: DISK_2 },
       "form-pledge": { type: "form-pledge", charter },
       pledged: { type: "pledged", clusterId: CLUSTER },
@@ -366,7 +366,7 @@ const FORMATS: Readonly<Record<string, Rows>> = {
     }),
   },
   joining: {
-    ...coded(questionCodec, {
+    ...codecRows(questionCodec, {
       join: {
         type: "join",
         node: TWO,
@@ -389,7 +389,7 @@ const FORMATS: Readonly<Record<string, Rows>> = {
       },
       invite: { type: "invite", members: ["a:1"] },
     }),
-    ...coded(answerCodec, {
+    ...codecRows(answerCodec, {
       joined: { type: "joined", node: TWO, charter, configuration },
       member: { type: "member", clusterId: CLUSTER },
       changed: { type: "changed", configuration },
@@ -399,7 +399,7 @@ const FORMATS: Readonly<Record<string, Rows>> = {
     }),
   },
   "node-journal": {
-    ...coded(stateCodec, {
+    ...codecRows(stateCodec, {
       "unformed disk": { node: ONE, boot: 2, founding: { type: "unformed" } },
       "pledged disk": { node: ONE, boot: 2, founding: { type: "pledged", charter } },
       "disk of a member": { node: ONE, boot: 2, founding: { type: "formed", charter }, image },
@@ -415,7 +415,7 @@ const FORMATS: Readonly<Record<string, Rows>> = {
     }),
   },
   rocksdb: {
-    ...coded(diskStateCodec, {
+    ...codecRows(diskStateCodec, {
       state: { storageId: DISK_1, state: { node: ONE, boot: 2, founding: { type: "unformed" } } },
     }),
     ...rows(keyOf, (frozen) => Number(Buffer.from(frozen).readBigUInt64BE(1)), {
@@ -434,16 +434,20 @@ const FORMATS: Readonly<Record<string, Rows>> = {
         sha256: "1f".repeat(32),
       },
     }),
-    ...rows(tallied, tallyIn, { "data of an envelope": 3 }),
+    ...rows(snapshotWithTally, tallyIn, { "data of an envelope": 3 }),
   },
   exports: {
-    ...rows((state: typeof STATE) => joined(exportBytes(tablesOf(state), MS)), readExport, {
-      export: STATE,
-    }),
+    ...rows(
+      (state: typeof STATE) => concatenateChunks(exportBytes(tablesOf(state), MS)),
+      readExport,
+      {
+        export: STATE,
+      },
+    ),
     ...rows((state: typeof STATE) => backupOf(tablesOf(state), MS), readExport, { backup: STATE }),
   },
   "single-node-journal": {
-    ...coded(imageCodec, { image: { opens: 3 } }),
+    ...codecRows(imageCodec, { image: { opens: 3 } }),
     ...rows(
       (changes: typeof STATE) => frameOf({ opens: 3 }, changes).ops[0] ?? new Uint8Array(),
       replayed,
@@ -457,9 +461,9 @@ const FORMATS: Readonly<Record<string, Rows>> = {
     ),
   },
   etcd: {
-    ...coded(leaderCodec, { leader: { reign: 3n, instance: "i", endpoint: "a:2" } }),
-    ...coded(fenceCodec, { fence: { reign: 3n, instance: "i" } }),
-    ...coded(headCodec, {
+    ...codecRows(leaderCodec, { leader: { reign: 3n, instance: "i", endpoint: "a:2" } }),
+    ...codecRows(fenceCodec, { fence: { reign: 3n, instance: "i" } }),
+    ...codecRows(headCodec, {
       head: { reign: 3n, commit: 5, ended: [{ reign: 2n, commit: 4 }], changes: STATE.slice(0, 4) },
       "head with claims": { reign: 3n, commit: 5, ended: [], changes: [SETTINGS] },
     }),

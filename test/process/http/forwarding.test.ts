@@ -10,8 +10,8 @@ import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { startNode } from "../../../src/app/node.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
+import { withResolvers } from "../../../src/base/resolvers.ts";
 import { ACCESS, bearer } from "../../support/access.ts";
-import { deferred } from "../../support/deferred.ts";
 import {
   type ApiOptions,
   claimed,
@@ -76,7 +76,7 @@ test("a request waits for a new leader", async () => {
 test("the outcome is unknown if the leader is lost during the call", async () => {
   const { leader, follower } = await startPair();
   await follower.send(NEXT, claimed("a"));
-  const commit = deferred<"committed">();
+  const commit = withResolvers<"committed">();
   leader.driver.script(commit.promise);
   const answer = follower.send(NEXT, claimed("b"));
   await expect.poll(() => leader.server.serving.counters.requests).toBe(2);

@@ -4,8 +4,8 @@ import { connect } from "node:net";
 import { connect as connectTls } from "node:tls";
 import { expect, onTestFinished, test } from "vitest";
 import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
+import { withResolvers } from "../../../src/base/resolvers.ts";
 import { HttpPort, type HttpPortOptions } from "../../../src/http/port.ts";
-import { deferred } from "../../support/deferred.ts";
 import { type Api, claimed, problem, startApi } from "../../support/http-api.ts";
 import { issue, pair } from "../../support/wire/certificates.ts";
 
@@ -51,7 +51,7 @@ async function openPort(options: Partial<HttpPortOptions>): Promise<string> {
 /** Delays the next commit until the returned function is called. */
 async function stall({ driver, send }: Api): Promise<() => void> {
   await send(NEXT, claimed("first"));
-  const commit = deferred<"committed">();
+  const commit = withResolvers<"committed">();
   driver.script(commit.promise);
   onTestFinished(() => commit.resolve("committed"));
   return () => commit.resolve("committed");
@@ -121,7 +121,7 @@ test.each(["TCP", "TLS"])("a client that half-closes %s gets its responses", asy
   const { server, driver, send } = await startApi({ tls: own && pair(own) });
   const secure = own && { tls: { ca: own.cert } };
   await send(NEXT, { ...claimed("first"), ...secure });
-  const commit = deferred<"committed">();
+  const commit = withResolvers<"committed">();
   driver.script(commit.promise);
   const { socket, closed, statuses } = await open(
     server.httpAddress,

@@ -3,12 +3,12 @@ import { Validator } from "@seriousme/openapi-schema-validator";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import formats from "ajv-formats";
 import { expect, onTestFinished, test } from "vitest";
+import { withResolvers } from "../../../src/base/resolvers.ts";
 import { STATUSES } from "../../../src/http/problem.ts";
 import { memoryDriver } from "../../../src/oracle/drivers/memory.ts";
 import { createToken } from "../../../src/server/access/rules.ts";
 import { OracleServer } from "../../../src/server/server.ts";
 import type { ServerClaimOptions } from "../../../src/server/shared/options.ts";
-import { deferred } from "../../support/deferred.ts";
 import { readFile } from "../../support/manual.ts";
 
 type Content = Readonly<Record<string, { readonly schema: object }>>;
@@ -108,7 +108,7 @@ test("every kind of error is a problem that the document describes", async () =>
 
   // These requests take as long as the server's deadline, so they run alongside the others.
   const hung = await start();
-  const end = deferred<"committed">();
+  const end = withResolvers<"committed">();
   onTestFinished(() => end.resolve("committed"));
   hung.driver.script(end.promise);
   hung.driver.confirms = () => end.promise.then(() => true);

@@ -4,13 +4,13 @@ import { Agent, get, type IncomingMessage, request } from "node:http";
 import { connect, type Socket } from "node:net";
 import { text } from "node:stream/consumers";
 import { afterAll, describe, expect, test } from "vitest";
+import { withResolvers } from "../../../src/base/resolvers.ts";
 import {
   type HttpAnswer,
   type HttpLimits,
   HttpPort,
   textAnswer,
 } from "../../../src/monitoring/http.ts";
-import { deferred } from "../../support/deferred.ts";
 
 const cleanups: (() => unknown)[] = [];
 afterAll(() => {
@@ -112,7 +112,7 @@ describe.concurrent("requests", () => {
   });
 
   test("a failing handler returns status 500, and a client that leaves early does no harm", async () => {
-    const made = deferred<HttpAnswer>();
+    const made = withResolvers<HttpAnswer>();
     const port = await open({}, (path) => {
       if (path === "/late") return made.promise;
       throw new Error("nothing to tell");
@@ -159,7 +159,7 @@ describe.concurrent("bounds", () => {
   });
 
   test("a flood of requests on one connection ends it", async () => {
-    const never = deferred<HttpAnswer>();
+    const never = withResolvers<HttpAnswer>();
     const port = await open({}, () => never.promise);
     expect(await said(port, "GET /x HTTP/1.1\r\nhost: x\r\n\r\n".repeat(1_000))).toBe("");
   });
@@ -198,7 +198,7 @@ describe.concurrent("bounds", () => {
   });
 
   test("closing waits for no reader, and for no answer", async () => {
-    const never = deferred<HttpAnswer>();
+    const never = withResolvers<HttpAnswer>();
     const port = await open({}, (path) => (path === "/large" ? LARGE : never.promise));
     const slow = await rawConnection(port, "GET /large HTTP/1.1\r\nhost: x\r\n\r\n");
     const patient = await rawConnection(port, "GET /x HTTP/1.1\r\nhost: x\r\n\r\n");

@@ -7,7 +7,7 @@ import {
 } from "../../../src/monitoring/index.ts";
 import { memoryDriver } from "../../../src/oracle/drivers/memory.ts";
 import { OracleServer } from "../../../src/server/index.ts";
-import { serves } from "../../support/oracle/served.ts";
+import { waitUntilServing } from "../../support/oracle/served.ts";
 
 const cleanups: (() => unknown)[] = [];
 afterEach(async () => {
@@ -21,7 +21,7 @@ async function start(
   cleanups.push(() => server.close({ graceMs: 0 }));
   const port = await serveMonitoring({ server, listen: "127.0.0.1:0", ...options });
   cleanups.push(() => port.close());
-  await serves(server);
+  await waitUntilServing(server);
   const ask = async (path: string): Promise<string> => {
     const answer = await fetch(`http://${port.address}${path}`);
     return `${answer.status} ${await answer.text()}`;
@@ -49,7 +49,7 @@ test("a server that has stopped by itself is not alive", async () => {
   };
   const server = await OracleServer.start({ driver: memoryDriver(), clock });
   const { ask } = await start({ server });
-  await serves(server);
+  await waitUntilServing(server);
   isBroken = true;
   await expect(server.done).rejects.toThrow("the clock is gone");
   expect(await ask("/livez")).toMatch(/^503 this node has stopped: .*the clock is gone\n$/);

@@ -1,12 +1,12 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { withResolvers } from "../../../src/base/resolvers.ts";
 import type { Numbering, NumberingOptions, RowFailure } from "../../../src/client/index.ts";
 import { createNumbering } from "../../../src/client/numbering/numbering.ts";
 import { readPage } from "../../../src/client/numbering/rows.ts";
 import { textOf } from "../../../src/client/sequences/lost-request.ts";
 import { realTimers } from "../../../src/timers.ts";
 import { InvoiceTable, type Oracle, startOracle } from "../../support/client/invoice-table.ts";
-import { deferred } from "../../support/deferred.ts";
 import { START_MS } from "../../support/oracle/served.ts";
 import { until } from "../../support/until.ts";
 
@@ -264,8 +264,8 @@ describe("sweepEvery", () => {
 
   test("stops after the rows in flight, and starts no others", async () => {
     for (let id = 0; id < 100; id++) table.insert(id);
-    const entered = deferred<void>();
-    const released = deferred<void>();
+    const entered = withResolvers<void>();
+    const released = withResolvers<void>();
     const store: NumberingOptions["store"] = async (id, number) => {
       entered.resolve();
       await released.promise;

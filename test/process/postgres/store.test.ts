@@ -1,6 +1,7 @@
 /** The store on one real PostgreSQL server: its rows, its first start, and a faulty network. */
 import { createHash } from "node:crypto";
 import { afterAll, beforeAll, describe, expect } from "vitest";
+import { withResolvers } from "../../../src/base/resolvers.ts";
 import { storeDriver } from "../../../src/oracle/drivers/store.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { CLAIM_BYTES_MAX, LIMIT_RANGES } from "../../../src/oracle/rules/limits.ts";
@@ -10,7 +11,6 @@ import {
   NOW,
   takeOverCommand,
 } from "../../../src/testing/conformance/driver-fixture.ts";
-import { deferred } from "../../support/deferred.ts";
 import { connectTo, PostgresServer, urlOf } from "../../support/postgres/postgres-server.ts";
 import { type Fault, Relay } from "../../support/postgres/relay.ts";
 import { type Scene, test } from "../../support/postgres/scene.ts";
@@ -168,7 +168,7 @@ describe.skipIf(isMissing("postgres"))("a store on PostgreSQL", () => {
     const relay = await scene.add(Relay.to(postgres));
     const first = await open(scene, relay.url, "late");
     await first.takeOver();
-    const delivery = deferred<void>();
+    const delivery = withResolvers<void>();
     disturbOnce(relay, "orders", { type: "delay", until: delivery.promise });
     expect([await first.grant("orders", 5), await first.grant("orders", 5)]).toEqual([[0n], [5n]]);
     delivery.resolve();

@@ -3,7 +3,7 @@ import { execFileSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { status } from "@grpc/grpc-js";
 import { afterAll, describe, expect, test } from "vitest";
-import { big, granted, nextTimestamp } from "../../support/oracle/served.ts";
+import { asUint64, granted, nextTimestamp } from "../../support/oracle/served.ts";
 import { Processes, type Server } from "../../support/processes/server-process.ts";
 import {
   callFrames,
@@ -149,7 +149,7 @@ test("64 callers with gRPC's transparent retries receive each number once across
         key: "invoices",
         count: 1,
       });
-      if (reply.code === status.OK) received.push(big(granted(reply)["start"]));
+      if (reply.code === status.OK) received.push(asUint64(granted(reply)["start"]));
       else if (!/^No connection established/.test(reply.message)) unknown += 1;
     }
   });

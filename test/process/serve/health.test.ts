@@ -25,7 +25,7 @@ import {
   type Served,
   type ServedOptions,
   serve,
-  serves,
+  waitUntilServing,
 } from "../../support/oracle/served.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 
@@ -191,6 +191,6 @@ test("attach adds only the oracle's services, and leaves the host's health servi
     "127.0.0.1:0",
     ServerCredentials.createInsecure(),
   );
-  await serves(server);
+  await waitUntilServing(server);
   expect(await check(clientOf(`127.0.0.1:${port}`), {})).toBe("NOT_SERVING");
 });

@@ -12,6 +12,7 @@ import { afterEach, describe, expect, test, vi } from "vitest";
 import { epoch } from "../../../src/base/epoch.ts";
 import { OracleError } from "../../../src/base/errors.ts";
 import type { LogFields, Logger } from "../../../src/base/logger.ts";
+import { withResolvers } from "../../../src/base/resolvers.ts";
 import { memoryDriver } from "../../../src/oracle/drivers/memory.ts";
 import {
   type ListenOptions,
@@ -23,7 +24,6 @@ import {
   type OracleServerOptions,
   resolveServerOptions,
 } from "../../../src/server/shared/options.ts";
-import { deferred } from "../../support/deferred.ts";
 import {
   addressOf,
   failureOf,
@@ -32,8 +32,8 @@ import {
   nextTimestamp,
   type Served,
   serve,
-  serves,
-  servesNot,
+  waitUntilNotServing,
+  waitUntilServing,
 } from "../../support/oracle/served.ts";
 import { RawClient } from "../../support/wire/raw-client.ts";
 import { openSession, openSocket } from "../../support/wire/raw-http2.ts";
@@ -74,14 +74,14 @@ describe("starting", () => {
   test("listens where it says, on a port that the system chose", async () => {
     const server = await started(LISTEN);
     expect(server.address).toMatch(/^127\.0\.0\.1:[1-9]\d+$/);
-    await serves(server);
+    await waitUntilServing(server);
     await nextTimestamp(connected(addressOf(server)));
   });
 
   test("listens on IPv6 as well", async () => {
     const server = await started({ listen: "[::1]:0" });
     expect(server.address).toMatch(/^\[::1\]:[1-9]\d+$/);
-    await serves(server);
+    await waitUntilServing(server);
     await nextTimestamp(connected(addressOf(server)));
   });
 
@@ -95,7 +95,7 @@ describe("starting", () => {
     });
     await expect(refused).rejects.toThrow(`cannot listen on ${address}: `);
     await expect(refused).rejects.toThrow("EADDRINUSE");
-    await serves(await started({ driver }));
+    await waitUntilServing(await started({ driver }));
   });
 
   test("a port that does not exist is refused", async () => {
@@ -157,7 +157,7 @@ describe("attached to a host's own server", () => {
         error === null ? resolve(bound) : reject(error),
       );
     });
-    await serves(oracle);
+    await waitUntilServing(oracle);
     return { oracle, client: connected(`127.0.0.1:${port}`), port };
   }
 
@@ -218,8 +218,8 @@ describe("attached to a host's own server", () => {
 describe("closing", () => {
   /** A sequence request that has reached the driver, whose commit waits. */
   async function inFlight({ driver, client }: Served) {
-    const commit = deferred<"committed">();
-    const arrived = deferred<undefined>();
+    const commit = withResolvers<"committed">();
+    const arrived = withResolvers<undefined>();
     driver.script(commit.promise);
     driver.answer = () => {
       arrived.resolve(undefined);
@@ -290,7 +290,7 @@ describe("closing", () => {
     {
       await using scoped = await OracleServer.start({ driver: memoryDriver(), ...LISTEN });
       left = scoped;
-      await serves(scoped);
+      await waitUntilServing(scoped);
     }
     await expect(left.done).resolves.toBeUndefined();
     expect((await connected(addressOf(left)).call("GetTs", { count: 1 })).code).toBe(
@@ -313,11 +313,11 @@ describe("closing", () => {
   test("leaves the driver open for the next server", async () => {
     const driver = memoryDriver();
     const first = await started({ driver, ...LISTEN });
-    await serves(first);
+    await waitUntilServing(first);
     const last = await nextTimestamp(connected(addressOf(first)));
     await first.close();
     const second = await started({ driver, ...LISTEN });
-    await serves(second);
+    await waitUntilServing(second);
     expect(await nextTimestamp(connected(addressOf(second)))).toBeGreaterThan(last);
   });
 
@@ -393,7 +393,7 @@ describe("TLS", () => {
 
   /** What a client with this security is answered. */
   async function answered(server: OracleServer, security?: ChannelCredentials): Promise<number> {
-    await serves(server);
+    await waitUntilServing(server);
     return (await connected(addressOf(server), security).call("GetTs", { count: 1 })).code;
   }
 
@@ -519,7 +519,7 @@ describe("options", () => {
       for (const value of [from, through]) {
         resolveServerOptions({ driver, ...room, ...options(value) });
       }
-      await serves(await started({ driver })); // nothing that was refused has taken the leadership
+      await waitUntilServing(await started({ driver })); // nothing that was refused has taken the leadership
     },
   );
 
@@ -662,7 +662,7 @@ describe("the heartbeat", () => {
     clock.now += 1_001;
     driver.answer = () => ({ type: "fenced", by: epoch(9n) });
     await client.call("GetTs", { count: 1 });
-    await servesNot(server);
+    await waitUntilNotServing(server);
     vi.advanceTimersByTime(60_000);
     expect(lines.at(-1)).toMatchObject({
       serving: false,

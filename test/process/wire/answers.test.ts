@@ -15,8 +15,8 @@ import {
   type ServedOptions,
   START_MS,
   serve,
-  serves,
-  servesNot,
+  waitUntilNotServing,
+  waitUntilServing,
 } from "../../support/oracle/served.ts";
 import { field, METHODS, type Value } from "../../support/wire/raw-client.ts";
 
@@ -38,7 +38,7 @@ async function begin(options: ServedOptions = {}): Promise<void> {
     ...options,
   });
   served.driver.lead(EPOCH);
-  await serves(served.server);
+  await waitUntilServing(served.server);
 }
 
 const call = async (method: string, request: { readonly [name: string]: Value } = {}) =>
@@ -179,7 +179,7 @@ describe("GetCurrentMaxSafe and GetSafeFrontier", () => {
   test("are all zero where this node follows", async () => {
     await begin();
     served.driver.follow({ epoch: epoch(2n ** 64n + 8n), endpoint: "10.0.0.2:50551" });
-    await servesNot(served.server);
+    await waitUntilNotServing(served.server);
     await expectZero();
   });
 
@@ -246,7 +246,7 @@ describe("malformed messages", () => {
     };
     expect(failureOf(await served.client.send(method, TRUNCATED))).toEqual(expected);
     served.driver.loseLeader();
-    await servesNot(served.server);
+    await waitUntilNotServing(served.server);
     expect(failureOf(await served.client.send(method, TRUNCATED))).toEqual(expected);
   });
 });
@@ -342,7 +342,7 @@ describe("the node's own service", () => {
     });
     expect(status["leader_endpoint"]).toBeUndefined();
     served.driver.follow({ epoch: epoch(2n ** 64n + 8n), endpoint: "10.0.0.2:50551" });
-    await servesNot(served.server);
+    await waitUntilNotServing(served.server);
     const elsewhere = {
       role: 2,
       serving: false,

@@ -12,11 +12,11 @@ import { memoryDriver } from "../../../src/oracle/drivers/memory.ts";
 import { OracleServer } from "../../../src/server/index.ts";
 import {
   addressOf,
-  big,
+  asUint64,
   granted,
   nextTimestamp,
   serve,
-  serves,
+  waitUntilServing,
 } from "../../support/oracle/served.ts";
 import { logLines, Processes } from "../../support/processes/server-process.ts";
 import { until } from "../../support/until.ts";
@@ -126,7 +126,7 @@ test("with few file descriptors, excess connections are refused, and some are re
   const server = await processes.serve(processes.directory(), [], { wrapper });
   const early = clientOf(server.address);
   const ask = async (): Promise<bigint> =>
-    big(granted(await early.call("GetSeq", { key: "a", count: 1 }))["start"]);
+    asUint64(granted(await early.call("GetSeq", { key: "a", count: 1 }))["start"]);
   expect(await ask()).toBe(0n);
   const crowd = await Promise.all(
     Array.from({ length: 500 }, () => Http2Peer.open(server.address)),
@@ -249,7 +249,7 @@ describe.each(["127.0.0.1", "[::1]"])("TLS on %s", (host) => {
       tls: TLS,
     });
     ends.push(() => server.close({ graceMs: 0 }));
-    await serves(server);
+    await waitUntilServing(server);
     return addressOf(server);
   }
 

@@ -14,10 +14,10 @@ import {
 } from "node:net";
 import { createServer as createTlsServer, type TlsOptions } from "node:tls";
 import { afterEach, describe, expect, test } from "vitest";
+import { withResolvers } from "../../../src/base/resolvers.ts";
 import { type Dialled, type DialOptions, dial } from "../../../src/net/dial.ts";
 import type { HttpProxy } from "../../../src/net/proxy.ts";
 import { type ClientTls, clientSecurity } from "../../../src/net/tls.ts";
-import { deferred } from "../../support/deferred.ts";
 
 const pem = (name: string): Buffer =>
   readFileSync(new URL(`../../fixtures/tls/${name}`, import.meta.url));
@@ -188,7 +188,7 @@ describe("cancelling", () => {
 
   test("does nothing to a connection that was made", async () => {
     const port = await tcp((socket) => socket.pipe(socket));
-    const { promise, resolve } = deferred<Dialled>();
+    const { promise, resolve } = withResolvers<Dialled>();
     const giveUp = dial({ host: "127.0.0.1", port, tls: undefined, proxy: undefined }, resolve);
     const result = await promise;
     giveUp();

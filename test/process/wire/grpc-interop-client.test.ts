@@ -11,8 +11,8 @@ import {
   status,
 } from "@grpc/grpc-js";
 import { afterEach, describe, expect, test } from "vitest";
+import { withResolvers } from "../../../src/base/resolvers.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
-import { deferred } from "../../support/deferred.ts";
 import { Caller } from "../../support/wire/grpc-caller.ts";
 import {
   asBuffer,
@@ -21,9 +21,9 @@ import {
   pattern,
   SPECIAL_MESSAGE,
   STREAM,
-  standstill,
   TURNS,
   UNARY,
+  waitForStall,
 } from "../../support/wire/grpc-peers.ts";
 
 const CHUNK = 64 * 1024;
@@ -193,8 +193,8 @@ describe("how calls end", () => {
   test.each(["after it began", "after the first response"])(
     "a call that is cancelled %s is cancelled for its method",
     async (when) => {
-      const opened = deferred<void>();
-      const cancelled = deferred<void>();
+      const opened = withResolvers<void>();
+      const cancelled = withResolvers<void>();
       const caller = await calling({
         stream: (call) => {
           call.on("data", (message) => call.write(message));
@@ -215,8 +215,8 @@ describe("how calls end", () => {
   );
 
   test("a unary call that is given up is cancelled for its method, and never answered", async () => {
-    const begun = deferred<void>();
-    const cancelled = deferred<void>();
+    const begun = withResolvers<void>();
+    const cancelled = withResolvers<void>();
     let isFirst = true;
     const caller = await calling({
       unary: (call, done) => {
@@ -239,7 +239,7 @@ describe("how calls end", () => {
   });
 
   test("a server that is shut down ends the connection behind its last answer", async () => {
-    const begun = deferred<sendUnaryData<Buffer>>();
+    const begun = withResolvers<sendUnaryData<Buffer>>();
     const server = new Server();
     server.addService(SERVICE, {
       unary: (_: unknown, done: sendUnaryData<Buffer>) => begun.resolve(done),
@@ -324,7 +324,7 @@ describe("streams", () => {
   test("a method that does not read holds our client back, and gets everything once it does", async () => {
     const count = 400;
     const bytes = 8 * 1024;
-    const begun = deferred<Duplex>();
+    const begun = withResolvers<Duplex>();
     const caller = await calling({ stream: begun.resolve });
     await caller.unary(pattern(1)); // now the call begins immediately
     let sent = 0;
@@ -336,7 +336,7 @@ describe("streams", () => {
     produce();
     const method = await begun.promise;
     expect(
-      await standstill(
+      await waitForStall(
         () => sent,
         () => caller.unary(pattern(1)),
       ),
@@ -360,7 +360,7 @@ describe("streams", () => {
     call.stream.pause();
     const { messages } = call;
     expect(
-      await standstill(
+      await waitForStall(
         () => messages.length,
         () => caller.unary(pattern(1)),
       ),

@@ -17,6 +17,7 @@ import {
   status,
 } from "@grpc/grpc-js";
 import { afterEach, describe, expect, test } from "vitest";
+import { withResolvers } from "../../../src/base/resolvers.ts";
 import type {
   Method,
   ServerStream,
@@ -27,7 +28,6 @@ import type {
 import { Status } from "../../../src/grpc/core/status.ts";
 import { Listener } from "../../../src/grpc/listener.ts";
 import type { ListenerTls } from "../../../src/net/tls-listener.ts";
-import { deferred } from "../../support/deferred.ts";
 import {
   asBuffer,
   LARGE,
@@ -35,9 +35,9 @@ import {
   pattern,
   SPECIAL_MESSAGE,
   STREAM,
-  standstill,
   TURNS,
   UNARY,
+  waitForStall,
 } from "../../support/wire/grpc-peers.ts";
 import { exchange, grpcFrame, openSession } from "../../support/wire/raw-http2.ts";
 
@@ -264,8 +264,8 @@ describe("how calls end", () => {
   test.each(["after it began", "after the first response"])(
     "a call that is cancelled %s is lost for its method",
     async (when) => {
-      const opened = deferred<void>();
-      const lost = deferred<string>();
+      const opened = withResolvers<void>();
+      const lost = withResolvers<string>();
       const client = await calling(
         streaming(() => {
           opened.resolve();
@@ -287,7 +287,7 @@ describe("how calls end", () => {
   );
 
   test("a deadline that passes while the method sleeps", async () => {
-    const lost = deferred<string>();
+    const lost = withResolvers<string>();
     const client = await calling(
       streaming(() => ({
         onMessage: () => undefined,
@@ -402,7 +402,7 @@ describe("streams", () => {
     const [first] = await once(stream, "data"); // until then grpc-js takes all that comes
     stream.pause();
     expect(
-      await standstill(
+      await waitForStall(
         () => sent,
         () => unary(client, pattern(1)),
       ),
@@ -415,7 +415,7 @@ describe("streams", () => {
   test("a method that pauses is sent one window, and gets everything once it continues", async () => {
     const count = 200;
     const got: Buffer[] = [];
-    const paused = deferred<ServerStream>();
+    const paused = withResolvers<ServerStream>();
     const client = await calling(
       streaming((stream) => {
         stream.pause();
@@ -427,7 +427,7 @@ describe("streams", () => {
     for (let at = 0; at < count; at++) stream.write(pattern(CHUNK, at));
     stream.resume().end();
     expect(
-      await standstill(
+      await waitForStall(
         () => got.length,
         () => unary(client, pattern(1)),
       ),

@@ -14,10 +14,11 @@ import {
   applied,
   type Condition,
   describeRows,
+  driverAnswers,
   driverRows,
   exhausted,
   follows,
-  hears,
+  hasServed,
   internal,
   invalid,
   isNotConfirmed,
@@ -30,13 +31,12 @@ import {
   U32_MAX,
   U64_MAX,
   WITNESS,
-  wasAsked,
 } from "../../support/wire/wire-row.ts";
 
 const needsWindowBut = (
   type: "sequence" | "advance",
   outcome: Parameters<typeof applied>[0],
-): Condition => all(needsWindow, hears(type, applied(outcome)));
+): Condition => all(needsWindow, driverAnswers(type, applied(outcome)));
 
 const timestampRows: readonly Row[] = [
   ...NOT_SERVING,
@@ -128,7 +128,7 @@ const COUNT_ABOVE_MAXIMUM =
 const BATCH_OF_129 =
   "batch has 129 entries; the maximum is 128; raise it with --max-seq-batch-keys (limits.maxBatchKeys)";
 /** Two more values are left. */
-const isAlmostFull = wasAsked("InitSeq", { key: "full", first: U64_MAX - 2n });
+const isAlmostFull = hasServed("InitSeq", { key: "full", first: U64_MAX - 2n });
 
 /** For one block, and for a batch of it. */
 const blockRows: readonly (Omit<Row, "request"> & { readonly block?: Uint8Array })[] = [
@@ -195,22 +195,25 @@ const blockRows: readonly (Omit<Row, "request"> & { readonly block?: Uint8Array 
   },
   {
     what: "fails where the driver answers with something else",
-    given: hears("sequence", applied({ type: "released" })),
+    given: driverAnswers("sequence", applied({ type: "released" })),
     answer: internal("the driver answered a sequence with released (the outcome is unknown)"),
   },
   {
     what: "fails where the driver returns no results",
-    given: hears("sequence", applied({ type: "sequence", groups: [] })),
+    given: driverAnswers("sequence", applied({ type: "sequence", groups: [] })),
     answer: internal("the driver answered a sequence with sequence (the outcome is unknown)"),
   },
   {
     what: "fails where the driver does not know the limits",
-    given: hears("sequence", applied({ type: "refused", refusal: { reason: "no-limits" } })),
+    given: driverAnswers(
+      "sequence",
+      applied({ type: "refused", refusal: { reason: "no-limits" } }),
+    ),
     answer: internal("the driver answered a sequence with refused (the outcome is unknown)"),
   },
   {
     what: "fails where the driver grants fewer blocks than were asked for",
-    given: hears(
+    given: driverAnswers(
       "sequence",
       applied({ type: "sequence", groups: [{ type: "granted", starts: [] }] }),
     ),
@@ -283,7 +286,7 @@ describeRows("GetSeqBatch", batch(ask("a", 1)), [
   },
   {
     what: "fails where the driver grants the first block only",
-    given: hears(
+    given: driverAnswers(
       "sequence",
       applied({ type: "sequence", groups: [{ type: "granted", starts: [0n] }] }),
     ),
@@ -294,12 +297,12 @@ describeRows("GetSeqBatch", batch(ask("a", 1)), [
 
 const TTL_MS = 10_000;
 const LEASE = { holder: new Uint8Array([1]), holder_epoch: 5n, ttl_ms: BigInt(TTL_MS) };
-const holdsLease = wasAsked("AcquireLease", LEASE);
+const holdsLease = hasServed("AcquireLease", LEASE);
 /** The first lease reaches as far as its time to live. */
 const FIRST_ID = START_MS + TTL_MS;
 const elsewhere = (type: "lease-acquire" | "lease-renew" | "lease-release"): Row => ({
   what: "fails where the driver answers with something else",
-  given: hears(type, applied({ type: "advanced", highWater: 0 })),
+  given: driverAnswers(type, applied({ type: "advanced", highWater: 0 })),
   answer: internal(`the driver answered ${type} with advanced`),
 });
 
@@ -379,7 +382,7 @@ describeRows("RenewLease", { lease_id: BigInt(FIRST_ID) }, [
   },
   {
     what: "refuses what a higher epoch of the holder took over",
-    given: wasAsked("AcquireLease", LEASE, { ...LEASE, holder_epoch: U64_MAX }),
+    given: hasServed("AcquireLease", LEASE, { ...LEASE, holder_epoch: U64_MAX }),
     answer: precondition(`lease ${FIRST_ID} was superseded by holder epoch ${U64_MAX}`),
   },
   ...[0n, 7n, 2n ** 46n, 2n ** 53n + 1n, U64_MAX].map((lease_id) => ({

@@ -17,7 +17,7 @@ import { LeaderHint } from "../../../src/gen/tsoracle/v1/tso.ts";
 import type { Endpoint } from "../../../src/net/endpoint.ts";
 import type { ClientTimers } from "../../../src/timers.ts";
 import { Agenda, type ScriptedEvent } from "./agenda.ts";
-import { type Flaw, spoil } from "./flawed-answer.ts";
+import { corruptAnswer, type Flaw } from "./flawed-answer.ts";
 
 export interface Behaviour {
   /** From the arrival of a request to when it is decided, and from then to the reply, ms. */
@@ -339,7 +339,7 @@ export class ScriptedWorld implements ClientWorld {
         }
         return {
           type: "answer",
-          value: spoil(work(leads && what.done ? current : undefined), request, what.how),
+          value: corruptAnswer(work(leads && what.done ? current : undefined), request, what.how),
         };
       case "forgetful":
         if (current === undefined || !leads) return this.#notLeader(endpoint, method, hint);

@@ -2,7 +2,7 @@
 export type Flaw = "count" | "key" | "epoch" | "range" | "empty";
 
 /** An answer with one flaw. It has the fields of all methods; a client ignores those of others. */
-export function spoil(answer: unknown, request: object, how: Flaw): unknown {
+export function corruptAnswer(answer: unknown, request: object, how: Flaw): unknown {
   const epochs = { epochHi: 0n, epochLo: 1n, epoch: { hi: 0n, lo: 1n } };
   const { count, key, entries } = { count: 1, key: "", entries: [], ...request } as {
     count: number;

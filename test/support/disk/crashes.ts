@@ -6,7 +6,7 @@ import { DiskCrashed, type FaultyDisk } from "../../../src/testing/faulty-disk.t
  * `before`: the operation is not done. `after`: it is done, and the process never hears of it.
  * Operations are counted from 1.
  */
-export interface Death {
+export interface CrashPoint {
   readonly operation: number;
   readonly when: "before" | "after";
 }
@@ -15,7 +15,7 @@ export interface Death {
  * The disk as a process sees it that dies. `faulty` is what it leaves: `powerCut` and `kill` tell
  * what the next process finds.
  */
-export function dyingDisk(faulty: FaultyDisk, { operation, when }: Death): Disk {
+export function crashingDisk(faulty: FaultyDisk, { operation, when }: CrashPoint): Disk {
   if (when === "before") {
     faulty.before = ({ number }) => {
       if (number === operation) faulty.kill();
@@ -73,6 +73,6 @@ export function withoutLock(disk: Disk): Disk {
 }
 
 /** What an operation fails with in a process that is dead: its own error, wrapped or not. */
-export function isDeath(error: unknown): boolean {
-  return error instanceof DiskCrashed || (error instanceof Error && isDeath(error.cause));
+export function isCrash(error: unknown): boolean {
+  return error instanceof DiskCrashed || (error instanceof Error && isCrash(error.cause));
 }

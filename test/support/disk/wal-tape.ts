@@ -26,7 +26,7 @@ import {
 import { simulateCluster } from "../../../src/testing/cluster/simulation.ts";
 import { assertHolds, assertRecovered } from "../../../src/testing/conformance/storage-batches.ts";
 import { FaultyDisk, type PowerCut } from "../../../src/testing/faulty-disk.ts";
-import { isDeath } from "./crashes.ts";
+import { isCrash } from "./crashes.ts";
 
 type TapeEvent =
   /** The state that the process began with. */
@@ -220,7 +220,7 @@ async function crash(
   disk.before = ({ name }) => {
     if (name === diesAt) disk.kill();
   };
-  await assert.rejects(storage.write(batch), isDeath);
+  await assert.rejects(storage.write(batch), isCrash);
   // Torn, it is lost in most cases; where every sector came through by chance it is there, and that
   // is not how this run went on.
   const tear = prng.below(2 ** 32);

@@ -31,7 +31,7 @@ import {
 import type { Holder } from "../../../src/stores/shared/administration.ts";
 
 /** How often each happens to a request, 0 to 1. */
-export interface Troubles {
+export interface FaultRates {
   /** It is carried out, and the answer is lost. */
   readonly lost: number;
   /** It is carried out after its caller has given up. */
@@ -58,7 +58,7 @@ interface Stored extends KeyValue {
 }
 
 export class FakeEtcd {
-  troubles: Troubles | undefined;
+  faultRates: FaultRates | undefined;
   readonly #random: Prng;
   readonly #version: Version;
   readonly #keys = new Map<string, Stored>();
@@ -122,7 +122,7 @@ export class FakeEtcd {
     let lastRead: unknown;
     /** Answers a request, possibly with the result that the last read had after the last write. */
     const answer = (path: string, request: unknown): unknown => {
-      const { stale = 0 } = this.troubles ?? {};
+      const { stale = 0 } = this.faultRates ?? {};
       if (stale === 0 || path !== METHODS.txn.path) return this.#answer(path, request);
       if (!isWrite(request)) {
         lastRead = request;
@@ -156,7 +156,7 @@ export class FakeEtcd {
     };
     if (method.path === METHODS.status.path) return fail(status.PERMISSION_DENIED, "no rights");
     const run = (): Answer => member.answer(method.path, request) as Answer;
-    const { lost = 0, late = 0, gone = 0, refused = 0, full = 0 } = this.troubles ?? {};
+    const { lost = 0, late = 0, gone = 0, refused = 0, full = 0 } = this.faultRates ?? {};
     const deadline = "context deadline exceeded";
     await pause(this.#random.below(5));
     if (this.#random.chance(gone)) {

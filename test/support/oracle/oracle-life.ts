@@ -129,12 +129,12 @@ export function restored(chunks: readonly Uint8Array[]): OracleMachine {
 /** @throws OracleError TSO_WRONG_FORMAT */
 export function prepare(machine: OracleMachine, chunks: readonly Uint8Array[]): Prepared {
   const sink = machine.stage();
-  for (const chunk of chunks) atOnce(sink.write(chunk));
-  return atOnce(sink.finish());
+  for (const chunk of chunks) expectSynchronous(sink.write(chunk));
+  return expectSynchronous(sink.finish());
 }
 
 /** The interface allows promises; the oracle's snapshots are synchronous. */
-export function atOnce<T>(value: T | Promise<T>): T {
+export function expectSynchronous<T>(value: T | Promise<T>): T {
   invariant(!(value instanceof Promise), "an oracle's snapshot never waits");
   return value;
 }

@@ -2,23 +2,23 @@
 import { setImmediate as turnOver } from "node:timers/promises";
 import { epoch } from "../../../src/base/epoch.ts";
 import { type NodeId, slot } from "../../../src/base/ids.ts";
+import { type Resolvers, withResolvers } from "../../../src/base/resolvers.ts";
 import { entryOutcomeCodec, frameCodec, type Part } from "../../../src/envelope/frame.ts";
 import type { Leadership, ProposalOutcome, ReplicatedLog } from "../../../src/log.ts";
-import { type Deferred, deferred } from "../deferred.ts";
 
 type ProposeOptions = Parameters<ReplicatedLog["propose"]>[1];
 
 interface Proposed {
   readonly parts: readonly Part[];
   readonly options: ProposeOptions;
-  readonly answer: Deferred<ProposalOutcome>;
+  readonly answer: Resolvers<ProposalOutcome>;
 }
 
 export class ScriptedLog implements ReplicatedLog {
   /** Every proposed entry, in order. */
   readonly proposed: Proposed[] = [];
   /** Barriers and confirmations that have no answer yet. */
-  readonly reads: Deferred<boolean>[] = [];
+  readonly reads: Resolvers<boolean>[] = [];
   /** Channels that a member lacks. */
   readonly unknown = new Set<string>();
   #settled = 0;
@@ -29,7 +29,7 @@ export class ScriptedLog implements ReplicatedLog {
   }
 
   propose(entry: Uint8Array, options?: ProposeOptions): Promise<ProposalOutcome> {
-    const answer = deferred<ProposalOutcome>();
+    const answer = withResolvers<ProposalOutcome>();
     this.proposed.push({ parts: frameCodec.decode(entry), options, answer });
     return answer.promise;
   }
@@ -54,7 +54,7 @@ export class ScriptedLog implements ReplicatedLog {
   }
 
   confirm(): Promise<boolean> {
-    const read = deferred<boolean>();
+    const read = withResolvers<boolean>();
     this.reads.push(read);
     return read.promise;
   }

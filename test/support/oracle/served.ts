@@ -55,7 +55,7 @@ export async function serve({
     clients.push(client);
     return client;
   };
-  if (memory?.leads !== false) await serves(server);
+  if (memory?.leads !== false) await waitUntilServing(server);
   return {
     driver,
     server,
@@ -75,12 +75,12 @@ export function addressOf(server: OracleServer): string {
   return server.address;
 }
 
-export async function serves(server: OracleServer): Promise<void> {
+export async function waitUntilServing(server: OracleServer): Promise<void> {
   for await (const state of server.states()) if (state.type === "serving") return;
   throw new Error("the server ended");
 }
 
-export async function servesNot(server: OracleServer): Promise<void> {
+export async function waitUntilNotServing(server: OracleServer): Promise<void> {
   for await (const state of server.states()) if (state.type === "not-serving") return;
 }
 
@@ -112,7 +112,7 @@ export function readHint(bytes: Uint8Array): Hint {
 /** Decodes an epoch. */
 export function epochOf(message: Value): bigint {
   if (!isFields(message)) throw new Error(`${typeof message} where an epoch should be`);
-  return (big(message["hi"]) << 64n) | big(message["lo"]);
+  return (asUint64(message["hi"]) << 64n) | asUint64(message["lo"]);
 }
 
 /** The fields of a reply; fails the test where the call failed. */
@@ -121,12 +121,12 @@ export function granted({ code, message, response }: Reply): Fields {
   return response;
 }
 
-export function big(value: Value): bigint {
+export function asUint64(value: Value): bigint {
   if (typeof value !== "bigint") throw new Error(`${typeof value} where a 64-bit number should be`);
   return value;
 }
 
-export function small(value: Value): number {
+export function asUint32(value: Value): number {
   if (typeof value !== "number") throw new Error(`${typeof value} where a 32-bit number should be`);
   return value;
 }
@@ -134,7 +134,7 @@ export function small(value: Value): number {
 /** Takes the next timestamp, packed. */
 export async function nextTimestamp(client: RawClient): Promise<bigint> {
   const { physical_ms, logical_start } = granted(await client.call("GetTs", { count: 1 }));
-  return packed(Number(big(physical_ms)), small(logical_start));
+  return packed(Number(asUint64(physical_ms)), asUint32(logical_start));
 }
 
 export function packed(physicalMs: number, logical = 0): bigint {
@@ -143,5 +143,5 @@ export function packed(physicalMs: number, logical = 0): bigint {
 
 /** Takes the next value of the sequence `key`. */
 export async function nextOf(client: RawClient, key: string): Promise<bigint> {
-  return big(granted(await client.call("GetSeq", { key, count: 1 }))["start"]);
+  return asUint64(granted(await client.call("GetSeq", { key, count: 1 }))["start"]);
 }

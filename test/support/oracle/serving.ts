@@ -201,7 +201,7 @@ export function value<T>(answer: Answer<T>): T {
   return answer.value;
 }
 
-export async function one({ serving }: ServingWorld): Promise<bigint> {
+export async function takeTimestamp({ serving }: ServingWorld): Promise<bigint> {
   return firstOf(value(await serving.getTs(1)));
 }
 

@@ -12,7 +12,7 @@ import { type OracleChange, OracleTables } from "../../../src/oracle/rules/state
  * Controls one call: it waits for the returned promise, and fails with what is thrown. `stored`: a
  * commit is stored before it fails.
  */
-export type Trouble = () =>
+export type StoreFault = () =>
   | undefined
   | "stored"
   | "fenced"
@@ -49,9 +49,9 @@ export class SharedProcess implements FencedStore {
   /** This process's calls, in the order in which they began. */
   readonly calls: string[] = [];
   /** Controls for the next commits, in order. */
-  readonly troubles: Trouble[] = [];
+  readonly faults: StoreFault[] = [];
   /** Controls for the next opens, in order. */
-  readonly openTroubles: Trouble[] = [];
+  readonly openFaults: StoreFault[] = [];
   /** What this process was told about the leader. */
   readonly watched: Watched<ServedLeadership>;
   closed = 0;
@@ -72,8 +72,8 @@ export class SharedProcess implements FencedStore {
   async open(leadership: Epoch): Promise<Iterable<OracleChange>> {
     this.calls.push(`open ${leadership}`);
     return this.#alone(async () => {
-      const trouble = await this.openTroubles.shift()?.();
-      if (trouble instanceof Error) throw trouble;
+      const fault = await this.openFaults.shift()?.();
+      if (fault instanceof Error) throw fault;
       if (leadership < this.#row.fence) {
         throw new OracleError(
           "TSO_FENCED",
@@ -91,12 +91,12 @@ export class SharedProcess implements FencedStore {
   ): Promise<"committed" | "fenced"> {
     this.calls.push(`commit ${changes.length}`);
     return this.#alone(async () => {
-      const trouble = await this.troubles.shift()?.();
-      if (trouble instanceof Error) throw trouble;
-      if (trouble === "fenced" || leadership !== this.#row.fence) return "fenced";
+      const fault = await this.faults.shift()?.();
+      if (fault instanceof Error) throw fault;
+      if (fault === "fenced" || leadership !== this.#row.fence) return "fenced";
       for (const change of changes) this.#row.tables.change(change);
       this.#row.commits.push({ changes: [...changes], epoch: leadership });
-      if (trouble === "stored") throw new Error("the answer was lost");
+      if (fault === "stored") throw new Error("the answer was lost");
       return "committed";
     });
   }

@@ -4,6 +4,7 @@
  * checkers judge the history.
  */
 
+import { type Resolvers, withResolvers } from "../../../src/base/resolvers.ts";
 import {
   type Answered,
   checkLeases,
@@ -27,29 +28,28 @@ import { storeDriverOnTimers } from "../../../src/oracle/drivers/store.ts";
 import { Serving } from "../../../src/server/requests/serving.ts";
 import type { Answer } from "../../../src/server/shared/answer.ts";
 import { resolveServerOptions } from "../../../src/server/shared/options.ts";
-import { type Deferred, deferred } from "../deferred.ts";
 import { START_MS } from "./served.ts";
 import { ManualTimers, settle } from "./serving.ts";
-import { type SharedProcess, SharedRow, type Trouble } from "./shared-store.ts";
+import { type SharedProcess, SharedRow, type StoreFault } from "./shared-store.ts";
 
 export type Outcome = "fails" | "stored" | "fenced" | "goes well";
 
 /** One of the two nodes, or the one that was last told that it leads. */
-export type Which = "first" | "second" | "newest";
+export type NodeChoice = "first" | "second" | "newest";
 
-export type Happening =
-  | { readonly type: "ask"; readonly node: Which; readonly what: Question }
+export type WorldEvent =
+  | { readonly type: "ask"; readonly node: NodeChoice; readonly what: OracleRequest }
   /**
    * The node is told that it leads, under an epoch above all others. The other node is told
    * nothing.
    */
-  | { readonly type: "lead"; readonly node: Which }
-  | { readonly type: "follow" | "lose"; readonly node: Which }
-  | { readonly type: "clock"; readonly node: Which; readonly by: number }
+  | { readonly type: "lead"; readonly node: NodeChoice }
+  | { readonly type: "follow" | "lose"; readonly node: NodeChoice }
+  | { readonly type: "clock"; readonly node: NodeChoice; readonly by: number }
   /** Controls the node's next commit or open. */
   | {
       readonly type: "trouble";
-      readonly node: Which;
+      readonly node: NodeChoice;
       readonly on: "commit" | "open";
       readonly outcome: Outcome;
     }
@@ -57,12 +57,12 @@ export type Happening =
    * The node's next commit stalls until it is released, and then ends as told; or it is stored at
    * once, and only its answer stalls.
    */
-  | { readonly type: "stall"; readonly node: Which; readonly what: "commit" | "answer" }
+  | { readonly type: "stall"; readonly node: NodeChoice; readonly what: "commit" | "answer" }
   | { readonly type: "release"; readonly outcome: Outcome }
   | { readonly type: "settle" }
   | { readonly type: "time"; readonly ms: number };
 
-export type Question =
+export type OracleRequest =
   | { readonly type: "timestamps"; readonly count: number }
   | {
       readonly type: "blocks";
@@ -94,7 +94,7 @@ export class SharedWorld {
   readonly seen = { granted: 0, refused: 0, uncertain: 0, bothServed: false };
   readonly #nodes: readonly [Node, Node];
   #newest: Node;
-  readonly #stalls: Deferred<Outcome>[] = [];
+  readonly #stalls: Resolvers<Outcome>[] = [];
   readonly #asked: Promise<void>[] = [];
   readonly #timestamps: TimestampGrant[] = [];
   readonly #safePoints: SafePointRead[] = [];
@@ -116,7 +116,7 @@ export class SharedWorld {
     this.#newest = second;
   }
 
-  async happen(next: Happening): Promise<void> {
+  async happen(next: WorldEvent): Promise<void> {
     const [first, second] = this.#nodes;
     const node =
       "node" in next && next.node !== "newest" ? { first, second }[next.node] : this.#newest;
@@ -139,13 +139,13 @@ export class SharedWorld {
         this.#latestMs = Math.max(this.#latestMs, node.clock.now);
         return;
       case "trouble":
-        (next.on === "commit" ? node.process.troubles : node.process.openTroubles).push(() =>
-          troubleOf(next.outcome),
+        (next.on === "commit" ? node.process.faults : node.process.openFaults).push(() =>
+          faultOf(next.outcome),
         );
         return;
       case "stall":
         if (next.what === "answer") node.lateAnswers += 1;
-        else node.process.troubles.push(() => this.#stall().then(troubleOf));
+        else node.process.faults.push(() => this.#stall().then(faultOf));
         return;
       case "release":
         this.#stalls.shift()?.resolve(next.outcome);
@@ -164,8 +164,8 @@ export class SharedWorld {
   /** Removes all faults, waits for every answer, and makes one more request, which must succeed. */
   async heal(): Promise<void> {
     for (const node of this.#nodes) {
-      node.process.troubles.length = 0;
-      node.process.openTroubles.length = 0;
+      node.process.faults.length = 0;
+      node.process.openFaults.length = 0;
       node.lateAnswers = 0;
       node.clock.now = this.#latestMs;
     }
@@ -251,12 +251,12 @@ export class SharedWorld {
   }
 
   #stall(): Promise<Outcome> {
-    const stall = deferred<Outcome>();
+    const stall = withResolvers<Outcome>();
     this.#stalls.push(stall);
     return stall.promise;
   }
 
-  async #ask(node: Node, what: Question): Promise<void> {
+  async #ask(node: Node, what: OracleRequest): Promise<void> {
     const { serving } = node;
     const invokedAt = this.#tick();
     const times = (): Answered => ({ invokedAt, respondedAt: this.#tick() });
@@ -388,7 +388,7 @@ function isUncertain(answer: Answer<unknown>): boolean {
   );
 }
 
-function troubleOf(outcome: Outcome): ReturnType<Trouble> {
+function faultOf(outcome: Outcome): ReturnType<StoreFault> {
   switch (outcome) {
     case "fails":
       return new Error("no route");

@@ -90,7 +90,7 @@ export const anyEntry: fc.Arbitrary<Entry> = fc
   .map(({ slot, ...rest }) => createEntry({ slot: slot as Slot, ...rest }));
 
 /** A part of a log: `entries` follow slot `base`, whose chain is `baseChain`. */
-export interface Piece {
+export interface LogRange {
   readonly base: Slot;
   readonly baseChain: number;
   readonly entries: readonly Entry[];
@@ -99,7 +99,7 @@ export interface Piece {
 /**
  * Consecutive, chained entries after any slot, or none. They end before the highest possible slot.
  */
-export const anyEntries: fc.Arbitrary<Piece> = fc
+export const anyEntries: fc.Arbitrary<LogRange> = fc
   .record({
     base: fc.oneof(upTo(Number.MAX_SAFE_INTEGER - 6), fc.constant(Number.MAX_SAFE_INTEGER - 6)),
     baseChain: u32,

@@ -93,7 +93,7 @@ const NOT_IN_REST: ReadonlySet<string> = new Set([
 ]);
 
 /** A generator without randomness: the core draws only times, which are not explored. */
-export const NO_CHANCE: Prng = {
+export const CONSTANT_PRNG: Prng = {
   next: () => 0,
   below: () => 0,
   chance: () => false,
@@ -143,7 +143,7 @@ export function thaw(frozen: Frozen, node: NodeId, options: CoreOptions): PaxosR
   const replica = new PaxosReplica(
     { node, storageId: storageOf(node), boot, image: memory, runs: runsOf(log), tail },
     options,
-    NO_CHANCE,
+    CONSTANT_PRNG,
   );
   const images = new ImageQueue(frozen.disk.image);
   for (const { image, ops } of frozen.batches) images.handOut(image, ops, { tick: 0, bytes: 0 });
@@ -176,7 +176,7 @@ export function boot(
     runs: runsOf(log),
     tail: log.entries,
   };
-  const replica = new PaxosReplica(recovered, options, NO_CHANCE);
+  const replica = new PaxosReplica(recovered, options, CONSTANT_PRNG);
   replica.step(ticks(options.probationTicks), 0);
   return replica;
 }

@@ -9,7 +9,7 @@ import { votersOf } from "../../../src/paxos/core/model/configuration.ts";
 import { Violation } from "../../../src/testing/cluster/observed.ts";
 import { ballotOf, entriesText } from "../paxos/paxos-text.ts";
 import type { Local, Outcome } from "./local.ts";
-import { begins, clash, common, configAt, type Log, prefix } from "./logs.ts";
+import { commonPrefix, configAt, findConflict, type Log, prefix, startsWith } from "./logs.ts";
 
 /** The log of a ballot's leader, which only grows. */
 interface LeaderLog {
@@ -135,10 +135,10 @@ function withLeaderLog(
 function withVote(votes: readonly Vote[], { disk: { image, log } }: Local): readonly Vote[] {
   if (image.accepted.round === 0) return votes; // genesis
   const same = votes.filter(({ ballot }) => sameBallot(ballot, image.accepted));
-  if (same.some((vote) => begins(vote.log, log))) return votes;
+  if (same.some((vote) => startsWith(vote.log, log))) return votes;
   const acked = Math.max(0, ...same.map((vote) => vote.acked));
   const kept = votes.filter(
-    (vote) => !sameBallot(vote.ballot, image.accepted) || !begins(log, vote.log),
+    (vote) => !sameBallot(vote.ballot, image.accepted) || !startsWith(log, vote.log),
   );
   return [...kept, { ballot: image.accepted, log, acked }].sort(
     (a, b) => compareBallots(a.ballot, b.ballot) || a.log.id - b.log.id,
@@ -155,11 +155,11 @@ function chosenOf({ ballot, log }: LeaderLog, histories: readonly NodeHistory[],
     histories.map(({ node, votes }) => {
       const own = votes
         .filter((vote) => sameBallot(vote.ballot, ballot))
-        .map((vote) => common(vote.log, log).last);
+        .map((vote) => commonPrefix(vote.log, log).last);
       return [node, Math.max(0, ...own)];
     }),
   );
-  let chosen = common(log, before);
+  let chosen = commonPrefix(log, before);
   for (;;) {
     const voters = votersOf(configAt(chosen, chosen.last));
     const through = voters.map((id) => held.get(id) ?? 0).sort((a, b) => b - a);
@@ -181,7 +181,7 @@ function assertInvariants(histories: readonly NodeHistory[], genesis: Log): void
   let chosen = genesis;
   for (const [index, leaderLog] of leaderLogs.entries()) {
     const now = chosenOf(leaderLog, histories, chosen);
-    if (!begins(now, chosen) && !begins(chosen, now)) {
+    if (!startsWith(now, chosen) && !startsWith(chosen, now)) {
       throw new Violation("agreement", "only one entry is chosen for a slot", {
         chosen: logText(chosen),
         ballot: ballotOf(leaderLog.ballot),
@@ -189,7 +189,7 @@ function assertInvariants(histories: readonly NodeHistory[], genesis: Log): void
       });
     }
     for (const later of leaderLogs.slice(index + 1)) {
-      if (!begins(later.log, now)) {
+      if (!startsWith(later.log, now)) {
         throw new Violation(
           "completeness",
           "a leader's log has everything that was chosen at a lower ballot",
@@ -205,7 +205,7 @@ function assertInvariants(histories: readonly NodeHistory[], genesis: Log): void
     if (now.last > chosen.last) chosen = now;
   }
   for (const { node, decided, refused } of histories) {
-    if (!begins(chosen, decided)) {
+    if (!startsWith(chosen, decided)) {
       throw new Violation("agreement", "an entry that a node knows to be decided is chosen", {
         node,
         decided: logText(decided),
@@ -238,7 +238,7 @@ function assertVotes(histories: readonly NodeHistory[], leaderLogs: readonly Lea
       const held =
         leaderLog === undefined
           ? 0
-          : Math.max(...own.map(({ log }) => common(log, leaderLog.log).last));
+          : Math.max(...own.map(({ log }) => commonPrefix(log, leaderLog.log).last));
       if (leaderLog === undefined || acked > held) {
         throw new Violation("ack-durable", "a node acknowledges only entries of the leader's log", {
           node,
@@ -255,7 +255,7 @@ function assertVotes(histories: readonly NodeHistory[], leaderLogs: readonly Lea
 function assertUnique(logs: readonly { readonly log: Log }[]): void {
   for (const [index, { log: a }] of logs.entries()) {
     for (const { log: b } of logs.slice(index + 1)) {
-      const both = clash(a, b);
+      const both = findConflict(a, b);
       if (both !== undefined) {
         throw new Violation("slot-origin-unique", "a slot and an origin identify one entry", {
           slot: both.slot,

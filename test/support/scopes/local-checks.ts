@@ -6,7 +6,7 @@ import type { ProtocolMessage } from "../../../src/paxos/core/model/messages.ts"
 import { Violation } from "../../../src/testing/cluster/observed.ts";
 import { ballotOf, messageText } from "../paxos/paxos-text.ts";
 import type { Disk, Frozen } from "./frozen.ts";
-import { begins, configAt, type Log, prefix } from "./logs.ts";
+import { configAt, type Log, prefix, startsWith } from "./logs.ts";
 
 /** The command of each proposal, by which it is found in a log. */
 export function payloadOf(id: RequestNumber): string {
@@ -43,7 +43,7 @@ export function written(node: NodeId, disk: Disk, log: Log, image: Image): Disk 
   if (image.last !== log.last || image.lastChain !== (log.entry?.chain ?? 0)) {
     throw new Violation("disk", "an image names the last entry of its log", details);
   }
-  if (!begins(log, prefix(disk.log, before.decidedThrough))) {
+  if (!startsWith(log, prefix(disk.log, before.decidedThrough))) {
     throw new Violation("agreement", "a decided entry never changes", details);
   }
   assertMembers(node, image, log);
@@ -72,7 +72,7 @@ export function assertFollows(node: NodeId, before: Frozen, after: Frozen): void
   if (after.memory.decidedThrough < before.memory.decidedThrough) {
     throw new Violation("mono", "a decided entry stays decided", { node });
   }
-  if (!begins(after.log, prefix(before.log, before.memory.decidedThrough))) {
+  if (!startsWith(after.log, prefix(before.log, before.memory.decidedThrough))) {
     throw new Violation("agreement", "a decided entry never changes", {
       node,
       through: before.memory.decidedThrough,
@@ -84,7 +84,7 @@ export function assertFollows(node: NodeId, before: Frozen, after: Frozen): void
     was.type === "leader" &&
     is.type === "leader" &&
     sameBallot(was.ballot, is.ballot) &&
-    !begins(after.log, before.log)
+    !startsWith(after.log, before.log)
   ) {
     throw new Violation("prefix", "a leader's log only grows", { node });
   }
@@ -110,7 +110,7 @@ export function assertDurable(
   if (apply.through > after.memory.decidedThrough) {
     throw new Violation("apply-order", "only decided entries are applied", { node });
   }
-  if (apply.through > log.last || !begins(log, prefix(after.log, apply.through))) {
+  if (apply.through > log.last || !startsWith(log, prefix(after.log, apply.through))) {
     throw new Violation(
       "apply-order",
       "an entry is applied only after the node's own disk has it",

@@ -102,7 +102,7 @@ export function configAt(log: Log, at: Slot): Configuration {
 }
 
 /** The longest common beginning of both logs. */
-export function common(a: Log, b: Log): Log {
+export function commonPrefix(a: Log, b: Log): Log {
   let left = prefix(a, b.last);
   let right = prefix(b, a.last);
   while (left !== right) {
@@ -113,7 +113,7 @@ export function common(a: Log, b: Log): Log {
 }
 
 /** Whether `log` begins with `start`. */
-export function begins(log: Log, start: Log): boolean {
+export function startsWith(log: Log, start: Log): boolean {
   return prefix(log, start.last) === start;
 }
 
@@ -125,7 +125,7 @@ export function runsOf(log: Log): readonly OriginRun[] {
 }
 
 /** Finds a slot at which both logs have the same origin but different entries (see INV-2). */
-export function clash(
+export function findConflict(
   a: Log,
   b: Log,
 ): { readonly slot: Slot; readonly origin: Ballot } | undefined {

@@ -1,3 +1,4 @@
+import { withResolvers } from "../../../src/base/resolvers.ts";
 import { ClientSocket } from "../../../src/grpc/client-socket.ts";
 import type { CallEnd } from "../../../src/grpc/core/client-call.ts";
 import type { ClientStream } from "../../../src/grpc/core/client-stream.ts";
@@ -5,7 +6,6 @@ import { requestBlock } from "../../../src/grpc/core/request-block.ts";
 import type { Field } from "../../../src/grpc/core/service.ts";
 import { type Dialled, dial } from "../../../src/net/dial.ts";
 import { type ClientTls, clientSecurity } from "../../../src/net/tls.ts";
-import { deferred } from "../deferred.ts";
 import { STREAM, UNARY } from "./grpc-peers.ts";
 
 const MESSAGE_MAX = 4 * 1024 * 1024;
@@ -42,8 +42,8 @@ export class Caller {
 
   private constructor(connected: Dialled, port: number, isSecure: boolean) {
     if (connected.type === "failed") throw new Error(connected.details);
-    const gone = deferred<string>();
-    const closed = deferred<void>();
+    const gone = withResolvers<string>();
+    const closed = withResolvers<void>();
     this.socket = new ClientSocket(connected.socket, {
       messageMax: MESSAGE_MAX,
       keepaliveMs: NEVER_MS,
@@ -96,13 +96,13 @@ export class Caller {
     onSent = () => undefined,
   }: CallOptions & { readonly onSent?: () => void } = {}): OpenCall {
     const messages: Buffer[] = [];
-    const ended = deferred<CallEnd>();
-    let next = deferred<Buffer>();
+    const ended = withResolvers<CallEnd>();
+    let next = withResolvers<Buffer>();
     const onMessage = (octets: Uint8Array): void => {
       const message = Buffer.from(octets);
       messages.push(message);
       next.resolve(message);
-      next = deferred();
+      next = withResolvers();
     };
     const stream = this.socket.stream(this.head({ path, metadata }), {
       onMessage,

@@ -12,7 +12,7 @@ import { Status } from "../../../src/grpc/core/status.ts";
 import { ErrorCode, PREFACE, uint32 } from "../../../src/http2/codes.ts";
 import { toHex } from "../decoding.ts";
 import { headOf } from "./grpc-wire.ts";
-import { framesIn, joined } from "./http2-wire.ts";
+import { concatenate, framesIn } from "./http2-wire.ts";
 
 /** Octets of a message. */
 const MESSAGE_MAX = 4_096;
@@ -182,7 +182,7 @@ function run(
   pieces: readonly Uint8Array[],
 ): { readonly log: readonly string[]; readonly output: string } {
   for (const piece of pieces) end.http.receive(piece.slice());
-  const output = joined(end.http.take());
+  const output = concatenate(end.http.take());
   const length = pieces.reduce((sum, piece) => sum + piece.length, 0);
   invariant(output.length < 10_000 + 500 * length, "there are not many more octets out than in", {
     length,
@@ -229,12 +229,12 @@ export function realTraffic(): {
   const fromClient: Uint8Array[] = [];
   const fromServer: Uint8Array[] = [];
   for (let turn = 0; turn < 4; turn++) {
-    const said = joined(client.http.take());
+    const said = concatenate(client.http.take());
     fromClient.push(said);
     server.http.receive(said);
-    const answered = joined(server.http.take());
+    const answered = concatenate(server.http.take());
     fromServer.push(answered);
     client.http.receive(answered);
   }
-  return { fromClient: joined(fromClient), fromServer: joined(fromServer) };
+  return { fromClient: concatenate(fromClient), fromServer: concatenate(fromServer) };
 }

@@ -53,7 +53,7 @@ const STILL_TRIPS = 10;
  * Waits until `progress` stays as it is, however often `roundTrip` shows that both ends have read
  * all that could be sent. Returns it.
  */
-export async function standstill(
+export async function waitForStall(
   progress: () => number,
   roundTrip: () => Promise<unknown>,
 ): Promise<number> {

@@ -11,7 +11,7 @@ import type { Method } from "../../../src/grpc/core/service.ts";
 import { errorName, Flag, FrameType, PREFACE, uint32 } from "../../../src/http2/codes.ts";
 import { HpackDecoder } from "../../../src/http2/hpack/decoder.ts";
 import type { Field } from "../../../src/http2/hpack/field.ts";
-import { type Frame, frame, framesIn, headers, joined, settings } from "./http2-wire.ts";
+import { concatenate, type Frame, frame, framesIn, headers, settings } from "./http2-wire.ts";
 
 export const headOf = (path: string, metadata: readonly Field[] = []): Uint8Array =>
   requestBlock({ isSecure: false, authority: "here", path, userAgent: "test", metadata });
@@ -41,16 +41,16 @@ export function dataOf(id: number, octets: Uint8Array, isEnd: boolean): Uint8Arr
       ),
     );
   }
-  return joined(parts);
+  return concatenate(parts);
 }
 
 /**
  * What a server said on one stream, as text: its fields, the octets of its data, how it was reset.
  */
-export type Said = readonly string[];
+export type StreamOutput = readonly string[];
 
 /** A server of ours, and a client that need not keep the rules. */
-export class ServedRaw {
+export class ServerUnderTest {
   readonly budget = new ReceiveBudget(1_000_000);
   /** Calls that were refused before they reached a method. */
   readonly refused: { readonly path: string | undefined; readonly code: number }[] = [];
@@ -77,11 +77,15 @@ export class ServedRaw {
   /** Returns the frames that are answered. */
   send(...octets: readonly Uint8Array[]): readonly Frame[] {
     for (const part of octets) this.server.http.receive(part);
-    return framesIn(joined(this.server.http.take()));
+    return framesIn(concatenate(this.server.http.take()));
   }
 
   /** Makes a call with other fields than usual, or without some, and returns what is said to it. */
-  call(change: Readonly<Record<string, string | undefined>>, body: Uint8Array, isEnd = true): Said {
+  call(
+    change: Readonly<Record<string, string | undefined>>,
+    body: Uint8Array,
+    isEnd = true,
+  ): StreamOutput {
     const fields = {
       ":method": "POST",
       ":scheme": "http",
@@ -100,7 +104,7 @@ export class ServedRaw {
     );
   }
 
-  said(frames: readonly Frame[], id: number): Said {
+  said(frames: readonly Frame[], id: number): StreamOutput {
     return frames.flatMap(({ type, flags, id: stream, payload }) => {
       const end = (flags & Flag.END_STREAM) === 0 ? [] : ["end"];
       const fields =
@@ -116,7 +120,7 @@ export class ServedRaw {
 }
 
 /** A client of ours, and a server that need not keep the rules. */
-export class CalledRaw {
+export class ClientUnderTest {
   readonly client: ClientConnection;
   /** How calls ended, in that order. */
   readonly ends: { readonly end: CallEnd; readonly message: Uint8Array | undefined }[] = [];
@@ -144,7 +148,7 @@ export class CalledRaw {
 
   send(...octets: readonly Uint8Array[]): readonly Frame[] {
     for (const part of octets) this.client.receive(part);
-    const sent = joined(this.client.http.take());
+    const sent = concatenate(this.client.http.take());
     return framesIn(
       sent[0] === PREFACE[0] && sent[1] === PREFACE[1] ? sent.subarray(PREFACE.length) : sent,
     );
@@ -157,7 +161,7 @@ export const RESPONSE_FIELDS: readonly Field[] = [
 ];
 
 /** Both ends, ours. */
-export class Joined {
+export class ConnectedPair {
   readonly budget = new ReceiveBudget(64_000_000);
   readonly server: ServerConnection;
   readonly client: ClientConnection;
@@ -185,9 +189,9 @@ export class Joined {
     let fromClient = 0;
     let fromServer = 0;
     for (let isAny = true; isAny; ) {
-      const asked = joined(this.client.http.take());
+      const asked = concatenate(this.client.http.take());
       this.server.http.receive(asked);
-      const answered = joined(this.server.http.take());
+      const answered = concatenate(this.server.http.take());
       this.client.receive(answered);
       fromClient += asked.length;
       fromServer += answered.length;

@@ -14,7 +14,7 @@ export interface Frame {
   readonly payload: Uint8Array;
 }
 
-export function joined(parts: readonly Uint8Array[]): Uint8Array {
+export function concatenate(parts: readonly Uint8Array[]): Uint8Array {
   return new Uint8Array(Buffer.concat(parts));
 }
 
@@ -51,7 +51,7 @@ export function framesIn(octets: Uint8Array): readonly Frame[] {
   return frames;
 }
 
-export const four = (value: number): readonly number[] =>
+export const uint32Bytes = (value: number): readonly number[] =>
   [value >>> 24, value >>> 16, value >>> 8, value].map((octet) => octet & 0xff);
 
 export const settings = (...pairs: readonly (readonly [id: number, value: number])[]): Uint8Array =>
@@ -59,15 +59,15 @@ export const settings = (...pairs: readonly (readonly [id: number, value: number
     FrameType.SETTINGS,
     0,
     0,
-    pairs.flatMap(([id, value]) => [0, id, ...four(value)]),
+    pairs.flatMap(([id, value]) => [0, id, ...uint32Bytes(value)]),
   );
 
 export const windowUpdate = (id: number, increment: number): Uint8Array =>
-  frame(FrameType.WINDOW_UPDATE, 0, id, four(increment));
+  frame(FrameType.WINDOW_UPDATE, 0, id, uint32Bytes(increment));
 export const rst = (id: number, code: number): Uint8Array =>
-  frame(FrameType.RST_STREAM, 0, id, four(code));
+  frame(FrameType.RST_STREAM, 0, id, uint32Bytes(code));
 export const goaway = (last: number, code: number): Uint8Array =>
-  frame(FrameType.GOAWAY, 0, 0, [...four(last), ...four(code)]);
+  frame(FrameType.GOAWAY, 0, 0, [...uint32Bytes(last), ...uint32Bytes(code)]);
 export const data = (id: number, length: number, isEnd = false): Uint8Array =>
   frame(FrameType.DATA, isEnd ? Flag.END_STREAM : 0, id, new Uint8Array(length));
 
@@ -92,7 +92,7 @@ export const headers = (
   );
 
 /** One end, and what it told the layer above, as text. */
-export class Tested {
+export class ConnectionUnderTest {
   readonly connection: Connection<undefined, undefined>;
   readonly events: string[] = [];
   /** Whether octets that come are used at once. */
@@ -124,7 +124,7 @@ export class Tested {
 
   /** The frames that leave, without a client's preface. */
   take(): readonly Frame[] {
-    const octets = joined(this.connection.take());
+    const octets = concatenate(this.connection.take());
     return framesIn(
       octets[0] === PREFACE[0] && octets[1] === PREFACE[1]
         ? octets.subarray(PREFACE.length)
@@ -144,11 +144,11 @@ export class Tested {
 }
 
 /** A connection after the peer's first words. */
-export function opened(
-  options: ConstructorParameters<typeof Tested>[0],
+export function openConnection(
+  options: ConstructorParameters<typeof ConnectionUnderTest>[0],
   ...first: readonly Uint8Array[]
-): Tested {
-  const tested = new Tested(options);
+): ConnectionUnderTest {
+  const tested = new ConnectionUnderTest(options);
   tested.answer(...(options.role === "server" ? [PREFACE] : []), settings(), ...first);
   tested.events.length = 0;
   return tested;

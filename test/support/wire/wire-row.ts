@@ -5,9 +5,9 @@
 import { status } from "@grpc/grpc-js";
 import { beforeAll, describe, expect, test, vi } from "vitest";
 import { type Epoch, epoch } from "../../../src/base/epoch.ts";
+import { withResolvers } from "../../../src/base/resolvers.ts";
 import type { Submitted } from "../../../src/oracle/driver.ts";
 import type { OracleCommand, OracleOutcome } from "../../../src/oracle/rules/command.ts";
-import { deferred } from "../deferred.ts";
 import {
   type Failed,
   failureOf,
@@ -20,8 +20,8 @@ import {
   type ServedOptions,
   START_MS,
   serve,
-  serves,
-  servesNot,
+  waitUntilNotServing,
+  waitUntilServing,
 } from "../oracle/served.ts";
 import type { Fields } from "./raw-client.ts";
 
@@ -100,7 +100,7 @@ async function holds(
     let next = clock.now === Number(first >> 18n) ? first + 1n : packed(clock.now);
     if (!staysServing) {
       if (server.state.type !== "serving") driver.lead();
-      await serves(server);
+      await waitUntilServing(server);
       next = packed(Math.max(highWater + 1, clock.now));
     }
     expect(await nextTimestamp(client)).toBe(next);
@@ -132,20 +132,20 @@ export const follows =
   (leader?: { readonly epoch: Epoch; readonly endpoint?: string }): Condition =>
   async ({ driver, server }) => {
     driver.follow(leader);
-    await servesNot(server);
+    await waitUntilNotServing(server);
     return undefined;
   };
 
 export const knowsNoLeader: Condition = async ({ driver, server }) => {
   driver.loseLeader();
-  await servesNot(server);
+  await waitUntilNotServing(server);
   return undefined;
 };
 
 /** Leads, and its take-over is on its way. */
 export const takesOver: Condition = async (served) => {
   await knowsNoLeader(served);
-  const { promise, resolve } = deferred<"committed">();
+  const { promise, resolve } = withResolvers<"committed">();
   served.driver.script(promise);
   served.driver.lead();
   for await (const state of served.server.states()) {
@@ -153,7 +153,7 @@ export const takesOver: Condition = async (served) => {
   }
   return () => {
     resolve("committed");
-    return serves(served.server);
+    return waitUntilServing(served.server);
   };
 };
 
@@ -165,7 +165,7 @@ export const isNotConfirmed: Condition = ({ driver }) => {
 };
 
 /** Its driver answers commands of one type so. */
-export const hears =
+export const driverAnswers =
   (type: OracleCommand["type"], submitted: Submitted): Condition =>
   ({ driver }) => {
     driver.answer = (command) => (command.type === type ? submitted : undefined);
@@ -193,7 +193,7 @@ export const needsWindow: Condition = ({ clock }) => {
   return undefined;
 };
 
-export const wasAsked =
+export const hasServed =
   (method: string, ...requests: readonly Fields[]): Condition =>
   async ({ client }) => {
     for (const request of requests) granted(await client.call(method, request));
@@ -246,7 +246,7 @@ export function driverRows(
     given = needsNothing,
   }: { readonly prefix?: string; readonly given?: Condition } = {},
 ): readonly Row[] {
-  const answered = (submitted: Submitted): Condition => all(given, hears(type, submitted));
+  const answered = (submitted: Submitted): Condition => all(given, driverAnswers(type, submitted));
   return [
     ...(["not-leader", "epoch-differs", "superseded", "transferring"] as const).map((reason) => ({
       what: `is refused where the driver does not lead: ${reason}`,

@@ -5,16 +5,16 @@
 import { expect, test } from "vitest";
 import { epoch } from "../../../src/base/epoch.ts";
 import type { NodeId, Slot } from "../../../src/base/ids.ts";
+import { withResolvers } from "../../../src/base/resolvers.ts";
 import { channel } from "../../../src/channels/channel.ts";
 import { entryOutcomeCodec } from "../../../src/envelope/frame.ts";
 import type { ReplicatedLog } from "../../../src/log.ts";
-import { deferred } from "../../support/deferred.ts";
 
 test.each(["membersWithoutChannel", "lacking"])(
   "a member that %s begins to list never receives entries that waited",
   async (name) => {
-    const asked = deferred<void>();
-    const decided = deferred<void>();
+    const asked = withResolvers<void>();
+    const decided = withResolvers<void>();
     const lacking: NodeId[] = [];
     let appended = 0;
     /** A host's own log, which decides when the test says so. */

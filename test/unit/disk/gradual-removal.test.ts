@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import type { NodeId } from "../../../src/base/ids.ts";
+import { withResolvers } from "../../../src/base/resolvers.ts";
 import { createJournal } from "../../../src/disk/journal.ts";
 import { nodeDisk } from "../../../src/disk/node-disk.ts";
 import { BaseWriter } from "../../../src/oracle/drivers/file-base.ts";
@@ -13,7 +14,6 @@ import type { LogStorage } from "../../../src/paxos/storage/log-storage.ts";
 import { dataPath } from "../../../src/paxos/storage/snapshot-metas.ts";
 import { openWal } from "../../../src/paxos/storage/wal.ts";
 import { formAlone } from "../../../src/testing/conformance/storage-batches.ts";
-import { deferred } from "../../support/deferred.ts";
 
 const MIB = 1024 * 1024;
 const BYTES = 17 * MIB;
@@ -108,7 +108,7 @@ test("a snapshot is freed that way, also one that was read", async () => {
 
 test("a snapshot that is being read stays whole for its reader", async () => {
   const { storage, path } = await withSnapshot();
-  const answer = deferred<Uint8Array>();
+  const answer = withResolvers<Uint8Array>();
   vi.spyOn(nodeDisk, "readPart").mockReturnValue(answer.promise);
   const read = storage.readSnapshot(ID, 0, 1);
   expect(await bytesAfter(path, () => storage.dropSnapshot(ID))).toBe(BYTES);

@@ -14,7 +14,7 @@ import { Status } from "../../../src/grpc/core/status.ts";
 import { ErrorCode } from "../../../src/http2/codes.ts";
 import { property } from "../../support/property.ts";
 import { headOf } from "../../support/wire/grpc-wire.ts";
-import { joined } from "../../support/wire/http2-wire.ts";
+import { concatenate } from "../../support/wire/http2-wire.ts";
 
 /** A message that says whose it is: four octets of number, then octets that follow from it. */
 function messageOf(number: number, length: number): Uint8Array {
@@ -208,8 +208,8 @@ class World {
 
   /** Some of what is on its way arrives, each way. Returns whether anything was. */
   move(up: number, down: number): boolean {
-    this.#toServer = joined([this.#toServer, ...this.#client.http.take()]);
-    this.#toClient = joined([this.#toClient, ...this.#server.http.take()]);
+    this.#toServer = concatenate([this.#toServer, ...this.#client.http.take()]);
+    this.#toClient = concatenate([this.#toClient, ...this.#server.http.take()]);
     const isAny = this.#toServer.length + this.#toClient.length > 0;
     this.#server.http.receive(this.#toServer.subarray(0, up));
     this.#client.receive(this.#toClient.subarray(0, down));

@@ -3,13 +3,20 @@ import { describe, expect, test } from "vitest";
 import { ErrorCode, Flag, FrameType, Setting } from "../../../src/http2/codes.ts";
 import type { Field } from "../../../src/http2/hpack/field.ts";
 import {
-  CalledRaw,
+  ClientUnderTest,
   dataOf,
   headOf,
   prefixed,
   RESPONSE_FIELDS,
 } from "../../support/wire/grpc-wire.ts";
-import { errorsIn, goaway, headers, joined, rst, settings } from "../../support/wire/http2-wire.ts";
+import {
+  concatenate,
+  errorsIn,
+  goaway,
+  headers,
+  rst,
+  settings,
+} from "../../support/wire/http2-wire.ts";
 
 const head = (id: number, ...more: readonly Field[]): Uint8Array =>
   headers(id, [...RESPONSE_FIELDS, ...more]);
@@ -19,7 +26,7 @@ const MESSAGE = prefixed([7, 8]);
 
 /** How one call ends that is answered with `octets`, and what the client says to it. */
 function answered(...octets: readonly Uint8Array[]) {
-  const called = new CalledRaw();
+  const called = new ClientUnderTest();
   called.call();
   called.send();
   const errors = errorsIn(called.send(...octets));
@@ -115,13 +122,13 @@ test.each<
   ],
   [
     "a message and a half",
-    [head(1), dataOf(1, joined([MESSAGE, MESSAGE.subarray(0, 6)]), false), status(1, 0)],
+    [head(1), dataOf(1, concatenate([MESSAGE, MESSAGE.subarray(0, 6)]), false), status(1, 0)],
     /within a message/,
     true,
   ],
   [
     "two messages",
-    [head(1), dataOf(1, joined([MESSAGE, MESSAGE]), false), status(1, 0)],
+    [head(1), dataOf(1, concatenate([MESSAGE, MESSAGE]), false), status(1, 0)],
     /two messages/,
     true,
   ],
@@ -175,8 +182,9 @@ test("a reset after a whole answer takes nothing back", () => {
 
 describe("calls for which the server has no room", () => {
   const notFound = headers(1, [...RESPONSE_FIELDS, ["grpc-status", "5"]], true);
-  const full = (): CalledRaw => new CalledRaw(settings([Setting.MAX_CONCURRENT_STREAMS, 1]));
-  const opened = (frames: ReturnType<CalledRaw["send"]>): readonly number[] =>
+  const full = (): ClientUnderTest =>
+    new ClientUnderTest(settings([Setting.MAX_CONCURRENT_STREAMS, 1]));
+  const opened = (frames: ReturnType<ClientUnderTest["send"]>): readonly number[] =>
     frames.filter(({ type }) => type === FrameType.HEADERS).map(({ id }) => id);
 
   test("leave when another one ends", () => {
@@ -232,7 +240,7 @@ describe("calls for which the server has no room", () => {
 });
 
 test("a call that is given up is reset, and its late answer is ignored", () => {
-  const called = new CalledRaw();
+  const called = new ClientUnderTest();
   const cancel = called.call();
   expect(called.send()).toMatchObject([
     { type: FrameType.HEADERS },

@@ -11,7 +11,7 @@ import { decodeDetails, encodeDetails, Status } from "../../../src/grpc/core/sta
 import { property } from "../../support/property.ts";
 import { cutAt } from "../../support/wire/grpc-octets.ts";
 import { prefixed } from "../../support/wire/grpc-wire.ts";
-import { joined } from "../../support/wire/http2-wire.ts";
+import { concatenate } from "../../support/wire/http2-wire.ts";
 
 const MESSAGE_MAX = 5_000;
 
@@ -59,7 +59,7 @@ property(
           ? prefixed(message)
           : prefixed(compress[encoding](message), 1),
       );
-      for (const piece of cutAt(joined(octets), cuts)) {
+      for (const piece of cutAt(concatenate(octets), cuts)) {
         expect(reading.read(piece)).toBeUndefined();
         expect(budget.used, "no more is held than one message").toBeLessThanOrEqual(
           MESSAGE_MAX + 69,
@@ -151,7 +151,7 @@ test("a reader that is closed by its message reads no more", () => {
     decompress: undefined,
     encoding: "identity",
   });
-  const octets = joined([prefixed([1]), prefixed([2]), prefixed([3], 0, 50)]);
+  const octets = concatenate([prefixed([1]), prefixed([2]), prefixed([3], 0, 50)]);
   const read: number[] = [];
   const onMessage = (message: Uint8Array): void => {
     read.push(...message);

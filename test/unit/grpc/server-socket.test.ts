@@ -5,7 +5,7 @@ import { ReceiveBudget } from "../../../src/grpc/core/message-reader.ts";
 import { ServerSocket } from "../../../src/grpc/server-socket.ts";
 import { Flag, FrameType, PREFACE } from "../../../src/http2/codes.ts";
 import { headOf, prefixed } from "../../support/wire/grpc-wire.ts";
-import { frame, joined, settings } from "../../support/wire/http2-wire.ts";
+import { concatenate, frame, settings } from "../../support/wire/http2-wire.ts";
 
 class FakeSocket extends Duplex {
   setNoDelay(): void {}
@@ -37,13 +37,16 @@ test("a long request is handled in the turn in which it arrives, and many short 
     budget: new ReceiveBudget(65_536),
   });
   const call = (id: number, length: number) =>
-    joined([
+    concatenate([
       frame(FrameType.HEADERS, Flag.END_HEADERS, id, headOf("/t.T/Echo")),
       frame(FrameType.DATA, Flag.END_STREAM, id, prefixed(new Array(length).fill(7))),
     ]);
-  socket.emit("data", joined([PREFACE, settings(), call(1, 12_000)]));
+  socket.emit("data", concatenate([PREFACE, settings(), call(1, 12_000)]));
   expect(lengths).toEqual([12_000]);
-  socket.emit("data", joined(Array.from({ length: 200 }, (_, index) => call(2 * index + 3, 1))));
+  socket.emit(
+    "data",
+    concatenate(Array.from({ length: 200 }, (_, index) => call(2 * index + 3, 1))),
+  );
   expect(lengths.length).toBeLessThan(201);
   await expect.poll(() => lengths.length).toBe(201);
 });

@@ -4,13 +4,18 @@ import { expect, test } from "vitest";
 import type { Method, UnaryCall } from "../../../src/grpc/core/service.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
 import { ErrorCode, Flag, FrameType } from "../../../src/http2/codes.ts";
-import { dataOf, prefixed, type Said, ServedRaw } from "../../support/wire/grpc-wire.ts";
-import { data, frame, headers, joined, REQUEST, rst } from "../../support/wire/http2-wire.ts";
+import {
+  dataOf,
+  prefixed,
+  ServerUnderTest,
+  type StreamOutput,
+} from "../../support/wire/grpc-wire.ts";
+import { concatenate, data, frame, headers, REQUEST, rst } from "../../support/wire/http2-wire.ts";
 
 const ECHO: Method = { path: "/t.T/Echo", handle: (request, call) => call.reply(request) };
 const MESSAGE = prefixed([1, 2, 3]);
 const HEAD = [":status: 200", "content-type: application/grpc"];
-const ANSWER: Said = [...HEAD, "data 0000000003010203", "grpc-status: 0", "end"];
+const ANSWER: StreamOutput = [...HEAD, "data 0000000003010203", "grpc-status: 0", "end"];
 const refusal = (code: Status, details: string, http = 200): readonly string[] => [
   `:status: ${http}`,
   "content-type: application/grpc",
@@ -19,7 +24,7 @@ const refusal = (code: Status, details: string, http = 200): readonly string[] =
 ];
 
 test("an answer is headers, a message and trailers, and no reset follows", () => {
-  expect(new ServedRaw([ECHO]).call({}, MESSAGE)).toEqual(ANSWER);
+  expect(new ServerUnderTest([ECHO]).call({}, MESSAGE)).toEqual(ANSWER);
 });
 
 test.each<readonly [what: string, change: Readonly<Record<string, string | undefined>>]>([
@@ -30,7 +35,7 @@ test.each<readonly [what: string, change: Readonly<Record<string, string | undef
   ["what is reserved", { "grpc-previous-rpc-attempts": "1", "grpc-tags-bin": "AA" }],
   ["an unknown encoding that it does not use", { "grpc-encoding": "br" }],
 ])("a request may have %s", (_, change) => {
-  expect(new ServedRaw([ECHO]).call(change, MESSAGE)).toEqual(ANSWER);
+  expect(new ServerUnderTest([ECHO]).call(change, MESSAGE)).toEqual(ANSWER);
 });
 
 test.each<
@@ -70,7 +75,7 @@ test.each<
     refusal(Status.UNIMPLEMENTED, "The server does not implement the method /t.t/echo"),
   ],
 ])("%s is refused with a status and nothing else", (_, change, answer) => {
-  const served = new ServedRaw([ECHO]);
+  const served = new ServerUnderTest([ECHO]);
   const said = served.call(change, MESSAGE);
   expect(said.slice(0, 5)).toEqual([...answer, "end"]);
   // What can be told from the headers is answered at once: then the client need not go on.
@@ -79,7 +84,7 @@ test.each<
 });
 
 test("an expired call is refused at the next tick, so that its client can cancel it first", () => {
-  const served = new ServedRaw([ECHO]);
+  const served = new ServerUnderTest([ECHO]);
   expect(served.call({ "grpc-timeout": "0n" }, MESSAGE)).toEqual([]);
   served.server.tick();
   expect(served.said(served.send(), 1)).toEqual([
@@ -100,7 +105,7 @@ test.each<
   ]
 >([
   ["no message", undefined, new Uint8Array(0), Status.UNIMPLEMENTED, []],
-  ["two messages", undefined, joined([MESSAGE, MESSAGE]), Status.UNIMPLEMENTED, []],
+  ["two messages", undefined, concatenate([MESSAGE, MESSAGE]), Status.UNIMPLEMENTED, []],
   ["half a message", undefined, MESSAGE.subarray(0, 7), Status.INTERNAL, []],
   [
     "a message that is too large",
@@ -118,7 +123,7 @@ test.each<
   ],
   ["an encoding that is not known", "br", prefixed([1], 1), Status.UNIMPLEMENTED, [ACCEPTED]],
 ])("a request with %s is refused", (_, encoding, body, code, more) => {
-  const served = new ServedRaw([ECHO]);
+  const served = new ServerUnderTest([ECHO]);
   const said = served.call({ "grpc-encoding": encoding }, body);
   expect([...said.slice(0, 3), ...said.slice(4)]).toEqual([
     ...HEAD,
@@ -130,11 +135,11 @@ test.each<
 });
 
 test("a call that reaches no method is reported, by its path where that is known", () => {
-  const served = new ServedRaw([ECHO]);
+  const served = new ServerUnderTest([ECHO]);
   served.call({}, MESSAGE);
   served.call({ ":path": "/t.T/Other" }, MESSAGE);
   served.call({ "grpc-timeout": "0n" }, MESSAGE);
-  served.call({}, joined([MESSAGE, MESSAGE]));
+  served.call({}, concatenate([MESSAGE, MESSAGE]));
   expect(served.refused).toEqual([
     { path: undefined, code: Status.UNIMPLEMENTED },
     { path: "/t.T/Echo", code: Status.DEADLINE_EXCEEDED },
@@ -144,7 +149,7 @@ test("a call that reaches no method is reported, by its path where that is known
 
 test("compressed requests are read, and answered plain", () => {
   expect(
-    new ServedRaw([ECHO]).call(
+    new ServerUnderTest([ECHO]).call(
       { "grpc-encoding": "gzip" },
       prefixed(gzipSync(Uint8Array.of(1, 2, 3)), 1),
     ),
@@ -152,7 +157,7 @@ test("compressed requests are read, and answered plain", () => {
 });
 
 test("a request is handled once it has ended, also by an empty frame or by trailers", () => {
-  const served = new ServedRaw([ECHO]);
+  const served = new ServerUnderTest([ECHO]);
   expect(served.call({}, MESSAGE, false)).toEqual([]);
   expect(served.budget.used, "the message waits for the end").toBe(3);
   expect(served.said(served.send(data(1, 0, true)), 1)).toEqual(ANSWER);
@@ -162,7 +167,7 @@ test("a request is handled once it has ended, also by an empty frame or by trail
 });
 
 test("whole messages whose requests do not end are bounded too", () => {
-  const served = new ServedRaw([ECHO], { callsMax: 1_000 });
+  const served = new ServerUnderTest([ECHO], { callsMax: 1_000 });
   const said = Array.from({ length: 150 }, () =>
     served.call({}, prefixed(new Uint8Array(9_000)), false),
   );
@@ -175,7 +180,7 @@ test("whole messages whose requests do not end are bounded too", () => {
 });
 
 test("headers that are too large are refused, and the connection goes on", () => {
-  const served = new ServedRaw([ECHO]);
+  const served = new ServerUnderTest([ECHO]);
   const many = Object.fromEntries(
     Array.from({ length: 130 }, (_, place) => [`name-${place}`, "value"]),
   );
@@ -185,10 +190,13 @@ test("headers that are too large are refused, and the connection goes on", () =>
 
 test("calls that were cancelled count until their method is done: resetting them makes no room for more", () => {
   const working: UnaryCall[] = [];
-  const served = new ServedRaw([{ path: "/t.T/Echo", handle: (_, call) => working.push(call) }], {
-    callsMax: 10,
-  });
-  const callAndCancel = (id: number): Said => {
+  const served = new ServerUnderTest(
+    [{ path: "/t.T/Echo", handle: (_, call) => working.push(call) }],
+    {
+      callsMax: 10,
+    },
+  );
+  const callAndCancel = (id: number): StreamOutput => {
     const request = headers(id, [
       ...REQUEST.slice(0, 2),
       [":path", "/t.T/Echo"],
@@ -225,9 +233,9 @@ test("nothing is read after the connection has ended, not even the rest of the s
       served.server.http.fail(ErrorCode.NO_ERROR, "the server stops");
     },
   };
-  const served = new ServedRaw([end]);
+  const served = new ServerUnderTest([end]);
   const request = (id: number): Uint8Array =>
-    joined([
+    concatenate([
       headers(id, [
         ...REQUEST.slice(0, 2),
         [":path", "/t.T/Echo"],
@@ -235,12 +243,12 @@ test("nothing is read after the connection has ended, not even the rest of the s
       ]),
       dataOf(id, MESSAGE, true),
     ]);
-  served.send(joined([request(1), request(3)]));
+  served.send(concatenate([request(1), request(3)]));
   expect(handled).toBe(1);
 });
 
 test("answers larger than the client's window wait for it, and trailers stay behind them", () => {
-  const served = new ServedRaw([
+  const served = new ServerUnderTest([
     { path: "/t.T/Echo", handle: (_, call) => call.reply(new Uint8Array(70_000)) },
   ]);
   const said = served.call({}, MESSAGE);
@@ -265,7 +273,7 @@ test("metadata follows the status, in its order", () => {
     ["b", "1"],
     ["b", "2"],
   ] as const;
-  const served = new ServedRaw([
+  const served = new ServerUnderTest([
     { path: "/t.T/Echo", handle: (_, call) => call.fail(Status.ABORTED, "50% é", trailers) },
   ]);
   expect(served.call({}, MESSAGE)).toEqual([

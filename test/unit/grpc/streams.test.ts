@@ -4,7 +4,7 @@ import type { CallEnd } from "../../../src/grpc/core/client-call.ts";
 import type { ClientStream } from "../../../src/grpc/core/client-stream.ts";
 import type { ServerStream, StreamMethod } from "../../../src/grpc/core/service.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
-import { headOf, Joined, prefixed, ServedRaw } from "../../support/wire/grpc-wire.ts";
+import { ConnectedPair, headOf, prefixed, ServerUnderTest } from "../../support/wire/grpc-wire.ts";
 
 interface Side<Stream> {
   readonly stream: Stream;
@@ -30,7 +30,7 @@ function passive(): { readonly method: StreamMethod; readonly calls: Side<Server
 }
 
 function begin(
-  { client }: Joined,
+  { client }: ConnectedPair,
   onSent: () => void = () => undefined,
 ): Side<ClientStream> & { readonly ends: CallEnd[] } {
   const messages: string[] = [];
@@ -46,7 +46,7 @@ function begin(
 
 const start = () => {
   const { method, calls } = passive();
-  const ends = new Joined([method]);
+  const ends = new ConnectedPair([method]);
   const caller = begin(ends);
   ends.exchange();
   const [server] = calls;
@@ -102,7 +102,7 @@ test("a server may end a call from within a message, and hears nothing more", ()
     onHalfClosed: () => heard.push("half-closed"),
     onLost: () => heard.push("lost"),
   });
-  const served = new ServedRaw([{ path: "/t.T/Echo", open }]);
+  const served = new ServerUnderTest([{ path: "/t.T/Echo", open }]);
   const twoAndAHalf = [...prefixed([1]), ...prefixed([2]), ...prefixed([3], 0, 9)];
   served.call({}, Uint8Array.from(twoAndAHalf));
   served.call({}, Uint8Array.from([...prefixed([1]), ...prefixed([2], 7)]), false);
@@ -122,7 +122,7 @@ test.each<readonly [what: string, body: Uint8Array, encoding: string, expected: 
   ],
 )("a stream that ends %s is refused, and its method told", (_, body, encoding, expected) => {
   const { method, calls } = passive();
-  const served = new ServedRaw([{ ...method, path: "/t.T/Echo" }]);
+  const served = new ServerUnderTest([{ ...method, path: "/t.T/Echo" }]);
   expect(served.call({ "grpc-encoding": encoding }, body)).toEqual(
     expect.arrayContaining([...expected]),
   );
@@ -171,7 +171,7 @@ test("messages larger than the window arrive, both ways at once", () => {
 
 test("what is sent before the server has room leaves first, in its order", () => {
   const { method, calls } = passive();
-  const ends = new Joined([method], 1);
+  const ends = new ConnectedPair([method], 1);
   const first = begin(ends);
   ends.exchange();
   let more = 2;

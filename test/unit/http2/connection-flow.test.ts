@@ -15,19 +15,19 @@ import {
 import { encodeFields } from "../../../src/http2/hpack/encoder.ts";
 import type { Stream } from "../../../src/http2/stream.ts";
 import {
+  type ConnectionUnderTest,
+  concatenate,
   data,
   dataOctets,
   errorsIn,
   type Frame,
   frame,
   headers,
-  joined,
-  opened,
+  openConnection,
   REQUEST,
   RESPONSE,
   rst,
   settings,
-  type Tested,
   windowUpdate,
 } from "../../support/wire/http2-wire.ts";
 
@@ -35,7 +35,7 @@ const { DATA, HEADERS, PING, WINDOW_UPDATE } = FrameType;
 const HEAD = encodeFields(RESPONSE);
 const MIB = 1024 * 1024;
 
-const streamOf = ({ connection }: Tested, id: number): Stream<undefined> => {
+const streamOf = ({ connection }: ConnectionUnderTest, id: number): Stream<undefined> => {
   const stream = connection.streams.get(id);
   if (stream === undefined) throw new Error(`stream ${id} is not open`);
   return stream;
@@ -53,7 +53,7 @@ const granted = (frames: readonly Frame[], id: number): number =>
 
 describe("what we send", () => {
   test("waits while SETTINGS have made a window negative", () => {
-    const server = opened({ role: "server" }, headers(1, REQUEST, true));
+    const server = openConnection({ role: "server" }, headers(1, REQUEST, true));
     const stream = streamOf(server, 1);
     server.connection.sendData(stream, [new Uint8Array(1_000)], false);
     server.take();
@@ -67,7 +67,7 @@ describe("what we send", () => {
   });
 
   test("SETTINGS may not take an open stream's window beyond 2^31-1, and closed ones do not count", () => {
-    const server = opened(
+    const server = openConnection(
       { role: "server" },
       headers(1),
       windowUpdate(1, WINDOW_MAX - 65_535),
@@ -85,7 +85,7 @@ describe("what we send", () => {
 
   test("frames are longer than 16 KiB only if both sides allow it", () => {
     const longest = (ours: number | undefined, theirs: number): number => {
-      const server = opened(
+      const server = openConnection(
         { role: "server", frameMax: ours },
         settings([Setting.INITIAL_WINDOW_SIZE, MIB], [Setting.MAX_FRAME_SIZE, theirs]),
         windowUpdate(0, MIB),
@@ -94,7 +94,9 @@ describe("what we send", () => {
       const parts = [new Uint8Array(30_000).fill(1), new Uint8Array(10), new Uint8Array(70_000)];
       server.connection.sendData(streamOf(server, 1), parts, false);
       const sent = server.take().filter(({ type }) => type === DATA);
-      expect(Buffer.compare(joined(sent.map(({ payload }) => payload)), joined(parts))).toBe(0);
+      expect(
+        Buffer.compare(concatenate(sent.map(({ payload }) => payload)), concatenate(parts)),
+      ).toBe(0);
       return Math.max(...sent.map(({ payload }) => payload.length));
     };
     expect(longest(undefined, 200_000)).toBe(FRAME_MAX);
@@ -104,7 +106,7 @@ describe("what we send", () => {
   });
 
   test("an end without data, headers and trailers leave while nothing else may", () => {
-    const client = opened({ role: "client" });
+    const client = openConnection({ role: "client" });
     const large = client.connection.open();
     const small = client.connection.open();
     const empty = client.connection.open();
@@ -120,7 +122,7 @@ describe("what we send", () => {
   });
 
   test("what is sent in answer to `onSent` leaves as well", () => {
-    const server = opened(
+    const server = openConnection(
       { role: "server" },
       settings([Setting.INITIAL_WINDOW_SIZE, MIB]),
       headers(1, REQUEST, true),
@@ -139,7 +141,7 @@ describe("what we send", () => {
   });
 
   test("streams from which nothing can leave for 30 seconds are given up, others are not", () => {
-    const server = opened(
+    const server = openConnection(
       { role: "server" },
       settings([Setting.INITIAL_WINDOW_SIZE, 0]),
       headers(1, REQUEST, true),
@@ -167,7 +169,7 @@ describe("what we receive", () => {
       id,
       Uint8Array.from({ length: FRAME_MAX }, (_, at) => (at === 0 ? 255 : 0)),
     );
-  test.each<readonly [string, Uint8Array, (server: Tested) => void]>([
+  test.each<readonly [string, Uint8Array, (server: ConnectionUnderTest) => void]>([
     ["is padded", padded(1), () => undefined],
     ["is on a refused stream", data(5, FRAME_MAX), () => undefined],
     [
@@ -184,7 +186,12 @@ describe("what we receive", () => {
       },
     ],
   ])("is given back to the connection where it %s", (_, octets, begin) => {
-    const server = opened({ role: "server", streamsMax: 2 }, headers(1), headers(3), headers(5));
+    const server = openConnection(
+      { role: "server", streamsMax: 2 },
+      headers(1),
+      headers(3),
+      headers(5),
+    );
     begin(server);
     let sum = 0;
     for (let sent = 0; sent < (8 * MIB) / FRAME_MAX; sent++) {
@@ -195,7 +202,7 @@ describe("what we receive", () => {
   });
 
   test("padding is given back to its stream at once, the rest when it is used", () => {
-    const server = opened({ role: "server" }, headers(1));
+    const server = openConnection({ role: "server" }, headers(1));
     server.isUsing = false;
     let sum = 0;
     for (let sent = 0; sent < 300; sent++) {
@@ -210,7 +217,7 @@ describe("what we receive", () => {
   });
 
   test("no window is given to a stream that is over", () => {
-    const client = opened({ role: "client" });
+    const client = openConnection({ role: "client" });
     const stream = client.connection.open();
     client.connection.sendBlock(stream, encodeFields(REQUEST), true);
     client.answer(headers(1, RESPONSE));
@@ -223,7 +230,7 @@ describe("what we receive", () => {
 describe("small frames that the peer has not confirmed", () => {
   test("are 100 at most, and the rest leaves in its order", () => {
     const ids = Array.from({ length: 1_000 }, (_, place) => 2 * place + 1);
-    const server = opened(
+    const server = openConnection(
       { role: "server", streamsMax: 1_000 },
       ...ids.map((id) => headers(id, REQUEST, true)),
     );
@@ -246,7 +253,7 @@ describe("small frames that the peer has not confirmed", () => {
   });
 
   test("do not hold back requests, whose frame is the last", () => {
-    const client = opened({ role: "client" });
+    const client = openConnection({ role: "client" });
     for (let sent = 0; sent < 100; sent++) {
       const stream = client.connection.open();
       client.connection.sendBlock(stream, encodeFields(REQUEST), false);
@@ -259,7 +266,7 @@ describe("a flood of", () => {
   const outputOf = (frames: readonly Frame[]): number =>
     frames.reduce((sum, { payload }) => sum + 9 + payload.length, 0);
   const repeated = (count: number, ...octets: readonly Uint8Array[]): Uint8Array =>
-    joined(Array.from({ length: count }, () => octets).flat());
+    concatenate(Array.from({ length: count }, () => octets).flat());
 
   test.each<readonly [string, Uint8Array]>([
     ["PING", frame(PING, 0, 0, new Uint8Array(8))],
@@ -267,7 +274,7 @@ describe("a flood of", () => {
     ["WINDOW_UPDATE by 1", windowUpdate(1, 1)],
     ["PRIORITY", frame(FrameType.PRIORITY, 0, 9, new Uint8Array(5))],
   ])("%s gets no more octets out than went in, and is counted", (_, octets) => {
-    const server = opened(
+    const server = openConnection(
       { role: "server" },
       settings([Setting.INITIAL_WINDOW_SIZE, 0]),
       headers(1, REQUEST, true),
@@ -294,13 +301,13 @@ describe("a flood of", () => {
       ErrorCode.ENHANCE_YOUR_CALM,
     ],
   ])("%s ends the connection", (_, octets, code) => {
-    const server = opened({ role: "server" }, headers(1));
+    const server = openConnection({ role: "server" }, headers(1));
     for (let sent = 0; sent < 1_001; sent++) server.answer(...octets);
     expect(server.connection.fault?.code).toBe(code);
   });
 
   test("malformed requests ends the connection, which forgives a few a second", () => {
-    const server = opened({ role: "server" });
+    const server = openConnection({ role: "server" });
     let id = 1;
     const malformed = (): void => void server.answer(headers(id, [["no", "request"]], true));
     for (; id < 2_000; id += 2) malformed();
@@ -312,14 +319,14 @@ describe("a flood of", () => {
   });
 
   test("small frames of data is honest: a message may come octet by octet", () => {
-    const server = opened({ role: "server" }, headers(1));
+    const server = openConnection({ role: "server" }, headers(1));
     server.answer(repeated(20_000, data(1, 1)));
     expect(server.connection.fault).toBeUndefined();
     expect(server.events).toHaveLength(20_000);
   });
 
   test("headers: a list that is too large is decoded, and little of it is kept", () => {
-    const server = opened({ role: "server" });
+    const server = openConnection({ role: "server" });
     // goes into the table, where an octet stands for it
     const large = [0x40, 1, 0x78, 0x7f, 0x81, 0x1e, ...new Uint8Array(4_000).fill(0x61)];
     const bomb = [...encodeFields(REQUEST), ...large, ...new Uint8Array(10_000).fill(0x80 | 62)];
@@ -329,7 +336,7 @@ describe("a flood of", () => {
   });
 
   test("a header block that does not end is cut off after 10 seconds", () => {
-    const server = opened({ role: "server" });
+    const server = openConnection({ role: "server" });
     server.answer(frame(HEADERS, 0, 1, encodeFields(REQUEST)));
     for (let second = 0; second < 10; second++) server.connection.tick();
     expect(server.connection.fault).toBeUndefined();
@@ -338,9 +345,9 @@ describe("a flood of", () => {
   });
 
   test("cancelled calls is honest, however many", () => {
-    const server = opened({ role: "server" });
+    const server = openConnection({ role: "server" });
     for (let id = 1; id < 20_000; id += 2) {
-      server.answer(joined([headers(id), data(id, 9), rst(id, ErrorCode.CANCEL)]));
+      server.answer(concatenate([headers(id), data(id, 9), rst(id, ErrorCode.CANCEL)]));
     }
     expect(server.connection.fault).toBeUndefined();
     expect(server.connection.streams.size).toBe(0);

@@ -11,19 +11,19 @@ import {
 } from "../../../src/http2/codes.ts";
 import type { Field } from "../../../src/http2/hpack/field.ts";
 import {
+  ConnectionUnderTest,
+  concatenate,
   data,
   errorsIn,
-  four,
   frame,
   goaway,
   headers,
-  joined,
-  opened,
+  openConnection,
   REQUEST,
   RESPONSE,
   rst,
   settings,
-  Tested,
+  uint32Bytes,
   windowUpdate,
 } from "../../support/wire/http2-wire.ts";
 
@@ -239,14 +239,14 @@ const serverRows: readonly Row[] = [
 
 describe("a server answers", () => {
   test.each(serverRows)("%s", (_, sent, answer) => {
-    const server = opened({ role: "server" });
+    const server = openConnection({ role: "server" });
     expect(errorsIn(server.answer(...sent))).toEqual(answer === undefined ? [] : [answer]);
     expect(server.connection.fault !== undefined).toBe(answer?.startsWith("connection") === true);
   });
 });
 
 test("DATA beyond the stream's window ends the connection", () => {
-  const server = opened({ role: "server" }, headers(1));
+  const server = openConnection({ role: "server" }, headers(1));
   server.isUsing = false;
   expect(
     errorsIn(
@@ -305,14 +305,14 @@ const clientRows: readonly Row[] = [
 
 describe("a client answers", () => {
   test.each(clientRows)("%s", (_, sent, answer) => {
-    const client = opened({ role: "client" });
+    const client = openConnection({ role: "client" });
     client.connection.sendBlock(client.connection.open(), block(), false);
     expect(errorsIn(client.answer(...sent))).toEqual(answer === undefined ? [] : [answer]);
   });
 });
 
 test("a client that is lost to a malformed response hears it once", () => {
-  const client = opened({ role: "client" });
+  const client = openConnection({ role: "client" });
   client.connection.open();
   client.answer(headers(1, [[":status", "100"]], true), headers(1, RESPONSE), data(1, 3, true));
   expect(client.events).toEqual(["loss 1 PROTOCOL_ERROR"]);
@@ -336,12 +336,12 @@ describe("the beginning", () => {
       "connection PROTOCOL_ERROR",
     ],
   ])("%s ends the connection", (_, sent, answer) => {
-    expect(errorsIn(new Tested({ role: "server" }).answer(...sent))).toEqual([answer]);
+    expect(errorsIn(new ConnectionUnderTest({ role: "server" }).answer(...sent))).toEqual([answer]);
   });
 
   test("either end says SETTINGS first, and answers the other's at once", () => {
     for (const role of ["server", "client"] as const) {
-      const end = new Tested({ role });
+      const end = new ConnectionUnderTest({ role });
       expect(end.take()[0]).toMatchObject({ type: FrameType.SETTINGS, flags: 0, id: 0 });
       expect(end.answer(...(role === "server" ? [PREFACE] : []), settings())).toMatchObject([
         { type: FrameType.SETTINGS, flags: Flag.ACK, id: 0 },
@@ -350,7 +350,7 @@ describe("the beginning", () => {
   });
 
   test("a peer that says nothing for 10 seconds is given up", () => {
-    const server = new Tested({ role: "server" });
+    const server = new ConnectionUnderTest({ role: "server" });
     for (let second = 0; second < 10; second++) server.connection.tick();
     expect(server.connection.fault).toBeUndefined();
     server.connection.tick();
@@ -360,7 +360,7 @@ describe("the beginning", () => {
 
 describe("streams that we reset", () => {
   test("what was on its way is decoded, counted and dropped", () => {
-    const server = opened({ role: "server", streamsMax: 1 }, headers(1));
+    const server = openConnection({ role: "server", streamsMax: 1 }, headers(1));
     // The field that the refused request adds to the table is what the next request refers to.
     const adding = [0x40, 1, 0x78, 1, 0x79];
     const refused = frame(HEADERS, Flag.END_HEADERS, 3, [...block(), ...adding]);
@@ -378,7 +378,7 @@ describe("streams that we reset", () => {
   });
 
   test("thousands are remembered until a PING shows that the peer has seen the resets", () => {
-    const server = opened({ role: "server", streamsMax: 0 });
+    const server = openConnection({ role: "server", streamsMax: 0 });
     const sent = Array.from({ length: 5_000 }, (_, place) => headers(2 * place + 1));
     const pings = server.answer(...sent).filter(({ type }) => type === PING);
     expect(pings).toHaveLength(1);
@@ -388,7 +388,7 @@ describe("streams that we reset", () => {
   });
 
   test("a client that never answers PINGs cannot make them grow without end", () => {
-    const server = opened({ role: "server", streamsMax: 0 });
+    const server = openConnection({ role: "server", streamsMax: 0 });
     const request = headers(1);
     for (let id = 1; server.connection.fault === undefined && id < 2 * 70_000; id += 2) {
       new DataView(request.buffer).setUint32(5, id);
@@ -433,7 +433,7 @@ const malformed: readonly (readonly [what: string, fields: readonly Field[]])[] 
 
 describe("a request is malformed by", () => {
   test.each(malformed)("%s", (_, fields) => {
-    const server = opened({ role: "server" });
+    const server = openConnection({ role: "server" });
     expect(errorsIn(server.answer(headers(1, fields)))).toEqual(["stream PROTOCOL_ERROR"]);
     expect(server.events, "and nothing above sees it").toEqual([]);
   });
@@ -478,20 +478,20 @@ describe("a request is malformed by", () => {
       undefined,
     ],
   ])("%s", (_, sent, answer) => {
-    expect(errorsIn(opened({ role: "server" }).answer(...sent))).toEqual(
+    expect(errorsIn(openConnection({ role: "server" }).answer(...sent))).toEqual(
       answer === undefined ? [] : [answer],
     );
   });
 });
 
 describe("the end", () => {
-  const lastOf = (frames: ReturnType<Tested["take"]>): readonly number[] =>
+  const lastOf = (frames: ReturnType<ConnectionUnderTest["take"]>): readonly number[] =>
     frames
       .filter(({ type }) => type === GOAWAY)
       .map(({ payload }) => new DataView(payload.buffer, payload.byteOffset).getUint32(0));
 
   test("has two steps, and requests that were on their way are served", () => {
-    const server = opened({ role: "server" }, headers(1, REQUEST, true));
+    const server = openConnection({ role: "server" }, headers(1, REQUEST, true));
     server.connection.drain();
     const first = server.take();
     expect(lastOf(first)).toEqual([STREAM_ID_MAX]);
@@ -510,7 +510,7 @@ describe("the end", () => {
   });
 
   test("ignored streams stay ignored after any number of PINGs", () => {
-    const server = opened({ role: "server" });
+    const server = openConnection({ role: "server" });
     server.connection.refuseStreams();
     server.connection.probe();
     const sent = server.answer(
@@ -524,13 +524,13 @@ describe("the end", () => {
   });
 
   test("a fault names no higher stream than the last GOAWAY", () => {
-    const server = opened({ role: "server" }, headers(1));
+    const server = openConnection({ role: "server" }, headers(1));
     server.connection.refuseStreams();
     expect(lastOf(server.answer(headers(7), data(0, 1)))).toEqual([1, 1]);
   });
 
   test("a client's streams above the server's last are unprocessed, and no more can be opened", () => {
-    const client = opened({ role: "client" });
+    const client = openConnection({ role: "client" });
     for (let count = 0; count < 3; count++) {
       client.connection.sendBlock(client.connection.open(), block(), true);
     }
@@ -542,10 +542,14 @@ describe("the end", () => {
   });
 
   test("nothing is read after a fault, not even the rest of the same octets", () => {
-    const server = opened({ role: "server" });
+    const server = openConnection({ role: "server" });
     expect(
       errorsIn(
-        server.answer(joined([data(0, 1), headers(1)]), headers(3), frame(PING, 0, 0, four(0))),
+        server.answer(
+          concatenate([data(0, 1), headers(1)]),
+          headers(3),
+          frame(PING, 0, 0, uint32Bytes(0)),
+        ),
       ),
     ).toEqual(["connection PROTOCOL_ERROR"]);
     expect(server.events).toEqual(["goaway"]);

@@ -6,15 +6,15 @@ import { Flag, FrameType, Setting, uint32, WINDOW_INITIAL } from "../../../src/h
 import { encodeFields } from "../../../src/http2/hpack/encoder.ts";
 import { property } from "../../support/property.ts";
 import {
+  type ConnectionUnderTest,
   type Frame,
   frame,
   headers,
-  opened,
+  openConnection,
   REQUEST,
   RESPONSE,
   rst,
   settings,
-  type Tested,
   windowUpdate,
 } from "../../support/wire/http2-wire.ts";
 
@@ -35,7 +35,7 @@ interface Seen {
 
 /** A peer that keeps the books: it throws where it gets more than it has allowed. */
 class Peer {
-  readonly #server: Tested = opened({ role: "server" });
+  readonly #server: ConnectionUnderTest = openConnection({ role: "server" });
   readonly #streams = new Map<number, Seen>();
   #granted = WINDOW_INITIAL;
   #received = 0;
@@ -131,7 +131,7 @@ class Peer {
     return [id, this.#streams.get(id)];
   }
 
-  #with(id: number, use: (stream: Parameters<Tested["onSent"]>[0]) => void): void {
+  #with(id: number, use: (stream: Parameters<ConnectionUnderTest["onSent"]>[0]) => void): void {
     const stream = this.#server.connection.streams.get(id);
     if (stream !== undefined) use(stream);
   }

@@ -10,10 +10,10 @@ import {
   realTraffic,
 } from "../../support/wire/grpc-octets.ts";
 import {
+  concatenate,
   frame,
   headers,
-  joined,
-  opened,
+  openConnection,
   REQUEST,
   RESPONSE,
   rst,
@@ -48,7 +48,7 @@ const anyFrame = fc.oneof(
 );
 const anyTraffic = fc.oneof(
   fc.uint8Array({ maxLength: 300 }),
-  fc.array(anyFrame, { maxLength: 20 }).map(joined),
+  fc.array(anyFrame, { maxLength: 20 }).map(concatenate),
 );
 const anyCuts = fc.array(fc.nat(2_000), { maxLength: 10 });
 
@@ -56,7 +56,7 @@ property(
   "a connection stands any octets, and tells the same of them however they are cut",
   fc.property(fc.constantFrom("server", "client"), anyTraffic, anyCuts, (role, traffic, cuts) => {
     const [whole, pieces] = [[traffic], cutAt(traffic, cuts)].map((parts) => {
-      const end = opened({ role, streamsMax: 3 });
+      const end = openConnection({ role, streamsMax: 3 });
       if (role === "client") for (let count = 0; count < 3; count++) end.connection.open();
       const answers = parts.map((part) => {
         end.connection.receive(part);
@@ -72,8 +72,8 @@ property(
 property(
   "a server and a client of gRPC stand any octets, and have nothing left over",
   fc.property(anyTraffic, anyCuts, (traffic, cuts) => {
-    checkOctets(createServerEnd, joined([PREFACE, settings(), traffic]), cuts);
-    checkOctets(createClientEnd, joined([settings(), traffic]), cuts);
+    checkOctets(createServerEnd, concatenate([PREFACE, settings(), traffic]), cuts);
+    checkOctets(createClientEnd, concatenate([settings(), traffic]), cuts);
   }),
 );
 

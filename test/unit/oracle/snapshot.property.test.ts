@@ -10,9 +10,9 @@ import { snapshotChunks } from "../../../src/oracle/rules/snapshot.ts";
 import type { Lease } from "../../../src/oracle/rules/state.ts";
 import {
   applyBytes,
-  atOnce,
   chunksOf,
   commitOne,
+  expectSynchronous,
   OracleLife,
   observe,
   prepare,
@@ -57,9 +57,9 @@ property(
     const before = snapshotOf(machine);
 
     const unfinished = machine.stage();
-    for (const chunk of chunks.slice(0, written)) atOnce(unfinished.write(chunk));
+    for (const chunk of chunks.slice(0, written)) expectSynchronous(unfinished.write(chunk));
     const discarded = machine.stage();
-    for (const chunk of chunks) atOnce(discarded.write(chunk));
+    for (const chunk of chunks) expectSynchronous(discarded.write(chunk));
     discarded.discard();
     prepare(machine, chunks).discard();
 

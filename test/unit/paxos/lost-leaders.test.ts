@@ -1,8 +1,8 @@
 /** Leaders that die: the others notice it, and do not wait for an election timeout (rule E6). */
 import { afterEach, expect, test } from "vitest";
 import { createPrng, prngFrom } from "../../../src/base/prng.ts";
+import { type Resolvers, withResolvers } from "../../../src/base/resolvers.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
-import { type Deferred, deferred } from "../../support/deferred.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 
 /** Much less than an election timeout, and much more than three rounds of messages. */
@@ -43,7 +43,7 @@ test.each([0, 20, 100, 400])("one that dies %i ms after it took over", async (af
 
 test("a restarted node that is still applying a long log lets another one lead (E4)", async () => {
   world = new NodeWorld(3, 1);
-  let reads: Deferred<void> | undefined;
+  let reads: Resolvers<void> | undefined;
   const before = ({ name }: { readonly name: string }) =>
     name === "readPart" ? reads?.promise : undefined;
   world.setDisk(3, new FaultyDisk({ before }));
@@ -68,7 +68,7 @@ test("a restarted node that is still applying a long log lets another one lead (
   await world.start(3, {
     random: prngFrom(() => 0),
     transport: (claim, receiver) => {
-      reads = deferred(); // the log is open by now, and its entries are read again to be applied
+      reads = withResolvers(); // the log is open by now, and its entries are read again to be applied
       return world.network.transport("node-3:7000")(claim, receiver);
     },
   });

@@ -1,9 +1,9 @@
 /** Conditions that the leader checks itself: exclusive leases, and creating a sequence. */
 import { describe, expect, test } from "vitest";
+import { withResolvers } from "../../../src/base/resolvers.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { LeaseQueues } from "../../../src/server/requests/lease-queues.ts";
-import { deferred } from "../../support/deferred.ts";
 import {
   LEASE,
   NOT_LEADER,
@@ -61,7 +61,7 @@ describe("an exclusive lease", () => {
     const world = await startServing();
     const { id } = value(await ask(world, 1n)).lease;
     await world.elapse(9_950);
-    const slow = deferred<"committed">();
+    const slow = withResolvers<"committed">();
     world.driver.script(slow.promise);
     const renewed = world.serving.renewLease(BigInt(id));
     await world.elapse(100);
@@ -74,7 +74,7 @@ describe("an exclusive lease", () => {
 
   test("is not granted to a request that has waited behind others for 30 seconds", async () => {
     const world = await startServing();
-    const slow = deferred<"committed">();
+    const slow = withResolvers<"committed">();
     world.driver.script(slow.promise);
     const first = ask(world, 1n);
     const expired = ask(world, 2n);
@@ -198,7 +198,7 @@ describe("creating a sequence", () => {
 
   test("returns one that a request for numbers creates at the same time", async () => {
     const world = await startServing();
-    const slow = deferred<"committed">();
+    const slow = withResolvers<"committed">();
     world.driver.script(slow.promise);
     void world.serving.getBlocks([{ key: "k", count: 2 }]);
     await settle();

@@ -8,8 +8,8 @@ import { healthMethods } from "../../../src/server/rpc/health-service.ts";
 import { nodeHealth, readinessOf } from "../../../src/server/rpc/readiness.ts";
 import { Measures, metered } from "../../../src/server/shared/measures.ts";
 import { ManualTimers, startServing } from "../../support/oracle/serving.ts";
-import { prefixed, type Said, ServedRaw } from "../../support/wire/grpc-wire.ts";
-import { four, frame, settings } from "../../support/wire/http2-wire.ts";
+import { prefixed, ServerUnderTest, type StreamOutput } from "../../support/wire/grpc-wire.ts";
+import { frame, settings, uint32Bytes } from "../../support/wire/http2-wire.ts";
 import { field } from "../../support/wire/raw-client.ts";
 
 const TSO = "tsoracle.v1.TsoService";
@@ -24,20 +24,20 @@ function start(options: { readonly streamingMax?: number } = {}) {
   const timers = new ManualTimers();
   const states = new HealthStates(() => node, timers);
   const measures = new Measures();
-  const served = new ServedRaw(metered(healthMethods(states), measures), options);
+  const served = new ServerUnderTest(metered(healthMethods(states), measures), options);
   return {
     node,
     timers,
     states,
     measures,
     served,
-    call: (method: string, service: string | Uint8Array): Said =>
+    call: (method: string, service: string | Uint8Array): StreamOutput =>
       served.call(
         { ":path": `/grpc.health.v1.Health/${method}` },
         prefixed(typeof service === "string" ? field(1, service) : service),
       ),
     /** What is said since the last time to the call that was made first, second, ... */
-    said: (...calls: readonly number[]): readonly Said[] => {
+    said: (...calls: readonly number[]): readonly StreamOutput[] => {
       const frames = served.send();
       return calls.map((call) => served.said(frames, 2 * call - 1));
     },
@@ -99,7 +99,7 @@ test("a state that changes without an event is noticed within a second, while an
   await timers.pass(1_000);
   expect(said(1)).toEqual([[NOT_SERVING]]);
   expect(timers.count).toBe(1);
-  served.send(frame(3, 0, 1, four(8))); // RST_STREAM with CANCEL
+  served.send(frame(3, 0, 1, uint32Bytes(8))); // RST_STREAM with CANCEL
   expect(timers.count).toBe(0);
 });
 
@@ -112,7 +112,7 @@ test("a client that does not read misses states, but not the newest one", () => 
     states.compare();
   }
   expect(served.server.http.waiting).toBe(7);
-  const read = served.send(frame(8, 0, 1, four(100)));
+  const read = served.send(frame(8, 0, 1, uint32Bytes(100)));
   expect(served.said(read, 1)).toEqual([SERVING, NOT_SERVING]);
   expect(said(1)).toEqual([[]]);
 });
@@ -178,7 +178,7 @@ test("calls are counted once, by the status that ended them", () => {
   call("Watch", "");
   call("Watch", "");
   expect(measures.calls).toHaveLength(2);
-  served.send(frame(3, 0, 5, four(8))); // RST_STREAM with CANCEL
+  served.send(frame(3, 0, 5, uint32Bytes(8))); // RST_STREAM with CANCEL
   states.close();
   expect(measures.calls).toEqual([
     { method: "Check", status: "OK", count: 1 },
@@ -195,7 +195,7 @@ test("a connection has a limited number of streaming calls", () => {
   const refused = call("Watch", "");
   expect(refused).toContain(`grpc-status: ${Status.RESOURCE_EXHAUSTED}`);
   expect(call("Check", "")).toContain(SERVING);
-  served.send(frame(3, 0, 1, four(8)));
+  served.send(frame(3, 0, 1, uint32Bytes(8)));
   expect(call("Watch", "")).toEqual([...HEAD, SERVING]);
 });
 

@@ -1,7 +1,7 @@
 /** How long leases last, whatever the leaders' wall clocks read. */
 import { expect, test } from "vitest";
 import { epoch } from "../../../src/base/epoch.ts";
-import { deferred } from "../../support/deferred.ts";
+import { withResolvers } from "../../../src/base/resolvers.ts";
 import { START_MS } from "../../support/oracle/served.ts";
 import {
   LEASE,
@@ -147,7 +147,7 @@ test("leases need no command of their own for their bounds, and where the clocks
 
 test("a lease that is on its way to the store when the same leadership is announced again does not end early", async () => {
   const world = await startServing();
-  const commit = deferred<"committed">();
+  const commit = withResolvers<"committed">();
   world.driver.script(commit.promise);
   const asked = world.serving.acquireLease(LEASE);
   await settle();
@@ -180,7 +180,7 @@ test("a take-over whose leadership has ended submits nothing more, although the 
   const world = await startServing();
   world.driver.loseLeader();
   await settle();
-  const slow = deferred<boolean>();
+  const slow = withResolvers<boolean>();
   let confirmations = 0;
   world.driver.confirms = () => (confirmations++ === 0 ? slow.promise : true);
   world.driver.lead(epoch(1n));

@@ -1,15 +1,15 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import {
-  type Happening,
+  type NodeChoice,
+  type OracleRequest,
   type Outcome,
-  type Question,
   SharedWorld,
-  type Which,
+  type WorldEvent,
 } from "../../support/oracle/shared-world.ts";
 import { property } from "../../support/property.ts";
 
-const anyNode = fc.constantFrom<Which[]>("first", "second", "newest", "newest", "newest");
+const anyNode = fc.constantFrom<NodeChoice[]>("first", "second", "newest", "newest", "newest");
 const anyOutcome = fc.constantFrom<Outcome[]>("fails", "stored", "fenced", "goes well");
 const anyBlock = fc.record({
   key: fc.constantFrom("a", "b"),
@@ -17,7 +17,7 @@ const anyBlock = fc.record({
 });
 
 /** Answered from memory, after leadership was confirmed. */
-const anyRead: fc.Arbitrary<Question> = fc.oneof(
+const anyRead: fc.Arbitrary<OracleRequest> = fc.oneof(
   {
     weight: 2,
     arbitrary: fc.record({
@@ -28,7 +28,7 @@ const anyRead: fc.Arbitrary<Question> = fc.oneof(
   { weight: 1, arbitrary: fc.record({ type: fc.constantFrom("safe point", "frontier", "read") }) },
 );
 /** Decided by the store. */
-const anyWrite: fc.Arbitrary<Question> = fc.oneof(
+const anyWrite: fc.Arbitrary<OracleRequest> = fc.oneof(
   {
     weight: 4,
     arbitrary: fc.record({
@@ -49,12 +49,12 @@ const anyWrite: fc.Arbitrary<Question> = fc.oneof(
     arbitrary: fc.record({ type: fc.constantFrom("renew", "renew", "give back"), ago: fc.nat(2) }),
   },
 );
-const anyAskFor = (what: fc.Arbitrary<Question>): fc.Arbitrary<Happening> =>
+const anyAskFor = (what: fc.Arbitrary<OracleRequest>): fc.Arbitrary<WorldEvent> =>
   fc.record({ type: fc.constant("ask"), node: anyNode, what });
 const anyAsk = anyAskFor(
   fc.oneof({ weight: 3, arbitrary: anyRead }, { weight: 2, arbitrary: anyWrite }),
 );
-const anyChange: fc.Arbitrary<Happening> = fc.oneof(
+const anyChange: fc.Arbitrary<WorldEvent> = fc.oneof(
   {
     weight: 4,
     arbitrary: fc.record({
@@ -68,19 +68,19 @@ const anyChange: fc.Arbitrary<Happening> = fc.oneof(
     weight: 2,
     arbitrary: fc.record({ type: fc.constant("time"), ms: fc.constantFrom(5, 25, 100) }),
   },
-  { weight: 3, arbitrary: fc.constant<Happening>({ type: "settle" }) },
+  { weight: 3, arbitrary: fc.constant<WorldEvent>({ type: "settle" }) },
 );
 
-const settles = fc.constant<readonly Happening[]>([{ type: "settle" }]);
+const settles = fc.constant<readonly WorldEvent[]>([{ type: "settle" }]);
 const some = (
-  happenings: fc.Arbitrary<Happening>,
+  happenings: fc.Arbitrary<WorldEvent>,
   maxLength: number,
-): fc.Arbitrary<readonly Happening[]> => fc.array(happenings, { minLength: 1, maxLength });
+): fc.Arbitrary<readonly WorldEvent[]> => fc.array(happenings, { minLength: 1, maxLength });
 const inTurn = (
-  ...parts: readonly fc.Arbitrary<readonly Happening[]>[]
-): fc.Arbitrary<readonly Happening[]> => fc.tuple(...parts).map((all) => all.flat());
+  ...parts: readonly fc.Arbitrary<readonly WorldEvent[]>[]
+): fc.Arbitrary<readonly WorldEvent[]> => fc.tuple(...parts).map((all) => all.flat());
 
-const anyScene: fc.Arbitrary<readonly Happening[]> = fc.oneof(
+const anyScene: fc.Arbitrary<readonly WorldEvent[]> = fc.oneof(
   { weight: 6, arbitrary: inTurn(some(anyAsk, 6), settles) },
   // Something changes, and clients ask before the nodes know.
   { weight: 4, arbitrary: inTurn(some(anyChange, 3), some(anyAsk, 3)) },
@@ -135,8 +135,8 @@ const anyScene: fc.Arbitrary<readonly Happening[]> = fc.oneof(
  * A proof of leadership is in flight while another node takes over and answers; then the first
  * node, which waits for the proof, is asked once more.
  */
-const lateProof: fc.Arbitrary<readonly Happening[]> = inTurn(
-  fc.constant<readonly Happening[]>([
+const lateProof: fc.Arbitrary<readonly WorldEvent[]> = inTurn(
+  fc.constant<readonly WorldEvent[]>([
     { type: "lead", node: "first" },
     { type: "settle" },
     { type: "stall", node: "first", what: "answer" },
@@ -148,7 +148,7 @@ const lateProof: fc.Arbitrary<readonly Happening[]> = inTurn(
     { type: "settle" },
   ]),
   some(fc.record({ type: fc.constant("ask"), node: fc.constant("first"), what: anyRead }), 3),
-  fc.constant<readonly Happening[]>([
+  fc.constant<readonly WorldEvent[]>([
     { type: "release", outcome: "goes well" },
     { type: "settle" },
   ]),
@@ -161,7 +161,7 @@ const anyLife = fc
   })
   .map((scenes) => scenes.flat());
 
-async function run(happenings: readonly Happening[]): Promise<SharedWorld> {
+async function run(happenings: readonly WorldEvent[]): Promise<SharedWorld> {
   const world = new SharedWorld();
   for (const next of happenings) await world.happen(next);
   await world.heal();
@@ -195,7 +195,7 @@ test("random scripts have grants, refusals, uncertain answers, and two nodes tha
  * A deposed node that does not know it yet: its window is open, and lies below what its successor
  * has granted.
  */
-const DEPOSED: readonly Happening[] = [
+const DEPOSED: readonly WorldEvent[] = [
   { type: "lead", node: "first" },
   { type: "settle" },
   { type: "ask", node: "first", what: { type: "timestamps", count: 1 } },

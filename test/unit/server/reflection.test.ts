@@ -14,25 +14,28 @@ import { nodeMethods } from "../../../src/server/rpc/node-service.ts";
 import { Reflection } from "../../../src/server/rpc/reflection-service.ts";
 import { tsoMethods } from "../../../src/server/rpc/tso-service.ts";
 import { ManualTimers, startServing } from "../../support/oracle/serving.ts";
-import { prefixed, type Said, ServedRaw } from "../../support/wire/grpc-wire.ts";
-import { four, frame, joined, settings } from "../../support/wire/http2-wire.ts";
+import { prefixed, ServerUnderTest, type StreamOutput } from "../../support/wire/grpc-wire.ts";
+import { concatenate, frame, settings, uint32Bytes } from "../../support/wire/http2-wire.ts";
 import { field } from "../../support/wire/raw-client.ts";
 
 const PATH = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
 const HEAD = [":status: 200", "content-type: application/grpc"];
-const served = (): ServedRaw => new ServedRaw(new Reflection().methods);
+const served = (): ServerUnderTest => new ServerUnderTest(new Reflection().methods);
 
 /** The answers to requests, each of one field. */
 function ask(
   requests: readonly Uint8Array[],
   { path = PATH, server = served() } = {},
 ): readonly ServerReflectionResponse[] {
-  const said = server.call({ ":path": path }, joined(requests.map((request) => prefixed(request))));
+  const said = server.call(
+    { ":path": path },
+    concatenate(requests.map((request) => prefixed(request))),
+  );
   expect(said.slice(-2)).toEqual(["grpc-status: 0", "end"]);
   return answersIn(said);
 }
 
-function answersIn(said: Said): readonly ServerReflectionResponse[] {
+function answersIn(said: StreamOutput): readonly ServerReflectionResponse[] {
   const data = said.flatMap((each) => (each.startsWith("data ") ? [each.slice(5)] : []));
   const answers: ServerReflectionResponse[] = [];
   for (let left = Buffer.from(data.join(""), "hex"); left.length > 0; ) {
@@ -73,7 +76,7 @@ test("the methods that are described are those of the port, and each name finds 
 });
 
 test("v1alpha answers the same, and an answer repeats its request", () => {
-  const request = joined([field(1, "here"), field(3, "tsoracle/v1/tso.proto")]);
+  const request = concatenate([field(1, "here"), field(3, "tsoracle/v1/tso.proto")]);
   const [answer] = ask([request]);
   expect(answer).toMatchObject({
     validHost: "here",
@@ -85,7 +88,7 @@ test("v1alpha answers the same, and an answer repeats its request", () => {
 
 test("names that are not known, and extensions, of which there are none", () => {
   const type = "tsoracle.v1.GetTsRequest";
-  const extension = field(5, joined([field(1, type), field(2, 100)]));
+  const extension = field(5, concatenate([field(1, type), field(2, 100)]));
   expect(
     ask([
       field(3, "tsoracle/paxos/v1/peer.proto"),
@@ -114,7 +117,7 @@ test("names that are not known, and extensions, of which there are none", () => 
 });
 
 test("long requests end the call, as does asking on without reading", () => {
-  const end = (code: Status, details: string): Said => [
+  const end = (code: Status, details: string): StreamOutput => [
     `grpc-status: ${code}`,
     `grpc-message: ${details}`,
     "end",
@@ -128,12 +131,12 @@ test("long requests end the call, as does asking on without reading", () => {
   const server = served();
   server.send(settings([4, 0])); // no stream may send DATA
   const requests = (count: number) =>
-    joined(Array.from({ length: count }, () => prefixed(field(7, ""))));
+    concatenate(Array.from({ length: count }, () => prefixed(field(7, ""))));
   expect(server.call({ ":path": PATH }, requests(16), false)).toEqual(HEAD);
-  const read = server.said(server.send(frame(8, 0, 1, four(1_000_000))), 1);
+  const read = server.said(server.send(frame(8, 0, 1, uint32Bytes(1_000_000))), 1);
   expect(answersIn(read)).toHaveLength(16);
   expect(server.call({ ":path": PATH }, requests(17), false)).toEqual(HEAD);
-  const last = server.said(server.send(frame(8, 0, 3, four(1_000_000))), 3);
+  const last = server.said(server.send(frame(8, 0, 3, uint32Bytes(1_000_000))), 3);
   expect(answersIn(last)).toHaveLength(16);
   expect(last).toEqual(
     expect.arrayContaining([
@@ -144,7 +147,7 @@ test("long requests end the call, as does asking on without reading", () => {
 
 test("a server that closes ends the calls that are open, and those that are on their way", () => {
   const reflection = new Reflection();
-  const server = new ServedRaw(reflection.methods);
+  const server = new ServerUnderTest(reflection.methods);
   const end = [
     `grpc-status: ${Status.UNAVAILABLE}`,
     "grpc-message: the server is shutting down",
@@ -165,7 +168,7 @@ test("any bytes get one answer, or end the call with a reason", () => {
   const valid = [
     field(7, ""),
     field(4, "tsoracle.v1.TsoService"),
-    field(5, joined([field(1, "a"), field(2, 2n ** 64n - 1n)])),
+    field(5, concatenate([field(1, "a"), field(2, 2n ** 64n - 1n)])),
   ];
   let server = served();
   for (let round = 0; round < 1_000; round++) {
@@ -174,7 +177,7 @@ test("any bytes get one answer, or end the call with a reason", () => {
     for (let changes = random.below(4); changes > 0; changes--) {
       bytes[random.below(bytes.length)] = random.below(256);
     }
-    server.send(frame(8, 0, 0, four(10_000))); // the client has read the last answer
+    server.send(frame(8, 0, 0, uint32Bytes(10_000))); // the client has read the last answer
     const said = server.call({ ":path": PATH }, prefixed(bytes));
     const answers = answersIn(said);
     const status = said.find((each) => each.startsWith("grpc-status"));

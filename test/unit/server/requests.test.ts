@@ -1,18 +1,18 @@
 /** Requests that the driver decides, sequences and leases, and the bound on how many may wait. */
 import { describe, expect, test } from "vitest";
 import { epoch } from "../../../src/base/epoch.ts";
+import { withResolvers } from "../../../src/base/resolvers.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
 import { commandCodec } from "../../../src/oracle/rules/codec.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
-import { deferred } from "../../support/deferred.ts";
 import { packed, START_MS } from "../../support/oracle/served.ts";
 import {
   LEASE,
   NOT_LEADER,
-  one,
   type ServingWorld,
   settle,
   startServing,
+  takeTimestamp,
   value,
 } from "../../support/oracle/serving.ts";
 
@@ -180,7 +180,7 @@ describe("what waits for the driver", () => {
 
   test("has a bound across sequences, leases and timestamps, and requests are accepted again when the driver has answered", async () => {
     const world = await startServing({ pendingMax: 3 });
-    const commit = deferred<"committed">();
+    const commit = withResolvers<"committed">();
     world.driver.script(commit.promise);
     const sequence = world.serving.getBlocks([{ key: "k", count: 1 }]);
     const lease = world.serving.acquireLease(LEASE);
@@ -208,7 +208,7 @@ describe("what waits for the driver", () => {
 
   test("includes requests that wait for a confirmation", async () => {
     const world = await startServing({ pendingMax: 2 });
-    const confirmed = deferred<boolean>();
+    const confirmed = withResolvers<boolean>();
     world.driver.confirms = () => confirmed.promise;
     const waiting = [world.serving.getTs(1), world.serving.readView()];
     const full = "2 requests wait for the log (limit 2)";
@@ -236,7 +236,7 @@ describe("what waits for the driver", () => {
     const take = (name: string) =>
       world.serving.claims.take([{ type: "claim", blocks: [{ key: "k", count: 1 }], name }]);
     for (const name of ["the first", "a later one"]) {
-      const commit = deferred<"committed">();
+      const commit = withResolvers<"committed">();
       world.driver.script(commit.promise);
       const waiting = take(name);
       await settle();
@@ -253,7 +253,7 @@ describe("what waits for the driver", () => {
 
   test("a request that the rules refuse never waits", async () => {
     const world = await startServing({ pendingMax: 1 });
-    const commit = deferred<"committed">();
+    const commit = withResolvers<"committed">();
     world.driver.script(commit.promise);
     void world.serving.getBlocks([{ key: "k", count: 1 }]);
     await settle();
@@ -301,7 +301,7 @@ describe("a driver that rejects, though its contract says that it never does", (
   test("has no effect where no request waits", async () => {
     const ahead = await rejecting("advance");
     ahead.clock.now += 700;
-    await one(ahead);
+    await takeTimestamp(ahead);
     await settle();
     expect(ahead.serving.lastFault).toBe("persist: a bug of the driver's (the outcome is unknown)");
     const upkeep = await rejecting("expire");
@@ -335,7 +335,7 @@ describe("leases", () => {
   test("upkeep submits one command at a time, and another after a failure", async () => {
     const world = await startServing();
     value(await world.serving.acquireLease({ ...LEASE, ttlMs: 5_000n }));
-    const commit = deferred<Error>();
+    const commit = withResolvers<Error>();
     world.driver.script(commit.promise);
     world.clock.now += 5_000;
     await world.pass(5_000);
@@ -411,7 +411,7 @@ describe("leases", () => {
     world.clock.now += 500;
     expect(await safePoint()).toBe(START_MS + 499);
     world.clock.now -= 500;
-    expect(await one(world)).toBe(packed(START_MS + 500));
+    expect(await takeTimestamp(world)).toBe(packed(START_MS + 500));
     world.clock.now += 1_000_000;
     expect(await safePoint()).toBe(START_MS + 10_000 - 1_000 - 1); // as far as the window allows
   });

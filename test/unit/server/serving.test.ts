@@ -1,21 +1,21 @@
 /** The fence, and how serving ends, without gRPC, real time or real storage. */
 import { describe, expect, test } from "vitest";
 import { epoch } from "../../../src/base/epoch.ts";
+import { withResolvers } from "../../../src/base/resolvers.ts";
 import type { Submitted } from "../../../src/oracle/driver.ts";
 import type { OracleOutcome } from "../../../src/oracle/rules/command.ts";
 import { PHYSICAL_MS_MAX } from "../../../src/oracle/rules/timestamp.ts";
-import { deferred } from "../../support/deferred.ts";
 import { packed, START_MS } from "../../support/oracle/served.ts";
 import {
   applied,
   DAY_MS,
   LEASE,
   NOT_LEADER,
-  one,
   runServing,
   type ServingWorld,
   settle,
   startServing,
+  takeTimestamp,
   value,
 } from "../../support/oracle/serving.ts";
 
@@ -39,7 +39,7 @@ async function expectNothingServed(world: ServingWorld): Promise<void> {
 
 describe("taking over", () => {
   test("serves nothing before its take-over is applied, and then from the floor that the take-over gave", async () => {
-    const taken = deferred<"committed">();
+    const taken = withResolvers<"committed">();
     const world = runServing({ memory: { highWater: START_MS + 40 } });
     world.driver.script(taken.promise);
     await settle();
@@ -51,7 +51,7 @@ describe("taking over", () => {
     taken.resolve("committed");
     await settle();
     expect(world.serving.state).toEqual({ type: "serving", epoch: 1n });
-    expect(await one(world)).toBe(packed(START_MS + 41));
+    expect(await takeTimestamp(world)).toBe(packed(START_MS + 41));
   });
 
   test("an observer of the serving state finds a window, and otherwise none", async () => {
@@ -99,7 +99,7 @@ describe("taking over", () => {
   });
 
   test("the newest event wins over a take-over in flight", async () => {
-    const first = deferred<"committed">();
+    const first = withResolvers<"committed">();
     const world = runServing();
     world.driver.script(first.promise);
     await settle();
@@ -112,7 +112,7 @@ describe("taking over", () => {
     expect(world.commandsOf("take-over").map((command) => command.epoch)).toEqual([1n, 2n]);
     const { highWater } = world.driver.view();
     // the floor of the second take-over, not of the first
-    expect(await one(world)).toBe(packed(highWater - 1_000));
+    expect(await takeTimestamp(world)).toBe(packed(highWater - 1_000));
     expect(world.serving.counters.transitions).toBe(1);
   });
 
@@ -128,7 +128,7 @@ describe("taking over", () => {
       { role: "unknown", hint: {} },
     ],
   ])("a take-over that is applied after %s serves nothing", async (_, happens, state) => {
-    const taken = deferred<"committed">();
+    const taken = withResolvers<"committed">();
     const world = runServing();
     world.driver.script(taken.promise);
     await settle();
@@ -249,23 +249,23 @@ describe("taking over", () => {
 
   test("the same epoch announced twice is the same leadership", async () => {
     const world = await startServing();
-    const before = await one(world);
+    const before = await takeTimestamp(world);
     world.driver.lead(epoch(1n));
     await settle();
     expect(world.commandsOf("take-over")).toHaveLength(1);
-    expect(await one(world)).toBe(before + 1n);
+    expect(await takeTimestamp(world)).toBe(before + 1n);
   });
 
   test("an epoch that is lost and led again is a new leadership, above all that the first could grant", async () => {
     const world = await startServing();
-    await one(world);
+    await takeTimestamp(world);
     world.driver.loseLeader();
     await settle();
     world.driver.lead(epoch(1n));
     await settle();
     expect(world.serving.state).toEqual({ type: "serving", epoch: 1n });
     expect(world.commandsOf("take-over")).toHaveLength(2);
-    expect(await one(world)).toBe(packed(START_MS + 1_001));
+    expect(await takeTimestamp(world)).toBe(packed(START_MS + 1_001));
     expect(world.serving.counters.transitions).toBe(3);
   });
 
@@ -390,7 +390,7 @@ describe("a failure that no retry can resolve ends the server", () => {
       error: expect.objectContaining({ code: "TSO_ALREADY_SUBSCRIBED" }),
     });
     await expectNothingServed(second);
-    await one(first);
+    await takeTimestamp(first);
   });
 });
 
@@ -411,17 +411,17 @@ describe("stopping", () => {
 
   test("ends without an error, serves nothing, and leaves the driver to the next server", async () => {
     const world = await startServing();
-    const last = await one(world);
+    const last = await takeTimestamp(world);
     world.serving.stop();
     expect(await world.ended).toEqual({});
     await expectNothingServed(world);
     const next = await startServing({ on: world.driver });
-    expect(await one(next)).toBeGreaterThan(last);
+    expect(await takeTimestamp(next)).toBeGreaterThan(last);
   });
 
   test("requests that wait for the driver are still answered", async () => {
     const world = await startServing();
-    const commit = deferred<"committed">();
+    const commit = withResolvers<"committed">();
     world.driver.script(commit.promise);
     const blocks = world.serving.getBlocks([{ key: "k", count: 2 }]);
     await settle();

@@ -2,6 +2,7 @@
 import { describe, expect, test } from "vitest";
 import type { Epoch } from "../../../src/base/epoch.ts";
 import type { LogFields } from "../../../src/base/logger.ts";
+import { withResolvers } from "../../../src/base/resolvers.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
 import type { Committed, FencedStore } from "../../../src/oracle/driver.ts";
 import { storeDriverOnTimers } from "../../../src/oracle/drivers/store.ts";
@@ -9,7 +10,6 @@ import type { OracleChange } from "../../../src/oracle/rules/state.ts";
 import { Serving } from "../../../src/server/requests/serving.ts";
 import { nodeHealth } from "../../../src/server/rpc/readiness.ts";
 import { resolveServerOptions } from "../../../src/server/shared/options.ts";
-import { deferred } from "../../support/deferred.ts";
 import { START_MS } from "../../support/oracle/served.ts";
 import { hintOf, LEASE, ManualTimers, settle, value } from "../../support/oracle/serving.ts";
 import { SharedRow } from "../../support/oracle/shared-store.ts";
@@ -127,7 +127,7 @@ describe("a store that names this server as the leader", () => {
   test("stays unavailable if its election recovers while a write still fails", async () => {
     const { process, faults, timers, next, events } = await start();
     await next();
-    const answered = deferred<Committed>();
+    const answered = withResolvers<Committed>();
     faults.commit = () => answered.promise;
     void next();
     await timers.pass(1_000);
@@ -154,7 +154,7 @@ describe("a store that names this server as the leader", () => {
 
   test("is unavailable while a commit hangs, whose caller still learns the outcome", async () => {
     const { serving, faults, timers, next } = await start();
-    const answered = deferred<undefined>();
+    const answered = withResolvers<undefined>();
     faults.commit = () => answered.promise;
     const waiting = next();
     await settle();
@@ -212,7 +212,7 @@ describe("a store that names this server as the leader", () => {
 
   test("is not blamed for a pause of this process", async () => {
     const { faults, timers, next, events } = await start();
-    const timedOut = deferred<void>();
+    const timedOut = withResolvers<void>();
     faults.commit = () => timedOut.promise.then(() => Promise.reject(new Error("timed out")));
     const waiting = next();
     await settle();
@@ -261,7 +261,7 @@ describe("opening the store", () => {
   });
 
   test("may take long in a store that does not report its progress", async () => {
-    const opened = deferred<void>();
+    const opened = withResolvers<void>();
     const { serving, timers, events } = await start({ open: () => opened.promise });
     await timers.pass(10_000);
     opened.resolve();
@@ -275,7 +275,7 @@ describe("opening the store", () => {
       for (let pages = 0; pages < 5; pages++) await later(2_000).then(onProgress);
       await later(4_000);
     };
-    process.troubles.push(() => "stored");
+    process.faults.push(() => "stored");
     await next();
     await timers.pass(12_000);
     expect(events).toEqual([]);

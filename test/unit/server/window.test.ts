@@ -1,8 +1,8 @@
 /** The clock, the window, and the confirmation of leadership, on a clock that the test moves. */
 import { describe, expect, test } from "vitest";
 import { type Epoch, epoch } from "../../../src/base/epoch.ts";
+import { type Resolvers, withResolvers } from "../../../src/base/resolvers.ts";
 import type { Submitted } from "../../../src/oracle/driver.ts";
-import { type Deferred, deferred } from "../../support/deferred.ts";
 import { packed, START_MS } from "../../support/oracle/served.ts";
 import {
   applied,
@@ -11,11 +11,11 @@ import {
   hintOf,
   LEASE,
   NOT_LEADER,
-  one,
   runServing,
   type ServingWorld,
   settle,
   startServing,
+  takeTimestamp,
   value,
 } from "../../support/oracle/serving.ts";
 
@@ -28,7 +28,7 @@ describe("the clock", () => {
       memory: { highWater: START_MS - 5_000 },
     });
     world.clock.now = START_MS + 1_000 + 5_000;
-    expect(await one(world)).toBe(packed(START_MS + 6_000));
+    expect(await takeTimestamp(world)).toBe(packed(START_MS + 6_000));
   });
 
   test.each<[string, (world: ServingWorld) => Promise<unknown>]>([
@@ -64,7 +64,7 @@ describe("the clock", () => {
 
   test("a wrong reading during an extension is never recorded, even if the clock was corrected meanwhile", async () => {
     const world = await startServing();
-    const commit = deferred<"committed">();
+    const commit = withResolvers<"committed">();
     world.driver.script(commit.promise);
     world.clock.now = START_MS + 1_001;
     const first = world.serving.getTs(1);
@@ -83,7 +83,7 @@ describe("the clock", () => {
     world.driver.script(new Error("no route"));
     await settle();
     await world.pass(25);
-    expect(await one(world)).toBe(packed(START_MS));
+    expect(await takeTimestamp(world)).toBe(packed(START_MS));
     world.clock.now += AWAY_MS;
     world.driver.lead();
     await settle();
@@ -101,9 +101,9 @@ describe("the clock", () => {
 
   test("a clock that goes back or stands still does no harm", async () => {
     const world = await startServing();
-    const first = await one(world);
+    const first = await takeTimestamp(world);
     world.clock.now -= AWAY_MS;
-    expect(await one(world)).toBe(first + 1n);
+    expect(await takeTimestamp(world)).toBe(first + 1n);
     await world.pass(5_000);
     expect(world.commandsOf("advance")).toEqual([]);
   });
@@ -111,9 +111,9 @@ describe("the clock", () => {
   test("a fraction is dropped", async () => {
     let now = START_MS + 0.9;
     const world = await startServing({ clock: () => now });
-    expect(await one(world)).toBe(packed(START_MS));
+    expect(await takeTimestamp(world)).toBe(packed(START_MS));
     now += 5;
-    expect(await one(world)).toBe(packed(START_MS + 5));
+    expect(await takeTimestamp(world)).toBe(packed(START_MS + 5));
     expect(world.driver.view()).toMatchObject({ clock: START_MS, highWater: START_MS + 1_000 });
   });
 
@@ -157,7 +157,7 @@ describe("the clock", () => {
       },
     });
     const before = readings;
-    await one(world);
+    await takeTimestamp(world);
     expect(readings - before).toBe(1);
   });
 });
@@ -208,7 +208,7 @@ describe("the window", () => {
       world.clock.now += 60_000;
       await world.pass(60_000);
     }
-    expect(await one(world)).toBe(packed(START_MS + 120 * 60_000));
+    expect(await takeTimestamp(world)).toBe(packed(START_MS + 120 * 60_000));
     expect(world.serving.counters.waitedForExtension).toBe(0);
   });
 
@@ -234,20 +234,20 @@ describe("the window", () => {
     const world = await startServing();
     value(await world.serving.acquireLease(LEASE));
     await world.elapse(9_000);
-    expect(await one(world)).toBe(packed(START_MS + 9_000));
+    expect(await takeTimestamp(world)).toBe(packed(START_MS + 9_000));
     value(await world.serving.renewLease(BigInt(START_MS + 10_000)));
     await world.elapse(9_000);
-    expect(await one(world)).toBe(packed(START_MS + 18_000));
+    expect(await takeTimestamp(world)).toBe(packed(START_MS + 18_000));
     expect(world.commandsOf("advance")).toEqual([]);
   });
 
   /** Lets the test answer `advance` instead of the rules. */
-  function holdAdvances(world: ServingWorld): Deferred<Submitted>[] {
-    const held: Deferred<Submitted>[] = [];
+  function holdAdvances(world: ServingWorld): Resolvers<Submitted>[] {
+    const held: Resolvers<Submitted>[] = [];
     const { submit } = world.driver;
     world.driver.submit = (command) => {
       if (command.type !== "advance") return submit(command);
-      const answer = deferred<Submitted>();
+      const answer = withResolvers<Submitted>();
       held.push(answer);
       return answer.promise;
     };
@@ -338,11 +338,11 @@ describe("the window", () => {
     const world = await startServing();
     world.driver.script(new Error("no route"));
     world.clock.now += 700;
-    await one(world);
+    await takeTimestamp(world);
     await settle();
     expect(world.serving.lastFault).toBe("persist: no route (the outcome is unknown)");
     expect(world.serving.state.type).toBe("serving");
-    await one(world);
+    await takeTimestamp(world);
     await settle();
     expect(world.serving.counters.extensions).toBe(1);
   });
@@ -350,10 +350,10 @@ describe("the window", () => {
 
 describe("confirmation", () => {
   /** Lets the test answer confirmations. */
-  function holdConfirmations(world: ServingWorld): Deferred<boolean>[] {
-    const held: Deferred<boolean>[] = [];
+  function holdConfirmations(world: ServingWorld): Resolvers<boolean>[] {
+    const held: Resolvers<boolean>[] = [];
     world.driver.confirms = () => {
-      const answer = deferred<boolean>();
+      const answer = withResolvers<boolean>();
       held.push(answer);
       return answer.promise;
     };
@@ -362,9 +362,9 @@ describe("confirmation", () => {
 
   test("begins after the request arrived, for its epoch, and nothing is granted before the answer", async () => {
     const world = await startServing();
-    const before = await one(world);
+    const before = await takeTimestamp(world);
     const asked: Epoch[] = [];
-    const answer = deferred<boolean>();
+    const answer = withResolvers<boolean>();
     world.driver.confirms = (leadership) => {
       asked.push(leadership);
       return asked.length === 1 ? answer.promise : true;
@@ -374,7 +374,7 @@ describe("confirmation", () => {
     const slow = world.serving.getTs(1);
     await settle();
     expect(asked).toEqual([1n]);
-    expect(await one(world)).toBe(before + 1n); // the slow request has taken no timestamp
+    expect(await takeTimestamp(world)).toBe(before + 1n); // the slow request has taken no timestamp
     answer.resolve(true);
     expect(firstOf(value(await slow))).toBe(before + 2n);
   });
@@ -412,13 +412,13 @@ describe("confirmation", () => {
 
   test("that fails is answered with not leader, and consumes nothing", async () => {
     const world = await startServing();
-    const before = await one(world);
+    const before = await takeTimestamp(world);
     world.driver.confirms = () => false;
     for (let asked = 0; asked < 10; asked++) {
       expect(await world.serving.getTs(100)).toEqual(NOT_LEADER);
     }
     world.driver.confirms = undefined;
-    expect(await one(world)).toBe(before + 1n);
+    expect(await takeTimestamp(world)).toBe(before + 1n);
     expect(world.serving.counters).toMatchObject({ timestampsIssued: 2, notLeader: 10 });
   });
 
@@ -508,7 +508,7 @@ test("a lease that waits for the high water when the leadership ends is answered
   world.clock.now += DAY_MS;
   world.driver.lead();
   await settle();
-  const commit = deferred<"committed">();
+  const commit = withResolvers<"committed">();
   world.driver.script(commit.promise);
   const asked = world.serving.acquireLease(LEASE);
   await settle();

@@ -17,7 +17,7 @@ import { fenceCodec } from "../../../src/stores/etcd/keys.ts";
 import { Members } from "../../../src/stores/etcd/members.ts";
 import { StoreOnEtcd } from "../../../src/stores/etcd/store.ts";
 import type { Version } from "../../../src/stores/etcd/versions.ts";
-import { FakeEtcd, type Restore, type Troubles } from "../../support/etcd/fake-etcd.ts";
+import { FakeEtcd, type FaultRates, type Restore } from "../../support/etcd/fake-etcd.ts";
 import { SEEDED } from "../../support/seeds.ts";
 
 /** The grants of one seed vary from none to hundreds, so their minimum needs several seeds. */
@@ -26,7 +26,7 @@ const FIRST = Number(process.env["SEED"] ?? 1);
 /** Virtual time for each seed, ms. */
 const RUN_MS = 30_000;
 const NOW = 1_700_000_000_000;
-const TROUBLES: Troubles = { lost: 0.15, late: 0.08, gone: 0.02, refused: 0.06, full: 0.03 };
+const FAULT_RATES: FaultRates = { lost: 0.15, late: 0.08, gone: 0.02, refused: 0.06, full: 0.03 };
 /** A server that hears nothing for so long has lost its lease, ms. */
 const DEAF_MS = 2_500;
 
@@ -164,7 +164,7 @@ function note({ outcomes }: Run, name: string): void {
 async function simulate(
   seed: number,
   version: Version,
-  troubles: Troubles,
+  faultRates: FaultRates,
   prepare?: (etcd: FakeEtcd) => void,
 ): Promise<Run> {
   const random = createPrng(seed);
@@ -206,10 +206,10 @@ async function simulate(
     working.push(claim(run, drivers, random.next, server));
     if (server > 0) setTimeout(() => void store.resign(), RUN_MS * 0.4 * server);
   }
-  etcd.troubles = troubles;
+  etcd.faultRates = faultRates;
   prepare?.(etcd);
   await vi.advanceTimersByTimeAsync(RUN_MS);
-  etcd.troubles = undefined;
+  etcd.faultRates = undefined;
   stopping.abort();
   let isOver = false;
   void Promise.all([...working, ...drivers.map((driver) => driver.close())]).then(() => {
@@ -220,19 +220,19 @@ async function simulate(
   return run;
 }
 
-const VERSIONS: readonly (readonly [string, Version, Troubles])[] = [
-  ["with reads that prove who leads", [3, 6, 9], TROUBLES],
-  ["with writes that prove who leads, and stale reads", [3, 4, 23], { ...TROUBLES, stale: 0.2 }],
+const VERSIONS: readonly (readonly [string, Version, FaultRates])[] = [
+  ["with reads that prove who leads", [3, 6, 9], FAULT_RATES],
+  ["with writes that prove who leads, and stale reads", [3, 4, 23], { ...FAULT_RATES, stale: 0.2 }],
 ];
 
 test.each(VERSIONS)(
   `no number twice and none left out, %s`,
   { ...SEEDED, timeout: 300_000 },
-  async (_, version, troubles) => {
+  async (_, version, faultRates) => {
     let granted = 0;
     let repeated = 0;
     for (let seed = FIRST; seed < FIRST + SEEDS; seed++) {
-      const run = await simulate(seed, version, troubles);
+      const run = await simulate(seed, version, faultRates);
       const { violations } = checkSequence({ requests: run.requests });
       const { failures, grantedTwice, wronglyConfirmed } = run;
       expect({ seed, failures, violations, grantedTwice, wronglyConfirmed }).toEqual({
@@ -262,7 +262,7 @@ test("after a rollback, every server stops and no number is granted twice", {
   timeout: 300_000,
 }, async () => {
   for (let seed = FIRST; seed < FIRST + SEEDS / 2; seed++) {
-    const run = await simulate(seed, [3, 4, 23], { ...TROUBLES, stale: 0.2 }, (etcd) => {
+    const run = await simulate(seed, [3, 4, 23], { ...FAULT_RATES, stale: 0.2 }, (etcd) => {
       // A rollback is noticed only by servers that have seen a later state, which takes a while.
       const copyAtMs = 1_000 + createPrng(seed).below(5_000);
       setTimeout(() => {

@@ -2,6 +2,7 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import type { Epoch } from "../../../../src/base/epoch.ts";
 import { silentLogger } from "../../../../src/base/logger.ts";
+import { withResolvers } from "../../../../src/base/resolvers.ts";
 import { createJournal } from "../../../../src/disk/journal.ts";
 import type { ConsensusDriver } from "../../../../src/oracle/driver.ts";
 import { fileDriver } from "../../../../src/oracle/drivers/file.ts";
@@ -11,7 +12,6 @@ import type { OracleCommand } from "../../../../src/oracle/rules/command.ts";
 import { resolveLimits } from "../../../../src/oracle/rules/limits.ts";
 import { type CapturedState, OracleTables } from "../../../../src/oracle/rules/state.ts";
 import { FaultyDisk, type Operation } from "../../../../src/testing/faulty-disk.ts";
-import { deferred } from "../../../support/deferred.ts";
 import { range } from "../../../support/disk/journals.ts";
 import { printView } from "../../../support/oracle/oracle-runs.ts";
 
@@ -62,8 +62,8 @@ const isBeside = ({ path }: Operation): boolean => path.endsWith("wal-001fffffff
 
 /** Commits until a base is begun, whose `nth` operation of this name then waits. */
 async function stalledBase(name: Operation["name"], nth: number): Promise<{ release(): void }> {
-  const reached = deferred<void>();
-  const released = deferred<void>();
+  const reached = withResolvers<void>();
+  const released = withResolvers<void>();
   let isBegun = false;
   let count = 0; // an earlier base may be at its end
   disk.before = async (operation) => {
@@ -286,8 +286,8 @@ test.each([
   await take();
   await driver.close();
   for (let restart = 0; restart < 5; restart++) await (await start(disk)).driver.close();
-  const reached = deferred<void>();
-  const released = deferred<void>();
+  const reached = withResolvers<void>();
+  const released = withResolvers<void>();
   disk.before = (operation) => {
     if (!isBeside(operation)) return;
     reached.resolve();

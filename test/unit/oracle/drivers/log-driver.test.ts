@@ -6,6 +6,7 @@ import { setImmediate as turnOver } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
 import { epoch } from "../../../../src/base/epoch.ts";
 import { slot } from "../../../../src/base/ids.ts";
+import { withResolvers } from "../../../../src/base/resolvers.ts";
 import { channel } from "../../../../src/channels/channel.ts";
 import { envelope } from "../../../../src/envelope/envelope.ts";
 import { entryOutcomeCodec } from "../../../../src/envelope/frame.ts";
@@ -19,7 +20,6 @@ import {
   type DriverUnderTest,
   driverConformance,
 } from "../../../../src/testing/conformance/driver.ts";
-import { deferred } from "../../../support/deferred.ts";
 import { at } from "../../../support/oracle/oracle-life.ts";
 import { ScriptedLog } from "../../../support/oracle/scripted-log.ts";
 import { NodeWorld } from "../../../support/paxos/node-world.ts";
@@ -329,7 +329,7 @@ test("a leader whose own disk is slow shows no state older than what other nodes
       limits: DEFAULT_LIMITS,
     });
 
-    const stuck = deferred<void>();
+    const stuck = withResolvers<void>();
     world.disk(FIRST).before = ({ name }) => (name === "write" ? stuck.promise : undefined);
     const submitted = driver.submit(ONE);
     await world.until(

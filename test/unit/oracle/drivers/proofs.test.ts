@@ -2,10 +2,10 @@
 import { expect, test } from "vitest";
 import type { Epoch } from "../../../../src/base/epoch.ts";
 import { OracleError } from "../../../../src/base/errors.ts";
+import { withResolvers } from "../../../../src/base/resolvers.ts";
 import type { FencedStore } from "../../../../src/oracle/driver.ts";
 import { storeDriver } from "../../../../src/oracle/drivers/store.ts";
 import type { OracleCommand } from "../../../../src/oracle/rules/command.ts";
-import { deferred } from "../../../support/deferred.ts";
 
 const OURS = 1n as Epoch;
 const ONE: OracleCommand = { type: "sequence", groups: [[{ key: "a", count: 1 }]] };
@@ -49,7 +49,7 @@ async function leading(store: AskedStore) {
 test("a commit proves nothing to those who ask after it has begun", async () => {
   const store = new AskedStore();
   const { driver } = await leading(store);
-  const held = deferred<void>();
+  const held = withResolvers<void>();
   store.hold = held.promise;
   const first = driver.confirm(OURS);
   await turns();

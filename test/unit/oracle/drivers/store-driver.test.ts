@@ -6,6 +6,7 @@ import { describe, expect, test } from "vitest";
 import { type Epoch, epoch } from "../../../../src/base/epoch.ts";
 import { OracleError } from "../../../../src/base/errors.ts";
 import { InvariantViolation } from "../../../../src/base/invariant.ts";
+import { withResolvers } from "../../../../src/base/resolvers.ts";
 import type {
   ConsensusDriver,
   FencedStore,
@@ -16,7 +17,6 @@ import { type MemoryCommit, memoryDriver } from "../../../../src/oracle/drivers/
 import { storeDriver } from "../../../../src/oracle/drivers/store.ts";
 import type { OracleCommand } from "../../../../src/oracle/rules/command.ts";
 import { resolveLimits } from "../../../../src/oracle/rules/limits.ts";
-import { deferred } from "../../../support/deferred.ts";
 import { type SharedProcess, SharedRow } from "../../../support/oracle/shared-store.ts";
 
 const LIMITS = resolveLimits({ maxKeys: 100_000 });
@@ -36,7 +36,7 @@ describe("group commit", () => {
     const driver = memoryDriver();
     await subscribed(driver);
     const { commits } = driver;
-    const gate = deferred<MemoryCommit>();
+    const gate = withResolvers<MemoryCommit>();
     driver.script(gate.promise as Promise<"committed">);
     const first = driver.submit(ONE);
     await turns();
@@ -101,7 +101,7 @@ describe("group commit", () => {
     const driver = memoryDriver();
     const { leaderEpoch } = await subscribed(driver);
     const before = { highWater: driver.view().highWater, leases: driver.view().leaseCount };
-    const gate = deferred<MemoryCommit>();
+    const gate = withResolvers<MemoryCommit>();
     driver.script(gate.promise as Promise<"committed">);
     let settled = false;
     const submitted = Promise.all([
@@ -146,7 +146,7 @@ describe("group commit", () => {
     const names = Array.from({ length: 5_000 }, (_, order) => `order ${order}`);
     const seen = () => [driver.view().claims?.count, driver.view().claims?.claim("key", "order 0")];
     for (const type of ["not-applied", "applied"]) {
-      const gate = deferred<void>();
+      const gate = withResolvers<void>();
       store.commit = async (...args) => {
         await gate.promise;
         return type === "applied" ? commit(...args) : { notApplied: "the disk is full" };
@@ -198,7 +198,7 @@ describe("a commit that rejects", () => {
     test(`is unknown to its callers, and what the store holds then is what is served: ${stored ? "it was stored" : "it was not"}`, async () => {
       const row = new SharedRow();
       const { driver, store, leaderEpoch } = await sharing(row);
-      store.troubles.push(() => (stored ? "stored" : new Error("the connection broke")));
+      store.faults.push(() => (stored ? "stored" : new Error("the connection broke")));
       const lost = await Promise.all([
         driver.submit(ONE),
         driver.submit({ type: "advance", epoch: leaderEpoch, now: 1_000, atLeast: 90_000 }),
@@ -220,7 +220,7 @@ describe("a commit that rejects", () => {
     const row = new SharedRow();
     const { driver, store } = await sharing(row);
     const groups = Array.from({ length: 8_192 }, (_, group) => [{ key: `key ${group}`, count: 1 }]);
-    store.troubles.push(() => new Error("the connection broke"));
+    store.faults.push(() => new Error("the connection broke"));
     const submitted = await Promise.all([
       driver.submit({ type: "sequence", groups }),
       driver.submit(ONE),
@@ -238,7 +238,7 @@ describe("a commit that rejects", () => {
   test("does not affect commands submitted meanwhile", async () => {
     const driver = memoryDriver();
     await subscribed(driver);
-    const gate = deferred<MemoryCommit>();
+    const gate = withResolvers<MemoryCommit>();
     driver.script(gate.promise as Promise<"lost">);
     const first = driver.submit(ONE);
     await turns();
@@ -253,9 +253,9 @@ describe("a store that cannot be opened", () => {
   test("for a temporary reason: nothing is applied, and the next command opens it again", async () => {
     const row = new SharedRow();
     const { driver, store, leaderEpoch } = await sharing(row);
-    store.troubles.push(() => new Error("the connection broke"));
+    store.faults.push(() => new Error("the connection broke"));
     await driver.submit(ONE);
-    store.openTroubles.push(() => new Error("no route"));
+    store.openFaults.push(() => new Error("no route"));
     expect(await Promise.all([driver.submit(ONE), driver.submit(ONE)])).toEqual(
       Array(2).fill({ type: "not-applied", reason: "unavailable", detail: "no route" }),
     );
@@ -296,7 +296,7 @@ describe("a fenced commit", () => {
     const row = new SharedRow();
     const { driver, store } = await sharing(row);
     const groups = Array.from({ length: 8_192 }, (_, group) => [{ key: `key ${group}`, count: 1 }]);
-    store.troubles.push(() => "fenced");
+    store.faults.push(() => "fenced");
     expect(
       await Promise.all([driver.submit({ type: "sequence", groups }), driver.submit(ONE)]),
     ).toEqual([{ type: "fenced" }, { type: "fenced" }]);
@@ -354,7 +354,7 @@ describe("a failure that is final", () => {
     await events.next();
     const ended = events.next();
     const failure = new OracleError("TSO_WRONG_FORMAT", "a table of a later release");
-    store.openTroubles.push(() => failure);
+    store.openFaults.push(() => failure);
     expect(await driver.submit(ONE)).toEqual({
       type: "not-applied",
       reason: "unavailable",
@@ -368,7 +368,7 @@ describe("a failure that is final", () => {
     const row = new SharedRow();
     const { driver, store, events } = await sharing(row);
     const failure = new OracleError("TSO_STORAGE", "the disk failed");
-    store.troubles.push(() => failure);
+    store.faults.push(() => failure);
     const submitted = driver.submit(ONE);
     await events.return?.();
     await submitted;
@@ -394,7 +394,7 @@ describe("a failure that is final", () => {
   test("commands that wait behind it are not applied", async () => {
     const driver = memoryDriver();
     await subscribed(driver);
-    const gate = deferred<MemoryCommit>();
+    const gate = withResolvers<MemoryCommit>();
     driver.script(gate.promise as Promise<Error>);
     const first = driver.submit(ONE);
     await turns();
@@ -414,7 +414,7 @@ describe("the queue", () => {
   test("has a bound, and says so", async () => {
     const driver = memoryDriver({ queueMax: 3 });
     await subscribed(driver);
-    const gate = deferred<MemoryCommit>();
+    const gate = withResolvers<MemoryCommit>();
     driver.script(gate.promise as Promise<"committed">);
     const first = driver.submit(ONE);
     await turns();
@@ -442,8 +442,8 @@ describe("the queue", () => {
     const store = row.process();
     const driver = storeDriver(store, { queueMax: 1 });
     const { leaderEpoch } = await subscribed(driver);
-    const gate = deferred<undefined>();
-    store.troubles.push(() => gate.promise);
+    const gate = withResolvers<undefined>();
+    store.faults.push(() => gate.promise);
     const inFlight = driver.submit(ONE);
     await turns();
     const waiting = driver.submit(ONE);
@@ -459,8 +459,8 @@ describe("confirm", () => {
   test("proves leadership on a shared store with a commit that began after the call", async () => {
     const row = new SharedRow();
     const { driver, store, leaderEpoch } = await sharing(row);
-    const gate = deferred<undefined>();
-    store.troubles.push(() => gate.promise);
+    const gate = withResolvers<undefined>();
+    store.faults.push(() => gate.promise);
     const submitted = driver.submit(ONE);
     await turns();
     expect(store.calls.at(-1)).toBe("commit 1");
@@ -502,9 +502,9 @@ describe("confirm", () => {
   test("is false where the store does not answer", async () => {
     const row = new SharedRow();
     const { driver, store, leaderEpoch } = await sharing(row);
-    store.troubles.push(() => new Error("the connection broke"));
+    store.faults.push(() => new Error("the connection broke"));
     expect(await driver.confirm(leaderEpoch)).toBe(false);
-    store.troubles.push(() => "fenced");
+    store.faults.push(() => "fenced");
     expect(await driver.confirm(leaderEpoch)).toBe(false);
     expect(await driver.confirm(leaderEpoch)).toBe(true);
   });
@@ -512,8 +512,8 @@ describe("confirm", () => {
   test("of an earlier epoch is false, even if a later one of this process leads", async () => {
     const row = new SharedRow();
     const { driver, store, events, leaderEpoch } = await sharing(row);
-    const gate = deferred<undefined>();
-    store.troubles.push(() => gate.promise);
+    const gate = withResolvers<undefined>();
+    store.faults.push(() => gate.promise);
     const submitted = driver.submit(ONE);
     await turns();
     const asked = driver.confirm(leaderEpoch); // handled only after the next epoch has begun
@@ -528,7 +528,7 @@ describe("confirm", () => {
   test("is true at once, without a commit, where the store is exclusive", async () => {
     const driver = memoryDriver();
     const { leaderEpoch } = await subscribed(driver);
-    const gate = deferred<MemoryCommit>();
+    const gate = withResolvers<MemoryCommit>();
     driver.script(gate.promise as Promise<"committed">);
     const submitted = driver.submit(ONE);
     await turns();
@@ -546,7 +546,7 @@ describe("a change of leadership", () => {
     ] as const) {
       const driver = memoryDriver();
       const { events } = await subscribed(driver);
-      const gate = deferred<"committed" | "fenced">();
+      const gate = withResolvers<"committed" | "fenced">();
       driver.script(gate.promise);
       const inFlight = driver.submit(ONE);
       await turns();
@@ -619,8 +619,8 @@ describe("close", () => {
   test("settles earlier commands, closes the store once, and accepts no later ones", async () => {
     const row = new SharedRow();
     const { driver, store } = await sharing(row);
-    const gate = deferred<undefined>();
-    store.troubles.push(() => gate.promise);
+    const gate = withResolvers<undefined>();
+    store.faults.push(() => gate.promise);
     const before = [driver.submit(ONE)];
     await turns();
     before.push(driver.submit(ONE));

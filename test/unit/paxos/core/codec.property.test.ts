@@ -27,8 +27,8 @@ import {
   anyMessage,
   anyMessageOf,
   checkPaxosDecoder,
+  type LogRange,
   MESSAGE_TYPES,
-  type Piece,
 } from "../../../support/paxos/paxos-values.ts";
 import { property } from "../../../support/property.ts";
 
@@ -85,8 +85,8 @@ const b = [1, 0, 1];
 const none = [0, 0, [], 1];
 const CARRIERS: readonly (readonly [
   type: PaxosMessage["type"],
-  message: (piece: Piece) => object,
-  raw: (piece: Piece) => unknown,
+  message: (piece: LogRange) => object,
+  raw: (piece: LogRange) => unknown,
 ])[] = [
   [
     "promise",
@@ -125,8 +125,8 @@ const CARRIERS: readonly (readonly [
 const packer = new Packr({ useRecords: false });
 
 describe.each(CARRIERS)("entries in a message of type %s", (type, messageOf, raw) => {
-  const encodeUnchecked = (piece: Piece): Uint8Array => packer.pack([1, raw(piece)]);
-  const refused = (piece: Piece): void => {
+  const encodeUnchecked = (piece: LogRange): Uint8Array => packer.pack([1, raw(piece)]);
+  const refused = (piece: LogRange): void => {
     expect(() => messageCodec.encode({ type, ...messageOf(piece) } as PaxosMessage)).toThrow(
       "TSO_WRONG_FORMAT: expected",
     );
@@ -196,7 +196,7 @@ describe.each(CARRIERS)("entries in a message of type %s", (type, messageOf, raw
         previousChain: 0,
       }),
     );
-    const piece: Piece = { base: 0 as Slot, baseChain: 0, entries: crowd };
+    const piece: LogRange = { base: 0 as Slot, baseChain: 0, entries: crowd };
     const why = `expected a list of at most ${MESSAGE_ENTRIES_MAX}, got a list of ${MESSAGE_ENTRIES_MAX + 1}`;
     const cause = expect.objectContaining({ message: expect.stringContaining(why) });
     expect(() => messageCodec.decode(encodeUnchecked(piece))).toThrow(
@@ -324,7 +324,7 @@ test("a decoded message shares no memory with its bytes, nor one entry with anot
  * whose chain differs in the bits of `flip`.
  */
 function rebuilt(
-  { baseChain, entries }: Piece,
+  { baseChain, entries }: LogRange,
   { at, flip, skip }: { readonly at: number; readonly flip: number; readonly skip: number },
 ): Entry[] {
   const result = entries.slice(0, at);

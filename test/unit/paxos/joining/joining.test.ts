@@ -28,7 +28,7 @@ async function change(wanted: MemberChange): Promise<ChangeOutcome> {
   return node.changeMembers(wanted);
 }
 
-async function inStep(place: number): Promise<void> {
+async function waitForCatchUp(place: number): Promise<void> {
   const { machine } = await world.leader();
   await world.until("it has caught up", () => {
     const joined = world.running(place);
@@ -45,7 +45,7 @@ describe("a new machine", () => {
     for (let count = 1; count <= 5; count++) await world.apply(`command ${count}`);
     await joining(4);
     await world.until("it is a member", () => world.running(4).node.node === 4);
-    await inStep(4);
+    await waitForCatchUp(4);
     expect(await roles()).toEqual(["1 voter", "2 voter", "3 voter", "4 learner"]);
     expect(await change({ type: "promote", id: 4 as NodeId })).toMatchObject({ type: "changed" });
     expect(await roles()).toEqual(["1 voter", "2 voter", "3 voter", "4 voter"]);
@@ -53,7 +53,7 @@ describe("a new machine", () => {
     const leader = (await world.leader()).node.node;
     world.crash(world.ids.find((id) => id !== leader) ?? leader);
     await world.apply("with the new one");
-    await inStep(4);
+    await waitForCatchUp(4);
   });
 
   test("keeps its id when it restarts, also before it has caught up", async () => {
@@ -64,7 +64,7 @@ describe("a new machine", () => {
     world.crash(4);
     await joining(4);
     await world.until("it has its id again", () => world.running(4).node.node === 4);
-    await inStep(4);
+    await waitForCatchUp(4);
     expect(await roles()).toEqual(["1 voter", "2 voter", "3 voter", "4 learner"]);
   });
 
@@ -122,7 +122,7 @@ describe("a new machine", () => {
     await world.apply("one");
     await joining(4);
     await world.until("it has an id", () => world.running(4).node.node === 4);
-    await inStep(4);
+    await waitForCatchUp(4);
     world.crash(4);
     expect(await change({ type: "remove", id: 4 as NodeId })).toMatchObject({ type: "changed" });
     await joining(4);
@@ -151,12 +151,12 @@ describe("a founder whose disk was lost", () => {
     expect(world.lines.find(({ event }) => event === "disk-replaced")?.text).toContain(
       "`tsoracle admin replace 2 4`",
     );
-    await inStep(lost);
+    await waitForCatchUp(lost);
     expect(await change({ type: "remove", id: lost })).toMatchObject({ type: "changed" });
     expect(await change({ type: "promote", id: 4 as NodeId })).toMatchObject({ type: "changed" });
     expect(await roles()).toEqual(["1 voter", "3 voter", "4 voter"]);
     await world.apply("two");
-    await inStep(lost);
+    await waitForCatchUp(lost);
   });
 
   test("warns of a list that differs only where it has another address for a member", async () => {
@@ -171,7 +171,7 @@ describe("a founder whose disk was lost", () => {
     await world.until("it has another id", () => world.running(2).node.node === 4);
     world.crash(2); // before it has the entry that added it: it asks again
     await world.start(2, { join });
-    await inStep(2);
+    await waitForCatchUp(2);
     expect(warnings()).toEqual([]);
     world.crash(2);
     const moved = { id: 2, address: "moved-2:7000" };

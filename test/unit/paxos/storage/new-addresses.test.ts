@@ -10,7 +10,7 @@ import {
   writeNewAddresses,
 } from "../../../../src/paxos/storage/new-addresses.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
-import { isDeath } from "../../../support/disk/crashes.ts";
+import { isCrash } from "../../../support/disk/crashes.ts";
 
 const DIRECTORY = "/data";
 const PATH = `${DIRECTORY}/ADDRESSES`;
@@ -46,7 +46,7 @@ describe("a process that dies while it writes", () => {
             if (number === operation) after = end === "kill" ? disk.kill() : disk.powerCut(end);
           };
           const fault = await writeNewAddresses(disk, DIRECTORY, SECOND).catch((error) => error);
-          expect(isDeath(fault)).toBe(true);
+          expect(isCrash(fault)).toBe(true);
           const left = await readNewAddresses(after, DIRECTORY);
           expect([before, SECOND]).toContainEqual(left);
           found.add(left?.list[0]?.address === SECOND.list[0]?.address ? SECOND : before);

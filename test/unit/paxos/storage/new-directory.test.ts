@@ -17,7 +17,7 @@ import {
 } from "../../../../src/paxos/storage/offline/new-directory.ts";
 import { openWal } from "../../../../src/paxos/storage/wal.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
-import { isDeath } from "../../../support/disk/crashes.ts";
+import { isCrash } from "../../../support/disk/crashes.ts";
 
 const NODE = 1 as NodeId;
 const STORAGE = "a".repeat(32);
@@ -122,7 +122,7 @@ test("whatever a process that dies has left, the next run completes it", async (
       disk.before = ({ number }) => {
         if (number === operation) after = end === "kill" ? disk.kill() : disk.powerCut(end);
       };
-      expect(isDeath(await make(disk).catch((error) => error))).toBe(true);
+      expect(isCrash(await make(disk).catch((error) => error))).toBe(true);
       const names = await listIfExists(after, "/data");
       const isServable = names.includes("ENGINE");
       ends.add(isServable ? "complete" : "incomplete");

@@ -29,7 +29,7 @@ import {
 import { withStoppedWal } from "../../../../src/paxos/storage/offline/stopped-wal.ts";
 import { openWal } from "../../../../src/paxos/storage/wal.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
-import { isDeath } from "../../../support/disk/crashes.ts";
+import { isCrash } from "../../../support/disk/crashes.ts";
 import {
   ORIGIN,
   SNAPSHOT,
@@ -181,7 +181,7 @@ test("whenever it dies, the old files or the new ones can be used, and it can be
         const cut = end === "random" ? createPrng(operation) : end;
         after = cut === "kill" ? disk.kill() : disk.powerCut(cut);
       };
-      expect(isDeath(await recover(disk).catch((error) => error))).toBe(true);
+      expect(isCrash(await recover(disk).catch((error) => error))).toBe(true);
       const found = await start(after).catch(String);
       const { payloads = [] } = typeof found === "string" ? {} : found;
       const state = typeof found === "string" ? "neither" : payloads.length === 2 ? "old" : "new";
@@ -227,14 +227,14 @@ test("a power cut may follow a kill that left names in the page cache", async ()
       killed.before = ({ number }) => {
         if (number === flush) left = killed.kill();
       };
-      await expect(recover(killed)).rejects.toSatisfy(isDeath);
+      await expect(recover(killed)).rejects.toSatisfy(isCrash);
       let cut: FaultyDisk | undefined;
       left.before = ({ number }) => {
         if (number === later) cut = left.powerCut("drops");
       };
       const ended = await recover(left).catch((error) => error);
       if (cut === undefined) break;
-      expect(isDeath(ended)).toBe(true);
+      expect(isCrash(ended)).toBe(true);
       const found = await start(cut).catch(() => undefined);
       if (found?.payloads.includes("five") !== true) await recover(cut);
       expect((await start(cut)).payloads).toEqual(["one", "two", "three", "four", "five", "six"]);

@@ -1,6 +1,7 @@
 /** The checks that depend on the state. `test/process/access` has the rule of each method. */
 import { expect, test } from "vitest";
 import { epoch } from "../../../../src/base/epoch.ts";
+import { withResolvers } from "../../../../src/base/resolvers.ts";
 import {
   type ClaimedBlocks,
   NodeServiceDefinition,
@@ -13,7 +14,6 @@ import { createToken } from "../../../../src/server/access/rules.ts";
 import { nodeMethods } from "../../../../src/server/rpc/node-service.ts";
 import { tsoMethods } from "../../../../src/server/rpc/tso-service.ts";
 import { ACCESS, bearer, tokenOf, type UserName } from "../../../support/access.ts";
-import { deferred } from "../../../support/deferred.ts";
 import {
   type ServingWorldOptions,
   settle,
@@ -113,7 +113,7 @@ test("another user can neither read a session's answers, nor plant one, nor clos
 test("a session cannot be taken over while it is being opened", async () => {
   const { call, claim, driver, commandsOf } = await start();
   await call("blog", node.openSession, {});
-  const commit = deferred<"committed">();
+  const commit = withResolvers<"committed">();
   driver.script(commit.promise);
   const opening = call("shop", node.openSession, {});
   await settle();
@@ -182,7 +182,7 @@ test("a refusal reveals neither a lease's holder nor whether a key exists", asyn
 test("a lease whose ID was guessed before it was granted is not released", async () => {
   const { call, acquire, driver, serving, commandsOf } = await start();
   const leaseId = (await acquire("shop/first")) + 1n;
-  const commit = deferred<"committed">();
+  const commit = withResolvers<"committed">();
   driver.script(commit.promise);
   const acquiring = acquire("shop/second");
   await settle();

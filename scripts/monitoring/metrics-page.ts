@@ -17,14 +17,13 @@ A server omits series that do not apply to it. For example, only cluster nodes e
 peer metrics. Metrics of type \`untyped\` are counters whose names do not follow the Prometheus
 naming convention for counters.
 
-| Name | Type | Labels | Description |
-|---|---|---|---|
+| Name and labels | Type | Description |
+|---|---|---|
 `;
 
 const NOTES = `
 ### Notes
 
-- \`tsoracle_window_extensions_total\` excludes extensions that were needed only for a lease.
 - \`tsoracle_event_loop_delay_seconds\` covers the time since the previous scrape. If two Prometheus
   servers scrape a node, each sees only a part of the samples.
 - \`tsoracle_calls_total\` counts a call that the client cancelled as \`CANCELLED\`, and a call to an
@@ -32,8 +31,6 @@ const NOTES = `
   requests were refused.
 - \`tsoracle_disk_free_bytes\` is the result of the latest check. Cluster nodes check every second,
   and \`serve file\` checks after a commit.
-- The \`tsoracle_machine_\` metrics describe the machines of an application. See
-  [Monitor an application](../operations/monitoring.md#monitor-an-application).
 - Apart from \`tsoracle_archive_failing\`, the [archive's metrics](../operations/monitoring.md#archive)
   need the option \`archive\`. The two timestamps are absent while nothing can be restored.
 `;
@@ -50,7 +47,7 @@ export function metricsPage(): string {
   return [
     INTRODUCTION,
     ...METRICS.map(({ name, type, labels = [], help }) =>
-      row(`\`${name}\``, type, labels.join(", "), help),
+      row(renderSeries(name, labels), type, help),
     ),
     NOTES,
     ALERT_RULES,
@@ -58,11 +55,15 @@ export function metricsPage(): string {
   ].join("");
 }
 
+function renderSeries(name: string, labels: readonly string[]): string {
+  return labels.length === 0 ? `\`${name}\`` : `\`${name}{${labels.join(",")}}\``;
+}
+
 function renderAlert({ name, severity, for: duration, query, description }: Alert): string {
   return `
 ### ${name}
 
-Severity: \`${severity}\`. Fires when this condition has held for ${duration}:
+Fires as \`${severity}\` after ${duration} of:
 
 \`\`\`text
 ${wrap(query)}

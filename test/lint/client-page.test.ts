@@ -62,7 +62,7 @@ describe("docs/reference/client.md", () => {
     const known = read("docs/reference/errors.md");
     const warnings = read("src/unknown-options.ts");
     const exists = (code: string): boolean =>
-      known.includes(`| \`${code}\` |`) || warnings.includes(`"${code}"`);
+      known.includes(`### \`${code}\``) || warnings.includes(`"${code}"`);
     expect(codes.filter((code) => !exists(code))).toEqual([]);
   });
 });

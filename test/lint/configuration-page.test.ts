@@ -49,8 +49,9 @@ test("the serve commands are found", () => {
 describe.each(servers.map((command) => [command.name(), command] as const))(
   "docs/reference/configuration.md, for serve %s",
   (name, command) => {
-    const text =
-      findSection("Options of all servers") + findSection(`Options of \`serve ${name}\``);
+    const headings = ["Options of all servers", `Options of \`serve ${name}\``];
+    if (name === "etcd" || name === "postgres") headings.push("Options of servers on a store");
+    const text = headings.map(findSection).join("");
 
     test("lists every option with its variable, file key and default, and no other", async () => {
       const expected: Row[] = [];
@@ -58,8 +59,10 @@ describe.each(servers.map((command) => [command.name(), command] as const))(
       expect(sortByFlag(parseRows(text))).toEqual(sortByFlag(expected));
     });
 
-    test("explains every option in a list item", () => {
-      const explained = [...text.matchAll(/^- `(--[a-z-]+)` /gm)].map(([, flag]) => flag);
+    test("explains every option in its row", () => {
+      const explained = [...text.matchAll(/^\| `(--[a-z-]+)[^|]*\|[^|]*\| \S.* \|$/gm)].map(
+        ([, flag]) => flag,
+      );
       expect(explained.sort()).toEqual(command.options.map(({ long }) => long).sort());
     });
   },
@@ -69,13 +72,20 @@ function findSection(heading: string): string {
   return page.split(/^## /m).find((section) => section.startsWith(`${heading}\n`)) ?? "";
 }
 
-/** A cell that is not a single code span, such as "none", has no value. */
+/**
+ * A default that is not a single code span, such as "required", has no value. The variable and the
+ * file key follow from the flag, unless the row says that they do not exist.
+ */
 function parseRows(text: string): readonly Row[] {
-  return [...text.matchAll(/^\| `(--[^`]+)` \|(.*)\|$/gm)].map(([, flags = "", cells = ""]) => {
-    const [variable, fileKey, defaultValue] = cells
-      .split("|")
-      .map((cell) => /^ `([^`]+)` $/.exec(cell)?.[1]);
-    return { flags, variable, fileKey, defaultValue };
+  return [...text.matchAll(/^\| `(--([a-z-]+)[^`]*)` \|([^|]*)\|(.*)\|$/gm)].map((match) => {
+    const [, flags = "", key = "", defaultCell = "", meaning = ""] = match;
+    const variable = `TSORACLE_${key.toUpperCase().replaceAll("-", "_")}`;
+    return {
+      flags,
+      variable: /only a flag|no variable/.test(meaning) ? undefined : variable,
+      fileKey: /only a flag|no file key/.test(meaning) ? undefined : key,
+      defaultValue: /^ `([^`]+)` $/.exec(defaultCell)?.[1],
+    };
   });
 }
 

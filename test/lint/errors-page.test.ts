@@ -3,9 +3,9 @@ import { expect, test } from "vitest";
 import { ERROR_OUTCOMES } from "../../src/base/errors.ts";
 
 const page = readFileSync(new URL("../../docs/reference/errors.md", import.meta.url), "utf8");
-const SECTION = /^`(TSO_\w+)`\n\nOutcome: `([\w-]+)`\.\n(.*)\n\*\*What to do:\*\*(.*)$/s;
+const SECTION = /^`(TSO_\w+)`\n(?:\nOutcome: `([\w-]+)`\.\n)?(.*)\n\*\*Action:\*\*(.*)$/s;
 const sections = page.split(/^#+ /m).flatMap((text) => {
-  const [, code, outcome = "", cause = "", advice = ""] = SECTION.exec(text) ?? [];
+  const [, code, outcome = "not-applied", cause = "", advice = ""] = SECTION.exec(text) ?? [];
   return code === undefined ? [] : [{ code, outcome, cause, advice }];
 });
 
@@ -22,11 +22,4 @@ test("every code in docs/reference/errors.md is parsed, and has a cause and advi
   for (const { code, cause, advice } of sections) {
     expect([cause.trim(), advice.trim()], code).not.toContain("");
   }
-});
-
-test("the table of docs/reference/errors.md agrees with its sections", () => {
-  const rows = [...page.matchAll(/^\| `(\w+)` \| `([\w-]+)` \|/gm)];
-  expect(rows.map(([, code, outcome]) => ({ code, outcome }))).toEqual(
-    sections.map(({ code, outcome }) => ({ code, outcome })),
-  );
 });

@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { FAILPOINT_SITES } from "../../src/base/failpoint-sites.ts";
 import { parseFailures } from "../../src/testing/failpoints/schedule.ts";
-import { COMMAND, PAGE, withTable } from "../support/failpoint-table.ts";
+import { COMMAND, COMMON_ACTIONS, PAGE, withTable } from "../support/failpoint-table.ts";
 import { readSource, sourceFiles } from "./modules.ts";
 
 const SITES = Object.keys(FAILPOINT_SITES);
@@ -24,6 +24,12 @@ test("the table has all failpoints of the code, and no others", () => {
   );
   expect(calls.length).toBeGreaterThan(30);
   expect(calls.filter((name) => !(name in FAILPOINT_SITES))).toEqual([]);
+});
+
+test("every failpoint supports the actions that the table omits", () => {
+  for (const [site, { actions }] of Object.entries(FAILPOINT_SITES)) {
+    expect(actions, site).toEqual(expect.arrayContaining([...COMMON_ACTIONS]));
+  }
 });
 
 test("the table in docs/reference/failpoints.md is up to date", () => {

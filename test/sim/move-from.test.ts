@@ -116,7 +116,9 @@ test("a move that dies at any moment leaves one directory that serves, or none, 
       const isNode = await isLogDirectory(found, NEW);
       const later = await serveFile(found, 1);
       expect(isNode && later !== undefined, "both can serve").toBe(false);
-      left[isNode ? "new" : later === undefined ? "none" : "old"] += 1;
+      if (isNode) left.new += 1;
+      else if (later === undefined) left.none += 1;
+      else left.old += 1;
 
       let repeated = found;
       if (prng.chance(0.3)) {

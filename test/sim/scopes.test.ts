@@ -73,17 +73,18 @@ describe("a replica that is taken apart and put together again goes on as one th
       if (pair === undefined) continue;
       const waiting = wires[wires.length - 1 - prng.below(Math.min(wires.length + 1, 16))];
       const chance = prng.next();
-      const [receiver, input]: readonly [Pair | undefined, Input | undefined] =
-        chance < 0.005
-          ? [pair, { type: "campaign" }]
-          : chance < 0.1
-            ? [
-                pair,
-                { type: "propose", id: step as RequestNumber, payload: Buffer.from(`p${step}`) },
-              ]
-            : chance < 0.35
-              ? [pair, pair.completion()]
-              : [nodes.find(({ node }) => node === waiting?.to), waiting?.input];
+      let receiver: Pair | undefined = pair;
+      let input: Input | undefined;
+      if (chance < 0.005) {
+        input = { type: "campaign" };
+      } else if (chance < 0.1) {
+        input = { type: "propose", id: step as RequestNumber, payload: Buffer.from(`p${step}`) };
+      } else if (chance < 0.35) {
+        input = pair.completion();
+      } else {
+        receiver = nodes.find(({ node }) => node === waiting?.to);
+        input = waiting?.input;
+      }
       if (receiver === undefined || input === undefined) continue;
       for (const { to, message } of receiver.step(input)) {
         wires.push({

@@ -122,7 +122,9 @@ test("a take-over that dies at any moment leaves one program that can serve, or 
       const theirs = await grantOne(found, DIRECTORY, "a");
       const ours = await grantOurs(found);
       expect(theirs === undefined || ours === undefined, "both can serve").toBe(true);
-      able[theirs !== undefined ? "original" : ours === undefined ? "none" : "ours"] += 1;
+      if (theirs !== undefined) able.original += 1;
+      else if (ours === undefined) able.none += 1;
+      else able.ours += 1;
       if (theirs !== undefined) expect(theirs.above).toBeGreaterThanOrEqual(HIGH_WATER);
       const granted = theirs?.number ?? ours;
       if (granted !== undefined) expect(granted, "the next number").toBe(NEXT);

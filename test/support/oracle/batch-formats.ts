@@ -29,10 +29,9 @@ export function encodeBatch({ epoch, now, key, count, claims }: ClaimBatch): Uin
   const fields = [epochShape.write(epoch), now, text.write(key), count, Uint8Array.from(names)];
   const isDated = claims.some(({ sinceMs }) => sinceMs !== undefined);
   const isAscii = claims.every(({ name }) => encodeUtf8(name).length === name.length);
-  const value = !isAscii
-    ? [6, [17, [...fields, isDated ? dates : null]]]
-    : isDated
-      ? [5, [16, [...fields, dates]]]
-      : [4, [15, fields]];
+  let value: unknown[];
+  if (!isAscii) value = [6, [17, [...fields, isDated ? dates : null]]];
+  else if (isDated) value = [5, [16, [...fields, dates]]];
+  else value = [4, [15, fields]];
   return joined(pack(value)).slice();
 }

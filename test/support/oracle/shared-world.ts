@@ -370,7 +370,9 @@ export class SharedWorld {
   }
 
   #isGranted<T>(answer: Answer<T>): answer is Extract<Answer<T>, { ok: true }> {
-    this.seen[answer.ok ? "granted" : isUncertain(answer) ? "uncertain" : "refused"] += 1;
+    if (answer.ok) this.seen.granted += 1;
+    else if (isUncertain(answer)) this.seen.uncertain += 1;
+    else this.seen.refused += 1;
     return answer.ok;
   }
 

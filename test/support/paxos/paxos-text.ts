@@ -10,8 +10,9 @@ export function ballotOf({ round, node }: Ballot): string {
 }
 
 export function entryText({ slot, origin, kind, payload }: Entry): string {
-  const what =
-    kind === "app" ? `=${new TextDecoder().decode(payload)}` : kind === "start" ? "" : "!";
+  let what = "!";
+  if (kind === "app") what = `=${new TextDecoder().decode(payload)}`;
+  else if (kind === "start") what = "";
   return `${slot}@${ballotOf(origin)}${what}`;
 }
 

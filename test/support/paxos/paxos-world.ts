@@ -373,12 +373,10 @@ export class PaxosWorld {
 function statusOf({ id, turn }: ClusterNode): string {
   if (turn === undefined) return `${id}: down`;
   const { role, ballot, happy } = turn.replica.inspect();
-  const of =
-    ballot === undefined
-      ? " of nobody"
-      : role === "follower"
-        ? ` of ${ballotOf(ballot)}`
-        : ` ${ballotOf(ballot)}`;
+  let of = " of nobody";
+  if (ballot !== undefined) {
+    of = role === "follower" ? ` of ${ballotOf(ballot)}` : ` ${ballotOf(ballot)}`;
+  }
   return `${id}: ${role}${of}${happy ? ", happy" : ""}`;
 }
 

@@ -383,12 +383,12 @@ const ACTS: readonly Act["type"][] = [
 
 /** A number for each act that is possible at one node. */
 function keyOf(act: Act): number {
-  const which =
-    "batches" in act
-      ? act.batches
-      : act.type === "configure"
-        ? act.informed.reduce((bits, id) => bits | (1 << id), act.change * 0x10)
-        : 0;
+  let which = 0;
+  if ("batches" in act) {
+    which = act.batches;
+  } else if (act.type === "configure") {
+    which = act.informed.reduce((bits, id) => bits | (1 << id), act.change * 0x10);
+  }
   return ACTS.indexOf(act.type) * 0x100 + which;
 }
 

@@ -71,8 +71,9 @@ export function pair(leaf: Issued, ...chain: readonly Issued[]): { cert: Buffer;
 function der(tag: number, ...parts: readonly Buffer[]): Buffer {
   const contents = Buffer.concat(parts);
   const { length } = contents;
-  const size =
-    length < 128 ? [length] : length < 256 ? [0x81, length] : [0x82, length >> 8, length];
+  let size = [length];
+  if (length >= 256) size = [0x82, length >> 8, length];
+  else if (length >= 128) size = [0x81, length];
   return Buffer.concat([Buffer.from([tag, ...size]), contents]);
 }
 

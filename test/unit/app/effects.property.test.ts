@@ -163,7 +163,10 @@ property(
 
       if (parts === "stale") commit(EMPTY_ROUND);
       if (parts === "orphan") apply(cutPart(EMPTY_ROUND, base, 0));
-      for (const index of parts === "swapped" ? [0, 2, 1] : parts === "lost" ? [0, 2] : [0, 1, 2]) {
+      let order = [0, 1, 2];
+      if (parts === "swapped") order = [0, 2, 1];
+      else if (parts === "lost") order = [0, 2];
+      for (const index of order) {
         apply(cutPart(round, base, index));
         if (index === restoresAt) await restore(follower);
       }

@@ -30,13 +30,12 @@ interface Said extends Partial<Omit<StatusResponse, "log" | "store">> {
 /** An answer of a node of three, as the server makes it. */
 function node(id: number, { leader, round = 1, cut = {}, log, ...said }: Said = {}): NodeResponse {
   const leads = leader === id;
+  let role: StatusResponse["role"] = StatusResponse_Role.ROLE_FOLLOWER;
+  if (leads) role = StatusResponse_Role.ROLE_LEADER;
+  else if (leader === undefined) role = StatusResponse_Role.ROLE_UNKNOWN;
   const status: StatusResponse = {
     version: "0.1.0",
-    role: leads
-      ? StatusResponse_Role.ROLE_LEADER
-      : leader === undefined
-        ? StatusResponse_Role.ROLE_UNKNOWN
-        : StatusResponse_Role.ROLE_FOLLOWER,
+    role,
     serving: leads,
     epoch:
       leader === undefined

@@ -8,13 +8,10 @@ function readings(text: string): LeaseClockReading[] {
   return text.split(", ").map((word) => {
     const [issuedAtMs = 0, clockMs = 0] = word.split(" ").map(Number.parseFloat);
     if (word.includes("*")) epoch += 1n;
-    return {
-      epoch,
-      issuedAtMs,
-      clockMs,
-      carries: word.includes("*") ? "take-over" : word.includes("-") ? "no clock" : "clock",
-      hadLeases: !word.endsWith(" 0"),
-    };
+    let carries: "take-over" | "no clock" | "clock" = "clock";
+    if (word.includes("*")) carries = "take-over";
+    else if (word.includes("-")) carries = "no clock";
+    return { epoch, issuedAtMs, clockMs, carries, hadLeases: !word.endsWith(" 0") };
   });
 }
 

@@ -100,7 +100,8 @@ function simulate({
     now += random.next() < 0.7 ? 1 : 0;
     const pick = running[Math.floor(random.next() * running.length)];
     if (begun < operations && running.length < clients && random.next() < 0.6) {
-      const type = random.next() < reads ? "read" : random.next() < writes ? "write" : "append";
+      let type: "read" | "write" | "append" = "read";
+      if (random.next() >= reads) type = random.next() < writes ? "write" : "append";
       const value =
         type === "read"
           ? undefined

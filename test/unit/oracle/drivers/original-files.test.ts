@@ -92,12 +92,11 @@ const anyFile = fc.oneof(
   ),
   fc.tuple(fc.constant("leases"), leases.map(leasesFile)),
 );
-const decodeAny = (name: string, bytes: Uint8Array): unknown =>
-  name === "state"
-    ? decodeState(name, bytes)
-    : name === "dense"
-      ? decodeDense(name, bytes)
-      : decodeLeases(name, bytes);
+const decodeAny = (name: string, bytes: Uint8Array): unknown => {
+  if (name === "state") return decodeState(name, bytes);
+  if (name === "dense") return decodeDense(name, bytes);
+  return decodeLeases(name, bytes);
+};
 
 property(
   "sequences and leases of the original are read as it wrote them",

@@ -27,7 +27,7 @@ property(
   fc.property(anyPair, ([a, b]) => {
     const epochA = epochOf(a);
     const epochB = epochOf(b);
-    expect(Math.sign(compareBallots(a, b))).toBe(epochA < epochB ? -1 : epochA > epochB ? 1 : 0);
+    expect(Math.sign(compareBallots(a, b))).toBe(Math.sign(Number(epochA - epochB)));
     expect(sameBallot(a, b)).toBe(epochA === epochB);
     expect(sameBallot(a, { ...a })).toBe(true);
     expect(

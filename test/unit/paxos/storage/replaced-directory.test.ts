@@ -184,7 +184,8 @@ test("whenever it dies, the old files or the new ones can be used, and it can be
       expect(isCrash(await recover(disk).catch((error) => error))).toBe(true);
       const found = await start(after).catch(String);
       const { payloads = [] } = typeof found === "string" ? {} : found;
-      const state = typeof found === "string" ? "neither" : payloads.length === 2 ? "old" : "new";
+      let state: "neither" | "old" | "new" = "neither";
+      if (typeof found !== "string") state = payloads.length === 2 ? "old" : "new";
       ends.add(state);
       if (typeof found === "string") expect(found).toContain("/data is being recovered: run");
       const more = state === "old" ? ["meanwhile"] : [];

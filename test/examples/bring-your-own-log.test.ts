@@ -1,5 +1,5 @@
 /**
- * The log of the example, judged as docs/guides/custom-log.md says: by the published suites, with
+ * The log of the example, checked as docs/guides/custom-log.md says: by the published suites, with
  * nothing but the package.
  */
 import { setImmediate as turn } from "node:timers/promises";
@@ -109,7 +109,7 @@ class Way extends SharedLog {
     });
   }
 
-  /** Whether what is appended is there, and nobody is told. */
+  /** Whether an append is stored without being acknowledged. */
   lose(loses: boolean): void {
     this.#loses = loses;
   }

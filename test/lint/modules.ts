@@ -13,7 +13,7 @@ export interface Name {
 }
 
 export interface ImportTarget {
-  /** `undefined` where it is not a literal: nobody can tell what such an `import()` loads. */
+  /** `undefined` where it is not a literal: the target of such an `import()` is unknown. */
   readonly specifier: string | undefined;
   /** `import()`, in types too, or `require()`. */
   readonly isDynamic: boolean;

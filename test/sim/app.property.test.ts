@@ -7,7 +7,7 @@ import { TestCluster } from "../../src/testing/index.ts";
 import { Builds, type Operation, type Row, Run, step } from "../support/app-run.ts";
 import { property } from "../support/property.ts";
 
-/** Only a `getSeq` that failed can have taken a number that nobody has. */
+/** Only a `getSeq` that failed can have taken a number that no caller received. */
 function checkNumbers(run: Run, records: readonly Row[], first: bigint, next: bigint): void {
   const taken = run.numbers.flatMap(({ value }) => value ?? []);
   const used = [...taken, ...records.map(([number]) => number)];

@@ -14,7 +14,7 @@ describe.each(PROFILES)("profile %s", (profile) => {
 test.each([
   ["a candidate with a slow disk held a whole log in memory (F3)", 3_019_082],
   ["an acknowledgement described the disk before a write that had just ended", 3_108_004],
-  ["a new leader was judged without what a promise had brought it", 3_457_662],
+  ["a new leader was checked without the entries from a promise", 3_457_662],
 ])("%s", (_, seed) => {
   simulateCluster({ seed, profile: "members" });
 });

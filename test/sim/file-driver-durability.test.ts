@@ -60,7 +60,7 @@ function hasFailed(submitted: Submitted): boolean {
 async function start(disk: Disk, segmentBytes: number, promised: Promised): Promise<Node> {
   const driver = await fileDriver({ directory: DIRECTORY, segmentBytes, disk });
   const { value } = await driver.leadership()[Symbol.asyncIterator]().next();
-  if (value?.role !== "leader") throw new Error("who opens a directory leads at once");
+  if (value?.role !== "leader") throw new Error("the driver must lead once it is open");
   expect(value.epoch, "epochs strictly increase").toBeGreaterThan(promised.epoch);
   promised.epoch = value.epoch;
   return { driver, reign: value.epoch };
@@ -93,8 +93,8 @@ async function recover(
   return node;
 }
 
-/** And the next reign begins above everything that was promised. */
-async function goOn({ driver, reign }: Node): Promise<void> {
+/** Checks that the next epoch begins above everything that was promised. */
+async function checkNextEpoch({ driver, reign }: Node): Promise<void> {
   const { highWater } = driver.view();
   const next = driver.view().sequence("a")?.next ?? 0n;
   const window = { now: 1_700_000_000_000, failoverAdvanceMs: 500, maxClockJumpMs: 86_400_000 };
@@ -205,7 +205,7 @@ describe.each([
         await dies(recover(crashingDisk(second, next), run, segmentBytes, again));
         await recover(second.powerCut(prng.pick(CUTS)()), run, segmentBytes, again);
         counts.doubled += 1;
-        await goOn(node);
+        await checkNextEpoch(node);
       }
     }
     expect(counts.kept).toBeGreaterThan(100);
@@ -242,7 +242,7 @@ describe.each([
       counts.kills += 1;
     }
     report(
-      `${counts.kills} kills, each with a power cut in the recovery; ${counts.shown} showed what nobody had been told`,
+      `${counts.kills} kills, each with a power cut in the recovery; ${counts.shown} recovered an unacknowledged commit`,
     );
   });
 });
@@ -265,7 +265,7 @@ test("a state whose base has several parts survives a power cut at each disk ope
     if (promised.begun > promised.acknowledged) inFlight += 1;
     const found = disk.powerCut(operation % 2 === 0 ? "drops" : createPrng(operation));
     const after = { ...promised };
-    await goOn(await recover(found, run, segmentBytes, after));
+    await checkNextEpoch(await recover(found, run, segmentBytes, after));
   }
   process.stdout.write(
     `durability, a base of ${Math.ceil(keys / 1_000)} parts: ${operations} crashes, ${inFlight} with a commit in flight\n`,

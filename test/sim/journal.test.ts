@@ -325,14 +325,14 @@ describe("a full disk", () => {
 });
 
 describe("two processes that cannot see each other's lock", () => {
-  test("cannot both create a segment: the second one fails for good", async () => {
+  test("cannot both create a segment: the second one fails permanently", async () => {
     const disk = await filledDisk(new FaultyDisk(), 2);
     const { journal: old } = await reopen(withoutLock(disk));
     const { journal: young } = await reopen(withoutLock(disk));
     const failure = await refusalOf(old.append(contentOf(3), { roll: true }));
     expect(failure.code).toBe("TSO_LOCKED");
     expect(failure.message).toContain(`${segmentPath(3)} was made by another process`);
-    expect(await refusalOf(old.append(contentOf(3))), "for good").toBe(failure);
+    expect(await refusalOf(old.append(contentOf(3))), "the failure is permanent").toBe(failure);
     await young.append(contentOf(3));
     await young.close();
     expect(await entriesOn(disk)).toEqual([1, 2, 3]);

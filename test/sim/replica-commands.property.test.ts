@@ -46,7 +46,7 @@ const settle = fc
   .integer({ min: 1, max: 8 })
   .map((count) => command(`settle(${count})`, (cluster) => cluster.settle(count)));
 /**
- * As many messages as there are, or fewer, in an order of their own: nothing is written meanwhile.
+ * Delivers some or all of the messages in any order, without completing a write.
  */
 const shuffle = fc
   .tuple(fc.integer({ min: 1, max: 12 }), pick)
@@ -113,7 +113,7 @@ const replayPath = process.env["REPLAY"]?.split("|")[3];
 const given = replayPath === undefined ? {} : { replayPath };
 
 property(
-  "whatever is delivered, lost, doubled and crashed, what was decided stays, what was said is true, and a healed cluster goes on",
+  "decisions and reported outcomes survive loss, duplication and crashes, and a healed cluster makes progress",
   fc.property(
     limits,
     fc.commands(commands, { maxCommands: 1_000, size: "max", ...given }),

@@ -61,10 +61,10 @@ test("a scope that is too large says so", () => {
   );
 });
 
-describe("a replica that is taken apart and put together again goes on as one that is not", () => {
+describe("a replica that is frozen and thawed behaves like one that keeps running", () => {
   test.each([1, 2, 3, 4, 5, 6, 7, 8])("run %i", (seed) => {
     const prng = createPrng(seed);
-    // For the one that goes on, too, all that waits has always waited long enough.
+    // For the one that continues, too, all that waits has always waited long enough.
     const core = { ...resolveCoreOptions(), heartbeatTicks: 0, graceTicks: 0, retransmitTicks: 0 };
     const nodes = [one, two, three].flatMap((id) => (id === undefined ? [] : [new Pair(id, core)]));
     const wires: { readonly to: NodeId; readonly input: Input }[] = [];
@@ -184,7 +184,7 @@ describe("the checker of histories finds", () => {
   const lowLog = grown(genesis, low, "app", "a");
   const highLog = grown(lowLog, high, "start", "");
   const otherLog = grown(genesis, high, "start", "");
-  const nobody = { leaderLogs: [], votes: [], refused: [], decided: genesis };
+  const emptyHistory = { leaderLogs: [], votes: [], refused: [], decided: genesis };
   const voted = (...votes: readonly (readonly [Ballot, Log])[]) => ({
     votes: votes.map(([ballot, log]) => ({ ballot, log, acked: 0 })),
   });
@@ -242,7 +242,7 @@ describe("the checker of histories finds", () => {
   ])("%s", (check, histories) => {
     const checker = new HistoryChecker(genesis);
     const all = histories.map((history, index) => ({
-      ...nobody,
+      ...emptyHistory,
       ...history,
       id: index,
       node: (index + 1) as NodeId,

@@ -157,7 +157,7 @@ async function stateOf(storage: LogStorage, { states, begun }: Life): Promise<nu
   throw new Error(`no batch left this image: ${JSON.stringify(recovered.image)}`);
 }
 
-/** And it goes on from there, whatever happened to the files. */
+/** Checks that the log accepts further writes, whatever happened to the files. */
 async function checkUsable(disk: FaultyDisk, found: number, { states }: Life): Promise<void> {
   const state = states[found];
   const storage = await start(disk);
@@ -227,7 +227,7 @@ describe("a process that dies at each operation", { timeout: 240_000 }, async ()
     expect(fates.kept).toBeGreaterThan(100);
   });
 
-  test("by a kill, and what its successor was shown, and may have vouched for, survives a power cut at once", async () => {
+  test("by a kill, and what the next process recovered survives an immediate power cut", async () => {
     let vouched = 0;
     for (const death of deaths) {
       const life = await crashed(death);

@@ -108,7 +108,7 @@ const recovery = fc.constantFrom<FailoverStep[]>(
 );
 
 /**
- * Several rounds. In each, failures are armed and clients make calls; while these are under way, a
+ * Several rounds. In each, failures are armed and clients make calls; while these are in flight, a
  * node dies, sleeps or hands over. Clients make further calls while another node takes over, and
  * after that. Then the cluster may recover, or go into the next round as it is.
  */

@@ -145,7 +145,7 @@ class Run {
     if (failure === "deploy") {
       await cluster.deploy(node, RELEASES[release].machines, RELEASES[release].options);
     }
-    // The others compact their logs meanwhile, so the node needs a snapshot.
+    // The others compact their logs in its absence, so the node needs a snapshot.
     await this.work(failure === "lag" ? 2_500 : 1_000);
     await cluster.heal();
   }

@@ -13,7 +13,7 @@ const edit = fc.record({
 const deployment = fc.record({
   kind: fc.constantFrom("edit", "edit", "version", "migration", "rollback"),
   edits: fc.array(edit, { minLength: 1, maxLength: 2 }),
-  /** For each node's restart, the order that follows it and the node that is killed meanwhile. */
+  /** For each node's restart, the order that follows it and the node that is killed during it. */
   traffic: fc.array(fc.record({ order: fc.nat(5), killed: fc.nat(8) }), {
     minLength: 3,
     maxLength: 3,

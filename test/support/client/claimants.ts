@@ -122,7 +122,7 @@ export class Claimants {
       const client = OracleClient.connect(endpoints(), CLIENT_OPTIONS);
       try {
         for (let calls = 1 + random.below(5); calls > 0; calls--) {
-          const { start } = await client.getSeq(key, 1, { claim });
+          const { start } = await client.getSeq(key, 1, claim === undefined ? {} : { claim });
           claim = undefined;
           this.#names += 1;
           this.#note(`call ${this.#names}`, start);

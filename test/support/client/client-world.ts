@@ -267,7 +267,7 @@ export class ScriptedWorld implements ClientWorld {
     if (method === "getTs") {
       this.onTimestamps((request as Messages["getTs"]["request"]).count);
       if (this.#timestampsInFlight > 0) {
-        this.violations.push("two requests for timestamps are under way");
+        this.violations.push("two requests for timestamps are in flight");
       }
       this.#timestampsInFlight += 1;
     }

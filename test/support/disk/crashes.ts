@@ -66,7 +66,7 @@ function observedDisk(disk: Disk, done: () => void): Disk {
   };
 }
 
-/** A disk on which nobody sees anybody's lock, as from another network namespace. */
+/** A disk on which no process sees another's lock, as from another network namespace. */
 export function withoutLock(disk: Disk): Disk {
   const lock: DirectoryLock = { release: async () => undefined };
   return { ...observedDisk(disk, () => undefined), lock: async () => lock };

@@ -53,7 +53,7 @@ export async function reopen(disk: Disk, { segmentBytes = SEGMENT_BYTES } = {}):
     disk,
     directory: DIRECTORY,
     segmentBytes,
-    remedy: "Ask somebody",
+    remedy: "Restore a backup",
     replay: (frame) => {
       const entry = entryOf(frame);
       invariant(entry === frame.seq, "the frame with sequence number n carries entry n", {

@@ -10,7 +10,7 @@ import type { Disk, DiskFile } from "../../../src/disk/disk.ts";
 
 /** The copy of a file, whatever names it has. */
 interface Copy {
-  /** A name that nobody else uses, and that stays. */
+  /** A name that no other process uses, and that stays. */
   readonly path: string;
   /** Written to the file, and not to this. */
   unsynced: Written[];
@@ -25,7 +25,7 @@ function copyOf(directory: string): string {
   return `${directory}.synced`;
 }
 
-/** The power was cut: `directory` holds only what had been synced. Nobody may have it open. */
+/** The power was cut: `directory` holds only what had been synced. It must not be open. */
 export function loseUnsynced(directory: string): void {
   rmSync(directory, { recursive: true, force: true });
   cpSync(copyOf(directory), directory, { recursive: true });

@@ -2,7 +2,7 @@
  * The disks of a simulated cluster, played again on the real engine: every write, every crash in
  * the middle of one, every start. What the simulator gave a process to begin with must be what the
  * wal finds in its files, after a cut that drops, keeps or tears what was not flushed. So the runs
- * are those that the simulator has judged, on this format.
+ * are those that the simulator has checked, on this format.
  */
 import assert from "node:assert/strict";
 import { setImmediate as delay } from "node:timers/promises";
@@ -178,7 +178,7 @@ async function playTape(
 }
 
 /**
- * Whether the write was still under way when the process died: it was then kept, or lost, by the
+ * Whether the write was still in flight when the process died: it was then kept, or lost, by the
  * death.
  */
 function isMetByCrash(events: readonly TapeEvent[], index: number): boolean {
@@ -222,7 +222,7 @@ async function crash(
   };
   await assert.rejects(storage.write(batch), isCrash);
   // Torn, it is lost in most cases; where every sector came through by chance it is there, and that
-  // is not how this run went on.
+  // is not how this run continued.
   const tear = prng.below(2 ** 32);
   const found = await open(disk.powerCut(createPrng(tear)));
   const isLost = !isDeepStrictEqual(found.recovered().image, batch.image);

@@ -61,7 +61,7 @@ export function applyBytes(machine: OracleMachine, { command, epoch }: Issued): 
   return unbuffered(outcomeCodec.decode(machine.apply(commandCodec.encode(command), at(epoch))));
 }
 
-/** Executes a command and commits its changes at once, as a store does. */
+/** Executes a command and commits its changes immediately, as a store does. */
 export function commitOne(machine: OracleMachine, { command, epoch }: Issued): OracleOutcome {
   const transaction = machine.begin(at(epoch));
   const outcome = transaction.apply(command);

@@ -99,7 +99,7 @@ class Drawing {
     ]);
   }
 
-  /** Usually one command, sometimes several at once. */
+  /** Usually one command, sometimes several in a batch. */
   step(): Step {
     const count = this.#prng.chance(0.6) ? 1 : 2 + this.#prng.below(5);
     return this.#apply(Array.from({ length: count }, () => this.#command()));

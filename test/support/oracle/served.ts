@@ -30,7 +30,7 @@ export interface Served {
   readonly clock: { now: number };
   /** A connection of its own. */
   connect(): RawClient;
-  /** Ends calls at once. */
+  /** Ends calls immediately. */
   close(): Promise<void>;
 }
 

@@ -1,7 +1,7 @@
 /**
  * Two nodes that serve from one shared row, each with its own clock and its own view of who leads,
  * and a record of everything that their clients asked and received. A script controls what happens;
- * checkers judge the history.
+ * checkers verify the history.
  */
 
 import { type Resolvers, withResolvers } from "../../../src/base/resolvers.ts";
@@ -48,14 +48,14 @@ export type WorldEvent =
   | { readonly type: "clock"; readonly node: NodeChoice; readonly by: number }
   /** Controls the node's next commit or open. */
   | {
-      readonly type: "trouble";
+      readonly type: "fault";
       readonly node: NodeChoice;
       readonly on: "commit" | "open";
       readonly outcome: Outcome;
     }
   /**
-   * The node's next commit stalls until it is released, and then ends as told; or it is stored at
-   * once, and only its answer stalls.
+   * The node's next commit stalls until it is released, and then ends as told; or it is stored
+   * immediately, and only its answer stalls.
    */
   | { readonly type: "stall"; readonly node: NodeChoice; readonly what: "commit" | "answer" }
   | { readonly type: "release"; readonly outcome: Outcome }
@@ -138,7 +138,7 @@ export class SharedWorld {
         node.clock.now += next.by;
         this.#latestMs = Math.max(this.#latestMs, node.clock.now);
         return;
-      case "trouble":
+      case "fault":
         (next.on === "commit" ? node.process.faults : node.process.openFaults).push(() =>
           faultOf(next.outcome),
         );

@@ -1,7 +1,7 @@
 /**
  * Runs elections of the real core on a fixed topology. Links fail at random first, and then stay as
  * they are. The report tells which nodes lead then, since when, and whether the leader changes
- * later. Time is counted in ticks, and writes end at once.
+ * later. Time is counted in ticks, and writes end immediately.
  */
 import type { NodeId } from "../../../src/base/ids.ts";
 import { createPrng, type Prng } from "../../../src/base/prng.ts";
@@ -90,7 +90,7 @@ interface Node {
   turn: Turn;
 }
 
-interface UnderWay {
+interface InFlight {
   readonly from: Node;
   readonly boot: number;
   readonly to: number;
@@ -102,7 +102,7 @@ class ElectionWorld {
   readonly #prng: Prng;
   readonly #options = resolveCoreOptions();
   readonly #nodes: readonly Node[];
-  readonly #arriving = new Map<number, UnderWay[]>();
+  readonly #arriving = new Map<number, InFlight[]>();
   #chaos: Links;
   #now = 0;
   #elections = 0;
@@ -254,7 +254,7 @@ class ElectionWorld {
   }
 }
 
-/** Writes a batch at once. */
+/** Writes a batch immediately. */
 function write(node: Node, { ops, image }: PersistBatch): void {
   for (const op of ops) {
     if (op.type === "install") unused();

@@ -23,7 +23,7 @@ export interface FormingScope {
   readonly ticks: number;
   /**
    * The nodes at one of which an accident may happen, once: the process ends with its write lost or
-   * kept, or its disk is wiped as well. The next process starts at once.
+   * kept, or its disk is wiped as well. The next process starts immediately.
    */
   readonly accident?:
     | { readonly at: readonly number[]; readonly how: readonly ("lost" | "kept" | "wipe")[] }

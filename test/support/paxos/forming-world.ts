@@ -71,7 +71,7 @@ class Process {
 }
 
 export class FormingWorld {
-  /** The messages under way. The test delivers them in any order. */
+  /** The messages in flight. The test delivers them in any order. */
   net: Packet[] = [];
   /** Every message that was ever sent, in order. */
   readonly said: Packet[] = [];
@@ -175,7 +175,7 @@ export class FormingWorld {
     this.#step(name, { type: "written" });
   }
 
-  /** Delivers a message. With `again`, a copy stays under way. */
+  /** Delivers a message. With `again`, a copy stays in flight. */
   deliver(index: number, again = false): void {
     const packet = this.net[index];
     if (packet === undefined) return;

@@ -43,7 +43,7 @@ export interface ClusterNode {
   readonly applied: string[];
 }
 
-/** A message under way, with the node, process and disk that sent it. */
+/** A message in flight, with the node, process and disk that sent it. */
 export interface Waiting {
   readonly from: NodeId;
   readonly boot: number;
@@ -77,7 +77,7 @@ const TIMES: Partial<CoreOptions> = {
 
 export class PaxosCluster {
   readonly nodes: readonly ClusterNode[];
-  /** The messages under way, in the order in which they were sent. */
+  /** The messages in flight, in the order in which they were sent. */
   wires: Waiting[] = [];
   /** Messages of these types are lost when they are sent. */
   losing: ReadonlySet<string> = new Set();
@@ -258,7 +258,7 @@ export class PaxosCluster {
     this.flow();
   }
 
-  /** Cuts the link in this direction. Messages under way on it are lost. */
+  /** Cuts the link in this direction. Messages in flight on it are lost. */
   cut(from: NodeId, to: NodeId): void {
     this.#cuts.add(`${from} ${to}`);
     this.wires = this.wires.filter((waiting) => !this.#isCut(waiting));

@@ -64,7 +64,7 @@ export function paxosLogs({
       await world.until("another node leads", () =>
         world.ids.some((id) => (world.running(id).node.status().epoch ?? 0n) > epoch),
       );
-      // Messages under way are lost, so the old leader steps down before it can learn its entries'
+      // Messages in flight are lost, so the old leader steps down before it can learn its entries'
       // fate.
       for (const id of world.ids) world.network.cut(`node-${node.node}:7000`, `node-${id}:7000`);
       hold(node.node - 1, false);

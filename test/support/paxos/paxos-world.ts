@@ -108,7 +108,7 @@ export class PaxosWorld {
       invariant(kept.length > 0, "replay NAME needs an earlier keep NAME with messages", { name });
       for (const waiting of kept) this.#cluster.deliver(waiting);
     },
-    /** cut A B [one-way]: cuts the links between two nodes. Messages under way are lost. */
+    /** cut A B [one-way]: cuts the links between two nodes. Messages in flight are lost. */
     cut: (from, to, how) => this.#cut(this.#node(from).id, this.#node(to).id, how),
     /** isolate A ...: cuts all links of each of these nodes. */
     isolate: (...nodes) => {
@@ -247,7 +247,7 @@ export class PaxosWorld {
     status: (...nodes) => this.#each(nodes, statusOf),
     /** disk [NODE ...]: what is on their disks. */
     disk: (...nodes) => this.#each(nodes, ({ id, disk }) => `${id}: ${diskText(disk)}`),
-    /** wires: the messages under way, without heartbeats. */
+    /** wires: the messages in flight, without heartbeats. */
     wires: () => {
       for (const waiting of this.#cluster.wires) {
         if (!QUIET.has(waiting.message.type)) this.#output.push(wireText(waiting));
@@ -373,7 +373,7 @@ export class PaxosWorld {
 function statusOf({ id, turn }: ClusterNode): string {
   if (turn === undefined) return `${id}: down`;
   const { role, ballot, happy } = turn.replica.inspect();
-  let of = " of nobody";
+  let of = " without a leader";
   if (ballot !== undefined) {
     of = role === "follower" ? ` of ${ballotOf(ballot)}` : ` ${ballotOf(ballot)}`;
   }

@@ -176,9 +176,10 @@ class Explorer {
     const campaigners = this.#scope.campaigners[total("campaigns", places)];
     for (let index = 0; index < NODES.length; index++) {
       const place = this.#places.at(this.#state[index] ?? 0);
-      const informed = this.#scope.changes === undefined ? NOBODY : informedOf(place, places);
+      const informed = this.#scope.changes === undefined ? NO_PEERS : informedOf(place, places);
       if (campaigners?.includes(index + 1)) {
-        for (const { to } of this.#places.acts(place, "campaigns", NOBODY)) next.push(index, to.id);
+        for (const { to } of this.#places.acts(place, "campaigns", NO_PEERS))
+          next.push(index, to.id);
       }
       for (const kind of counted) {
         for (const { to } of this.#places.acts(place, kind, informed)) next.push(index, to.id);
@@ -297,12 +298,12 @@ class Explorer {
   }
 }
 
-const NOBODY: Informed = [];
+const NO_PEERS: Informed = [];
 
 /** M6. The peers whose disks know that this leader's configuration is decided. */
 function informedOf({ local }: Place, places: readonly Place[]): Informed {
   const { up } = local;
-  if (up?.role.type !== "leader") return NOBODY;
+  if (up?.role.type !== "leader") return NO_PEERS;
   const { slot } = up.memory.configuration;
   return places.flatMap((peer) =>
     peer.local.node !== local.node && peer.local.disk.image.decidedThrough >= slot

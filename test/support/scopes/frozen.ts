@@ -1,14 +1,15 @@
 /**
  * Takes a replica apart into plain values (`freeze`) and puts it together again (`thaw`). The next
- * step depends only on these values: what is left out here is also gone from the replica that goes
- * on. So two replicas with equal values have the same future, and no other argument is needed.
+ * step depends only on these values: what is left out here is also gone from the replica that
+ * continues. So two replicas with equal values have the same future, and no other argument is
+ * needed.
  *
  * What is left out, and why no interesting behaviour is lost:
  *
- * - The clock. Every replica goes on at tick 0. Its happiness, grace period, rate limits and resend
- *   timers have run out long ago; its leadership and its campaign have not. That is as if, between
- *   any two inputs, more time had passed than any rule waits for, except check-quorum and the end
- *   of a campaign, which are inputs of their own. A rule that would have refused or delayed
+ * - The clock. Every replica continues at tick 0. Its happiness, grace period, rate limits and
+ *   resend timers have run out long ago; its leadership and its campaign have not. That is as if,
+ *   between any two inputs, more time had passed than any rule waits for, except check-quorum and
+ *   the end of a campaign, which are inputs of their own. A rule that would have refused or delayed
  *   something within a shorter time has the same effect as the loss of a message.
  * - What only heartbeat replies change and use (rounds, answers, claims, happiness), and reads.
  *   Neither is explored.

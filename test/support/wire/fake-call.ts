@@ -15,7 +15,7 @@ export interface CallAnswer {
 }
 
 /**
- * The request is gone when its method returns, and the answer when `reply` does: as with octets
+ * The request is gone when its method returns, and the answer when `reply` does: as with bytes
  * that a connection uses again.
  */
 export function callMethod(
@@ -27,8 +27,8 @@ export function callMethod(
   const method = methods.find(({ path }) => path.endsWith(`/${name}`));
   if (method === undefined) throw new Error(`there is no method ${name}`);
   return new Promise((resolve) => {
-    const octets = new Uint8Array(request);
-    method.handle(octets, {
+    const bytes = new Uint8Array(request);
+    method.handle(bytes, {
       caller,
       isAwaited: true,
       reply: (message, trailers = []) =>
@@ -36,6 +36,6 @@ export function callMethod(
       fail: (code, details, trailers = []) =>
         resolve({ code, details, message: undefined, trailers }),
     });
-    octets.fill(0xff);
+    bytes.fill(0xff);
   });
 }

@@ -90,7 +90,7 @@ function* headerBombs(): Generator<Uint8Array, void, void> {
 
 export const FLOODS: readonly Flood[] = [
   {
-    name: "calls that are reset at once",
+    name: "calls that are reset immediately",
     reads: true,
     parts: () =>
       eachStream((stream) =>
@@ -162,7 +162,7 @@ export const FLOODS: readonly Flood[] = [
     parts: () => repeated(frame(Type.PRIORITY, 0, 1, new Uint8Array(5))),
   },
   {
-    name: "frames of a type that nobody knows",
+    name: "frames of an unknown type",
     reads: true,
     parts: () => repeated(frame(0xbe, 0, 0)),
   },

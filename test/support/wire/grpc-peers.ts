@@ -38,7 +38,7 @@ export function pattern(length: number, seed = 0): Buffer {
   return octets;
 }
 
-/** Messages as short texts, which are compared at once where octets take seconds. */
+/** Messages as short strings, because comparing their octets would take seconds. */
 export function marks(messages: readonly Uint8Array[]): readonly string[] {
   return messages.map(
     (message) =>

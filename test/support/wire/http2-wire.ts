@@ -95,7 +95,7 @@ export const headers = (
 export class ConnectionUnderTest {
   readonly connection: Connection<undefined, undefined>;
   readonly events: string[] = [];
-  /** Whether octets that come are used at once. */
+  /** Whether received octets are consumed immediately. */
   isUsing = true;
   /** Called when all that waited has left. */
   onSent: (stream: Stream<undefined>) => void = () => undefined;

@@ -103,7 +103,7 @@ export class OldCluster {
         );
       }),
       method("GetSafeFrontier", (_, call) => {
-        const frontierPhysicalMs = this.highWater - WINDOW_MS; // somebody's lease holds it back
+        const frontierPhysicalMs = this.highWater - WINDOW_MS; // a lease holds it back
         call.reply(
           GetSafeFrontierResponse.encode({
             frontierPhysicalMs,

@@ -56,7 +56,7 @@ export class PeerNetwork implements TransportNetwork {
   kill(place: string): void {
     this.#dead.add(place);
     this.#arrange();
-    // nobody hears it any more, and it says nothing to a later one's peers
+    // It no longer reaches any peer, including those of a later transport.
     void this.#transports.get(place)?.close();
   }
 

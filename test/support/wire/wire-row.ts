@@ -42,7 +42,7 @@ type Undo = (() => Promise<void> | void) | undefined;
 
 export const U32_MAX = 0xffff_ffff;
 export const U64_MAX = 2n ** 64n - 1n;
-/** How far the first window of a reign reaches. */
+/** How far the first window of an epoch reaches. */
 const WINDOW_MS = 1_000;
 /** The sequence that every row takes a value of, before and after. */
 export const WITNESS = "witness";
@@ -259,7 +259,7 @@ export function driverRows(
       answer: notLeader({ epoch: 2n ** 64n }),
     },
     {
-      what: "is refused where it was fenced by nobody knows whom",
+      what: "is refused if an unknown leader has fenced the server",
       given: all(given, commits("fenced")),
       answer: notLeader(),
     },
@@ -274,7 +274,7 @@ export function driverRows(
       answer: unavailable(`${prefix}${reason}`),
     })),
     ...(["deadline", "aborted", "snapshot", "closed", "unavailable"] as const).map((reason) => ({
-      what: `is unavailable where nobody can tell whether it was done: ${reason}`,
+      what: `is unavailable if the outcome is unknown: ${reason}`,
       given: answered({ type: "unknown", reason }),
       answer: unavailable(`${prefix}${reason} (the outcome is unknown)`),
     })),
@@ -284,7 +284,7 @@ export function driverRows(
       answer: exhausted(`overloaded: ${prefix}7 commands wait`),
     },
     {
-      what: "fails where the disk has failed for good",
+      what: "fails if the disk has failed permanently",
       given: answered({ type: "unknown", reason: "storage", detail: "the disk is full" }),
       answer: internal(`${prefix}the disk is full (the outcome is unknown)`),
     },

@@ -89,7 +89,7 @@ property(
   }),
 );
 
-test("a large map that is restored from a view has its order, whatever was deleted meanwhile", () => {
+test("a large map that is restored from a view keeps its order despite concurrent deletions", () => {
   const jobs = Array.from({ length: 30_011 }, (_, at) => `job-${at}`);
   const map = new SnapshotMap<string, number>();
   for (const job of jobs) map.set(job, 0);

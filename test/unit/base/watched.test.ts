@@ -106,7 +106,7 @@ describe("an abort", () => {
     expect(await next).toEqual({ value: 2, done: false });
   });
 
-  test("before the first read ends the reader at once, even if there is an error to throw", async () => {
+  test("before the first read ends the reader immediately, even if there is an error to throw", async () => {
     const watched = new Watched(1);
     watched.end(new Error("the disk failed"));
     expect(await watched.values(AbortSignal.abort()).next()).toEqual({

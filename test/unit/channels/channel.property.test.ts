@@ -77,7 +77,7 @@ property(
     };
     for (const step of steps) await take(step);
     while (log.open > 0) await take({ type: "answer" });
-    expect(told.size, "nobody waits for ever").toBe(patience.length);
+    expect(told.size, "every caller gets an outcome").toBe(patience.length);
     for (const { signal } of patience) expect(getEventListeners(signal, "abort")).toEqual([]);
   }),
 );
@@ -90,7 +90,7 @@ interface Proposal {
 class TwoLists {
   readonly given: number[] = [];
   readonly told = new Map<number, string>();
-  #underWay: Proposal[] = [];
+  #inFlight: Proposal[] = [];
   #waiting: Proposal[] = [];
 
   propose(proposal: Proposal): void {
@@ -111,7 +111,7 @@ class TwoLists {
   }
 
   answer(): void {
-    const [{ id } = { id: -1 }] = this.#underWay.splice(0, 1);
+    const [{ id } = { id: -1 }] = this.#inFlight.splice(0, 1);
     if (!this.told.has(id)) this.told.set(id, `applied ${id}`);
     this.#give();
   }
@@ -131,7 +131,7 @@ class TwoLists {
       [next] = this.#waiting
     ) {
       this.#waiting.shift();
-      this.#underWay.push(next);
+      this.#inFlight.push(next);
       this.given.push(next.id);
     }
   }
@@ -139,8 +139,8 @@ class TwoLists {
   #fits({ bytes }: Proposal): boolean {
     const { windowEntries, windowBytes } = BOUNDS;
     return (
-      this.#underWay.length === 0 ||
-      (this.#underWay.length < windowEntries && sum(this.#underWay) + bytes <= windowBytes)
+      this.#inFlight.length === 0 ||
+      (this.#inFlight.length < windowEntries && sum(this.#inFlight) + bytes <= windowBytes)
     );
   }
 }

@@ -34,7 +34,7 @@ test("an outcome other than applied is passed on unchanged", async () => {
   expect(await Promise.all(proposed)).toEqual(outcomes);
 });
 
-test("the caller may reuse its buffers at once, also while the proposal waits", async () => {
+test("the caller may reuse its buffers immediately, also while the proposal waits", async () => {
   const log = new ScriptedLog();
   const orders = channel(log, "orders", { windowEntries: 1 });
   const bytes = encodeUtf8("a");
@@ -79,7 +79,7 @@ describe("whatever a tenant does, another one finds room in the log", () => {
       patience.abort();
       expect(await proposed).toMatchObject({ reason: "aborted" });
     }
-    expect(log.open, "the log has not settled them, so they are under way").toBe(4);
+    expect(log.open, "the log has not settled them, so they are in flight").toBe(4);
   });
 
   test("it fills the queue", async () => {
@@ -89,7 +89,7 @@ describe("whatever a tenant does, another one finds room in the log", () => {
     await turnOver();
     while (log.open > 0) await log.settle();
     const kept = (await Promise.all(flood)).filter(({ type }) => type === "applied");
-    expect(kept, "one under way, 64 MiB that wait").toHaveLength(65);
+    expect(kept, "one in flight, 64 MiB that wait").toHaveLength(65);
   });
 
   test("it makes more reads than allowed", async () => {
@@ -134,7 +134,7 @@ describe("a proposal that is aborted", () => {
     expect(log.proposed).toHaveLength(2);
   });
 
-  test("admits smaller ones behind it at once", async () => {
+  test("admits smaller ones behind it immediately", async () => {
     const log = new ScriptedLog();
     const orders = channel(log, "orders", { windowBytes: 10 });
     const patience = new AbortController();
@@ -271,7 +271,7 @@ describe("invalid arguments are refused before anything is encoded, and take no 
   });
 });
 
-test("a log that rejects against its contract takes no room for good", async () => {
+test("a log that rejects against its contract does not leak capacity", async () => {
   const log = new ScriptedLog();
   const { propose } = log;
   log.propose = () => {

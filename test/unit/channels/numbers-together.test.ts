@@ -20,7 +20,7 @@ import { property } from "../../support/property.ts";
 
 const leaderEpoch = epoch(1n);
 
-/** A log of one node, which decides at once. */
+/** A log of one node, which decides immediately. */
 class OneNodeLog implements ReplicatedLog {
   readonly #machine: StateMachine;
   #last = 0;
@@ -61,11 +61,11 @@ class Titles implements StateMachine {
   }
 
   capture(): never {
-    throw new Error("nobody asks");
+    throw new Error("unexpected call");
   }
 
   stage(): never {
-    throw new Error("nobody asks");
+    throw new Error("unexpected call");
   }
 }
 

@@ -62,7 +62,7 @@ property(
     }
     const isOverfull = count * width > WAITING_BYTES_MAX;
     if (!hasLostReader && !isOverfull) expect(writer.dropped).toBe(0);
-    // a reader that is there again gets the rest, and then everything at once
+    // a reader that is there again gets the rest, and then everything immediately
     pipe.reader = Number.POSITIVE_INFINITY;
     vi.advanceTimersByTime(10_000);
     writer.write(`${count++} x.\n`);

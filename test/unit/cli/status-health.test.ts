@@ -18,7 +18,7 @@ import { CATCHING_UP, describeBehind } from "../../../src/server/rpc/sync-diagno
 const NODES = [1, 2, 3];
 const endpointOf = (node: number): string => `10.0.0.${node}:50551`;
 
-interface Said extends Partial<Omit<StatusResponse, "log" | "store">> {
+interface NodeOptions extends Partial<Omit<StatusResponse, "log" | "store">> {
   /** Whom it follows, or itself. */
   readonly leader?: number;
   readonly round?: number;
@@ -28,7 +28,10 @@ interface Said extends Partial<Omit<StatusResponse, "log" | "store">> {
 }
 
 /** An answer of a node of three, as the server makes it. */
-function node(id: number, { leader, round = 1, cut = {}, log, ...said }: Said = {}): NodeResponse {
+function node(
+  id: number,
+  { leader, round = 1, cut = {}, log, ...overrides }: NodeOptions = {},
+): NodeResponse {
   const leads = leader === id;
   let role: StatusResponse["role"] = StatusResponse_Role.ROLE_FOLLOWER;
   if (leads) role = StatusResponse_Role.ROLE_LEADER;
@@ -52,7 +55,7 @@ function node(id: number, { leader, round = 1, cut = {}, log, ...said }: Said = 
     certificates: [],
     lastFault: "",
     store: undefined,
-    ...said,
+    ...overrides,
     log: {
       node: id,
       clusterId: "c1",
@@ -97,10 +100,14 @@ const silent = (id: number): NodeResponse => ({
 });
 
 /** A server that decides without a log that could say something. */
-function server(endpoint: string, said: Partial<StatusResponse>): NodeResponse {
+function server(endpoint: string, overrides: Partial<StatusResponse>): NodeResponse {
   const answer = node(1, { leader: 1 });
   if (answer.type === "unreachable") throw new TypeError("it answers");
-  return { type: "responded", endpoint, status: { ...answer.status, ...said, log: undefined } };
+  return {
+    type: "responded",
+    endpoint,
+    status: { ...answer.status, ...overrides, log: undefined },
+  };
 }
 
 const FOLLOWS = { role: StatusResponse_Role.ROLE_FOLLOWER, serving: false } as const;
@@ -209,7 +216,7 @@ const readings: readonly (readonly [
     ["node 2 cannot reach node 3: no answer within 2000 ms"],
   ],
   [
-    "a node has stopped, and its host goes on",
+    "a node has stopped, and its host continues",
     [
       node(1, { leader: 2 }),
       node(2, { leader: 2 }),
@@ -342,7 +349,7 @@ const readings: readonly (readonly [
     "down: no leader is known",
   ],
   [
-    "servers on a log of somebody's own",
+    "servers on a custom log",
     [server("a:1", { ...FOLLOWS, leaderEndpoint: "b:1" }), server("b:1", {})],
     "ok: b:1 serves",
   ],
@@ -359,7 +366,7 @@ const readings: readonly (readonly [
     [server("a:1", {}), server("b:1", {})],
     "down: these nodes do not form one cluster: a:1 alone; b:1 alone",
   ],
-  ["nobody answers", [silent(1), silent(2), silent(3)], "down: none of the 3 nodes answers"],
+  ["no node answers", [silent(1), silent(2), silent(3)], "down: none of the 3 nodes answers"],
   ["the only one does not answer", [silent(1)], "down: 10.0.0.1:50551 does not answer"],
 ];
 

@@ -150,7 +150,7 @@ test.each([
   ["too few", ["k"], []],
   ["too many", ["k"], [7n, 8n]],
   ["one for a request of two", ["k", "l"], [7n]],
-])("nobody gets one of fresh blocks that are %s", async (_, keys, starts) => {
+])("no caller receives fresh blocks that are %s", async (_, keys, starts) => {
   const { world, client } = answeredWith(starts);
   const blocks = keys.map((key) => ({ key, count: 1 }));
   const failure = client.getSeqBatch(blocks, { claim: "a" }).catch((error) => error);

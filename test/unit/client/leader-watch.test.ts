@@ -110,7 +110,7 @@ test("a slow request causes no probes while its node answers other requests", as
   expect(network.count(PROBE)).toBe(0);
 });
 
-test("a request that waits on the server for a lease is not overdue meanwhile", async () => {
+test("a request that waits on the server for a lease is not treated as overdue", async () => {
   const { world, client, network } = await createWorld();
   const { send } = world.transport;
   world.transport.send = (endpoint, method, ...rest) =>

@@ -182,7 +182,7 @@ async function checkLife(life: Life): Promise<void> {
   let epoch = -1n;
   const watch = (): void => {
     if (!isWell && pending().length === 0) {
-      expect(world.isQuiet, "no request is under way without a caller").toBe(true);
+      expect(world.isQuiet, "no request is in flight without a caller").toBe(true);
     }
     expect(client.epoch ?? -1n, "the epoch never goes back").toBeGreaterThanOrEqual(epoch);
     epoch = client.epoch ?? -1n;
@@ -230,7 +230,7 @@ async function checkLife(life: Life): Promise<void> {
   await closing;
 }
 
-/** Whoever asks again with the claim of an error gets the block that the lost call took, or one. */
+/** A retry with an error's claim gets the block that the lost call took, or else a new one. */
 async function checkLost(
   calls: readonly Call[],
   client: OracleClient,

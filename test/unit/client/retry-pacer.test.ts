@@ -29,7 +29,7 @@ test("a call gets the turns of calls that gave up", async () => {
   await patient;
 });
 
-test("a leader that answers some calls and refuses others, as while it hands over, is not asked again at each answer", async () => {
+test("a leader that answers some calls and refuses others, as while it hands over, does not get a retry after each answer", async () => {
   const { world, client } = createWorld();
   world.lead("a:1");
   const { send } = world.transport;

@@ -59,7 +59,7 @@ function watched<T>(promise: Promise<T>, world: ScriptedWorld) {
   return state;
 }
 
-test("calls of one turn share a request, and calls made while it is under way share the next one", async () => {
+test("calls of one turn share a request, and calls made while it is in flight share the next one", async () => {
   const { world, client, counts } = createWorld({ nodes: ["a:1"] });
   const calls = [client.getTs(), client.getTs(), client.getTsRange(3)].map((each) =>
     watched<unknown>(each, world),
@@ -68,7 +68,7 @@ test("calls of one turn share a request, and calls made while it is under way sh
   // there is no connection yet
   calls.push(watched(client.getTs(), world), watched(client.getTs(), world));
   await world.run(2);
-  calls.push(watched(client.getTs(), world)); // the first request is under way
+  calls.push(watched(client.getTs(), world)); // the first request is in flight
   await world.run(100);
   expect(counts).toEqual([7, 1]);
   for (const { error, result } of calls) {
@@ -84,7 +84,7 @@ test("a request that was never sent, because its connection was refused, has a k
   expect(call.error).toMatchObject({ code: "TSO_DEADLINE", outcome: "not-applied" });
 });
 
-test("a caller that asks again after its answer, even a few microtasks later, joins the next request of all others", async () => {
+test("a caller that calls again after its answer, even a few microtasks later, joins the next request of all others", async () => {
   const { world, client, counts } = createWorld({ nodes: ["a:1"] });
   await connectFirst(client, world);
   const caller = async (steps: number): Promise<void> => {
@@ -109,7 +109,7 @@ test("timestamps for more than one grant take several requests, and each caller 
   expect(blocks.map(({ result }) => result?.count)).toEqual([200_000, 100_000, 262_144, 1]);
 });
 
-test("callers beyond queueMax are refused at once, and the others are served", async () => {
+test("callers beyond queueMax are refused immediately, and the others are served", async () => {
   const { world, client } = createWorld({ client: { queueMax: 3 } });
   const waiting = [client.getTs(), client.getTs(), client.getTs()].map((each) =>
     watched(each, world),
@@ -124,7 +124,7 @@ test("callers beyond queueMax are refused at once, and the others are served", a
   expect(after.result, "there is room again").toBeDefined();
 });
 
-test("callers that give up make room at once, however many there are", async () => {
+test("callers that give up make room immediately, however many there are", async () => {
   const { world, client } = createWorld({ client: { queueMax: 2 }, script: [silent] });
   for (let i = 0; i < 3_000; i++) {
     const controller = new AbortController();
@@ -135,7 +135,7 @@ test("callers that give up make room at once, however many there are", async () 
   await world.run(10);
 });
 
-test("calls beyond callsMax are refused at once, and the others are served", async () => {
+test("calls beyond callsMax are refused immediately, and the others are served", async () => {
   const { world, client } = createWorld({ client: { callsMax: 2 } });
   const calls = [client.getSeq("x"), client.getSafeFrontier()].map((each) =>
     watched<unknown>(each, world),
@@ -239,9 +239,9 @@ test.each([
     (world: ScriptedWorld) => reachAll(world, "silent"),
     /TSO_DEADLINE: no answer within \d+ ms/,
   ],
-] as const)("with %s until the deadline, the error says so", async (_, trouble, message) => {
+] as const)("with %s until the deadline, the error says so", async (_, injectFault, message) => {
   const { world, client } = createWorld();
-  trouble(world);
+  injectFault(world);
   const calls = [client.getTs({ deadlineMs: 700 }), client.getSeq("x", 1, { deadlineMs: 700 })].map(
     (each) => watched<unknown>(each, world),
   );
@@ -429,7 +429,7 @@ test("a signal for many calls has one listener, and none after the calls", async
   expect(getEventListeners(signal, "abort")).toHaveLength(0);
 });
 
-test("closing ends every call at once, and says which outcomes are unknown", async () => {
+test("closing ends every call immediately, and says which outcomes are unknown", async () => {
   const { world, client } = createWorld({ script: [silent] });
   await connectFirst(client, world, honest);
   const calls = [
@@ -532,7 +532,7 @@ test("after a sequence request without an answer, the next one goes to another n
   const second = watched(client.getSeq("y"), world);
   await world.run(world.now + 100);
   expect(second.error).toBeUndefined();
-  expect(second.result, "asked of another node, at once").toBeDefined();
+  expect(second.result, "retried immediately on another node").toBeDefined();
 });
 
 test("renewing and releasing a lease is possible beyond callsMax", async () => {
@@ -574,7 +574,7 @@ test("the error names an answer of an earlier epoch", async () => {
   }
 });
 
-test.each(["ask again", "give up", "close"] as const)(
+test.each(["retry", "give up", "close"] as const)(
   "metrics may %s while they are called",
   async (what) => {
     const reason = new Error("enough");
@@ -584,7 +584,7 @@ test.each(["ask again", "give up", "close"] as const)(
       const states: ReturnType<typeof watched<unknown>>[] = [];
       const act = (): void => {
         if (metricCalls++ !== at) return;
-        if (what === "ask again") {
+        if (what === "retry") {
           states.push(
             watched<unknown>(client.getTs(), world),
             watched<unknown>(client.getSafeFrontier(), world),
@@ -624,7 +624,7 @@ test.each(["ask again", "give up", "close"] as const)(
       if (!(block instanceof OracleError && block.outcome === "unknown")) {
         expect(world.blocks.size, `metric call ${at}`).toBe(block === undefined ? 1 : 0);
       }
-      if (what === "ask again") {
+      if (what === "retry") {
         expect(states.slice(0, -1).map(({ error }) => error)).toEqual(
           states.slice(0, -1).map(() => undefined),
         );
@@ -852,7 +852,9 @@ function reachAll(world: ScriptedWorld, reachable: Reachable): void {
   for (const node of NODES) world.reach(node, reachable);
 }
 
-/** Connects first, so that later requests are sent at once. `behaviour` replaces the script's. */
+/**
+ * Connects first, so that later requests are sent immediately. `behaviour` replaces the script's.
+ */
 async function connectFirst(
   client: OracleClient,
   world: ScriptedWorld,

@@ -96,7 +96,7 @@ test("the believed leader is asked first, and only once, until its time is over"
   expect(passOf(search(TTL_MS)), "after its time").toEqual([A, B, C]);
 });
 
-test("a hint is followed at once, before the other endpoints", () => {
+test("a hint is followed immediately, before the other endpoints", () => {
   const { search } = createSearches();
   const searched = search();
   expect(searched.next()).toBe(A);

@@ -134,7 +134,7 @@ test("each caller gets its part of the answer, in the order of the calls, even n
   expect(firsts).toEqual([100n, 103n, "enough", 109n, 111n]);
 });
 
-test("a call made while a request is under way gets no part of its answer", async () => {
+test("a call made while a request is in flight gets no part of its answer", async () => {
   const { world, client } = await createServedClient(
     START,
     [100n, 200n, 300n].map((by) => (count) => ({ first: START + by, count, epoch: EPOCH })),

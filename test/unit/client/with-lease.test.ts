@@ -143,7 +143,7 @@ test("each run has a higher holder epoch than those before", async () => {
   expect(holderEpochs).toEqual([100n, 101n, 102n]);
 });
 
-test("a refused renewal aborts the signal at once, and the call rejects whatever the function returns", async () => {
+test("a refused renewal aborts the signal immediately, and the call rejects whatever the function returns", async () => {
   const { world, events, hold } = leased([
     { answer: "granted", takesMs: 2 },
     { answer: "lost", takesMs: 2 },
@@ -347,7 +347,7 @@ test("the caller's signal aborts the lease's signal with its reason, and the lea
   expect(events.filter((event) => event.startsWith("renew")).length).toBe(2);
 });
 
-test("after a sleep of the machine, assertHeld throws at once, and the signal is aborted within a second", async () => {
+test("after a sleep of the machine, assertHeld throws immediately, and the signal is aborted within a second", async () => {
   const { world, hold } = asleep(1_500, never);
   let abortedAt = -1;
   let asked = "";

@@ -153,7 +153,7 @@ describe.each(["the file system", "its faulty twin"])("%s", (which) => {
   });
 });
 
-test("the file system fails to create a directory behind a dangling link, instead of trying for ever", async () => {
+test("the file system fails to create a directory behind a dangling link, instead of trying forever", async () => {
   const parent = await mkdtemp(join(tmpdir(), "tsoracle-disk-"));
   await symlink(join(parent, "missing"), join(parent, "link"));
   await expect(nodeDisk.makeDirectory(join(parent, "link", "a"))).rejects.toMatchObject({

@@ -239,7 +239,7 @@ describe("an unreadable frame", () => {
   });
 });
 
-/** How recovery judges a frame that stands alone; a second implementation. */
+/** How recovery classifies a frame that stands alone; a second implementation. */
 function fate(bytes: Uint8Array, place: FramePlace): "whole" | "torn" | "rotten" {
   const head = decodeFrameHead(bytes, 0, place.nonce);
   if (head === undefined) {

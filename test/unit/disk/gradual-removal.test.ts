@@ -1,4 +1,4 @@
-/** Large files are freed a part at a time, and only where nobody can miss their bytes. */
+/** Large files are freed a part at a time, and only if nothing else needs their contents. */
 import { link, mkdtemp, open, readdir, rm, stat, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

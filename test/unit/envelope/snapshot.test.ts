@@ -38,7 +38,7 @@ test("no machine is staged where the release lacks another one", () => {
   });
   const pieces = synchronous(newer.capture().chunks());
   const known = holder([]);
-  known.stage = () => expect.fail("it was begun, and nobody would discard it");
+  known.stage = () => expect.fail("staging began, and would never be discarded");
   const sink = envelope({ known }).stage();
   expect(() => [...pieces].map((piece) => sink.write(piece))).toThrow(
     "it has the channel later, but this release has only known",

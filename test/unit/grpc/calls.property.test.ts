@@ -253,7 +253,7 @@ class World {
       );
       invariant(
         !(end.isUnprocessed && this.#seen.has(number)),
-        "what may be asked again was never seen by a method",
+        "a retryable call never reached a method",
         { number },
       );
     }

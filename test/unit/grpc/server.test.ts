@@ -78,7 +78,7 @@ test.each<
   const served = new ServerUnderTest([ECHO]);
   const said = served.call(change, MESSAGE);
   expect(said.slice(0, 5)).toEqual([...answer, "end"]);
-  // What can be told from the headers is answered at once: then the client need not go on.
+  // An error in the headers is answered immediately, so that the client can stop sending.
   expect(said.slice(5)).toEqual(answer[0] === ":status: 200" ? ["reset NO_ERROR"] : []);
   expect(served.server.http.streams.size).toBe(0);
 });
@@ -179,7 +179,7 @@ test("whole messages whose requests do not end are bounded too", () => {
   expect(served.server.http.streams.size).toBe(0);
 });
 
-test("headers that are too large are refused, and the connection goes on", () => {
+test("headers that are too large are refused, and the connection continues", () => {
   const served = new ServerUnderTest([ECHO]);
   const many = Object.fromEntries(
     Array.from({ length: 130 }, (_, place) => [`name-${place}`, "value"]),

@@ -159,7 +159,7 @@ describe("a side that is paused", () => {
   });
 });
 
-test("messages larger than the window arrive, both ways at once", () => {
+test("messages larger than the window arrive, in both directions concurrently", () => {
   const { ends, caller, server } = start();
   caller.stream.send(message(1, 5_000_000));
   server.stream.send(message(2, 6_000_000));

@@ -201,7 +201,7 @@ describe("what we receive", () => {
     expect(sum).toBe(8 * MIB);
   });
 
-  test("padding is given back to its stream at once, the rest when it is used", () => {
+  test("padding is given back to its stream immediately, the rest when it is used", () => {
     const server = openConnection({ role: "server" }, headers(1));
     server.isUsing = false;
     let sum = 0;

@@ -339,7 +339,7 @@ describe("the beginning", () => {
     expect(errorsIn(new ConnectionUnderTest({ role: "server" }).answer(...sent))).toEqual([answer]);
   });
 
-  test("either end says SETTINGS first, and answers the other's at once", () => {
+  test("either end says SETTINGS first, and answers the other's immediately", () => {
     for (const role of ["server", "client"] as const) {
       const end = new ConnectionUnderTest({ role });
       expect(end.take()[0]).toMatchObject({ type: FrameType.SETTINGS, flags: 0, id: 0 });

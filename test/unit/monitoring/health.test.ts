@@ -101,7 +101,7 @@ test("a node that is not ready says why", () => {
   );
 });
 
-test("a write that has been under way for more than 10 s keeps a node from being ready", () => {
+test("a write that has been in flight for more than 10 s keeps a node from being ready", () => {
   expect(ready(stateOf({ serving: true, oldestCommitMs: 10_000 }))).toMatch(/^200 /);
   expect(ready(stateOf({ serving: true, oldestCommitMs: 10_001 }))).toMatch(/^503 .*write.*10 s/);
 });

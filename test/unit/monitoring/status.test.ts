@@ -79,7 +79,7 @@ test("without a leader the reason is the summary", () => {
   });
 });
 
-test("a single server has no peers, and its last fault is no trouble", () => {
+test("a single server has no peers, and its last fault is not reported as a problem", () => {
   expect(status(serverReadings({ lastFault: "epoch 3 has ended" }))).toMatchObject({
     health: "ok",
     summary: "this server is serving clients",

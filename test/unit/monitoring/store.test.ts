@@ -62,7 +62,7 @@ test("the status page has the members and the warnings", () => {
   });
 });
 
-test("each member has its series, and each kind of trouble; notes have none", () => {
+test("each member and each kind of failure has a series, but notes have none", () => {
   const readings = { server: serverReadings({ store: ETCD }), process: processReadings() };
   const values = Object.fromEntries(STORE_SERIES.map(({ name, read }) => [name, read(readings)]));
   const of = (member: string, value: number) => ({ labels: { member }, value });

@@ -44,7 +44,7 @@ test("nothing is said of a healthy leader, follower or single server", () => {
   expect(warnings({ server: serverReadings({ disk }) })).toEqual([]);
 });
 
-describe("each trouble is named with its numbers, and with what to do", () => {
+describe("each warning gives its figures and a remedy", () => {
   const cut = { connected: false, problem: "connect ECONNREFUSED 10.0.0.1:50552" };
   test.each<
     readonly [severity: Warning["severity"], problem: string, signs: Partial<WarningInputs>]

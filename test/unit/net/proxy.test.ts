@@ -81,7 +81,7 @@ describe("a proxy's URL", () => {
     }
   });
 
-  test("one that cannot be used harms nobody who needs no proxy", () => {
+  test("an unusable setting does not affect connections that need no proxy", () => {
     expect(goesDirect("127.0.0.1", { grpc_proxy: "nonsense://" })).toBe(true);
     expect(goesDirect("oracle.example", { grpc_proxy: "nonsense://", no_proxy: "*" })).toBe(true);
   });

@@ -6,7 +6,7 @@ const pem = (name: string): Buffer =>
   readFileSync(new URL(`../../fixtures/tls/${name}`, import.meta.url));
 
 describe("a client's TLS options", () => {
-  test("PEM may be text or octets, and all of it may be left out", () => {
+  test("PEM options accept strings or bytes, and are all optional", () => {
     expect(clientSecurity({}).serverName).toBeUndefined();
     const cert = new Uint8Array(pem("client.pem"));
     expect(

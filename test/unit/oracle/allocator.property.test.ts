@@ -18,8 +18,8 @@ type Step =
   | { readonly type: "grant"; readonly count: number }
   | { readonly type: "safe-point" }
   /**
-   * The extension becomes durable at once, and its answer arrives `late` steps later, perhaps under
-   * another leader.
+   * The extension becomes durable immediately, and its answer arrives `late` steps later, perhaps
+   * under another leader.
    */
   | { readonly type: "extend"; readonly late: number }
   /** An answer to an earlier epoch, above everything that is durable. */

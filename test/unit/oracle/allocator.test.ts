@@ -13,7 +13,7 @@ test("grants begin at the floor and follow the clock", () => {
   expect(granted(allocator, 1, 1_500)).toEqual({ physicalMs: 1_500, logicalStart: 0, count: 1 });
 });
 
-test("a clock that goes back does no harm: the window goes on with logical numbers", () => {
+test("a clock that goes back does no harm: the window continues with logical numbers", () => {
   const allocator = leading();
   granted(allocator, 1, 1_500);
   expect(granted(allocator, 1, 3)).toEqual({ physicalMs: 1_500, logicalStart: 1, count: 1 });

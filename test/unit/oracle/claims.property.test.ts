@@ -72,7 +72,7 @@ class Oracle {
     });
   }
 
-  /** Goes on from a snapshot, as another node does. */
+  /** Continues from a snapshot, as another node does. */
   restore(): void {
     const tables = new OracleTables();
     const reader = snapshotReader((change) => tables.change(change));
@@ -213,7 +213,7 @@ test("a claim has the blocks that it was first asked for", () => {
   expect(oracle.machine.state.sequence("b")).toBeUndefined();
 });
 
-test("claims are refused at the limit, and those on record are still answered", () => {
+test("claims are refused at the limit, and stored claims are still answered", () => {
   const oracle = new Oracle({ maxClaims: 1 });
   expect(oracle.ask(claim("a", "x"), claim("a", "y"), claim("a", "x"))).toEqual([
     granted(0n),

@@ -131,7 +131,7 @@ test.each([
   ["not a number", "cb7ff8000000000000"],
   ["a 64-bit number", "cf0000000000000005"],
   ["a text", "a135"],
-  ["an extension of a type that nobody knows", "d40100"],
+  ["an extension of an unknown type", "d40100"],
 ])("%s is no moment in time", (_, hex) => {
   expect(
     tryDecode(

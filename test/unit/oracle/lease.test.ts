@@ -38,7 +38,7 @@ test("an acquire by the same holder and epoch returns the lease unchanged", () =
   expect(again).toEqual({ type: "lease", lease, highWater: 5_000 });
 });
 
-test("a higher holder epoch takes over at once, and the superseded lease holds the frontier until it expires", () => {
+test("a higher holder epoch takes over immediately, and the superseded lease holds the frontier until it expires", () => {
   const oracle = ledOracle();
   const old = acquire(oracle, ALICE, { holderEpoch: 1n, ttlMs: 300 });
   const lease = acquire(oracle, ALICE, { holderEpoch: 2n, ttlMs: 900 });
@@ -123,7 +123,7 @@ test("a renewal lasts another ttl from the recorded clock, and raises its bound 
   });
 });
 
-test("a release ends a lease at once, superseded or not, and an unknown one is no error", () => {
+test("a release ends a lease immediately, superseded or not, and an unknown one is no error", () => {
   const oracle = ledOracle();
   const superseded = acquire(oracle, ALICE, { holderEpoch: 1n });
   const lease = acquire(oracle, ALICE, { holderEpoch: 2n });
@@ -206,7 +206,7 @@ test("no lease reaches beyond the range of timestamps", () => {
 });
 
 test.each<readonly [string, clock: (step: number) => number]>([
-  ["goes on", (step) => 33 * step],
+  ["continues", (step) => 33 * step],
   ["stands still", () => 0],
   [
     "goes back by five seconds, again and again",

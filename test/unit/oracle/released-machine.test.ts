@@ -76,7 +76,7 @@ test("the released machine stops at a command of format 2, and never skips one",
   expect(snapshotOf(released).map(toHex)).toEqual(before);
 });
 
-test("both refuse claims in a compound entry that nobody has switched on, and go on alike", () => {
+test("both refuse claims in a compound entry while claims are disabled, and stay in agreement", () => {
   const leader = epoch(1n);
   const timing = { now: 1_000, failoverAdvanceMs: 1_000, maxClockJumpMs: 0 };
   const takeOver = { type: "take-over", epoch: leader, ...timing, limits: DEFAULT_LIMITS } as const;
@@ -92,7 +92,7 @@ test("both refuse claims in a compound entry that nobody has switched on, and go
   expect(first).toEqual(second);
 });
 
-test("the released machine goes on from a snapshot with raised limits", () => {
+test("the released machine continues from a snapshot with raised limits", () => {
   const leader = epoch(1n);
   const machine = new OracleMachine();
   const led = { epoch: leader, now: 1_000 };

@@ -71,7 +71,7 @@ const followers = (leader: number): readonly number[] => world.ids.filter((id) =
  * Applies commands over a few seconds, and checks that every node ends with all of them, in the
  * same order.
  */
-async function goesOn(what: string): Promise<void> {
+async function expectProgress(what: string): Promise<void> {
   for (let count = 1; count <= 10; count++) {
     await world.apply(`${what} ${count}`);
     await world.pass(500);
@@ -134,19 +134,19 @@ describe("the leader stays, and every command is applied once, if", () => {
     const { epoch } = world.running(leader).node.status();
     const changed = of === "leader" ? leader : (followers(leader)[0] ?? expect.unreachable());
     change(clockOf(changed));
-    await goesOn("changed");
+    await expectProgress("changed");
     clockOf(changed).run(1);
-    expect(world.running(leader).node.status(), "no other node led meanwhile").toMatchObject({
+    expect(world.running(leader).node.status(), "no other node has led").toMatchObject({
       role: "leader",
       epoch,
     });
   });
 });
 
-test("all wall clocks jump at once, each by other days, without any effect", async () => {
+test("all wall clocks jump together, each by a different number of days, without any effect", async () => {
   await world.apply("before");
   for (let round = 1; round <= 5; round++) {
     for (const id of world.ids) clockOf(id).jump(round * id * 86_400_000);
-    await goesOn(`round ${round} `);
+    await expectProgress(`round ${round} `);
   }
 });

@@ -85,7 +85,7 @@ describe("in a cluster", () => {
     expect(logged[0]).toMatchObject({ limit: DISK_ROOM.lowBytes });
   });
 
-  test("with two full disks nothing is decided, but no node stops, and all go on once there is room", async () => {
+  test("with two full disks nothing is decided, but no node stops, and all continue once there is room", async () => {
     await start();
     const { node: leader } = await world.leader();
     const others = world.ids.filter((id) => id !== leader.node);
@@ -113,7 +113,7 @@ describe("in a cluster", () => {
     }
   });
 
-  test("a node that cannot read its free space warns once, and goes on", async () => {
+  test("a node that cannot read its free space warns once, and continues", async () => {
     world = new NodeWorld(1);
     const disk = world.disk(1);
     disk.freeBytes = async () => {

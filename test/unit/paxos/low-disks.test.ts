@@ -55,7 +55,7 @@ async function askForTimestamps(served: readonly ServingWorld[]): Promise<readon
   return granted;
 }
 
-test("an oracle goes on granting while every disk has 250 MB free", async () => {
+test("an oracle continues granting while every disk has 250 MB free", async () => {
   world = new NodeWorld();
   const served = await startOracles();
   await world.until("one serves", () =>
@@ -78,7 +78,7 @@ test("a new cluster serves on volumes of 260 MB", async () => {
   expect(granted.slice(3)).not.toContain(false);
 });
 
-test("while all disks are full, callers are told so, and the cluster goes on once there is room", async () => {
+test("while all disks are full, callers are told so, and the cluster continues once there is room", async () => {
   world = new NodeWorld();
   const served = await startOracles();
   await askForTimestamps(served);
@@ -107,7 +107,7 @@ test("the log stays short while the disk is nearly full, so that small entries a
   for (let count = 0; count < 600; count++) {
     expect(await node.propose(encodeUtf8(`${count}`))).toMatchObject({ type: "applied" });
   }
-  // a snapshot leaves the processor to others, however much of the test's time passes meanwhile
+  // a snapshot leaves the processor to others, however much of the test's time passes
   await world.until("the log is short", () => {
     const { appliedThrough = 0, compactedThrough = 0 } = node.status();
     return appliedThrough - compactedThrough < 150;

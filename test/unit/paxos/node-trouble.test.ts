@@ -1,6 +1,6 @@
 /**
- * A node whose disk hangs or is full, or whose transport is slow or fails: no caller waits for
- * ever, and everything is released.
+ * A node whose disk hangs or is full, or whose transport is slow or fails: no caller waits
+ * forever, and everything is released.
  */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
@@ -21,7 +21,7 @@ async function turns(count: number): Promise<void> {
   for (let turn = 0; turn < count; turn++) await new Promise((resolve) => setImmediate(resolve));
 }
 
-/** A follower whose full disk takes no entries, while the others go on. */
+/** A follower whose full disk takes no entries, while the others continue. */
 async function fullFollower(
   core: { readonly maxWaitingReads?: number } = {},
 ): Promise<RunningNode> {
@@ -134,7 +134,7 @@ test("the directory is free though the transport failed to close", async () => {
   await again.close();
 });
 
-test("the limits for free space grow with the segment size, because a segment is allocated at once", async () => {
+test("the limits for free space grow with the segment size, because a segment is allocated in full", async () => {
   expect(resolveDiskRoom()).toEqual({ lowBytes: 256 * MIB, noneBytes: 96 * MIB });
   expect(resolveDiskRoom({}, 64 * MIB)).toEqual({ lowBytes: 256 * MIB, noneBytes: 96 * MIB });
   expect(resolveDiskRoom({}, 768 * MIB)).toEqual({ lowBytes: 2304 * MIB, noneBytes: 1152 * MIB });

@@ -48,7 +48,7 @@ describe("a cluster", () => {
     });
   });
 
-  test("goes on without its leader, which returns as a follower and catches up", async () => {
+  test("continues without its leader, which returns as a follower and catches up", async () => {
     await world.startAll();
     await world.apply("before");
     const leader = (await world.leader()).node.node;
@@ -174,7 +174,7 @@ describe("proposals", () => {
     expect(await converged()).toEqual(["as proposed", "as proposed"]);
   });
 
-  test("that are not bytes are refused, and the node goes on", async () => {
+  test("that are not bytes are refused, and the node continues", async () => {
     await world.startAll();
     const { node } = await world.leader();
     for (const [command, kind] of [
@@ -202,7 +202,7 @@ describe("proposals", () => {
     });
   });
 
-  test("beyond the limit are refused at once, and no other one is lost", async () => {
+  test("beyond the limit are refused immediately, and no other one is lost", async () => {
     for (const id of world.ids) {
       await world.start(id, { core: { maxProposals: 32, maxUncommittedEntries: 32 } });
     }
@@ -257,7 +257,7 @@ describe("reads", () => {
 
 describe("a node whose disk fails", () => {
   test.each(["write", "datasync"] as const)(
-    "stops with the reason after a failed %s, and the others go on",
+    "stops with the reason after a failed %s, and the others continue",
     async (operation) => {
       await world.startAll();
       await world.apply("before");

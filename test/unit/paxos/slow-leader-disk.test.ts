@@ -35,7 +35,7 @@ beforeEach(() => {
 });
 afterEach(() => world.end());
 
-test("a leader whose disk stalls for 2.5 s refuses what it cannot store, and goes on", async () => {
+test("a leader whose disk stalls for 2.5 s refuses what it cannot store, and continues", async () => {
   for (const id of world.ids) await world.start(id, { core: CORE });
   await world.apply("before");
   const { node } = await world.leader();

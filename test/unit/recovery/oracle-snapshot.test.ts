@@ -26,7 +26,7 @@ async function restore(tables: OracleTables, machine: StateMachine, length: numb
 }
 
 property(
-  "a node of a cluster goes on exactly where a single node ended",
+  "a node of a cluster continues exactly where a single node ended",
   fc.asyncProperty(
     anyLife,
     anyLife,

@@ -46,9 +46,9 @@ const SKIPPED = grantedSince({ skip: 1_000 });
 const LISTED = grantedSince({ list: { alone: 50n, mixed: 50n, together: 50n } });
 
 test.each([
-  ["each sequence goes on so much later", 100_000, SKIPPED, [1_005, 1_006, 1_002]],
+  ["each sequence resumes after the skipped values", 100_000, SKIPPED, [1_005, 1_006, 1_002]],
   ["the same after a snapshot", 5, SKIPPED, [1_005, 1_006, 1_002]],
-  ["none goes on below the list, some above it", 100_000, LISTED, [50, 54, 52]],
+  ["none continues below the list, some above it", 100_000, LISTED, [50, 54, 52]],
 ] as const)("%s", async (_, snapshotEntries, missing, expected) => {
   world = new NodeWorld();
   const { orders: first } = await start(1, snapshotEntries);

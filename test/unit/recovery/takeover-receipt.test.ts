@@ -29,7 +29,7 @@ async function fill(receipt: Receipt): Promise<void> {
   await receipt.complete();
 }
 
-test("whatever a killed run has left, the next one goes on, and names what was lost", async () => {
+test("whatever a killed run has left, the next one continues, and names what was lost", async () => {
   const path = place();
   const first = await Receipt.open(path);
   await fill(first);

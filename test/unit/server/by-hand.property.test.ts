@@ -14,37 +14,37 @@ import { AnswerWriter, readGetTs } from "../../../src/server/rpc/get-ts.ts";
 import { strictly } from "../../../src/server/rpc/request.ts";
 import { property } from "../../support/property.ts";
 
-/** 32-bit varints of every length, some with redundant octets at the end. */
+/** 32-bit varints of every length, some with redundant bytes at the end. */
 const number = fc
   .tuple(fc.nat({ max: 32 }), fc.nat({ max: 0xffff_ffff }), fc.nat({ max: 2 }))
   .map(([bits, any, needless]) => varint(any % 2 ** bits, needless));
-const octet = fc.oneof(
+const byte = fc.oneof(
   fc.constantFrom(0x00, 0x08, 0x0a, 0x10, 0x7f, 0x80, 0xff),
   fc.nat({ max: 255 }),
 );
-/** Messages with octets inserted or replaced, and octets that never were a message. */
+/** Messages with bytes inserted or replaced, and arbitrary bytes. */
 const damaged = (usual: fc.Arbitrary<readonly number[]>) =>
   fc.oneof(
     usual,
     fc
-      .tuple(usual, fc.nat({ max: 140 }), fc.nat({ max: 2 }), fc.array(octet, { maxLength: 3 }))
-      .map(([octets, at, replaced, by]) =>
-        octets.toSpliced(at % (octets.length + 1), replaced, ...by),
+      .tuple(usual, fc.nat({ max: 140 }), fc.nat({ max: 2 }), fc.array(byte, { maxLength: 3 }))
+      .map(([bytes, at, replaced, by]) =>
+        bytes.toSpliced(at % (bytes.length + 1), replaced, ...by),
       ),
-    fc.array(octet, { maxLength: 8 }),
+    fc.array(byte, { maxLength: 8 }),
   );
 
 const readAnyGetTs = strictly(GetTsRequest);
 
 property(
   "requests for timestamps are decoded as by the generated code, valid or not",
-  fc.property(damaged(number.map((octets) => [0x08, ...octets])), (octets) => {
-    expect(readGetTs(Uint8Array.from(octets))).toEqual(readAnyGetTs(Uint8Array.from(octets)));
+  fc.property(damaged(number.map((bytes) => [0x08, ...bytes])), (bytes) => {
+    expect(readGetTs(Uint8Array.from(bytes))).toEqual(readAnyGetTs(Uint8Array.from(bytes)));
   }),
 );
 
 const readAnyGetSeq = strictly(GetSeqRequest);
-/** Some keys consist of the octet that is the tag of a count. */
+/** Some keys consist of the byte that is the tag of a count. */
 const text = fc
   .oneof(
     fc.string({ maxLength: 140 }),
@@ -63,8 +63,8 @@ const getSeq = fc
 
 property(
   "requests for blocks are decoded as by the generated code, valid or not",
-  fc.property(damaged(getSeq), (octets) => {
-    expect(readGetSeq(Uint8Array.from(octets))).toEqual(readAnyGetSeq(Uint8Array.from(octets)));
+  fc.property(damaged(getSeq), (bytes) => {
+    expect(readGetSeq(Uint8Array.from(bytes))).toEqual(readAnyGetSeq(Uint8Array.from(bytes)));
   }),
 );
 
@@ -107,12 +107,12 @@ property(
 );
 
 function varint(value: number, needless: number): readonly number[] {
-  const octets: number[] = [];
+  const bytes: number[] = [];
   for (let rest = value; rest >= 0x80; rest = Math.floor(rest / 0x80)) {
-    octets.push((rest % 0x80) | 0x80);
+    bytes.push((rest % 0x80) | 0x80);
   }
-  octets.push(Math.floor(value / 0x80 ** octets.length));
+  bytes.push(Math.floor(value / 0x80 ** bytes.length));
   return needless === 0
-    ? octets
-    : [...octets.map((each) => each | 0x80), ...Array<number>(needless - 1).fill(0x80), 0];
+    ? bytes
+    : [...bytes.map((each) => each | 0x80), ...Array<number>(needless - 1).fill(0x80), 0];
 }

@@ -141,7 +141,7 @@ test("the order of the claims is kept while it is being made, however long that 
   expect(claims.timers.count).toBe(0);
 });
 
-test("claims that are taken and dropped meanwhile are listed as they are then", async () => {
+test("claims that are taken or dropped between pages are listed in their current state", async () => {
   const claims = new ManyClaims(12_000);
   await claims.list(1_000);
   let pages = 0;

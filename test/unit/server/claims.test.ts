@@ -1,4 +1,4 @@
-/** What a server puts on record for claims, and when. */
+/** What a server stores for claims, and when. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ClaimRequest } from "../../../src/oracle/rules/claims/commands.ts";
@@ -39,21 +39,18 @@ test.each<readonly [string, ClaimRequest, string]>([
   ["no blocks", claim("x", { blocks: [] }), "empty-group"],
   ["a claim without its date", claim("x"), "claim-undated"],
   ["a date in the future", claim("x", { sinceMs: START_MS + HOUR_MS }), "claim-from-future"],
-])(
-  "%s puts nothing on record: an earlier release can still read it",
-  async (_, request, reason) => {
-    const world = await startServing({ claims: { retentionMs: HOUR_MS } });
-    expect(await take(world, request)).toMatchObject([{ refusal: { reason } }]);
-    expect(world.driver.view().claims?.settings).toBeUndefined();
-    expect(await take(world, request, claim("x", { sinceMs: START_MS }))).toMatchObject([
-      { refusal: { reason } },
-      { type: "granted", starts: [0n] },
-    ]);
-    expect(world.driver.view().claims?.settings).toMatchObject({ retentionMs: HOUR_MS });
-  },
-);
+])("%s stores nothing: an earlier release can still read it", async (_, request, reason) => {
+  const world = await startServing({ claims: { retentionMs: HOUR_MS } });
+  expect(await take(world, request)).toMatchObject([{ refusal: { reason } }]);
+  expect(world.driver.view().claims?.settings).toBeUndefined();
+  expect(await take(world, request, claim("x", { sinceMs: START_MS }))).toMatchObject([
+    { refusal: { reason } },
+    { type: "granted", starts: [0n] },
+  ]);
+  expect(world.driver.view().claims?.settings).toMatchObject({ retentionMs: HOUR_MS });
+});
 
-test("values are counted when they are taken, and not when a claim asks again", async () => {
+test("values are counted when they are taken, and not when a claim is retried", async () => {
   const world = await startServing();
   const three = claim("x", { blocks: [{ key: "a", count: 3 }] });
   await take(world, three, claim("y"), three);
@@ -61,7 +58,7 @@ test("values are counted when they are taken, and not when a claim asks again", 
   expect(world.serving.counters.sequenceValuesIssued).toBe(4);
 });
 
-test("a server that keeps claims for ever drops none, although an earlier one was to forget them", async () => {
+test("a server that keeps claims forever drops none, although an earlier one was to forget them", async () => {
   const before = await startServing({ claims: { retentionMs: HOUR_MS } });
   await take(before, claim("x", { sinceMs: START_MS }));
   before.serving.stop();
@@ -86,7 +83,7 @@ test("old claims with the longest keys are dropped in commands that a log takes"
   expect(Math.max(...sizes)).toBeLessThan(1_048_576);
 });
 
-test("a driver that drops no old claims is asked again a minute later, not at once", async () => {
+test("if the driver drops no old claims, the server waits a minute before it retries", async () => {
   const world = await startServing({ claims: { retentionMs: HOUR_MS } });
   const names = Array.from({ length: 1_000 }, (_, index) => `${index}`);
   await take(world, ...names.map((name) => claim(name, { sinceMs: START_MS })));

@@ -17,7 +17,7 @@ const warnings = ({ log }: ServingWorld): readonly string[] =>
 const AWAY_DAYS = [3, 100, 365, 3_649];
 
 describe("after days", () => {
-  test.each(AWAY_DAYS)("off (%i), a server goes on at once, with a warning", async (days) => {
+  test.each(AWAY_DAYS)("off (%i), a server continues immediately, with a warning", async (days) => {
     const world = runServing({ memory: { highWater: START_MS - days * DAY_MS } });
     await settle();
     expect(value(await world.serving.getTs(1)).grant.physicalMs).toBe(START_MS);
@@ -26,16 +26,19 @@ describe("after days", () => {
     ]);
   });
 
-  test.each(AWAY_DAYS)("asleep (%i), a server goes on at once, with one warning", async (days) => {
-    const world = await startServing();
-    world.clock.now += (days + 1) * DAY_MS;
-    const answers = await Promise.all([1, 2, 3].map(() => world.serving.getTs(1)));
-    for (const answer of answers) expect(value(answer).grant.physicalMs).toBe(world.clock.now);
-    await world.elapse(10_000);
-    expect(warnings(world)).toHaveLength(1);
-  });
+  test.each(AWAY_DAYS)(
+    "asleep (%i), a server continues immediately, with one warning",
+    async (days) => {
+      const world = await startServing();
+      world.clock.now += (days + 1) * DAY_MS;
+      const answers = await Promise.all([1, 2, 3].map(() => world.serving.getTs(1)));
+      for (const answer of answers) expect(value(answer).grant.physicalMs).toBe(world.clock.now);
+      await world.elapse(10_000);
+      expect(warnings(world)).toHaveLength(1);
+    },
+  );
 
-  test("off with a lease on record, a clock beyond the limit is refused, and nothing changes", async () => {
+  test("off with a stored lease, a clock beyond the limit is refused, and nothing changes", async () => {
     const first = await startServing();
     await first.serving.acquireLease(LEASE);
     first.serving.stop();

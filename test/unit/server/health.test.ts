@@ -76,7 +76,7 @@ test("Check refuses names that are not known, and what is no name", () => {
   ]);
 });
 
-test("Watch: the state at once, then each change, of a service that is known", () => {
+test("Watch sends the current state of a known service, and then each change", () => {
   const { node, states, call, said } = start();
   expect([TSO, LEADER, "other"].map((name) => call("Watch", name))).toEqual([
     [...HEAD, SERVING],
@@ -230,7 +230,7 @@ test.each([
   expect(readinessOf({ ...none, ...readings })).toEqual({ isReady, reason });
 });
 
-test("a node whose host cannot tell its log's status is not ready, and goes on", async () => {
+test("a node whose host cannot tell its log's status is not ready, and continues", async () => {
   const logStatus = () => {
     throw new Error("no status");
   };

@@ -86,7 +86,7 @@ test("a change of leader adds little to a long lease, even if the last leader ha
   expect(world.driver.view().leaseCount).toBe(0);
 });
 
-test("a clock that a leader of an older build has put on record, 20 h ahead, does not change how long later leases last", async () => {
+test("a clock that a leader of an older build has stored, 20 h ahead, does not change how long later leases last", async () => {
   const world = await startServing();
   const now = START_MS + 20 * HOUR_MS;
   await world.driver.submit({ type: "advance", epoch: epoch(1n), now, atLeast: now });
@@ -162,7 +162,7 @@ test("a lease that is on its way to the store when the same leadership is announ
   expect(world.driver.view().lease(id)).toBeDefined();
 });
 
-test("the wall clock is followed at once after days without a leader, also with a lease on record", async () => {
+test("the wall clock is followed immediately after days without a leader, also with a stored lease", async () => {
   const world = await startServing();
   await world.serving.acquireLease(LEASE);
   world.serving.stop();
@@ -197,7 +197,7 @@ test("a take-over whose leadership has ended submits nothing more, although the 
   expect(world.commands.slice(submitted)).toEqual([]);
 });
 
-test("a clock that gets on record during a leadership, 20 h ahead, does not change how long later leases last", async () => {
+test("a clock that is stored during a leadership, 20 h ahead, does not change how long later leases last", async () => {
   const world = await startServing();
   const now = START_MS + 20 * HOUR_MS;
   await world.driver.submit({ type: "advance", epoch: epoch(1n), now, atLeast: now });

@@ -31,14 +31,14 @@ test("a request is copied, so that its buffer may be reused", async () => {
   const [lease, sequence] = await Promise.all([
     call(world, "AcquireLease", { holder, holder_epoch: 1n, ttl_ms: 10_000n }),
     call(world, "GetSeq", {
-      key: "a key that is longer than what is read octet by octet",
+      key: "a key that is longer than what is read byte by byte",
       count: 1,
     }),
   ]);
   expect([lease.code, sequence.code]).toEqual([Status.OK, Status.OK]);
   expect(world.driver.view().leaseOf(holder)).toMatchObject({ holderEpoch: 1n });
   expect(
-    world.driver.view().sequence("a key that is longer than what is read octet by octet")?.next,
+    world.driver.view().sequence("a key that is longer than what is read byte by byte")?.next,
   ).toBe(1n);
 });
 

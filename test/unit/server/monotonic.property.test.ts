@@ -100,7 +100,7 @@ const anyScene: fc.Arbitrary<readonly WorldEvent[]> = fc.oneof(
     arbitrary: inTurn(
       some(
         fc.record({
-          type: fc.constant("trouble"),
+          type: fc.constant("fault"),
           node: anyNode,
           on: fc.constantFrom("commit", "commit", "commit", "open"),
           outcome: anyOutcome,
@@ -111,7 +111,7 @@ const anyScene: fc.Arbitrary<readonly WorldEvent[]> = fc.oneof(
       settles,
     ),
   },
-  // The store stalls, and everything else goes on.
+  // The store stalls, and everything else continues.
   {
     weight: 3,
     arbitrary: inTurn(

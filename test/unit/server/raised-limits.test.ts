@@ -1,4 +1,4 @@
-/** Limits that are given to a server, and the limits on record with which it serves. */
+/** Limits that are given to a server, and the stored limits with which it serves. */
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/base/ids.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
@@ -36,7 +36,7 @@ function warnings({ log }: ServingWorld): readonly string[] {
     .map(({ message }) => message);
 }
 
-describe("the limits on record are those that a server serves with", () => {
+describe("a server applies the stored limits", () => {
   test("where it was given none: its defaults raise nothing", async () => {
     const world = await startServing({ on: await recorded({ maxCount: 5, maxHolderBytes: 1 }) });
     const block = (count: number) => world.serving.getBlocks([{ key: "a", count }]);

@@ -38,7 +38,7 @@ const keysOf = (maxLength: number) =>
   fc.array(fc.string({ unit: characters, minLength: 1, maxLength: 6 }), { maxLength, size: "max" });
 
 property(
-  "the pages have every sequence once, in the order of the keys' bytes, also those that are created meanwhile above the last page",
+  "the pages have every sequence once, in the order of the keys' bytes, also those that are created concurrently above the last page",
   fc.asyncProperty(
     keysOf(1_500),
     keysOf(600),

@@ -152,8 +152,8 @@ describe("taking over", () => {
     ),
   ])("tries again after $type, $reason", async (submitted) => {
     const world = runServing();
-    let troubles = 2;
-    world.driver.answer = () => (troubles-- > 0 ? submitted : undefined);
+    let failures = 2;
+    world.driver.answer = () => (failures-- > 0 ? submitted : undefined);
     await settle();
     expect(world.serving.state.type).toBe("not-serving");
     expect(world.serving.lastFault).toBe(
@@ -279,7 +279,7 @@ describe("taking over", () => {
   });
 });
 
-test("a leader that begins to transfer its leadership, and keeps it after all, goes on serving", async () => {
+test("a leader that begins to transfer its leadership, and keeps it after all, continues serving", async () => {
   const world = runServing({ windowAheadMs: 1_000 });
   await settle();
   world.driver.answer = ({ type }) =>
@@ -306,7 +306,7 @@ describe("a failure that no retry can resolve ends the server", () => {
     await expectNothingServed(world);
   }
 
-  test("a driver that goes on refusing the limits that it has on record", async () => {
+  test("a driver that keeps refusing its stored limits", async () => {
     const world = runServing();
     world.driver.answer = (command) => {
       if (command.type !== "take-over") return undefined;
@@ -322,7 +322,7 @@ describe("a failure that no retry can resolve ends the server", () => {
     expect(world.commandsOf("take-over")).toHaveLength(7);
   });
 
-  test("a clock that is too far beyond the latest recorded time, before anything of it is on record", async () => {
+  test("a clock that is too far beyond the latest recorded time, before its reading is stored", async () => {
     const highWater = START_MS - 3_650 * DAY_MS - 1;
     const world = runServing({ memory: { highWater } });
     await expectEnd(
@@ -382,7 +382,7 @@ describe("a failure that no retry can resolve ends the server", () => {
     await expectNothingServed(world);
   });
 
-  test("a second server on the same driver, while the first goes on", async () => {
+  test("a second server on the same driver, while the first continues", async () => {
     const first = await startServing();
     const second = runServing({ on: first.driver });
     await settle();

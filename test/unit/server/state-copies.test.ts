@@ -1,4 +1,4 @@
-/** Copies of a state that goes on changing. */
+/** Copies of a state that keeps changing. */
 import { expect, test } from "vitest";
 import { Status } from "../../../src/grpc/core/status.ts";
 import { copyBytes, type ExportHead, ExportReader } from "../../../src/oracle/portable.ts";
@@ -114,7 +114,7 @@ test("a copy is kept while a part of it is made, however long that takes", async
   expect(world.timers.count).toBe(1);
 });
 
-test("one copy is made at a time, in order, and is forgotten when nobody reads it", async () => {
+test("one copy is made at a time, in order, and is forgotten if it is not read", async () => {
   const world = new World();
   expect((await world.part(1n, 0)).isLast).toBe(false);
   expect(await world.refusal(2n, 0)).toMatchObject(

@@ -62,7 +62,7 @@ describe("the clock", () => {
     expect(world.driver.view()).toMatchObject({ highWater: START_MS + 1_000, clock: START_MS });
   });
 
-  test("a wrong reading during an extension is never recorded, even if the clock was corrected meanwhile", async () => {
+  test("a wrong reading during an extension is never recorded, even if the clock has since been corrected", async () => {
     const world = await startServing();
     const commit = withResolvers<"committed">();
     world.driver.script(commit.promise);

@@ -200,7 +200,7 @@ async function simulate(
     const driver = storeDriver(store);
     drivers.push(driver);
     working.push(serve(run, driver).catch((error: unknown) => void run.failures.push(error)));
-    // several: those who come while a question is under way wait for the next one
+    // several: callers that arrive while a check is in flight wait for the next one
     for (let asker = 0; asker < 5; asker++) working.push(confirm(run, driver, random.next));
     for (let caller = 0; caller < 4; caller++) working.push(call(run, driver, random.next));
     working.push(claim(run, drivers, random.next, server));

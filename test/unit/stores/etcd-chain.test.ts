@@ -24,11 +24,11 @@ test("a commit that was stored before a take-over is told so, and the next one i
   const [member] = etcd.members(1) as [Member];
   const others = new Members([member], undefined);
   /** Raises the fence, as a campaign does. */
-  const campaign = async (reign: bigint): Promise<HeldLeadership> => {
-    const value = fenceCodec.encode({ reign, instance: `server ${reign}` });
+  const campaign = async (epoch: bigint): Promise<HeldLeadership> => {
+    const value = fenceCodec.encode({ reign: epoch, instance: `server ${epoch}` });
     const request = transaction([], [put(keys.fence, value)], []);
     const { header } = await others.call(METHODS.txn, request, { timeoutMs: 1_000 });
-    return { epoch: reign as Epoch, fence: header?.revision ?? 0n };
+    return { epoch: epoch as Epoch, fence: header?.revision ?? 0n };
   };
 
   let afterNextWrite: (() => Promise<void>) | undefined;
@@ -44,15 +44,15 @@ test("a commit that was stored before a take-over is told so, and the next one i
     },
   };
   const old = new Chain(new Members([losing], undefined), keys);
-  const reign = await campaign(1n);
-  await old.begin(reign);
-  expect(await old.commit(granted(5n), reign)).toBe("committed");
+  const leadership = await campaign(1n);
+  await old.begin(leadership);
+  expect(await old.commit(granted(5n), leadership)).toBe("committed");
 
   afterNextWrite = async () => {
     await new Chain(others, keys).begin(await campaign(2n));
   };
-  expect(await old.commit(granted(8n), reign)).toBe("committed");
-  expect(await old.commit(granted(12n), reign)).toBe("fenced");
+  expect(await old.commit(granted(8n), leadership)).toBe("committed");
+  expect(await old.commit(granted(12n), leadership)).toBe("fenced");
 });
 
 /** A chain whose member does something else with the next commit. */
@@ -74,15 +74,15 @@ async function chainWith(
   const { header } = await all.call(METHODS.txn, transaction([], [put(keys.fence, value)], []), {
     timeoutMs: 1_000,
   });
-  const reign: HeldLeadership = { epoch: 1n as Epoch, fence: header?.revision ?? 0n };
+  const leadership: HeldLeadership = { epoch: 1n as Epoch, fence: header?.revision ?? 0n };
   const chain = new Chain(all, keys);
-  await chain.begin(reign);
+  await chain.begin(leadership);
   isReady = true;
-  return { etcd, commit: (next) => chain.commit(granted(next), reign) };
+  return { etcd, commit: (next) => chain.commit(granted(next), leadership) };
 }
 
 test("a commit that was refused, and yet stored, is not taken for the next one", async () => {
-  const refusal = { code: status.INVALID_ARGUMENT, details: "refused, says somebody in between" };
+  const refusal = { code: status.INVALID_ARGUMENT, details: "refused by a proxy" };
   let calls = 0;
   const { commit, etcd } = await chainWith(async (call) => {
     calls += 1;
@@ -95,7 +95,7 @@ test("a commit that was refused, and yet stored, is not taken for the next one",
   expect(etcd.holder("/o/").type).toBe("rollback");
 });
 
-test("a process that stood still for a minute asks again before it gives up", async () => {
+test("a process that was paused for a minute retries before it gives up", async () => {
   const clock = vi.spyOn(performance, "now");
   try {
     let calls = 0;

@@ -37,14 +37,14 @@ class Oracle {
   readonly #keys = new Keys("/o/");
   readonly #members = new Members(this.etcd.members(1), undefined);
   readonly #chain = new Chain(this.#members, this.#keys);
-  #reign: HeldLeadership = { epoch: LEADER, fence: 0n };
+  #leadership: HeldLeadership = { epoch: LEADER, fence: 0n };
 
   async start(): Promise<void> {
     const fence = put(this.#keys.fence, fenceCodec.encode({ reign: 1n, instance: "a" }));
     const write = transaction([], [fence], []);
     const { header } = await this.#members.call(METHODS.txn, write, { timeoutMs: 1_000 });
-    this.#reign = { epoch: 1n as Epoch, fence: header?.revision ?? 0n };
-    await this.#chain.begin(this.#reign);
+    this.#leadership = { epoch: 1n as Epoch, fence: header?.revision ?? 0n };
+    await this.#chain.begin(this.#leadership);
     await this.commit({
       type: "take-over",
       epoch: LEADER,
@@ -58,7 +58,7 @@ class Oracle {
   async commit(...commands: readonly OracleCommand[]): Promise<void> {
     const batch = this.machine.begin({ epoch: LEADER });
     for (const command of commands) batch.apply(command);
-    expect(await this.#chain.commit(batch.changes, this.#reign)).toBe("committed");
+    expect(await this.#chain.commit(batch.changes, this.#leadership)).toBe("committed");
     batch.commit();
   }
 

@@ -179,7 +179,7 @@ test("reads that take longer than the lease cost no leadership", async () => {
   expect(server.events.filter(({ role }) => role === "leader")).toHaveLength(1);
 });
 
-test("a leadership that was denied by an old read goes on", async () => {
+test("a leadership that was denied by an old read continues", async () => {
   let old: unknown;
   const server = serve("denied", (member) => ({
     call: async (method, request, options) => {
@@ -390,7 +390,7 @@ describe("a rollback", () => {
     const epoch = epochOf(first);
     await passing(first.store.resign());
     const restore = etcd.copy();
-    // The former leader still commits, because nobody has raised the fence.
+    // The former leader still commits, because the fence has not been raised.
     const head = { reign: epoch, commit: 9, ended: [], changes: [] };
     await write(put(Buffer.from("/o/head"), headCodec.encode(head)));
     await passing(first.store.close());

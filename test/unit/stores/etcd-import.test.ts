@@ -112,7 +112,7 @@ test("a large import that is cut off keeps servers from leading until it was rep
     ...member,
     call: (method, request, options) => {
       if (method.path === METHODS.txn.path) transactions += 1;
-      // two to hold the key, two to open, one to keep it for good, and the first commit
+      // two to hold the key, two to open, one to keep it permanently, and the first commit
       if (transactions <= 6) return member.call(method, request, options);
       const details = "the connection was lost";
       return Promise.reject(new EtcdError("e:1", { code: status.UNAVAILABLE, details }));

@@ -8,7 +8,7 @@ import { METHODS, type Member } from "../../../src/stores/etcd/wire.ts";
 const failure = (code: number, details: string): EtcdError =>
   new EtcdError("e:1", { code, details });
 
-test("a stream whose token has expired gets a new one, and goes on", async () => {
+test("a stream whose token has expired gets a new one, and continues", async () => {
   let made = 0;
   let valid = "";
   const member: Member = {

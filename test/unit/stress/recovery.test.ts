@@ -1,4 +1,4 @@
-/** How `npm run stress` judges that a cluster has recovered. */
+/** How `npm run stress` checks that a cluster has recovered. */
 import { expect, test } from "vitest";
 import { checkRecovery } from "../../../scripts/stress/recovery.ts";
 import type { FailedCall } from "../../support/processes/client-history.ts";
@@ -24,7 +24,7 @@ function failed(fromMs: number, toMs: number, deadlineMs = toMs - fromMs): Faile
   };
 }
 
-function judge({
+function checkRun({
   calls = [] as readonly FailedCall[],
   answeredAt = EVERY_SECOND,
   waitedMs = 0,
@@ -36,33 +36,35 @@ function judge({
 test("calls may fail during a fault, and if they begin soon after it", () => {
   const during = failed(11_000, 17_000);
   const recovery = { interruptedMs: 1_000, starvedMs: 0, recoveredMs: 0, violations: [] };
-  expect(judge({ calls: [during] })).toEqual(recovery);
+  expect(checkRun({ calls: [during] })).toEqual(recovery);
   const calls = [during, failed(17_900, 19_900)];
-  expect(judge({ calls })).toEqual({ ...recovery, recoveredMs: 4_900 });
+  expect(checkRun({ calls })).toEqual({ ...recovery, recoveredMs: 4_900 });
 });
 
 test("a call that begins later must not fail", () => {
   const last = failed(18_100, 20_100);
-  expect(judge({ calls: [last, failed(17_000, 19_000)] }).violations).toEqual([
+  expect(checkRun({ calls: [last, failed(17_000, 19_000)] }).violations).toEqual([
     { type: "not-recovered", fault: "kill leader", ms: 5_100, calls: 2, last },
   ]);
-  expect(judge({ calls: [last], waitedMs: 200 }).violations).toEqual([]);
+  expect(checkRun({ calls: [last], waitedMs: 200 }).violations).toEqual([]);
 });
 
 test("a call that had little time may fail, but not before its time is over", () => {
-  expect(judge({ calls: [failed(19_000, 19_400)] }).violations).toEqual([]);
-  expect(judge({ calls: [failed(19_000, 19_100, 400)] }).violations).toHaveLength(1);
+  expect(checkRun({ calls: [failed(19_000, 19_400)] }).violations).toEqual([]);
+  expect(checkRun({ calls: [failed(19_000, 19_100, 400)] }).violations).toHaveLength(1);
 });
 
-test("a call that the next fault may have broken is nothing to judge", () => {
-  expect(judge({ calls: [failed(22_500, 28_500)] }).violations).toEqual([]);
-  expect(judge({ calls: [failed(21_500, 27_500)] }).violations).toHaveLength(1);
+test("ignores calls that overlap the next fault", () => {
+  expect(checkRun({ calls: [failed(22_500, 28_500)] }).violations).toEqual([]);
+  expect(checkRun({ calls: [failed(21_500, 27_500)] }).violations).toHaveLength(1);
 });
 
 test("clients are served while one node is away, but not while two are", () => {
   const answeredAt = EVERY_SECOND.filter((time) => time <= at(10_000) || time >= at(16_000));
-  expect(judge({ answeredAt }).violations).toEqual([
+  expect(checkRun({ answeredAt }).violations).toEqual([
     { type: "interrupted", fault: "kill leader", ms: 6_000 },
   ]);
-  expect(judge({ answeredAt, fault: { ...FAULT, leavesMajority: false } }).violations).toEqual([]);
+  expect(checkRun({ answeredAt, fault: { ...FAULT, leavesMajority: false } }).violations).toEqual(
+    [],
+  );
 });

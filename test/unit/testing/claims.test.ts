@@ -44,7 +44,7 @@ test("a claim that has a block is refused only after the time for which it is ke
       refusals: [{ key: "a", claim: "x", ageMs, invokedAt, respondedAt: 9n }],
       keptMs,
     }).map(({ type }) => type);
-  expect(refusedAt(1_000, 5n), "kept for ever").toEqual(["forgotten"]);
+  expect(refusedAt(1_000, 5n), "kept forever").toEqual(["forgotten"]);
   expect(refusedAt(999, 5n, 1_000)).toEqual(["forgotten"]);
   expect(refusedAt(1_000, 5n, 1_000)).toEqual([]);
   expect(refusedAt(1_000, 0n), "may have been refused before the grant").toEqual([]);

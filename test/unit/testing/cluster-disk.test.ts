@@ -153,7 +153,7 @@ describe("a simulated disk", () => {
     expect(() => device.begin(batch(2, device.image, two), 0)).toThrow(/one write is in flight/);
   });
 
-  test("truncates what is not decided, and goes on from there", () => {
+  test("truncates what is not decided, and continues from there", () => {
     const device = disk();
     device.begin(batch(1, device.image, three, { type: "append", entries: [two, three] }), 0);
     device.end();

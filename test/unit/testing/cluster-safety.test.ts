@@ -101,7 +101,6 @@ class Fake implements ObservedProcess {
 
   view(): ReplicaView {
     const { role, ballot, image, sizes } = this;
-    const reignSlot = undefined;
     const floor = undefined;
     return {
       node: this.node,
@@ -109,7 +108,7 @@ class Fake implements ObservedProcess {
       boot: this.boot,
       role,
       ballot,
-      reignSlot,
+      reignSlot: undefined,
       floor,
       happy: true,
       image,

@@ -147,7 +147,7 @@ test("a run that fails without faults is left with none, and one that fails anot
       ...QUIET,
       turned: ({ turn }) => {
         if (turn.appliedThrough >= 20) {
-          throw new Violation("planted", "nobody applies twenty entries");
+          throw new Violation("planted", "no node applies twenty entries");
         }
       },
       stopped: () => {

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { checkLeaseClock, type LeaseClockReading } from "../../../src/checkers/lease-clock.ts";
 
-/** `time clock`; `*` is a take-over, `-` carries no clock, and `0` finds no lease on record. */
+/** `time clock`; `*` is a take-over, `-` carries no clock, and `0` finds no stored lease. */
 function readings(text: string): LeaseClockReading[] {
   let epoch = 0n;
   return text.split(", ").map((word) => {
@@ -21,12 +21,12 @@ const found = (text: string) =>
 test.each([
   ["a clock that runs as time does", "0 1000*, 1 1001, 50 1050, 900 1900"],
   ["readings in whole ms", "0 1000*, 0.4 1001, 0.9 1001, 1.5 1002"],
-  ["a jump where no lease is on record", "0 1000* 0, 1 1001, 50 9000* 0, 60 9010"],
+  ["a jump where no lease is stored", "0 1000* 0, 1 1001, 50 9000* 0, 60 9010"],
   [
     "a clock that stands still without a leader",
     "0 1000*, 1 1001, 5000 1001*, 5010 1001, 5020 1011",
   ],
-  ["a clock that nobody records while there are no leases", "0 1000*, 1 1001, 900 1001 - 0"],
+  ["a clock that is not recorded while there are no leases", "0 1000*, 1 1001, 900 1001 - 0"],
   ["a clock that is recorded now and then", "0 1000*, 1 1001, 90 1001 -, 100 1100"],
 ])("%s is right", (_, text) => {
   expect(found(text)).toEqual([]);

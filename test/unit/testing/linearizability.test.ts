@@ -295,7 +295,7 @@ describe("linearizability", () => {
     { name: "appends", writes: 0, values: 0 },
     { name: "writes", writes: 1, values: 0 },
     { name: "a mixture", writes: 0.3, values: 0 },
-  ])("judges 500 operations of 16 clients, dozens of them unknown: $name", ({ writes, values }) => {
+  ])("checks 500 operations of 16 clients, dozens of them unknown: $name", ({ writes, values }) => {
     for (let seed = 1; seed <= 2; seed++) {
       const history = simulate({
         seed,

@@ -52,7 +52,7 @@ function refusal(code: number, details = "x", hint?: Uint8Array): Reply<never> {
   return { type: "status", code, details, hint };
 }
 
-function judged(calls: readonly Call[], rest: Partial<History> = {}): readonly Finding[] {
+function findingsOf(calls: readonly Call[], rest: Partial<History> = {}): readonly Finding[] {
   return checkHistory({
     calls,
     isPartial: false,
@@ -178,7 +178,7 @@ describe("a correct oracle, with lost answers and another run on the same sequen
           const each = made();
           if (isOurs) calls.push(each);
         }
-        expect(broken(judged(calls, { blocks }))).toEqual([]);
+        expect(broken(findingsOf(calls, { blocks }))).toEqual([]);
       },
     ),
   );
@@ -327,12 +327,12 @@ describe("what cannot be", () => {
     [/^clock: .* 11\.0 s behind/, [ts([0, 1], -11_000)]],
   ];
   test.each(wrong)("%s", (violation, calls) => {
-    expect(broken(judged(calls))).toEqual([expect.stringMatching(violation)]);
+    expect(broken(findingsOf(calls))).toEqual([expect.stringMatching(violation)]);
   });
 
   test("many violations are shown in part, with their number", () => {
     const calls = Array.from({ length: 15 }, (_, at) => ts([2 * at, 2 * at + 1], -at));
-    const [order] = judged(calls);
+    const [order] = findingsOf(calls);
     expect(order?.violations).toHaveLength(11);
     expect(order?.violations.at(-1)).toBe("4 more");
   });
@@ -358,21 +358,25 @@ describe("what only looks wrong", () => {
       [call([0, 1], "getTs", { count: 0 }, refusal(Status.FAILED_PRECONDITION, "not leader"))],
       {},
     ],
-    ["a node in trouble", [call([0, 1], "getTs", { count: 1 }, refusal(Status.INTERNAL))], {}],
+    [
+      "a node with an internal error",
+      [call([0, 1], "getTs", { count: 1 }, refusal(Status.INTERNAL))],
+      {},
+    ],
   ];
   test.each(right)("%s", (_, calls, rest) => {
-    expect(broken(judged(calls, rest))).toEqual([]);
+    expect(broken(findingsOf(calls, rest))).toEqual([]);
   });
 
   test("a failure of a node has its text in the evidence", () => {
     const failed = call([0, 1], "getTs", { count: 1 }, refusal(Status.INTERNAL, "disk full"));
-    const answers = judged([failed, failed]).find(({ name }) => name === "answers");
+    const answers = findingsOf([failed, failed]).find(({ name }) => name === "answers");
     expect(answers?.evidence).toMatch(/; INTERNAL: 2 calls \(disk full\)$/);
   });
 
   test("only a new lease tells why timestamps of tsoracle in Rust are ahead", () => {
     const clock = (calls: readonly Call[]): unknown =>
-      judged(calls, { isRust: true }).find(({ name }) => name === "clock");
+      findingsOf(calls, { isRust: true }).find(({ name }) => name === "clock");
     const ahead = ts([0, 1], 60_000);
     const lease = (serverMs: number): Call =>
       call(
@@ -397,7 +401,7 @@ describe("what only looks wrong", () => {
 
   test("without answers a promise is unchecked, and absent where the server has no such thing", () => {
     const refused = (reply: Reply<never>): unknown =>
-      judged([call([0, 1], "getSeq", { key: "a", count: 1 }, reply)]).find(
+      findingsOf([call([0, 1], "getSeq", { key: "a", count: 1 }, reply)]).find(
         ({ name }) => name === "sequences",
       );
     expect(refused(refusal(Status.RESOURCE_EXHAUSTED, "cap 10000 reached"))).toMatchObject({
@@ -434,7 +438,7 @@ describe("a method that never answers is not reported as ok:", () => {
   /** A refusal of an invalid request, which is no answer. */
   const invalid = call([24, 25], "getSeq", { key: "", count: 1 }, refusal(Status.INVALID_ARGUMENT));
   const notHolding = (method: PublicMethod | undefined, reply: Reply<never>): readonly Finding[] =>
-    judged([
+    findingsOf([
       ...healthy.map((each) => (each.method === method ? { ...each, reply } : each)),
       invalid,
     ]).filter(({ result }) => result !== "holds");

@@ -59,11 +59,11 @@ test("a driver that lacks what a test needs fails it", async () => {
 });
 
 test("a driver whose leadership ends while it is open fails with that reason", async () => {
-  const endsAtOnce: ConsensusDriver = {
+  const endsImmediately: ConsensusDriver = {
     ...memoryDriver(),
     leadership: async function* () {},
   };
-  const takesOver = driverConformance(async () => ({ driver: endsAtOnce })).find(
+  const takesOver = driverConformance(async () => ({ driver: endsImmediately })).find(
     ({ name }) => name === "takes over, and shows it in its view",
   );
   await expect(takesOver?.run()).rejects.toThrow(

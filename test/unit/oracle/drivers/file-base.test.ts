@@ -1,4 +1,4 @@
-/** The whole state is written into a new segment while commits go on. */
+/** The whole state is written into a new segment while commits continue. */
 import { beforeEach, describe, expect, test } from "vitest";
 import type { Epoch } from "../../../../src/base/epoch.ts";
 import { silentLogger } from "../../../../src/base/logger.ts";
@@ -53,7 +53,7 @@ async function start(on: FaultyDisk) {
     logger: { ...silentLogger, warn: ({ event }) => warnings.push(`${event}`) },
   });
   const { value } = await opened.leadership()[Symbol.asyncIterator]().next();
-  if (value?.role !== "leader") throw new Error("who opens a directory leads at once");
+  if (value?.role !== "leader") throw new Error("the driver must lead once it is open");
   return { driver: opened, leader: value.epoch };
 }
 
@@ -109,7 +109,7 @@ describe("while the base is written", () => {
     ["write", 1],
     ["write", 3],
     ["datasync", 4],
-  ])("commits go on, and none is lost: %s %d", async (name, nth) => {
+  ])("commits continue, and none is lost: %s %d", async (name, nth) => {
     const base = await stalledBase(name, nth);
     await change();
     expect(driver.view().leaseCount).toBe(29);
@@ -151,7 +151,7 @@ test("a base that cannot be written is logged, and written at another occasion",
     }
     if (!isBeside(operation) || operation.name !== "write" || failures === 3) return;
     failures += 1;
-    isRemovable = failures !== 1; // the file that the first attempt leaves, at once
+    isRemovable = failures !== 1; // the file that the first attempt leaves, immediately
     throw Object.assign(new Error("ENOSPC"), { code: "ENOSPC" });
   };
   for (let turn = 0; turn < 500; turn++) await driver.submit(grant("1", `${turn}`));
@@ -186,7 +186,7 @@ test("claims, which only grow, are seldom written again, and segments stay few",
 test.each([
   ["the old segments", Number.POSITIVE_INFINITY],
   ["one old segment", 1],
-])("commits go on where %s cannot be deleted, and so does the next process", async (_, most) => {
+])("commits continue where %s cannot be deleted, and so does the next process", async (_, most) => {
   const kept = new Set<string>();
   disk.before = ({ name, path }) => {
     if (name !== "remove" || !path.endsWith(".seg")) return;
@@ -242,7 +242,7 @@ test("a base that cannot be begun does not keep its copy of the state", async ()
   await journal.close();
 });
 
-test("the commit after a base finds room in it, however much was changed meanwhile", async () => {
+test("the commit after a base finds room in it, however much was changed concurrently", async () => {
   const image = { opens: 1 };
   const place = { disk: new FaultyDisk(), directory: DIRECTORY, segmentBytes: 8_192 };
   const journal = await createJournal(place, frameOf(image, []));
@@ -282,7 +282,7 @@ async function takeClaims(): Promise<void> {
 test.each([
   ["sequences", takeSequences],
   ["claims", takeClaims],
-])("after a start, too, many %s are written while commits go on", async (_, take) => {
+])("after a start, too, many %s are written while commits continue", async (_, take) => {
   await take();
   await driver.close();
   for (let restart = 0; restart < 5; restart++) await (await start(disk)).driver.close();

@@ -524,7 +524,7 @@ async function open(options: FileDriverOptions): Promise<Led> {
   const driver = await fileDriver(options);
   const events = driver.leadership()[Symbol.asyncIterator]();
   const { value } = await events.next();
-  if (value?.role !== "leader") throw new Error("who opens a directory leads at once");
+  if (value?.role !== "leader") throw new Error("the driver must lead once it is open");
   return { driver, leaderEpoch: value.epoch, events };
 }
 

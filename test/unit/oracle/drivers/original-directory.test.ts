@@ -74,7 +74,7 @@ const keys = fc
   .filter((key) => Buffer.byteLength(key) <= 128);
 
 property(
-  "every sequence goes on with its next value, and timestamps above the high water",
+  "every sequence continues with its next value, and timestamps above the high water",
   fc.asyncProperty(
     fc.uniqueArray(fc.tuple(keys, u64), { selector: ([key]) => key, maxLength: 200 }),
     fc.integer({ min: 0, max: PHYSICAL_MS_MAX }),
@@ -113,7 +113,7 @@ test.skipIf(process.platform === "darwin")("a server that runs keeps it", async 
 });
 
 describe("refused, and left as it is:", () => {
-  test("a file named `state` that is somebody else's", async () => {
+  test("a file named `state` that belongs to another program", async () => {
     await write("state", encodeUtf8("mine"));
     await expectRefused("/data/state at byte 0: it is not a Rust tsoracle file");
   });

@@ -64,7 +64,7 @@ test("a commit proves nothing to those who ask after it has begun", async () => 
   expect([await first, await third]).toEqual([true, false]);
 });
 
-test("a store that has failed for good gives its leadership up, also while that waits", async () => {
+test("a store that has failed permanently gives its leadership up, also while that waits", async () => {
   const store = new AskedStore();
   const { driver, events } = await leading(store);
   const next = events.next();

@@ -235,7 +235,7 @@ describe("a commit that rejects", () => {
     expect(row.commits).toHaveLength(1);
   });
 
-  test("does not affect commands submitted meanwhile", async () => {
+  test("does not affect commands submitted concurrently", async () => {
     const driver = memoryDriver();
     await subscribed(driver);
     const gate = withResolvers<MemoryCommit>();
@@ -525,7 +525,7 @@ describe("confirm", () => {
     expect(await driver.confirm(next)).toBe(true);
   });
 
-  test("is true at once, without a commit, where the store is exclusive", async () => {
+  test("is true immediately, without a commit, where the store is exclusive", async () => {
     const driver = memoryDriver();
     const { leaderEpoch } = await subscribed(driver);
     const gate = withResolvers<MemoryCommit>();
@@ -661,7 +661,7 @@ async function subscribed(driver: ConsensusDriver): Promise<Subscribed> {
 async function firstOf(driver: ConsensusDriver): Promise<Subscribed> {
   const events = driver.leadership()[Symbol.asyncIterator]();
   const { value } = await events.next();
-  if (value?.role !== "leader") throw new Error("it leads at once");
+  if (value?.role !== "leader") throw new Error("the driver must lead immediately");
   return { events, leaderEpoch: value.epoch };
 }
 

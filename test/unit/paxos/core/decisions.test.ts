@@ -52,7 +52,9 @@ test("a peer that has stopped forwarding calls gets no additional messages", () 
   expect(applied()).toEqual([1, 0, 0]);
 });
 
-/** Returns a cluster in which nobody waits, and each peer has had its accept of the current tick. */
+/**
+ * Returns a cluster in which no caller waits, and each peer has had its accept of the current tick.
+ */
 function startBusy(options = {}) {
   const started = startWithWaitingPeer(options);
   const { cluster, pass, propose } = started;

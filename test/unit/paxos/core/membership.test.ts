@@ -36,7 +36,7 @@ interface Sent {
   readonly message: ProtocolMessage;
 }
 
-/** Disks write at once, and messages arrive in order. */
+/** Disks write immediately, and messages arrive in order. */
 class Cores {
   readonly nodes = new Map<number, PaxosReplica>();
   readonly changes: ChangeResult[] = [];
@@ -74,7 +74,7 @@ class Cores {
     }
   }
 
-  /** Delivers everything that is under way. */
+  /** Delivers everything that is in flight. */
   settle(): void {
     for (let sent = this.#sent.shift(); sent !== undefined; sent = this.#sent.shift()) {
       const { from, to, message } = sent;
@@ -213,7 +213,7 @@ test("M6: a change is complete once a quorum of the new configuration knows that
   let isAccepted = false;
   cores.isLost = (sent) => {
     if (sent.message.type === "accepted") isAccepted = true;
-    return isAccepted && silent(sent); // decided here, and nobody hears of it
+    return isAccepted && silent(sent); // decided here, and no peer learns of it
   };
   expect(cores.change({ type: "set-address", id: 2 as NodeId, address: "new" })).toBeUndefined();
   expect(cores.configuration.version).toBe(2);
@@ -287,7 +287,7 @@ test("a voter learns that it was left alone from those who know it, also from re
   const [first, second] = FOUNDERS.filter((id) => id !== leader) as [number, number];
   cores.change({ type: "remove", id: first as NodeId });
   cores.pass(50);
-  // the other node accepts its own removal, leads, and decides it; nobody hears of that
+  // the other node accepts its own removal, leads, and decides it; no peer learns of that
   cores.isLost = ({ from }) => from === second;
   cores.change({ type: "remove", id: second as NodeId });
   cores.pass(200);

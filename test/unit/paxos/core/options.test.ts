@@ -143,7 +143,7 @@ describe("values that do not fit together are refused, and the error names optio
       { maxEntryBytes: 16 * MIB - margin },
     ],
     [
-      "a window of proposals would not be open all at once",
+      "a window of proposals would not be open concurrently",
       { maxProposals: 16_383 },
       `maxProposals 16383 must be a whole number from 16384 to ${ANY}`,
       { maxProposals: 16_384 },

@@ -150,7 +150,7 @@ test.each([
   expect([...replies, ...serve.map(({ through }) => through)]).toEqual([after + FETCH_ENTRIES_MAX]);
 });
 
-describe("entries that this leader cannot have sent are dropped, and the node goes on", () => {
+describe("entries that this leader cannot have sent are dropped, and the node continues", () => {
   const log = extend(genesis.entries, ballot(5, 2), "a");
   const leaderBallot = ballot(6, 2);
   test.each<readonly [what: string, origin: Ballot]>([
@@ -264,7 +264,7 @@ describe("the input campaign", () => {
   const campaign: Input = { type: "campaign" };
   const probation = Array.from({ length: resolveCoreOptions().probationTicks }, () => tick);
 
-  test("makes a follower or a candidate campaign at once, with a new ballot", () => {
+  test("makes a follower or a candidate campaign immediately, with a new ballot", () => {
     const node = replica(start);
     node.step(probation, 0);
     const first = node.step([campaign], 0);
@@ -404,7 +404,7 @@ test("a new leader appends nothing after an undecided configuration (M3), and wr
   ]);
 });
 
-test("no snapshot is pulled while the disk has no room, and the peers are asked again later", () => {
+test("no snapshot is pulled while the disk has no room, and the pull is retried later", () => {
   const node = replica({
     log: genesis.entries,
     promised: BALLOT_ZERO,

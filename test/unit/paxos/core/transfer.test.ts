@@ -42,7 +42,7 @@ test("the named node takes over", async () => {
   expect(await node.transferLeadership({ to })).toEqual({ type: "transferred", leader: to });
 });
 
-test("if no node can take over, the leader goes on and takes proposals again", async () => {
+test("if no node can take over, the leader continues and takes proposals again", async () => {
   const { node } = await world.leader();
   const [kept = 0, gone = 0] = world.ids.filter((id) => id !== node.node);
   world.crash(gone);
@@ -53,7 +53,7 @@ test("if no node can take over, the leader goes on and takes proposals again", a
     type: "not-transferred",
     reason: "no-successor",
   });
-  expect((await node.propose(encodeUtf8("goes on"))).type).toBe("applied");
+  expect((await node.propose(encodeUtf8("continues"))).type).toBe("applied");
   expect(await node.transferLeadership()).toEqual({ type: "transferred", leader: kept });
 });
 

@@ -246,7 +246,7 @@ describe("an abandoned proposal", () => {
   });
 });
 
-describe("beyond a limit the answer comes at once, and nothing is done (F4)", () => {
+describe("beyond a limit the answer comes immediately, and nothing is done (F4)", () => {
   test("open proposals", () => {
     const host = new Host(1, { maxUncommittedEntries: 2, maxProposals: 2 });
     host.lead();

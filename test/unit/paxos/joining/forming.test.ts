@@ -132,7 +132,7 @@ describe("a list of one", () => {
     newClusterId: () => idOf("c"),
   } as const;
 
-  test("forms at once with init", () => {
+  test("forms immediately with init", () => {
     const forming = new Forming({ ...alone, init: true });
     const charter: Charter = {
       clusterId: idOf("c"),

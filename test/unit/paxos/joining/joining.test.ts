@@ -169,7 +169,7 @@ describe("a founder whose disk was lost", () => {
     const warnings = () => world.lines.filter(({ event }) => event === "peers-ignored");
     await world.start(2, { join });
     await world.until("it has another id", () => world.running(2).node.node === 4);
-    world.crash(2); // before it has the entry that added it: it asks again
+    world.crash(2); // before it has the entry that added it: it retries
     await world.start(2, { join });
     await waitForCatchUp(2);
     expect(warnings()).toEqual([]);

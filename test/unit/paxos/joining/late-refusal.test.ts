@@ -15,7 +15,7 @@ const core = {
 test.each([
   ["newer", 20, 300],
   ["same", 3, 0],
-])("the node goes on with the %s snapshot that it pulls by then", async (_, later, pauseMs) => {
+])("the node continues with the %s snapshot that it pulls by then", async (_, later, pauseMs) => {
   world = new NodeWorld();
   for (const id of world.ids) await world.start(id, { core });
   await world.apply("first");

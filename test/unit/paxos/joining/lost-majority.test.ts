@@ -1,6 +1,6 @@
 /**
- * M9: two of three disks are lost. The third goes on as a new cluster, with real nodes and virtual
- * time, and other machines join it.
+ * M9: two of three disks are lost. The third continues as a new cluster, with real nodes and
+ * virtual time, and other machines join it.
  */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { encodeUtf8 } from "../../../../src/base/encoding/bytes.ts";

@@ -53,7 +53,7 @@ async function allHave(...commands: readonly string[]): Promise<void> {
   for (const id of IDS) expect(commandsOf(id)).toEqual(commands);
 }
 
-test("all nodes have moved: they go on, and report where they are", async () => {
+test("all nodes have moved: they continue, and report where they are", async () => {
   const clusterId = await stoppedCluster();
   const addresses = IDS.map(moved);
   for (const id of IDS) await setAddresses(id, clusterId, addresses);
@@ -150,7 +150,7 @@ test.each<readonly [string, readonly (readonly string[] | undefined)[]]>([
   ["one node has a wrong address of another", [[1, 9, 3].map(moved), undefined, undefined]],
   ["one node takes two others for each other", [[1, 3, 2].map(moved), undefined, undefined]],
   ["one node has no new addresses", [[], undefined, undefined]],
-])("%s: the cluster goes on, and is whole once that is mended", async (_, wrong) => {
+])("%s: the cluster continues, and is complete once that is fixed", async (_, wrong) => {
   const clusterId = await stoppedCluster();
   const right = IDS.map(moved);
   for (const [index, addresses = right] of wrong.entries()) {

@@ -156,7 +156,7 @@ test("M10: a cluster that is not related keeps running", async () => {
   expect(world.lines).toContainEqual(expect.objectContaining({ node: 5, event: "peer-problem" }));
 });
 
-test("M10: a recovery that was cut off before it sealed the old files stops nobody", async () => {
+test("M10: a recovery that was cut off before it sealed the old files stops no node", async () => {
   const disk = world.disk(1);
   await withStoppedWal({ directory: "/data", disk }, async (log) => {
     const content = await loneVoter(log, { address: at(1), nowMs: 0, commandsOf: () => [] });

@@ -114,7 +114,7 @@ describe("the log is compacted", () => {
 });
 
 describe("a node that was away while the log was compacted", () => {
-  test("receives a snapshot and the entries after it, while the others go on", async () => {
+  test("receives a snapshot and the entries after it, while the others continue", async () => {
     await startAll();
     await applyMany(20);
     const { node } = await follower();
@@ -285,7 +285,7 @@ describe("a snapshot that cannot be read", () => {
 });
 
 describe("a snapshot that the disk cannot store", () => {
-  test("is given up: the log goes on, and another is taken when there is room", async () => {
+  test("is given up: the log continues, and another is taken when there is room", async () => {
     world = new NodeWorld(1);
     const diskRoom = { lowBytes: 2_000, noneBytes: 1_000 };
     await world.start(1, { core: { ...SMALL, snapshotTicks: 20 }, init: true, diskRoom });

@@ -1,5 +1,5 @@
 /**
- * Snapshots that are damaged, do not fit, or take long to build: the node and its cluster go on
+ * Snapshots that are damaged, do not fit, or take long to build: the node and its cluster continue
  * (S1, S3 to S5).
  */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
@@ -99,7 +99,7 @@ describe("a node that was away, while the peer that it pulls from has a damaged 
     await world.apply("without the old leader");
     await world.until("it has caught up", () => machine.commands.length === 62);
 
-    // The natural reaction to the trouble of before: its state must not have been in memory alone.
+    // The natural reaction to the earlier failure: its state must not have been in memory alone.
     await world.running(source).node.close();
     world.forget(source);
     const again = await world.start(source, { core });
@@ -159,7 +159,7 @@ describe("a state machine that needs long to build the state of a snapshot", () 
     await world.start(away, { ...options, machine });
     let applied = 121;
     for (; applied < 321; applied++) {
-      await world.apply(`meanwhile ${applied}`);
+      await world.apply(`concurrent ${applied}`);
       await world.pass(100);
     }
     await world.until("it has caught up", () => machine.commands.length === applied);
@@ -225,7 +225,7 @@ describe("a disk without room for a snapshot", () => {
     const { storage, node } = await world.start(1, options);
     const slots = (): readonly number[] => storage.snapshots().map(({ slot }) => slot);
     await world.apply("x".repeat(2_000_000));
-    // taking one leaves the processor to others, and no entry may come meanwhile
+    // taking one leaves the processor to others, and no entry may arrive during it
     const isIdle = (): boolean => node.status().work.length === 0;
     while (slots().length < 2) {
       await world.apply("y".repeat(30_000));

@@ -1,5 +1,5 @@
 /**
- * The log of a cluster that lost a majority of its disks goes on with one voter. Whenever the
+ * The log of a cluster that lost a majority of its disks continues with one voter. Whenever the
  * process dies, a node can be started on the old files or on the new ones, or on neither, and then
  * the next run ends what was begun.
  */
@@ -101,7 +101,7 @@ async function recovered(options: Partial<SurvivorOptions>): Promise<Found> {
   return start(disk.powerCut("drops"));
 }
 
-describe("the log goes on", () => {
+describe("the log continues", () => {
   test("with every entry, under one voter, another disk and another cluster", async () => {
     const disk = new FaultyDisk();
     const { charter, configuration } = await survivorOn(disk, {
@@ -189,7 +189,7 @@ test("whenever it dies, the old files or the new ones can be used, and it can be
       ends.add(state);
       if (typeof found === "string") expect(found).toContain("/data is being recovered: run");
       const more = state === "old" ? ["meanwhile"] : [];
-      if (state === "old") await goOn(after, "meanwhile");
+      if (state === "old") await appendCommand(after, "meanwhile");
       if (state !== "new") await recover(after);
       const { payloads: all, snapshots } = await start(after);
       expect(all).toEqual(["three", "four", ...more, "five", "six"]);
@@ -244,7 +244,7 @@ test("a power cut may follow a kill that left names in the page cache", async ()
 });
 
 /** The old node serves again, and takes another command. */
-async function goOn(disk: Disk, command: string): Promise<void> {
+async function appendCommand(disk: Disk, command: string): Promise<void> {
   const storage = await openWal({ directory: "/data", node: SURVIVOR, disk, segmentBytes: 4_096 });
   const { image } = storage.recovered();
   const at = slot(image.last + 1);

@@ -125,7 +125,7 @@ describe("is refused, with the file, the offset and what to do:", () => {
       /the checksum chain of entry 2 does not match the image/,
     ],
     [
-      "an image of another reign",
+      "an image of another epoch",
       () => write([], { lastOrigin: EARLIER }),
       /the origin of entry 2 does not match the image/,
     ],
@@ -176,7 +176,7 @@ test("entries of the newest frame are read from the copy that the start wrote, b
   ).toMatchObject([{ slot: last.slot, chain: last.chain }]);
 });
 
-test("of two processes that create a directory at once one opens it, and the other finds it locked", async () => {
+test("of two processes that create a directory concurrently, one opens it, and the other finds it locked", async () => {
   const open = (shared: FaultyDisk): Promise<string> =>
     openWal({ directory: "/new", node: NODE, disk: shared }).then(
       () => "opens",

@@ -31,7 +31,7 @@ const ORACLE = ["oracle", "oracle/rules", "oracle/drivers"];
 const WIRE = ["@grpc/grpc-js", "@bufbuild/protobuf"];
 
 /** What each unit may import. */
-const HOUSE: LayerRules = {
+const LAYERS: LayerRules = {
   units: {
     // the pure parts stand on it; zlib for its crc32
     base: { imports: [], purity: "pure", node: ["node:zlib"] },
@@ -228,10 +228,10 @@ const HOUSE: LayerRules = {
   userModuleLoader: "cli/options/machines.ts",
 };
 
-describe("src keeps to the house", () => {
+describe("src follows the layer rules", () => {
   for (const file of sourceFiles(src)) {
     test(`layers: ${file}`, () => {
-      expect(violations(file, readSource(src, file), HOUSE)).toEqual([]);
+      expect(violations(file, readSource(src, file), LAYERS)).toEqual([]);
     });
   }
 });
@@ -252,19 +252,19 @@ test("recovery leaves the standard streams to its caller", () => {
   expect(users).toEqual([]);
 });
 
-test("the arrows name units of the house and never come back", () => {
+test("the allowed imports name existing units and form no cycle", () => {
   const below = (unit: string, path: readonly string[]): string[] => {
-    expect(HOUSE.units, "an arrow ends in a unit").toHaveProperty([unit]);
+    expect(LAYERS.units, "an arrow ends in a unit").toHaveProperty([unit]);
     expect(path, "a unit below itself").not.toContain(unit);
-    return (HOUSE.units[unit]?.imports ?? [])
+    return (LAYERS.units[unit]?.imports ?? [])
       .filter((to) => to !== unit)
       .flatMap((to) => below(to, [...path, unit]));
   };
-  for (const unit of Object.keys(HOUSE.units)) below(unit, []);
+  for (const unit of Object.keys(LAYERS.units)) below(unit, []);
 });
 
 test("only two files of the CLI load testing", () => {
-  const loaders = Object.entries(HOUSE.lazy)
+  const loaders = Object.entries(LAYERS.lazy)
     .filter(([, units]) => units.some((unit) => unit !== "http"))
     .map(([file]) => file);
   expect(loaders.filter((file) => !file.startsWith("cli/"))).toEqual([]);
@@ -290,8 +290,8 @@ test("the baseline of the benchmarks imports nothing of ours", () => {
   expect(ours).toEqual([]);
 });
 
-describe("the check catches what it is there for", () => {
-  const house: LayerRules = { ...HOUSE, lazy: { "cli/simulate.ts": ["testing"] } };
+describe("the layer check detects violations", () => {
+  const layers: LayerRules = { ...LAYERS, lazy: { "cli/simulate.ts": ["testing"] } };
   const planted: readonly (readonly [file: string, source: string, fault: RegExp])[] = [
     ["base/x.ts", 'import { a } from "../log.ts";', /base must not import log\.ts/],
     [
@@ -339,8 +339,8 @@ describe("the check catches what it is there for", () => {
     ["cli/serve.ts", "await import(path);", /not a literal/],
     ["client/x.ts", 'import { a } from "../server/index.ts";', /client must not import server/],
     ["client/x.ts", 'import { a } from "../index.ts";', /client must not import index\.ts/],
-    ["disk/x.ts", 'import { helper } from "../../test/support/x.ts";', /no place in the house/],
-    ["basement/x.ts", "", /no place in the house/],
+    ["disk/x.ts", 'import { helper } from "../../test/support/x.ts";', /belongs to no layer/],
+    ["basement/x.ts", "", /belongs to no layer/],
     [
       "oracle/drivers/x.ts",
       'import { a } from "../../gen/tsoracle/v1/tso.ts";',
@@ -388,7 +388,7 @@ describe("the check catches what it is there for", () => {
     ["index.ts", 'export type * from "./log.ts";', /index\.ts exports explicit names only/],
   ];
   test.each(planted)("%s: %s", (file, source, fault) => {
-    const found = violations(file, source, house);
+    const found = violations(file, source, layers);
     expect(found).toHaveLength(1);
     expect(found[0]).toMatch(fault);
   });
@@ -396,7 +396,7 @@ describe("the check catches what it is there for", () => {
   const impure =
     "Date performance process global globalThis crypto fetch console Buffer setTimeout setInterval setImmediate queueMicrotask";
   test.each(impure.split(" "))("a pure file must not use %s", (name) => {
-    expect(violations("oracle/rules/x.ts", `const x = ${name};`, house)).toHaveLength(1);
+    expect(violations("oracle/rules/x.ts", `const x = ${name};`, layers)).toHaveLength(1);
   });
 
   const harmless: readonly (readonly [file: string, source: string])[] = [
@@ -424,6 +424,6 @@ describe("the check catches what it is there for", () => {
     ["index.ts", 'export { OracleError, type ErrorCode } from "./base/errors.ts";'],
   ];
   test.each(harmless)("%s may say: %s", (file, source) => {
-    expect(violations(file, source, house)).toEqual([]);
+    expect(violations(file, source, layers)).toEqual([]);
   });
 });

@@ -57,13 +57,13 @@ export interface LayerRules {
 }
 
 /** What is wrong with one file of src/, a sentence each. `file` is relative to src/. */
-export function violations(file: string, source: string, house: LayerRules): string[] {
-  const unit = unitOf(file, house);
-  const rules = unit === undefined ? undefined : house.units[unit];
-  if (unit === undefined || rules === undefined) return [`${file} has no place in the house`];
+export function violations(file: string, source: string, layers: LayerRules): string[] {
+  const unit = unitOf(file, layers);
+  const rules = unit === undefined ? undefined : layers.units[unit];
+  if (unit === undefined || rules === undefined) return [`${file} belongs to no layer`];
   const module = readModule(source);
   const found = module.imports.flatMap((target) => {
-    const fault = importFault(file, unit, rules, target, house);
+    const fault = importFault(file, unit, rules, target, layers);
     return fault === undefined ? [] : [`line ${target.line}: ${fault}`];
   });
   if (rules.purity !== undefined) {
@@ -80,8 +80,8 @@ export function violations(file: string, source: string, house: LayerRules): str
 }
 
 /** The unit of a file, `undefined` for one that has no place. */
-export function unitOf(file: string, house: LayerRules): string | undefined {
-  const fitting = Object.keys(house.units).filter(
+export function unitOf(file: string, layers: LayerRules): string | undefined {
+  const fitting = Object.keys(layers.units).filter(
     (name) => file === name || file.startsWith(`${name}/`),
   );
   return fitting.sort((a, b) => b.length - a.length)[0];
@@ -227,11 +227,11 @@ function importFault(
   unit: string,
   rules: UnitRules,
   target: ImportTarget,
-  house: LayerRules,
+  layers: LayerRules,
 ): string | undefined {
   const { specifier } = target;
   if (specifier === undefined) {
-    return file === house.userModuleLoader
+    return file === layers.userModuleLoader
       ? undefined
       : "import() of something that is not a literal";
   }
@@ -247,10 +247,10 @@ function importFault(
       : `${unit} must not import the package ${name}`;
   }
   const path = posix.join(posix.dirname(file), specifier);
-  const to = unitOf(path, house);
-  if (to === undefined) return `${specifier} has no place in the house`;
+  const to = unitOf(path, layers);
+  if (to === undefined) return `${specifier} belongs to no layer`;
   if (to === unit || rules.imports.includes(to)) return undefined;
-  const lazy = house.lazy[file]?.includes(to) === true;
+  const lazy = layers.lazy[file]?.includes(to) === true;
   if (lazy && target.isDynamic) return undefined;
   return `${unit} must not import ${to}${lazy ? " but by import()" : ""}`;
 }

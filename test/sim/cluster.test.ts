@@ -4,11 +4,15 @@ import { SimulationFailure, simulateCluster } from "../../src/testing/cluster/si
 import { SEEDED, seedsUpTo } from "../support/seeds.ts";
 
 describe.each(PROFILES)("profile %s", (profile) => {
-  test.each(seedsUpTo(6))("seed %i keeps every promise, and heals", SEEDED, (seed) => {
-    const report = simulateCluster({ seed, profile });
-    expect(report.events).toBeGreaterThanOrEqual(5_000);
-    expect(report.undecidedKeys).toBe(0);
-  });
+  test.each(seedsUpTo(6))(
+    "seed %i keeps every guarantee, and the cluster recovers",
+    SEEDED,
+    (seed) => {
+      const report = simulateCluster({ seed, profile });
+      expect(report.events).toBeGreaterThanOrEqual(5_000);
+      expect(report.undecidedKeys).toBe(0);
+    },
+  );
 });
 
 test.each([
@@ -42,7 +46,7 @@ test("a connected majority replaces a leader that pauses without a quorum (E7)",
   }
 });
 
-test("the same seed leaves the same trace, another seed another", () => {
+test("the same seed produces the same trace, and another seed a different one", () => {
   const hash = (seed: number): string =>
     simulateCluster({ seed, profile: "crash-storm" }).traceHash;
   expect(hash(7)).toBe(hash(7));

@@ -24,7 +24,7 @@ const kinds: readonly (readonly [
 
 describe.each(kinds)("on %s", (_, linksOf, falseHints) => {
   test.each(seeds)(
-    "one leader that lasts, if a node reaches a quorum; else no campaign (seed %i; 2,000 by `scripts/elections.ts`)",
+    "a stable leader emerges if a node reaches a quorum, and otherwise no node campaigns (seed %i; 2,000 by `scripts/elections.ts`)",
     SEEDED,
     (seed) => {
       const report = runElection({ seed, links: linksOf(seed), falseHints });

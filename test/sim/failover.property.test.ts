@@ -37,7 +37,7 @@ for (const keeps of ["log", "file"] as const) {
   );
 }
 
-test("a caller that is told of the failure which ended the only node is no violation", async () => {
+test("reporting the failure that stopped the only node to a caller is not a violation", async () => {
   const steps =
     "ask timestamp; pass 1; kill leader; ask timestamp; pass 300; ask timestamp; pass 5; release; " +
     "restart; ask timestamp; pass 1; kill leader; ask timestamp; pass 300; ask timestamp; pass 5; " +

@@ -161,7 +161,7 @@ describe.each([
   const report = (what: string): void =>
     void process.stdout.write(`durability, segments of ${segmentBytes}: ${what}\n`);
 
-  test("meets what it is meant to meet", async () => {
+  test("covers the cases that the crash tests need", async () => {
     expect(run.commands).toBeGreaterThanOrEqual(COMMANDS);
     expect(new Set(run.states).size).toBeGreaterThan(80);
     const disk = new FaultyDisk();

@@ -160,7 +160,7 @@ describe("a process that dies at each operation", { timeout: 120_000 }, async ()
     WHEN.map((when) => ({ operation, when })),
   );
 
-  test("the journal in this test goes through all that it should", () => {
+  test("the workload covers the cases that the crash tests need", () => {
     expect(course.segmentOf.size).toBe(ENTRIES);
     expect(new Set(course.firstSegmentAt.values()).size).toBe(4);
     expect(course.operations).toBeGreaterThan(100);
@@ -273,7 +273,7 @@ describe("the newest frame is written again before a caller relies on it", () =>
     expect(await entriesOn(exited.powerCut("drops"))).toEqual([1, 2, 3]);
   });
 
-  test("and only then are the segments deleted that it no longer needs", async () => {
+  test("and obsolete segments are deleted only afterwards", async () => {
     const disk = await filledDisk(new FaultyDisk(), 2);
     const { journal } = await reopen(disk);
     disk.before = ({ name }) => {
@@ -310,7 +310,7 @@ describe("the newest frame is written again before a caller relies on it", () =>
     }
   });
 
-  test("segments that no longer count can be deleted, and return after a power cut, in any order", async () => {
+  test("obsolete segments can be deleted, and return after a power cut, in any order", async () => {
     for (let seed = 0; seed < 50; seed++) {
       const disk = await filledDisk(new FaultyDisk(), 30);
       const { journal } = await reopen(disk);

@@ -85,7 +85,7 @@ describe("a journal", () => {
     await journal.close();
   });
 
-  test("keeps the id of its directory, and no two directories have the same", async () => {
+  test("keeps the id of its directory, which is unique", async () => {
     const disk = new FaultyDisk();
     const made = await makeJournal(disk);
     await made.close();
@@ -94,7 +94,7 @@ describe("a journal", () => {
     expect([...(await makeJournal(new FaultyDisk())).storageId]).not.toEqual([...made.storageId]);
   });
 
-  test("begins a new segment if a frame does not fit, and `wouldRoll` tells so before", async () => {
+  test("begins a new segment if a frame does not fit, and `wouldRoll` predicts that", async () => {
     const journal = await makeJournal(new FaultyDisk());
     for (let entry = 2; entry < SEGMENT_ENTRIES; entry++) await journal.append(contentOf(entry));
     expect(journal.segment).toBe(1);
@@ -282,7 +282,7 @@ describe("a full disk", () => {
     expect(await entriesOn(after)).toEqual(range(1, 8));
   });
 
-  test("fails each opening with a clear error, and unlocks the directory; with room again, everything is there", async () => {
+  test("fails each opening with a clear error, and unlocks the directory; no data is lost once there is space", async () => {
     const disk = await filledDisk(new FaultyDisk(), 10);
     const files = await disk.list(DIRECTORY);
     disk.capacityBytes = (await roomFor(disk)) + 1_000;

@@ -32,7 +32,7 @@ test.each([
   ["two-ballots+promote", 30_000],
   ["second-change+shrink", 10_000],
 ])(
-  "every run of the scope %s is right (more by `npm run scopes`)",
+  "every run of the scope %s is correct (`npm run scopes` explores more)",
   (name, atLeast) => {
     const scope = SCOPES.find((known) => known.name === name);
     if (scope === undefined) throw new Error(`no scope ${name}`);
@@ -48,7 +48,7 @@ test.each([
   300_000,
 );
 
-test("a scope that is too large says so", () => {
+test("reports a scope that is too large to explore", () => {
   const scope = {
     name: "large",
     campaigners: [[1], [2, 3], [1]],

@@ -15,7 +15,7 @@ describe("a simulated single node", () => {
     expect(powerCuts).toBeGreaterThan(60);
   });
 
-  test("leaves the same trace for the same seed, and another for another", async () => {
+  test("produces the same trace for the same seed, and a different one for another seed", async () => {
     const first = await simulateSingleNode(7);
     const again = await simulateSingleNode(7);
     const other = await simulateSingleNode(8);

@@ -9,7 +9,7 @@ import { playRun } from "../support/disk/wal-tape.ts";
 import { SEEDED, seedsUpTo } from "../support/seeds.ts";
 
 test.each(PROFILES.filter((profile) => profile !== "calm"))(
-  "what the wal finds at every start is what the simulator gave: %s",
+  "at every start, the WAL recovers the same state as the simulated disk: %s",
   SEEDED,
   async (profile) => {
     for (const seed of seedsUpTo(3)) {

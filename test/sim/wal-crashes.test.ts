@@ -199,7 +199,7 @@ describe("a process that dies at each operation", { timeout: 240_000 }, async ()
     WHEN.map((when) => ({ operation: index + 1, when })),
   ).flat();
 
-  test("the life meets what it is meant to meet", async () => {
+  test("the workload covers the cases that the crash tests need", async () => {
     const { segments, frames } = await inspectWal({ directory: DIRECTORY, disk: whole.disk });
     expect(whole.begun).toBe(2 + LIFE.flat().length);
     expect(whole.boot).toBe(LIFE.length);
@@ -273,9 +273,9 @@ describe("a process that dies at each operation", { timeout: 240_000 }, async ()
   });
 });
 
-describe("an engine whose disk fails takes nothing more", () => {
+describe("an engine whose disk fails refuses further writes", () => {
   test.each<Operation["name"]>(["write", "datasync"])(
-    "after a failed %s, whatever the disk says later",
+    "after a failed %s, even if the disk recovers",
     async (name) => {
       const disk = new FaultyDisk();
       const storage = await start(disk);
@@ -293,7 +293,7 @@ describe("an engine whose disk fails takes nothing more", () => {
     },
   );
 
-  test("after the disk was full, and the directory opens again where it stood", async () => {
+  test("after the disk was full, and the directory reopens with its earlier state", async () => {
     const disk = new FaultyDisk({ capacityBytes: 20_000 });
     const storage = await start(disk);
     const history = await formAlone(storage);

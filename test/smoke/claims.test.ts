@@ -51,7 +51,7 @@ test("the command: a claim gets the same values again, also after a restart", as
 });
 
 describe("the client", () => {
-  test("claims of one turn travel together, each with an outcome of its own", async () => {
+  test("claims of one turn are sent together, and have separate outcomes", async () => {
     const { server, driver, close } = await serve();
     const client = OracleClient.connect(String(server.address));
     try {

@@ -82,12 +82,12 @@ describe("help", () => {
     ["bench", "--help"],
     ["decode", "--help"],
     ["status", "--help"],
-  ])("%s %s %s ends with 0 and tells how to use it", async (...args) => {
+  ])("%s %s %s prints its usage and exits with 0", async (...args) => {
     const lines = await linesOf(run(args));
     expect(lines[0]).toMatch(/^Usage: tsoracle/);
   });
 
-  test("the first help tells of the commands, the environment, the file and the exit codes", async () => {
+  test("the top-level help describes the commands, the environment, the file and the exit codes", async () => {
     const help = (await linesOf(run(["--help"]))).join("\n");
     for (const word of [
       "serve",
@@ -107,7 +107,7 @@ describe("help", () => {
     }
   });
 
-  test.each(["--version", "-V"])("%s is the package's", async (flag) => {
+  test.each(["--version", "-V"])("%s prints the package's version", async (flag) => {
     expect(await linesOf(run([flag]))).toEqual([version]);
   });
 });

@@ -15,7 +15,7 @@ function start(): Promise<string> {
   return processes.start([], { cwd: processes.directory(), env }).serving();
 }
 
-test("the quickstart's commands do what it says", async () => {
+test("the quickstart's commands behave as documented", async () => {
   const env = { TSORACLE_ENDPOINTS: await start() };
   const outputs = new Map<string, string>();
   for (const [, command = ""] of page.matchAll(/^node bin\/tsoracle\.js (.*?)(?: +#|$)/gm)) {
@@ -31,7 +31,7 @@ test("the quickstart's commands do what it says", async () => {
   });
 });
 
-test("the quickstart's client does what it says", async () => {
+test("the quickstart's client behaves as documented", async () => {
   const { source = "" } =
     findSamples(page).find((sample) => sample.source.includes("OracleClient")) ?? {};
   const address = await start();

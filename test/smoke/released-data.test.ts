@@ -73,13 +73,13 @@ async function expectContinues(
   }
 }
 
-test("the directory of a single server", async () => {
+test("reads the directory of a single server", async () => {
   const driver = await fileDriver({ directory: unpacked("single"), create: false });
   cleanups.push(() => driver.close());
   await expectContinues([await endpointOf(driver)], LAST_TIMESTAMP.single);
 });
 
-test("the directory of a single server that has claims, of commit 285217d", async () => {
+test("reads the directory of a single server that has claims, of commit 285217d", async () => {
   const directory = unpacked("single", join(FIXTURES, "285217d"));
   const driver = await fileDriver({ directory, create: false });
   cleanups.push(() => driver.close());
@@ -90,7 +90,7 @@ test("the directory of a single server that has claims, of commit 285217d", asyn
   expect(await client.getSeq("invoices")).toMatchObject({ start: 4n });
 });
 
-test("an exported state", async () => {
+test("reads an exported state", async () => {
   const directory = join(emptyDirectory(), "new");
   await importState({ directory }, await openImport(join(RELEASED, "oracle.export")));
   const driver = await fileDriver({ directory, create: false });
@@ -98,7 +98,7 @@ test("an exported state", async () => {
   await expectContinues([await endpointOf(driver)], LAST_TIMESTAMP.single);
 });
 
-test("a backup of a running cluster, of commit ed4c497", async () => {
+test("reads a backup of a running cluster, of commit ed4c497", async () => {
   const directory = join(emptyDirectory(), "new");
   const file = join(FIXTURES, "ed4c497", "oracle.backup");
   const flags = { skip: 10, leaseTtlCeiling: 300_000, windowAhead: 3_000 };
@@ -111,7 +111,7 @@ test("a backup of a running cluster, of commit ed4c497", async () => {
   });
 });
 
-test("the receipt of a takeover, of commit 91224df", async () => {
+test("reads the receipt of a takeover, of commit 91224df", async () => {
   const directory = join(emptyDirectory(), "new");
   await importState({ directory }, await openImport(join(FIXTURES, "91224df", "takeover.receipt")));
   const driver = await fileDriver({ directory, create: false });
@@ -122,7 +122,7 @@ test("the receipt of a takeover, of commit 91224df", async () => {
   });
 });
 
-test("the directories of a cluster's three nodes", async () => {
+test("reads the directories of a cluster's three nodes", async () => {
   const directory = unpacked("cluster");
   const network = new MemoryNetwork();
   // the addresses that the cluster was formed with; here they are only names
@@ -145,7 +145,7 @@ test("the directories of a cluster's three nodes", async () => {
   await expectContinues(endpoints, LAST_TIMESTAMP.cluster);
 });
 
-test("the directory of one node of a cluster, carried to a single server", async () => {
+test("moves the state of one node of a cluster to a single server", async () => {
   const exported = join(emptyDirectory(), "oracle.export");
   const { tables, stopped } = await readStopped({ directory: join(unpacked("cluster"), "2") });
   await writeOutput(exported, exportBytes(tables, Date.now()));
@@ -157,7 +157,7 @@ test("the directory of one node of a cluster, carried to a single server", async
   await expectContinues([await endpointOf(driver)], LAST_TIMESTAMP.cluster);
 });
 
-test("a node whose limits were raised and whose address was changed, of commit 27ef0b3", async () => {
+test("reads the directory of a node whose limits were raised and whose address was changed, of commit 27ef0b3", async () => {
   const directory = unpacked("node", join(FIXTURES, "27ef0b3"));
   const storage = await openWal({ directory, node: 1 });
   const machine = new OracleMachine();
@@ -185,7 +185,7 @@ test.each([
   { commit: "2674743", name: "node", port: 44079, dates: [SINCE_MS, SINCE_MS + 2] },
   { commit: "bc0d1f6", name: "single", word: "pièce", dates: [SINCE_MS, SINCE_MS + 2] },
   { commit: "bc0d1f6", name: "node", word: "pièce", port: 37351, dates: [SINCE_MS, SINCE_MS + 2] },
-])("claims that came together, of commit $commit: $name", async (fixture) => {
+])("reads batched claims, of commit $commit: $name", async (fixture) => {
   const { commit, name, word = "order", port, dates } = fixture;
   const directory = unpacked(name, join(FIXTURES, commit));
   const driver =

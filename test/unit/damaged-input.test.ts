@@ -49,7 +49,7 @@ test.each([
 });
 
 test.each(["\ufffd=10.0.0.1:7000", "1", "0=10.0.0.1:7000", "1=10.0.0.1:7000,"])(
-  "new addresses with the member %j are damaged, whatever their checksum says",
+  "new addresses with the member %j are damaged, despite a valid checksum",
   async (members) => {
     const body = `tsoracle addresses, format 1, cluster ${"c1".repeat(16)}, configuration 12, members ${members}`;
     const line = `${body}, checksum ${crc32(body).toString(16).padStart(8, "0")}\n`;
@@ -73,7 +73,7 @@ test.each(["5", "null", '""', '"\\ud800"'])(
   },
 );
 
-test("a record of a move with a path that is no text is damaged, whatever its checksum says", async () => {
+test("a record of a move whose path is not valid text is damaged, despite a valid checksum", async () => {
   const body = `tsoracle moved, format 1, cluster ${"c1".repeat(16)}, node 1, from "/a\u0002", to "/b"`;
   const line = `${body}, checksum ${crc32(body).toString(16).padStart(8, "0")}\n`;
   const disk = Object.assign(new FaultyDisk(), { read: async () => encodeUtf8(line) });

@@ -50,7 +50,7 @@ async function warningsOf(call: () => unknown) {
   return emit.mock.calls;
 }
 
-test.each(Object.entries(CALLS))("%s", async (owner, call) => {
+test.each(Object.entries(CALLS))("%s warns once of an unknown option", async (owner, call) => {
   expect(await warningsOf(() => call({}))).toEqual([]);
   expect(await warningsOf(() => call({ timeoutMs: 5 }))).toEqual([
     [
@@ -63,7 +63,7 @@ test.each(Object.entries(CALLS))("%s", async (owner, call) => {
 test.each([
   ["getSeq", () => withClient((client) => client.getSeq("k", 1, { claim: undefined }))],
   ["takeBlocks", () => t.takeBlocks({ key: "k", count: 1, claim: undefined })],
-])("%s with claim: undefined", async (_, call) => {
+])("%s warns of claim: undefined", async (_, call) => {
   expect(await warningsOf(call)).toMatchObject([
     [expect.any(String), { code: "TSO_UNDEFINED_CLAIM" }],
   ]);

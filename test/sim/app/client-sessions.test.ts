@@ -150,7 +150,7 @@ test("a user's abandoned sessions stop neither its open ones nor another user", 
   expect(await callOnce("shop")).toBe("ok");
 });
 
-test("a full state still opens a session for the command that deletes rows", async () => {
+test("a full state can still open a session for the command that deletes rows", async () => {
   await using cluster = await TestCluster.start({
     machines,
     expose,

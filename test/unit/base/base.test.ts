@@ -175,7 +175,7 @@ test("an error tells whether the work may still take effect, and its message beg
   expect(messageOf("no error at all")).toBe("no error at all");
 });
 
-test("an error says all of itself in JSON", () => {
+test("an error includes all its fields in JSON", () => {
   const error = new OracleError("TSO_LIMIT_REACHED", "key cap 3 reached");
   expect(JSON.parse(JSON.stringify({ error }))).toEqual({
     error: {

@@ -11,7 +11,7 @@ const key = fc.oneof(
 const step = fc.record({ type: fc.constantFrom("add", "add", "add", "delete"), key });
 
 property(
-  "it works like a Map, however often its parts were divided",
+  "a divided map behaves like a Map, however often its parts were split",
   fc.property(fc.array(step, { maxLength: 300 }), (steps) => {
     const map = new DividedMap<unknown, number>(2);
     const model = new Map<unknown, number>();
@@ -36,7 +36,7 @@ test.each<readonly [string, (index: number) => string | number]>([
   ["claims that end alike", (index) => `8:invoices${index}-2026`],
   ["claims that begin alike", (index) => `8:invoices2026-${index}`],
   ["every thousandth number", (index) => 1_000 * index],
-])("its parts stay small: %s", (_, keyOf) => {
+])("the parts of a divided map stay small: %s", (_, keyOf) => {
   const map = new DividedMap<string | number, number>();
   for (let index = 0; index < 100_000; index++) map.add(keyOf(index), index);
   expect(map.largestPart).toBeLessThanOrEqual(8_192);

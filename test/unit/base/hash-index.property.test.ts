@@ -92,7 +92,7 @@ test("orders may be above 32 bits", () => {
   expect(orders.map((order) => index.find(order, 5))).toEqual([orders[0], -1, ...orders.slice(2)]);
 });
 
-test("a key beyond a full part is not taken for one whose order ends alike", () => {
+test("a key beyond a full part is not mistaken for one whose order has the same low bits", () => {
   const orders = new Set([...Array(1_000).keys(), 2 ** 32]);
   const isAt = (order: number, key: number): boolean => order === key && orders.has(order);
   const index = new HashIndex<number>({ isAt, textOf: String });

@@ -9,7 +9,7 @@ test.each<[string, (number: number) => string]>([
     "wide characters",
     (number) => `注文${String.fromCharCode(0x4e00 + (number % 900), number / 900)}`,
   ],
-])("texts with %s share a hash about as seldom as random ones", (_, textOf) => {
+])("strings with %s collide about as rarely as random ones", (_, textOf) => {
   const hashes = Array.from({ length: 200_000 }, (_, number) => hashString(textOf(number)));
   expect(hashes.length - new Set(hashes).size).toBeLessThan(25); // 5 are to be expected
 });

@@ -51,7 +51,7 @@ function read(reading: Reading, count: number): void {
 }
 
 property(
-  "it has the entries and the order of a Map, and a view has those of a copy of that Map",
+  "a snapshot map has the entries and the order of a Map, and a view has those of a copy of that Map",
   fc.property(fc.array(anyStep, { maxLength: 200, size: "max" }), (steps) => {
     const map = new SnapshotMap<number, number>();
     const model = new Map<number, number>();

@@ -11,7 +11,7 @@ const samplesOf = (more: (requests: number, index: number) => number): readonly 
     return { requests, value: 20 * MIB + more(requests, index) };
   });
 
-test("neither warming up nor a sample that stands out is growth", () => {
+test("neither warm-up nor an outlier counts as growth", () => {
   const warmingUp = samplesOf((requests) => Math.min(requests, 40_000) * 1_000);
   expect(growthOf(warmingUp)).toEqual({ perRequest: 0, inAll: 0 });
   for (const at of [4, 8, 11]) {
@@ -19,7 +19,7 @@ test("neither warming up nor a sample that stands out is growth", () => {
   }
 });
 
-test("what stays of each request shows, though samples vary", () => {
+test("detects a leak per request despite noisy samples", () => {
   const varying = (index: number): number => ((index * 7) % 5) * 100_000;
   expect(growthOf(samplesOf((_, index) => varying(index))).inAll).toBeLessThan(MIB / 4);
   const leaking = growthOf(samplesOf((requests, index) => 100 * requests + varying(index)));

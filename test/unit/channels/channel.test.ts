@@ -49,7 +49,7 @@ test("the caller may reuse its buffers immediately, also while the proposal wait
   ]);
 });
 
-describe("whatever a tenant does, another one finds room in the log", () => {
+describe("a tenant cannot exclude another from the log, even if", () => {
   test("it floods its channel", async () => {
     const log = new ScriptedLog();
     const loud = channel(log, "loud", { windowEntries: 4, maxWaiting: 100 });

@@ -126,7 +126,7 @@ test("a replacement succeeds although the cluster fails right after its last ste
   expect(said).toHaveLength(2);
 });
 
-test("the replacement of the newest member can be repeated, unlike that of no member", async () => {
+test("the replacement of the newest member can be repeated, unlike that of a non-member", async () => {
   await found();
   await withLearner();
   await changeMember(admin, "remove", 4);
@@ -136,7 +136,7 @@ test("the replacement of the newest member can be repeated, unlike that of no me
   );
 });
 
-test("a node that missed a new member does not make it count as no member", async () => {
+test("a member is recognised even if one node has not learned of it", async () => {
   await found();
   crash(1);
   await withLearner();

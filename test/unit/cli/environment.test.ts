@@ -42,7 +42,7 @@ function variablesOf(name: string, ports: readonly Port[]): readonly string[] {
 }
 
 property(
-  "whatever the services of a namespace are called, their variables are neither reported nor an option's",
+  "variables that Kubernetes sets for services are neither reported nor read as options",
   fc.property(service, fc.array(port, { minLength: 1, maxLength: 3 }), (name, ports) => {
     const variables = variablesOf(name, ports);
     expect(unknownVariables(program, variables)).toEqual([]);

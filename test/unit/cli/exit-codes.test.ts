@@ -10,7 +10,7 @@ test.each([
   ["EADDRNOTAVAIL", EXIT.failed],
   ["EADDRINUSE", EXIT.failed],
   ["EACCES", EXIT.usage],
-])("a server that cannot listen because of %s ends with %d", (code, exitCode) => {
+])("a server that cannot listen because of %s exits with %d", (code, exitCode) => {
   const cause = Object.assign(new Error("cannot listen"), { code });
   const error = new OracleError("TSO_INVALID_OPTION", "cannot listen", { cause });
   expect(exitCodeOf(error)).toBe(exitCode);

@@ -6,6 +6,6 @@ test.each([
   [32, 200],
   [64, 100],
   [2_000, 100],
-])("a heap of %i MiB may grow by %i percent until all of it is collected", (mib, percent) => {
+])("a heap of %i MiB may grow by %i percent before a full collection", (mib, percent) => {
   expect(growingPercent(mib * 2 ** 20)).toBe(percent);
 });

@@ -90,7 +90,7 @@ test("ensureSeq is repeated after a lost answer, and returns the refusal that fo
 test.each([
   ["ensureSeq", 4],
   ["peekSeq", 3],
-] as const)("%s without a leader after a lost answer ends with %d", async (method, exitCode) => {
+] as const)("%s without a leader after a lost answer exits with %d", async (method, exitCode) => {
   const { calls } = nodesWith([lost(true), NOT_LEADER]);
   expect(await settle(calls.call(method, INIT))).toMatchObject({ exitCode });
 });

@@ -41,7 +41,7 @@ const steps = fc.array(
 );
 
 property(
-  "each line arrives, whole and in order, or is counted where it is missing",
+  "each line is written intact and in order, or is counted at the point where it was dropped",
   fc.property(steps, fc.constantFrom(100, 300_000), (script, width) => {
     const pipe = new Pipe();
     const writer = new LineWriter(pipe.output, (lines) => `missing ${lines}\n`);

@@ -20,7 +20,7 @@ test("a founder may join, at its address in the lists", () => {
   });
 });
 
-test("where clients reach a member follows its address, whatever id the cluster gave it", () => {
+test("a member's client endpoint is found by its address, whatever id the cluster assigned", () => {
   const { peers, endpoints } = resolve(FOUNDER);
   const endpointOf = (id: number, address: string) =>
     listedEndpoint({ peers, endpoints }, { id: id as never, address });

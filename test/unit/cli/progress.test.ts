@@ -30,7 +30,7 @@ function work(terminal: boolean): void {
   progress.end();
 }
 
-test("on a terminal one line is written over, several times a second, and ends with a new line", () => {
+test("on a terminal, progress overwrites one line several times a second, and ends with a newline", () => {
   work(true);
   expect(written).toHaveLength(51);
   expect(written[0]).toBe("\rreading snapshots: 2.0 of 100.0 MiB, 2 %, 0 s\u001b[K");
@@ -38,7 +38,7 @@ test("on a terminal one line is written over, several times a second, and ends w
   expect(written.at(-1)).toBe("\n");
 });
 
-test("elsewhere there is a line every five seconds", () => {
+test("without a terminal, progress prints a line every five seconds", () => {
   work(false);
   expect(written).toEqual([
     "reading snapshots: 50.0 of 100.0 MiB, 50 %, 5 s\n",
@@ -46,7 +46,7 @@ test("elsewhere there is a line every five seconds", () => {
   ]);
 });
 
-test("work that is short says nothing", () => {
+test("short tasks print no progress", () => {
   Object.defineProperty(process.stderr, "isTTY", { value: true, configurable: true });
   const progress = new Progress("reading");
   progress.update(1, 2);

@@ -13,6 +13,6 @@ test.each([
   [1.5, `node.pem expires in 1 day: ${validTo}`],
   [0.5, `node.pem expires in 0 days: ${validTo}`],
   [-1, `node.pem has expired: ${validTo}`],
-])("%s days before a certificate expires", (days, warning) => {
+])("the warning is correct %s days before a certificate expires", (days, warning) => {
   expect(expiryWarning("node.pem", cert, Date.parse(validTo) - days * DAY_MS)).toBe(warning);
 });

@@ -164,7 +164,7 @@ const replaced: readonly (readonly [line: string, instead: string])[] = [
   ],
 ];
 
-test("they are at least sixty", () => {
+test("the table has at least sixty commands", () => {
   expect(accepted.length + replaced.length).toBeGreaterThanOrEqual(60);
 });
 

@@ -370,7 +370,7 @@ const readings: readonly (readonly [
   ["the only one does not answer", [silent(1)], "down: 10.0.0.1:50551 does not answer"],
 ];
 
-describe("what the answers of all nodes come to", () => {
+describe("the cluster's health, derived from the responses of all nodes", () => {
   for (const [what, answers, summary, findings = []] of readings) {
     test(what, () => {
       const report = readCluster(answers);
@@ -387,7 +387,7 @@ test("a follower that answered after the leader is not ahead of it", () => {
   expect(nodes.map(({ lag }) => lag)).toEqual([0n, 0n]);
 });
 
-test("the table has the leader marked, who is behind, and why a node says nothing; it fits 120 characters", () => {
+test("the table shows the leader, lagging nodes and why a node is silent, within 120 columns", () => {
   const far = { last: 123_456_789n, decidedThrough: 123_456_789n, appliedThrough: 123_456_789n };
   const answers = [
     node(1, {
@@ -414,7 +414,7 @@ test("the table has the leader marked, who is behind, and why a node says nothin
   expect(Math.max(...lines.map(({ length }) => length))).toBeLessThanOrEqual(120);
 });
 
-test("a limit that is not in force yet is told of, and keeps no cluster from being ok", () => {
+test("a pending limit is reported, and the cluster stays healthy", () => {
   const waitingLimits = "--max-leases 7 waits, and 5 is in force: node 3 does not run";
   const report = readCluster(
     NODES.map((id) => node(id, { leader: 2, ...(id === 2 ? { waitingLimits } : {}) })),

@@ -60,7 +60,7 @@ const SERVES: Partial<StatusResponse> = {
 };
 
 describe("servers on etcd", () => {
-  test("the table has who serves, who waits, and the members of etcd as the former sees them", () => {
+  test("the table shows the leader, the standbys, and the leader's view of the etcd members", () => {
     const seen = {
       ...ETCD,
       members: [
@@ -114,7 +114,7 @@ etcd, as 10.0.0.1:50551 sees it:
     });
   });
 
-  test("without a server that serves, the one that asked last describes etcd", () => {
+  test("without a leader, the most recent survey describes etcd", () => {
     const waiting = { leaderEndpoint: undefined, role: StatusResponse_Role.ROLE_UNKNOWN };
     const report = readCluster([
       server("a:1", waiting),

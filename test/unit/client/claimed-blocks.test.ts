@@ -50,7 +50,7 @@ test("calls of one turn share as few requests as a log can take", async () => {
   );
 });
 
-test("each call ends in its own time, whatever the nodes do", async () => {
+test("each call ends by its own deadline, whatever the nodes do", async () => {
   const { world, client } = createWorld();
   world.transport.send = () => () => undefined; // no answer ever comes
   const ended: unknown[] = [];
@@ -76,7 +76,7 @@ test("each call ends in its own time, whatever the nodes do", async () => {
   ]);
 });
 
-test("calls with deadlines and signals of their own share a request, and end one by one", async () => {
+test("calls with separate deadlines and signals share a request, and end independently", async () => {
   const { world, requests, client } = createWorld();
   const first = client.getSeq("a", 1, { claim: "finds the leader" });
   await world.run(100);
@@ -135,7 +135,7 @@ function answeredWith(starts: readonly bigint[]) {
   return { world, client };
 }
 
-test("each caller gets his own of the fresh blocks, alone or in a list", async () => {
+test("each caller gets its own fresh block, alone or in a list", async () => {
   const { world, client } = answeredWith([7n, 8n, 9n]);
   const calls = Promise.all([
     client.getSeq("k", 1, { claim: "a" }),

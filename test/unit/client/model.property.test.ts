@@ -136,7 +136,7 @@ const anyLife = fc.record({
 type Life = typeof anyLife extends fc.Arbitrary<infer T> ? T : never;
 
 property(
-  "whatever the nodes do, every call ends in time with a true result",
+  "whatever the nodes do, every call ends in time with a correct result",
   fc.asyncProperty(anyLife, checkLife),
 );
 

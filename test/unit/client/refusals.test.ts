@@ -104,14 +104,17 @@ test.each([
 test.each([
   [Status.UNAUTHENTICATED, "TSO_UNAUTHENTICATED"],
   [Status.PERMISSION_DENIED, "TSO_DENIED"],
-])("a caller who is refused a session with status %d does not do without", async (sent, code) => {
-  expect(await run("openSession", [status(sent)], inSession)).toMatchObject({
-    result: { code },
-    methods: ["openSession"],
-  });
-});
+])(
+  "a caller who is refused a session with status %d does not continue without one",
+  async (sent, code) => {
+    expect(await run("openSession", [status(sent)], inSession)).toMatchObject({
+      result: { code },
+      methods: ["openSession"],
+    });
+  },
+);
 
-test("a client does without a session if a proxy denies only that method", async () => {
+test("a client continues without a session if a proxy denies only that method", async () => {
   const denial = status(Status.PERMISSION_DENIED, "no route for this method");
   expect(await run("openSession", [denial], inSession)).toMatchObject({
     result: { count: 1 },

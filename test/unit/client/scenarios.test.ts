@@ -239,19 +239,23 @@ test.each([
     (world: ScriptedWorld) => reachAll(world, "silent"),
     /TSO_DEADLINE: no answer within \d+ ms/,
   ],
-] as const)("with %s until the deadline, the error says so", async (_, injectFault, message) => {
-  const { world, client } = createWorld();
-  injectFault(world);
-  const calls = [client.getTs({ deadlineMs: 700 }), client.getSeq("x", 1, { deadlineMs: 700 })].map(
-    (each) => watched<unknown>(each, world),
-  );
-  await world.run(2_000);
-  for (const { error, at } of calls) {
-    expect(String(error)).toMatch(message);
-    expect(error).toMatchObject({ outcome: "not-applied" });
-    expect(at).toBeLessThanOrEqual(950);
-  }
-});
+] as const)(
+  "with %s until the deadline, the error names that cause",
+  async (_, injectFault, message) => {
+    const { world, client } = createWorld();
+    injectFault(world);
+    const calls = [
+      client.getTs({ deadlineMs: 700 }),
+      client.getSeq("x", 1, { deadlineMs: 700 }),
+    ].map((each) => watched<unknown>(each, world));
+    await world.run(2_000);
+    for (const { error, at } of calls) {
+      expect(String(error)).toMatch(message);
+      expect(error).toMatchObject({ outcome: "not-applied" });
+      expect(at).toBeLessThanOrEqual(950);
+    }
+  },
+);
 
 test("a leader is given up after three requests in a row that were abandoned, but not after fewer, or with an answer between them", async () => {
   const { world, client } = createWorld({ nodes: ["a:1"], script: [silent] });
@@ -300,7 +304,7 @@ test("a new call does not wait for the pause of calls that were given up", async
   expect(second.result, "the pause would have lasted 25 s").toBeDefined();
 });
 
-test("a leader that only hints name is found, even after a long time without a leader", async () => {
+test("a leader that is known only from hints is found, even after a long time without a leader", async () => {
   const { world, client } = createWorld({
     nodes: [...NODES, "d:1"],
     leader: undefined,
@@ -385,7 +389,7 @@ test("a sequence request follows the leader even with little time left", async (
   expect(call.result).toMatchObject({ key: "x", count: 1 });
 });
 
-test("an aborted call rejects with the reason, but with an unknown outcome where the block may be used up", async () => {
+test("an aborted call rejects with the reason, but with an unknown outcome if the block may be used up", async () => {
   const { world, client } = createWorld({ script: [silent] });
   await connectFirst(client, world, honest);
   const reason = new Error("enough");
@@ -635,7 +639,7 @@ test.each(["retry", "give up", "close"] as const)(
   },
 );
 
-test("a sequence request that a metric aborts is not applied where its caller is told so", async () => {
+test("a sequence request that a metrics callback aborts is not applied if its error says so", async () => {
   for (let at = 0; at < 5; at++) {
     const controller = new AbortController();
     let metricCalls = 0;
@@ -731,7 +735,7 @@ test("a pivot is counted when another node is believed to lead, not when its epo
   expect(pivots).toBe(1);
 });
 
-test("the error names the refused value where the node does not", async () => {
+test("the error names the refused value if the node does not", async () => {
   const { world, client } = createWorld({
     nodes: ["a:1"],
     script: [withConduct({ type: "status", code: status.INVALID_ARGUMENT, done: false })],
@@ -750,7 +754,7 @@ test("the error names the refused value where the node does not", async () => {
   ]);
 });
 
-test("after a status that settles nothing, the next node is asked", async () => {
+test("after an inconclusive status, the client tries the next node", async () => {
   const { world, client } = createWorld({
     script: [withConduct({ type: "status", code: status.INTERNAL, done: false }), honest],
   });
@@ -759,7 +763,7 @@ test("after a status that settles nothing, the next node is asked", async () => 
   expect(call.result).toBeDefined();
 });
 
-test("where every node fails, the error says so and names one", async () => {
+test("if every node fails, the error reports that and names one of them", async () => {
   const { world, client } = createWorld({
     script: [withConduct({ type: "status", code: status.INTERNAL, done: false })],
   });

@@ -89,7 +89,7 @@ test("a pass asks every endpoint once, starting at a random one; the next pass s
   expect(passOf(first)).toEqual([C, A, B]);
 });
 
-test("the believed leader is asked first, and only once, until its time is over", () => {
+test("the believed leader is asked first, and only once, until its cache entry expires", () => {
   const { search, leaders } = createSearches();
   leaders.recordAnswer(B, epoch(1n), 0);
   expect(passOf(search(TTL_MS - 1))).toEqual([B, A, C]);
@@ -280,7 +280,7 @@ test("the error tells the best known reason: a failure, then the lack of a leade
   });
 });
 
-test("a search continues during an election even where a node fails: another one may lead soon", () => {
+test("a search continues during an election even if a node fails: another one may lead soon", () => {
   const { search } = createSearches();
   const searched = search();
   searched.learn(A, failed("out of order"), 0);
@@ -444,7 +444,7 @@ test.each([
   });
 });
 
-test("an overloaded server has an error code of its own", () => {
+test("an overloaded server has a dedicated error code", () => {
   const verdict = classifyFailure("getSeq", A, {
     type: "status",
     code: status.RESOURCE_EXHAUSTED,
@@ -455,7 +455,7 @@ test("an overloaded server has an error code of its own", () => {
 });
 
 test.each(["getTs", "acquireLease", "getSafeFrontier"] as const)(
-  "%s is sent again after a status that settles nothing",
+  "%s is retried after an inconclusive status",
   (method) => {
     const answered = (code: status) =>
       classifyFailure(method, A, { type: "status", code, details: "", hint: undefined });
@@ -478,7 +478,7 @@ test.each(["getTs", "acquireLease", "getSafeFrontier"] as const)(
   },
 );
 
-test("a failed precondition of a read is an election", () => {
+test("a failed precondition on a read is treated as an election", () => {
   expect(
     classifyFailure("getTs", A, {
       type: "status",

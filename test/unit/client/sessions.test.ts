@@ -27,7 +27,7 @@ test("clients that were given the same session before and after a recovery get d
   expect(new Set(starts).size).toBe(12);
 });
 
-test("an error names the deadline that the caller gave, also where a session had to be opened", async () => {
+test("an error names the deadline that the caller gave, even if a session had to be opened", async () => {
   const world = new ScriptedWorld({ nodes: ["a:1"], script: [], random: () => 0, sessions: true });
   world.lead("a:1");
   const client = OracleClient.inWorld(["a:1"], {}, world);

@@ -59,7 +59,7 @@ test("a later call does not wait for the answer to an earlier one", async () => 
   expect(second.block).toMatchObject({ start: 1002n });
 });
 
-test("a call with its own deadline has a request of its own, so that its end does not affect others", async () => {
+test("a call with its own deadline has a separate request, so that its expiry does not affect others", async () => {
   const { world, client, ask } = createWorld();
   const others = [ask("x", 1), ask("x", 1)];
   const alone = client.getSeq("x", 1, { deadlineMs: 1 }).catch((error: unknown) => error);
@@ -76,7 +76,7 @@ test("more values than servers grant at a time take several requests", async () 
   expect(world.blocks.get("x")?.map(({ count }) => count)).toEqual([65_536, 1, 65_536, 70_000]);
 });
 
-test("where a shared request is refused, each caller gets its own: the sum may have been too large", async () => {
+test("if a shared request is refused, each call is sent separately, because the sum may have been too large", async () => {
   const { world, ask } = createWorld([
     withConduct({ type: "status", code: status.INVALID_ARGUMENT, done: false }),
     honest,

@@ -42,7 +42,7 @@ test("every 64-bit bigint is a timestamp", () => {
   }
 });
 
-test("text is twenty digits", () => {
+test("a timestamp is formatted as twenty digits", () => {
   expect(Timestamps.toText(timestamp(0n))).toBe("00000000000000000000");
   expect(Timestamps.toText(timestamp(2n ** 64n - 1n))).toBe("18446744073709551615");
   expect(Timestamps.fromText("42")).toBe(42n);

@@ -267,7 +267,7 @@ test("a function that ends after a sleep of the machine has lost the lease", asy
   await ended;
 });
 
-test("the function is not called where the lease was lost, or the call aborted, while it was acquired", async () => {
+test("the function is not called if the lease was lost, or the call aborted, while it was acquired", async () => {
   const slow = leased([{ answer: "granted", takesMs: 9_000 }]);
   let begun = 0;
   const late = slow.hold(() => {
@@ -292,7 +292,7 @@ test("the function is not called where the lease was lost, or the call aborted, 
   expect(begun).toBe(0);
 });
 
-test("the next renewal is sent in time even where renewals are slow", async () => {
+test("the next renewal is sent in time even if renewals are slow", async () => {
   const { world, hold } = leased([
     { answer: "granted", takesMs: 2 },
     ...Array.from({ length: 20 }, () => ({ answer: "granted" as const, takesMs: 3_500 })),

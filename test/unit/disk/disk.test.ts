@@ -210,7 +210,7 @@ describe("the faulty disk", () => {
 });
 
 test.runIf(process.platform === "linux")(
-  "a file system that counts no blocks says nothing about its free space",
+  "a file system that reports no blocks has unknown free space",
   async () => {
     expect(await nodeDisk.freeBytes("/proc")).toBe(Number.POSITIVE_INFINITY);
     expect(await nodeDisk.freeBytes(tmpdir())).toBeLessThan(Number.POSITIVE_INFINITY);

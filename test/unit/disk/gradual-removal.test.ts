@@ -43,14 +43,14 @@ async function bytesAfter(path: string, remove: () => Promise<unknown>): Promise
   }
 }
 
-test("a file is shortened, but only if that is asked for", async () => {
+test("a file is truncated gradually only on request", async () => {
   expect(await bytesAfter(large, () => nodeDisk.remove(large))).toBe(BYTES);
   await writeFile(large, new Uint8Array(BYTES));
   expect(await bytesAfter(large, () => nodeDisk.remove(large, GRADUALLY))).toBe(MIB);
   expect(await readdir(directory)).toEqual([]);
 });
 
-test("it is not shortened while a crash could bring its name back", async () => {
+test("a file is not truncated while a crash could restore its name", async () => {
   vi.spyOn(nodeDisk, "syncDirectory").mockRejectedValue(new Error("EIO"));
   const remove = () => expect(nodeDisk.remove(large, GRADUALLY)).rejects.toThrow("EIO");
   expect(await bytesAfter(large, remove)).toBe(BYTES);
@@ -59,20 +59,20 @@ test("it is not shortened while a crash could bring its name back", async () => 
 test.each([
   ["hard", link],
   ["symbolic", symlink],
-])("it stays whole where a %s link to it is removed", async (_, makeLink) => {
+])("a file stays intact if a %s link to it is removed", async (_, makeLink) => {
   await makeLink(large, join(directory, "second"));
   await nodeDisk.remove(join(directory, "second"), GRADUALLY);
   expect(await readdir(directory)).toEqual(["large"]);
   expect((await stat(large)).size).toBe(BYTES);
 });
 
-test("a missing file is the error that it always is", async () => {
+test("removing a missing file fails with the usual error", async () => {
   await expect(nodeDisk.remove(join(directory, "none"), GRADUALLY)).rejects.toMatchObject({
     code: "ENOENT",
   });
 });
 
-test("a base frees the segments before it that way", async () => {
+test("a new base frees the earlier segments gradually", async () => {
   const image = { opens: 1 };
   const place = { disk: nodeDisk, directory: join(directory, "state"), segmentBytes: 8_192 };
   const journal = await createJournal(place, frameOf(image, []));
@@ -99,7 +99,7 @@ async function withSnapshot(): Promise<{ storage: LogStorage; path: string }> {
   return { storage, path: dataPath(join(directory, "node", "snapshots"), ID) };
 }
 
-test("a snapshot is freed that way, also one that was read", async () => {
+test("a snapshot is freed gradually, even after it was read", async () => {
   const { storage, path } = await withSnapshot();
   await storage.readSnapshot(ID, 0, 1);
   expect(await bytesAfter(path, () => storage.dropSnapshot(ID))).toBe(MIB);

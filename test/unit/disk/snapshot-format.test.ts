@@ -38,7 +38,7 @@ const anyChunks = fc.array(fc.uint8Array({ maxLength: 40 }), { maxLength: 8 });
 const anySizes = fc.array(fc.integer({ min: 1, max: 50 }), { minLength: 1, maxLength: 4 });
 
 property(
-  "a machine gets the same chunks back, in whatever pieces the bytes arrive",
+  "a machine gets the same chunks back, however the bytes are split",
   fc.property(anyChunks, anySizes, (chunks, sizes) => {
     expect(read(bytesOf(chunks), sizes)).toEqual(chunks);
   }),

@@ -16,7 +16,7 @@ test("a log that began without an envelope stops a node with one, so that no sta
   );
 });
 
-test("later, bytes that are no entry are refused without effect", () => {
+test("later in the log, a malformed entry is refused without effect", () => {
   const app = new ListMachine();
   const machine = envelope({ app });
   machine.apply(frameCodec.encode([{ channel: "app", command: encodeUtf8("a") }]), at(2));

@@ -53,7 +53,7 @@ property(
 );
 
 property(
-  "bytes that are no entry are refused alike on every node, or stop each of them, and change nothing",
+  "a malformed entry changes nothing, and every node refuses it identically or stops",
   fc.property(anyEntries, fc.uint8Array({ maxLength: 60 }), (entries, bytes) => {
     const here = newWorld();
     const there = newWorld();
@@ -103,7 +103,7 @@ property(
 type Damage = "missing" | "doubled" | "moved" | "later" | "cut" | "foreign";
 
 property(
-  "a snapshot with a missing, repeated or misplaced piece, or one of a newer release, is refused and installs nothing",
+  "a snapshot with a missing, repeated or misplaced chunk, or one of a newer release, is refused and installs nothing",
   fc.asyncProperty(
     anyEntries,
     fc.constantFrom<Damage>("missing", "doubled", "moved", "later", "cut", "foreign"),

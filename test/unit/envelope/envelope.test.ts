@@ -11,7 +11,7 @@ import { TallyMachine } from "../../support/paxos/tally-machine.ts";
 
 const AT = { slot: slot(7), epoch: epoch(3n), earlier: [] };
 
-describe("an envelope has machines by names that can be compared", () => {
+describe("the names of an envelope's machines", () => {
   const machine = new TallyMachine();
   test.each<readonly [string, Record<string, StateMachine>]>([
     ["nothing", {}],

@@ -43,7 +43,7 @@ property(
 );
 
 property(
-  "any bytes are an entry or are refused",
+  "arbitrary bytes either decode to an entry or are refused",
   fc.property(
     fc.oneof(
       anyBytes,
@@ -69,7 +69,7 @@ test.each<readonly [string, string]>([
   ["17 parts", `9264dc0011${"92c40161c400".repeat(17)}`],
   ["a part for a name that no machine can have", "92649192c40141c400"],
   ["a part for no name", "92649192c400c400"],
-])("an entry with %s is malformed, whoever knows which channels", (_, hex) => {
+])("an entry with %s is malformed, regardless of the known channels", (_, hex) => {
   expect(tryDecode(frameCodec, fromHex(hex))).toBeUndefined();
   expect(() => frameCodec.decode(fromHex(hex))).toThrow("an entry of an envelope is malformed");
 });

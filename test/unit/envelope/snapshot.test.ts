@@ -29,7 +29,7 @@ test("a chunk may be as long as a log allows, and is restored unchanged", async 
   expect(Buffer.concat(back).equals(Buffer.concat(chunks))).toBe(true);
 });
 
-test("no machine is staged where the release lacks another one", () => {
+test("no machine is staged if the release lacks another one", () => {
   const newer = envelope({ known: new TallyMachine(), later: new TallyMachine() });
   newer.apply(frameCodec.encode([{ channel: "later", command: encodeUtf8("a1") }]), {
     slot: slot(2),

@@ -54,13 +54,13 @@ test("a call has its own answer, with the trailers", () => {
   expect(errors).toEqual([]);
 });
 
-test("interim responses and an answer in pieces change nothing", () => {
+test("interim responses and a fragmented response do not affect the result", () => {
   const pieces = Array.from(MESSAGE, (octet) => dataOf(1, Uint8Array.of(octet), false));
   const { message } = answered(headers(1, [[":status", "103"]]), head(1), ...pieces, status(1, 0));
   expect(message).toEqual(Uint8Array.of(7, 8));
 });
 
-test("the status of gRPC counts more than that of HTTP", () => {
+test("the gRPC status takes precedence over the HTTP status", () => {
   const { end } = answered(
     headers(
       1,
@@ -154,7 +154,7 @@ test.each<
   ],
   ["a limit", [rst(1, ErrorCode.ENHANCE_YOUR_CALM)], /Bandwidth exhausted/, false],
 ])(
-  "a call that is answered with %s is lost, and may have been done",
+  "a call that is answered with %s is lost, and may have been executed",
   (_, octets, reason, isUnreadable) => {
     const { end } = answered(...octets);
     expect(end).toMatchObject({ type: "lost", isUnprocessed: false, isUnreadable });
@@ -165,11 +165,11 @@ test.each<
 test.each<readonly [what: string, octets: Uint8Array]>([
   ["REFUSED_STREAM", rst(1, ErrorCode.REFUSED_STREAM)],
   ["a GOAWAY for fewer calls", goaway(0, ErrorCode.NO_ERROR)],
-])("a call that is answered with %s was not done", (_, octets) => {
+])("a call that is answered with %s was not executed", (_, octets) => {
   expect(answered(octets).end).toMatchObject({ type: "lost", isUnprocessed: true });
 });
 
-test("a reset after a whole answer takes nothing back", () => {
+test("a reset after a complete response does not discard it", () => {
   const { end, errors } = answered(
     head(1),
     dataOf(1, MESSAGE, false),
@@ -180,14 +180,14 @@ test("a reset after a whole answer takes nothing back", () => {
   expect(errors).toEqual([]);
 });
 
-describe("calls for which the server has no room", () => {
+describe("calls beyond the server's limit on streams", () => {
   const notFound = headers(1, [...RESPONSE_FIELDS, ["grpc-status", "5"]], true);
   const full = (): ClientUnderTest =>
     new ClientUnderTest(settings([Setting.MAX_CONCURRENT_STREAMS, 1]));
   const opened = (frames: ReturnType<ClientUnderTest["send"]>): readonly number[] =>
     frames.filter(({ type }) => type === FrameType.HEADERS).map(({ id }) => id);
 
-  test("leave when another one ends", () => {
+  test("are sent when another call ends", () => {
     const called = full();
     called.call();
     called.call();
@@ -195,7 +195,7 @@ describe("calls for which the server has no room", () => {
     expect(opened(called.send(notFound))).toEqual([3]);
   });
 
-  test("leave when another one is given up, though the server says nothing", () => {
+  test("are sent when another call is cancelled, even if the server is silent", () => {
     const called = full();
     const cancel = called.call();
     called.call();
@@ -204,7 +204,7 @@ describe("calls for which the server has no room", () => {
     expect(opened(called.send())).toEqual([3]);
   });
 
-  test("leave when the server has more room", () => {
+  test("are sent when the server raises its limit", () => {
     const called = full();
     for (let count = 0; count < 3; count++) called.call();
     called.send();
@@ -212,7 +212,7 @@ describe("calls for which the server has no room", () => {
     expect(opened(called.send(settings([Setting.MAX_CONCURRENT_STREAMS, 0])))).toEqual([]);
   });
 
-  test("are not done when the connection goes, which is told first, so that they are made again elsewhere", () => {
+  test("fail as not executed after the lost connection is reported, so that they are retried elsewhere", () => {
     const called = full();
     for (let count = 0; count < 3; count++) called.call();
     called.send();
@@ -225,7 +225,7 @@ describe("calls for which the server has no room", () => {
     expect(called.events).toEqual(["going", "end", "end", "end"]);
   });
 
-  test("are forgotten when they are given up", () => {
+  test("are dropped when they are cancelled", () => {
     const called = full();
     called.call();
     const cancel = called.call();
@@ -239,7 +239,7 @@ describe("calls for which the server has no room", () => {
   });
 });
 
-test("a call that is given up is reset, and its late answer is ignored", () => {
+test("a cancelled call is reset, and its late response is ignored", () => {
   const called = new ClientUnderTest();
   const cancel = called.call();
   expect(called.send()).toMatchObject([

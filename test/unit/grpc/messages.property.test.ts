@@ -47,7 +47,7 @@ const anyMessage = fc.oneof(
 );
 
 property(
-  "messages come out as they went in, compressed or not, however they are cut",
+  "messages survive a round trip, compressed or not, however they are split",
   fc.property(
     fc.constantFrom("identity", "gzip", "deflate"),
     fc.array(fc.tuple(anyMessage, fc.boolean()), { maxLength: 8 }),
@@ -88,7 +88,7 @@ property(
 );
 
 property(
-  "any octets are messages or a problem, and nothing is held in the end",
+  "arbitrary octets yield messages or an error, and no memory stays reserved",
   fc.property(
     fc.constantFrom("identity", "gzip", "br"),
     fc.array(fc.uint8Array({ maxLength: 20 })),
@@ -136,7 +136,7 @@ test("the refusal of a message that is too large has the limit, and the length i
   );
 });
 
-test("messages that are half here share a budget", () => {
+test("partly received messages share a budget", () => {
   const { budget, ...reading } = startReading("identity", 1_000);
   expect(reading.read(prefixed(new Uint8Array(900), 0, 2_000))).toBeUndefined();
   expect(reading.read(new Uint8Array(200))?.code).toBe(Status.RESOURCE_EXHAUSTED);

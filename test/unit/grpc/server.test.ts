@@ -134,7 +134,7 @@ test.each<
   expect(served.budget.used).toBe(0);
 });
 
-test("a call that reaches no method is reported, by its path where that is known", () => {
+test("a call that reaches no method is reported, by its path if that is known", () => {
   const served = new ServerUnderTest([ECHO]);
   served.call({}, MESSAGE);
   served.call({ ":path": "/t.T/Other" }, MESSAGE);
@@ -147,7 +147,7 @@ test("a call that reaches no method is reported, by its path where that is known
   ]);
 });
 
-test("compressed requests are read, and answered plain", () => {
+test("compressed requests are read, and answered without compression", () => {
   expect(
     new ServerUnderTest([ECHO]).call(
       { "grpc-encoding": "gzip" },

@@ -55,7 +55,7 @@ const start = () => {
 };
 const message = (first: number, length: number): Uint8Array => new Uint8Array(length).fill(first);
 
-test("messages go each way, after the client has ended its side too", () => {
+test("messages flow in both directions, and still arrive after the client has half-closed", () => {
   const { ends, caller, server } = start();
   caller.stream.send(message(1, 3));
   caller.stream.halfClose();
@@ -91,7 +91,7 @@ test("a server may end a call early: what the client still sends is dropped", ()
   expect(ends.server.http.streams.size + ends.client.calls).toBe(0);
 });
 
-test("a server may end a call from within a message, and hears nothing more", () => {
+test("a server may end a call while it handles a message, and then receives no more", () => {
   const heard: string[] = [];
   const open: StreamMethod["open"] = (stream) => ({
     onMessage: (received) => {
@@ -120,7 +120,7 @@ test.each<readonly [what: string, body: Uint8Array, encoding: string, expected: 
       ["grpc-status: 12", "grpc-accept-encoding: identity,deflate,gzip"],
     ],
   ],
-)("a stream that ends %s is refused, and its method told", (_, body, encoding, expected) => {
+)("a stream that ends %s is refused, and its method is notified", (_, body, encoding, expected) => {
   const { method, calls } = passive();
   const served = new ServerUnderTest([{ ...method, path: "/t.T/Echo" }]);
   expect(served.call({ "grpc-encoding": encoding }, body)).toEqual(
@@ -129,7 +129,7 @@ test.each<readonly [what: string, body: Uint8Array, encoding: string, expected: 
   expect(calls[0]?.events).toEqual(["lost"]);
 });
 
-test("a client's cancel reaches the method, and nothing more the client", () => {
+test("a cancellation reaches the method, and the client receives nothing further", () => {
   const { ends, caller, server } = start();
   server.stream.send(message(1, 1));
   caller.stream.cancel();
@@ -169,7 +169,7 @@ test("messages larger than the window arrive, in both directions concurrently", 
   expect(server.events).toEqual(["sent"]);
 });
 
-test("what is sent before the server has room leaves first, in its order", () => {
+test("messages queued before the server accepts the stream are sent first, in order", () => {
   const { method, calls } = passive();
   const ends = new ConnectedPair([method], 1);
   const first = begin(ends);

@@ -51,7 +51,7 @@ const granted = (frames: readonly Frame[], id: number): number =>
     0,
   );
 
-describe("what we send", () => {
+describe("outgoing data", () => {
   test("waits while SETTINGS have made a window negative", () => {
     const server = openConnection({ role: "server" }, headers(1, REQUEST, true));
     const stream = streamOf(server, 1);
@@ -105,7 +105,7 @@ describe("what we send", () => {
     expect(longest(200_000, 200_000)).toBe(100_010);
   });
 
-  test("an end without data, headers and trailers leave while nothing else may", () => {
+  test("an empty final frame, headers and trailers are sent even while data is blocked", () => {
     const client = openConnection({ role: "client" });
     const large = client.connection.open();
     const small = client.connection.open();
@@ -121,7 +121,7 @@ describe("what we send", () => {
     expect(client.connection.waiting).toBe(100_000 - 65_535 + 1);
   });
 
-  test("what is sent in answer to `onSent` leaves as well", () => {
+  test("data that is queued from `onSent` is also sent", () => {
     const server = openConnection(
       { role: "server" },
       settings([Setting.INITIAL_WINDOW_SIZE, MIB]),
@@ -140,7 +140,7 @@ describe("what we send", () => {
     expect(server.connection.streams.size).toBe(0);
   });
 
-  test("streams from which nothing can leave for 30 seconds are given up, others are not", () => {
+  test("only streams that are blocked for 30 seconds are abandoned", () => {
     const server = openConnection(
       { role: "server" },
       settings([Setting.INITIAL_WINDOW_SIZE, 0]),
@@ -161,7 +161,7 @@ describe("what we send", () => {
   });
 });
 
-describe("what we receive", () => {
+describe("incoming data", () => {
   const padded = (id: number): Uint8Array =>
     frame(
       DATA,
@@ -185,7 +185,7 @@ describe("what we receive", () => {
         server.answer(headers(7));
       },
     ],
-  ])("is given back to the connection where it %s", (_, octets, begin) => {
+  ])("is credited to the connection's window if it %s", (_, octets, begin) => {
     const server = openConnection(
       { role: "server", streamsMax: 2 },
       headers(1),
@@ -216,7 +216,7 @@ describe("what we receive", () => {
     expect(errorsIn(server.take())).toEqual([]);
   });
 
-  test("no window is given to a stream that is over", () => {
+  test("a closed stream gets no window update", () => {
     const client = openConnection({ role: "client" });
     const stream = client.connection.open();
     client.connection.sendBlock(stream, encodeFields(REQUEST), true);
@@ -228,7 +228,7 @@ describe("what we receive", () => {
 });
 
 describe("small frames that the peer has not confirmed", () => {
-  test("are 100 at most, and the rest leaves in its order", () => {
+  test("are limited to 100, and the rest are sent in order", () => {
     const ids = Array.from({ length: 1_000 }, (_, place) => 2 * place + 1);
     const server = openConnection(
       { role: "server", streamsMax: 1_000 },
@@ -273,7 +273,7 @@ describe("a flood of", () => {
     ["SETTINGS", settings([Setting.INITIAL_WINDOW_SIZE, 1], [Setting.INITIAL_WINDOW_SIZE, 70_000])],
     ["WINDOW_UPDATE by 1", windowUpdate(1, 1)],
     ["PRIORITY", frame(FrameType.PRIORITY, 0, 9, new Uint8Array(5))],
-  ])("%s gets no more octets out than went in, and is counted", (_, octets) => {
+  ])("%s is counted, and is not amplified", (_, octets) => {
     const server = openConnection(
       { role: "server" },
       settings([Setting.INITIAL_WINDOW_SIZE, 0]),
@@ -306,7 +306,7 @@ describe("a flood of", () => {
     expect(server.connection.fault?.code).toBe(code);
   });
 
-  test("malformed requests ends the connection, which forgives a few a second", () => {
+  test("malformed requests ends the connection, which tolerates a few a second", () => {
     const server = openConnection({ role: "server" });
     let id = 1;
     const malformed = (): void => void server.answer(headers(id, [["no", "request"]], true));
@@ -318,7 +318,7 @@ describe("a flood of", () => {
     expect(server.connection.fault?.code).toBe(ErrorCode.ENHANCE_YOUR_CALM);
   });
 
-  test("small frames of data is honest: a message may come octet by octet", () => {
+  test("small DATA frames is allowed, because a message may arrive octet by octet", () => {
     const server = openConnection({ role: "server" }, headers(1));
     server.answer(repeated(20_000, data(1, 1)));
     expect(server.connection.fault).toBeUndefined();
@@ -344,7 +344,7 @@ describe("a flood of", () => {
     expect(errorsIn(server.take())).toEqual(["connection ENHANCE_YOUR_CALM"]);
   });
 
-  test("cancelled calls is honest, however many", () => {
+  test("cancelled calls is allowed, however many there are", () => {
     const server = openConnection({ role: "server" });
     for (let id = 1; id < 20_000; id += 2) {
       server.answer(concatenate([headers(id), data(id, 9), rst(id, ErrorCode.CANCEL)]));

@@ -311,14 +311,14 @@ describe("a client answers", () => {
   });
 });
 
-test("a client that is lost to a malformed response hears it once", () => {
+test("a client is notified once of a malformed response", () => {
   const client = openConnection({ role: "client" });
   client.connection.open();
   client.answer(headers(1, [[":status", "100"]], true), headers(1, RESPONSE), data(1, 3, true));
   expect(client.events).toEqual(["loss 1 PROTOCOL_ERROR"]);
 });
 
-describe("the beginning", () => {
+describe("connection setup", () => {
   test.each<Row>([
     [
       "another protocol",
@@ -339,7 +339,7 @@ describe("the beginning", () => {
     expect(errorsIn(new ConnectionUnderTest({ role: "server" }).answer(...sent))).toEqual([answer]);
   });
 
-  test("either end says SETTINGS first, and answers the other's immediately", () => {
+  test("each end sends SETTINGS first, and acknowledges the other's immediately", () => {
     for (const role of ["server", "client"] as const) {
       const end = new ConnectionUnderTest({ role });
       expect(end.take()[0]).toMatchObject({ type: FrameType.SETTINGS, flags: 0, id: 0 });
@@ -349,7 +349,7 @@ describe("the beginning", () => {
     }
   });
 
-  test("a peer that says nothing for 10 seconds is given up", () => {
+  test("a peer that is silent for 10 seconds is disconnected", () => {
     const server = new ConnectionUnderTest({ role: "server" });
     for (let second = 0; second < 10; second++) server.connection.tick();
     expect(server.connection.fault).toBeUndefined();
@@ -359,7 +359,7 @@ describe("the beginning", () => {
 });
 
 describe("streams that we reset", () => {
-  test("what was on its way is decoded, counted and dropped", () => {
+  test("frames in flight are decoded, counted and dropped", () => {
     const server = openConnection({ role: "server", streamsMax: 1 }, headers(1));
     // The field that the refused request adds to the table is what the next request refers to.
     const adding = [0x40, 1, 0x78, 1, 0x79];
@@ -387,7 +387,7 @@ describe("streams that we reset", () => {
     expect(errorsIn(server.answer(data(9_999, 1)))).toEqual(["connection STREAM_CLOSED"]);
   });
 
-  test("a client that never answers PINGs cannot make them grow without end", () => {
+  test("a client that never answers PINGs cannot make them grow without bound", () => {
     const server = openConnection({ role: "server", streamsMax: 0 });
     const request = headers(1);
     for (let id = 1; server.connection.fault === undefined && id < 2 * 70_000; id += 2) {
@@ -484,13 +484,13 @@ describe("a request is malformed by", () => {
   });
 });
 
-describe("the end", () => {
+describe("connection shutdown", () => {
   const lastOf = (frames: ReturnType<ConnectionUnderTest["take"]>): readonly number[] =>
     frames
       .filter(({ type }) => type === GOAWAY)
       .map(({ payload }) => new DataView(payload.buffer, payload.byteOffset).getUint32(0));
 
-  test("has two steps, and requests that were on their way are served", () => {
+  test("has two steps, and requests in flight are served", () => {
     const server = openConnection({ role: "server" }, headers(1, REQUEST, true));
     server.connection.drain();
     const first = server.take();

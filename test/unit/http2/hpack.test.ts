@@ -162,7 +162,7 @@ describe("a block is refused", () => {
 });
 
 describe("the table", () => {
-  test("is emptied by a field larger than itself, which is no error", () => {
+  test("is emptied by a field larger than itself, which is not an error", () => {
     const { fields, tableSize } = connection();
     fields(indexed("a", "b"));
     expect(tableSize()).toBe(34);
@@ -173,7 +173,7 @@ describe("the table", () => {
     expect(tableSize()).toBe(4096);
   });
 
-  test("gives a name to the field that drops the name's entry", () => {
+  test("supplies the name of a field that evicts that name's entry", () => {
     const { fields } = connection();
     fields(`3f01${indexed("name", "")}`); // 32 octets
     fields(`3f07${indexed("name", "a")}`); // 38 octets: room for one
@@ -214,7 +214,7 @@ describe("the table", () => {
 });
 
 describe("a list that is too large", () => {
-  test("stops growing past its size, and the table is kept right", () => {
+  test("stops growing past its size, and the table stays correct", () => {
     const { list, fields } = connection({ listMax: 100 });
     expect(list(`82${indexed("a", "b")}`)).toEqual({
       fields: [
@@ -244,7 +244,7 @@ describe("a list that is too large", () => {
 });
 
 describe("a block that repeats", () => {
-  test("is interpreted twice, then known", () => {
+  test("is decoded twice, and then cached", () => {
     const { list, interpreted } = connection();
     const block = `82${"0001780179"}`;
     const lists = Array.from({ length: 5 }, () => list(block));

@@ -53,7 +53,7 @@ const anyTraffic = fc.oneof(
 const anyCuts = fc.array(fc.nat(2_000), { maxLength: 10 });
 
 property(
-  "a connection stands any octets, and tells the same of them however they are cut",
+  "a connection survives arbitrary octets, and reports the same events however they are split",
   fc.property(fc.constantFrom("server", "client"), anyTraffic, anyCuts, (role, traffic, cuts) => {
     const [whole, pieces] = [[traffic], cutAt(traffic, cuts)].map((parts) => {
       const end = openConnection({ role, streamsMax: 3 });
@@ -70,7 +70,7 @@ property(
 );
 
 property(
-  "a server and a client of gRPC stand any octets, and have nothing left over",
+  "a gRPC server and client survive arbitrary octets without leaks",
   fc.property(anyTraffic, anyCuts, (traffic, cuts) => {
     checkOctets(createServerEnd, concatenate([PREFACE, settings(), traffic]), cuts);
     checkOctets(createClientEnd, concatenate([settings(), traffic]), cuts);
@@ -80,7 +80,7 @@ property(
 const { fromClient, fromServer } = realTraffic();
 
 property(
-  "they stand real traffic with one octet changed",
+  "a gRPC server and client survive real traffic with one octet changed",
   fc.property(fc.nat(), fc.integer({ min: 1, max: 255 }), anyCuts, (place, change, cuts) => {
     for (const [create, traffic] of [
       [createServerEnd, fromClient],

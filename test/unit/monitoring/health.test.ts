@@ -37,13 +37,13 @@ const ready = (state: NodeState): string => {
   return `${isHealthy ? 200 : 503} ${text}`;
 };
 
-test("a node is ready where it serves, or knows who does", () => {
+test("a node is ready if it serves or knows the leader", () => {
   expect(ready(stateOf({ serving: true }))).toMatch(/^200 /);
   expect(ready(stateOf({ leaderEndpoint: "10.0.0.2:50551" }))).toMatch(/^200 .*10\.0\.0\.2:50551/);
   expect(ready(stateOf({}))).toMatch(/^503 /);
 });
 
-test("a leader that a node has lost is no leader: without a quorum there is no other", () => {
+test("a lost leader does not count for readiness, even if no quorum can elect another", () => {
   const peer = { node: 2, connected: true, problem: undefined, lag: 0, lacking: [] };
   const log: LogStatus = { ...FORMING, role: "follower", leader: 2, problems: [], peers: [peer] };
   const known = { role: "follower", leaderEndpoint: "10.0.0.2:50551" } as const;

@@ -65,7 +65,7 @@ test("latencies are those of the last minute", () => {
   expect(history.latency("flushes", commits), "nothing was flushed").toBeUndefined();
 });
 
-test("a change of leader begins and ends at its times", () => {
+test("a change of leader is recorded with its start and end times", () => {
   const history = new History();
   const second = logStatus({ node: 1, role: "follower", leader: 2 });
   history.recordLeader(serverReadings({ log: logStatus() }), START_MS);

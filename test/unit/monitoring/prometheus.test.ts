@@ -85,7 +85,7 @@ test("a registry may write OpenMetrics", async () => {
   expect(text).toContain("# TYPE tsoracle_get_ts_timestamps_issued unknown\n");
 });
 
-test("what cannot be registered is refused, and says why", async () => {
+test("an invalid registration is refused with the reason", async () => {
   const server = await started();
   const registry = new Registry();
   expect(() => register({ server, registry, labels: { method: "a" } })).toThrow(/labels\.method/);

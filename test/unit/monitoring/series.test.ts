@@ -84,7 +84,7 @@ async function codeOf(world: ServingWorld, method: string, request: Fields): Pro
 }
 
 describe("every series", () => {
-  test("has a name of its own, in the words of Prometheus", () => {
+  test("has a unique name that follows the conventions of Prometheus", () => {
     expect(new Set(METRICS.map(({ name }) => name)).size).toBe(METRICS.length);
     for (const { name, type } of METRICS) {
       expect(name).toMatch(/^(tsoracle|process|nodejs)_[a-z0-9_]+$/);

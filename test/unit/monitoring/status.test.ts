@@ -21,7 +21,7 @@ function status(server: ServerReadings): Status {
 const rowsOf = ({ nodes }: Status): readonly string[] =>
   nodes.map(({ node, role, state }) => `${node} ${role}: ${state}`);
 
-test("a leader shows how far each node is", () => {
+test("a leader shows the progress of each node", () => {
   const peers = [peerStatus(2, { lag: 5_000 }), peerStatus(3, { connected: false })];
   const shown = status(serverReadings({ log: logStatus({ peers }) }));
   expect(shown).toMatchObject({
@@ -36,7 +36,7 @@ test("a leader shows how far each node is", () => {
   ]);
 });
 
-test("a node that loads a snapshot shows how much of it is there", () => {
+test("a node that loads a snapshot shows its progress", () => {
   const work = [{ type: "sending", peer: 3, slot: 9, bytes: 30, of: 120 }] as const;
   expect(rowsOf(status(serverReadings({ log: logStatus({ work }) })))).toContain(
     "3 follower: loading a snapshot, 25 %",

@@ -96,7 +96,7 @@ test("a server that cannot use its store gives the error to probes, the page and
   });
 });
 
-test("a server that waits is ready while it knows who serves", () => {
+test("a standby is ready while it knows the leader", () => {
   const waiting = serverReadings({
     store: ETCD,
     serving: false,

@@ -37,7 +37,7 @@ const CLAIMS = {
 };
 const disk = { flushes: new Histogram(DURATION_BOUNDS_S), writingForMs: 0, freeBytes: 2 ** 40 };
 
-test("nothing is said of a healthy leader, follower or single server", () => {
+test("a healthy leader, follower or single server has no warnings", () => {
   expect(warnings()).toEqual([]);
   expect(warnings({ server: serverReadings({ claims: CLAIMS }) })).toEqual([]);
   expect(warnings({ server: followerReadings() })).toEqual([]);
@@ -226,7 +226,7 @@ test("a lease of a day is no sign of a wrong clock, until a new leader begins ab
   expect(problems()).toEqual(["timestamps are 24 hours ahead of this machine's clock"]);
 });
 
-test("the most urgent comes first", () => {
+test("the most urgent warning comes first", () => {
   const log = logStatus({ diskRoom: "none", lastFault: "disk" });
   const found = warnings({ server: serverReadings({ log }), lateMs: 400 });
   expect(found.map(({ severity }) => severity)).toEqual(["urgent", "warning", "note"]);

@@ -27,7 +27,7 @@ test.runIf(process.platform === "linux")("descriptors that are opened are counte
 });
 
 test.runIf(process.platform === "linux")(
-  "where the kernel keeps no count, descriptors are listed in the background, every 30 s",
+  "if the kernel keeps no count, descriptors are listed in the background, every 30 s",
   async () => {
     vi.useFakeTimers({ toFake: ["performance"] });
     const exact = new DescriptorWatch();

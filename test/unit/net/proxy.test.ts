@@ -8,7 +8,7 @@ function goesDirect(host: string, env: Readonly<Record<string, string>>): boolea
   return proxyFor({ host, port: 50_551 }, env) === undefined;
 }
 
-describe("which variable counts", () => {
+describe("the precedence of proxy variables", () => {
   const proxy = (name: string): string => `http://${name.toLowerCase().replaceAll("_", "-")}:1`;
 
   test.each<[names: readonly string[], expected: string | undefined]>([
@@ -25,7 +25,7 @@ describe("which variable counts", () => {
     expect(proxyFor({ host: "oracle.example", port: 1 }, env)?.host).toBe(expected);
   });
 
-  test("one in lower case hides that in upper case, and an empty one is none", () => {
+  test("a lower-case variable overrides the upper-case one, and an empty one is ignored", () => {
     expect(
       proxyFor(
         { host: "a.example", port: 1 },
@@ -70,7 +70,7 @@ describe("a proxy's URL", () => {
     ["http://ann:sec#secret@proxy.example:3128", /grpc_proxy is not a valid URL/],
     ["http://ann:123#secret@proxy.example:3128", /grpc_proxy has a \/ \? or #/],
     ["http://ann:123/secret@proxy.example:3128", /grpc_proxy has a \/ \? or #/],
-  ])("%s is refused, and its password is not told", (value, message) => {
+  ])("%s is refused without revealing its password", (value, message) => {
     const read = () => proxyFor({ host: "oracle.example", port: 1 }, { grpc_proxy: value });
     expect(read).toThrow(message);
     try {

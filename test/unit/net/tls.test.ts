@@ -63,6 +63,6 @@ test.each([
   ["[fd00::1]", undefined, { checked: "fd00::1", sent: undefined }],
   ["10.0.0.1", "a.example", { checked: "a.example", sent: "a.example" }],
   ["a.example", "10.0.0.1", { checked: "10.0.0.1", sent: undefined }],
-])("names for %s, with the serverName %s", (host, serverName, expected) =>
+])("derives the TLS names for %s with the serverName %s", (host, serverName, expected) =>
   expect(serverNames(host, serverName)).toEqual(expected),
 );

@@ -29,7 +29,7 @@ describe("the answer to CONNECT", () => {
     ["\0\0\x12\x04\0\0\0\0\0", { type: "unreadable" }],
   ])("%j", (text, expected) => expect(read(text)).toEqual(expected));
 
-  test("its head has a bound, also in many parts; what follows has none", () => {
+  test("has a size limit on its head, even if fragmented, but not on the data that follows", () => {
     const ok = "HTTP/1.1 200 OK\r\n\r\n";
     const padded = (length: number): string =>
       `HTTP/1.1 200 OK\r\nA: ${"x".repeat(length - 24)}\r\n\r\n`;

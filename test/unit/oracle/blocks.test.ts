@@ -159,7 +159,7 @@ describe("with a claim", () => {
     expect(register.names).toEqual(["0 one", "1 two"]);
   });
 
-  test("a block that was never taken is not told", () => {
+  test("a block that was never taken is not reported", () => {
     const { oracle, apply, keepClaims } = newWorld();
     keepClaims();
     apply([takeBlocks(page("one"))], "one");
@@ -186,7 +186,7 @@ describe("with a claim", () => {
     expect(register.names).toEqual(["0 one"]);
   });
 
-  test("all blocks need one", () => {
+  test("every block needs a claim", () => {
     for (const other of [
       { key: "line", count: 1 },
       { key: "line", count: 1, since: 5 },

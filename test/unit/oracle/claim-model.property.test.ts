@@ -224,7 +224,7 @@ function linesOfView(view: OracleView | undefined): string {
 }
 
 property(
-  "claims and sessions are answered and stored as a naive model says",
+  "claims and sessions are answered and stored as in a naive model",
   fc.asyncProperty(
     settings,
     fc.array(step, { maxLength: 40, size: "max" }),

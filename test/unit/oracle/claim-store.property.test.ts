@@ -142,7 +142,7 @@ property(
   }),
 );
 
-test("a claim that is recorded again with another date has that one", () => {
+test("recording a claim again with another date replaces its date", () => {
   const store = new ClaimStore();
   for (const sinceMs of [3, 4, undefined, 3]) {
     const claim = { first: 7n, count: 1, atMs: 5, sinceMs };

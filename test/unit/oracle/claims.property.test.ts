@@ -197,7 +197,7 @@ property(
   fc.property(fc.array(anyStep, { maxLength: 60 }), (steps) => live(steps, HOUR_MS)),
 );
 
-test("a claim has the blocks that it was first asked for", () => {
+test("a claim keeps the blocks of its first request", () => {
   const oracle = new Oracle();
   expect(oracle.ask(claim("a", "x", 2), claim("a", "y"), claim("a", "x", 2))).toEqual([
     granted(0n),
@@ -223,7 +223,7 @@ test("claims are refused at the limit, and stored claims are still answered", ()
   expect(oracle.machine.state.sequence("a")?.next).toBe(1n);
 });
 
-test("where claims are forgotten, each needs a date, and an old one is refused", () => {
+test("if claims are forgotten, each needs a date, and an old one is refused", () => {
   const oracle = new Oracle();
   expect(oracle.ask(claim("a", "undated"))).toEqual([granted(0n)]);
   oracle.settings({ retentionMs: HOUR_MS });
@@ -248,7 +248,7 @@ test("a date in the future is refused: forgetting it would refuse everything bef
   expect(answer).toMatchObject({ refusal: { reason: "claim-from-future" } });
 });
 
-test("such a refusal can be encoded where half of the retention is no whole number", () => {
+test("the refusal of a future date can be encoded if half of the retention is not an integer", () => {
   const oracle = new Oracle({ retentionMs: HOUR_MS + 1 });
   const [answer] = oracle.ask(claim("a", "x", 1, oracle.nowMs + HOUR_MS));
   expect(answer).toMatchObject({ refusal: { reason: "claim-from-future" } });

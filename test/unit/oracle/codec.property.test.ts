@@ -28,7 +28,7 @@ property(
   }),
 );
 
-describe("numbers at the end of what can be written", () => {
+describe("numbers at the limit of the encoding", () => {
   const most = Number.MAX_SAFE_INTEGER;
   const leader = epoch(1n);
   const now = 1_000;
@@ -64,7 +64,7 @@ describe("numbers at the end of what can be written", () => {
 });
 
 property(
-  "a text that is not UTF-8 is refused",
+  "a string that is not UTF-8 is refused",
   fc.property(
     anyText,
     fc.nat(),
@@ -90,7 +90,7 @@ property(
   ),
 );
 
-test("a byte order mark is a part of its text, however long the text is", () => {
+test("a byte order mark is preserved in a string of any length", () => {
   for (const length of [1, 30, 100, 1_000]) {
     const command: OracleCommand = {
       type: "sequence-init",
@@ -132,7 +132,7 @@ test.each([
   ["a 64-bit number", "cf0000000000000005"],
   ["a text", "a135"],
   ["an extension of an unknown type", "d40100"],
-])("%s is no moment in time", (_, hex) => {
+])("%s is refused as a time", (_, hex) => {
   expect(
     tryDecode(
       commandCodec,
@@ -156,7 +156,7 @@ test("bytes are a Uint8Array and never a Buffer, whichever they were decoded fro
   }
 });
 
-test("an encoding is a Uint8Array with a buffer of its own", () => {
+test("an encoding is a Uint8Array with a dedicated buffer", () => {
   const encoded = commandCodec.encode({ type: "expire", epoch: epoch(1n), now: 1 });
   expect(encoded.constructor.name).toBe("Uint8Array");
   expect(encoded.buffer.byteLength).toBe(encoded.length);

@@ -62,7 +62,7 @@ const NONE = new Uint8Array();
 const headOf = (op: unknown): string => toHex(joined(pack([3, op]))).slice(0, -"00".length);
 
 property(
-  "entries of the journal and chunks of snapshots are written by hand as the shapes write them",
+  "the fast encoder writes journal entries and snapshot chunks exactly as the shapes do",
   fc.property(
     fc.array(fc.oneof(anyClaim, ofSession), { minLength: 1, maxLength: 3 }),
     anyChanges,
@@ -83,7 +83,7 @@ property(
 );
 
 property(
-  "claims are written as they are stored, without a text of their names",
+  "claims are written as they are stored, without converting their names to strings",
   fc.property(fc.array(anyClaim, { maxLength: 20 }), (claims) => {
     const store = new ClaimStore();
     for (const claim of claims) store.set({ ...claim, name: claim.name.slice(0, 80) });

@@ -56,7 +56,7 @@ property(
 );
 
 property(
-  "an export is read back from pieces of any size, and refused where it is truncated",
+  "an export is read back from chunks of any size, and refused if it is truncated",
   fc.property(anyLife, fc.integer({ min: 1, max: 300 }), fc.nat(), (steps, size, drawn) => {
     const { state } = new OracleLife().live(steps).machine;
     const bytes = new Uint8Array(Buffer.concat([...exportBytes(state, 5)]));
@@ -149,7 +149,7 @@ describe("a lease keeps the time that it has left, although the clocks of two or
     expect(leftOf(merged(state(1_000 + DAYS, 7, 100), state(1_000, 7, 200, 8)), 7)).toBe(200);
   });
 
-  test("a lease that was imported before gets no time again that has passed since", () => {
+  test("a lease that is imported again does not regain the time that has passed", () => {
     const imported = state(1_000, 7, 200);
     const later = merged(
       merged(new OracleTables(), imported),
@@ -205,7 +205,7 @@ describe("claims", () => {
     expect(importChanges(new OracleTables(), imported)).toHaveLength(200_001);
   });
 
-  test("without a date were used before the import, where the importing oracle forgets them", () => {
+  test("without a date were used before the import, if the importing oracle forgets them", () => {
     const current = tablesOf(
       { ...kept, settings: { ...settings, retentionMs: 3_600_000 }, undatedUntilMs: 5 },
       { type: "high-water", highWater: 9 },

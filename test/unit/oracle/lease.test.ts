@@ -123,7 +123,7 @@ test("a renewal lasts another ttl from the recorded clock, and raises its bound 
   });
 });
 
-test("a release ends a lease immediately, superseded or not, and an unknown one is no error", () => {
+test("a release ends a lease immediately, superseded or not, and an unknown one is not an error", () => {
   const oracle = ledOracle();
   const superseded = acquire(oracle, ALICE, { holderEpoch: 1n });
   const lease = acquire(oracle, ALICE, { holderEpoch: 2n });

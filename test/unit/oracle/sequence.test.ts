@@ -56,7 +56,7 @@ test("a group is granted whole or not at all, and a refused one does not affect 
   expect(oracle.state.sequence("a")).toEqual({ first: 0n, next: 2n });
 });
 
-test("a key has 1 to 128 bytes, which is fewer characters where they are not ASCII", () => {
+test("a key has 1 to 128 bytes, which is fewer characters if they are not ASCII", () => {
   const accepted = [
     "a",
     "a".repeat(128),

@@ -69,7 +69,7 @@ property(
 );
 
 property(
-  "a capture keeps its moment, also where another is begun or released half read",
+  "a capture is unaffected if another one is begun, or is released half read",
   fc.property(anyLife, fc.nat(), fc.nat({ max: 3 }), (steps, seed, read) => {
     const { machine } = new OracleLife().live(steps);
     const captured = observe(machine.state);

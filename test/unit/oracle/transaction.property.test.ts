@@ -32,7 +32,7 @@ property(
 );
 
 property(
-  "bytes that are no command are refused as malformed and change nothing",
+  "bytes that are not a command are refused as malformed and change nothing",
   fc.property(anyLife, fc.uint8Array({ maxLength: 40 }), (steps, noise) => {
     fc.pre(!isLater(noise));
     const life = new OracleLife().live(steps);
@@ -54,7 +54,7 @@ test("a command of a newer release throws, changes nothing and leaves no transac
   machine.begin(at(epoch(1n))).abandon();
 });
 
-test("the text of such a refusal has none of the bytes: it is the same on every replica, and can be decoded", () => {
+test("the refusal of a malformed command quotes none of its bytes, is the same on every replica, and can be decoded", () => {
   // msgpackr's own message quotes the bytes, truncated after 100 characters: here within a
   // character.
   const quoted = [0xd9, 104, ...encodeUtf8(`${"k".repeat(98)}\u{1f600}kk`), 0];

@@ -161,7 +161,7 @@ describe("the channels of a claim", () => {
     ["one too many", Array.from({ length: CHANNELS_MAX + 1 }, () => "a")],
     ["a name that is too long", ["app", `${longest}a`]],
     ["a name without a character", ["app", ""]],
-  ])("make it malformed where there is %s", (_, channels) => {
+  ])("make it malformed if there is %s", (_, channels) => {
     const [asked = Buffer.alloc(0), answered = Buffer.alloc(0)] = said(channels);
     expect(decodeRequest(asked)).toBeUndefined();
     expect(decodeResponse(answered)).toBeUndefined();

@@ -19,7 +19,7 @@ describe("a single node", () => {
   }
 });
 
-describe("a channel of three nodes, beside another", () => {
+describe("a channel of three nodes, alongside another", () => {
   const make = paxosLogs({
     machineOf: (witness) => envelope({ witness, list: new ListMachine() }),
     logOf: (node) => channel(node, "witness"),

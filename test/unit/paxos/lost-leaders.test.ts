@@ -34,12 +34,15 @@ test.each([3, 5])("the highest of several candidates wins, seed %i", async (seed
   expect(await loseLeader()).toBeLessThan(SOON_MS);
 });
 
-test.each([0, 20, 100, 400])("one that dies %i ms after it took over", async (afterMs) => {
-  await five(1);
-  expect(await loseLeader()).toBeLessThan(SOON_MS);
-  await world.pass(afterMs);
-  expect(await loseLeader()).toBeLessThan(SOON_MS);
-});
+test.each([0, 20, 100, 400])(
+  "a leader that dies %i ms after it took over is replaced quickly",
+  async (afterMs) => {
+    await five(1);
+    expect(await loseLeader()).toBeLessThan(SOON_MS);
+    await world.pass(afterMs);
+    expect(await loseLeader()).toBeLessThan(SOON_MS);
+  },
+);
 
 test("a restarted node that is still applying a long log lets another one lead (E4)", async () => {
   world = new NodeWorld(3, 1);

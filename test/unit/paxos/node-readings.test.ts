@@ -27,7 +27,7 @@ test("a node counts its flushes and snapshots, and knows how much room its disk 
   expect(formats).toEqual({ min: 1, max: 8, common: 8 });
 });
 
-test("a write that hangs is seen while it does", async () => {
+test("a hanging write is visible while it hangs", async () => {
   await world.start(1, { init: true });
   await world.apply("first");
   const { count } = readings().disk.flushes;

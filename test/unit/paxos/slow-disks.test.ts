@@ -24,33 +24,36 @@ test.each([
   ["of the leader", 120, {}, 200],
   ["of every node", 220, {}, 100],
   ["of every node", 220, { maxWriteBytes: 262_144 }, 400],
-])("the disk %s takes %s ms for a flush, options %j", async (whose, flushMs, options, least) => {
-  world = new NodeWorld();
-  const slow = new Set<number>();
-  for (const id of world.ids) {
-    const before = ({ name, path }: { readonly name: string; readonly path: string }) => {
-      if (name !== "datasync" || !path.startsWith("/data/log") || !slow.has(id)) return;
-      return new Promise<void>((resolve) => {
-        world.timers.after(flushMs, resolve);
-      });
-    };
-    world.setDisk(id, new FaultyDisk({ before }));
-  }
-  for (const id of world.ids) await world.start(id, { core: { ...core, ...options } });
-  await world.apply("before");
-  const { node } = await world.leader();
-  const { epoch } = node.status();
-  for (const id of whose === "of every node" ? world.ids : [node.node]) slow.add(id);
-  let applied = 0;
-  for (let time = 0; time < 10_000; time += 50) {
-    for (let count = 0; count < 12; count++) {
-      void node.propose(PAYLOAD).then(({ type }) => {
-        if (type === "applied") applied += 1;
-      });
+])(
+  "the leader stays if the disk %s takes %s ms for a flush, with options %j",
+  async (whose, flushMs, options, least) => {
+    world = new NodeWorld();
+    const slow = new Set<number>();
+    for (const id of world.ids) {
+      const before = ({ name, path }: { readonly name: string; readonly path: string }) => {
+        if (name !== "datasync" || !path.startsWith("/data/log") || !slow.has(id)) return;
+        return new Promise<void>((resolve) => {
+          world.timers.after(flushMs, resolve);
+        });
+      };
+      world.setDisk(id, new FaultyDisk({ before }));
     }
-    await world.pass(50);
-  }
-  slow.clear();
-  expect(node.status()).toMatchObject({ role: "leader", epoch });
-  expect(applied).toBeGreaterThan(least);
-});
+    for (const id of world.ids) await world.start(id, { core: { ...core, ...options } });
+    await world.apply("before");
+    const { node } = await world.leader();
+    const { epoch } = node.status();
+    for (const id of whose === "of every node" ? world.ids : [node.node]) slow.add(id);
+    let applied = 0;
+    for (let time = 0; time < 10_000; time += 50) {
+      for (let count = 0; count < 12; count++) {
+        void node.propose(PAYLOAD).then(({ type }) => {
+          if (type === "applied") applied += 1;
+        });
+      }
+      await world.pass(50);
+    }
+    slow.clear();
+    expect(node.status()).toMatchObject({ role: "leader", epoch });
+    expect(applied).toBeGreaterThan(least);
+  },
+);

@@ -26,7 +26,7 @@ function singleState(): OracleTables {
   return tables;
 }
 
-test("each machine that joins gets all of it, and keeps it when the first node has left", async () => {
+test("each machine that joins receives the whole state, and keeps it when the first node has left", async () => {
   const tables = singleState();
   const disk = world.disk(1);
   const address = "node-1:7000";

@@ -53,7 +53,7 @@ function directory(): string {
   return path;
 }
 
-test("a copy is begun again at the new leader, and never put together from two", async () => {
+test("a copy restarts at a new leader, and never combines parts from two leaders", async () => {
   const file = join(directory(), "backup");
   const first = leader(1n);
   const second = leader(9n);
@@ -69,7 +69,7 @@ test("a copy is begun again at the new leader, and never put together from two",
   expect(new Set([...tables.sequences()].map(([, { next }]) => next))).toEqual(new Set([9n]));
 });
 
-test("while no leader lasts, the backup ends with the reason, and leaves nothing behind", async () => {
+test("without a stable leader, the backup fails with the reason and leaves no files", async () => {
   const path = directory();
   const calls = callsTo((call) => leader(BigInt(call)));
   await expect(backUp(calls, join(path, "backup"))).rejects.toMatchObject({

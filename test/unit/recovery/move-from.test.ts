@@ -64,7 +64,7 @@ async function expectRefused(disk: FaultyDisk, reason: string, flags?: Flags) {
   await expect(move(disk, flags)).rejects.toThrow(reason);
 }
 
-test("a directory without the data of a single node", async () => {
+test("refuses a directory without the data of a single node", async () => {
   const disk = await singleNodes();
   const nothing = "--move-from /old contains no data from `tsoracle serve file`";
   await expectRefused(disk, nothing);
@@ -78,7 +78,7 @@ test("a directory without the data of a single node", async () => {
   await expectRefused(disk, "the journal's image is malformed", { from: "/node/log" });
 });
 
-test("a directory that is in use, and one that is damaged", async () => {
+test("refuses a directory that is in use or damaged", async () => {
   const disk = await singleNodes("/old");
   const driver = await fileDriver({ directory: "/old", disk });
   await expectRefused(disk, "/old is in use");
@@ -87,7 +87,7 @@ test("a directory that is in use, and one that is damaged", async () => {
   await expectRefused(disk, "/old/wal-0000000000000001.seg at byte 512");
 });
 
-test("flags that fit no cluster of one node, or no new directory", async () => {
+test("refuses flags that do not describe a one-node cluster in a new directory", async () => {
   const disk = await singleNodes("/old");
   for (const flags of [{ nodes: 2 }, { nodes: 0, join: {} }, { join: {} }]) {
     await expectRefused(disk, "list only this node", flags);
@@ -100,7 +100,7 @@ test("flags that fit no cluster of one node, or no new directory", async () => {
   await (await fileDriver({ directory: "/old", disk, create: false })).close();
 });
 
-test("a directory that has the data of another cluster", async () => {
+test("refuses a directory that has the data of another cluster", async () => {
   const disk = await singleNodes("/old", "/other");
   const refusal = (from: string) =>
     `--data-dir /new already contains a node's data, which did not come from --move-from ${from}`;
@@ -111,7 +111,7 @@ test("a directory that has the data of another cluster", async () => {
   expect(await sequencesIn(disk, "/new")).toEqual(["/other"]);
 });
 
-test("data that was moved elsewhere", async () => {
+test("refuses data that was already moved elsewhere", async () => {
   const disk = await singleNodes("/old");
   await move(disk);
   await expectRefused(disk, "the data of --move-from /old was moved to /new", { to: "/newer" });
@@ -158,7 +158,7 @@ test("a disk without room for a node changes nothing for the single one", async 
   await move(disk);
 });
 
-test("a directory that `serve file` has taken over from the original tsoracle", async () => {
+test("moves a directory that `serve file` has taken over from Rust tsoracle", async () => {
   const disk = await singleNodes();
   await disk.makeDirectory("/old");
   await replaceFile(disk, "/old", "state", stateFile(1_800_000_000_000));

@@ -25,7 +25,7 @@ const RECEIPT = {
   dense_cardinality_cap: 10_000,
 };
 
-test("says what was granted", () => {
+test("a receipt reports what was granted", () => {
   expect(decodeReceipt("receipt", JSON.stringify(RECEIPT, undefined, 2))).toEqual({
     highWater: 500,
     sequences: { maxKeys: 10_000n, next: new Map([["orders", 7n]]) },
@@ -84,12 +84,12 @@ test.each<[unknown, string]>([
     { committed_reservation_high_water_physical_ms: 2 ** 46 },
     "receipt: committed_reservation_high_water_physical_ms is 70368744177664 ms",
   ],
-])("with %j it is refused, naming the field", (change, reason) => {
+])("a receipt with %j is refused, and the error names the field", (change, reason) => {
   const text = JSON.stringify({ ...RECEIPT, ...(change as object) });
   expect(() => decodeReceipt("receipt", text)).toThrow(reason);
 });
 
-test("one that is cut off is refused", () => {
+test("a truncated receipt is refused", () => {
   const text = JSON.stringify(RECEIPT).slice(0, 300);
   expect(() => decodeReceipt("receipt", text)).toThrow("receipt is damaged or truncated: ");
 });

@@ -55,14 +55,14 @@ function raised(tables: OracleTables, since: GrantedSince) {
 }
 
 describe("sequences", () => {
-  test("each one is left out by as many values as were asked for, in blocks", () => {
+  test("each one skips the requested number of values, in blocks", () => {
     const tables = tablesOf({ used: [3n, 8n], unused: [4n, 4n] });
     const { state } = raised(tables, grantedSince({ skip: 25 }));
     expect([state.sequence("used")?.next, state.sequence("unused")?.next]).toEqual([33n, 29n]);
   });
 
   property(
-    "none continues below its line, the distance, or what the disk has",
+    "none resumes below its listed value, the skip distance or its stored value",
     fc.property(
       fc.dictionary(fc.constantFrom("a", "b", "c"), fc.tuple(fc.nat(50), fc.nat(50))),
       fc.dictionary(fc.constantFrom("a", "b", "c", "d"), fc.nat(200)),

@@ -122,7 +122,7 @@ describe("a list that was cut off is refused:", () => {
     expect(refusal("b\t0\t12")).toMatch(/^FILE line 1: .* truncated/);
   });
 
-  test("seq list said so", () => {
+  test("seq list has marked it as incomplete", () => {
     const last = incompleteLine(new Error("no answer\nfrom a:1,\tb:1"));
     expect(last).toBe("incomplete list: no answer from a:1, b:1");
     expect(refusal(`a\t0\t5\n${last}\n`)).toBe(

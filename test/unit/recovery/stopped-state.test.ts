@@ -88,7 +88,7 @@ class Orders extends ListMachine {
   check(): undefined {}
 }
 
-describe("an application that has a machine of its own beside the oracle", () => {
+describe("an application with a custom machine alongside the oracle", () => {
   const startOne = async (snapshotEntries: number): Promise<PaxosNode> => {
     world = new NodeWorld(1);
     const machine = envelope({ oracle: new OracleMachine(), orders: new Orders() });
@@ -128,7 +128,7 @@ describe("an application that has a machine of its own beside the oracle", () =>
     );
   });
 
-  test("without an entry for the oracle, there is no state of one", async () => {
+  test("has no oracle state if the log has no entry for the oracle", async () => {
     const node = await startOne(100_000);
     await world.leader();
     await channel(node, "orders").propose(order);

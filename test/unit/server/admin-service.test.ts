@@ -141,7 +141,7 @@ test("ReportCapabilities: what each member reads and a leader writes, or why tha
   expect(await lost({ formats: undefined })).toBe("node 1 has no connection to node 2");
 });
 
-test("a change is not made, but answered with the command that makes it", async () => {
+test("a change is refused, and the response names the command that makes it", async () => {
   expect(await refusalOf("Promote", "0804")).toBe(
     "this service changes no members: run `tsoracle admin promote 4 --endpoints b:2`",
   );
@@ -165,7 +165,7 @@ test("a change is not made, but answered with the command that makes it", async 
   );
 });
 
-test("what cannot be answered has a status that says why", async () => {
+test("a request that cannot be answered gets a status with the reason", async () => {
   expect(await call("ActivateFormat", "088002")).toMatchObject({
     code: Status.INVALID_ARGUMENT,
     details: "target 256 does not fit in u8 (0..=255)",

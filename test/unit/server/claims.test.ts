@@ -103,7 +103,7 @@ test("if the driver drops no old claims, the server waits a minute before it ret
   await until("all are dropped", () => world.driver.view().claims?.count === 0 || undefined, 1);
 });
 
-test("the log warns once when 80 % of the claims are there", async () => {
+test("the log warns once at 80% of the limit on claims", async () => {
   const events: unknown[] = [];
   const ignore = (): void => undefined;
   const warn = ({ event }: { readonly event?: unknown }): void => void events.push(event);

@@ -62,7 +62,7 @@ describe("after days", () => {
   });
 });
 
-test("a clock up to a day ahead is no news", async () => {
+test("a clock up to a day ahead is not reported", async () => {
   const world = runServing({ memory: { highWater: START_MS - DAY_MS } });
   await settle();
   expect(world.serving.state.type).toBe("serving");

@@ -3,7 +3,7 @@ import { Status } from "../../../src/grpc/core/status.ts";
 import { memoryDriver } from "../../../src/oracle/drivers/memory.ts";
 import { runServing, settle, value } from "../../support/oracle/serving.ts";
 
-test("while a take-over fails for want of disk space, callers are told so, and not to look elsewhere", async () => {
+test("while a take-over fails on a full disk, callers get that reason instead of a redirect", async () => {
   const driver = memoryDriver();
   let isFull = true;
   const { serving, pass } = runServing({

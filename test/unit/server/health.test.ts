@@ -58,7 +58,7 @@ test("Check: the node runs, a follower is ready, and only the leader leads", () 
   expect(check()).toEqual([NOT_SERVING, NOT_SERVING, NOT_SERVING, NOT_SERVING]);
 });
 
-test("Check refuses names that are not known, and what is no name", () => {
+test("Check rejects unknown and malformed service names", () => {
   const { call } = start();
   const refused = (code: Status) => [...HEAD, `grpc-status: ${code}`, expect.any(String), "end"];
   for (const name of ["tsoracle.v1", "constructor", "__proto__", "x".repeat(9_000)]) {
@@ -92,7 +92,7 @@ test("Watch sends the current state of a known service, and then each change", (
   expect(said(1, 2, 3)).toEqual([[NOT_SERVING], [NOT_SERVING], []]);
 });
 
-test("a state that changes without an event is noticed within a second, while anybody watches", async () => {
+test("a state that changes without an event is noticed within a second, while a client watches", async () => {
   const { node, timers, served, call, said } = start();
   call("Watch", TSO);
   node.isReady = false; // as a write that takes too long
@@ -117,7 +117,7 @@ test("a client that does not read misses states, but not the newest one", () => 
   expect(said(1)).toEqual([[]]);
 });
 
-test("closing says NOT_SERVING and ends each call, also those that begin now", () => {
+test("closing sends NOT_SERVING and ends every call, including new ones", () => {
   const { states, call, said } = start();
   const ended = [
     `grpc-status: ${Status.UNAVAILABLE}`,
@@ -133,7 +133,7 @@ test("closing says NOT_SERVING and ends each call, also those that begin now", (
   expect(call("Check", "")).toContain(NOT_SERVING);
 });
 
-test("many watchers are told in several turns, and there is a limit", () => {
+test("watchers are limited in number, and are notified over several turns", () => {
   const node = { isReady: true, isServing: false };
   const turns: (() => void)[] = [];
   const timers = Object.assign(new ManualTimers(), { soon: (run: () => void) => turns.push(run) });

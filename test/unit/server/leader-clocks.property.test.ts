@@ -64,7 +64,7 @@ property(
 );
 
 property(
-  "without leases at the take-over, the clock of the leases is level with the wall clock",
+  "without leases at the take-over, the lease clock equals the wall clock",
   fc.property(
     fc.array(anyTime, { maxLength: 20 }),
     fc.double({ min: 0, max: 1, noNaN: true }),

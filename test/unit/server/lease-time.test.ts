@@ -115,7 +115,7 @@ test("a lease lasts longer by the time without a leader, and the next take-over 
   expect(world.commandsOf("take-over").at(-1)?.now).toBe(world.clock.now);
 });
 
-test("the bound and the told end of a lease are those of the wall clock, also where the clock of the leases is behind", async () => {
+test("a lease's bound and reported expiry follow the wall clock, even if the lease clock is behind", async () => {
   const world = await startServing();
   await world.serving.acquireLease({ ...LEASE, holder: new Uint8Array([9]) });
   world.driver.loseLeader();
@@ -131,7 +131,7 @@ test("the bound and the told end of a lease are those of the wall clock, also wh
   expect(renewed.bound).toBeGreaterThanOrEqual(world.clock.now + 10_000);
 });
 
-test("leases need no command of their own for their bounds, and where the clocks differ one serves many", async () => {
+test("lease bounds need no separate command, and share one if the clocks differ", async () => {
   const world = await startServing();
   const { id } = value(await world.serving.acquireLease(LEASE)).lease;
   for (let renewals = 0; renewals < 20; renewals++) {

@@ -17,7 +17,7 @@ const methodsOf = ({ serving }: ServingWorld) => [
 const call = (world: ServingWorld, name: string, request: Fields = {}) =>
   callMethod(methodsOf(world), name, encodeRequest(name, request));
 
-test("every method of the .proto files is there", async () => {
+test("every method of the .proto files is implemented", async () => {
   const world = await startServing();
   expect(methodsOf(world).map(({ path }) => path.split("/").at(-1))).toEqual(
     expect.arrayContaining([...METHODS]),

@@ -37,7 +37,7 @@ function warnings({ log }: ServingWorld): readonly string[] {
 }
 
 describe("a server applies the stored limits", () => {
-  test("where it was given none: its defaults raise nothing", async () => {
+  test("if it was given none: its defaults raise nothing", async () => {
     const world = await startServing({ on: await recorded({ maxCount: 5, maxHolderBytes: 1 }) });
     const block = (count: number) => world.serving.getBlocks([{ key: "a", count }]);
     expect(await block(5)).toMatchObject({ ok: true });
@@ -57,7 +57,7 @@ describe("a server applies the stored limits", () => {
     expect(warnings(world)).toEqual([]);
   });
 
-  test("where it was given a lower one, which is ignored with a warning of both values", async () => {
+  test("if it was given a lower one, which is ignored with a warning of both values", async () => {
     const driver = await recorded({ maxKeys: 2 });
     const world = await startServing({ on: driver, limits: { maxKeys: 1, maxCount: 65_536 } });
     expect(await statusOfNew(world, "a")).toBe(Status.OK);
@@ -70,7 +70,7 @@ describe("a server applies the stored limits", () => {
     expect(world.serving.waitingLimits).toBeUndefined();
   });
 
-  test("also where the record changes between reading it and taking over", async () => {
+  test("even if the record changes between reading it and taking over", async () => {
     const world = runServing();
     const refusal = { reason: "limits-differ", name: "maxLeases", kept: 12_000, asked: 0 } as const;
     let refusals = 0;
@@ -84,7 +84,7 @@ describe("a server applies the stored limits", () => {
     ]);
   });
 
-  test("also where several have changed, and the driver's view is older", async () => {
+  test("even if several have changed, and the driver's view is older", async () => {
     const world = runServing({ on: await recorded({}) });
     const kept = { ...DEFAULT_LIMITS, maxKeys: 20_000, maxLeases: 12_000 };
     world.driver.answer = (command) => {
@@ -105,7 +105,7 @@ describe("a server applies the stored limits", () => {
 });
 
 describe("a higher limit that was given", () => {
-  test("is raised after the take-over, by a command of its own", async () => {
+  test("is raised after the take-over, by a separate command", async () => {
     const driver = await recorded({ maxKeys: 1 });
     const world = await startServing({ on: driver, limits: { maxKeys: 2, maxLeases: 5 } });
     const kept = { ...DEFAULT_LIMITS, maxKeys: 1 };
@@ -201,7 +201,7 @@ describe("a higher limit that was given", () => {
     expect(driver.view().limits?.maxKeys).toBe(2);
   });
 
-  test("that the log keeps refusing is told of, with the reason", async () => {
+  test("that the log keeps refusing is reported, with the reason", async () => {
     const driver = await recorded({ maxKeys: 1 });
     driver.answer = ({ type }) =>
       type === "raise-limits" ? { type: "not-applied", reason: "disk-low" } : undefined;
@@ -212,7 +212,7 @@ describe("a higher limit that was given", () => {
     ]);
   });
 
-  test("is tried again where the command was not applied, and ends a leadership that was fenced", async () => {
+  test("is tried again if the command was not applied, and ends a leadership that was fenced", async () => {
     const driver = await recorded({ maxKeys: 1 });
     const answers = [{ type: "not-applied", reason: "overloaded" }, { type: "fenced" }] as const;
     let tries = 0;

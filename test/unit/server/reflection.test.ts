@@ -86,7 +86,7 @@ test("v1alpha answers the same, and an answer repeats its request", () => {
   expect(ask([request], { path: PATH.replace("v1", "v1alpha") })).toEqual([answer]);
 });
 
-test("names that are not known, and extensions, of which there are none", () => {
+test("reports unknown names, and has no extensions", () => {
   const type = "tsoracle.v1.GetTsRequest";
   const extension = field(5, concatenate([field(1, type), field(2, 100)]));
   expect(
@@ -116,7 +116,7 @@ test("names that are not known, and extensions, of which there are none", () => 
   ]);
 });
 
-test("long requests end the call, as does asking on without reading", () => {
+test("a call ends if a request is too long, or if the client keeps sending without reading", () => {
   const end = (code: Status, details: string): StreamOutput => [
     `grpc-status: ${code}`,
     `grpc-message: ${details}`,
@@ -145,7 +145,7 @@ test("long requests end the call, as does asking on without reading", () => {
   );
 });
 
-test("a server that closes ends the calls that are open, and those that are on their way", () => {
+test("closing the server ends open calls and those in flight", () => {
   const reflection = new Reflection();
   const server = new ServerUnderTest(reflection.methods);
   const end = [
@@ -163,7 +163,7 @@ test("a server that closes ends the calls that are open, and those that are on t
   expect(late).toEqual([...HEAD, ...end]);
 });
 
-test("any bytes get one answer, or end the call with a reason", () => {
+test("arbitrary bytes get one response, or end the call with a reason", () => {
   const random = createPrng(1);
   const valid = [
     field(7, ""),

@@ -69,7 +69,7 @@ describe("sequences", () => {
     ["stored", "lost" as const, 1n],
     ["not stored", new Error("no route"), 0n],
   ])(
-    "a request with an unknown outcome is not submitted again: it counts once where it was %s",
+    "a request with an unknown outcome is not submitted again: it counts once if it was %s",
     async (_, commit, next) => {
       const world = await startServing();
       world.driver.script(commit);
@@ -172,7 +172,7 @@ describe("sequences", () => {
   });
 });
 
-describe("what waits for the driver", () => {
+describe("the work that waits for the driver", () => {
   const overloaded = (details: string) => ({
     ok: false,
     failure: { code: Status.RESOURCE_EXHAUSTED, details },
@@ -298,7 +298,7 @@ describe("a driver that rejects, though its contract says that it never does", (
     expect(await timestamps.serving.getTs(1)).toEqual(unknown("persist: "));
   });
 
-  test("has no effect where no request waits", async () => {
+  test("has no effect if no request waits", async () => {
     const ahead = await rejecting("advance");
     ahead.clock.now += 700;
     await takeTimestamp(ahead);
@@ -376,7 +376,7 @@ describe("leases", () => {
     expect(world.driver.view().leaseCount).toBe(0);
   });
 
-  test("upkeep submits nothing where this node does not serve", async () => {
+  test("upkeep submits nothing if this node does not serve", async () => {
     const world = await startServing();
     value(await world.serving.acquireLease({ ...LEASE, ttlMs: 5_000n }));
     world.driver.follow();

@@ -223,7 +223,7 @@ describe("taking over", () => {
     ["it was fenced by an unknown epoch", { type: "fenced" }, {}],
     ["the driver does not lead", { type: "not-applied", reason: "not-leader" }, {}],
     ["the driver leads under another epoch", { type: "not-applied", reason: "epoch-differs" }, {}],
-  ])("steps down where %s, and waits for the next event", async (_, submitted, hint) => {
+  ])("steps down if %s, and waits for the next event", async (_, submitted, hint) => {
     const world = runServing();
     world.driver.answer = () => submitted;
     await settle();

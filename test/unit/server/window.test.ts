@@ -443,7 +443,7 @@ describe("confirmation", () => {
       },
     ],
   ])(
-    "that returns after the leadership %s counts for nothing, even if it is positive",
+    "that returns after the leadership %s is ignored, even if it is positive",
     async (_, happens) => {
       const world = await startServing();
       const held = holdConfirmations(world);

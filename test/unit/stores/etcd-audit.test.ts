@@ -75,7 +75,7 @@ function audit(changed: Readonly<Record<string, Found | undefined>> = {}): Conte
   return check.finish();
 }
 
-test("an oracle in order has no faults, and its state is there", () => {
+test("the audit of a healthy oracle finds no faults, and returns its state", () => {
   const { faults, tables, leader, head } = audit();
   expect(faults).toEqual([]);
   expect(tables).toMatchObject({ highWater: 1_000, sequenceCount: 1, leaseCount: 1 });
@@ -84,7 +84,7 @@ test("an oracle in order has no faults, and its state is there", () => {
   expect(head).toMatchObject({ revision: 100n, value: { commit: 12 } });
 });
 
-test("a campaign that has won but not opened yet, no server, and nothing at all are in order", () => {
+test("the audit accepts a winner that has not opened the store, no server, and an empty prefix", () => {
   const leader = {
     value: leaderCodec.encode({ reign: 8n, instance: "b", endpoint: "b:1" }),
     lease: 1n,

@@ -282,7 +282,7 @@ test("after a rollback, every server stops and no number is granted twice", {
   }
 });
 
-test("where only answers are lost, no outcome stays unknown", { timeout: 120_000 }, async () => {
+test("if only answers are lost, no outcome stays unknown", { timeout: 120_000 }, async () => {
   const run = await simulate(7, [3, 6, 9], { lost: 0.3, late: 0, gone: 0, refused: 0, full: 0 });
   expect(run.outcomes.get("unknown")).toBeUndefined();
   expect(run.outcomes.get("applied")).toBeGreaterThan(100);

@@ -19,7 +19,7 @@ const granted = (next: bigint): readonly OracleChange[] => [
   { type: "sequence", key: "a", first: 1n, next },
 ];
 
-test("a commit that was stored before a take-over is told so, and the next one is fenced", async () => {
+test("a commit that was stored before a take-over is reported as committed, and the next one is fenced", async () => {
   const etcd = new FakeEtcd(createPrng(1), [3, 6, 9]);
   const [member] = etcd.members(1) as [Member];
   const others = new Members([member], undefined);
@@ -112,7 +112,7 @@ test("a process that was paused for a minute retries before it gives up", async 
   }
 });
 
-test("members that stand still hold a commit up for a second each", async () => {
+test("each stalled member delays a commit by one second", async () => {
   vi.useFakeTimers();
   try {
     let calls = 0;
@@ -131,7 +131,7 @@ test("members that stand still hold a commit up for a second each", async () => 
   }
 });
 
-test("a member that needs longer than a second is heard", async () => {
+test("a response that takes longer than a second is still accepted", async () => {
   vi.useFakeTimers();
   try {
     const starting = chainWith(async (call) => {

@@ -149,7 +149,7 @@ describe("a leader that can renew its lease but cannot load the state", () => {
   });
 });
 
-test("a user who may not write is told so, and asks for few leases", async () => {
+test("a user without write permission gets that error, and requests few leases", async () => {
   const { warnings, events } = serve("reader", (member) => ({
     call: (method, request, options) => {
       if (!isWrite(request)) return member.call(method, request, options);
@@ -286,7 +286,7 @@ describe("a server that cannot use etcd", () => {
     expect(leads(server)).toBe(true);
   });
 
-  test("does not claim to lead on the word of old reads, if its lease is not renewed", async () => {
+  test("does not claim to lead based on stale reads, if its lease is not renewed", async () => {
     let old: unknown;
     let isCut = false;
     const server = serve("cut", (member) => ({

@@ -75,7 +75,7 @@ function server(): { readonly hears: () => ServedLeadership | undefined } {
   return { hears: () => last };
 }
 
-test("servers lead after an import, and none is taken while one serves", async () => {
+test("servers lead after an import, and imports are refused while one serves", async () => {
   await during(oracle().merge(state(10, 5n), { digest: "file" }));
   const waiting = server();
   await vi.advanceTimersByTimeAsync(5_000);
@@ -94,7 +94,7 @@ test("after a restored backup, servers lead under epochs that derive from the cl
   expect((await during(oracle().read())).faults).toEqual([]);
 });
 
-test("an import can be repeated, and raises what has granted more", async () => {
+test("an import can be repeated, and raises the values that have since advanced", async () => {
   expect(await during(oracle().merge(state(10, 5n), { digest: "a" }))).toHaveLength(13);
   expect(await during(oracle().merge(state(10, 5n), { digest: "a" }))).toEqual([]);
   expect(await during(oracle().merge(state(3, 9n), { digest: "b" }))).toHaveLength(3);
@@ -163,7 +163,7 @@ function claimed(claims: number, sessions: number): OracleTables {
   return tables;
 }
 
-test("claims and sessions are imported, also where that is cut off", async () => {
+test("claims and sessions are imported, even if that is cut off", async () => {
   const imported = claimed(9_000, 100);
   const [member] = etcd.members(1) as [Member];
   let transactions = 0;
@@ -202,7 +202,7 @@ test("sessions that need more than one transaction are left out, and no id is us
   expect(tables.claims).toMatchObject({ count: 10, sessionCount: 0, sessionsOpened: 9_000 });
 });
 
-test("claims keep their age where the imported clock is ahead", async () => {
+test("claims keep their age if the imported clock is ahead", async () => {
   await during(oracle().merge(claimed(10, 0), { digest: "a" }));
   const ahead = new OracleTables();
   ahead.change({ type: "clock", clock: 5_000 });

@@ -23,7 +23,7 @@ afterEach(async () => {
   for (const clean of cleanups.splice(0).reverse()) await clean();
 });
 
-test.each(["d69049c"])("of commit %s", async (commit) => {
+test.each(["d69049c"])("opens the state that commit %s stored in etcd", async (commit) => {
   const file = new URL(`../../fixtures/released/${commit}/etcd.json`, import.meta.url);
   const { keys, lastTimestamp } = JSON.parse(readFileSync(file, "utf8")) as Fixture;
   const members = new Members(new FakeEtcd(createPrng(1), [3, 6, 9]).members(1), undefined);

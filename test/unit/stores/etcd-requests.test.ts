@@ -50,7 +50,7 @@ test.each([
   expect(new EtcdError("a:1", { code, details }).fate).toBe(fate);
 });
 
-test("releases whose reads can be stale, or that lose writes", () => {
+test("recognises releases that can return stale reads or lose writes", () => {
   const version = (text: string) => parseVersion(text) ?? expect.fail(text);
   const stale = ["3.3.27", "3.4.23", "3.4.41", "3.5.27", "3.6.8"];
   const sound = ["3.4.42", "3.5.28", "3.6.9", "3.7.0", "3.8.0-alpha.0", "4.0.0"];

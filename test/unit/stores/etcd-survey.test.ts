@@ -118,7 +118,7 @@ async function warnings(ms = MINUTE_MS): Promise<Readonly<Record<string, string>
   );
 }
 
-test("an etcd in order has no warning, and tells its members", async () => {
+test("a healthy etcd has no warnings, and its members are listed", async () => {
   const { members, warnings } = await pass(0);
   expect(warnings).toEqual([]);
   expect(members.map(({ leads }) => leads)).toEqual([true, false, false]);
@@ -132,7 +132,7 @@ test("an etcd in order has no warning, and tells its members", async () => {
   });
 });
 
-test("before 3.6 the quota is taken for the default, and the warning says so", async () => {
+test("before 3.6 the quota is assumed to be the default, and the warning says so", async () => {
   etcd.answers[0] = { version: "3.5.30", dbSizeQuota: 0n, dbSize: BigInt(1_700 * MIB) };
   expect(await warnings()).toEqual({
     "warning quota": expect.stringContaining("1,700 MiB of 2,048 MiB (the default quota) on e0:1"),
@@ -150,14 +150,14 @@ test("a quota that is nearly reached becomes urgent, and the advice has the comm
   expect(warning?.advice).toContain("--auto-compaction-retention 5m");
 });
 
-test("a file that is mostly free space only has to be made smaller", async () => {
+test("a file that is mostly free space needs only defragmentation", async () => {
   etcd.answers[0] = { dbSize: BigInt(80 * MIB), dbSizeInUse: BigInt(8 * MIB) };
   const [warning] = (await pass(MINUTE_MS)).warnings;
   expect(warning?.advice).toContain("database file is free space");
   expect(warning?.advice).not.toContain("compact");
 });
 
-test("alarms, members that are away, and one without rights", async () => {
+test("reports alarms, unreachable members and missing permissions", async () => {
   etcd.answers[0] = { errors: ["memberID:7360628937508798619 alarm:NOSPACE "] };
   etcd.answers[1] = failure(status.UNAVAILABLE, "connect ECONNREFUSED 10.0.0.2:2379");
   etcd.answers[2] = failure(status.PERMISSION_DENIED, "etcdserver: permission denied");
@@ -184,7 +184,7 @@ test.each([
   ["3.4.23", "warning release", "can serve stale reads and can revoke the active server's lease"],
   ["3.5.20", "warning release", "etcd 3.5.20 can serve stale reads: e0:1"],
   ["3.5.1", "urgent lost-writes", "can lose committed writes"],
-])("release %s is one to leave", async (version, kind, problem) => {
+])("warns against release %s", async (version, kind, problem) => {
   etcd.answers[0] = { version };
   expect(await warnings()).toEqual({ [kind]: expect.stringContaining(problem) });
 });
@@ -247,7 +247,7 @@ test("history that is kept for three hours of many commits means no auto-compact
   expect(await warnings()).toEqual({});
 });
 
-test("few commits count after a day, and none do not", async () => {
+test("missing compaction is reported after a day with few commits, but not without commits", async () => {
   expect(await warnings(27 * HOUR_MS)).toEqual({});
   etcd.revision += 20_000n;
   expect(await warnings()).toEqual({
@@ -258,7 +258,7 @@ test("few commits count after a day, and none do not", async () => {
 test.each([
   ["import", "i", "etcdctl del /o/leader"],
   ["set-back", "set-back i", "tsoracle recover"],
-])("what holds the leader's key is named: %s", async (about, instance, command) => {
+])("the holder of the leader's key is named: %s", async (about, instance, command) => {
   etcd.leader = Buffer.from(leaderCodec.encode({ reign: 1n, instance, endpoint: "" }));
   const [warning] = (await pass(MINUTE_MS)).warnings;
   expect(warning).toMatchObject({ severity: "urgent", about });
@@ -274,7 +274,7 @@ test("a server that ends has no warnings about the connections that it has close
   expect(lines).toEqual([]);
 });
 
-test("the log has a warning once, again after a day, and its end", async () => {
+test("a warning is logged once, again after a day, and when it clears", async () => {
   etcd.answers[0] = { version: "3.4.50", dbSize: BigInt(80 * MIB) };
   await pass(23 * HOUR_MS);
   expect(lines).toEqual(["warn quota"]);

@@ -75,17 +75,17 @@ function violationsOf(seen: Seen, recovery: RecoveryHistory): readonly unknown[]
   ];
 }
 
-test("nothing is wrong before something is injected", () => {
+test("the history has no violations before an injection", () => {
   expect(violationsOf(cleanHistory(), HISTORY)).toEqual([]);
 });
 
-test.each(INJECTIONS)("what is injected for %s is found, and nothing else", (name) => {
+test.each(INJECTIONS)("the violation injected for %s is found, and no other", (name) => {
   const seen = cleanHistory();
   changeAnswers([name], seen);
   const violations = violationsOf(seen, changeRecovery([name], HISTORY, [FAULT]));
   expect(INJECTIONS.filter((each) => isFound(each, violations))).toEqual([name]);
 });
 
-test("answers that are too few to be falsified are refused", () => {
+test("an injection is refused if there are too few responses to falsify", () => {
   expect(() => changeAnswers(["leases"], new Seen())).toThrow("let them call for longer");
 });

@@ -49,7 +49,7 @@ test("a call that begins later must not fail", () => {
   expect(checkRun({ calls: [last], waitedMs: 200 }).violations).toEqual([]);
 });
 
-test("a call that had little time may fail, but not before its time is over", () => {
+test("a call with a short deadline may fail, but not before that deadline", () => {
   expect(checkRun({ calls: [failed(19_000, 19_400)] }).violations).toEqual([]);
   expect(checkRun({ calls: [failed(19_000, 19_100, 400)] }).violations).toHaveLength(1);
 });

@@ -63,7 +63,7 @@ test("a second without an answer has no latency, which is a gap in the lines", (
   });
 });
 
-test("the page says what happened, and how it happens again", () => {
+test("the page describes the run, and how to reproduce it", () => {
   const page = reportPage(REPORT);
   expect(page).toContain('1 fault in 0:04, 297 calls answered: <span class="good">no violation');
   expect(page).toContain("<code>npm run stress -- --seed 7</code>");
@@ -72,7 +72,7 @@ test("the page says what happened, and how it happens again", () => {
   );
 });
 
-test("violations are shown, twenty at most, and no text of theirs becomes a part of the page", () => {
+test("at most twenty violations are shown, and their text is escaped", () => {
   const violations = Array.from({ length: 21 }, (_, index) => `key <b>${index}</b>`);
   const page = reportPage({ ...REPORT, violations });
   expect(page).toContain('<span class="bad">21 violations</span>');

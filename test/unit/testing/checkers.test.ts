@@ -258,7 +258,7 @@ describe("sequences", () => {
     ).toEqual(["unexplained"]);
   });
 
-  test("a batch that would fill one gap is left out where it has no room on its other key", () => {
+  test("a batch that would fill one gap is left out if it has no room on its other key", () => {
     const requests = [
       uncertain({ a: 2, b: 3 }, 0, 5),
       uncertain({ a: 2 }, 0, 5),
@@ -309,7 +309,7 @@ describe("sequences", () => {
     ]);
   });
 
-  test("an uncertain request is not used where real time excludes it", () => {
+  test("an uncertain request is not used if real time excludes it", () => {
     // Requested only after higher values had been granted.
     expect(typesFor([granted({ a: [2, 1] }, 0, 1), uncertain({ a: 2 }, 2)])).toEqual([
       "unexplained",

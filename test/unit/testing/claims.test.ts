@@ -24,7 +24,7 @@ test.each([
   ["a claim that is answered again", "x a 0 2, x a 0 2, y a 2 1, x a 0 2"],
   ["a claim with blocks of two sequences", "x a 0 2, x b 7 1, x a 0 2"],
   ["requests without a claim beside it", "- a 0 2, x a 2 1, - a 3 4, x a 2 1"],
-])("%s is right", (_, text) => {
+])("accepts %s", (_, text) => {
   expect(found(text)).toEqual([]);
 });
 
@@ -33,7 +33,7 @@ test.each([
   ["another count of the same block", "x a 0 2, x a 0 3", "two-blocks"],
   ["a number of two claims", "x a 0 2, y a 1 2", "shared"],
   ["a number that was also taken without a claim", "x a 0 2, x a 0 2, - a 1 1", "shared"],
-])("%s is found", (_, text, violation) => {
+])("detects %s", (_, text, violation) => {
   expect(found(text)).toEqual([violation]);
 });
 

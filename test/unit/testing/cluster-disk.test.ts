@@ -120,7 +120,7 @@ describe("a simulated disk", () => {
     expect(earlier.snapshotBytes(id)).toEqual(Buffer.from("true"));
   });
 
-  test("a stall holds back the end of a write, and a failing write says so", () => {
+  test("a stall delays a write, and a failing write reports its failure", () => {
     const device = disk();
     device.stalledUntil = 5_000;
     expect(

@@ -96,7 +96,7 @@ test.each<[Topology, string]>([
   ["ring", "01 04 12 23 34"],
   ["bridge", "01 02 03 04 12 13 23"],
   ["isolate", "12 13 14 23 24 34"],
-])("%s of five", (topology, pairs) => {
+])("the topology %s connects the expected pairs of five nodes", (topology, pairs) => {
   const reach = reachOf(topology, [0, 1, 2, 3, 4], createPrng(1));
   const open = [0, 1, 2, 3, 4].flatMap((a) =>
     [0, 1, 2, 3, 4].filter((b) => a < b && reach(a, b) && reach(b, a)).map((b) => `${a}${b}`),

@@ -67,12 +67,12 @@ test.each([1, 2, 3, 4, 5, 6, 7, 8])(
   },
 );
 
-describe("a failing run is made small", () => {
+describe("shrinking a failing run", () => {
   const failure = firstFailure("crash-storm", bothDown);
   const { failure: smallest, runs, isSmallest } = shrinkFailure(failure, { observers: bothDown });
   const script = smallest.settings.faults.script ?? [];
 
-  test("it has the two faults that it needs, and they are short", () => {
+  test("keeps only the two necessary faults, and shortens them", () => {
     expect(isSmallest).toBe(true);
     expect(script.map(({ fault }) => fault.type)).toEqual(["crash", "crash"]);
     expect(new Set(script.map(({ fault }) => "node" in fault && fault.node))).toEqual(
@@ -82,7 +82,7 @@ describe("a failing run is made small", () => {
     expect(last !== undefined && "forUs" in last.fault && last.fault.forUs).toBeLessThan(2_000);
   });
 
-  test("its settings are the simplest ones", () => {
+  test("chooses the simplest settings", () => {
     const { nodes, encoded, turnDelayUs, network, workload, lostDisk } = smallest.settings;
     expect({ nodes, encoded, turnDelayUs, lostDisk }).toEqual({
       nodes: 3,
@@ -110,7 +110,7 @@ describe("a failing run is made small", () => {
     });
   });
 
-  test("it fails in the same way, again and from its file", () => {
+  test("preserves the failure, both on a rerun and from its file", () => {
     expect(smallest.cause).toMatchObject({ check: "planted" });
     const settings = JSON.parse(JSON.stringify(smallest.settings));
     expect(() => simulateCluster({ seed: smallest.seed, settings, observers: bothDown() })).toThrow(
@@ -118,7 +118,7 @@ describe("a failing run is made small", () => {
     );
   });
 
-  test("and without one of its faults it does not", () => {
+  test("leaves a run that passes if a fault is removed", () => {
     for (let place = 0; place < script.length; place++) {
       const settings = {
         ...smallest.settings,
@@ -130,7 +130,7 @@ describe("a failing run is made small", () => {
     }
   });
 
-  test("with few runs it ends early, says so, and has something that fails", () => {
+  test("reports when it exhausts its runs, and still returns a failing one", () => {
     const few = shrinkFailure(failure, { observers: bothDown, maxRuns: 10 });
     expect(few).toMatchObject({
       runs: 10,

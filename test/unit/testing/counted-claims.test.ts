@@ -22,13 +22,13 @@ function leader() {
   };
 }
 
-test("a leader remembers at least what it counts", () => {
+test("a leader remembers each acknowledgement that it counts", () => {
   const { check } = leader();
   expect(check(0, 52)).not.toThrow();
   expect(check(0, 51)).toThrow("a leader remembers each acknowledgement it counts");
 });
 
-test("a disk that was cut since, as by a snapshot, claims less and is not below", () => {
+test("a follower may claim fewer entries after its log was truncated, as by a snapshot", () => {
   const { check, peer } = leader();
   expect(check(0, 52)).not.toThrow();
   expect(check(1, 47)).not.toThrow();

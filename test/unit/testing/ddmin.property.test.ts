@@ -16,7 +16,7 @@ const cases = fc.array(fc.nat(20), { maxLength: 30 }).chain((all) =>
 );
 
 property(
-  "what is left fails, is a part in the same order, and nothing of it can be left out",
+  "the result is a failing subsequence from which no item can be removed",
   fc.property(cases, ({ all, needed, spoiler }) => {
     const isSpoilt = (part: readonly number[]): boolean =>
       spoiler !== undefined && part.filter((item) => item === spoiler).length % 2 === 1;

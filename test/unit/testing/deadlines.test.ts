@@ -17,7 +17,7 @@ test("a call may end a little after its deadline, and no later", () => {
   expect(checkDeadlines([call(1_000, 3_011, 2_000)], { slackMs: 10 })).toHaveLength(1);
 });
 
-test("a standstill after the deadline is not counted as lateness, but one before it is no excuse", () => {
+test("a process pause excuses lateness only if it comes after the deadline", () => {
   const late = call(0, 1_700, 1_000);
   expect(
     checkDeadlines([late], { standstills: [still(1_100, 1_400), still(1_500, 1_650)] }),

@@ -141,7 +141,7 @@ describe("the model", () => {
 });
 
 describe("the layout", () => {
-  test("gives each shown event a row of its own, in order; hidden ones lie between", () => {
+  test("gives each shown event a separate row, in order; hidden ones lie between", () => {
     const layout = layoutOf(SMALL, { hiddenKinds: new Set(["writes"]) });
     expect(layout.shown).toEqual([0, 1, 2, 3, 5, 6, 8, 9, 10, 11]);
     expect([...layout.y]).toEqual([...layout.y].toSorted((a, b) => a - b));

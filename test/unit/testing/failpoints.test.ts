@@ -131,7 +131,7 @@ describe("armed failures", () => {
     expect(passed).toEqual(["log/before-write", "log/after-write"]);
   });
 
-  test("block the whole process where the code cannot wait", () => {
+  test("block the whole process if the code cannot wait", () => {
     const armed = armFailures("server/serving=delay:30ms");
     const began = performance.now();
     void failpoint("server/serving");

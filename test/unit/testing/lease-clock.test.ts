@@ -28,7 +28,7 @@ test.each([
   ],
   ["a clock that is not recorded while there are no leases", "0 1000*, 1 1001, 900 1001 - 0"],
   ["a clock that is recorded now and then", "0 1000*, 1 1001, 90 1001 -, 100 1100"],
-])("%s is right", (_, text) => {
+])("accepts %s", (_, text) => {
   expect(found(text)).toEqual([]);
 });
 
@@ -42,6 +42,6 @@ test.each([
   ],
   ["a clock that stands still", "0 1000*, 1 1001, 3001 1001", "late 3000"],
   ["a clock that no command records", "0 1000*, 1 1001, 102 1001 -", "late 101"],
-])("%s is found", (_, text, violation) => {
+])("detects %s", (_, text, violation) => {
   expect(found(text)[0]).toBe(violation);
 });

@@ -284,7 +284,7 @@ describe("linearizability", () => {
   );
 
   property(
-    "linearizability: an excerpt is a violation of its own",
+    "linearizability: an excerpt is itself a violation",
     fc.property(workload, fc.nat(), fc.nat(), (drawn, which, how) => {
       const verdict = checkLinearizability(corrupt(simulate(drawn), which, how));
       if (verdict.type === "violation") expect(bruteForce(verdict.excerpt)).toBe(false);

@@ -112,7 +112,7 @@ describe("a correct oracle, with lost answers and another run on the same sequen
   const runs = fc.record({ run: fc.bigInt(0n, 1_000n), runsBetween: fc.bigInt(0n, 400n) });
 
   property(
-    "breaks no promise",
+    "violates no guarantee",
     fc.property(
       fc.array(operation, { minLength: 1, maxLength: 80 }),
       runs,
@@ -184,7 +184,7 @@ describe("a correct oracle, with lost answers and another run on the same sequen
   );
 });
 
-describe("what cannot be", () => {
+describe("reports a violation for", () => {
   const lease = (
     method: "acquireLease" | "renewLease",
     times: readonly [number, number],
@@ -330,7 +330,7 @@ describe("what cannot be", () => {
     expect(broken(findingsOf(calls))).toEqual([expect.stringMatching(violation)]);
   });
 
-  test("many violations are shown in part, with their number", () => {
+  test("a long list of violations is truncated, and shows the total", () => {
     const calls = Array.from({ length: 15 }, (_, at) => ts([2 * at, 2 * at + 1], -at));
     const [order] = findingsOf(calls);
     expect(order?.violations).toHaveLength(11);
@@ -338,7 +338,7 @@ describe("what cannot be", () => {
   });
 });
 
-describe("what only looks wrong", () => {
+describe("reports no violation for", () => {
   const lost = call([0, 1], "getSeq", { key: SINGLE_KEYS[0], count: SIZES.own }, LOST);
   const right: readonly (readonly [string, readonly Call[], Partial<History>])[] = [
     ["a block without an answer explains a gap", [seq([0, 1], 0), lost, seq([2, 3], 10_000)], {}],
@@ -399,7 +399,7 @@ describe("what only looks wrong", () => {
     expect(clock([ts([0, 1], -60_000), lease(2)])).toMatchObject({ result: "broken" });
   });
 
-  test("without answers a promise is unchecked, and absent where the server has no such thing", () => {
+  test("a guarantee is unchecked without responses, and absent if the server lacks the feature", () => {
     const refused = (reply: Reply<never>): unknown =>
       findingsOf([call([0, 1], "getSeq", { key: "a", count: 1 }, reply)]).find(
         ({ name }) => name === "sequences",

@@ -130,7 +130,7 @@ describe("while the base is written", () => {
     await expectAllThere();
   });
 
-  test("a server that ends gives it up, and leaves no file behind", async () => {
+  test("a server that stops abandons the base, and leaves no file behind", async () => {
     const base = await stalledBase("write", 2);
     const closed = driver.close();
     base.release();
@@ -141,7 +141,7 @@ describe("while the base is written", () => {
   });
 });
 
-test("a base that cannot be written is logged, and written at another occasion", async () => {
+test("a base that cannot be written is logged, and written later", async () => {
   let failures = 0;
   let isRemovable = true;
   disk.before = (operation) => {
@@ -186,7 +186,7 @@ test("claims, which only grow, are seldom written again, and segments stay few",
 test.each([
   ["the old segments", Number.POSITIVE_INFINITY],
   ["one old segment", 1],
-])("commits continue where %s cannot be deleted, and so does the next process", async (_, most) => {
+])("commits continue if %s cannot be deleted, and so does the next process", async (_, most) => {
   const kept = new Set<string>();
   disk.before = ({ name, path }) => {
     if (name !== "remove" || !path.endsWith(".seg")) return;

@@ -34,7 +34,7 @@ describe("a directory that is made with a seed", () => {
     });
   });
 
-  test("of nothing begins with the clock", async () => {
+  test("that is omitted starts from the clock", async () => {
     const place = inMemory();
     await initFileDirectory(place);
     const { driver, leaderEpoch } = await open(place);
@@ -55,7 +55,7 @@ describe("a directory that is made with a seed", () => {
     },
   );
 
-  test("at the end of the range has no timestamp left to give, and says so", async () => {
+  test("at the end of the range reports that no timestamps are left", async () => {
     const place = inMemory();
     await initFileDirectory({ ...place, seedPhysicalMs: PHYSICAL_MS_MAX });
     const { driver, leaderEpoch } = await open(place);
@@ -253,7 +253,7 @@ describe("compaction", () => {
 });
 
 describe("a clock that is too far ahead", () => {
-  test("is refused by take-over, and accepted where more is allowed", async () => {
+  test("is refused by take-over, and accepted if more is allowed", async () => {
     const place = inMemory();
     const { driver: first } = await led(place);
     await first.close();
@@ -288,7 +288,7 @@ describe("a clock that is too far ahead", () => {
   });
 });
 
-describe("what is refused, clearly, and without a write:", () => {
+describe("refuses with a clear error, and without writing:", () => {
   const damages: readonly (readonly [
     name: string,
     segment: number,

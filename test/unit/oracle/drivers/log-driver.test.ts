@@ -101,7 +101,7 @@ async function onNodes(count: number): Promise<DriverUnderTest> {
 }
 
 describe("a node that follows", () => {
-  test("tells clients the leader's endpoint and epoch; no endpoint where that is unknown", async () => {
+  test("tells clients the leader's endpoint and epoch; no endpoint if that is unknown", async () => {
     const world = new NodeWorld();
     try {
       const machine = new OracleMachine();
@@ -197,7 +197,7 @@ describe("the outcome of a command is that of its own log entry", () => {
     expect(machine.state.sequence("key")?.next).toBe(4n);
   });
 
-  test("and unknown where the log does not know it, even if the state has it", async () => {
+  test("and unknown if the log does not know it, even if the state has it", async () => {
     const { log, apply, driver } = world();
     const submitted = driver.submit(ONE);
     await turnOver();
@@ -207,7 +207,7 @@ describe("the outcome of a command is that of its own log entry", () => {
   });
 
   test.each(["not-leader", "epoch-differs", "superseded"] as const)(
-    "fenced where the log says %s, if it named its epoch",
+    "fenced if it named its epoch and the log says %s",
     async (reason) => {
       const { log, driver } = world();
       const submitted = [driver.submit({ ...ONE, epoch: leaderEpoch }), driver.submit(ONE)];
@@ -221,7 +221,7 @@ describe("the outcome of a command is that of its own log entry", () => {
     },
   );
 
-  test("fenced where the machine says so", async () => {
+  test("fenced if the machine says so", async () => {
     const { log, apply, driver } = world();
     const command: OracleCommand = { ...ONE, epoch: epoch(2n) };
     const submitted = driver.submit(command);
@@ -230,7 +230,7 @@ describe("the outcome of a command is that of its own log entry", () => {
     expect(await submitted).toEqual({ type: "fenced", by: leaderEpoch });
   });
 
-  test("refused, as by the machine, where it cannot be encoded", async () => {
+  test("refused, as by the machine, if it cannot be encoded", async () => {
     const { log, driver } = world();
     const submitted = await driver.submit({
       type: "sequence",
@@ -289,7 +289,7 @@ test("a subscriber that leaves while it waits makes room for the next one", asyn
   }
 });
 
-test("a machine serves one server at a time, also where each has a driver of its own: two would grant the same timestamps", async () => {
+test("a machine serves one server at a time, even through separate drivers, because two would grant the same timestamps", async () => {
   const world = new NodeWorld(1);
   try {
     const machine = new OracleMachine();

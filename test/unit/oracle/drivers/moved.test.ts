@@ -7,7 +7,7 @@ import { property } from "../../../support/property.ts";
 const path = fc.string({ unit: fc.constantFrom("/", "a", '"', "\\", ", to ", "\n", "ü", "👍") });
 
 property(
-  "the record of a move is read as it was written, or refused where a byte has changed",
+  "the record of a move is read as it was written, or refused if a byte has changed",
   fc.asyncProperty(
     path,
     path,

@@ -47,7 +47,7 @@ beforeEach(async () => {
   await write("dense", denseFile([["a", 7n]]));
 });
 
-test("what a crash has left of a write counts if it is whole, and never lowers anything", async () => {
+test("an interrupted write counts if it is complete, and never lowers a value", async () => {
   await write("x", stateFile(HIGH_WATER + 400));
   await disk.rename(`${directory}/x`, `${directory}/state.tmp`);
   await write(
@@ -93,14 +93,14 @@ property(
   { runs: 30 },
 );
 
-test("the driver alone never begins at 0 beside the files of the original", async () => {
+test("the driver alone never begins at 0 alongside the files of Rust tsoracle", async () => {
   await expect(fileDriver({ directory, disk })).rejects.toThrow(
     "`tsoracle serve file --state-dir /data` to take it over",
   );
 });
 
 // On macOS, the lock of the directory excludes the Rust server, and there is no second lock.
-test.skipIf(process.platform === "darwin")("a server that runs keeps it", async () => {
+test.skipIf(process.platform === "darwin")("a running server keeps its directory", async () => {
   const before = await contents();
   const held = async () => {
     throw new OracleError("TSO_LOCKED", "/data/LOCK is locked by another process");
@@ -112,7 +112,7 @@ test.skipIf(process.platform === "darwin")("a server that runs keeps it", async 
   expect((await taken()).highWater).toBe(HIGH_WATER);
 });
 
-describe("refused, and left as it is:", () => {
+describe("refuses a directory, and leaves it unchanged:", () => {
   test("a file named `state` that belongs to another program", async () => {
     await write("state", encodeUtf8("mine"));
     await expectRefused("/data/state at byte 0: it is not a Rust tsoracle file");
@@ -135,7 +135,7 @@ describe("refused, and left as it is:", () => {
     await expectRefused("bytes free, but the takeover needs");
   });
 
-  test("one in which the original was started again, with its old `state`", async () => {
+  test("one in which Rust tsoracle was started again, with its old `state`", async () => {
     await takeOver();
     await write("state", stateFile(HIGH_WATER + 100));
     await expectRefused("both programs may have granted values");
@@ -150,7 +150,7 @@ describe("refused, and left as it is:", () => {
   });
 });
 
-test("the way back: with its old files and without our journal, the original's data is taken over anew", async () => {
+test("after a rollback to its old files without our journal, the data of Rust tsoracle is taken over again", async () => {
   await takeOver();
   for (const name of ["state", "dense"]) {
     await disk.rename(`${directory}/${name}.before-takeover`, `${directory}/${name}`);

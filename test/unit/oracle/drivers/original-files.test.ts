@@ -36,7 +36,7 @@ test("the checksum is CRC-32C", () => {
   expect(crc32c(new TextEncoder().encode("123456789"))).toBe(0xe3069283);
 });
 
-describe("files as the original writes them", () => {
+describe("reads the files that Rust tsoracle writes", () => {
   test("state", () => {
     expect(decodeState("state", hex("54534f5201f4010000000000005ef91852"))).toBe(500);
   });
@@ -99,7 +99,7 @@ const decodeAny = (name: string, bytes: Uint8Array): unknown => {
 };
 
 property(
-  "sequences and leases of the original are read as it wrote them",
+  "sequences and leases of Rust tsoracle are read as it wrote them",
   fc.property(sequences, leases, (next, held) => {
     expect(decodeDense("dense", denseFile(next)).next).toEqual(new Map(next));
     expect(decodeLeases("leases", leasesFile(held))).toEqual([...held].sort((a, b) => a.id - b.id));
@@ -107,7 +107,7 @@ property(
 );
 
 property(
-  "a file of the original that is cut off, longer or changed anywhere is refused, with its name and an offset",
+  "a truncated, extended or altered file of Rust tsoracle is refused, with its name and an offset",
   fc.property(anyFile, fc.nat(), fc.integer({ min: 1, max: 255 }), ([name, file], drawn, bits) => {
     const at = drawn % file.length;
     const flipped = file.slice();
@@ -151,7 +151,7 @@ test.each([
   expect(() => decodeAny(name, withChecksum(hex(bytes)))).toThrow(reason);
 });
 
-describe("what they say, as our state", () => {
+describe("the state that is converted from those files", () => {
   const state = { highWater: 150, sequences: { maxKeys: 10_000n, next: new Map() } };
 
   test("no timestamp up to the bound of any lease is granted again", () => {
@@ -161,7 +161,7 @@ describe("what they say, as our state", () => {
     expect(tables.highWater).toBe(bound);
   });
 
-  test("a lease that the original has let expire stays so, and others keep at most their ttl", () => {
+  test("a lease that expired in Rust tsoracle stays expired, and others keep at most their ttl", () => {
     const later = { ...LEASE, id: 300, bound: 300, expiresAtMs: 9_000, holderEpoch: 4n };
     const tables = convertRustState(
       { ...state, leases: [LEASE, { ...later, isSuperseded: false }] },

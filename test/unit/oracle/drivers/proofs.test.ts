@@ -46,7 +46,7 @@ async function leading(store: AskedStore) {
   return { driver, events };
 }
 
-test("a commit proves nothing to those who ask after it has begun", async () => {
+test("a commit does not prove leadership to callers that arrive after it has begun", async () => {
   const store = new AskedStore();
   const { driver } = await leading(store);
   const held = withResolvers<void>();
@@ -64,7 +64,7 @@ test("a commit proves nothing to those who ask after it has begun", async () => 
   expect([await first, await third]).toEqual([true, false]);
 });
 
-test("a store that has failed permanently gives its leadership up, also while that waits", async () => {
+test("a permanent store failure ends the leadership, even while a subscriber waits for an event", async () => {
   const store = new AskedStore();
   const { driver, events } = await leading(store);
   const next = events.next();

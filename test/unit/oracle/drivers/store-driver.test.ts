@@ -136,7 +136,7 @@ describe("group commit", () => {
     });
   });
 
-  test("claims are not visible before their commit returned, and not there where it was refused", async () => {
+  test("claims are not visible before their commit returned, and not there if it was refused", async () => {
     const store: FencedStore = Object.assign(new SharedRow().process(), { claims: true });
     const driver = storeDriver(store);
     const { leaderEpoch } = await subscribed(driver);
@@ -170,7 +170,7 @@ describe("group commit", () => {
     expect(seen()).toEqual([5_000, { first: 0n, count: 1, atMs: 1_000 }]);
   });
 
-  test("a command without changes needs no commit where no other process can lead", async () => {
+  test("a command without changes needs no commit if no other process can lead", async () => {
     const driver = memoryDriver();
     const { leaderEpoch } = await subscribed(driver);
     const { commits } = driver;
@@ -181,7 +181,7 @@ describe("group commit", () => {
     expect(driver.commits).toBe(commits);
   });
 
-  test("where others can lead, the store is asked even then: the state in memory may be outdated", async () => {
+  test("if others can lead, the store is still asked: the state in memory may be outdated", async () => {
     const row = new SharedRow();
     const { driver, leaderEpoch } = await sharing(row);
     await row.process().open(row.nextEpoch());
@@ -364,7 +364,7 @@ describe("a failure that is final", () => {
     expect(store.calls).toHaveLength(1);
   });
 
-  test("without a subscriber is reported to the next one, and is no unhandled rejection", async () => {
+  test("without a subscriber is reported to the next one, and is not an unhandled rejection", async () => {
     const row = new SharedRow();
     const { driver, store, events } = await sharing(row);
     const failure = new OracleError("TSO_STORAGE", "the disk failed");
@@ -411,7 +411,7 @@ describe("a failure that is final", () => {
 });
 
 describe("the queue", () => {
-  test("has a bound, and says so", async () => {
+  test("is bounded, and reports when it is full", async () => {
     const driver = memoryDriver({ queueMax: 3 });
     await subscribed(driver);
     const gate = withResolvers<MemoryCommit>();
@@ -499,7 +499,7 @@ describe("confirm", () => {
     expect(await driver.confirm(again)).toBe(false);
   });
 
-  test("is false where the store does not answer", async () => {
+  test("is false if the store does not answer", async () => {
     const row = new SharedRow();
     const { driver, store, leaderEpoch } = await sharing(row);
     store.faults.push(() => new Error("the connection broke"));
@@ -525,7 +525,7 @@ describe("confirm", () => {
     expect(await driver.confirm(next)).toBe(true);
   });
 
-  test("is true immediately, without a commit, where the store is exclusive", async () => {
+  test("is true immediately, without a commit, if the store is exclusive", async () => {
     const driver = memoryDriver();
     const { leaderEpoch } = await subscribed(driver);
     const gate = withResolvers<MemoryCommit>();

@@ -87,7 +87,7 @@ test("a vote with a flipped bit is dropped, counted and reported, and later ones
   expect(received.messages).toEqual([ACCEPTED]);
 });
 
-test("no flipped bit in the whole frame makes another vote of it", () => {
+test("no flipped bit in a frame turns it into a different vote", () => {
   for (const damaged of flipped(framed([messageCodec.encode(ACCEPTED)]))) {
     connect().onFrame(damaged);
     for (const message of received.messages.splice(0)) expect(message).toEqual(ACCEPTED);

@@ -147,7 +147,7 @@ test("M8: a new disk joins as a learner, catches up, and is promoted", () => {
   expect(rolesIn(cores.configuration)).toEqual(["1 voter", "2 voter", "3 voter", "4 voter"]);
 });
 
-test("M1: a change names a member that it applies to, and one voter at most comes or goes", () => {
+test("M1: a change must apply to the member that it names, and adds or removes at most one voter", () => {
   const refused = (change: MemberChange) => cores.change(change);
   const reason = (text: string) => ({ type: "refused", reason: text });
   const { leader } = cores;
@@ -160,7 +160,7 @@ test("M1: a change names a member that it applies to, and one voter at most come
   expect(before.version).toBe(1);
 });
 
-test("M2: a leader changes the members once at a time, and not before it has decided something", () => {
+test("M2: a leader makes one membership change at a time, and only after it has decided an entry", () => {
   const { leader } = cores;
   cores.isLost = ({ from }) => from === leader;
   const address = (text: string) =>
@@ -194,7 +194,7 @@ test("M3: what is proposed during a change waits until that is decided", () => {
   expect(cores.at(leader).state.log.last).toBeGreaterThan(at);
 });
 
-test("M4: a removed member is told so, and costs no election", () => {
+test("M4: a removed member is notified, and causes no election", () => {
   const { leader } = cores;
   const removed = FOUNDERS.find((id) => id !== leader) ?? 0;
   cores.change({ type: "remove", id: removed as NodeId });
@@ -243,7 +243,7 @@ test("P2: a promoted node votes before it knows of its promotion", () => {
   expect(cores.leader).toBe(second);
 });
 
-test("M4: a removed node that hears of it several changes later costs no election", () => {
+test("M4: a node that learns of its removal several changes later causes no election", () => {
   const { leader } = cores;
   const removed = FOUNDERS.find((id) => id !== leader) ?? 0;
   cores.isLost = ({ from, to }) => from === removed || to === removed;
@@ -282,7 +282,7 @@ test("C1: a voter that was away follows a leader whom it does not know yet", () 
   expect(cores.at(away).state).toMatchObject({ decidedThrough, configuration });
 });
 
-test("a voter learns that it was left alone from those who know it, also from removed members", () => {
+test("a voter learns from its peers, including removed ones, that it is the only voter left", () => {
   const { leader } = cores;
   const [first, second] = FOUNDERS.filter((id) => id !== leader) as [number, number];
   cores.change({ type: "remove", id: first as NodeId });

@@ -281,7 +281,7 @@ describe("the input campaign", () => {
     expect(node.inspect().role).toBe("follower");
   });
 
-  test("is ignored at a node that is no voter", () => {
+  test("is ignored at a node that is not a voter", () => {
     const image = { ...genesis.image, promised: ballot(0, 1) };
     const recovered = {
       node: 1 as NodeId,

@@ -85,7 +85,7 @@ test("a 17th learner is refused, and told how to make room", async () => {
   });
 });
 
-test("a disk that replaces that of a learner is taken, although there are 16", async () => {
+test("a disk that replaces that of a learner is admitted, although there are 16 learners", async () => {
   expect(await join("node-5:7000")).toMatchObject({
     answer: { type: "joined", node: 18 },
     changes: ["remove", "add-learner"],

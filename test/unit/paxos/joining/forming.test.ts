@@ -582,7 +582,7 @@ describe("the answer of a formed peer", () => {
     );
   });
 
-  test("stops a node that is no member", () => {
+  test("stops a node that is not a member", () => {
     const four = 4 as NodeId;
     const forming = newForming({ node: four, list: listed(1, 2, 3, 4) });
     expect(receivesFormed(forming).fatal).toEqual({
@@ -646,7 +646,7 @@ describe("the answer of a formed peer", () => {
     ["a process that belongs to no cluster", peer(2)],
     ["a process of another cluster", peer(2, idOf("e"))],
     ["a process on another disk", { ...peer(2, idOf("c")), storageId: idOf("9") }],
-  ])("is not believed of %s", (_, from) => {
+  ])("is not trusted from %s", (_, from) => {
     expect(receivesFormed(newForming({ founding: pledged }), {}, from)).toEqual({
       sends: [],
       problems: [],

@@ -159,7 +159,7 @@ describe("a founder whose disk was lost", () => {
     await waitForCatchUp(lost);
   });
 
-  test("warns of a list that differs only where it has another address for a member", async () => {
+  test("warns of a list that differs only if it has another address for a member", async () => {
     world = new NodeWorld(3, 20); // the entry that adds the node comes after its id
     const join = {};
     for (const id of world.ids) await world.start(id, { join });
@@ -197,7 +197,7 @@ describe("a founder whose disk was lost", () => {
     expect(problems().filter((each) => each.includes("node-2"))).toEqual([]);
   });
 
-  test("is told so without them, although no member has its address any more", async () => {
+  test("is told to use --join, even if no member has its address any more", async () => {
     await world.startAll();
     await world.apply("one");
     const leader = (await world.leader()).node.node;
@@ -212,7 +212,7 @@ describe("a founder whose disk was lost", () => {
 });
 
 describe("a change of the members", () => {
-  test("is refused where it would stop the cluster, or is none", async () => {
+  test("is refused if it would stop the cluster or change nothing", async () => {
     await world.startAll();
     const leader = (await world.leader()).node.node;
     const [other = leader, third = leader] = world.ids.filter((id) => id !== leader);

@@ -62,11 +62,11 @@ const commandsOf = (id: number): readonly string[] => world.running(id).machine.
 describe.each([
   ["its whole log", 100_000],
   ["a snapshot and the log after it", 8],
-])("from %s", (_, snapshotEntries) => {
+])("recovery from %s", (_, snapshotEntries) => {
   const core = { snapshotEntries, snapshotBytes: 2 ** 30 };
 
   test.each([1, 2, 3] as NodeId[])(
-    "of node %s, with all that was acknowledged there",
+    "of node %s keeps everything that was acknowledged there",
     async (left) => {
       for (const id of world.ids) await world.start(id, { core });
       for (let count = 1; count <= 20; count++) await world.apply(`command ${count}`);

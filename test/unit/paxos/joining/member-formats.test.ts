@@ -33,7 +33,7 @@ async function membersWithoutFormat(): Promise<readonly number[]> {
   return (await world.leader()).node.membersWithoutFormat(2);
 }
 
-test("an old member is named until a new release has said on its disk what it reads", async () => {
+test("an old member is listed until a new release on its disk has reported its formats", async () => {
   await world.start(1);
   await world.start(2);
   await startOld(3);

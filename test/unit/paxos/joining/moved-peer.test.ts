@@ -11,7 +11,7 @@ import { IdleTimers } from "../../../../src/testing/failover/idle-timers.ts";
 const A = 1 as NodeId;
 const B = 2 as NodeId;
 
-test("can be sent entries again, although its lane was blocked", async () => {
+test("a moved member receives entries again, although its lane was blocked", async () => {
   const timers = new IdleTimers();
   const network = new MemoryNetwork({ timers });
   const told: boolean[] = [];

@@ -132,7 +132,7 @@ test("M10: a second recovery, on a member that joined, stops the nodes of both o
   await expectToRun(4);
 });
 
-test("M10: survivors that were recovered separately do not stop each other, and say so", async () => {
+test("M10: survivors that were recovered separately do not stop each other, and report the conflict", async () => {
   for (const place of [1, 2]) await recover(place);
   await world.start(1);
   await join(4, at(1), at(2));
@@ -168,7 +168,7 @@ test("M10: a recovery that was cut off before it sealed the old files stops no n
   expect(storage.lineage?.predecessorsOf(node.status().clusterId ?? "")).toEqual([]);
 });
 
-test("M10: a node stops even if its marker cannot be written, and says that", async () => {
+test("M10: a node stops even if its marker cannot be written, and reports the failure", async () => {
   await recover(1);
   const { node } = await world.start(2);
   await world.pass(100);
@@ -178,7 +178,7 @@ test("M10: a node stops even if its marker cannot be written, and says that", as
   await expect(node.done).rejects.toThrow("No marker file could be written");
 });
 
-test("M10: a torn line of predecessors spoils no later one", async () => {
+test("M10: a torn line of predecessors does not corrupt later lines", async () => {
   const [own, first, second] = ["a", "b", "c"].map((digit) => digit.repeat(32)) as [
     string,
     string,

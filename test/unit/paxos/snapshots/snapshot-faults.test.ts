@@ -135,7 +135,7 @@ describe("a cluster of one whose newest snapshot is damaged (S4)", () => {
   });
 });
 
-describe("a state machine that needs long to build the state of a snapshot", () => {
+describe("a state machine that is slow to restore a snapshot", () => {
   class Slow extends ListMachine {
     readonly #finish: (build: () => Prepared | Promise<Prepared>) => Promise<Prepared>;
     constructor(finish: (build: () => Prepared | Promise<Prepared>) => Promise<Prepared>) {

@@ -17,7 +17,7 @@ function metaOf(id: string) {
   return { id, slot: slot(1), origin, chain: 0, configuration, bytes: 1_000, sha256: "" };
 }
 
-test("nothing more: their chunks are freed immediately", async () => {
+test("snapshots that are abandoned while the disk hangs write nothing more, and free their chunks", async () => {
   let hang: (release: () => void) => void = () => undefined;
   const hangs = new Promise<() => void>((resolve) => {
     hang = resolve;

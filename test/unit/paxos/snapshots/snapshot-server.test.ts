@@ -21,7 +21,7 @@ const server = () =>
 const ask = (position: number) =>
   ({ type: "snapshot-request", snapshot, position, length: 16 }) as const;
 
-test("a piece that the disk is reading is not read once more for the same peer", () => {
+test("a chunk that is being read is not read again for the same peer", () => {
   const sender = server();
   const work = sender.onRequest(peer, ask(0), 0);
   if (work === undefined || !("type" in work) || work.type !== "read") throw new Error("no read");
@@ -35,14 +35,14 @@ test("a piece that the disk is reading is not read once more for the same peer",
   });
 });
 
-test("a peer waits for 256 pieces at most", () => {
+test("a peer waits for 256 chunks at most", () => {
   const sender = server();
   const answers = Array.from({ length: 300 }, (_, i) => sender.onRequest(peer, ask(16 * i), 0));
   expect(answers.filter((answer) => answer !== undefined)).toHaveLength(256);
 });
 
 describe("a snapshot that a peer finds damaged (S5)", () => {
-  test("is checked, and then not again for a while if it is in order", () => {
+  test("is checked, and then not again for a while if it is intact", () => {
     const { snapshotTicks } = resolveCoreOptions({});
     const sender = server();
     expect(sender.doubt(snapshot, 0)).toMatchObject({ type: "check", meta: { id: snapshot } });

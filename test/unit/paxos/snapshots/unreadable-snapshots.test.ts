@@ -36,24 +36,27 @@ test.each([
   ["newest", "data"],
   ["older", "meta"],
   ["newest", "meta"],
-])("of the %s one, in its .%s file", async (which, extension) => {
-  const [older, newest] = snapshots;
-  const file = `${(which === "older" ? older : newest)?.id}.${extension}`;
-  failReads(file);
-  const found = await inspectWal({ directory: "/data", disk: world.disk(1) });
-  expect(found.snapshots).toEqual([which === "older" ? newest : older]);
-  expect(found.unusable).toEqual([`/data/snapshots/${file}: the disk cannot read it (EIO)`]);
+])(
+  "a node starts although the %s snapshot has an unreadable .%s file",
+  async (which, extension) => {
+    const [older, newest] = snapshots;
+    const file = `${(which === "older" ? older : newest)?.id}.${extension}`;
+    failReads(file);
+    const found = await inspectWal({ directory: "/data", disk: world.disk(1) });
+    expect(found.snapshots).toEqual([which === "older" ? newest : older]);
+    expect(found.unusable).toEqual([`/data/snapshots/${file}: the disk cannot read it (EIO)`]);
 
-  const { machine, storage } = await world.start(1, { core });
-  await world.until("it has its state", () => machine.commands.length === 60);
-  for (let each = 1; each <= 30; each++) await world.apply(`later ${each}`);
-  await world.until("there are two newer ones", () =>
-    storage.snapshots().every(({ slot }) => slot > (newest?.slot ?? 0)),
-  );
-  expect(await world.disk(1).list("/data/snapshots")).not.toContain(file);
-});
+    const { machine, storage } = await world.start(1, { core });
+    await world.until("it has its state", () => machine.commands.length === 60);
+    for (let each = 1; each <= 30; each++) await world.apply(`later ${each}`);
+    await world.until("there are two newer ones", () =>
+      storage.snapshots().every(({ slot }) => slot > (newest?.slot ?? 0)),
+    );
+    expect(await world.disk(1).list("/data/snapshots")).not.toContain(file);
+  },
+);
 
-test("it is not deleted by a start: the next one may be able to read it", async () => {
+test("an unreadable snapshot is kept, because a later start may be able to read it", async () => {
   for (const { id } of snapshots) {
     failReads(`${id}.meta`);
     const options = { directory: "/data", node: 1, disk: world.disk(1), segmentBytes: 65_536 };

@@ -65,7 +65,7 @@ describe("a process that dies while it writes", () => {
   });
 });
 
-describe("refused, with what to do", () => {
+describe("refuses, and gives a remedy for", () => {
   test("any changed byte", async () => {
     const disk = await diskWith(FIRST);
     const bytes = disk.bytesOf(PATH);
@@ -97,7 +97,7 @@ describe("refused, with what to do", () => {
   });
 });
 
-test("they replace the addresses of the members until a newer configuration is decided", () => {
+test("new addresses replace those of the members until a newer configuration is decided", () => {
   const members = [1, 2, 3].map((id) => ({ id: id as NodeId, address: `old-${id}:1`, prio: id }));
   expect(membersOf({ version: 1, members }, FIRST)).toEqual([
     { id: 1, address: "10.0.0.1:7000", prio: 1 },

@@ -96,7 +96,7 @@ async function expectWhole(disk: Disk, directory: string): Promise<void> {
   }
 }
 
-test("no node starts on it before the last step, and one does after", async () => {
+test("a node can start on a new directory only after the last step", async () => {
   const disk = new FaultyDisk();
   await buildDirectory(disk, "/data", content());
   const refused = await openWal({ directory: "/data", node: NODE, disk }).catch(String);
@@ -107,7 +107,7 @@ test("no node starts on it before the last step, and one does after", async () =
   await expectWhole(disk.powerCut("drops"), "/data");
 });
 
-test("whatever a process that dies has left, the next run completes it", async () => {
+test("the next run completes a directory after a crash at any point", async () => {
   const make = async (disk: Disk): Promise<void> => {
     await buildDirectory(disk, "/data", content());
     await completeDirectory(disk, "/data");
@@ -134,7 +134,7 @@ test("whatever a process that dies has left, the next run completes it", async (
   expect([...ends]).toEqual(["incomplete", "complete"]);
 });
 
-test("what another command has made stays", async () => {
+test("a directory that another command has created is kept", async () => {
   const disk = new FaultyDisk();
   await buildDirectory(disk, "/data", content());
   await expect(buildDirectory(disk, "/data", { ...content(), command: "another" })).rejects.toThrow(

@@ -149,7 +149,7 @@ describe("the log continues", () => {
   );
 });
 
-test("a disk that is full leaves the old files as they were, and nothing beside them", async () => {
+test("a full disk leaves the old files unchanged, and no new ones", async () => {
   const made = await survivorDisk({ commands });
   const disk = made();
   disk.capacityBytes = 200_000; // a copy of the log does not fit
@@ -161,7 +161,7 @@ test("a disk that is full leaves the old files as they were, and nothing beside 
   expect((await start(disk)).payloads).toEqual(["one", "two", "three", "four"]);
 });
 
-test("whenever it dies, the old files or the new ones can be used, and it can be repeated", async () => {
+test("after a crash at any point, the old or the new files are usable, and the replacement can be repeated", async () => {
   const snapshot = { through: 3, bytes: new Uint8Array(500).fill(3) };
   const made = await survivorDisk({ commands, snapshot });
   const whole = made();

@@ -93,7 +93,7 @@ test("a snapshot cannot be finished twice", async () => {
   await expect(sink.finish(point)).rejects.toThrow("a snapshot is finished or discarded once");
 });
 
-describe("is refused, with the file, the offset and what to do:", () => {
+describe("refuses with the file, the offset and a remedy:", () => {
   test.each<readonly [what: string, write: () => Promise<void>, says: RegExp]>([
     [
       "a gap",

@@ -32,6 +32,7 @@ import type { LogStatus } from "../server/shared/log-status.ts";
 import { realTimers, type Timers } from "../timers.ts";
 import { listVersions } from "./activation.ts";
 import { Application } from "./application.ts";
+import { listBases } from "./archive/bases.ts";
 import { readBackup } from "./backup.ts";
 import { findCacheLimit } from "./heap.ts";
 import { describeMissingMachine, RetiredMachine } from "./legacy/retired-machine.ts";
@@ -232,6 +233,7 @@ async function openLog(
   let transport: OpenTransport;
   try {
     checkStorage(storage, options);
+    await checkNewCluster(storage, options, world);
     transport = world.transport ?? (await createTransport(storage, options, world));
   } catch (error) {
     await storage.close();
@@ -281,6 +283,24 @@ function checkStorage(storage: LogStorage, { directory, address, init }: Resolve
       `${directory} belongs to a cluster of ${members.length} nodes, so this node needs id and peers`,
     );
   }
+}
+
+/**
+ * Every founder pledges its disk before the cluster forms (rule I7). If an archive already exists,
+ * an unpledged disk can therefore only found a second cluster, which would repeat its numbers.
+ */
+async function checkNewCluster(
+  { founding }: LogStorage,
+  { directory, archive, join }: ResolvedOptions,
+  { archiveDisk = nodeDisk }: World,
+): Promise<void> {
+  if (archive === undefined || join !== undefined || founding.type !== "unformed") return;
+  // An unreadable volume never stops a node. The archive's keeper reports it.
+  const listed = await listBases(archiveDisk, archive.directory).catch(() => undefined);
+  if (listed === undefined || listed.bases.length === 0) return;
+  throw invalidOption(
+    `${directory} has no data, but ${archive.directory} has the archive of a cluster, whose numbers a new cluster would issue again. Check the path and the volume. If that cluster still runs, join it. If its data is lost, restore the archive: see docs/operations/undo.md#restore. To start again from nothing, use an empty archive directory`,
+  );
 }
 
 async function createTransport(

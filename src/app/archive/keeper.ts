@@ -1,6 +1,6 @@
 /** Keeps the archive of the option `archive`: it runs sessions, prunes, and reports the state. */
 import { join } from "node:path";
-import { messageOf, OracleError } from "../../base/errors.ts";
+import { OracleError } from "../../base/errors.ts";
 import type { DirectoryLock } from "../../disk/disk.ts";
 import { storageError } from "../../disk/storage-error.ts";
 import { DAY_MS } from "../../format.ts";
@@ -246,7 +246,7 @@ export class ArchiveKeeper {
   }
 
   /**
-   * After a start with `init` on a lost volume, an empty state would become the newest base, and
+   * A new cluster on lost volumes would make its empty state the newest base, and
    * the real ones would be pruned in time. A restored cluster has the feeds of the archived one.
    */
   #checkOwner(newest: Base | undefined): void {
@@ -335,7 +335,7 @@ export class ArchiveKeeper {
     const { detail } = storageError(this.#root, error);
     const problem = `the archive in ${this.#root} ${what}, and this node keeps trying: ${detail}`;
     if (problem !== known) {
-      this.#parts.logger.error({ event: "archive-failed", error: messageOf(error) }, problem);
+      this.#parts.logger.error({ event: "archive-failed" }, problem);
     }
     return problem;
   }

@@ -181,12 +181,34 @@ describe("the directory", () => {
     disk.before = ({ name, path }) => {
       if (!/^(read|list)/.test(name) && path !== `${ARCHIVE}/_bases`) writes.push(path);
     };
-    await using run = await start({ disk, seed: 1 });
+    const archivers: number[] = [];
+    await using run = await start({ disk, seed: 1, archivers });
+    archivers.push(1);
+    await run.cluster.deploy(1, machines);
     await run.put("a", 2);
     await run.cluster.skip(3 * DAY_MS);
     await run.put("a", 3);
     expect(run.cluster.node(1).status().problems.join()).toContain("belongs to another cluster");
     expect(writes).toEqual([]);
+  });
+
+  test.each([1, 3])("keeps %i empty disks from restarting its sequences", async (nodes) => {
+    const old = await start({ nodes });
+    await old.put("a", 1);
+    await old.cluster.until(
+      "a base exists",
+      () => old.cluster.node(1).status().archive?.ranges.length === 1,
+    );
+    const disk = await copyArchive(old.disk);
+    await old.cluster.end();
+    await expect(start({ disk, nodes, seed: 1 })).rejects.toThrow("would issue again");
+  });
+
+  test("admits an empty disk that joins its cluster", async () => {
+    await using run = await start({ archivers: [1, 2] });
+    await run.put("a", 1);
+    const id = await run.cluster.join();
+    expect(await run.cluster.node(id).machines.a.put([2])).toBe(2n);
   });
 
   test("gets no further files while it is full, and is repaired afterwards", async () => {

@@ -64,6 +64,8 @@ class Listing implements Losses {
   readonly #isKey: ((key: Position) => boolean) | undefined;
   readonly #progress = new Progress("reading the archive", "changes");
   readonly #problems = new Set<string>();
+  /** The names that were compared with each filter. */
+  readonly #names = { command: new Set<string>(), table: new Set<string>() };
   #read = 0;
 
   constructor(flags: ChangesFlags, contents: Contents) {
@@ -164,10 +166,12 @@ class Listing implements Losses {
   /** Returns undefined unless the command passes the filters, and otherwise its writes of `--key`. */
   #match({ command, writes }: CommandItem): readonly Version[] | undefined {
     const { command: wanted = command, table } = this.#flags;
+    this.#names.command.add(command);
     if (command !== wanted) return undefined;
     if (table === undefined) return [];
     const versions: Version[] = [];
     for (const write of decodeWrites(writes)) {
+      this.#names.table.add(write.table);
       if (write.table !== table) continue;
       if (this.#isKey === undefined) return [];
       if (this.#isKey(write.key)) versions.push([write.key, write.row]);
@@ -206,7 +210,20 @@ class Listing implements Losses {
       chunk = "";
     }
     yield chunk;
-    if (isEmpty) this.#note("no command in the archive matches");
+    if (isEmpty) this.#explainEmptyList();
+  }
+
+  /** A name may be misspelt, or be that of a renamed table, which is archived under its old name. */
+  #explainEmptyList(): void {
+    this.#note("no command in the archive matches");
+    for (const filter of ["command", "table"] as const) {
+      const wanted = this.#flags[filter];
+      const names = [...this.#names[filter]].sort();
+      if (wanted === undefined || names.length === 0 || names.includes(wanted)) continue;
+      this.#note(
+        `the searched changes have no ${filter} ${JSON.stringify(wanted)}. Their stored ${filter} names are: ${names.join(", ")}`,
+      );
+    }
   }
 }
 

@@ -149,6 +149,15 @@ test("a mistake is found, inspected and left out of a restore, which repeats no 
   expect((await verify()).code).toBe(0);
 });
 
+test("a filter with an unknown name lists the names that the archive has", async () => {
+  await recordIncident();
+  const explain = async (...filters: string[]) =>
+    (await read("changes", "shop", ...filters)).stderr;
+  expect(await explain("--table=sales", "--key=a")).toMatch(/"sales".*receipts/);
+  expect(await explain("--command=cleanup")).toMatch(/"cleanup".*cleanUp, sell/);
+  expect(await explain("--table=receipts", "--key=absent")).not.toContain("receipts");
+});
+
 test("the mistakes of a hurried user are refused, and create nothing", async () => {
   const { cursor } = await recordIncident();
   const foreign = `${cursor.slice(0, -1)}${cursor.endsWith("0") ? "1" : "0"}`;

@@ -10,6 +10,9 @@ export type OnFrame = (
   to: number,
 ) => void;
 
+/** The first three bytes of an HTTP/1 response, "HTT", if they are read as the length of a frame. */
+const HTTP1_LENGTH = 0x48_54_54;
+
 /** Splits a stream of bytes into frames (RFC 9113, 4.1). Buffers one frame at most. */
 export class FrameReader {
   readonly #onFrame: OnFrame;
@@ -111,7 +114,9 @@ export class FrameReader {
     if (length > this.#frameMax) {
       throw new ConnectionFault(
         ErrorCode.FRAME_SIZE_ERROR,
-        `a frame of ${length} bytes; the maximum is ${this.#frameMax}`,
+        length === HTTP1_LENGTH
+          ? "it answered in HTTP/1: use the gRPC port, not an HTTP port"
+          : `a frame of ${length} bytes; the maximum is ${this.#frameMax}`,
       );
     }
     return FRAME_HEAD_BYTES + length;

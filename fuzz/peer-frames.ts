@@ -3,7 +3,8 @@
  * Each frame must be rejected, or survive a round trip.
  */
 import { isDeepStrictEqual } from "node:util";
-import { charterCodec } from "../src/paxos/forming/charter.ts";
+import type { Configuration } from "../src/paxos/core/model/configuration.ts";
+import { charterCodec, membersOf } from "../src/paxos/forming/charter.ts";
 import { formingCodec } from "../src/paxos/forming/messages.ts";
 import { answerCodec, questionCodec } from "../src/paxos/joining/messages.ts";
 import {
@@ -29,6 +30,15 @@ const claim = {
   address: "10.0.0.2:7000",
 } as unknown as PeerIdentity;
 const parts = [new Uint8Array([1, 2, 3]), new Uint8Array(), new Uint8Array(200)];
+const { node, storageId } = claim;
+const address = "10.0.0.2:7000";
+const charter = { clusterId: "c1".repeat(16), founders: [{ id: node, storageId, address }] };
+const configuration = {
+  version: 1,
+  slot: 0,
+  members: membersOf(charter),
+  nextNodeId: 3,
+} as Configuration;
 
 await main({
   name: "peer-frames",
@@ -44,6 +54,13 @@ await main({
     encodeResponse({ type: "heard", frames: 2 ** 40 }),
     encodeResponse({ type: "answer", bytes: new Uint8Array([0x90]) }),
     encodeResponse({ type: "bye" }),
+    charterCodec.encode(charter),
+    formingCodec.encode({ type: "form-hello", list: [{ id: node, address }], heard: storageId }),
+    formingCodec.encode({ type: "formed", charter, configuration }),
+    questionCodec.encode({ type: "join", node, storageId, address, channels: ["a"], formats: [1] }),
+    questionCodec.encode({ type: "change", change: { type: "set-address", id: node, address } }),
+    answerCodec.encode({ type: "joined", node, charter, configuration }),
+    answerCodec.encode({ type: "refused", kind: "later", detail: "no leader" }),
   ],
   words: [
     "12",

@@ -1,5 +1,5 @@
 /**
- * The log of the example, checked as docs/guides/custom-log.md says: by the published suites, with
+ * The log of the example, checked as docs/guides/piggybacking.md says: by the published suites, with
  * nothing but the package.
  */
 import { setImmediate as turn } from "node:timers/promises";

@@ -26,6 +26,16 @@ function relativeLinks(page: string): { link: string; path: string; anchor: stri
     });
 }
 
+/** A page, optionally with an anchor after it or the title of a section before it. */
+const MENTION =
+  /(?:"(?<title>[^"\n]+)" in )?\b(?<page>(?:docs|deploy)\/[\w/-]+\.md)(?:#(?<anchor>[\w-]+))?/g;
+
+function isResolved({ title, page = "", anchor }: Record<string, string | undefined>): boolean {
+  if (!packed.has(page)) return false;
+  if (title !== undefined) return readFile(page).includes(`# ${title}\n`);
+  return anchor === undefined || findAnchors(readFile(page)).includes(anchor);
+}
+
 test("the archive contains exactly the pages that are checked here", () => {
   expect([...packed].filter((path) => path.endsWith(".md")).toSorted()).toEqual(
     PAGES.filter((page) => !CHECKOUT_ONLY.test(page)).toSorted(),
@@ -45,15 +55,15 @@ test("the index links to every page", () => {
   expect(SECTION_PAGES.filter((page) => !linked.includes(page))).toEqual([]);
 });
 
-test("every page that a message, a comment or a deployment file mentions exists", () => {
-  const files = ["src", "scripts", "bench", "examples", "deploy"]
+test("every page and heading that a message, a comment or a deployment file mentions exists", () => {
+  const files = ["src", "proto", "fuzz", "scripts", "bench", "examples", "deploy"]
     .flatMap((folder) => readdirSync(join(ROOT, folder), { recursive: true, withFileTypes: true }))
     .filter((entry) => entry.isFile())
     .map(({ parentPath, name }) => join(parentPath, name).slice(ROOT.length));
   const missing = [...files, ...PAGES].flatMap((file) =>
-    [...readFile(file).matchAll(/\b(?:docs|deploy)\/[\w/-]+\.md/g)]
-      .filter(([page]) => !packed.has(page))
-      .map(([page]) => `${file}: ${page}`),
+    [...readFile(file).matchAll(MENTION)]
+      .filter(({ groups }) => !isResolved(groups ?? {}))
+      .map(([mention]) => `${file}: ${mention}`),
   );
   expect(missing).toEqual([]);
 });

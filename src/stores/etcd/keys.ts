@@ -1,4 +1,4 @@
-/** The layout and encoding of the oracle's keys in etcd. See `docs/operations/etcd.md`. */
+/** The layout and encoding of the oracle's keys in etcd. See `docs/internals/storage.md`. */
 import { randomUUID } from "node:crypto";
 import { createCodec, record, text, u64 } from "../../base/encoding/shape.ts";
 import type { Holder } from "../shared/administration.ts";

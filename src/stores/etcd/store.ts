@@ -1,6 +1,6 @@
 /**
  * Stores the oracle's state in an etcd cluster. Any number of processes can share a prefix: one of
- * them serves, and another takes over if it fails. `docs/operations/etcd.md` explains why no number
+ * them serves, and another takes over if it fails. `docs/internals/storage.md` explains why no number
  * is granted twice.
  */
 

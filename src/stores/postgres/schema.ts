@@ -1,4 +1,4 @@
-/** The tables of one oracle. `docs/operations/postgres.md` describes their columns. */
+/** The tables of one oracle. `docs/internals/storage.md` describes their columns. */
 import type { Queryable } from "./connections.ts";
 import { resolveSchema } from "./options.ts";
 

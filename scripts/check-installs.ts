@@ -87,7 +87,7 @@ function ways(tarball: string): readonly Way[] {
   const pnpm = [join(tools, "node_modules/.bin/pnpm"), "add", "--store-dir", join(folder, "pnpm")];
   /** pnpm fails unless every package with an install script is explicitly allowed or denied. */
   const allowed = (builds = "") => ({
-    "pnpm-workspace.yaml": `allowBuilds:\n  protobufjs: false\n${builds}`,
+    "pnpm-workspace.yaml": `allowBuilds:\n  msgpackr-extract: false\n  protobufjs: false\n${builds}`,
   });
   const yarn = [process.execPath, join(tools, "node_modules/yarn/bin/yarn.js"), "add"];
   const yarn4 = [process.execPath, join(tools, "node_modules/@yarnpkg/cli-dist/bin/yarn.js")];

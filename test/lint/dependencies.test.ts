@@ -37,3 +37,12 @@ describe.each([
     );
   });
 });
+
+test("the setting for pnpm names every runtime dependency that has an install script", () => {
+  const { packages } = JSON.parse(read("package-lock.json"));
+  const names = Object.keys(packages)
+    .filter((path) => packages[path].hasInstallScript && !packages[path].dev)
+    .map((path) => path.replace(/.*node_modules\//, ""));
+  const setting = ["allowBuilds:", ...names.map((name) => `  ${name}: false`), "```"].join("\n");
+  expect(read("docs/getting-started/install.md")).toContain(setting);
+});

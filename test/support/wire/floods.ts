@@ -31,7 +31,7 @@ export interface Flood {
 }
 
 export interface Flooded {
-  readonly octets: number;
+  readonly bytes: number;
   /** Connections that the server ended, and why. */
   readonly ended: number;
   readonly reasons: ReadonlySet<string>;
@@ -228,7 +228,7 @@ export async function flood(
   const endsAt = performance.now() + 1_000 * seconds;
   const left = (): number => endsAt - performance.now();
   const reasons = new Set<string>();
-  let octets = 0;
+  let bytes = 0;
   let ended = 0;
   let opened = 0;
   const attack = async (): Promise<void> => {
@@ -239,7 +239,7 @@ export async function flood(
     const timer = setTimeout(() => peer.destroy(), left());
     for (const part of parts()) {
       if (peer.isOver) break;
-      octets += part.length;
+      bytes += part.length;
       if (!peer.write(part)) await drained(peer);
       else if (everyMs > 0) await delay(everyMs);
       else await turn();
@@ -254,5 +254,5 @@ export async function flood(
       while (left() > 0 && opened < CONNECTIONS_MAX) await attack();
     }),
   );
-  return { octets, ended, reasons };
+  return { bytes, ended, reasons };
 }

@@ -66,7 +66,7 @@ function cleanHistory(): Seen {
 function violationsOf(seen: Seen, recovery: RecoveryHistory): readonly unknown[] {
   return [
     ...checkTimestampOrder(seen.timestamps),
-    ...checkEpochOrder(seen.reigns),
+    ...checkEpochOrder(seen.epochs),
     ...checkSafePoint(seen.safePoints, seen.timestamps),
     ...checkSequence({ requests: seen.sequences }).violations,
     ...checkLeases({ ...seen, highWaters: [] }),

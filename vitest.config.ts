@@ -1,4 +1,5 @@
 import { defineConfig } from "vitest/config";
+import { DefaultReporter, JsonReporter, type TestModule } from "vitest/node";
 
 /** In-process tests that take too long for `npm test`. `verify` reports the time of each file. */
 const SLOW = [
@@ -45,6 +46,16 @@ const processes = {
 };
 const withPrograms = { ...processes, globalSetup: "test/support/processes/programs.ts" };
 
+/**
+ * Lists only the files that fail. Unlike the `minimal` reporter, it shows progress on a terminal,
+ * and does not hide what a passing test logs.
+ */
+class QuietReporter extends DefaultReporter {
+  protected override printTestModule(file: TestModule): void {
+    if (file.state() === "failed") super.printTestModule(file);
+  }
+}
+
 /** `npm test` passes `--mode quick`. CONTRIBUTING.md describes the tiers. */
 export default defineConfig(({ mode }) => {
   const isQuick = mode === "quick";
@@ -76,9 +87,12 @@ export default defineConfig(({ mode }) => {
       sequence: { groupOrder: 2 },
     }),
   ];
-  // `verify` cannot add arguments to the README's command.
-  const outputFile = isQuick ? process.env["QUICK_TEST_REPORT"] : undefined;
-  const report = outputFile === undefined ? {} : { reporters: ["default", "json"], outputFile };
   // One worker for each core of the smallest machine: by default, vitest keeps a core for itself.
-  return { test: { ...report, maxWorkers: 2, projects: isQuick ? quick : [...quick, ...others] } };
+  const maxWorkers = 2;
+  if (!isQuick) return { test: { maxWorkers, projects: [...quick, ...others] } };
+
+  // `verify` cannot add arguments to the README's command.
+  const outputFile = process.env["QUICK_TEST_REPORT"];
+  const json = outputFile === undefined ? [] : [new JsonReporter({ outputFile })];
+  return { test: { maxWorkers, projects: quick, reporters: [new QuietReporter(), ...json] } };
 });

@@ -5,6 +5,7 @@ import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { findSamples, readFile } from "../../test/support/manual.ts";
+import { findNoise } from "./test-output.ts";
 import { run } from "./user.ts";
 
 type Check = (clone: string, command: string) => void | Promise<void>;
@@ -15,7 +16,7 @@ const readme = readFile("README.md");
 
 export const CHECKS: ReadonlyMap<string, Check> = new Map<string, Check>([
   ["npm install && npm run demo", checkDemo],
-  ["npm test", (clone, command) => void runInShell(clone, command)],
+  ["npm test", checkTests],
   ["npx tsx examples/paxos-piggyback.ts", checkPiggyback],
   ["npm run cluster", (clone, command) => checkServer(clone, command, /--endpoints (\S+)\n/)],
   ["npm test -- property", checkProperties],
@@ -31,6 +32,15 @@ function checkDemo(clone: string, command: string): void {
     text.replace(/\d+(?=\/| ms| orders in flight)|(?<=node )\d(?=,)/g, "N");
   const output = runInShell(clone, command);
   assert(mask(output).includes(mask(shown)), `the demo printed:\n${output}`);
+}
+
+function checkTests(clone: string, command: string): void {
+  const output = runInShell(clone, `${command} 2>&1`, { NO_COLOR: "1" });
+  assert.deepEqual(
+    findNoise(output),
+    [],
+    `${command} must print one screen, without warnings or logs:\n${output}`,
+  );
 }
 
 function checkPiggyback(clone: string, command: string): void {

@@ -1,5 +1,6 @@
 /** No test is left out of the checks that run automatically. */
 import { expect, test } from "vitest";
+import { findNoise } from "../../scripts/package/test-output.ts";
 import { readFile } from "../support/manual.ts";
 import { readSource, sourceFiles } from "./modules.ts";
 
@@ -26,4 +27,17 @@ test("the workflow tests the oldest supported Node, the image's and the newest",
   const oldest = /"node": ">=([\d.]+)/.exec(readFile("package.json"))?.[1];
   const image = /FROM node:(\d+)/.exec(readFile("deploy/docker/Dockerfile"))?.[1];
   expect(workflow).toContain(`node: ["${oldest}", "${image}", current]`);
+});
+
+test.each([
+  ["a process warning", "(node:1) [TSO_UNKNOWN_OPTION] TsoracleWarning: ignored"],
+  ["the log of a test", "stdout | test/unit/a.test.ts > a\nhello"],
+  ["25 lines", "passed\n".repeat(25)],
+  ["a line that wraps beyond the screen", ".".repeat(2_000)],
+])("`verify` rejects %s in the output of `npm test`", (_, output) => {
+  expect(findNoise(output)).toHaveLength(1);
+});
+
+test("`verify` accepts a full screen from `npm test`, and npm's own warnings", () => {
+  expect(findNoise(`npm warn Unknown user config\n${"passed\n".repeat(24)}`)).toEqual([]);
 });

@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
 import { ScriptedWorld } from "../../support/client/client-world.ts";
+import { captureWarnings, unknownOption } from "../../support/warnings.ts";
 
 /** Resolves with the error or "granted", and the number of blocks that the node granted. */
 async function outcomeOf(call: (client: OracleClient) => Promise<unknown>) {
@@ -48,7 +49,9 @@ test("a request with another claim than its batch is refused", async () => {
 test.each([false, { class: "a" }, { chain: "a" }, { claimedBy: "a" }, { claimId: undefined }])(
   "the options %o still take a number",
   async (options) => {
+    const warnings = captureWarnings();
     const outcome = await outcomeOf((client) => client.getSeq("k", 1, options as never));
     expect(outcome).toEqual(["granted", 1]);
+    expect(warnings()).toEqual(Object.keys(options).map(unknownOption));
   },
 );

@@ -1,9 +1,9 @@
-import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
 import { defineMachine, table } from "../../../src/app/index.ts";
 import { DAY_MS } from "../../../src/format.ts";
 import { TestCluster } from "../../../src/testing/app/test-cluster.ts";
 import type { SimulatedOptions } from "../../../src/testing/failover/simulated-cluster.ts";
+import { captureWarnings } from "../../support/warnings.ts";
 
 const diary = defineMachine({
   state: { days: table<bigint, Date>() },
@@ -83,9 +83,9 @@ test("a new cluster abandons one that has not ended, and is unaffected by it", a
   void Promise.race([old.cluster.pass(100), old.write()]).finally(() => {
     hasResumed = true;
   });
-  const warning = once(process, "warning");
+  const warnings = captureWarnings();
   const { cluster, write } = await start();
-  expect(String(await warning)).toContain("abandoned");
+  expect(warnings()).toEqual([[undefined, expect.stringContaining("abandoned")]]);
   await expect(old.cluster.pass(1)).rejects.toMatchObject({ code: "TSO_CLOSED" });
   await old.cluster.end();
 

@@ -1,8 +1,9 @@
 /** Wrong values in commands and inputs, on whole nodes. */
-import { expect, onTestFinished, test, vi } from "vitest";
+import { expect, test } from "vitest";
 import { z } from "zod";
 import { command, defineMachine, table } from "../../../../src/app/index.ts";
 import { TestCluster } from "../../../../src/testing/index.ts";
+import { captureWarnings } from "../../../support/warnings.ts";
 
 function attempt(run: () => unknown): unknown {
   try {
@@ -52,12 +53,6 @@ const m = defineMachine({
   },
 });
 
-function watchWarnings(): () => unknown[][] {
-  const emit = vi.spyOn(process, "emitWarning").mockReturnValue();
-  onTestFinished(() => emit.mockRestore());
-  return () => emit.mock.calls.map(([message, options]) => [Object(options).code, message]);
-}
-
 test("a command cannot change tx.now, and its wrong arguments are explained", async () => {
   await using cluster = await TestCluster.start({ machines: { m } });
   const node = cluster.node(1);
@@ -100,7 +95,7 @@ test("a log of inputs keeps the results of those mistakes, also in a migration",
 });
 
 test("a prefix that selects everything or nothing is warned about once", async () => {
-  const warnings = watchWarnings();
+  const warnings = captureWarnings();
   await using cluster = await TestCluster.start({ machines: { m } });
   const node = cluster.node(1);
   await node.machines.m.list(["acme"]);
@@ -121,7 +116,7 @@ test("a prefix that selects everything or nothing is warned about once", async (
 
 test("a subclass of Date keeps its instant, and is warned about once", async () => {
   class ZonedDate extends Date {}
-  const warnings = watchWarnings();
+  const warnings = captureWarnings();
   await using cluster = await TestCluster.start({ machines: { m } });
   const dates = [new Date(1), new ZonedDate(2), new ZonedDate(3)];
   expect(await cluster.node(1).machines.m.echo(dates)).toStrictEqual(

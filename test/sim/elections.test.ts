@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 import {
   type Links,
   randomLinks,
@@ -7,7 +7,7 @@ import {
 } from "../support/paxos/election-world.ts";
 import { isQuick, SEEDED } from "../support/seeds.ts";
 
-/** Those that failed once are the last four. */
+/** The last four failed once. `scripts/elections.ts` runs 2,000 seeds. */
 const seeds = isQuick ? [1] : [1, 2, 3, 4, 29, 33, 40, 173];
 
 const kinds: readonly (readonly [
@@ -19,12 +19,12 @@ const kinds: readonly (readonly [
   ["stars", (seed) => shapedLinks("star", seed), 0],
   ["chains", (seed) => shapedLinks("chain", seed), 0],
   ["rings", (seed) => shapedLinks("ring", seed), 0],
-  ["random topologies, with false words of lost connections", randomLinks, 0.01],
+  ["random topologies, with false reports of lost connections", randomLinks, 0.01],
 ];
 
-describe.each(kinds)("on %s", (_, linksOf, falseHints) => {
+for (const [name, linksOf, falseHints] of kinds) {
   test.each(seeds)(
-    "a stable leader emerges if a node reaches a quorum, and otherwise no node campaigns (seed %i; 2,000 by `scripts/elections.ts`)",
+    `on ${name}, a stable leader emerges if a node reaches a quorum, and otherwise no node campaigns (seed %i)`,
     SEEDED,
     (seed) => {
       const report = runElection({ seed, links: linksOf(seed), falseHints });
@@ -36,4 +36,4 @@ describe.each(kinds)("on %s", (_, linksOf, falseHints) => {
       });
     },
   );
-});
+}

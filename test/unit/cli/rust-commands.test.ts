@@ -168,8 +168,8 @@ test("the table has at least sixty commands", () => {
   expect(accepted.length + replaced.length).toBeGreaterThanOrEqual(60);
 });
 
-const lines = accepted.map(([line, options = {}]) => ({ line, options }));
-test.each(lines)("tsoracle $line", async ({ line, options }) => {
+const lines = accepted.map(([line, options = {}]) => [line, options] as const);
+test.each(lines)("accepts tsoracle %s", async (line, options) => {
   const words = wordsOf(line);
   expect(suggestEquivalent(words)).toBeUndefined();
   expect(await parsed(words)).toMatchObject(options);

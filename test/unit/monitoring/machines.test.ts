@@ -46,7 +46,7 @@ test.each<[string, Partial<LogMachineStatus>]>([
     "differs from nodes 2 and 3; migration failed",
     { releaseVersion: 3, differsFrom: [2, 3], problems: [FAILED, "differs"] },
   ],
-])("a machine's state is: %s", (state, changes) => {
+])("a machine's state is '%s' with %j", (state, changes) => {
   expect(describeMachine({ ...LEDGER, ...changes })).toBe(state);
 });
 

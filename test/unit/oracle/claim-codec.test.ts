@@ -108,17 +108,17 @@ const CHANGES: readonly (readonly [ClaimChange, hex: string])[] = [
   [{ type: "sessions-opened", through: 7 }, "920391920f9107"],
 ];
 
-test.each(COMMANDS)("the bytes of the command $0.type", (command, hex) => {
+test.each(COMMANDS)("command %$, of type $type, has the expected bytes", (command, hex) => {
   expect(toHex(commandCodec.encode(command))).toBe(hex);
   expect(commandCodec.decode(fromHex(hex))).toEqual(command);
 });
 
-test.each(OUTCOMES)("the bytes of the outcome $0.type", (outcome, hex) => {
+test.each(OUTCOMES)("outcome %$, of type $type, has the expected bytes", (outcome, hex) => {
   expect(toHex(outcomeCodec.encode(outcome))).toBe(hex);
   expect(outcomeCodec.decode(fromHex(hex))).toEqual(outcome);
 });
 
-test.each(CHANGES)("the bytes of the change $0.type", (change, hex) => {
+test.each(CHANGES)("change %$, of type $type, has the expected bytes", (change, hex) => {
   expect(toHex(changesCodec.encode([change]))).toBe(hex);
   expect(changesCodec.decode(fromHex(hex))).toEqual([change]);
 });

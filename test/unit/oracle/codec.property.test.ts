@@ -55,7 +55,7 @@ describe("numbers at the limit of the encoding", () => {
     { ...takeOver, failoverAdvanceMs: most, maxClockJumpMs: most },
     { type: "advance", epoch: leader, now, atLeast: most },
     { type: "lease-acquire", epoch: leader, now, holder, holderEpoch: 0n, ttlMs: most },
-  ])("are refused in a $type by an outcome that can be read", (command) => {
+  ])("are refused in a $type with a decodable outcome (case %$)", (command) => {
     const { machine } = new OracleLife();
     machine.apply(commandCodec.encode(takeOver), at(leader));
     const outcome = outcomeCodec.decode(machine.apply(commandCodec.encode(command), at(leader)));

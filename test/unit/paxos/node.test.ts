@@ -428,7 +428,7 @@ describe("a wrong option is refused with its name and what it must be, and the s
       { dumpdirectory: "/tmp" },
       "dumpdirectory is not an option of a node; the options are storage,",
     ],
-  ])("%j", async (given, message) => {
+  ])("%o", async (given, message) => {
     world = new NodeWorld(1);
     await expect(world.start(1, { init: true, ...given })).rejects.toThrow(
       `TSO_INVALID_OPTION: ${message}`,

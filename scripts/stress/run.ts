@@ -54,7 +54,7 @@ export async function runSchedule(
       () => [],
       (error: unknown) => [messageOf(error)],
     );
-    const result = await stress.check(failure, injected, (from, to) => waits.between(from, to));
+    const result = await stress.check(errors, injected, (from, to) => waits.between(from, to));
     if (result.violations.length > 0 && injected.length === 0) run.save();
     return result;
   } finally {

@@ -36,8 +36,8 @@ describe.skipIf(isMissing("etcd"))("the oracle on three members of etcd", () => 
       members.callWithRetry(METHODS.txn, transaction([], [operation], []), { timeoutMs: 10_000 });
     const value = readBy(await ask(get(fence)), 0)?.value;
     if (value === undefined) throw new Error("no server has led yet");
-    const reign = fenceCodec.decode(value).reign + 1n;
-    await ask(put(fence, fenceCodec.encode({ reign, instance: "another" })));
+    const next = fenceCodec.decode(value).reign + 1n;
+    await ask(put(fence, fenceCodec.encode({ reign: next, instance: "another" })));
     members.close();
   }
 

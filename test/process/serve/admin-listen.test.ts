@@ -208,7 +208,9 @@ describe("a node alone", () => {
     expect(await admin.call("AddLearner", request(65_532))).toMatchObject({ ok: false });
     expect(await admin.call("AddLearner", request(65_533))).toEqual({
       code: status.RESOURCE_EXHAUSTED,
-      details: "message larger than max: 65537 octets, where 65536 are allowed",
+      details: expect.stringMatching(
+        /^message larger than max: 65537 octets, where 65536 are allowed$/,
+      ),
     });
     expect(await clientOf(serving).call("ListMembers")).toMatchObject({
       code: status.UNIMPLEMENTED,

@@ -117,6 +117,6 @@ export class Workplace {
 function findUnprivilegedUser(): { readonly uid: number; readonly gid: number } | undefined {
   if (process.getuid?.() !== 0) return undefined;
   const id = (flag: string): number =>
-    Number(execFileSync("sh", ["-c", `id ${flag} postgres 2>/dev/null || id ${flag} nobody`]));
+    Number(execFileSync("sh", ["-c", `id ${flag} postgres 2>/dev/null || id ${flag} "nobody"`]));
   return { uid: id("-u"), gid: id("-g") };
 }

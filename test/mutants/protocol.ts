@@ -591,6 +591,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
+    tests: ["test/unit/paxos/core/replica.test.ts"],
   },
   {
     name: "S2: a leader replaces its log by a snapshot",

@@ -207,6 +207,12 @@ test("M4: a removed member is notified, and causes no election", () => {
   expect(cores.at(leader).state.promised).toEqual(ballot);
 });
 
+test("M4: a removed member learns of its removal without waiting for a heartbeat", () => {
+  const removed = FOUNDERS.find((id) => id !== cores.leader) ?? 0;
+  cores.change({ type: "remove", id: removed as NodeId });
+  expect(cores.at(removed).state.configuration.version).toBe(2);
+});
+
 test("M6: a change is complete once a quorum of the new configuration knows that it is decided", () => {
   const { leader } = cores;
   const silent = ({ from, to }: Sent): boolean => from === leader && to !== leader;

@@ -353,6 +353,24 @@ test("a proposal whose slot is replaced by a snapshot has an unknown outcome (D4
   expect(proposals).toEqual([{ id, type: "unknown" }]);
 });
 
+test("S2: a snapshot that replaces undecided entries counts as a cut", () => {
+  const origin = ballot(1, 3);
+  const log = extend(genesis.entries, origin, "a", "b", "c");
+  const node = replica({ log, promised: origin, accepted: origin, decided: 1 });
+  const meta = {
+    id: "a".repeat(32),
+    slot: slot(2),
+    origin: ballot(2, 2),
+    chain: 1,
+    configuration: genesis.image.configuration,
+    bytes: 1,
+    sha256: "0".repeat(64),
+  };
+  const { persist } = node.step([{ type: "snapshot-pulled", meta }], 0);
+  // Without the cut, peers would mistake the shorter log for a rolled-back disk (I3).
+  expect(persist?.image).toMatchObject({ accepted: origin, last: 2, cut: 1 });
+});
+
 test("a new leader appends nothing after an undecided configuration (M3), and writes that it is decided with the next entry (W6)", () => {
   const { configuration, lastChain } = genesis.image;
   const origin = ballot(1, 3);

@@ -178,8 +178,9 @@ class Explorer {
       const place = this.#places.at(this.#state[index] ?? 0);
       const informed = this.#scope.changes === undefined ? NO_PEERS : informedOf(place, places);
       if (campaigners?.includes(index + 1)) {
-        for (const { to } of this.#places.acts(place, "campaigns", NO_PEERS))
+        for (const { to } of this.#places.acts(place, "campaigns", NO_PEERS)) {
           next.push(index, to.id);
+        }
       }
       for (const kind of counted) {
         for (const { to } of this.#places.acts(place, kind, informed)) next.push(index, to.id);

@@ -55,7 +55,7 @@ export type Act =
   /** A heartbeat round ends without an answer, and the node resends what is due. */
   | { readonly type: "round" }
   /**
-   * Enough rounds pass that a leader steps down or a candidate gives up. What it sends meanwhile is
+   * Enough rounds pass that a leader steps down or a candidate gives up. What it sends in them is
    * lost.
    */
   | { readonly type: "give-up" };

@@ -16,6 +16,17 @@ describe("a mutant applies cleanly, names existing tests, and can be selected by
   });
 });
 
+// The code under test may catch the ReferenceError, which would then look like the intended bug.
+test("no mutant calls a function that its file no longer mentions", () => {
+  const missing = MUTANTS.flatMap(({ edits }) => {
+    const sources = [...applyEdits(edits, read).values()].join("\n");
+    const called = edits.flatMap(({ replace }) => replace.match(/(?<![\w.#])\w+(?=\()/g) ?? []);
+    const occursOnce = (name: string) => sources.indexOf(name) === sources.lastIndexOf(name);
+    return called.filter((name) => !(name in globalThis) && occursOnce(name));
+  });
+  expect(missing).toEqual([]);
+});
+
 test("the list includes every file of mutants", () => {
   const files = readdirSync(new URL("test/mutants/", root)).filter((file) =>
     /^export const \w+_MUTANTS/m.test(read(`test/mutants/${file}`)),

@@ -22,16 +22,22 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "disk: a flush is reported one second early",
-    breaks: ["durability", "failover"],
+    breaks: ["durability"],
     edits: [
+      { file: "src/disk/spare-segment.ts", find: ".createDurable(", replace: ".create(" },
+      {
+        file: "src/disk/journal-writer.ts",
+        find: "await file.write(bytes, 0);",
+        replace: "await file.write(bytes, 0); await file.datasync();",
+      },
       {
         file: "src/disk/journal-writer.ts",
         find: "await segment.file.write(encoded.bytes, segment.end);",
-        replace:
-          "setTimeout((at) => segment.file.write(encoded.bytes, at).catch(() => {}), 1000, segment.end);",
+        replace: `await segment.file.write(encoded.bytes, segment.end);
+setTimeout(() => segment.file.datasync().catch(() => {}), 1000);`,
       },
     ],
-    tests: ["test/process/cluster/power.test.ts"],
+    tests: CRASHES,
   },
   {
     name: "disk: the directory is not flushed after a segment is created",
@@ -200,9 +206,10 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/disk/journal-writer.ts",
-        find: "await this.#disk.link(unfinished, path);",
-        replace:
-          "await this.#disk.remove(path).catch(() => {});\nawait this.#disk.link(unfinished, path);",
+        find: 'if (!isErrno(error, "EEXIST")) throw error;',
+        replace: `if (!isErrno(error, "EEXIST")) throw error;
+await this.#disk.remove(path);
+return this.#publish(unfinished, path);`,
       },
     ],
     tests: JOURNAL,

@@ -548,7 +548,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
         replace: "claim.clusterId === 'none'",
       },
     ],
-    tests: TRANSPORT,
+    tests: ["test/unit/paxos/peer-admission.test.ts"],
   },
   {
     name: "transport: a process is reported as lost although another connection to it is open",
@@ -644,7 +644,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
         replace: "false",
       },
     ],
-    tests: ["test/unit/paxos/node-trouble.test.ts"],
+    tests: ["test/sim/scenarios.test.ts"],
   },
   {
     name: "node: a damaged recording is replayed",

@@ -796,7 +796,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    tests: ["test/unit/oracle/machine.property.test.ts"],
+    tests: ["test/unit/oracle/snapshot.property.test.ts"],
   },
   {
     name: "state: a backup changes while it is being read",

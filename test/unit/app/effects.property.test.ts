@@ -159,6 +159,10 @@ property(
       fork.run(batch);
       if (delivery === "twice") fork.run(batch);
       const round = fork.finish();
+      // Replicas would skip such writes, but a pipelined round would read them.
+      for (const { result, writes } of round.batches.flatMap(({ calls }) => calls)) {
+        if (result.type === "failed") expect(writes, "a failed call's writes").toHaveLength(0);
+      }
       const { after, touched } = predict(model, orders, timestamp);
 
       if (parts === "stale") commit(EMPTY_ROUND);

@@ -4,15 +4,23 @@
  */
 import { afterEach, expect, test } from "vitest";
 import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
+import type { PeerTransportOptions } from "../../../src/paxos/transport/options.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 
 let world: NodeWorld;
 afterEach(() => world.end());
 
 /** @returns the time from the end of the interruption to the first entry that is applied, ms */
-async function interrupt(lostMs: number, silentMs: number): Promise<number> {
+async function interrupt(
+  lostMs: number,
+  silentMs: number,
+  options: PeerTransportOptions = {},
+): Promise<number> {
   world = new NodeWorld(3, 2);
-  await world.startAll();
+  for (const id of world.ids) {
+    const open = world.network.transport(`node-${id}:7000`);
+    await world.start(id, { transport: (claim, receiver) => open(claim, receiver, options) });
+  }
   await world.apply("before");
   await world.pass(2_000);
   const { node } = await world.leader();
@@ -50,3 +58,7 @@ test.each([
     expect(await interrupt(lostMs, silentMs)).toBeLessThan(2_500);
   },
 );
+
+test("a silent control lane reconnects the other lanes before they count as stalled", async () => {
+  expect(await interrupt(12_000, 8_000, { stallMs: 60_000 })).toBeLessThan(2_500);
+});

@@ -189,9 +189,8 @@ describe("the work that waits for the driver", () => {
     const timestamps = world.serving.getTs(1);
     await settle();
     const full = "3 requests wait for the log (limit 3)";
-    expect(await world.serving.getBlocks([{ key: "k", count: 1 }])).toEqual(
-      overloaded(`overloaded: ${full}`),
-    );
+    const excess = world.serving.getBlocks([{ key: "k", count: 1 }]);
+    expect(await Promise.race([excess, settle()])).toEqual(overloaded(`overloaded: ${full}`));
     expect(await world.serving.initSequence("i", 1n)).toEqual(overloaded(`overloaded: ${full}`));
     expect(await world.serving.acquireLease(LEASE)).toEqual(
       overloaded(`overloaded: persist leases: ${full}`),

@@ -49,9 +49,10 @@ function applyEdits(base: Release, { kind, edits }: Deployment, createName: () =
     const storedName = tables[at]?.[1];
     if (type === "add") {
       tables.push([name, name]);
-    } else if (storedName === undefined) {
       continue;
-    } else if (type === "rename") {
+    }
+    if (storedName === undefined) continue;
+    if (type === "rename") {
       tables[at] = [name, name];
     } else if (type === "rename-stored") {
       tables[at] = [name, storedName];

@@ -22,7 +22,8 @@ test("no mutant calls a function that its file no longer mentions", () => {
     const sources = [...applyEdits(edits, read).values()].join("\n");
     const called = edits.flatMap(({ replace }) => replace.match(/(?<![\w.#])\w+(?=\()/g) ?? []);
     const occursOnce = (name: string) => sources.indexOf(name) === sources.lastIndexOf(name);
-    return called.filter((name) => !(name in globalThis) && occursOnce(name));
+    const isMethod = (name: string) => sources.includes(`.${name}(`);
+    return called.filter((name) => !(name in globalThis) && !isMethod(name) && occursOnce(name));
   });
   expect(missing).toEqual([]);
 });

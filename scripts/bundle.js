@@ -42,6 +42,8 @@ const chunkOf = new Map();
 const { output } = await build({
   input: Object.fromEntries(ENTRIES.map((name) => [name, toSource(name)])),
   platform: "node",
+  // On a busy machine, this check would print a warning at random.
+  checks: { bundlerTimings: false },
   preserveEntrySignatures: "strict",
   transform: { target: "node20.19" },
   external: (id, importer, isResolved) => !isResolved && Boolean(importer) && !id.startsWith("."),

@@ -200,11 +200,16 @@ test("a restored cluster continues the archive of the option, and a new cluster 
   }
   await old.close();
 
-  const empty = await open("empty", true);
+  await expect(open("empty", true)).rejects.toMatchObject({
+    code: "TSO_INVALID_OPTION",
+    message: expect.stringContaining(at("archive")),
+  });
+  await (await start("empty")).node.close();
+  const other = await open("empty", false);
   await expect
-    .poll(() => empty.status().problems.join(), { timeout: 20_000 })
+    .poll(() => other.status().problems.join(), { timeout: 20_000 })
     .toContain("another cluster");
-  await empty.close();
+  await other.close();
 
   await expect(restore({ file: undefined, until: undefined })).rejects.toThrow(
     "until is undefined",

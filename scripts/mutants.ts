@@ -112,7 +112,8 @@ function killBySeeds(mutant: Mutant, copy: Copy): Verdict {
 /** Runs real nodes with these failures at their failpoints, as `npm run failpoints` does. */
 function killByFailpoints(mutant: Mutant, failures: string, copy: Copy): Verdict {
   const args = ["scripts/failpoints.ts", "--seed", "1", "--failures", failures];
-  const { stdout, stderr } = copy.withMutant(mutant, () => {
+  const edits = [...mutant.edits, ...(mutant.editsOnNodes ?? [])] as const;
+  const { stdout, stderr } = copy.withMutant({ ...mutant, edits }, () => {
     copy.build();
     return copy.runNode(["--import", "tsx", ...args]);
   });

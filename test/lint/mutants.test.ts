@@ -8,8 +8,8 @@ const read = (file: string): string => readFileSync(new URL(file, root), "utf8")
 
 describe("a mutant applies cleanly, names existing tests, and can be selected by its name", () => {
   test.each(MUTANTS)("$name", (mutant) => {
-    const { name, edits, tests = [] } = mutant;
-    expect(() => applyEdits(edits, read)).not.toThrow();
+    const { name, edits, editsOnNodes = [], tests = [] } = mutant;
+    expect(() => applyEdits([...edits, ...editsOnNodes], read)).not.toThrow();
     for (const { find, replace } of edits) expect(replace).not.toBe(find);
     for (const file of tests) expect(existsSync(new URL(file, root)), file).toBe(true);
     expect(selectMutants([name])).toEqual([mutant]);

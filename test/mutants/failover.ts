@@ -2,7 +2,7 @@
  * Deliberate bugs in how servers respond and clients retry during a failover. Failures at the
  * failpoints must reveal each one, both in simulated clusters and on real processes.
  */
-import type { Mutant } from "./mutant.ts";
+import type { Edit, Mutant } from "./mutant.ts";
 import { ANSWERED_EARLY } from "./oracle.ts";
 
 const PROPERTY = ["test/sim/failover.property.test.ts"] as const;
@@ -11,6 +11,13 @@ const FROZEN = Array.from(
   { length: 12 },
   (_, index) => `leader:server/request=delay:${1_600 + 550 * (index % 3)}ms@${1 + index}`,
 ).join(" ");
+
+/** A session makes every retry safe. Only the simulation has clients that cannot open one. */
+const WITHOUT_SESSIONS: Edit = {
+  file: "src/client/sequences/sessions.ts",
+  find: "session = await this.#open(left);",
+  replace: "",
+};
 
 export const FAILOVER_MUTANTS: readonly Mutant[] = [
   {
@@ -119,6 +126,7 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
     tests: PROPERTY,
     failures:
       "leader:server/before-answer=drop@20% leader:server/after-sequence=kill@3 leader:server/after-sequence=kill@2",
+    editsOnNodes: [WITHOUT_SESSIONS],
   },
   {
     name: "failover: a request that was lost with its connection counts as unsent",
@@ -133,6 +141,7 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
     tests: PROPERTY,
     failures:
       "leader:server/after-sequence=kill@3 leader:server/after-sequence=kill@2 leader:log/after-apply=kill@2",
+    editsOnNodes: [WITHOUT_SESSIONS],
   },
   {
     name: "failover: the frontier is read without confirming the leadership",
@@ -167,6 +176,7 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
     tests: PROPERTY,
     failures:
       "leader:log/after-write=throw@2 leader:log/after-write=error@3 leader:log/after-write=throw@1 leader:log/after-write=error@2",
+    editsOnNodes: [WITHOUT_SESSIONS],
   },
   {
     name: 'failover: a request that the log did not decide in time is refused as "not leader"',
@@ -182,5 +192,6 @@ export const FAILOVER_MUTANTS: readonly Mutant[] = [
     tests: PROPERTY,
     failures:
       "leader:log/before-write=delay:600ms@20% leader:server/before-sequence=delay:100ms leader:log/before-write=delay:600ms@20%",
+    editsOnNodes: [WITHOUT_SESSIONS],
   },
 ];

@@ -23,6 +23,8 @@ export interface Mutant {
   readonly tests?: readonly [string, ...string[]] | undefined;
   /** Failures of `npm run failpoints` that must find it as well, on real nodes. */
   readonly failures?: string | undefined;
+  /** Further edits for `failures`, harmless alone, that make real nodes reach the bug. */
+  readonly editsOnNodes?: readonly Edit[] | undefined;
   /** The correct code stops a node through an assertion, so it is wrong too without assertions. */
   readonly needsAssertions?: boolean | undefined;
 }

@@ -240,7 +240,8 @@ export class PaxosCluster {
   /** Delivers messages and completes writes until none is left. */
   flow(): void {
     for (let steps = 0; ; steps++) {
-      invariant(steps < 100_000, "a cluster without ticks comes to rest within 100,000 steps");
+      // The mutation tests silence `invariant`, which would make this loop endless.
+      if (steps === 100_000) throw new Error("the cluster is still active after 100,000 steps");
       const waiting = this.wires.shift();
       if (waiting !== undefined) {
         this.deliver(waiting);

@@ -204,7 +204,9 @@ test("a restored cluster continues the archive of the option, and a new cluster 
     code: "TSO_INVALID_OPTION",
     message: expect.stringContaining(at("archive")),
   });
-  await (await start("empty")).node.close();
+  const unarchived = await start("empty");
+  await unarchived.issue("elsewhere");
+  await unarchived.node.close();
   const other = await open("empty", false);
   await expect
     .poll(() => other.status().problems.join(), { timeout: 20_000 })

@@ -299,7 +299,7 @@ async function checkNewCluster(
   const listed = await listBases(archiveDisk, archive.directory).catch(() => undefined);
   if (listed === undefined || listed.bases.length === 0) return;
   throw invalidOption(
-    `${directory} has no data, but ${archive.directory} has the archive of a cluster, whose numbers a new cluster would issue again. Check the path and the volume. If that cluster still runs, join it. If its data is lost, restore the archive: see docs/operations/undo.md#restore. To start again from nothing, use an empty archive directory`,
+    `${directory} has no data, but ${archive.directory} has the archive of a cluster, whose numbers a new cluster would issue again. Check the path and the volume. If that cluster still runs, join it. If its data is lost, restore the archive into a new directory: see docs/operations/undo.md#restore. To start again from nothing, use an empty archive directory`,
   );
 }
 

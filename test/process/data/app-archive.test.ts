@@ -204,10 +204,10 @@ test("a restored cluster continues the archive of the option, and a new cluster 
     code: "TSO_INVALID_OPTION",
     message: expect.stringContaining(at("archive")),
   });
-  const unarchived = await start("empty");
+  const unarchived = await start("other");
   await unarchived.issue("elsewhere");
   await unarchived.node.close();
-  const other = await open("empty", false);
+  const other = await open("other", false);
   await expect
     .poll(() => other.status().problems.join(), { timeout: 20_000 })
     .toContain("another cluster");

@@ -1,4 +1,4 @@
-/** Deliberate bugs between the log, envelope, oracle and server, which `simulateStack` must find. */
+/** Deliberate bugs between the log, envelope, oracle and server. `simulateStack` finds most. */
 import type { Mutant } from "./mutant.ts";
 
 const LOG_DRIVER = "src/oracle/drivers/log.ts";
@@ -105,7 +105,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     return (await asked) && applied;`,
       },
     ],
-    simulation: "stack",
+    tests: ["test/unit/oracle/drivers/log-driver.test.ts"],
   },
   {
     name: "stack: a block is read from a state that later commands have changed",
@@ -322,7 +322,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
         replace: "  return leaseCount > 0 || (forgets && leaseCount > 0) ||",
       },
     ],
-    simulation: "stack",
+    tests: ["test/unit/server/claims.test.ts"],
   },
   {
     name: "stack: a claim is accepted before every member supports the command",

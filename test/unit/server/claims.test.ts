@@ -223,3 +223,15 @@ test("dateOnArrival must be a boolean", () => {
     /true or false/,
   );
 });
+
+test("a new leader whose wall clock is ahead expires no claim early", async () => {
+  const world = await startServing({ claims: { retentionMs: HOUR_MS } });
+  const request = claim("x", { sinceMs: START_MS });
+  await take(world, request);
+  world.clock.now += 20 * HOUR_MS;
+  world.driver.lead();
+  await settle();
+  await passMinutes(world, 3);
+  expect(world.serving.state).toEqual({ type: "serving", epoch: 2n });
+  expect(await take(world, request)).toMatchObject([{ starts: [0n], isRepeated: true }]);
+});

@@ -430,3 +430,17 @@ test("claims need every member to be heard only before the first one: later, non
     await world.end();
   }
 });
+
+test("R6: a request does not share a confirmation that began before it arrived", async () => {
+  const log = new ScriptedLog();
+  const driver = logDriver({ log, machine: new OracleMachine() });
+  const earlier = driver.confirm(epoch(1n));
+  await turnOver();
+  const later = driver.confirm(epoch(1n));
+  await turnOver();
+  // The leader was replaced after the quorum had answered the first confirmation.
+  log.reads[0]?.resolve(true);
+  log.reads[1]?.resolve(false);
+  expect([await earlier, await later]).toEqual([true, false]);
+  await driver.close();
+});

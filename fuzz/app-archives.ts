@@ -12,7 +12,7 @@ import {
 } from "../src/app/archive/bases.ts";
 import { applyArchive } from "../src/app/archive/replay.ts";
 import { encodeRecord, formatSegmentName } from "../src/app/archive/segments.ts";
-import { toChange } from "../src/app/changes.ts";
+import { toChange } from "../src/app/feed/changes.ts";
 import { OracleError } from "../src/base/errors.ts";
 import { applyCatalog } from "../src/machine/apply.ts";
 import { advanceCursor, itemCodec } from "../src/machine/feed.ts";

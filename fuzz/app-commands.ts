@@ -6,9 +6,9 @@
  * may stop a replica halfway or contain any rows, but must have the same effect on every replica.
  */
 import { deepStrictEqual, ok } from "node:assert";
-import { listVersions, planActivation } from "../src/app/activation.ts";
-import { findDivergence } from "../src/app/divergence.ts";
-import { type AppMessage, messageCodec, releaseCodec } from "../src/app/messages.ts";
+import { findDivergence } from "../src/app/members/divergence.ts";
+import { type AppMessage, messageCodec, releaseCodec } from "../src/app/members/messages.ts";
+import { listVersions, planActivation } from "../src/app/releases/activation.ts";
 import { type Batch, entryCodec, type MachineEntry } from "../src/machine/entries.ts";
 import { EMPTY_ROUND, roundCodec } from "../src/machine/round.ts";
 import {

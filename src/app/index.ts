@@ -83,16 +83,15 @@ export type { AccessFile, AccessRules, AccessUser } from "../server/access/rules
 export type { ListenOptions, OracleServer } from "../server/server.ts";
 export type { LogConsumerStatus } from "../server/shared/log-status.ts";
 export type { OracleServerOptions } from "../server/shared/options.ts";
-export type { ArchiveStatus, NodeArchiveOptions } from "./archive/keeper.ts";
-export type { ArchiveOptions } from "./archive/writer.ts";
 export {
   type BackupResult,
   type RestoreOptions,
   type RestoreResult,
   restoreBackup,
-} from "./backup.ts";
-export type { Change, ChangedRow, ChangesOptions } from "./changes.ts";
-export { command, query } from "./command.ts";
+} from "./archive/backup.ts";
+export type { ArchiveStatus, NodeArchiveOptions } from "./archive/keeper.ts";
+export type { ArchiveOptions } from "./archive/writer.ts";
+export { command, query } from "./calls/command.ts";
 export type {
   ConsumeOptions,
   Consumer,
@@ -100,20 +99,21 @@ export type {
   ConsumerHandler,
 } from "./consumers/options.ts";
 export type { ConsumerStatus } from "./consumers/status.ts";
+export type { Change, ChangedRow, ChangesOptions } from "./feed/changes.ts";
+export type { Scan } from "./feed/scan.ts";
+export type { MemoryStatus } from "./members/memory.ts";
 export {
   type ApplicationDefinition,
   type ApplicationOptions,
   defineApplication,
-} from "./host/definition.ts";
-export type { MachineStatus } from "./hosted-machine.ts";
-export type { MemoryStatus } from "./memory.ts";
+} from "./node/define-application.ts";
+export type { MachineStatus } from "./node/hosted-machine.ts";
 export {
   type AppNode,
   type AppNodeStatus,
   type MachineCalls,
   type MachineViews,
   startNode,
-} from "./node.ts";
-export type { AppOracleOptions, Machines, NodeOptions } from "./options.ts";
+} from "./node/node.ts";
+export type { AppOracleOptions, Machines, NodeOptions } from "./node/options.ts";
 export type { RevertConflict, RevertOptions, RevertResult } from "./revert/result.ts";
-export type { Scan } from "./scan.ts";

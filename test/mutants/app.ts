@@ -65,7 +65,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     name: "app: restart: a snapshot makes a differing replay permanent",
     edits: [
       {
-        file: "src/app/machine.ts",
+        file: "src/app/replica/defined-machine.ts",
         find: "this.hasInputs || this.replay.differsAt !== undefined",
         replace: "false",
       },
@@ -85,12 +85,12 @@ export const APP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "app: the quota forgets the earlier calls of a round",
-    edits: [{ file: "src/app/memory.ts", find: "stateBytes += growth;", replace: "" }],
+    edits: [{ file: "src/app/members/memory.ts", find: "stateBytes += growth;", replace: "" }],
     tests: MEMORY,
   },
   {
     name: "app: a state above its quota cannot shrink",
-    edits: [{ file: "src/app/memory.ts", find: "growth > 0 && ", replace: "" }],
+    edits: [{ file: "src/app/members/memory.ts", find: "growth > 0 && ", replace: "" }],
     tests: MEMORY,
   },
   {
@@ -291,7 +291,11 @@ export const APP_MUTANTS: readonly Mutant[] = [
     name: "app: tables: a call is sent before the check",
     breaks: ["renamed-tables"],
     edits: [
-      { file: "src/app/hosted-machine.ts", find: "if (holdsCalls()) return false;", replace: "" },
+      {
+        file: "src/app/node/hosted-machine.ts",
+        find: "if (holdsCalls()) return false;",
+        replace: "",
+      },
     ],
     tests: RENAMES,
   },
@@ -425,7 +429,11 @@ export const APP_MUTANTS: readonly Mutant[] = [
     name: "app: a rollback withdraws a command that is in use",
     breaks: ["activation"],
     edits: [
-      { file: "src/app/activation.ts", find: ".length < members.length", replace: ".length === 0" },
+      {
+        file: "src/app/releases/activation.ts",
+        find: ".length < members.length",
+        replace: ".length === 0",
+      },
     ],
     tests: RELEASES,
   },
@@ -434,7 +442,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     breaks: ["activation"],
     edits: [
       {
-        file: "src/app/activation.ts",
+        file: "src/app/releases/activation.ts",
         find: "if (theirs.includes(undefined)) return undefined;",
         replace: "",
       },
@@ -446,7 +454,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     breaks: ["activation"],
     edits: [
       {
-        file: "src/app/activation.ts",
+        file: "src/app/releases/activation.ts",
         find: "next !== undefined && haveAllReported",
         replace: "next !== undefined",
       },
@@ -458,7 +466,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     breaks: ["commands"],
     edits: [
       {
-        file: "src/app/reads.ts",
+        file: "src/app/calls/reads.ts",
         find: "this.#log.barrier().then(",
         replace: "Promise.resolve().then(",
       },
@@ -470,7 +478,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     breaks: ["activation"],
     edits: [
       {
-        file: "src/app/legacy/replay.ts",
+        file: "src/app/replica/input-replay.ts",
         find: "if (bytes !== undefined) this.hash = crc32(bytes, this.hash);",
         replace: "",
       },
@@ -482,7 +490,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     breaks: ["activation"],
     edits: [
       {
-        file: "src/app/legacy/replay.ts",
+        file: "src/app/replica/input-replay.ts",
         find: "recorded.numbersHash !== state.numbersHash",
         replace: "false",
       },
@@ -587,7 +595,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     breaks: ["indexes"],
     edits: [
       {
-        file: "src/app/members.ts",
+        file: "src/app/members/members.ts",
         find: "this.#isAbsent(id, this.#leaderChangedAt)",
         replace: "this.#isAbsent(id)",
       },
@@ -599,7 +607,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     breaks: ["indexes"],
     edits: [
       {
-        file: "src/app/application.ts",
+        file: "src/app/node/application.ts",
         find: "describeCatalog(each).building.length === 0",
         replace: "true",
       },
@@ -611,7 +619,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     breaks: ["indexes"],
     edits: [
       {
-        file: "src/app/application.ts",
+        file: "src/app/node/application.ts",
         find: 'return this.#startup === "finished" &&',
         replace:
           'return this.#startup === "finished" && this.#parts.machines.every((each) => each.state.active.version === 0 || describeCatalog(each).building.length === 0) &&',
@@ -623,14 +631,18 @@ export const APP_MUTANTS: readonly Mutant[] = [
     name: "app: indexes: readiness waits for a new machine",
     breaks: ["indexes"],
     edits: [
-      { file: "src/app/application.ts", find: "each.state.active.version === 0", replace: "false" },
+      {
+        file: "src/app/node/application.ts",
+        find: "each.state.active.version === 0",
+        replace: "false",
+      },
     ],
     tests: INDEXES,
   },
   {
     name: "app: feed: a scan reads the live tables",
     breaks: ["feed"],
-    edits: [{ file: "src/app/scan.ts", find: "?.clone()", replace: "" }],
+    edits: [{ file: "src/app/feed/scan.ts", find: "?.clone()", replace: "" }],
     tests: DATA,
   },
   {
@@ -671,7 +683,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "app: async context: waitFor runs in the context of the change",
-    edits: [{ file: "src/app/reads.ts", find: "runAsCaller(read)", replace: "read()" }],
+    edits: [{ file: "src/app/calls/reads.ts", find: "runAsCaller(read)", replace: "read()" }],
     tests: CONTEXT,
   },
   {
@@ -689,7 +701,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     name: "app: feed: loops compete with reads",
     edits: [
       {
-        file: "src/app/reads.ts",
+        file: "src/app/calls/reads.ts",
         find: "this.#loops.size >= max",
         replace: "this.#reads.size >= READS_MAX",
       },
@@ -764,7 +776,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
   {
     name: "app: feed: a new leader trusts an old profile",
     breaks: ["feed"],
-    edits: [{ file: "src/app/members.ts", find: "this.#confirmed.clear();", replace: "" }],
+    edits: [{ file: "src/app/members/members.ts", find: "this.#confirmed.clear();", replace: "" }],
     tests: INDEXES,
   },
   {
@@ -852,7 +864,9 @@ export const APP_MUTANTS: readonly Mutant[] = [
   {
     name: "app: a read joins a barrier that began before it",
     breaks: ["commands"],
-    edits: [{ file: "src/app/reads.ts", find: "this.#gathering.delete(deadlineMs);", replace: "" }],
+    edits: [
+      { file: "src/app/calls/reads.ts", find: "this.#gathering.delete(deadlineMs);", replace: "" },
+    ],
     tests: ["test/unit/app/reads/groups.test.ts"],
   },
 ];

@@ -74,7 +74,7 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
     breaks: ["vanished-clients"],
     edits: [
       {
-        file: "src/app/hosted-machine.ts",
+        file: "src/app/node/hosted-machine.ts",
         find: "this.#expiry.runUpkeep(this.machine.state.clients)",
         replace:
           "this.#expiry.runUpkeep(this.machine.state.clients).filter((ended) => this.machine.state.clients.apply({ opened: [], ended }))",
@@ -99,7 +99,7 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
     breaks: ["remote-calls"],
     edits: [
       {
-        file: "src/app/remote/queries.ts",
+        file: "src/app/calls/queries.ts",
         find: "this.#reads.until(evaluate, () => true, limits)",
         replace: "evaluate()",
       },

@@ -1,7 +1,7 @@
 /** A replica of a small application, with a history that uses every kind of entry and row. */
 import { deepStrictEqual } from "node:assert";
-import { encodeInput } from "../../src/app/inputs.ts";
-import { DefinedMachine } from "../../src/app/machine.ts";
+import { encodeInput } from "../../src/app/calls/inputs.ts";
+import { DefinedMachine } from "../../src/app/replica/defined-machine.ts";
 import { epoch } from "../../src/base/epoch.ts";
 import { slot } from "../../src/base/ids.ts";
 import { envelope } from "../../src/envelope/envelope.ts";

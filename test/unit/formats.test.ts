@@ -8,7 +8,7 @@
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { messageCodec, releaseCodec } from "../../src/app/messages.ts";
+import { messageCodec, releaseCodec } from "../../src/app/members/messages.ts";
 import { encodeUtf8 } from "../../src/base/encoding/bytes.ts";
 import { epoch } from "../../src/base/epoch.ts";
 import { type NodeId, slot } from "../../src/base/ids.ts";

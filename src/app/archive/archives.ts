@@ -1,7 +1,7 @@
 /** The archives of a node: the one of the option `archive`, and those of `node.archive`. */
 import { messageOf } from "../../base/errors.ts";
 import type { ArchiveReadings } from "../../server/shared/log-status.ts";
-import type { DefinedMachine } from "../machine.ts";
+import type { DefinedMachine } from "../replica/defined-machine.ts";
 import {
   ArchiveKeeper,
   type ArchiveStatus,

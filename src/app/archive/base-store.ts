@@ -8,7 +8,7 @@ import { FEED_TABLE } from "../../machine/catalog.ts";
 import { findHead } from "../../machine/feed.ts";
 import { createState, decodeChunk, type MachineState, restoreChunk } from "../../machine/state.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
-import { BACKUP_LIMITS } from "../backup.ts";
+import { BACKUP_LIMITS } from "./backup.ts";
 import {
   BASES_FOLDER,
   type Base,

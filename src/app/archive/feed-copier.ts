@@ -12,7 +12,7 @@ import {
   readItem,
 } from "../../machine/feed.ts";
 import type { Rows } from "../../machine/rows.ts";
-import type { DefinedMachine } from "../machine.ts";
+import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { SegmentFile, SegmentWriter } from "./segment-writer.ts";
 
 /** A copy-on-write clone of the feed, which keeps the items that the retention drops later. */

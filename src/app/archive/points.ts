@@ -4,7 +4,7 @@ import { invalidOption, OracleError } from "../../base/errors.ts";
 import type { Disk } from "../../disk/disk.ts";
 import { isoTime } from "../../format.ts";
 import { type Cursor, formatCursor, parseCursor } from "../../machine/feed.ts";
-import type { Pace } from "../reads.ts";
+import type { Pace } from "../calls/reads.ts";
 import { type Base, type BaseMachine, findLostFile, formatRanges } from "./bases.ts";
 import { type ArchivedChange, type Chain, openBaseChain, readChain } from "./chain.ts";
 

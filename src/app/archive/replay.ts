@@ -23,7 +23,7 @@ import { encodeState, type MachineState, openRows } from "../../machine/state.ts
 import { OracleMachine } from "../../oracle/rules/machine.ts";
 import type { ApplicationBackup } from "../../recovery/restore-application.ts";
 import { TableReader } from "../../recovery/state/table-reader.ts";
-import { HeapGuard } from "../host/heap-guard.ts";
+import { HeapGuard } from "../process/heap-guard.ts";
 import { BASES_FOLDER, type Base, listBases, readBackup, toBasePath } from "./bases.ts";
 import { type Chain, listDirectory, openBaseChain, readChain, refuseArchive } from "./chain.ts";
 import { ArchivedNumbers } from "./numbers.ts";

@@ -3,8 +3,8 @@ import { join } from "node:path";
 import { OracleError } from "../../base/errors.ts";
 import { guardStorage } from "../../disk/storage-error.ts";
 import { NotReady } from "../../machine/indexes.ts";
-import type { DefinedMachine } from "../machine.ts";
-import type { Reads } from "../reads.ts";
+import type { Reads } from "../calls/reads.ts";
+import type { DefinedMachine } from "../replica/defined-machine.ts";
 import { FeedCopier } from "./feed-copier.ts";
 import { SegmentWriter, type SegmentWriterParts } from "./segment-writer.ts";
 

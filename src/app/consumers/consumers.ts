@@ -6,7 +6,7 @@ import { captureContext, runDetached } from "../../context.ts";
 import { listConsumers, type StoredConsumer } from "../../machine/built-ins/cursors.ts";
 import { FEED_TABLE } from "../../machine/catalog.ts";
 import { findHead, formatCursor } from "../../machine/feed.ts";
-import type { Members } from "../members.ts";
+import type { Members } from "../members/members.ts";
 import {
   type ConsumeOptions,
   type Consumer,

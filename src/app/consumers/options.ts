@@ -4,8 +4,8 @@ import { OracleError } from "../../base/errors.ts";
 import type { StateDeclaration } from "../../machine/definition.ts";
 import { parseCursor } from "../../machine/feed.ts";
 import type { OptionNames } from "../../unknown-options.ts";
-import type { Change } from "../changes.ts";
-import type { Scan } from "../scan.ts";
+import type { Change } from "../feed/changes.ts";
+import type { Scan } from "../feed/scan.ts";
 
 /** The second argument of a consumer's callbacks. */
 export interface ConsumerContext {

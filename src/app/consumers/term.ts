@@ -8,10 +8,10 @@ import type { CursorInput, Progress, StoredConsumer } from "../../machine/built-
 import { findHead, findOldest, formatCursor, hasCursor, parseCursor } from "../../machine/feed.ts";
 import { describeThrown } from "../../machine/transaction.ts";
 import type { Timers } from "../../timers.ts";
-import { followFeed, isMigration, toChange } from "../changes.ts";
-import type { DefinedMachine } from "../machine.ts";
-import type { Reads } from "../reads.ts";
-import { openScan } from "../scan.ts";
+import type { Reads } from "../calls/reads.ts";
+import { followFeed, isMigration, toChange } from "../feed/changes.ts";
+import { openScan } from "../feed/scan.ts";
+import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { ConsumeOptions, ConsumerContext, ConsumerHandler } from "./options.ts";
 
 export interface TermParts {

@@ -7,7 +7,7 @@ import { entryCodec } from "../../machine/entries.ts";
 import { type Round, roundCodec } from "../../machine/round.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
 import type { PeerTimers } from "../../timers.ts";
-import type { DefinedMachine } from "../machine.ts";
+import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { Pauses } from "./pauses.ts";
 import type { AppendResult } from "./writer.ts";
 

@@ -16,13 +16,18 @@ import { findConflict } from "../../machine/stored-machine.ts";
 import { describeThrown, runMigration } from "../../machine/transaction.ts";
 import { WriteSet } from "../../machine/writes.ts";
 import type { PeerTimers } from "../../timers.ts";
-import { listVersions, type PlannedActivation, planActivation, toPlan } from "../activation.ts";
-import type { Failures } from "../failures.ts";
-import { findWriteLimit } from "../heap.ts";
-import type { DefinedMachine } from "../machine.ts";
-import type { Members } from "../members.ts";
-import type { Memory } from "../memory.ts";
-import { COMMAND_LIMIT_MS, type Supervisor, type TimeLimit } from "../supervisor.ts";
+import type { Failures } from "../calls/failures.ts";
+import type { Members } from "../members/members.ts";
+import type { Memory } from "../members/memory.ts";
+import { findWriteLimit } from "../process/heap.ts";
+import { COMMAND_LIMIT_MS, type Supervisor, type TimeLimit } from "../process/supervisor.ts";
+import {
+  listVersions,
+  type PlannedActivation,
+  planActivation,
+  toPlan,
+} from "../releases/activation.ts";
+import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { Appender, Propose } from "./appender.ts";
 import { hasExpired, type QueuedOffer } from "./offer-queue.ts";
 import type { Pauses } from "./pauses.ts";

@@ -1,6 +1,6 @@
 /** What the leader's queue needs to write to the log of one machine, and the possible results. */
 import type { Epoch } from "../../base/epoch.ts";
-import type { PlannedActivation } from "../activation.ts";
+import type { PlannedActivation } from "../releases/activation.ts";
 import type { QueuedOffer } from "./offer-queue.ts";
 
 /** Its caller awaits each method before it calls the next one. */

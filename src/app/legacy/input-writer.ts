@@ -4,10 +4,10 @@ import { channel } from "../../channels/channel.ts";
 import type { ReplicatedLog } from "../../log.ts";
 import { entryCodec, type InputEntry } from "../../machine/entries.ts";
 import { describeThrown, runMigration } from "../../machine/transaction.ts";
-import type { PlannedActivation } from "../activation.ts";
 import type { ActivationResult, CallsResult, Timestamps } from "../leader/writer.ts";
-import type { DefinedMachine } from "../machine.ts";
-import type { Offer } from "../messages.ts";
+import type { Offer } from "../members/messages.ts";
+import type { PlannedActivation } from "../releases/activation.ts";
+import type { DefinedMachine } from "../replica/defined-machine.ts";
 
 export class InputWriter {
   readonly #machine: DefinedMachine;

@@ -3,7 +3,6 @@ import type { Epoch } from "../../base/epoch.ts";
 import type { Logger } from "../../base/logger.ts";
 import { EMPTY_ROUND } from "../../machine/round.ts";
 import type { PeerTimers } from "../../timers.ts";
-import { listVersions, type PlannedActivation, planActivation, toPlan } from "../activation.ts";
 import type { Appender } from "../leader/appender.ts";
 import { hasExpired, type QueuedOffer } from "../leader/offer-queue.ts";
 import type { Rounds } from "../leader/rounds.ts";
@@ -14,8 +13,14 @@ import type {
   Timestamps,
   Writer,
 } from "../leader/writer.ts";
-import type { DefinedMachine } from "../machine.ts";
-import type { Members } from "../members.ts";
+import type { Members } from "../members/members.ts";
+import {
+  listVersions,
+  type PlannedActivation,
+  planActivation,
+  toPlan,
+} from "../releases/activation.ts";
+import type { DefinedMachine } from "../replica/defined-machine.ts";
 import { InputWriter } from "./input-writer.ts";
 import type { Switchover } from "./switchover.ts";
 

@@ -3,9 +3,9 @@ import { messageOf } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { PeerTimers } from "../../timers.ts";
-import { BACKUP_LIMITS } from "../backup.ts";
-import type { DefinedMachine } from "../machine.ts";
-import type { Members } from "../members.ts";
+import { BACKUP_LIMITS } from "../archive/backup.ts";
+import type { Members } from "../members/members.ts";
+import type { DefinedMachine } from "../replica/defined-machine.ts";
 
 export type Replication = "inputs" | "effects";
 

@@ -4,9 +4,9 @@ import type { Logger } from "../../base/logger.ts";
 import type { CallLimits } from "../../client/limits.ts";
 import { UNRESTRICTED } from "../../server/access/user.ts";
 import type { Admitted } from "../../server/rpc/unary.ts";
-import type { CommandMeter } from "../command-meter.ts";
-import type { HostedMachine } from "../hosted-machine.ts";
-import { hasSchema, SchemaPromised } from "../inputs.ts";
+import type { CommandMeter } from "../calls/command-meter.ts";
+import { hasSchema, SchemaPromised } from "../calls/inputs.ts";
+import type { HostedMachine } from "../node/hosted-machine.ts";
 import type { ExposedNames } from "./expose.ts";
 
 export type NameKind = "command" | "query";

@@ -22,7 +22,7 @@ import type { ApplicationService } from "../../server/rpc/application-service.ts
 import { strictly } from "../../server/rpc/request.ts";
 import { type Admitted, unary } from "../../server/rpc/unary.ts";
 import { type Answer, failed, ok } from "../../server/shared/answer.ts";
-import type { Application } from "../application.ts";
+import type { Application } from "../node/application.ts";
 import type { ExposedNames } from "./expose.ts";
 import { nameUser } from "./exposed.ts";
 import { createCallMethod } from "./json-call.ts";

@@ -19,9 +19,9 @@ import { commandOf } from "../../machine/features.ts";
 import type { CallResult } from "../../machine/sessions.ts";
 import type { Admitted } from "../../server/rpc/unary.ts";
 import type { PeerTimers } from "../../timers.ts";
-import type { HostedMachine } from "../hosted-machine.ts";
-import type { Members } from "../members.ts";
-import type { Reads } from "../reads.ts";
+import type { Reads } from "../calls/reads.ts";
+import type { Members } from "../members/members.ts";
+import type { HostedMachine } from "../node/hosted-machine.ts";
 import { type Exposed, nameUser, toDenied } from "./exposed.ts";
 import { decodeInput, toFailedOutcome, toReturnedOutcome } from "./outcomes.ts";
 

@@ -14,8 +14,8 @@ import type { PeerTimers } from "../../timers.ts";
 import { type Base, listBases, streamBackup, toBasePath } from "../archive/bases.ts";
 import { openBaseChain, readChain, refuseArchive } from "../archive/chain.ts";
 import { type Located, locateChange } from "../archive/points.ts";
-import { findWriteLimit } from "../heap.ts";
-import type { Pace } from "../reads.ts";
+import type { Pace } from "../calls/reads.ts";
+import { findWriteLimit } from "../process/heap.ts";
 
 export interface Source {
   readonly disk: Disk;

@@ -4,7 +4,7 @@ import type { Group, Undo } from "../../machine/built-ins/revert.ts";
 import type { IndexSpec } from "../../machine/catalog.ts";
 import { decodeRow, findDuplicate } from "../../machine/indexes.ts";
 import type { Scope } from "../../machine/scope.ts";
-import type { Pace } from "../reads.ts";
+import type { Pace } from "../calls/reads.ts";
 import { identifyRow } from "./history.ts";
 
 interface Visit {

@@ -7,7 +7,7 @@ import { type Group, isConflict, type Outcome } from "../../machine/built-ins/re
 import type { Definition } from "../../machine/definition.ts";
 import type { CommandItem } from "../../machine/feed.ts";
 import type { Key } from "../../machine/keys.ts";
-import type { Change } from "../changes.ts";
+import type { Change } from "../feed/changes.ts";
 
 /** The options of `node.revert`. `deadlineMs` limits the whole revert, and defaults to ten minutes. */
 export interface RevertOptions extends CallOptions {

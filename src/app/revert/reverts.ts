@@ -24,10 +24,10 @@ import { cloneTables } from "../../machine/rows.ts";
 import { Scope } from "../../machine/scope.ts";
 import { encodeValue } from "../../machine/values.ts";
 import type { PeerTimers } from "../../timers.ts";
-import type { HostedMachine } from "../hosted-machine.ts";
-import type { Members } from "../members.ts";
-import type { Memory } from "../memory.ts";
-import type { Pace, Reads } from "../reads.ts";
+import type { Pace, Reads } from "../calls/reads.ts";
+import type { Members } from "../members/members.ts";
+import type { Memory } from "../members/memory.ts";
+import type { HostedMachine } from "../node/hosted-machine.ts";
 import { findChange, readUndos } from "./history.ts";
 import { findBlockers, groupRows } from "./order.ts";
 import {

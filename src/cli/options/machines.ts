@@ -6,7 +6,7 @@ import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { Command } from "commander";
-import type { ApplicationOptions } from "../../app/host/definition.ts";
+import type { ApplicationOptions } from "../../app/node/define-application.ts";
 import { messageOf } from "../../base/errors.ts";
 import { ExitError, usageError } from "../../base/exit-codes.ts";
 import type { ReplayMachines } from "../../recovery/state/stopped-node.ts";
@@ -36,7 +36,7 @@ export async function loadMachines({
       `--machines ${path} must export the machines of startNode, as in: export const machines = { ledger }`,
     );
   }
-  const { instantiate } = await import("../../app/open.ts");
+  const { instantiate } = await import("../../app/node/open.ts");
   const instances = instantiate(machines);
   for (const [name, machine] of Object.entries(instances.machines)) {
     if (typeof machine?.apply !== "function") {
@@ -45,7 +45,7 @@ export async function loadMachines({
       );
     }
   }
-  const { guardReplay } = await import("../../app/host/heap-guard.ts");
+  const { guardReplay } = await import("../../app/process/heap-guard.ts");
   return guardReplay(instances);
 }
 
@@ -54,8 +54,8 @@ export async function loadApplication(path: string): Promise<ApplicationOptions>
   if (path === "" || !existsSync(path)) {
     throw usageError(`--app is "${path}", but must be the path of a module (from ${resolve()})`);
   }
-  const { ApplicationDefinition } = await import("../../app/host/definition.ts");
-  const { loadWithoutStarting } = await import("../../app/host/loading.ts");
+  const { ApplicationDefinition } = await import("../../app/node/define-application.ts");
+  const { loadWithoutStarting } = await import("../../app/node/loading.ts");
   const module = await loadWithoutStarting(() => importFile(path)).catch((error: unknown) => {
     throw new ExitError(exitCodeOf(error), `cannot load --app ${path}: ${messageOf(error)}`);
   });

@@ -1,7 +1,7 @@
 /** `tables changes`, which selects from the history in an archive. */
 import { type Base, formatRanges, readBackup } from "../../app/archive/bases.ts";
 import type { Point } from "../../app/archive/points.ts";
-import { HeapGuard } from "../../app/host/heap-guard.ts";
+import { HeapGuard } from "../../app/process/heap-guard.ts";
 import { U64_MAX } from "../../base/encoding/u64.ts";
 import { OracleError } from "../../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";

@@ -1,10 +1,10 @@
 /** Runs a machine without a log, for `checkMachine`. */
 import { inspect } from "node:util";
 import { crc32 } from "node:zlib";
-import { findWriteLimit } from "../../app/heap.ts";
-import { encodeInput } from "../../app/inputs.ts";
-import { DefinedMachine } from "../../app/machine.ts";
-import { runIgnoringPromises } from "../../app/started-promises.ts";
+import { encodeInput } from "../../app/calls/inputs.ts";
+import { findWriteLimit } from "../../app/process/heap.ts";
+import { runIgnoringPromises } from "../../app/process/started-promises.ts";
+import { DefinedMachine } from "../../app/replica/defined-machine.ts";
 import { isBytes } from "../../base/encoding/bytes.ts";
 import { epoch } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";

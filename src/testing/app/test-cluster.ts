@@ -1,7 +1,7 @@
 /** A simulated cluster of the nodes that `startNode` runs. */
 import type { NodeArchiveOptions } from "../../app/archive/keeper.ts";
-import { AppNode } from "../../app/node.ts";
-import type { Machines, NodeOptions } from "../../app/options.ts";
+import { AppNode } from "../../app/node/node.ts";
+import type { Machines, NodeOptions } from "../../app/node/options.ts";
 import { applicationMethods } from "../../app/remote/service.ts";
 import { invalidOption } from "../../base/errors.ts";
 import { silentLogger } from "../../base/logger.ts";

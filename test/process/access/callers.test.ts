@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Server, ServerCredentials } from "@grpc/grpc-js";
 import { expect, onTestFinished, test } from "vitest";
-import { startNode } from "../../../src/app/node.ts";
+import { startNode } from "../../../src/app/node/node.ts";
 import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
 import { memoryDriver } from "../../../src/oracle/drivers/memory.ts";

@@ -8,7 +8,7 @@ import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { startNode } from "../../../src/app/node.ts";
+import { startNode } from "../../../src/app/node/node.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
 import { withResolvers } from "../../../src/base/resolvers.ts";
 import { ACCESS, bearer } from "../../support/access.ts";

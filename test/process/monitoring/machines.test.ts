@@ -3,7 +3,7 @@ import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { type AppNode, defineMachine, startNode, table } from "../../../src/app/index.ts";
-import type { Machines } from "../../../src/app/options.ts";
+import type { Machines } from "../../../src/app/node/options.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
 import type { Status } from "../../../src/monitoring/status.ts";
 import { runInProcess } from "../../support/in-process.ts";

@@ -1,7 +1,7 @@
 /** Clients of `connect` under failures. What they were told is compared with the machine's log. */
 import fc from "fast-check";
 import { expect } from "vitest";
-import { readBackup } from "../../../src/app/backup.ts";
+import { readBackup } from "../../../src/app/archive/backup.ts";
 import type { State, Transaction } from "../../../src/app/index.ts";
 import { command, defineMachine, type Machine, table } from "../../../src/app/index.ts";
 import { OracleError } from "../../../src/base/errors.ts";

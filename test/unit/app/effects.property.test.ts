@@ -1,7 +1,7 @@
 /** Rounds from the leader's fork to the replicas, without a log, compared with a model. */
 import fc from "fast-check";
 import { expect } from "vitest";
-import { DefinedMachine } from "../../../src/app/machine.ts";
+import { DefinedMachine } from "../../../src/app/replica/defined-machine.ts";
 import { epoch } from "../../../src/base/epoch.ts";
 import { Definition, type RunCommand, table } from "../../../src/machine/definition.ts";
 import { type Batch, entryCodec, type MachineEntry } from "../../../src/machine/entries.ts";

@@ -1,8 +1,8 @@
 /** A bad command fails only its own call. */
 import { expect, test } from "vitest";
 import { defineMachine, type Table, type Transaction, table } from "../../../src/app/index.ts";
-import { HELD_PROMISES_MAX } from "../../../src/app/started-promises.ts";
-import { Supervisor } from "../../../src/app/supervisor.ts";
+import { HELD_PROMISES_MAX } from "../../../src/app/process/started-promises.ts";
+import { Supervisor } from "../../../src/app/process/supervisor.ts";
 import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
 import { withResolvers } from "../../../src/base/resolvers.ts";
 import { runCommand } from "../../../src/machine/transaction.ts";

@@ -1,7 +1,7 @@
 /** The memory limits of a process, from the values that Node and Linux report. */
 import { describe, expect, test } from "vitest";
-import { readCgroupLimit } from "../../../src/app/host/cgroup.ts";
-import { findOldSpaceLimit } from "../../../src/app/host/old-space.ts";
+import { readCgroupLimit } from "../../../src/app/process/cgroup.ts";
+import { findOldSpaceLimit } from "../../../src/app/process/old-space.ts";
 
 const MIB = 1024 * 1024;
 

@@ -12,8 +12,8 @@ import {
   type Transaction,
   table,
 } from "../../../src/app/index.ts";
-import { RetiredMachine } from "../../../src/app/legacy/retired-machine.ts";
-import { type Machines, resolveOptions } from "../../../src/app/options.ts";
+import { type Machines, resolveOptions } from "../../../src/app/node/options.ts";
+import { RetiredMachine } from "../../../src/app/replica/retired-machine.ts";
 import { epoch } from "../../../src/base/epoch.ts";
 import { slot } from "../../../src/base/ids.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";

@@ -1,9 +1,9 @@
 /** Batches from an earlier start of a node, and from a copy of its disk. */
 import { expect, test } from "vitest";
-import { Calls } from "../../../src/app/calls.ts";
+import { Calls } from "../../../src/app/calls/calls.ts";
 import { defineMachine, table } from "../../../src/app/index.ts";
-import type { DefinedMachine } from "../../../src/app/machine.ts";
-import { instantiate } from "../../../src/app/open.ts";
+import { instantiate } from "../../../src/app/node/open.ts";
+import type { DefinedMachine } from "../../../src/app/replica/defined-machine.ts";
 import { epoch } from "../../../src/base/epoch.ts";
 import { entryCodec, type MachineEntry } from "../../../src/machine/entries.ts";
 import { encodeValue } from "../../../src/machine/values.ts";

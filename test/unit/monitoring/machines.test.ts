@@ -1,6 +1,6 @@
 /** How the command, the status page and the metrics describe an application's machines. */
 import { expect, test } from "vitest";
-import { CommandMeter } from "../../../src/app/command-meter.ts";
+import { CommandMeter } from "../../../src/app/calls/command-meter.ts";
 import {
   formatArchives,
   formatMachines,

@@ -1,6 +1,6 @@
 /** The sequences that an offline tool derives from effects, compared with those of the node. */
 import { afterEach, expect, test } from "vitest";
-import { DefinedMachine } from "../../../src/app/machine.ts";
+import { DefinedMachine } from "../../../src/app/replica/defined-machine.ts";
 import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { encodeEffectsFrame, type Part } from "../../../src/envelope/frame.ts";

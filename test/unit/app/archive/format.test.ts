@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { type Base, decodeBase, encodeBase } from "../../../../src/app/archive/bases.ts";
 import { decodeSegment, encodeRecord } from "../../../../src/app/archive/segments.ts";
-import { toChange } from "../../../../src/app/changes.ts";
+import { toChange } from "../../../../src/app/feed/changes.ts";
 import { DEFINITION } from "../../../support/app-replica.ts";
 import { fromHex, toHex } from "../../../support/decoding.ts";
 import { property } from "../../../support/property.ts";

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { listBases } from "../../../../src/app/archive/bases.ts";
 import { parsePoint } from "../../../../src/app/archive/points.ts";
 import { defineMachine, table } from "../../../../src/app/index.ts";
-import { type NodeOptions, resolveOptions } from "../../../../src/app/options.ts";
+import { type NodeOptions, resolveOptions } from "../../../../src/app/node/options.ts";
 import { DAY_MS } from "../../../../src/format.ts";
 import { listConsumers } from "../../../../src/machine/built-ins/cursors.ts";
 import { formatCursor } from "../../../../src/machine/feed.ts";

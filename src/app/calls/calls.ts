@@ -1,0 +1,205 @@
+/**
+ * The calls of one process to one machine. Each is sent to the leader repeatedly, until this node
+ * has applied it. The machine's session makes all copies but one have no effect.
+ */
+
+import { OracleError } from "../../base/errors.ts";
+import { invariant } from "../../base/invariant.ts";
+import { BATCH_BYTES, type WaitingCall, WaitingCalls } from "../../client/app/waiting-calls.ts";
+import type { CallLimits } from "../../client/limits.ts";
+import { runDetached } from "../../context.ts";
+import { CALLS_IN_FLIGHT_MAX } from "../../machine/encoding/limits.ts";
+import type { Call, SessionId } from "../../machine/entries.ts";
+import { removeUser } from "../../machine/features.ts";
+import type { Failure } from "../../machine/sessions.ts";
+import { decodeValue } from "../../machine/values.ts";
+import type { PeerTimers } from "../../timers.ts";
+import type { Offer } from "../members/messages.ts";
+import type { DefinedMachine } from "../replica/defined-machine.ts";
+import type { CommandMeter } from "./command-meter.ts";
+
+export interface CallsParts {
+  readonly machine: DefinedMachine;
+  readonly timers: PeerTimers;
+  readonly session: SessionId;
+  /** Sends a batch to the leader, which may lose it. Returns false if it cannot be sent yet. */
+  readonly send: (offer: Offer) => boolean;
+  readonly toError: (call: Call, failure: Failure) => OracleError;
+  readonly isMember: () => boolean;
+  readonly onFault: (error: OracleError) => void;
+}
+
+const IN_FLIGHT_BYTES = 4 * 1024 * 1024;
+/** The time without progress after which calls are resent, in ms. It doubles up to `max`. */
+const RESEND_MS = { min: 250, max: 2_000 };
+
+export class Calls {
+  readonly #parts: CallsParts;
+  readonly #waiting: WaitingCalls;
+  /** The highest serial that was ever sent. Calls above it have certainly not been applied. */
+  #everSent = 0;
+  /** The highest serial that was sent since the last decision to resend. */
+  #sent = 0;
+  /** The highest serial that was sent before the last leader change. */
+  #sentToEarlier = 0;
+  #resendMs = RESEND_MS.min;
+  #resendAt = 0;
+  #isScheduled = false;
+
+  constructor(parts: CallsParts) {
+    this.#parts = parts;
+    this.#waiting = new WaitingCalls({
+      machine: parts.machine.name,
+      timers: parts.timers,
+      isSent: ({ serial }) => serial <= this.#everSent,
+      explainDelay,
+      onRemoved: () => {
+        if (this.#sent < this.#waiting.lastSerial) this.#schedule();
+      },
+      onTick: (now) => this.#resendIfDue(now),
+    });
+  }
+
+  get size(): number {
+    return this.#waiting.size;
+  }
+
+  /**
+   * The serial is assigned before this returns, so calls take effect in call order.
+   * @throws OracleError TSO_OVERLOADED
+   */
+  call(call: Omit<Call, "serial">, limits: CallLimits, meter?: CommandMeter): Promise<unknown> {
+    if (this.size === 0) this.#noteProgress(this.#parts.timers.now());
+    const result = this.#waiting.add(call, limits, meter);
+    this.#schedule();
+    return result;
+  }
+
+  /** Settles the calls that this node has applied, or found in a snapshot. */
+  collect(): void {
+    const { machine, session: own, timers, toError, isMember, onFault } = this.#parts;
+    // Whatever kept the calls from being sent may have ended.
+    if (this.#sent === 0 && this.size > 0) this.#schedule();
+    const session = machine.state.sessions.get(own.disk);
+    if (session === undefined || session.id.boot < own.boot) return;
+    if (session.id.nonce !== own.nonce) {
+      return onFault(
+        new OracleError(
+          "TSO_STORAGE",
+          `this is start ${own.boot} of this data directory, but the log has calls from another start ${session.id.boot}. The directory is a copy or was rolled back: replace this node with an empty one`,
+        ),
+      );
+    }
+    const now = timers.now();
+    for (const call of this.#waiting.values()) {
+      if (call.serial > session.applied) break;
+      const result = session.results.get(call.serial);
+      if (result === undefined && !isMember()) {
+        this.#waiting.abandon(call, undefined, "this node was removed from the cluster");
+        continue;
+      }
+      invariant(result !== undefined, "an awaited call is never skipped, and its result is kept");
+      this.#noteProgress(now);
+      if (result.type === "returned") this.#waiting.resolve(call, decodeValue(result.value), now);
+      else this.#waiting.reject(call, toError(call, result));
+    }
+  }
+
+  onLeaderChange(): void {
+    this.#sentToEarlier = this.#everSent;
+    this.resend();
+  }
+
+  /** Lets the leader discard the delivered results, if no batch is about to do that. */
+  releaseResults(): void {
+    const { machine, session, send } = this.#parts;
+    const { revision, sessions } = machine.state;
+    if (this.size === 0 && revision > 0 && sessions.get(session.disk)?.results.size) {
+      send(createRelease(session, this.#waiting.lastSerial));
+    }
+  }
+
+  /** Rejects all waiting calls. */
+  fail(error: OracleError): void {
+    this.#waiting.fail(error);
+  }
+
+  /** Sends all waiting calls, whether or not they were sent before. */
+  resend(): void {
+    this.#sent = 0;
+    this.#schedule();
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    process.nextTick(() => {
+      this.#isScheduled = false;
+      runDetached(() => this.#flush());
+    });
+  }
+
+  #flush(): void {
+    const [oldest] = this.#waiting.values();
+    if (oldest === undefined) return;
+    const waitingFrom = oldest.serial;
+    let batch = { after: 0, calls: [] as WaitingCall[], bytes: 0 };
+    const send = (): void => {
+      const { after, calls } = batch;
+      const last = calls.at(-1)?.serial ?? after;
+      const { session } = this.#parts;
+      const offer = {
+        batch: { session, waitingFrom, after, calls },
+        deadlineMs: calls.reduce((max, { deadlineMs }) => Math.max(max, Math.ceil(deadlineMs)), 0),
+        isResent: calls.some(({ serial }) => serial <= this.#sentToEarlier),
+      };
+      if (calls.length > 0 && this.#parts.send(offer)) {
+        this.#sent = last;
+        this.#everSent = Math.max(this.#everSent, last);
+      }
+      batch = { after: last, calls: [], bytes: 0 };
+    };
+    let count = 0;
+    let bytes = 0;
+    for (const call of this.#waiting.values()) {
+      if (++count > CALLS_IN_FLIGHT_MAX || bytes >= IN_FLIGHT_BYTES) break;
+      bytes += call.input.length;
+      if (call.serial <= this.#sent) {
+        batch.after = call.serial;
+        continue;
+      }
+      batch.calls.push(call);
+      batch.bytes += call.input.length;
+      if (batch.bytes >= BATCH_BYTES) send();
+    }
+    send();
+  }
+
+  #resendIfDue(now: number): void {
+    if (now < this.#resendAt) return;
+    this.#resendMs = Math.min(2 * this.#resendMs, RESEND_MS.max);
+    this.#resendAt = now + this.#resendMs;
+    this.resend();
+  }
+
+  #noteProgress(now: number): void {
+    this.#resendMs = RESEND_MS.min;
+    this.#resendAt = now + RESEND_MS.min;
+  }
+}
+
+function explainDelay({ command, deadlineMs }: WaitingCall) {
+  return {
+    why: `it was not applied on this node within ${deadlineMs} ms`,
+    unsent: new OracleError(
+      "TSO_DEADLINE",
+      `${removeUser(command)} was not sent within ${deadlineMs} ms, because no leader was known, this node was catching up, or earlier calls were still in flight`,
+    ),
+  };
+}
+
+/** Returns an offer without calls, which discards the results up to the serial `through`. */
+export function createRelease(session: SessionId, through: number): Offer {
+  const batch = { session, waitingFrom: through + 1, after: 0, calls: [] };
+  return { batch, deadlineMs: 0, isResent: false };
+}

@@ -1,0 +1,91 @@
+/** Validates and encodes the input of a call, on the calling node. */
+import { types } from "node:util";
+import { OracleError } from "../../base/errors.ts";
+import { type Definition, type InputSchema, validatedCommands } from "../../machine/definition.ts";
+import { describeThrown } from "../../machine/transaction.ts";
+import { encodeValue } from "../../machine/values.ts";
+import { ownSchemas } from "./command.ts";
+
+const ISSUES_SHOWN = 3;
+/** A rejection needs a few microtasks for each level of a schema. Real I/O is not awaited. */
+const MICROTASKS_MAX = 1_000;
+
+/** Zod returns a rejected promise if a transform throws, so the reason is not known immediately. */
+export class SchemaPromised extends OracleError {
+  #thrown: OracleError | undefined;
+
+  constructor(command: string, promise: Promise<unknown>) {
+    super(
+      "TSO_INVALID_ARGUMENT",
+      `the schema of ${command} returned a promise, but must be synchronous. Look for an async transform or refinement, or one that throws`,
+    );
+    promise.catch((cause: unknown) => {
+      this.#thrown = schemaThrew(command, cause);
+    });
+  }
+
+  /** Rejects with what the schema threw, or else with this error. */
+  async rejectWithCause(): Promise<never> {
+    for (let turn = 0; turn < MICROTASKS_MAX && this.#thrown === undefined; turn++) await undefined;
+    throw this.#thrown ?? this;
+  }
+}
+
+/** @throws OracleError TSO_INVALID_ARGUMENT */
+export function encodeInput(definition: Definition, command: string, input: unknown): Uint8Array {
+  const what = `the input of ${command}`;
+  const result = runSchema(definition, command, input);
+  if (types.isPromise(result)) throw new SchemaPromised(command, result);
+  if ("issues" in result && result.issues !== undefined) {
+    const shown = result.issues.slice(0, ISSUES_SHOWN).map(({ path = [], message }) => {
+      const names = path.map((part) => String(typeof part === "object" ? part.key : part));
+      return names.length === 0 ? message : `${names.join(".")}: ${message}`;
+    });
+    throw new OracleError("TSO_INVALID_ARGUMENT", `${what} is invalid: ${shown.join("; ")}`, {
+      cause: result.issues,
+    });
+  }
+  return encodeValue(what, "value" in result ? result.value : undefined);
+}
+
+function runSchema(definition: Definition, command: string, input: unknown) {
+  try {
+    return findSchema(definition, command)?.["~standard"].validate(input) ?? { value: input };
+  } catch (cause) {
+    throw schemaThrew(command, cause);
+  }
+}
+
+function schemaThrew(command: string, cause: unknown): OracleError {
+  const detail = `the input of ${command} is invalid: its schema threw ${describeThrown(cause)}`;
+  return new OracleError("TSO_INVALID_ARGUMENT", detail, { cause });
+}
+
+/** Returns the commands without a schema that had one in an earlier definition. */
+export function findLostSchemas(definition: Definition): readonly string[] {
+  return Object.entries(definition.commands).flatMap(([name, run]) => {
+    const hadOne =
+      validatedCommands.has(run) || definition.versions.some((each) => findSchema(each, name));
+    return hadOne && findSchema(definition, name) === undefined ? [name] : [];
+  });
+}
+
+export function hasSchema(definition: Definition, name: string): boolean {
+  return findSchema(definition, name) !== undefined;
+}
+
+/** A command that a version has taken over unchanged keeps its schema. */
+function findSchema(
+  { inputs, commands, queries, previous }: Definition,
+  command: string,
+): InputSchema | undefined {
+  const query = queries[command];
+  if (query !== undefined) return ownSchemas.get(query);
+  const isUnchanged = previous !== undefined && previous.commands[command] === commands[command];
+  const run = commands[command];
+  return (
+    inputs[command] ??
+    (run && ownSchemas.get(run)) ??
+    (isUnchanged ? findSchema(previous, command) : undefined)
+  );
+}

@@ -1,0 +1,169 @@
+/** Reads the change feed from this node's replica. A consumer holds only its cursor. */
+import { inspect } from "node:util";
+import { OracleError } from "../../base/errors.ts";
+import type { CallLimits, CallOptions } from "../../client/limits.ts";
+import type { Definition, StateDeclaration, TableDeclaration } from "../../machine/definition.ts";
+import {
+  formatCursor,
+  itemCodec,
+  parseCursor,
+  readItem,
+  type StoredItem,
+} from "../../machine/feed.ts";
+import { decodeRow } from "../../machine/indexes.ts";
+import { decodeWrites } from "../../machine/writes.ts";
+import { type Timestamp, timestamp } from "../../oracle/rules/timestamp.ts";
+import type { Reads } from "../calls/reads.ts";
+import type { DefinedMachine } from "../replica/defined-machine.ts";
+
+/** The last write of one command to one key. */
+export type ChangedRow<S extends StateDeclaration = StateDeclaration> = {
+  [Name in keyof S & string]: S[Name] extends TableDeclaration<infer K, infer Row>
+    ? { readonly table: Name; readonly key: K } & (
+        | { readonly type: "set"; readonly row: Row }
+        | { readonly type: "delete" }
+      )
+    : never;
+}[keyof S & string];
+
+/** A command that has taken effect, and has written rows or taken numbers. */
+export interface Change<S extends StateDeclaration = StateDeclaration> {
+  /** Pass it as `after` to continue behind this change, on any node. */
+  readonly cursor: string;
+  readonly command: string;
+  /** The command's `tx.timestamp`. */
+  readonly timestamp: Timestamp;
+  /** The command's `tx.now`. */
+  readonly time: Date;
+  /** In no usable order, so a copy must defer its constraints until it has applied all of them. */
+  readonly writes: readonly ChangedRow<S>[];
+  /** The numbers `[start, start + count)` that the command took from each sequence. */
+  readonly numbers: readonly {
+    readonly key: string;
+    readonly start: bigint;
+    readonly count: number;
+  }[];
+}
+
+/** The options of `node.changes`. `deadlineMs` limits only the initial wait for the leader. */
+export interface ChangesOptions extends CallOptions {
+  /** The cursor of a change or of a scan. @defaultValue the moment at which the feed was added */
+  readonly after?: string | undefined;
+  /**
+   * What happens at a new version of the machine, whose migration's writes are not in the feed.
+   * `"skip"` suits a consumer that reacts to commands, but would leave a copy of the rows outdated.
+   * `"throw"` fails with TSO_CURSOR_LOST, and `error.cursor` is the cursor after the migration.
+   * @defaultValue "throw"
+   */
+  readonly migrations?: "throw" | "skip" | undefined;
+}
+
+/** @throws OracleError TSO_INVALID_ARGUMENT */
+export function checkChangesOptions(options: ChangesOptions = {}): void {
+  const { after, migrations = "throw" } = options;
+  // A mere warning would deliver every change again.
+  const isCursor = (value: unknown) => parseCursor(Object(value).cursor ?? value) !== undefined;
+  const misnamed = Object.entries(options).find(([, value]) => !after && isCursor(value));
+  const name = "cursor" in options ? "cursor" : misnamed?.[0];
+  if (name !== undefined) {
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `changes takes its cursor as { after: cursor }, and has no option ${name}`,
+    );
+  }
+  if (migrations !== "throw" && migrations !== "skip") {
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `migrations is ${inspect(migrations).slice(0, 200)}, but must be "throw" or "skip"`,
+    );
+  }
+}
+
+/**
+ * A generator queues `return` and `throw` behind a pending `next`, which never settles on an idle
+ * feed. Here they first abort `ended`, upon which the generator must finish.
+ */
+export function makeInterruptible<T>(
+  generate: (ended: AbortSignal) => AsyncGenerator<T, void>,
+): AsyncGenerator<T, void> {
+  const ended = new AbortController();
+  const generator = generate(ended.signal);
+  for (const method of ["return", "throw"] as const) {
+    const end = generator[method].bind(generator);
+    generator[method] = (value) => {
+      ended.abort();
+      return end(value);
+    };
+  }
+  return generator;
+}
+
+/**
+ * Yields the items that follow `after`, until the signal is aborted.
+ * @throws OracleError TSO_CURSOR_LOST, TSO_INVALID_ARGUMENT, TSO_NOT_ACTIVE, or as a read
+ */
+export async function* followFeed(
+  machine: DefinedMachine,
+  reads: Reads,
+  after: string | undefined,
+  limits: CallLimits,
+): AsyncGenerator<StoredItem, void> {
+  const { signal } = limits;
+  const given = parseCursor(after);
+  if (after !== undefined && given === undefined) {
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `after is ${inspect(after).slice(0, 200)}, but must be the cursor of a change or a scan`,
+    );
+  }
+  try {
+    // A replica that is behind would take a valid cursor for a lost one.
+    const { seed } = await reads.startLoop(() => machine.openFeed(), limits);
+    let cursor = given ?? { position: 0, hash: seed };
+    const pace = reads.createPace(signal);
+    for (;;) {
+      const item = readItem(machine.openFeed().rows, cursor);
+      if (item === undefined) {
+        await reads.nextChange(signal);
+      } else {
+        cursor = item.cursor;
+        yield item;
+      }
+      await pace();
+    }
+  } catch (error) {
+    if (!signal?.aborted || error !== signal.reason) throw error;
+  }
+}
+
+export function isMigration({ bytes }: StoredItem): boolean {
+  return itemCodec.decode(bytes).type === "migration";
+}
+
+/** @throws OracleError TSO_CURSOR_LOST for a migration, with its `cursor` */
+export function toChange(stored: StoredItem, definition: Definition): Change {
+  const item = itemCodec.decode(stored.bytes);
+  const cursor = formatCursor(stored.cursor);
+  if (item.type === "migration") {
+    throw new OracleError(
+      "TSO_CURSOR_LOST",
+      `the feed has reached the migration to version ${item.version}, whose writes it does not have. Scan the tables again or, if those writes do not matter to this consumer, pass { migrations: "skip" } or continue after ${cursor}`,
+      { cursor },
+    );
+  }
+  const { command, numbers, nowMs } = item;
+  const writes = Array.from(decodeWrites(item.writes), (write): ChangedRow => {
+    const { key, row } = write;
+    const table = definition.findTable(write.table) ?? write.table;
+    if (row === undefined) return { type: "delete", table, key };
+    return { type: "set", table, key, row: decodeRow(row) };
+  });
+  return {
+    cursor,
+    command,
+    timestamp: timestamp(item.timestamp),
+    time: new Date(nowMs),
+    writes,
+    numbers,
+  };
+}

@@ -1,0 +1,140 @@
+/** What the nodes of an application send to each other, in addition to the log's messages. */
+import {
+  boolean,
+  bytes,
+  createCodec,
+  list,
+  optional,
+  record,
+  text,
+  union,
+  whole,
+} from "../../base/encoding/shape.ts";
+import { indexSpecShape } from "../../machine/catalog.ts";
+import type { Declared } from "../../machine/catalog-plan.ts";
+import {
+  type Batch,
+  batchShape,
+  type Capabilities,
+  capabilitiesShape,
+  inputBatchShape,
+} from "../../machine/entries.ts";
+import { type Check, checksShape } from "../../machine/state.ts";
+import { CHANNELS_MAX } from "../../paxos/transport/transport.ts";
+
+/** An RPC of `node.oracle`. `nonce` identifies the calling process, and `id` its request. */
+export interface OracleRequest {
+  readonly type: "request";
+  readonly nonce: number;
+  readonly id: number;
+  readonly path: string;
+  readonly message: Uint8Array;
+}
+
+export interface OracleResponse {
+  readonly type: "response";
+  readonly nonce: number;
+  readonly id: number;
+  /** The gRPC status, or undefined if the node is not the leader. */
+  readonly code: number | undefined;
+  readonly details: string;
+  readonly message: Uint8Array;
+}
+
+/** Sent periodically to every member. */
+export interface Report {
+  readonly type: "report";
+  readonly compactedThrough: number;
+  readonly machines: readonly { readonly name: string; readonly checks: readonly Check[] }[];
+}
+
+/** A batch, with what the leader needs to limit its running time. */
+export interface Offer {
+  readonly batch: Batch;
+  /** The longest time limit among the calls. */
+  readonly deadlineMs: number;
+  /** Whether an earlier leader received a call, which may be why it no longer leads. */
+  readonly isResent: boolean;
+}
+
+/** See `MemoryStatus`. */
+export interface MemoryLimits {
+  readonly warningBytes: number;
+  readonly maxStateBytes: number;
+}
+
+/** The settings of a process that the leader must respect. It is sent with each report. */
+export interface Profile extends MemoryLimits {
+  readonly type: "profile";
+  /** Only the versions that have an index or a feed. */
+  readonly declared: readonly (Declared & { readonly machine: string; readonly version: number })[];
+}
+
+export type AppMessage =
+  | Profile
+  | ({ readonly type: "offer"; readonly machine: string } & Offer)
+  /** Whether the sender agrees to the switch from inputs to effects. */
+  | { readonly type: "consent"; readonly machine: string; readonly isGiven: boolean }
+  /** An offer to a leader that may not know effects. */
+  | { readonly type: "calls"; readonly machine: string; readonly batch: Batch }
+  | OracleRequest
+  | OracleResponse
+  | Report;
+
+export const messageCodec = createCodec(
+  "a message between application nodes",
+  1,
+  union<AppMessage, "type">("type", {
+    calls: [1, record({ machine: text, batch: inputBatchShape })],
+    request: [2, record({ nonce: whole(), id: whole(), path: text, message: bytes })],
+    response: [
+      3,
+      record({
+        nonce: whole(),
+        id: whole(),
+        code: optional(whole(16)),
+        details: text,
+        message: bytes,
+      }),
+    ],
+    report: [
+      4,
+      record({
+        compactedThrough: whole(),
+        machines: list(record({ name: text, checks: checksShape }), CHANNELS_MAX),
+      }),
+    ],
+    offer: [
+      5,
+      record({ machine: text, batch: batchShape, deadlineMs: whole(), isResent: boolean }),
+    ],
+    consent: [6, record({ machine: text, isGiven: boolean })],
+    profile: [
+      7,
+      record({
+        warningBytes: whole(),
+        maxStateBytes: whole(),
+        declared: list(
+          record({
+            machine: text,
+            version: whole(),
+            indexes: list(indexSpecShape),
+            retentionBytes: whole(),
+          }),
+        ),
+      }),
+    ],
+  }),
+);
+
+/** The definitions that a process has, newest first. It is part of the process's identity. */
+export type Release = readonly {
+  readonly name: string;
+  readonly versions: readonly Capabilities[];
+}[];
+
+export const releaseCodec = createCodec<Release>(
+  "the release of an application node",
+  1,
+  list(record({ name: text, versions: list(capabilitiesShape) }), CHANNELS_MAX),
+);

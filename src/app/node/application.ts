@@ -1,0 +1,348 @@
+/** Connects the machines and the oracle's client to a running log and server. */
+
+import { kindOf } from "../../base/encoding/bytes.ts";
+import { messageOf, OracleError } from "../../base/errors.ts";
+import type { NodeId } from "../../base/ids.ts";
+import { unreachable } from "../../base/invariant.ts";
+import type { Logger } from "../../base/logger.ts";
+import { VERSION } from "../../base/version.ts";
+import { OracleClient } from "../../client/oracle-client.ts";
+import { runDetached } from "../../context.ts";
+import type { ReplacingDisk } from "../../disk/disk.ts";
+import type { PaxosNode } from "../../paxos/node/node.ts";
+import type { Serving } from "../../server/requests/serving.ts";
+import { nodeMethods } from "../../server/rpc/node-service.ts";
+import { tsoMethods } from "../../server/rpc/tso-service.ts";
+import type { Timers } from "../../timers.ts";
+import { Archives, chooseRetention } from "../archive/archives.ts";
+import type { NodeArchiveOptions } from "../archive/keeper.ts";
+import { Reads } from "../calls/reads.ts";
+import { Members } from "../members/members.ts";
+import type { Memory } from "../members/memory.ts";
+import { type AppMessage, messageCodec } from "../members/messages.ts";
+import { OracleLink } from "../members/oracle-link.ts";
+import type { ExposedNames } from "../remote/expose.ts";
+import { Exposed } from "../remote/exposed.ts";
+import { SessionCalls } from "../remote/session-calls.ts";
+import { describeCatalog } from "../replica/catalog-status.ts";
+import type { DefinedMachine } from "../replica/defined-machine.ts";
+import { Reverts } from "../revert/reverts.ts";
+import { HostedMachine, type HostParts } from "./hosted-machine.ts";
+
+export interface ApplicationParts
+  extends Pick<HostParts, "replication" | "partSizes" | "memory" | "clock"> {
+  readonly machines: readonly DefinedMachine[];
+  readonly exposed: ExposedNames;
+  readonly archive: NodeArchiveOptions | undefined;
+  readonly archiveDisk: ReplacingDisk;
+  readonly log: PaxosNode;
+  readonly serving: Serving;
+  readonly timers: Timers;
+  /** Returns a number in [0, 1). */
+  readonly random: () => number;
+  readonly deadlineMs: number;
+  readonly logger: Logger;
+  readonly onFault: (error: unknown) => void;
+}
+
+/**
+ * A node first applies everything that was decided before it started, and then waits for the indexes
+ * of its release. It never returns to an earlier stage, because the builds that follow a migration
+ * would take all nodes out of service together.
+ */
+type Startup = "replaying" | "building" | "finished";
+
+/** The interval of activations, checks and reports, in ms. */
+const UPKEEP_MS = 1_000;
+const BARRIER_RETRY_MS = 200;
+/** A slow command suspends elections until its deadline, so another process cannot choose freely. */
+const REMOTE_DEADLINE_MS = 60_000;
+
+export class Application {
+  readonly machines: ReadonlyMap<string, HostedMachine>;
+  readonly reads: Reads;
+  readonly memory: Memory;
+  readonly archives: Archives;
+  readonly reverts: Reverts;
+  readonly exposed: Exposed;
+  readonly sessionCalls: SessionCalls;
+  readonly oracle: OracleClient;
+  readonly #parts: ApplicationParts;
+  readonly #members: Members;
+  readonly #link: OracleLink;
+  readonly #stopped = new AbortController();
+  readonly #stopUpkeep: () => void;
+  #hasChanged = false;
+  #startup: Startup = "replaying";
+
+  constructor(parts: ApplicationParts) {
+    const { log, serving, timers, random, deadlineMs, logger, onFault } = parts;
+    const { storageId: disk, boot } = log.status();
+    const nonce = Math.floor(random() * 2 ** 52);
+    const members = new Members(log, (from, message) => this.#deliver(from, message));
+    this.#parts = parts;
+    this.#members = members;
+    this.memory = parts.memory;
+    this.memory.watchMembers(members);
+    this.reads = new Reads({ barrier: () => this.#passBarrier() }, timers, () => this.#isMigrating);
+    this.#link = new OracleLink({
+      nonce,
+      methods: [
+        ...tsoMethods(serving),
+        ...nodeMethods(serving, { version: VERSION, startedAtMs: Date.now() }),
+      ],
+      timers,
+      send: (request) => runDetached(() => members.sendToLeader(request)),
+    });
+    const world = { transport: this.#link, timers, random };
+    this.oracle = OracleClient.overLink({ deadlineMs, logger }, world);
+    const { reads, oracle } = this;
+    const holdsCalls = () => this.#startup === "replaying" || this.archives.holdsCalls;
+    const shared = { ...parts, members, reads, oracle, holdsCalls, stopped: this.#stopped.signal };
+    this.machines = new Map(
+      parts.machines.map((machine) => {
+        machine.watchChanges(() => this.#onChange());
+        const session = { disk, boot, nonce };
+        return [machine.name, new HostedMachine(machine, { ...shared, session })];
+      }),
+    );
+    this.reverts = new Reverts(shared);
+    this.exposed = new Exposed(parts.exposed, this.machines, logger);
+    this.sessionCalls = new SessionCalls({
+      ...shared,
+      exposed: this.exposed,
+      deadlineMsMax: Math.max(deadlineMs, REMOTE_DEADLINE_MS),
+    });
+    const onChange = () => this.#onChange();
+    this.archives = new Archives(parts.archive, {
+      ...parts,
+      disk: parts.archiveDisk,
+      reads,
+      onChange,
+    });
+    this.#sendProfile();
+    this.#stopUpkeep = timers.every(UPKEEP_MS, () => this.#runUpkeep());
+    this.#followLeader().catch(onFault);
+    this.#followServer().catch(onFault);
+    void this.#endReplay();
+    this.#onChange();
+  }
+
+  /** Whether this node has applied everything that was decided before it started, and can read it. */
+  get isReady(): boolean {
+    this.#advanceStartup();
+    return this.#startup === "finished" && !this.#isMigrating;
+  }
+
+  /** On the leader, the members that are seconds behind in applying the log. */
+  get behind(): readonly NodeId[] {
+    return this.#members.listBehind();
+  }
+
+  /**
+   * Prepares a shutdown. Returns true once no call or consumer is left and, on a single node, the next
+   * start either replays no inputs or can verify all of them.
+   */
+  settle(): boolean {
+    const hosted = [...this.machines.values()];
+    if (hosted.some(({ calls, clientBatches }) => calls.size + clientBatches.size > 0)) {
+      return false;
+    }
+    if (hosted.some(({ consumers }) => !consumers.isIdle)) return false;
+    const { serving, log } = this.#parts;
+    if (serving.state.type !== "serving" || log.hosts().length > 1) return true;
+    const unsettled = hosted.filter(({ switchover }) => !switchover.isSettled);
+    for (const each of unsettled) each.runUpkeep();
+    return unsettled.length === 0;
+  }
+
+  /** @throws OracleError TSO_INVALID_ARGUMENT */
+  findMachine(name: string): HostedMachine {
+    const hosted = this.machines.get(name);
+    if (hosted !== undefined) return hosted;
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `the machine is ${typeof name === "string" ? name.slice(0, 200) : kindOf(name)}, but must be the name of a defined one: ${[...this.machines.keys()].join(", ")}`,
+    );
+  }
+
+  onMessage(from: NodeId, bytes: Uint8Array): void {
+    let message: AppMessage;
+    try {
+      message = messageCodec.decode(bytes);
+    } catch (error) {
+      const fields = { event: "app-message-dropped", peer: from, error: messageOf(error) };
+      return this.#parts.logger.debug(fields, "dropped an unreadable message from a peer");
+    }
+    this.#deliver(from, message);
+  }
+
+  /** Stops the consumers, and refuses the commands of other processes. */
+  drain(reason: OracleError): void {
+    this.exposed.drain(reason);
+    for (const { consumers } of this.machines.values()) consumers.stop(reason);
+  }
+
+  /** Rejects all calls and reads, and stops the background work. */
+  stop(reason: OracleError): void {
+    this.#stopped.abort();
+    this.#stopUpkeep();
+    this.drain(reason);
+    this.archives.stop();
+    for (const { calls, clientBatches } of this.machines.values()) {
+      calls.fail(reason);
+      clientBatches.stop();
+    }
+    this.reads.fail(reason);
+  }
+
+  get #isMigrating(): boolean {
+    for (const each of this.machines.values()) {
+      if (each.isAboutToMigrate) return true;
+    }
+    return false;
+  }
+
+  #deliver(from: NodeId, message: AppMessage): void {
+    switch (message.type) {
+      case "calls":
+        return this.#deliver(from, { deadlineMs: 0, isResent: false, ...message, type: "offer" });
+      case "offer":
+        this.#parts.log.notePeerWaiting(from);
+        return this.machines.get(message.machine)?.proposer.offer(message);
+      case "consent":
+        return this.machines.get(message.machine)?.switchover.onConsent(from, message.isGiven);
+      case "request":
+        return this.#link.onRequest(from, message, (response) =>
+          this.#members.send(from, response),
+        );
+      case "response":
+        return this.#link.onResponse(message);
+      case "profile":
+        return this.#members.onProfile(from, message);
+      case "report":
+        this.#members.onReport(from, message);
+        // `waitFor` may be watching `status()`, which depends on the reports.
+        return this.#onChange();
+      default:
+        return unreachable(message);
+    }
+  }
+
+  /** Waits until the log has applied the entries of its current turn. */
+  #onChange(): void {
+    if (this.#hasChanged) return;
+    this.#hasChanged = true;
+    Promise.resolve()
+      .then(() => {
+        this.#hasChanged = false;
+        if (this.#startup !== "replaying") this.#checkTables();
+        this.#advanceStartup();
+        for (const { calls, clientBatches } of this.machines.values()) {
+          calls.collect();
+          clientBatches.collect();
+        }
+        this.reads.onChange();
+      })
+      .catch(this.#parts.onFault);
+  }
+
+  async #endReplay(): Promise<void> {
+    const { signal } = this.#stopped;
+    while (!signal.aborted && !(await this.#tryBarrier())) {
+      await this.#parts.timers.wait(BARRIER_RETRY_MS, signal);
+    }
+  }
+
+  #tryBarrier(): Promise<boolean> {
+    return this.#passBarrier().then(
+      () => true,
+      () => false,
+    );
+  }
+
+  /** The first barrier ends the replay, before the read that passed it sees the tables. */
+  #passBarrier(): Promise<void> {
+    const passed = this.#parts.log.barrier();
+    return this.#startup === "replaying" ? passed.then(() => this.#onCaughtUp()) : passed;
+  }
+
+  #onCaughtUp(): void {
+    if (this.#startup !== "replaying") return;
+    this.#checkTables();
+    if (this.#stopped.signal.aborted) return;
+    this.#startup = "building";
+    for (const each of this.machines.values()) each.onCaughtUp();
+    this.#advanceStartup();
+  }
+
+  #checkTables(): void {
+    try {
+      for (const { tableCheck } of this.machines.values()) tableCheck.run();
+    } catch (error) {
+      // The node stops asynchronously, and no waiting read may run until then.
+      if (error instanceof OracleError) this.stop(error);
+      this.#parts.onFault(error);
+    }
+  }
+
+  #advanceStartup(): void {
+    if (this.#startup !== "building" || this.#isMigrating) return;
+    const hasIndexes = this.#parts.machines.every(
+      // A new machine waits for the rest of the rollout, which waits for this node to be ready.
+      (each) =>
+        each.state.active.version === 0 ||
+        describeCatalog(each).building.length === 0 ||
+        this.#members.isRetiredByLeader(each.name),
+    );
+    if (hasIndexes) this.#startup = "finished";
+  }
+
+  async #followLeader(): Promise<void> {
+    for await (const leadership of this.#parts.log.leadership({ signal: this.#stopped.signal })) {
+      this.#members.onLeadership(leadership);
+      this.#link.onLeaderChange();
+      this.#sendProfile();
+      if (this.#startup === "replaying") void this.#tryBarrier();
+      for (const { calls, clientBatches, proposer } of this.machines.values()) {
+        if (leadership.role === "follower") proposer.clear();
+        calls.onLeaderChange();
+        clientBatches.onLeaderChange();
+      }
+    }
+  }
+
+  async #followServer(): Promise<void> {
+    for await (const _ of this.#parts.serving.states(this.#stopped.signal)) {
+      for (const { proposer } of this.machines.values()) proposer.runUpkeep();
+    }
+  }
+
+  #sendProfile(): void {
+    const { machines, archive } = this.#parts;
+    const { maxStateBytes } = this.memory.own;
+    const forArchive = archive === undefined ? 0 : chooseRetention(maxStateBytes, machines.length);
+    const declared = machines
+      .flatMap(({ name: machine, definition }) =>
+        definition.versions.map(({ version, indexes, feed }) => {
+          return { machine, version, indexes, retentionBytes: feed?.retentionBytes ?? forArchive };
+        }),
+      )
+      .filter(({ indexes, retentionBytes }) => indexes.length > 0 || retentionBytes > 0);
+    this.#members.broadcast({ type: "profile", ...this.memory.own, declared });
+  }
+
+  #runUpkeep(): void {
+    if (this.#parts.log.isRemoved) this.reads.onRemoval();
+    this.#members.onUpkeep();
+    this.#sendProfile();
+    this.memory.runUpkeep();
+    const hosted = [...this.machines.values()];
+    this.#members.broadcast({
+      type: "report",
+      compactedThrough: this.#parts.log.status().compactedThrough ?? 0,
+      machines: hosted.map(({ machine: { name, state } }) => ({ name, checks: state.checks })),
+    });
+    for (const each of hosted) each.runUpkeep();
+  }
+}

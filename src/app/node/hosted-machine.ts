@@ -1,0 +1,398 @@
+/** A defined machine on a running node, with its callers, its leader's queue and its status. */
+
+import { inspect } from "node:util";
+import { OracleError } from "../../base/errors.ts";
+import { isDropped } from "../../base/failpoints.ts";
+import type { Logger } from "../../base/logger.ts";
+import type { CallLimits } from "../../client/limits.ts";
+import { CURSOR_COMMAND, encodeCursorInput } from "../../machine/built-ins/cursors.ts";
+import {
+  encodeSessionInput,
+  SESSION_COMMAND,
+  type SessionInput,
+} from "../../machine/clients/client-draft.ts";
+import type { Call, SessionId } from "../../machine/entries.ts";
+import { formatCalled, listNeeded } from "../../machine/features.ts";
+import type { Failure } from "../../machine/sessions.ts";
+import { isInactive } from "../../machine/transaction.ts";
+import type { Serving } from "../../server/requests/serving.ts";
+import type { Timers } from "../../timers.ts";
+import { Calls } from "../calls/calls.ts";
+import { ClientBatches } from "../calls/client-batches.ts";
+import { CommandMeter } from "../calls/command-meter.ts";
+import { Failures } from "../calls/failures.ts";
+import { encodeInput, findLostSchemas } from "../calls/inputs.ts";
+import { Queries } from "../calls/queries.ts";
+import { SessionExpiry } from "../calls/session-expiry.ts";
+import { Consumers, type ConsumersParts } from "../consumers/consumers.ts";
+import { type ConsumerStatus, listProblems } from "../consumers/status.ts";
+import { Appender, type PartSizes } from "../leader/appender.ts";
+import { Pauses } from "../leader/pauses.ts";
+import { Proposer } from "../leader/proposer.ts";
+import { Rounds } from "../leader/rounds.ts";
+import { SwitchingWriter } from "../legacy/switching-writer.ts";
+import { type Replication, Switchover } from "../legacy/switchover.ts";
+import { type Divergence, findDivergence } from "../members/divergence.ts";
+import type { Members } from "../members/members.ts";
+import type { Memory } from "../members/memory.ts";
+import type { Offer } from "../members/messages.ts";
+import { Supervisor } from "../process/supervisor.ts";
+import { findLacking, type MemberVersions } from "../releases/activation.ts";
+import { TableCheck } from "../releases/table-check.ts";
+import { describeCatalog, describeRetention, measureTables } from "../replica/catalog-status.ts";
+import type { DefinedMachine } from "../replica/defined-machine.ts";
+
+/** The state of a defined machine on one node. */
+export interface MachineStatus {
+  readonly name: string;
+  /** The active version, or 0 before the first activation. */
+  readonly version: number;
+  /** The version that this node's release defines. */
+  readonly releaseVersion: number;
+  /** The commands of this node's release that cannot be called yet, and such features as `+name`. */
+  readonly inactiveCommands: readonly string[];
+  /** The members whose upgrade the inactive version or commands are waiting for. */
+  readonly waitingFor: readonly number[];
+  /**
+   * Whether the definition has a `previous` version that no member needs, even after a restart. It
+   * can then be deleted from the next release.
+   */
+  readonly canDropPrevious: boolean;
+  /**
+   * Whether no member will run the commands of old calls again. It is false only for data that
+   * began as a log of inputs, until every member has switched to effects and taken its snapshots.
+   */
+  readonly canEditCommands: boolean;
+  /** The number of rows in each table. */
+  readonly rows: Readonly<Record<string, number>>;
+  /** The declared indexes that are still being built, as `table.index`. */
+  readonly building: readonly string[];
+  /** The estimated memory of each table with its indexes, and of the feed as `#changes`, in bytes. */
+  readonly bytes: Readonly<Record<string, number>>;
+  /** The members that have applied other effects than this node. Rows are not compared. */
+  readonly differsFrom: readonly number[];
+  /** The consumers of the feed, whichever node runs them. */
+  readonly consumers: readonly ConsumerStatus[];
+  /** Messages about a table, an index, the feed, a consumer, a failed migration, stopped code, or a differing replay or replica. */
+  readonly problems: readonly string[];
+}
+
+export interface HostParts
+  extends Pick<ConsumersParts, "reads" | "oracle" | "stopped" | "deadlineMs"> {
+  readonly members: Members;
+  readonly serving: Serving;
+  readonly session: SessionId;
+  /** Whether calls must wait, as they do until this release has been checked against the state. */
+  readonly holdsCalls: () => boolean;
+  readonly replication: Replication | undefined;
+  readonly partSizes: PartSizes;
+  readonly memory: Memory;
+  readonly random: () => number;
+  /** Returns ms since 1970. */
+  readonly clock: () => number;
+  readonly timers: Timers;
+  readonly logger: Logger;
+  readonly onFault: (error: unknown) => void;
+}
+
+/** What a call needs in addition to its input, and on whose behalf it is made. */
+export interface CallTerms {
+  readonly requires?: string | readonly string[] | undefined;
+  readonly user?: string | undefined;
+}
+
+export class HostedMachine {
+  readonly machine: DefinedMachine;
+  readonly calls: Calls;
+  readonly clientBatches: ClientBatches;
+  readonly queries: Queries;
+  readonly consumers: Consumers;
+  readonly meters: readonly CommandMeter[];
+  readonly proposer: Proposer;
+  readonly switchover: Switchover;
+  readonly tableCheck: TableCheck;
+  readonly #parts: HostParts;
+  readonly #supervisor: Supervisor;
+  readonly #failures: Failures;
+  readonly #expiry = new SessionExpiry();
+  #divergence: Divergence | undefined;
+
+  constructor(machine: DefinedMachine, parts: HostParts) {
+    const { members } = parts;
+    const { name } = machine;
+    this.machine = machine;
+    this.#parts = parts;
+    this.meters = Object.keys(machine.definition.commands).map(
+      (command) => new CommandMeter(name, command),
+    );
+    this.tableCheck = new TableCheck(machine, parts.logger);
+    this.tableCheck.warnOfUnreadable();
+    const supervisor = new Supervisor(name, parts);
+    this.#supervisor = supervisor;
+    const failures = new Failures(machine, { ...parts, supervisor });
+    this.#failures = failures;
+    this.switchover = new Switchover(machine, {
+      ...parts,
+      isDiverged: () => this.#divergence !== undefined,
+    });
+    this.calls = new Calls({
+      ...parts,
+      machine,
+      send: (offer) => this.#send(offer),
+      toError: (call, failure) => this.toError(call, failure),
+      isMember: () => members.hasDisk(parts.session.disk),
+    });
+    this.clientBatches = new ClientBatches({
+      ...parts,
+      machine,
+      send: (offer) => this.#send(offer),
+    });
+    this.queries = new Queries(machine, parts.reads);
+    this.consumers = new Consumers({
+      ...parts,
+      machine,
+      call: (input) => this.callBuiltIn(CURSOR_COMMAND, encodeCursorInput(input)),
+    });
+    const { switchover } = this;
+    const pauses = new Pauses(members.log, parts.timers);
+    const appender = new Appender(machine, { ...parts, log: members.log, pauses });
+    const rounds = new Rounds(machine, { ...parts, appender, pauses, supervisor, failures });
+    const writer = new SwitchingWriter(machine, { ...parts, rounds, appender, switchover });
+    this.proposer = new Proposer({ ...parts, machine, writer, tableCheck: this.tableCheck });
+    for (const command of findLostSchemas(machine.definition)) {
+      parts.logger.warn(
+        { event: "schema-lost", machine: name, command },
+        `command ${command} of machine ${name} had an input schema in an earlier definition, but its inputs are no longer validated. Define it with command(schema, run)`,
+      );
+    }
+  }
+
+  /** Whether this node runs alone, and is going to activate its version without waiting for others. */
+  get isAboutToMigrate(): boolean {
+    const { state, definition } = this.machine;
+    const isBehind = state.active.version > 0 && state.active.version < definition.version;
+    return (
+      isBehind &&
+      this.#parts.members.log.hosts().length === 1 &&
+      this.proposer.problem === undefined
+    );
+  }
+
+  meterOf(command: string): CommandMeter | undefined {
+    return this.meters.find((meter) => meter.command === command);
+  }
+
+  /** @throws OracleError as `prepare`, or TSO_OVERLOADED */
+  call(
+    meter: CommandMeter,
+    input: unknown,
+    limits: CallLimits,
+    terms: CallTerms,
+  ): Promise<unknown> {
+    return this.calls.call(this.prepare(meter.command, input, terms), limits, meter);
+  }
+
+  /**
+   * Validates and encodes a call.
+   * @throws OracleError TSO_INVALID_ARGUMENT, or TSO_NOT_ACTIVE if a member lacks the machine
+   */
+  prepare(command: string, given: unknown, terms: CallTerms): Omit<Call, "serial"> {
+    const { name, definition } = this.machine;
+    const { requires = [], user } = terms;
+    const input = encodeInput(definition, command, given);
+    const features = Array.isArray(requires) ? requires : [requires];
+    if (!features.every((each) => definition.features.includes(each))) {
+      throw new OracleError(
+        "TSO_INVALID_ARGUMENT",
+        `requires is ${inspect(requires)}, but the features of machine ${name} are ${inspect(definition.features)}`,
+      );
+    }
+    this.#checkKnownToMembers();
+    const distinct = features.length < 2 ? features : [...new Set(features)];
+    return { command: formatCalled(command, distinct, user), input };
+  }
+
+  /** Opens or ends client sessions. @throws OracleError TSO_NOT_ACTIVE, or as a call */
+  async changeSessions(input: SessionInput, limits?: CallLimits): Promise<unknown> {
+    this.#checkKnownToMembers();
+    if (!this.switchover.usesEffects) {
+      throw new OracleError(
+        "TSO_NOT_ACTIVE",
+        `clients of machine ${this.machine.name} need the switch to effects, but the log still has inputs`,
+      );
+    }
+    return this.callBuiltIn(SESSION_COMMAND, encodeSessionInput(input), limits);
+  }
+
+  toError(call: Call, failure: Failure): OracleError {
+    const { name, state } = this.machine;
+    if (!isInactive(failure, name, call.command)) return this.#failures.toError(call, failure);
+    if (call.command !== SESSION_COMMAND) {
+      const detail = `${failure.detail}: ${this.#explainInactive(call.command)}`;
+      return new OracleError(failure.code, detail);
+    }
+    const lacking = this.#parts.members.withoutBuiltIns(state);
+    const members = lacking.length === 0 ? "every member" : `node ${lacking.join(", ")}`;
+    return new OracleError(
+      failure.code,
+      `machine ${name} accepts no clients yet: ${members} must first be running, with a release of tsoracle after 0.2.0`,
+    );
+  }
+
+  /** The machine must use effects. The call is not counted in the metrics. */
+  async callBuiltIn(
+    command: string,
+    input: Uint8Array,
+    limits: CallLimits = { deadlineMs: this.#parts.deadlineMs, signal: undefined },
+  ): Promise<unknown> {
+    return this.calls.call({ command, input }, limits);
+  }
+
+  /** Call it once this node has applied everything that was decided before it started. */
+  onCaughtUp(): void {
+    this.machine.replay.finish();
+    this.consumers.onCaughtUp();
+    this.calls.resend();
+  }
+
+  runUpkeep(): void {
+    this.#compareHashes();
+    this.#failIfRetired();
+    this.switchover.runUpkeep();
+    this.proposer.runUpkeep();
+    this.calls.releaseResults();
+    this.#endIdleSessions();
+  }
+
+  /** Sends a batch to the leader, which may lose it. Returns false if it cannot be sent yet. */
+  #send(offer: Offer): boolean {
+    const { members, holdsCalls } = this.#parts;
+    const { name } = this.machine;
+    if (holdsCalls()) return false;
+    if (members.isRetiredByLeader(name)) return false;
+    if (isDropped("app/before-forward")) return true;
+    return members.sendToLeader({ ...offer, type: this.switchover.offerType, machine: name });
+  }
+
+  #checkKnownToMembers(): void {
+    const { name, state } = this.machine;
+    if (state.active.version !== 0) return;
+    const lacking = this.#parts.members.log.membersWithoutChannel(name);
+    if (lacking.length === 0) return;
+    throw new OracleError(
+      "TSO_NOT_ACTIVE",
+      `machine ${name} is not active: ${formatWaiting(lacking)}`,
+    );
+  }
+
+  /** If a call fails, the next scan finds its sessions again. */
+  #endIdleSessions(): void {
+    const groups = this.#expiry.runUpkeep(this.machine.state.clients);
+    if (this.#parts.serving.state.type !== "serving") return;
+    for (const ids of groups) this.changeSessions({ type: "end", ids }).catch(() => undefined);
+  }
+
+  /** A leader that has retired the machine ignores its calls. */
+  #failIfRetired(): void {
+    const { name } = this.machine;
+    if (this.calls.size === 0 || !this.#parts.members.isRetiredByLeader(name)) return;
+    const detail = `machine ${name} is not active, because the leader's release has retired it`;
+    this.calls.fail(new OracleError("TSO_NOT_ACTIVE", detail));
+  }
+
+  /** Compares the members' latest hashes. Stops this node if a majority agree on another one. */
+  #compareHashes(): void {
+    const { members, logger, onFault } = this.#parts;
+    const { name, state } = this.machine;
+    const before = this.#divergence;
+    const found = findDivergence(state.checks, members.checksOf(name));
+    const isKnown = found !== undefined && before?.members.join() === found.members.join();
+    // The first report has the narrowest range of slots, because old checks are discarded.
+    this.#divergence = isKnown ? before : found;
+    if (found === undefined) return;
+    const message = this.#describeDivergence(this.#divergence ?? found);
+    if (!isKnown) logger.error({ event: "replicas-differ", machine: name, ...found }, message);
+    if (found.isOutvoted) {
+      onFault(
+        new OracleError(
+          "TSO_STORAGE",
+          `${message}. A majority agree with each other, so this node has stopped: replace it with an empty one`,
+        ),
+      );
+    }
+  }
+
+  status(): MachineStatus {
+    const { name, definition, state } = this.machine;
+    const { version, commands } = state.active;
+    const inactiveCommands = definition.provided.filter((command) => !commands.includes(command));
+    const isCurrent = version === definition.version;
+    const lacking = (isCurrent ? inactiveCommands : [undefined]).flatMap((command) =>
+      findLacking(this.#versions, definition.version, command),
+    );
+    const catalog = describeCatalog(this.machine);
+    const consumers = this.consumers.status();
+    const problems = [
+      ...catalog.problems,
+      ...consumers.flatMap((each) => listProblems(name, each)),
+      describeRetention(this.machine, this.#parts.memory.createQuota()),
+      this.proposer.problem,
+      this.switchover.problem,
+      this.tableCheck.problem,
+      this.#supervisor.problem,
+      this.#divergence && this.#describeDivergence(this.#divergence),
+    ];
+    return {
+      name,
+      version,
+      releaseVersion: definition.version,
+      inactiveCommands,
+      waitingFor: [...new Set(lacking)],
+      canDropPrevious:
+        definition.previous !== undefined &&
+        isCurrent &&
+        this.#parts.members.haveCompacted(state.migratedAt),
+      canEditCommands: this.switchover.isComplete,
+      rows: Object.fromEntries(
+        Object.keys(definition.state).map((table) => [
+          table,
+          state.tables.get(definition.toStoredName(table))?.size ?? 0,
+        ]),
+      ),
+      building: catalog.building,
+      bytes: measureTables(this.machine),
+      differsFrom: this.#divergence?.members ?? [],
+      consumers,
+      problems: problems.filter((problem) => problem !== undefined),
+    };
+  }
+
+  get #versions(): readonly MemberVersions[] {
+    return this.#parts.members.versionsOf(this.machine.name);
+  }
+
+  #explainInactive(command: string): string {
+    const needed = listNeeded(command);
+    const lacking = needed.flatMap((each) =>
+      findLacking(this.#versions, this.machine.definition.version, each),
+    );
+    if (lacking.length > 0) return formatWaiting([...new Set(lacking)]);
+    if (needed.length > 1 && !this.switchover.usesEffects) {
+      return "features need the switch to effects, but the log still has inputs";
+    }
+    return "all members have it, so check the leader's status for a failed migration";
+  }
+
+  #describeDivergence({ members, afterSlot, throughSlot }: Divergence): string {
+    const { revision, switchedAt } = this.machine.state;
+    const cause =
+      revision === 0 || afterSlot < switchedAt
+        ? "A command is not deterministic, or was changed without a new version"
+        : "They have applied different effects from the same log, which is a bug in tsoracle";
+    return `machine ${this.machine.name} on node ${this.#parts.members.log.node} differs from node ${members.join(", ")}, since an entry in slots ${afterSlot + 1} to ${throughSlot}. ${cause}`;
+  }
+}
+
+function formatWaiting(members: readonly number[]): string {
+  return `node ${members.join(", ")} must first run a release that has it`;
+}

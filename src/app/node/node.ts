@@ -1,0 +1,587 @@
+/** A node of a replicated application. */
+
+import { kindOf } from "../../base/encoding/bytes.ts";
+import { messageOf, OracleError } from "../../base/errors.ts";
+import { InvariantViolation } from "../../base/invariant.ts";
+import { withResolvers } from "../../base/resolvers.ts";
+import { type Channel, channel } from "../../channels/channel.ts";
+import {
+  COMMAND_OPTIONS,
+  type CommandCall,
+  type CommandOptions,
+  createNamespace,
+  type MachineQueries,
+  resolveLimits,
+} from "../../client/app/call-types.ts";
+import {
+  CALL_OPTIONS,
+  type CallLimits,
+  type CallOptions,
+  callLimits,
+} from "../../client/limits.ts";
+import type { OracleClient } from "../../client/oracle-client.ts";
+import { runDetached } from "../../context.ts";
+import type { Machine, ReadonlyState } from "../../machine/definition.ts";
+import type { Scope } from "../../machine/scope.ts";
+import { checkSynchronous } from "../../machine/transaction.ts";
+import { handOver } from "../../paxos/node/hand-over.ts";
+import type { PaxosNode } from "../../paxos/node/node.ts";
+import type { NodeStatus } from "../../paxos/node/status.ts";
+import type { OracleServer } from "../../server/server.ts";
+import { realTimers } from "../../timers.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
+import { BACKUP_LIMITS, type BackupResult, writeBackup } from "../archive/backup.ts";
+import type { ArchiveStatus } from "../archive/keeper.ts";
+import type { ArchiveOptions } from "../archive/writer.ts";
+import { SchemaPromised } from "../calls/inputs.ts";
+import type { ConsumeOptions, Consumer, ConsumerHandler } from "../consumers/options.ts";
+import {
+  type Change,
+  type ChangesOptions,
+  checkChangesOptions,
+  followFeed,
+  isMigration,
+  makeInterruptible,
+  toChange,
+} from "../feed/changes.ts";
+import { openScan, type Scan } from "../feed/scan.ts";
+import type { MemoryStatus } from "../members/memory.ts";
+import type { DefinedMachine } from "../replica/defined-machine.ts";
+import type { RevertOptions, RevertResult } from "../revert/result.ts";
+import type { HostedMachine, MachineStatus } from "./hosted-machine.ts";
+import { checkMayStart } from "./loading.ts";
+import { type NodeParts, openParts, readStatus, type World } from "./open.ts";
+import {
+  type Machines,
+  type NodeOptions,
+  type ResolvedOptions,
+  resolveOptions,
+} from "./options.ts";
+
+const CHANGES_OPTIONS = { ...CALL_OPTIONS, after: true, migrations: true };
+
+/** The commands of each defined machine, and the channel of each hand-written one. */
+export type MachineCalls<M extends Machines> = {
+  readonly [Name in keyof M]: M[Name] extends Machine<infer _, infer C>
+    ? { readonly [Command in keyof C]: CommandCall<C[Command]> }
+    : Channel;
+};
+
+/** The tables of each defined machine, and each hand-written machine itself. */
+export type MachineViews<M extends Machines> = {
+  readonly [Name in keyof M]: M[Name] extends Machine<infer S> ? ReadonlyState<S> : M[Name];
+};
+
+/** The state of a node and of its defined machines. */
+export interface AppNodeStatus extends NodeStatus {
+  readonly machines: readonly MachineStatus[];
+  readonly memory: MemoryStatus;
+  /** Undefined without the option `archive`. */
+  readonly archive?: ArchiveStatus | undefined;
+}
+
+/** A node moves only downwards in this list. `error` is what it refuses work with. */
+type Phase =
+  | { readonly status: "running" }
+  /** Reads still work, because a caller whose read fails might repeat its command. */
+  | { readonly status: "draining"; readonly error: OracleError }
+  | { readonly status: "closed"; readonly error: OracleError }
+  | { readonly status: "failed"; readonly error: OracleError };
+
+/** The time limit for each of the waits in `close()`, in ms. */
+const CLOSING_MS = 5_000;
+/** The wait for reads is shorter, because new ones can keep arriving. */
+const CLOSING_READS_MS = 1_000;
+/** Counted from the call of `close()`. The later waits add up to 11 s, so it takes 25 s at most. */
+const CLOSING_SNAPSHOT_UNTIL_MS = 14_000;
+export const CLOSE_MS_MAX = 25_000;
+const FEED_WAIT_MS = 5_000;
+const POLL_MS = 10;
+
+/**
+ * Starts a node of a replicated application, with its log and its oracle. The promise resolves once
+ * the node is listening. Calls wait until there is a leader.
+ *
+ * @throws OracleError TSO_INVALID_OPTION, TSO_LOCKED, TSO_STORAGE or TSO_WRONG_FORMAT
+ */
+export function startNode<M extends Machines>(options: NodeOptions<M>): Promise<AppNode<M>> {
+  return AppNode.inWorld(options, { timers: realTimers });
+}
+
+/** A running node, as returned by {@link startNode}. */
+export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
+  /**
+   * The commands of the machines. A call works on any node and takes effect exactly once. The calls
+   * of one node to one machine take effect in call order. For a command without an input, pass
+   * `undefined` before the options.
+   *
+   * A call rejects with an `OracleError`. After TSO_OUTCOME_UNKNOWN the command may have taken
+   * effect, or may still do so. After any other error, it had no effect.
+   */
+  readonly machines: MachineCalls<M>;
+  /** The named queries of the machines. They are linearizable, like {@link AppNode.read}. */
+  readonly queries: MachineQueries<M>;
+  /** A client of this cluster's oracle. It works on any node, and `close()` closes it. */
+  readonly oracle: OracleClient;
+  /** The replicated log, for membership changes and leadership transfers. */
+  readonly log: PaxosNode;
+  /** The oracle's server. Its `address` is that of the gRPC port, if there is one. */
+  readonly server: OracleServer;
+  /** The HOST:PORT of the monitoring port, if there is one. */
+  readonly monitoringAddress: string | undefined;
+  /**
+   * Resolves after `close()`, and rejects if the node has stopped because of a failure. The process
+   * should then exit.
+   */
+  readonly done: Promise<void>;
+  /** @internal */
+  readonly parts: NodeParts;
+  readonly #options: ResolvedOptions;
+  readonly #world: World;
+  readonly #defaults: CallLimits;
+  readonly #done = withResolvers<void>();
+  /** Settles when the ports and the storage have been closed. */
+  readonly #released = withResolvers<void>();
+  #phase: Phase = { status: "running" };
+  #readsInFlight = 0;
+
+  private constructor(options: ResolvedOptions, world: World, parts: NodeParts) {
+    this.parts = parts;
+    this.#options = options;
+    this.#world = world;
+    this.#defaults = { deadlineMs: options.deadlineMs, signal: undefined };
+    this.oracle = parts.application.oracle;
+    this.log = parts.log;
+    this.server = parts.server;
+    this.monitoringAddress = parts.monitoring?.address;
+    const calls = Object.keys(parts.machines).map((name) => {
+      const hosted = parts.application.machines.get(name);
+      return [name, hosted === undefined ? channel(parts.log, name) : this.#createCalls(hosted)];
+    });
+    this.machines = Object.fromEntries(calls);
+    const queries = [...parts.application.machines].map(([name, hosted]) => [
+      name,
+      this.#createQueries(hosted),
+    ]);
+    this.queries = Object.fromEntries(queries);
+    this.done = this.#done.promise;
+    this.done.catch(() => undefined); // The failure is logged, and later calls report it.
+    parts.log.done.catch((error) => this.abort(error));
+    // The server also stops when the log fails, and the log's error has the cause.
+    parts.server.done.catch((error) => parts.log.status().lastFault ?? this.abort(error));
+  }
+
+  /** @internal */
+  static inWorld<M extends Machines>(given: NodeOptions<M>, world: World): Promise<AppNode<M>> {
+    return runDetached(() => AppNode.#open(given, world));
+  }
+
+  static async #open<M extends Machines>(given: NodeOptions<M>, world: World): Promise<AppNode<M>> {
+    checkMayStart();
+    const options = resolveOptions(given);
+    const failed = withResolvers<unknown>();
+    const node = new AppNode<M>(options, world, await openParts(options, world, failed.resolve));
+    void failed.promise.then((error) => node.abort(error));
+    node.#moveToAddress().catch((error) => node.abort(error));
+    return node;
+  }
+
+  /**
+   * Reads the state linearizably: `read` sees every command that any node had acknowledged before
+   * this call. It must be synchronous, and sees all machines as of the same log entry.
+   * @throws OracleError TSO_NO_LEADER at the deadline, TSO_OVERLOADED or TSO_CLOSED
+   */
+  async read<T>(read: (machines: MachineViews<M>) => T, options?: CallOptions): Promise<T> {
+    this.#checkReadable();
+    const limits = this.#resolveLimits("read", options);
+    const evaluate = () => this.#read(read);
+    return this.#countRead(this.parts.application.reads.until(evaluate, () => true, limits));
+  }
+
+  /**
+   * Reads this node's state immediately. It includes the commands that this node has acknowledged,
+   * but can be arbitrarily far behind the cluster, and is empty at first after a restart.
+   */
+  readStale<T>(read: (machines: MachineViews<M>) => T): T {
+    this.#checkReadable();
+    return this.#read(read);
+  }
+
+  /**
+   * Calls `read` like {@link AppNode.read}, and again after changes of the defined machines, until
+   * it returns something other than `undefined`, `null` or `false`. It may skip intermediate
+   * states. Every waiting callback runs after every change, so keep it cheap.
+   * @throws OracleError TSO_DEADLINE if the condition does not hold in time, or as `read`
+   */
+  async waitFor<T>(
+    read: (machines: MachineViews<M>) => T | undefined | null | false,
+    options?: CallOptions,
+  ): Promise<T> {
+    this.#checkRunning();
+    const limits = this.#resolveLimits("waitFor", options);
+    const isFound = (value: unknown) => value !== undefined && value !== null && value !== false;
+    return this.parts.application.reads.until(() => this.#read(read) as T, isFound, limits);
+  }
+
+  /**
+   * Yields the commands of a machine with a `feed`, in order, and waits for further ones until the
+   * signal is aborted or the iterator is closed. It works on any node. `deadlineMs` limits only the
+   * initial wait for the leader.
+   * @throws OracleError TSO_CURSOR_LOST instead of skipping a change, TSO_CLOSED on a removed
+   * member, TSO_NOT_ACTIVE, or as `read`
+   */
+  changes<Name extends keyof M & string>(
+    machine: Name,
+    options?: ChangesOptions,
+  ): AsyncIterableIterator<M[Name] extends Machine<infer S> ? Change<S> : never> {
+    return makeInterruptible((ended) => this.#followChanges(machine, options, ended)) as never;
+  }
+
+  /**
+   * Passes each change of a machine's feed to `handler`, in order and at least once. Call it on
+   * every node: one of them runs the consumer at a time, and the cluster stores its cursor under
+   * `name`. A failing handler is retried with the same change. The consumer stops instead of
+   * skipping a change, and `status()` reports why.
+   * @throws OracleError TSO_INVALID_ARGUMENT or TSO_CLOSED
+   */
+  consume<Name extends keyof M & string>(
+    machine: Name,
+    name: string,
+    handler: M[Name] extends Machine<infer S> ? ConsumerHandler<S> : never,
+    options: M[Name] extends Machine<infer S> ? ConsumeOptions<S> : never,
+  ): Consumer {
+    this.#checkRunning();
+    const { consumers } = this.parts.application.findMachine(machine);
+    return consumers.start(name, handler as ConsumerHandler, options as ConsumeOptions);
+  }
+
+  /**
+   * Deletes the cursor of a consumer that no node runs any more, and with it its status and metrics.
+   * @returns whether the consumer existed
+   * @throws OracleError TSO_LEASE_HELD if a node still runs it, or as a call
+   */
+  async removeConsumer(machine: keyof M & string, name: string): Promise<boolean> {
+    this.#checkRunning();
+    return this.parts.application.findMachine(machine).consumers.remove(name);
+  }
+
+  /**
+   * Captures the tables of a machine as `read` would see them, for an iteration of any length.
+   * @param options `signal` also aborts the iteration, whereas `deadlineMs` does not limit it.
+   * @throws OracleError as `read`
+   */
+  async scan<Name extends keyof M & string>(
+    machine: Name,
+    options?: CallOptions,
+  ): Promise<M[Name] extends Machine<infer S> ? Scan<S> : never> {
+    this.#checkRunning();
+    const limits = this.#resolveLimits("scan", options);
+    const defined = this.#findDefined(machine);
+    const { reads } = this.parts.application;
+    const open = () => openScan(defined, reads.createPace(limits.signal)) as never;
+    return reads.until(open, () => true, limits);
+  }
+
+  /**
+   * Writes a backup of the oracle and all machines, as of one log entry, to a new file. It works on
+   * any node, and includes every command that was acknowledged before this call. The file is
+   * written atomically. See `restoreBackup`.
+   *
+   * @param options `deadlineMs` limits the wait for a snapshot, and defaults to ten minutes.
+   * @throws OracleError TSO_INVALID_ARGUMENT if the file exists, TSO_STORAGE, TSO_DEADLINE, or as
+   * `read`
+   */
+  async backup(file: string, options?: CallOptions): Promise<BackupResult> {
+    this.#checkRunning();
+    const limits = this.#resolveLimits("backup", options);
+    // A restore derives its epochs from the stored fence, so the oracle must have served.
+    await this.oracle.getTs(limits);
+    await this.#waitForFeeds(limits);
+    await this.read(() => undefined, limits);
+    return writeBackup(this.log, file, callLimits(options, BACKUP_LIMITS));
+  }
+
+  /**
+   * Appends the feed of a machine durably to files, for `restoreBackup`. It works on any node, and
+   * continues where the archive ends. It runs until the signal is aborted or the node is closed,
+   * and resolves once everything that this node had applied by then is archived.
+   * @throws OracleError TSO_CURSOR_LOST if the feed does not continue the archive, TSO_LOCKED,
+   * TSO_STORAGE, TSO_WRONG_FORMAT, or as `changes`. Archiving has then stopped.
+   * @deprecated Use the option `archive` of `startNode`, which also takes and prunes the backups.
+   */
+  async archive(machine: keyof M & string, options: ArchiveOptions): Promise<void> {
+    this.#checkRunning();
+    if (typeof options?.directory !== "string" || options.directory === "") {
+      throw new OracleError(
+        "TSO_INVALID_ARGUMENT",
+        `the option directory is ${kindOf(options?.directory)}, but must be a path`,
+      );
+    }
+    warnOfUnknownOptions("archive", options, { directory: true, signal: true });
+    await this.parts.application.archives.archive(this.#findDefined(machine), options);
+  }
+
+  /**
+   * Undoes one command, by putting back the earlier rows from the archive. Later commands stay: a row
+   * is restored only if it still is as the command left it. A large revert runs in batches, each of
+   * which is an ordinary change. If it stops after some of them, it rejects with TSO_OUTCOME_UNKNOWN,
+   * and is safe to repeat.
+   *
+   * @param cursor that of the command's change
+   * @param options `deadlineMs` limits the whole revert, and defaults to ten minutes.
+   * @throws OracleError TSO_COMMAND_REFUSED with the `refusal.code` `conflicts`, `gaps` or `migrated`,
+   * TSO_INVALID_ARGUMENT, TSO_WRONG_FORMAT, TSO_STORAGE, TSO_LIMIT_REACHED, TSO_DEADLINE, or as a call
+   */
+  async revert(
+    machine: keyof M & string,
+    cursor: string,
+    options?: RevertOptions,
+  ): Promise<RevertResult> {
+    this.#checkRunning();
+    return this.parts.application.reverts.revert(
+      this.parts.application.findMachine(machine),
+      cursor,
+      options,
+    );
+  }
+
+  /** Returns the state of the log and of the defined machines. The call is cheap. */
+  status(): AppNodeStatus {
+    return readStatus(this.log, this.parts.application, this.parts.application.memory);
+  }
+
+  /**
+   * Rejects new calls, signals consumers and lease holders, waits briefly for the work in flight, and hands
+   * the leadership over. It takes a snapshot if that shortens the next start. Until then, `read` and
+   * `readStale` keep working. It then closes the ports and the storage. The waits add up to 25
+   * seconds at most. It is safe to call this method more than once.
+   */
+  close(): Promise<void> {
+    if (this.#phase.status === "running") {
+      const detail = "the node was closed, which does not undo commands that have already returned";
+      this.#phase = { status: "draining", error: new OracleError("TSO_CLOSED", detail) };
+      // Draining calls the abort listeners of lease holders, which must not run inside this call.
+      Promise.resolve()
+        .then(() => runDetached(() => this.#drain()))
+        .then(this.#released.resolve, this.#released.reject);
+    }
+    this.parts.monitoring?.stopping();
+    return this.#released.promise;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  /** Stops the node after a failure. @internal */
+  abort(error: unknown): void {
+    const before = this.#phase.status;
+    if (before === "failed") return;
+    // The envelope reports every exception of a machine as a bug, including a malformed entry.
+    const isWrapped = error instanceof InvariantViolation && error.cause instanceof OracleError;
+    const fault = isWrapped ? error.cause : error;
+    const message = `the node has stopped: ${messageOf(fault)}`;
+    this.#options.logger.error({ event: "app-failed" }, message);
+    this.#stop("failed", new OracleError("TSO_CLOSED", message, { cause: fault }));
+    this.#done.reject(fault);
+    // In any other phase, `close()` is about to close the parts, or has done so.
+    if (before !== "running") return;
+    const release = (): void => this.#released.resolve();
+    this.#closeParts().then(release, release);
+  }
+
+  /**
+   * The leader adds a feed shortly after a start, and no archive applies to a backup without it. A
+   * feed that is waiting for a deploy must not prevent a backup, so a failure is ignored.
+   */
+  async #waitForFeeds({ deadlineMs, signal }: CallLimits): Promise<void> {
+    const { machines, reads } = this.parts.application;
+    const fed = [...machines.values()].filter(({ machine }) => machine.definition.feed);
+    if (fed.length === 0) return;
+    const open = () => fed.map(({ machine }) => machine.openFeed());
+    const limits = { deadlineMs: Math.min(deadlineMs, FEED_WAIT_MS), signal };
+    await reads.until(open, () => true, limits).catch(() => undefined);
+  }
+
+  async *#followChanges(
+    machine: string,
+    options: ChangesOptions | undefined,
+    ended: AbortSignal,
+  ): AsyncGenerator<Change, void> {
+    if (options?.signal?.aborted) return;
+    this.#checkRunning();
+    const limits = this.#resolveLimits("changes", options, CHANGES_OPTIONS);
+    checkChangesOptions(options);
+    const { reads } = this.parts.application;
+    const defined = this.#findDefined(machine);
+    const signal = limits.signal ? AbortSignal.any([ended, limits.signal]) : ended;
+    for await (const item of followFeed(defined, reads, options?.after, { ...limits, signal })) {
+      if (options?.migrations === "skip" && isMigration(item)) continue;
+      yield toChange(item, defined.definition);
+    }
+  }
+
+  #findDefined(name: string): DefinedMachine {
+    return this.parts.application.findMachine(name).machine;
+  }
+
+  #createCalls(hosted: HostedMachine): object {
+    const calls = hosted.meters.map((meter) => [
+      meter.command,
+      (input: unknown, options?: CommandOptions) => {
+        try {
+          this.#checkRunning();
+          const limits = this.#resolveLimits(meter.command, options, COMMAND_OPTIONS);
+          return hosted.call(meter, input, limits, { requires: options?.requires });
+        } catch (error) {
+          meter.countFailure(0, error);
+          return error instanceof SchemaPromised ? error.rejectWithCause() : Promise.reject(error);
+        }
+      },
+    ]);
+    return rejectOtherNames(Object.fromEntries(calls), hosted.machine.name, "command");
+  }
+
+  #createQueries({ machine, queries }: HostedMachine): object {
+    const calls = Object.keys(machine.definition.queries).map((name) => [
+      name,
+      async (input: unknown, options?: CallOptions) => {
+        this.#checkReadable();
+        const limits = this.#resolveLimits(name, options);
+        return this.#countRead(queries.run(name, input, undefined, limits));
+      },
+    ]);
+    return rejectOtherNames(Object.fromEntries(calls), machine.name, "query");
+  }
+
+  async #countRead<T>(read: Promise<T>): Promise<T> {
+    this.#readsInFlight += 1;
+    try {
+      return await read;
+    } finally {
+      this.#readsInFlight -= 1;
+    }
+  }
+
+  #checkRunning(): void {
+    if (this.#phase.status !== "running") throw this.#phase.error;
+  }
+
+  #checkReadable(): void {
+    if (this.#phase.status === "closed" || this.#phase.status === "failed") throw this.#phase.error;
+  }
+
+  #resolveLimits(method: string, options?: CallOptions, names = CALL_OPTIONS): CallLimits {
+    return resolveLimits(method, options, this.#defaults, names);
+  }
+
+  #read<T>(read: (machines: MachineViews<M>) => T): T {
+    const scopes: Scope[] = [];
+    const views: Record<string, unknown> = { ...this.parts.machines };
+    for (const { machine } of this.parts.application.machines.values()) {
+      const { tables, scope } = machine.openTables();
+      scopes.push(scope);
+      views[machine.name] = tables;
+    }
+    try {
+      const value = read(views as MachineViews<M>);
+      checkSynchronous("the callback of a read", value);
+      for (const scope of scopes) scope.checkIntact();
+      return value;
+    } finally {
+      for (const scope of scopes) scope.close();
+    }
+  }
+
+  /** Gives a node that ran alone its new address, so that others can join it. */
+  async #moveToAddress(): Promise<void> {
+    const { address, logger } = this.#options;
+    if (address === undefined) return;
+    for await (const { role } of this.log.leadership()) {
+      const { node: id, members } = this.log.status();
+      if (members.length > 1 || members[0]?.address === address) return;
+      if (role !== "leader") continue;
+      const outcome = await this.log.changeMembers({ type: "set-address", id, address });
+      if (outcome.type === "changed" || this.#phase.status !== "running") return;
+      const reason = "detail" in outcome ? outcome.detail : outcome.type;
+      logger.warn({ event: "address-unchanged" }, `cannot move this node to ${address}: ${reason}`);
+    }
+  }
+
+  async #drain(): Promise<void> {
+    if (this.#phase.status === "draining") this.parts.application.drain(this.#phase.error);
+    await this.#finishWork();
+    if (this.#phase.status === "draining") this.#stop("closed", this.#phase.error);
+    await this.#closeParts();
+  }
+
+  #stop(status: "closed" | "failed", error: OracleError): void {
+    this.#phase = { status, error };
+    this.parts.application.stop(error);
+  }
+
+  async #finishWork(): Promise<void> {
+    const { timers } = this.#world;
+    const snapshotUntil = timers.now() + CLOSING_SNAPSHOT_UNTIL_MS;
+    const finished = new AbortController();
+    const wait = (ms: number): Promise<void> => timers.wait(ms, finished.signal);
+    const poll = async (isDone: () => boolean, ms: number): Promise<void> => {
+      const endsAt = timers.now() + ms;
+      while (this.#phase.status === "draining" && !isDone() && timers.now() < endsAt) {
+        await wait(POLL_MS);
+      }
+    };
+    await Promise.all([
+      Promise.race([this.oracle.close(), this.done.catch(() => undefined)]),
+      poll(() => this.parts.application.settle(), CLOSING_MS),
+    ]);
+    const { archives } = this.parts.application;
+    archives.finish();
+    await poll(() => archives.isIdle, CLOSING_MS);
+    const resign = () => Promise.race([handOver(this.log, this.#options.logger), wait(CLOSING_MS)]);
+    await resign();
+    const deadlineMs = Math.floor(snapshotUntil - timers.now());
+    if (deadlineMs > 0 && this.#isSnapshotUseful()) {
+      await this.log.snapshot({ deadlineMs }).catch((error: unknown) => {
+        const fields = { event: "close-snapshot-failed", error: messageOf(error) };
+        this.#options.logger.info(fields, "the next start replays the log instead of a snapshot");
+      });
+      await resign(); // This node may have been elected in the meantime.
+    }
+    await poll(() => this.#readsInFlight === 0, CLOSING_READS_MS);
+    finished.abort();
+  }
+
+  /** A snapshot of a replica that has failed or differs would preserve what a replay may repair. */
+  #isSnapshotUseful(): boolean {
+    if (this.#phase.status !== "draining" || !this.log.isSnapshotWorthTaking) return false;
+    return this.status().machines.every(({ differsFrom }) => differsFrom.length === 0);
+  }
+
+  async #closeParts(): Promise<void> {
+    const { server, driver, log, monitoring } = this.parts;
+    // After a failure, the holders of leases are signalled, but not awaited.
+    this.oracle.close().catch(() => undefined);
+    try {
+      await server.close({ graceMs: this.#phase.status === "failed" ? 0 : CLOSING_MS });
+      await driver.close();
+      await log.close();
+      this.#done.resolve();
+    } catch (error) {
+      this.#done.reject(error);
+      throw error;
+    } finally {
+      monitoring?.close();
+    }
+  }
+}
+
+/** Makes every other name of `calls` a function that rejects. */
+function rejectOtherNames(calls: object, machine: string, kind: string): object {
+  const known = Object.keys(calls).join(", ") || "none";
+  const others = createNamespace((name) => async () => {
+    const detail = `machine ${machine} has no ${kind} ${name}. It has ${known}`;
+    throw new OracleError("TSO_INVALID_ARGUMENT", detail);
+  });
+  return Object.setPrototypeOf(calls, others);
+}

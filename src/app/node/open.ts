@@ -1,0 +1,343 @@
+/** Opens the storage, the log, the oracle and the ports of an application node. */
+
+import { invalidOption, OracleError } from "../../base/errors.ts";
+import type { NodeId } from "../../base/ids.ts";
+import type { Logger } from "../../base/logger.ts";
+import { INIT_WARNING } from "../../base/option-names.ts";
+import type { Prng } from "../../base/prng.ts";
+import { channel } from "../../channels/channel.ts";
+import type { ReplacingDisk } from "../../disk/disk.ts";
+import { nodeDisk } from "../../disk/node-disk.ts";
+import { envelopeWithAdvice } from "../../envelope/envelope.ts";
+import type { StateMachine } from "../../log.ts";
+import { Definition } from "../../machine/definition.ts";
+import { NEEDS_EFFECTS } from "../../machine/scope.ts";
+import type { MonitoringPort } from "../../monitoring/port.ts";
+import type { ConsensusDriver } from "../../oracle/driver.ts";
+import { logDriver } from "../../oracle/drivers/log.ts";
+import { OracleMachine } from "../../oracle/rules/machine.ts";
+import { warnOfUnprotectedPeers } from "../../paxos/joining/peer-access.ts";
+import { ALONE, membersOn } from "../../paxos/node/member-addresses.ts";
+import { PaxosNode } from "../../paxos/node/node.ts";
+import { type PaxosNodeOptions, resolveCore } from "../../paxos/node/options.ts";
+import { openEngine } from "../../paxos/storage/engines.ts";
+import type { LogStorage } from "../../paxos/storage/log-storage.ts";
+import type { NodeIdOptions } from "../../paxos/storage/node-id.ts";
+import { openWal, type WalOptions } from "../../paxos/storage/wal.ts";
+import { grpcTransport } from "../../paxos/transport/grpc.ts";
+import { MemoryNetwork } from "../../paxos/transport/memory.ts";
+import { type OpenTransport, RELEASE_BYTES_MAX } from "../../paxos/transport/transport.ts";
+import { OracleServer } from "../../server/server.ts";
+import type { LogStatus } from "../../server/shared/log-status.ts";
+import { realTimers, type Timers } from "../../timers.ts";
+import { readBackup } from "../archive/backup.ts";
+import { listBases } from "../archive/bases.ts";
+import { Memory } from "../members/memory.ts";
+import { releaseCodec } from "../members/messages.ts";
+import { findCacheLimit } from "../process/heap.ts";
+import { listVersions } from "../releases/activation.ts";
+import { checkExposedPorts } from "../remote/expose.ts";
+import { createRevertHandler } from "../remote/revert-handler.ts";
+import { createApplicationService } from "../remote/service.ts";
+import { DefinedMachine } from "../replica/defined-machine.ts";
+import { describeMissingMachine, RetiredMachine } from "../replica/retired-machine.ts";
+import { Application } from "./application.ts";
+import { checkPeerPort, type Machines, type ResolvedOptions } from "./options.ts";
+
+/** What the test cluster replaces with simulations, and what the command provides itself. */
+export interface World {
+  readonly timers: Timers;
+  readonly random?: Prng;
+  readonly storage?: Pick<WalOptions, "disk" | "segmentBytes">;
+  readonly archiveDisk?: ReplacingDisk;
+  readonly transport?: OpenTransport;
+  /** Replaces the options of the peer port. `address` is this node's address in the cluster. */
+  readonly createTransport?: (address: string) => Promise<OpenTransport>;
+  readonly partBytes?: number | undefined;
+  readonly diskRoom?: PaxosNodeOptions["diskRoom"];
+}
+
+export interface NodeParts extends Instances {
+  readonly retired: Readonly<Record<string, RetiredMachine>>;
+  readonly log: PaxosNode;
+  readonly driver: ConsensusDriver;
+  readonly server: OracleServer;
+  readonly application: Application;
+  readonly monitoring: MonitoringPort | undefined;
+}
+
+/** The state machines of one node, in their initial state. */
+export interface Instances {
+  readonly oracle: OracleMachine;
+  /** The application's machines. */
+  readonly machines: Readonly<Record<string, StateMachine>>;
+}
+
+export function instantiate(machines: Machines): Instances {
+  const oracle = new OracleMachine();
+  const instances = Object.entries(machines).map(([name, each]) => [
+    name,
+    each instanceof Definition ? new DefinedMachine(name, each, oracle) : each,
+  ]);
+  return { oracle, machines: Object.fromEntries(instances) };
+}
+
+/** If a step fails, everything that was opened before is closed. */
+export async function openParts(
+  options: ResolvedOptions,
+  world: World,
+  onFault: (error: unknown) => void,
+): Promise<NodeParts> {
+  const { logger, deadlineMs } = options;
+  const { timers, random } = world;
+  const { exposed } = options;
+  if (exposed.size > 0 && world.transport === undefined) checkExposedPorts(options);
+  const instances = instantiate(options.machines);
+  const defined = Object.values(instances.machines).filter(
+    (each) => each instanceof DefinedMachine,
+  );
+  const retired = Object.fromEntries(
+    (options.retired ?? []).map((name) => [name, new RetiredMachine(name, instances.oracle)]),
+  );
+  const machine = envelopeWithAdvice(
+    { oracle: instances.oracle, ...instances.machines, ...retired },
+    describeMissingMachine,
+  );
+  if (
+    options.replication === "inputs" &&
+    defined.some(({ definition }) => definition.indexes.length > 0 || definition.feed !== undefined)
+  ) {
+    throw invalidOption(NEEDS_EFFECTS);
+  }
+  if (options.archive !== undefined) warnOfUnarchived(instances.machines, logger);
+  const memory = new Memory([...defined, ...Object.values(retired)], options.maxStateBytes, logger);
+  let application: Application | undefined;
+  const host = {
+    release: encodeRelease(defined),
+    onMessage: (from: NodeId, bytes: Uint8Array) => application?.onMessage(from, bytes),
+  };
+  let server: OracleServer | undefined;
+  const access = () => server?.access ?? options.access;
+  const opened: { close(): unknown }[] = [];
+  try {
+    const monitoring = await openMonitoring(options);
+    if (monitoring !== undefined) opened.push(monitoring);
+    const log = await openLog(options, world, { machine, host, access });
+    opened.push(log);
+    const endpointOf = (node: NodeId) => log.endpointOf(node);
+    const driver = logDriver({
+      log: channel(log, "oracle"),
+      machine: instances.oracle,
+      endpointOf,
+    });
+    opened.push(driver);
+    const { advertise: _, ...oracle } = options.oracle ?? {};
+    const logStatus = (): LogStatus => ({
+      ...readStatus(log, application, memory),
+      channels: machine.channels?.filter((name) => !Object.hasOwn(retired, name)),
+      application: {
+        behind: application?.behind ?? [],
+        isReady: application?.isReady ?? false,
+        memory: memory.status(),
+        memoryProblem: memory.problem,
+        archive: application?.archives.readState(),
+        archiveProblems: application?.archives.problems,
+        commands: [...(application?.machines.values() ?? [])].flatMap(({ meters }) => meters),
+      },
+    });
+    server = await OracleServer.inWorld(
+      {
+        heartbeatMs: 0,
+        ...oracle,
+        access: options.access,
+        driver,
+        logger,
+        logStatus,
+        readBackup: () => readBackup(log),
+        revert: options.archive && createRevertHandler(() => application),
+      },
+      world.timers === realTimers ? undefined : timers,
+      "application",
+      exposed.size === 0 ? undefined : createApplicationService(exposed, () => application),
+    );
+    monitoring?.watch(server);
+    application = new Application({
+      log,
+      timers,
+      deadlineMs,
+      logger,
+      onFault,
+      machines: defined,
+      exposed,
+      archive: options.archive,
+      archiveDisk: world.archiveDisk ?? nodeDisk,
+      memory,
+      clock: oracle.clock ?? timers.wall,
+      replication: options.replication,
+      partSizes: {
+        bytes: world.partBytes,
+        lowDiskEntryBytes: resolveCore(options).lowDiskEntryBytes,
+      },
+      serving: server.serving,
+      random: () => random?.next() ?? Math.random(),
+    });
+    return { ...instances, retired, log, driver, server, application, monitoring };
+  } catch (error) {
+    for (const each of opened.reverse()) await Promise.allSettled([each.close()]);
+    throw error;
+  }
+}
+
+export function readStatus(log: PaxosNode, application: Application | undefined, memory: Memory) {
+  const status = log.status();
+  const machines = [...(application?.machines.values() ?? [])].map((each) => each.status());
+  const problems = [
+    ...status.problems,
+    ...machines.flatMap((each) => each.problems),
+    memory.problem ?? [],
+    application?.archives.problems ?? [],
+  ].flat();
+  return {
+    ...status,
+    problems,
+    machines,
+    memory: memory.status(),
+    archive: application?.archives.status(),
+  };
+}
+
+async function openMonitoring({
+  monitoring,
+}: ResolvedOptions): Promise<MonitoringPort | undefined> {
+  if (monitoring === undefined) return undefined;
+  const { MonitoringPort } = await import("../../monitoring/port.ts");
+  return MonitoringPort.listen(monitoring);
+}
+
+async function openLog(
+  options: ResolvedOptions,
+  world: World,
+  parts: Pick<PaxosNodeOptions, "machine" | "host" | "access">,
+): Promise<PaxosNode> {
+  const { directory, address, join, init, electionTimeoutMs, endpoint, logger } = options;
+  const cacheBytes =
+    options.core?.cacheBytes ?? Math.min(resolveCore(options).cacheBytes, findCacheLimit());
+  const core = { ...options.core, cacheBytes };
+  const isAlone = address === undefined;
+  if (!isAlone && world.transport === undefined && world.createTransport === undefined) {
+    checkPeerPort(options.peerListen ?? address, options);
+  }
+  const node = isAlone ? ALONE.id : options.id;
+  const storage = await openStorage(options, world, { node, join: join !== undefined });
+  for (const repair of storage.repairs) logger.warn({ event: "storage-opened", directory }, repair);
+  let transport: OpenTransport;
+  try {
+    checkStorage(storage, options);
+    await checkNewCluster(storage, options, world);
+    transport = world.transport ?? (await createTransport(storage, options, world));
+  } catch (error) {
+    await storage.close();
+    throw error;
+  }
+  const members = membersOn(storage);
+  const isSole = members?.length === 1 && (isAlone || members[0]?.id === storage.node);
+  const configuredPeers = isAlone ? [ALONE] : options.peers;
+  return PaxosNode.start({
+    ...parts,
+    storage,
+    transport,
+    join,
+    init,
+    electionTimeoutMs,
+    core,
+    endpoint,
+    logger,
+    timers: world.timers,
+    random: world.random,
+    diskRoom: world.diskRoom,
+    // A sole member moves to its new address by a change of the configuration, once it leads.
+    peers: isSole && join === undefined ? members : configuredPeers,
+    dumpDirectory: world.storage === undefined ? directory : undefined,
+  });
+}
+
+function openStorage(
+  { directory, storage: engine = "wal" }: ResolvedOptions,
+  world: World,
+  node: NodeIdOptions,
+): Promise<LogStorage> {
+  if (world.storage !== undefined) return openWal({ directory, ...node, ...world.storage });
+  return openEngine({ directory, engine, formatOption: (name) => `storage: "${name}"` }, node);
+}
+
+function checkStorage(storage: LogStorage, { directory, address, init }: ResolvedOptions): void {
+  if (address !== undefined) return;
+  const members = membersOn(storage);
+  if (members === undefined && init !== true) {
+    throw invalidOption(
+      `${directory} has no data. If this is the first start, pass init: true once. ${INIT_WARNING}: check the path and the volume, or pass join to add this node to its cluster`,
+    );
+  }
+  if (members !== undefined && members.length > 1) {
+    throw invalidOption(
+      `${directory} belongs to a cluster of ${members.length} nodes, so this node needs id and peers`,
+    );
+  }
+}
+
+/**
+ * Every founder pledges its disk before the cluster forms (rule I7). If an archive already exists,
+ * an unpledged disk can therefore only found a second cluster, which would repeat its numbers.
+ */
+async function checkNewCluster(
+  { founding }: LogStorage,
+  { directory, archive, join }: ResolvedOptions,
+  { archiveDisk = nodeDisk }: World,
+): Promise<void> {
+  if (archive === undefined || join !== undefined || founding.type !== "unformed") return;
+  // An unreadable volume never stops a node. The archive's keeper reports it.
+  const listed = await listBases(archiveDisk, archive.directory).catch(() => undefined);
+  if (listed === undefined || listed.bases.length === 0) return;
+  throw invalidOption(
+    `${directory} has no data, but ${archive.directory} has the archive of a cluster, whose numbers a new cluster would issue again. Check the path and the volume. If that cluster still runs, join it. If its data is lost, restore the archive into a new directory: see docs/operations/undo.md#restore. To start again from nothing, use an empty archive directory`,
+  );
+}
+
+async function createTransport(
+  storage: LogStorage,
+  options: ResolvedOptions,
+  world: World,
+): Promise<OpenTransport> {
+  if (options.address === undefined) return new MemoryNetwork().transport(ALONE.address);
+  const members = membersOn(storage) ?? [];
+  const stored = members.length > 1 ? members.find(({ id }) => id === storage.node) : undefined;
+  const address = stored?.address ?? options.address;
+  if (world.createTransport !== undefined) return world.createTransport(address);
+  const listen = options.peerListen ?? address;
+  checkPeerPort(listen, options);
+  if (options.access !== undefined && options.peerTls === undefined) {
+    warnOfUnprotectedPeers(options.logger, "set peerTls");
+  }
+  return grpcTransport({ listen, tls: options.peerTls, implementation: options.peerTransport });
+}
+
+function warnOfUnarchived(machines: Instances["machines"], logger: Logger): void {
+  for (const [machine, each] of Object.entries(machines)) {
+    if (each instanceof DefinedMachine) continue;
+    logger.warn(
+      { event: "archive-incomplete", machine },
+      `machine ${machine} is hand-written, so the archive has it only as of each base backup`,
+    );
+  }
+}
+
+function encodeRelease(machines: readonly DefinedMachine[]): Uint8Array {
+  const release = releaseCodec.encode(
+    machines.map(({ name, definition }) => ({ name, versions: listVersions(definition) })),
+  );
+  if (release.length <= RELEASE_BYTES_MAX) return release;
+  throw new OracleError(
+    "TSO_INVALID_OPTION",
+    `the command names of all machines and versions need ${release.length} bytes, but the limit is ${RELEASE_BYTES_MAX}: delete previous versions that are no longer needed`,
+  );
+}

@@ -1,0 +1,341 @@
+/** The options of `startNode`, with their defaults and validation. */
+
+import { resolve, sep } from "node:path";
+import { inspect } from "node:util";
+import { kindOf } from "../../base/encoding/bytes.ts";
+import { invalidOption } from "../../base/errors.ts";
+import { type LogFields, type Logger, silentLogger } from "../../base/logger.ts";
+import { checkChoice, integerOption, requireMethods } from "../../base/options.ts";
+import { detachLogger } from "../../context.ts";
+import { HOUR_MS } from "../../format.ts";
+import type { StateMachine } from "../../log.ts";
+import { Definition, type Machine } from "../../machine/definition.ts";
+import type { PortOptions } from "../../monitoring/port.ts";
+import { type PeerList, resolvePeerList } from "../../paxos/forming/member-list.ts";
+import { type JoinOptions, type PaxosNodeOptions, resolveCore } from "../../paxos/node/options.ts";
+import { DISK_ENGINES } from "../../paxos/storage/engine-names.ts";
+import { isLoopback, isUnspecified } from "../../paxos/transport/address-kinds.ts";
+import { PEER_TRANSPORTS } from "../../paxos/transport/implementations.ts";
+import type { PeerTls } from "../../paxos/transport/peer-certificate.ts";
+import { type AccessFile, AccessRules } from "../../server/access/rules.ts";
+import type { ListenOptions } from "../../server/server.ts";
+import type { OracleServerOptions } from "../../server/shared/options.ts";
+import type { OptionNames } from "../../unknown-options.ts";
+import type { NodeArchiveOptions } from "../archive/keeper.ts";
+import { type ExposedNames, resolveExposed } from "../remote/expose.ts";
+
+/** An application's machines, by name. A name has 1 to 32 characters of a-z, 0-9 and -. */
+export type Machines = Readonly<Record<string, Machine | StateMachine>>;
+
+/** The oracle's limits and, with `listen`, its gRPC port. */
+export interface AppOracleOptions
+  extends Omit<
+      OracleServerOptions,
+      "access" | "driver" | "logger" | "logStatus" | "readBackup" | "revert"
+    >,
+    ListenOptions {
+  /** The HOST:PORT at which clients reach this node's gRPC port. @defaultValue `listen` */
+  readonly advertise?: string | undefined;
+}
+
+/** The options of {@link startNode}. */
+export interface NodeOptions<M extends Machines = Machines> {
+  /** This node's data directory. It is created if necessary. */
+  readonly directory: string;
+  /**
+   * The application's machines. Each is a definition from `defineMachine`, or a new instance of a
+   * hand-written `StateMachine`. A later release may add machines, but cannot rename one.
+   */
+  readonly machines: M;
+  /**
+   * The names of defined machines that earlier releases had. They cannot be called or read, but
+   * their rows are kept, so a later release can define them again. A name that the data never had
+   * is accepted.
+   * @defaultValue []
+   */
+  readonly retired?: readonly string[] | undefined;
+  /**
+   * Allows a single node to start on an empty directory. Set it only for the first start, or a lost
+   * volume will silently restart every sequence.
+   * @defaultValue false
+   */
+  readonly init?: boolean | undefined;
+  /**
+   * The storage engine of the log. It cannot be changed after the first start. `"rocksdb"` needs
+   * the package `@nxtedition/rocksdb`, and detects less damage to its files.
+   * @defaultValue "wal"
+   */
+  readonly storage?: "wal" | "rocksdb" | undefined;
+  /** This node's ID in `peers`. */
+  readonly id?: number | undefined;
+  /**
+   * The founding nodes, as `"1=HOST:PORT,2=HOST:PORT,3=HOST:PORT"`. Without `peers` and `join`, the
+   * node runs alone and opens no port for peers. It then rejects `id`, `peerListen` and `peerTls`,
+   * so that an unset variable cannot turn a cluster into separate nodes.
+   */
+  readonly peers?: PeerList | undefined;
+  /** Joins a running cluster as a learner if the directory is empty. */
+  readonly join?: JoinOptions | undefined;
+  /** The HOST:PORT to listen on for peers. @defaultValue this node's address in the cluster */
+  readonly peerListen?: string | undefined;
+  /** Encrypts and authenticates the connections between nodes. */
+  readonly peerTls?: PeerTls | undefined;
+  /**
+   * The gRPC implementation for the connections between nodes. It may differ from node to node.
+   * @defaultValue "builtin"
+   */
+  readonly peerTransport?: "builtin" | "grpc-js" | undefined;
+  /**
+   * Allows a peer port without TLS on an address other than loopback. Anyone who can reach that
+   * port controls the cluster.
+   * @defaultValue false
+   */
+  readonly allowInsecurePeer?: boolean | undefined;
+  /** Options of the oracle. `node.oracle` works without them, and needs no port. */
+  readonly oracle?: AppOracleOptions | undefined;
+  /**
+   * The commands and queries that other processes may call, by machine, as in
+   * `{ ledger: ["issue", "invoicesOf"] }`. They are served on the ports of `oracle`.
+   * @defaultValue nothing is exposed
+   */
+  readonly expose?: { readonly [Name in keyof M]?: readonly string[] | undefined } | undefined;
+  /**
+   * Allows `expose` without `access` or client certificates on an address other than loopback.
+   * Anyone who can reach that port can then call every exposed name.
+   * @defaultValue false
+   */
+  readonly allowUnauthenticatedCalls?: boolean | undefined;
+  /**
+   * The users of the oracle's ports, and their rights. `node.oracle` and `node.machines` are not
+   * restricted.
+   * @defaultValue every caller may do everything
+   */
+  readonly access?: AccessFile | AccessRules | undefined;
+  /**
+   * Keeps base backups and all later changes in a directory, for `restoreBackup` and `node.revert`.
+   * A failure never stops commands: the node reports it in `status()`, and repairs the archive.
+   */
+  readonly archive?: NodeArchiveOptions | undefined;
+  /** Opens an HTTP port with metrics, health checks and the status page. */
+  readonly monitoring?: PortOptions | undefined;
+  /** The time limit of a call or a read, in ms (1 to 3600000). @defaultValue 10000 */
+  readonly deadlineMs?: number | undefined;
+  /**
+   * The election timeout in milliseconds (100 to 60000), from which the log's other timeouts are
+   * derived. Nodes may have different values.
+   * @defaultValue 1000
+   */
+  readonly electionTimeoutMs?: number | undefined;
+  /**
+   * Timeouts and limits of the log. Use the same values on every node. `maxEntryBytes` must be at
+   * least 1 MiB.
+   */
+  readonly core?: PaxosNodeOptions["core"];
+  /**
+   * Only for data whose log has the inputs of commands. `"inputs"` postpones the one-way switch to
+   * effects. `"effects"` allows it even if this node's replay differed from the log. Neither undoes
+   * a switch. `"inputs"` cannot be combined with `expose` or `archive`.
+   * @defaultValue switches once every member can, unless a replay differed
+   */
+  readonly replication?: "inputs" | "effects" | undefined;
+  /**
+   * The estimated memory of all tables, indexes, feeds and sequences above which a command that
+   * grows them fails with TSO_LIMIT_REACHED, in bytes. The lowest value of all members applies,
+   * except those that have been absent for ten minutes.
+   * @defaultValue about three quarters of what the heap or the container allows
+   */
+  readonly maxStateBytes?: number | undefined;
+  /** Receives log messages. @defaultValue warnings and errors are written to standard error */
+  readonly logger?: Logger | undefined;
+}
+
+export interface ResolvedOptions extends NodeOptions {
+  readonly access: AccessRules | undefined;
+  readonly exposed: ExposedNames;
+  readonly deadlineMs: number;
+  readonly logger: Logger;
+  /** The address at which peers reach this node, or undefined if it runs alone. */
+  readonly address: string | undefined;
+  /** The address at which clients reach the gRPC port, if they can be redirected to it. */
+  readonly endpoint: string | undefined;
+}
+
+const NAMES: OptionNames<NodeOptions> = {
+  directory: true,
+  machines: true,
+  retired: true,
+  init: true,
+  storage: true,
+  id: true,
+  peers: true,
+  join: true,
+  peerListen: true,
+  peerTls: true,
+  peerTransport: true,
+  allowInsecurePeer: true,
+  oracle: true,
+  expose: true,
+  allowUnauthenticatedCalls: true,
+  access: true,
+  archive: true,
+  monitoring: true,
+  deadlineMs: true,
+  electionTimeoutMs: true,
+  core: true,
+  maxStateBytes: true,
+  replication: true,
+  logger: true,
+};
+
+/** The size of the largest batch of calls, rounded up. */
+const ENTRY_BYTES_MIN = 1024 * 1024;
+
+/** @throws OracleError TSO_INVALID_OPTION */
+export function resolveOptions(options: NodeOptions): ResolvedOptions {
+  const unknown = Object.keys(options ?? {}).find((name) => !Object.hasOwn(NAMES, name));
+  if (unknown !== undefined) {
+    throw invalidOption(
+      `startNode has no option ${unknown}. It has ${Object.keys(NAMES).join(", ")}`,
+    );
+  }
+  const { machines, init, deadlineMs = 10_000, logger = standardErrorLogger, core } = options ?? {};
+  if (typeof machines !== "object" || machines === null || Array.isArray(machines)) {
+    throw invalidOption(`machines is ${kindOf(machines)}, but must be an object like { ledger }`);
+  }
+  if ("oracle" in machines) throw invalidOption('the machine name "oracle" is reserved');
+  checkCopies(machines);
+  checkRetired(options);
+  checkArchive(options);
+  // An environment variable such as INIT=false would otherwise count as true.
+  if (init !== undefined && typeof init !== "boolean") {
+    throw invalidOption(`init is ${kindOf(init)}, but must be true or false`);
+  }
+  requireMethods("logger", logger, ["debug", "info", "warn", "error"], "a Logger");
+  checkChoice("replication", options.replication, ["inputs", "effects"]);
+  checkChoice("storage", options.storage, DISK_ENGINES);
+  checkChoice("peerTransport", options.peerTransport, PEER_TRANSPORTS);
+  if ((core?.maxEntryBytes ?? ENTRY_BYTES_MIN) < ENTRY_BYTES_MIN) {
+    throw invalidOption(
+      `core.maxEntryBytes ${core?.maxEntryBytes} must be at least ${ENTRY_BYTES_MIN}`,
+    );
+  }
+  if (Object.hasOwn(options.oracle ?? {}, "access")) {
+    throw invalidOption(
+      "access is an option of startNode, not of its oracle: move it up one level",
+    );
+  }
+  if (options.maxStateBytes !== undefined) {
+    integerOption("maxStateBytes", options.maxStateBytes, {
+      from: 1,
+      through: Number.MAX_SAFE_INTEGER,
+    });
+  }
+  resolveCore(options); // Invalid timeouts must not create a directory.
+  const address = resolveAddress(options);
+  return {
+    ...options,
+    access: options.access === undefined ? undefined : AccessRules.from(options.access),
+    exposed: resolveExposed(options),
+    deadlineMs: integerOption("deadlineMs", deadlineMs, { from: 1, through: HOUR_MS }),
+    logger: detachLogger(logger),
+    address,
+    endpoint: resolveEndpoint(options.oracle, address !== undefined),
+  };
+}
+
+function checkCopies(machines: Machines): void {
+  for (const [name, machine] of Object.entries(machines)) {
+    if (machine instanceof Definition || !("provided" in Object(machine))) continue;
+    if ("apply" in machine) continue;
+    throw invalidOption(
+      `machine ${name} comes from defineMachine of another copy of tsoracle, such as a second installation or bundle. Import defineMachine and startNode from the same copy`,
+    );
+  }
+}
+
+function checkArchive({ archive, directory, replication }: NodeOptions): void {
+  if (archive === undefined) return;
+  const { directory: given, keepDays = 1, ...others } = Object(archive);
+  if (typeof given !== "string" || given === "" || Object.keys(others).length > 0) {
+    throw invalidOption(
+      `archive is ${inspect(archive)}, but must be an object such as { directory: "../archive", keepDays: 7 }`,
+    );
+  }
+  if (typeof keepDays !== "number" || !(keepDays > 0)) {
+    throw invalidOption(`archive.keepDays is ${inspect(keepDays)}, but must be a number above 0`);
+  }
+  if (replication === "inputs") {
+    throw invalidOption('archive cannot be combined with replication: "inputs"');
+  }
+  if (typeof directory !== "string") return; // The storage reports that.
+  const archivePath = resolve(given) + sep;
+  const dataPath = resolve(directory) + sep;
+  if (archivePath.startsWith(dataPath) || dataPath.startsWith(archivePath)) {
+    throw invalidOption(
+      `archive.directory ${given} overlaps the data directory ${directory}. Put the archive on storage that survives its loss`,
+    );
+  }
+}
+
+function checkRetired({ machines, retired = [] }: NodeOptions): void {
+  if (!Array.isArray(retired) || retired.some((name) => typeof name !== "string")) {
+    throw invalidOption(
+      `retired is ${kindOf(retired)}, but must be a list of names like ["trial"]`,
+    );
+  }
+  for (const name of retired) {
+    if (name === "oracle") throw invalidOption("the oracle cannot be retired");
+    if (Object.hasOwn(machines, name)) {
+      throw invalidOption(`machine ${name} is in both machines and retired: remove it from one`);
+    }
+  }
+}
+
+function resolveAddress({ id, peers, join, peerListen, peerTls }: NodeOptions): string | undefined {
+  if (peers === undefined && join === undefined) {
+    // Three processes with an unset PEERS variable must not become three separate oracles.
+    if (id !== undefined || peerListen !== undefined || peerTls !== undefined) {
+      throw invalidOption(
+        "id, peerListen and peerTls need peers or join. Omit them for a single node",
+      );
+    }
+    return undefined;
+  }
+  const listed = peers === undefined ? [] : resolvePeerList(peers, undefined);
+  const address = join?.address ?? listed.find((peer) => peer.id === id)?.address;
+  if (address !== undefined) return address;
+  throw invalidOption(
+    peers === undefined
+      ? "join.address is missing: set it to the HOST:PORT at which the other nodes reach this node"
+      : `id is ${typeof id === "number" ? id : kindOf(id)}, but must be one of the numbers in peers: ${listed.map((peer) => peer.id).join(", ")}`,
+  );
+}
+
+function resolveEndpoint(
+  oracle: AppOracleOptions | undefined,
+  hasPeers: boolean,
+): string | undefined {
+  const { listen, advertise = listen } = oracle ?? {};
+  if (advertise === undefined || advertise.endsWith(":0")) return undefined;
+  if (!isUnspecified(advertise)) return advertise;
+  if (!hasPeers) return undefined;
+  throw invalidOption(
+    `clients cannot be redirected to ${advertise}: set oracle.advertise to this node's HOST:PORT`,
+  );
+}
+
+/** @throws OracleError TSO_INVALID_OPTION if other machines could use the port without a certificate */
+export function checkPeerPort(listen: string, { peerTls, allowInsecurePeer }: NodeOptions): void {
+  if (peerTls !== undefined || allowInsecurePeer === true || isLoopback(listen)) return;
+  throw invalidOption(
+    `anyone who can reach the peer port ${listen} would control the cluster: set peerTls, or allowInsecurePeer on a trusted network`,
+  );
+}
+
+function writeLine({ event, error }: LogFields, message: string): void {
+  process.stderr.write(
+    `tsoracle: ${message}${error === undefined ? "" : `: ${error}`} (${event})\n`,
+  );
+}
+
+const standardErrorLogger: Logger = { ...silentLogger, warn: writeLine, error: writeLine };

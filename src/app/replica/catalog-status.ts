@@ -1,0 +1,48 @@
+/** Describes the indexes and the memory of a machine, for its status. */
+
+import { CONSUMERS_TABLE, findProblem, listSpecs } from "../../machine/catalog.ts";
+import type { Quota } from "../../machine/quota.ts";
+import { NEEDS_EFFECTS } from "../../machine/scope.ts";
+import type { DefinedMachine } from "./defined-machine.ts";
+
+/** A failed index is in `problems`, whichever member declares it, and not in `building`. */
+export function describeCatalog(
+  machine: DefinedMachine,
+): Record<"building" | "problems", string[]> {
+  const { indexes, feed } = machine.activeDefinition;
+  if (machine.hasInputs && (indexes.length > 0 || feed !== undefined)) {
+    return { building: [], problems: [`machine ${machine.name}: ${NEEDS_EFFECTS}`] };
+  }
+  const stored = machine.state.catalog.indexes;
+  const problems = listSpecs(stored).flatMap(({ id, table, name }) => {
+    const problem = findProblem(stored, id);
+    if (problem === undefined) return [];
+    return `index ${table}.${name} of machine ${machine.name} cannot be built: ${problem}`;
+  });
+  const building = indexes
+    .filter(({ id }) => !stored.some((each) => each.id === id && each.build === undefined))
+    .filter(({ id }) => findProblem(stored, id) === undefined)
+    .map(({ table, name }) => `${table}.${name}`);
+  return { building, problems };
+}
+
+/** Returns why the feed cannot have the declared retention, if it does not fit. */
+export function describeRetention(
+  { name, activeDefinition, state }: DefinedMachine,
+  quota: Quota,
+): string | undefined {
+  const declared = activeDefinition.feed?.retentionBytes ?? 0;
+  const full = quota(declared - (state.catalog.feed?.retentionBytes ?? 0));
+  return full && `the feed of machine ${name} cannot retain ${declared} bytes: ${full.detail}`;
+}
+
+export function measureTables({ definition, state }: DefinedMachine): Record<string, number> {
+  const sizes = new Map(Object.keys(definition.state).map((name) => [name, 0]));
+  for (const [name, { bytes }] of state.tables) {
+    if (name === CONSUMERS_TABLE) continue;
+    const storedName = state.catalog.indexes.find(({ id }) => id === name)?.table ?? name;
+    const table = definition.findTable(storedName) ?? storedName;
+    sizes.set(table, (sizes.get(table) ?? 0) + bytes);
+  }
+  return Object.fromEntries(sizes);
+}

@@ -1,0 +1,145 @@
+/** The state machine of one channel, together with the definitions of this node's release. */
+import { OracleError, WrongRelease } from "../../base/errors.ts";
+import type { AppliedAt } from "../../log.ts";
+import { FEED_TABLE, type StoredIndex } from "../../machine/catalog.ts";
+import type { Definition, Tables } from "../../machine/definition.ts";
+import type { InputEntry } from "../../machine/entries.ts";
+import { NotReady } from "../../machine/indexes.ts";
+import type { Rows } from "../../machine/rows.ts";
+import { NEEDS_EFFECTS, Scope } from "../../machine/scope.ts";
+import type { MachineState } from "../../machine/state.ts";
+import { StoredMachine } from "../../machine/stored-machine.ts";
+import { TableView } from "../../machine/table.ts";
+import type { OracleMachine } from "../../oracle/rules/machine.ts";
+import { InputReplay } from "./input-replay.ts";
+
+export class DefinedMachine extends StoredMachine {
+  readonly name: string;
+  /** The newest definition. */
+  readonly definition: Definition;
+  readonly replay: InputReplay = new InputReplay(this);
+
+  constructor(name: string, definition: Definition, oracle: OracleMachine) {
+    super(oracle);
+    this.name = name;
+    this.definition = definition;
+  }
+
+  /** The definition of the active version, or the newest one before the first activation. */
+  get activeDefinition(): Definition {
+    const { version } = this.state.active;
+    return version === 0 ? this.definition : this.findVersion(version);
+  }
+
+  /** Whether the log has begun with inputs, and has not switched to effects yet. */
+  get hasInputs(): boolean {
+    return this.state.revision === 0 && this.state.active.version > 0;
+  }
+
+  /** Opens the tables of the newest definition for a read. The caller closes the scope. */
+  openTables(): { readonly tables: Tables; readonly scope: Scope } {
+    const { state, definition, activeDefinition } = this;
+    const scope = new Scope(
+      state.tables,
+      undefined,
+      this.hasInputs ? undefined : this.#listIndexes(),
+    );
+    const tables: Record<string, TableView> = {};
+    for (const name in definition.state) {
+      if (definition.canRead(name, activeDefinition)) {
+        tables[name] = new TableView(definition.toStoredName(name), scope, definition.indexes);
+      } else {
+        // Only the reads that use this table fail.
+        const get = (): void => this.checkReadable(name, activeDefinition);
+        Object.defineProperty(tables, name, { get, enumerable: true });
+      }
+    }
+    return { tables, scope };
+  }
+
+  /** @throws OracleError TSO_NOT_ACTIVE if the table's rows do not have the declared type yet */
+  checkReadable(table: string, active: Definition): void {
+    if (this.definition.canRead(table, active)) return;
+    throw new OracleError(
+      "TSO_NOT_ACTIVE",
+      `table ${table} of machine ${this.name} ${this.#describeVersions(active)}. If its rows have not changed, reuse the previous version's table() declaration, or list only the changed tables in changedTables`,
+    );
+  }
+
+  /** @throws OracleError TSO_INVALID_ARGUMENT */
+  checkFeedDeclared(): void {
+    if (this.definition.feed !== undefined) return;
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `machine ${this.name} has no change feed: add feed: { retentionBytes } to its definition`,
+    );
+  }
+
+  /** @throws OracleError TSO_INVALID_ARGUMENT, or TSO_NOT_ACTIVE, which may be a `NotReady` */
+  openFeed(): { readonly rows: Rows; readonly seed: number } {
+    this.checkFeedDeclared();
+    const isAbsent = this.state.catalog.feed === undefined && !this.hasInputs;
+    if (isAbsent && this.activeDefinition.feed === undefined) {
+      throw new OracleError(
+        "TSO_NOT_ACTIVE",
+        `the feed of machine ${this.name} ${this.#describeVersions()}`,
+      );
+    }
+    return this.openStoredFeed();
+  }
+
+  /**
+   * Opens the feed whether a release declares it or an archive has asked for it.
+   * @throws OracleError TSO_NOT_ACTIVE, which may be a `NotReady`
+   */
+  openStoredFeed(): { readonly rows: Rows; readonly seed: number } {
+    const rows = this.state.tables.get(FEED_TABLE);
+    const { feed } = this.state.catalog;
+    if (rows !== undefined && feed !== undefined) return { rows, seed: feed.seed };
+    if (this.hasInputs) throw new OracleError("TSO_NOT_ACTIVE", NEEDS_EFFECTS);
+    throw new NotReady(
+      `the leader has not added the feed of machine ${this.name} yet. If this persists, see status().problems`,
+    );
+  }
+
+  /** @throws OracleError TSO_WRONG_FORMAT if this release lacks the version, or `command` in it */
+  findVersion(version: number, command?: string): Definition {
+    for (let each: Definition | undefined = this.definition; each; each = each.previous) {
+      if (each.version === version && (command === undefined || command in each.commands)) {
+        return each;
+      }
+    }
+    throw new WrongRelease(
+      `the data of machine ${this.name} needs ${command === undefined ? "" : `command ${command} of `}version ${version}, which this release does not define. Install a release that does, as the current definition or as its \`previous\``,
+    );
+  }
+
+  /** Until a snapshot has the rows of an edited command, restoring the code repairs them. */
+  protected override get isProvisional(): boolean {
+    return this.hasInputs || this.replay.differsAt !== undefined;
+  }
+
+  protected applyInput(state: MachineState, entry: InputEntry, at: AppliedAt): void {
+    this.replay.apply(state, entry, at.slot);
+  }
+
+  protected checkVersion(version: number): void {
+    this.findVersion(version);
+  }
+
+  /** An index of an inactive version is listed as a failed build, so that no read waits for it. */
+  #listIndexes(): readonly StoredIndex[] {
+    const { state, definition, activeDefinition } = this;
+    if (activeDefinition === definition) return state.catalog.indexes;
+    const expected = [...state.catalog.indexes, ...activeDefinition.indexes];
+    const inactive = definition.indexes.filter(
+      ({ id }) => !expected.some((each) => each.id === id),
+    );
+    const build = { problem: `it ${this.#describeVersions()}` };
+    return [...state.catalog.indexes, ...inactive.map((each) => ({ ...each, build }))];
+  }
+
+  #describeVersions(active = this.activeDefinition): string {
+    return `belongs to version ${this.definition.version}, but version ${active.version} is active`;
+  }
+}

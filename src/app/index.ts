@@ -68,10 +68,10 @@ export type {
   IndexRange,
   IndexValues,
   TableIndex,
-} from "../machine/index-view.ts";
-export type { Key, KeyPart } from "../machine/keys.ts";
-export type { Page, PageOptions } from "../machine/queries/pages.ts";
-export type { Range, ReadonlyTable, Table } from "../machine/table.ts";
+} from "../machine/tables/index-view.ts";
+export type { Key, KeyPart } from "../machine/tables/keys.ts";
+export type { Page, PageOptions } from "../machine/tables/pages.ts";
+export type { Range, ReadonlyTable, Table } from "../machine/tables/table.ts";
 export type { PortOptions, ServedRegistry } from "../monitoring/port.ts";
 export type { Timestamp } from "../oracle/rules/timestamp.ts";
 export type { PeerList } from "../paxos/forming/member-list.ts";

@@ -1,6 +1,5 @@
 /** Changes the tables of a replica, together with their indexes and the feed. */
 import { isBookkeeping } from "./built-ins/built-ins.ts";
-import { type Catalog, FEED_TABLE, isHidden } from "./catalog.ts";
 import {
   appendItem,
   type CommandItem,
@@ -9,11 +8,12 @@ import {
   itemCodec,
   trimFeed,
 } from "./feed.ts";
-import { addToIndex, decodeRow, listUnbuilt, writeIndexed } from "./indexes.ts";
-import { compareKeys, decodeKey } from "./keys.ts";
 import type { Migration } from "./round.ts";
 import { type MachineState, openRows } from "./state.ts";
-import { decodeWrites } from "./writes.ts";
+import { type Catalog, FEED_TABLE, isHidden } from "./tables/catalog.ts";
+import { addToIndex, decodeRow, listUnbuilt, writeIndexed } from "./tables/indexes.ts";
+import { compareKeys, decodeKey } from "./tables/keys.ts";
+import { decodeWrites } from "./tables/writes.ts";
 
 /** Applies a command that has returned, except for its numbers. */
 export function applyCommand(state: MachineState, call: CommandItem): void {

@@ -2,6 +2,9 @@
 import { isDeepStrictEqual } from "node:util";
 import type { Epoch } from "../base/epoch.ts";
 import { OracleError } from "../base/errors.ts";
+import { encodeValue } from "./encoding/values.ts";
+import type { Round } from "./round.ts";
+import type { MachineState } from "./state.ts";
 import {
   type Catalog,
   createMarker,
@@ -11,15 +14,12 @@ import {
   isSameConstraint,
   listSpecs,
   type StoredIndex,
-} from "./catalog.ts";
-import { addToIndex, checkIndexable, decodeRow, listUnbuilt } from "./indexes.ts";
-import type { Position } from "./keys.ts";
-import type { Quota } from "./quota.ts";
-import type { Round } from "./round.ts";
-import { Rows } from "./rows.ts";
-import type { MachineState } from "./state.ts";
-import { encodeValue } from "./values.ts";
-import { decodeWrites } from "./writes.ts";
+} from "./tables/catalog.ts";
+import { addToIndex, checkIndexable, decodeRow, listUnbuilt } from "./tables/indexes.ts";
+import type { Position } from "./tables/keys.ts";
+import type { Quota } from "./tables/quota.ts";
+import { Rows } from "./tables/rows.ts";
+import { decodeWrites } from "./tables/writes.ts";
 
 /** The indexes and the feed retention that one member declares. */
 export interface Declared {

@@ -4,10 +4,11 @@
  * The record is one more name in the list of active commands, like a feature. Release 0.2.0 reads
  * that list, and its leader merely drops the name, so the record needs no new format.
  */
-import { isHidden } from "./catalog.ts";
+
 import { type Definition, NAMES_MAX } from "./definition.ts";
 import type { Capabilities } from "./entries.ts";
 import type { MachineState } from "./state.ts";
+import { isHidden } from "./tables/catalog.ts";
 
 /** Groups of stored names, oldest first. One release has accounted for all tables of a group. */
 type Groups = readonly (readonly string[])[];

@@ -5,12 +5,12 @@ import { kindOf } from "../base/encoding/bytes.ts";
 import { invalidOption } from "../base/errors.ts";
 import { integerOption } from "../base/options.ts";
 import type { Timestamp } from "../oracle/rules/timestamp.ts";
-import type { IndexSpec } from "./catalog.ts";
 import { FEATURE_MARK } from "./features.ts";
-import { type IndexDeclarations, type Indexed, toIndexSpec } from "./index-view.ts";
-import type { Key } from "./keys.ts";
 import { shareRegistry } from "./shared-registry.ts";
-import type { ReadonlyTable, Table } from "./table.ts";
+import type { IndexSpec } from "./tables/catalog.ts";
+import { type IndexDeclarations, type Indexed, toIndexSpec } from "./tables/index-view.ts";
+import type { Key } from "./tables/keys.ts";
+import type { ReadonlyTable, Table } from "./tables/table.ts";
 
 /** The declaration of a table, as returned by {@link table}. */
 export interface TableDeclaration<K extends Key = Key, Row = unknown, I = unknown> {

@@ -16,7 +16,7 @@ import {
 } from "../base/encoding/shape.ts";
 import { OracleError } from "../base/errors.ts";
 import { allocatedShape, type CallEffects } from "./round.ts";
-import { Rows, toRowBytes, toStoredRow } from "./rows.ts";
+import { Rows, toRowBytes, toStoredRow } from "./tables/rows.ts";
 
 export type CommandItem = Pick<
   CallEffects,

@@ -4,15 +4,12 @@ import { OracleDraft, type OracleState, type SequenceState } from "../oracle/rul
 import { timestamp } from "../oracle/rules/timestamp.ts";
 import { applyWrites } from "./apply.ts";
 import { isBookkeeping, isBuiltIn } from "./built-ins/built-ins.ts";
-import { ClientDraft, type DraftSession, SESSION_COMMAND } from "./clients/client-draft.ts";
-import { isClient } from "./clients/client-sessions.ts";
 import type { Definition } from "./definition.ts";
 import type { Batch, Call } from "./entries.ts";
 import { commandOf, listNeeded } from "./features.ts";
-import { writeIndexed } from "./indexes.ts";
-import { measureGrowth, type Quota, SEQUENCE_BYTES } from "./quota.ts";
 import type { BatchEffects, CallEffects, Round } from "./round.ts";
-import { cloneTables, Rows } from "./rows.ts";
+import { ClientDraft, type DraftSession, SESSION_COMMAND } from "./sessions/client-draft.ts";
+import { isClient } from "./sessions/client-sessions.ts";
 import {
   admitBatch,
   admitCall,
@@ -21,10 +18,13 @@ import {
   openSession,
   type Session,
   sizeOfResult,
-} from "./sessions.ts";
+} from "./sessions/sessions.ts";
 import type { MachineState } from "./state.ts";
+import { writeIndexed } from "./tables/indexes.ts";
+import { measureGrowth, type Quota, SEQUENCE_BYTES } from "./tables/quota.ts";
+import { cloneTables, Rows } from "./tables/rows.ts";
+import { decodeWrites, NO_WRITES, WriteSet } from "./tables/writes.ts";
 import { createInactive, runCommand, type Thrown, toFailure } from "./transaction.ts";
-import { decodeWrites, NO_WRITES, WriteSet } from "./writes.ts";
 
 export interface ForkParts {
   readonly name: string;

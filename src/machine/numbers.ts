@@ -6,7 +6,7 @@ import { formatRefusal, type Refusal } from "../oracle/rules/refusal.ts";
 import { grantGroup, initSequence } from "../oracle/rules/sequence.ts";
 import { type OracleChange, OracleDraft, type OracleState } from "../oracle/rules/state.ts";
 import type { Transaction } from "./definition.ts";
-import type { Recorder, Scope } from "./scope.ts";
+import type { Recorder, Scope } from "./tables/scope.ts";
 
 /** All numbers of one sequence that a command received. */
 export interface Allocated {

@@ -13,6 +13,10 @@ import {
   whole,
 } from "../base/encoding/shape.ts";
 import { OracleError } from "../base/errors.ts";
+import { encodeValue } from "./encoding/values.ts";
+import { type Capabilities, capabilitiesShape, type SessionId, sessionIdShape } from "./entries.ts";
+import { ClientSessions } from "./sessions/client-sessions.ts";
+import { type CallResult, resultShape, type Session, sizeOfResult } from "./sessions/sessions.ts";
 import {
   type Catalog,
   CONSUMERS_TABLE,
@@ -20,13 +24,9 @@ import {
   EMPTY_CATALOG,
   FEED_TABLE,
   isHidden,
-} from "./catalog.ts";
-import { ClientSessions } from "./clients/client-sessions.ts";
-import { type Capabilities, capabilitiesShape, type SessionId, sessionIdShape } from "./entries.ts";
-import { decodeKey, decodePosition } from "./keys.ts";
-import { cloneTables, Rows, toRowBytes, toStoredRow } from "./rows.ts";
-import { type CallResult, resultShape, type Session, sizeOfResult } from "./sessions.ts";
-import { encodeValue } from "./values.ts";
+} from "./tables/catalog.ts";
+import { decodeKey, decodePosition } from "./tables/keys.ts";
+import { cloneTables, Rows, toRowBytes, toStoredRow } from "./tables/rows.ts";
 
 /** A replica's hash as of a `check` entry. */
 export interface Check {

@@ -8,8 +8,6 @@ import type { OracleMachine } from "../oracle/rules/machine.ts";
 import type { OracleState } from "../oracle/rules/state.ts";
 import { applyCatalog, applyCommand, applyMigration, isChange } from "./apply.ts";
 import { CapturedState } from "./captured-state.ts";
-import type { Catalog } from "./catalog.ts";
-import { isClient } from "./clients/client-sessions.ts";
 import { type EffectsEntry, entryCodec, type InputEntry, type SessionId } from "./entries.ts";
 import {
   type Activation,
@@ -18,7 +16,8 @@ import {
   type Round,
   roundCodec,
 } from "./round.ts";
-import { admitCall, dropResults, openSession } from "./sessions.ts";
+import { isClient } from "./sessions/client-sessions.ts";
+import { admitCall, dropResults, openSession } from "./sessions/sessions.ts";
 import {
   countRows,
   createState,
@@ -27,6 +26,7 @@ import {
   sizeOfState,
   takeWriteCount,
 } from "./state.ts";
+import type { Catalog } from "./tables/catalog.ts";
 
 /** Protects the heap of the process. Sizes are in bytes. */
 export interface MemoryGuard {

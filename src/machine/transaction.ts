@@ -7,18 +7,18 @@ import { invariant } from "../base/invariant.ts";
 import type { OracleState } from "../oracle/rules/state.ts";
 import { physicalMsOf, type Timestamp } from "../oracle/rules/timestamp.ts";
 import { BUILT_INS } from "./built-ins/built-ins.ts";
-import type { StoredIndex } from "./catalog.ts";
 import { listKept } from "./catalog-plan.ts";
 import type { Definition, Tables, Transaction } from "./definition.ts";
+import { decodeValue, encodeValue } from "./encoding/values.ts";
 import type { Call } from "./entries.ts";
 import { commandOf, removeUser, userOf } from "./features.ts";
 import { type Allocated, Numbers, type SequenceChange } from "./numbers.ts";
-import type { Caller } from "./queries/ranges.ts";
-import type { Rows, RowsByTable } from "./rows.ts";
-import { type Recorder, Scope } from "./scope.ts";
-import { type CallResult, FAILURE_CODES, type Failure } from "./sessions.ts";
-import { TableView } from "./table.ts";
-import { decodeValue, encodeValue } from "./values.ts";
+import { type CallResult, FAILURE_CODES, type Failure } from "./sessions/sessions.ts";
+import type { StoredIndex } from "./tables/catalog.ts";
+import type { Caller } from "./tables/ranges.ts";
+import type { Rows, RowsByTable } from "./tables/rows.ts";
+import { type Recorder, Scope } from "./tables/scope.ts";
+import { TableView } from "./tables/table.ts";
 
 export interface CommandContext {
   readonly definition: Definition;

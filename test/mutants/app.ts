@@ -42,12 +42,14 @@ export const APP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "app: values: a clone forgets the types of its keys",
-    edits: [{ file: "src/machine/rows.ts", find: "this.#typeCounts.slice()", replace: "[]" }],
+    edits: [
+      { file: "src/machine/tables/rows.ts", find: "this.#typeCounts.slice()", replace: "[]" },
+    ],
     tests: QUERIES,
   },
   {
     name: "app: values: a page repeats the last row",
-    edits: [{ file: "src/machine/queries/pages.ts", find: ", after: last", replace: "" }],
+    edits: [{ file: "src/machine/tables/pages.ts", find: ", after: last", replace: "" }],
     tests: QUERIES,
   },
   {
@@ -188,7 +190,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     breaks: ["commands"],
     edits: [
       {
-        file: "src/machine/scope.ts",
+        file: "src/machine/tables/scope.ts",
         find: "this.read(name).clone()",
         replace: "this.#base.get(name) ?? new Rows()",
       },
@@ -212,7 +214,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     breaks: ["commands"],
     edits: [
       {
-        file: "src/machine/sessions.ts",
+        file: "src/machine/sessions/sessions.ts",
         find: "serial <= session.applied",
         replace: "serial < session.applied",
       },
@@ -223,7 +225,11 @@ export const APP_MUTANTS: readonly Mutant[] = [
     name: "app: exactly once: a batch overtakes a lost one",
     breaks: ["commands"],
     edits: [
-      { file: "src/machine/sessions.ts", find: " || batch.after > session.applied", replace: "" },
+      {
+        file: "src/machine/sessions/sessions.ts",
+        find: " || batch.after > session.applied",
+        replace: "",
+      },
     ],
     tests: EFFECTS,
   },
@@ -422,7 +428,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
   {
     name: "app: a command can catch the failure of a write",
     breaks: ["commands"],
-    edits: [{ file: "src/machine/scope.ts", find: "this.#damage = error;", replace: "" }],
+    edits: [{ file: "src/machine/tables/scope.ts", find: "this.#damage = error;", replace: "" }],
     tests: FAILURES,
   },
   {
@@ -502,7 +508,11 @@ export const APP_MUTANTS: readonly Mutant[] = [
     name: "app: indexes: a write keeps the old entry",
     breaks: ["indexes"],
     edits: [
-      { file: "src/machine/indexes.ts", find: "if (removed !== undefined)", replace: "if (false)" },
+      {
+        file: "src/machine/tables/indexes.ts",
+        find: "if (removed !== undefined)",
+        replace: "if (false)",
+      },
     ],
     tests: DATA,
   },
@@ -527,7 +537,9 @@ export const APP_MUTANTS: readonly Mutant[] = [
   {
     name: "app: indexes: a query sees a partial build",
     breaks: ["indexes"],
-    edits: [{ file: "src/machine/scope.ts", find: " && stored.build === undefined", replace: "" }],
+    edits: [
+      { file: "src/machine/tables/scope.ts", find: " && stored.build === undefined", replace: "" },
+    ],
     tests: DATA,
   },
   {
@@ -712,7 +724,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     name: "app: feed: a missing key is deleted",
     edits: [
       {
-        file: "src/machine/writes.ts",
+        file: "src/machine/tables/writes.ts",
         find: "skipsMissingKeys = true",
         replace: "skipsMissingKeys = false",
       },

@@ -6,7 +6,7 @@ const SESSIONS = ["test/sim/app/client-sessions.test.ts"] as const;
 
 const CLIENT = "src/client/app/machine-session.ts";
 const NODE = "src/app/remote/session-calls.ts";
-const DRAFT = "src/machine/clients/client-draft.ts";
+const DRAFT = "src/machine/sessions/client-draft.ts";
 
 export const CLIENT_MUTANTS: readonly Mutant[] = [
   {

@@ -10,7 +10,7 @@ import { EPOCH_ZERO, epochFromParts } from "../../src/base/epoch.ts";
 import { envelope } from "../../src/envelope/envelope.ts";
 import { entryCodec } from "../../src/machine/entries.ts";
 import { createState, restoreChunk } from "../../src/machine/state.ts";
-import { decodeWrites } from "../../src/machine/writes.ts";
+import { decodeWrites } from "../../src/machine/tables/writes.ts";
 import { MOVED_TO, readMove } from "../../src/oracle/drivers/moved.ts";
 import { OracleMachine } from "../../src/oracle/rules/machine.ts";
 import { OracleTables } from "../../src/oracle/rules/state.ts";

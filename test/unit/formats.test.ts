@@ -15,12 +15,11 @@ import { type NodeId, slot } from "../../src/base/ids.ts";
 import { readLostRequest, textOf } from "../../src/client/sequences/lost-request.ts";
 import { encodeEffectsFrame, frameCodec } from "../../src/envelope/frame.ts";
 import { applyCatalog, applyCommand } from "../../src/machine/apply.ts";
+import { decodeValue, encodeValue } from "../../src/machine/encoding/values.ts";
 import { entryCodec } from "../../src/machine/entries.ts";
 import { formatCursor, itemCodec, parseCursor } from "../../src/machine/feed.ts";
-import { toIndexSpec } from "../../src/machine/index-view.ts";
 import { EMPTY_ROUND, roundCodec } from "../../src/machine/round.ts";
-import { toStoredRow } from "../../src/machine/rows.ts";
-import type { CallResult } from "../../src/machine/sessions.ts";
+import type { CallResult } from "../../src/machine/sessions/sessions.ts";
 import {
   createState,
   encodeState,
@@ -28,8 +27,9 @@ import {
   openRows,
   restoreChunk,
 } from "../../src/machine/state.ts";
-import { decodeValue, encodeValue } from "../../src/machine/values.ts";
-import { decodeWrites, type Write, WriteSet } from "../../src/machine/writes.ts";
+import { toIndexSpec } from "../../src/machine/tables/index-view.ts";
+import { toStoredRow } from "../../src/machine/tables/rows.ts";
+import { decodeWrites, type Write, WriteSet } from "../../src/machine/tables/writes.ts";
 import { baseFrameOf, frameOf, imageCodec } from "../../src/oracle/drivers/file-ops.ts";
 import { MOVED_TO, readMove, writeMove } from "../../src/oracle/drivers/moved.ts";
 import { exportBytes } from "../../src/oracle/portable.ts";

@@ -4,9 +4,9 @@ import { OracleError } from "../../base/errors.ts";
 import { listIfExists, type ReplacingDisk, removeIfExists } from "../../disk/disk.ts";
 import { stageSections } from "../../envelope/snapshot.ts";
 import type { RestoreSink } from "../../log.ts";
-import { FEED_TABLE } from "../../machine/catalog.ts";
 import { findHead } from "../../machine/feed.ts";
 import { createState, decodeChunk, type MachineState, restoreChunk } from "../../machine/state.ts";
+import { FEED_TABLE } from "../../machine/tables/catalog.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
 import { BACKUP_LIMITS } from "./backup.ts";
 import {

@@ -1,6 +1,5 @@
 /** Copies the feed of one machine to its segments. Both kinds of archive write through it. */
 import { OracleError } from "../../base/errors.ts";
-import { FEED_TABLE } from "../../machine/catalog.ts";
 import {
   advanceCursor,
   type CommandItem,
@@ -11,7 +10,8 @@ import {
   itemCodec,
   readItem,
 } from "../../machine/feed.ts";
-import type { Rows } from "../../machine/rows.ts";
+import { FEED_TABLE } from "../../machine/tables/catalog.ts";
+import type { Rows } from "../../machine/tables/rows.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { SegmentFile, SegmentWriter } from "./segment-writer.ts";
 

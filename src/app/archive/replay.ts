@@ -7,7 +7,6 @@ import { guardStorage } from "../../disk/storage-error.ts";
 import { isoTime } from "../../format.ts";
 import { applyCatalog, applyCommand } from "../../machine/apply.ts";
 import { listConsumers, restoreConsumer } from "../../machine/built-ins/cursors.ts";
-import { FEED_TABLE, type StoredIndex } from "../../machine/catalog.ts";
 import {
   type CommandItem,
   type Cursor,
@@ -17,9 +16,10 @@ import {
   itemCodec,
   readNewest,
 } from "../../machine/feed.ts";
-import { checkIndexable, decodeRow } from "../../machine/indexes.ts";
-import { Rows } from "../../machine/rows.ts";
 import { encodeState, type MachineState, openRows } from "../../machine/state.ts";
+import { FEED_TABLE, type StoredIndex } from "../../machine/tables/catalog.ts";
+import { checkIndexable, decodeRow } from "../../machine/tables/indexes.ts";
+import { Rows } from "../../machine/tables/rows.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
 import type { ApplicationBackup } from "../../recovery/restore-application.ts";
 import { TableReader } from "../../recovery/state/table-reader.ts";

@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { OracleError } from "../../base/errors.ts";
 import { guardStorage } from "../../disk/storage-error.ts";
-import { NotReady } from "../../machine/indexes.ts";
+import { NotReady } from "../../machine/tables/indexes.ts";
 import type { Reads } from "../calls/reads.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import { FeedCopier } from "./feed-copier.ts";

@@ -9,10 +9,10 @@ import { BATCH_BYTES, type WaitingCall, WaitingCalls } from "../../client/app/wa
 import type { CallLimits } from "../../client/limits.ts";
 import { runDetached } from "../../context.ts";
 import { CALLS_IN_FLIGHT_MAX } from "../../machine/encoding/limits.ts";
+import { decodeValue } from "../../machine/encoding/values.ts";
 import type { Call, SessionId } from "../../machine/entries.ts";
 import { removeUser } from "../../machine/features.ts";
-import type { Failure } from "../../machine/sessions.ts";
-import { decodeValue } from "../../machine/values.ts";
+import type { Failure } from "../../machine/sessions/sessions.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { Offer } from "../members/messages.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";

@@ -1,7 +1,7 @@
 /** The batches that this node has received from clients of one machine, and is waiting to apply. */
 import { OracleError } from "../../base/errors.ts";
-import { HELD_BYTES_MAX } from "../../machine/clients/client-draft.ts";
-import { measureResult } from "../../machine/clients/client-sessions.ts";
+import { HELD_BYTES_MAX } from "../../machine/sessions/client-draft.ts";
+import { measureResult } from "../../machine/sessions/client-sessions.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { Offer } from "../members/messages.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";

@@ -3,16 +3,16 @@
  * node that did not run the call runs it again, on the rows and numbers that it saw.
  */
 import { OracleError } from "../../base/errors.ts";
-import type { StoredIndex } from "../../machine/catalog.ts";
 import type { Definition } from "../../machine/definition.ts";
+import { decodeValue } from "../../machine/encoding/values.ts";
 import type { Call, SessionId } from "../../machine/entries.ts";
 import { commandOf } from "../../machine/features.ts";
 import type { CallEffects, Round } from "../../machine/round.ts";
-import { cloneTables, type RowsByTable } from "../../machine/rows.ts";
-import type { CallResult, Failure } from "../../machine/sessions.ts";
+import type { CallResult, Failure } from "../../machine/sessions/sessions.ts";
+import type { StoredIndex } from "../../machine/tables/catalog.ts";
+import { cloneTables, type RowsByTable } from "../../machine/tables/rows.ts";
+import { WriteSet } from "../../machine/tables/writes.ts";
 import { causes, runCommand } from "../../machine/transaction.ts";
-import { decodeValue } from "../../machine/values.ts";
-import { WriteSet } from "../../machine/writes.ts";
 import { OracleDraft } from "../../oracle/rules/state.ts";
 import { timestamp } from "../../oracle/rules/timestamp.ts";
 import { findWriteLimit } from "../process/heap.ts";

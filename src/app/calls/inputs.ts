@@ -2,8 +2,8 @@
 import { types } from "node:util";
 import { OracleError } from "../../base/errors.ts";
 import { type Definition, type InputSchema, validatedCommands } from "../../machine/definition.ts";
+import { encodeValue } from "../../machine/encoding/values.ts";
 import { describeThrown } from "../../machine/transaction.ts";
-import { encodeValue } from "../../machine/values.ts";
 import { ownSchemas } from "./command.ts";
 
 const ISSUES_SHOWN = 3;

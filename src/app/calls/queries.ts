@@ -2,8 +2,8 @@
 import { type ErrorCode, OracleError } from "../../base/errors.ts";
 import type { CallLimits } from "../../client/limits.ts";
 import type { RunQuery } from "../../machine/definition.ts";
+import { decodeValue, encodeValue } from "../../machine/encoding/values.ts";
 import { checkSynchronous, describeThrown, refuse } from "../../machine/transaction.ts";
-import { decodeValue, encodeValue } from "../../machine/values.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import { encodeInput, SchemaPromised } from "./inputs.ts";
 import type { Reads } from "./reads.ts";

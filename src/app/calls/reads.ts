@@ -6,7 +6,7 @@ import { withResolvers } from "../../base/resolvers.ts";
 import type { CallLimits } from "../../client/limits.ts";
 import { captureContext, runDetached } from "../../context.ts";
 import type { ReplicatedLog } from "../../log.ts";
-import { NotReady } from "../../machine/indexes.ts";
+import { NotReady } from "../../machine/tables/indexes.ts";
 import type { PeerTimers } from "../../timers.ts";
 
 const READS_MAX = 16_384;

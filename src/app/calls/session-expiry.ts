@@ -2,7 +2,7 @@
  * Finds the client sessions that are no longer used. Every node watches them, so that leader changes
  * do not prolong their life. Only the log ends one, so no replica depends on its own clock.
  */
-import type { ClientSessions } from "../../machine/clients/client-sessions.ts";
+import type { ClientSessions } from "../../machine/sessions/client-sessions.ts";
 
 /** Upkeeps are counted instead of time, so that a suspended node does not find all sessions idle. */
 const UPKEEPS_PER_SCAN = 60;

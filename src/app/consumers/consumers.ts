@@ -4,8 +4,8 @@ import { messageOf, OracleError } from "../../base/errors.ts";
 import type { OracleClient } from "../../client/oracle-client.ts";
 import { captureContext, runDetached } from "../../context.ts";
 import { listConsumers, type StoredConsumer } from "../../machine/built-ins/cursors.ts";
-import { FEED_TABLE } from "../../machine/catalog.ts";
 import { findHead, formatCursor } from "../../machine/feed.ts";
+import { FEED_TABLE } from "../../machine/tables/catalog.ts";
 import type { Members } from "../members/members.ts";
 import {
   type ConsumeOptions,

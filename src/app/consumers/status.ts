@@ -1,7 +1,6 @@
 /** Derives the status of a consumer from the replicated state, so that every node can report it. */
 import { formatElapsed } from "../../format.ts";
 import type { Progress } from "../../machine/built-ins/cursors.ts";
-import { FEED_TABLE } from "../../machine/catalog.ts";
 import {
   findHead,
   hasCursor,
@@ -11,6 +10,7 @@ import {
   readItem,
 } from "../../machine/feed.ts";
 import type { MachineState } from "../../machine/state.ts";
+import { FEED_TABLE } from "../../machine/tables/catalog.ts";
 import { CONSUMER_LIMITS } from "../../server/rpc/machine-diagnosis.ts";
 import type { LogConsumerStatus } from "../../server/shared/log-status.ts";
 

@@ -10,8 +10,8 @@ import {
   readItem,
   type StoredItem,
 } from "../../machine/feed.ts";
-import { decodeRow } from "../../machine/indexes.ts";
-import { decodeWrites } from "../../machine/writes.ts";
+import { decodeRow } from "../../machine/tables/indexes.ts";
+import { decodeWrites } from "../../machine/tables/writes.ts";
 import { type Timestamp, timestamp } from "../../oracle/rules/timestamp.ts";
 import type { Reads } from "../calls/reads.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";

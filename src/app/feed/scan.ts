@@ -2,11 +2,11 @@
 import { OracleError } from "../../base/errors.ts";
 import type { StateDeclaration, TableDeclaration } from "../../machine/definition.ts";
 import { findHead, formatCursor } from "../../machine/feed.ts";
-import { decodeRow } from "../../machine/indexes.ts";
-import { type Key, toKey } from "../../machine/keys.ts";
-import { resolveTableRange, scanRows } from "../../machine/queries/ranges.ts";
-import { Rows } from "../../machine/rows.ts";
-import type { Range } from "../../machine/table.ts";
+import { decodeRow } from "../../machine/tables/indexes.ts";
+import { type Key, toKey } from "../../machine/tables/keys.ts";
+import { resolveTableRange, scanRows } from "../../machine/tables/ranges.ts";
+import { Rows } from "../../machine/tables/rows.ts";
+import type { Range } from "../../machine/tables/table.ts";
 import type { Pace } from "../calls/reads.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 

@@ -3,9 +3,9 @@
  * if they had been applied, and its `base` makes it void if one of them is not.
  */
 
-import type { Catalog } from "../../machine/catalog.ts";
 import type { Round } from "../../machine/round.ts";
-import { sizeOfResult } from "../../machine/sessions.ts";
+import { sizeOfResult } from "../../machine/sessions/sessions.ts";
+import type { Catalog } from "../../machine/tables/catalog.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { AppendResult } from "./writer.ts";
 

@@ -2,8 +2,8 @@
 
 import { invalidOption, OracleError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
-import type { Quota } from "../../machine/quota.ts";
 import type { StoredMachine } from "../../machine/stored-machine.ts";
+import type { Quota } from "../../machine/tables/quota.ts";
 import { formatMib, HeapGuard } from "../process/heap-guard.ts";
 import { DefinedMachine } from "../replica/defined-machine.ts";
 import type { Members } from "./members.ts";

@@ -10,7 +10,6 @@ import {
   union,
   whole,
 } from "../../base/encoding/shape.ts";
-import { indexSpecShape } from "../../machine/catalog.ts";
 import type { Declared } from "../../machine/catalog-plan.ts";
 import {
   type Batch,
@@ -20,6 +19,7 @@ import {
   inputBatchShape,
 } from "../../machine/entries.ts";
 import { type Check, checksShape } from "../../machine/state.ts";
+import { indexSpecShape } from "../../machine/tables/catalog.ts";
 import { CHANNELS_MAX } from "../../paxos/transport/transport.ts";
 
 /** An RPC of `node.oracle`. `nonce` identifies the calling process, and `id` its request. */

@@ -6,14 +6,14 @@ import { isDropped } from "../../base/failpoints.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { CallLimits } from "../../client/limits.ts";
 import { CURSOR_COMMAND, encodeCursorInput } from "../../machine/built-ins/cursors.ts";
+import type { Call, SessionId } from "../../machine/entries.ts";
+import { formatCalled, listNeeded } from "../../machine/features.ts";
 import {
   encodeSessionInput,
   SESSION_COMMAND,
   type SessionInput,
-} from "../../machine/clients/client-draft.ts";
-import type { Call, SessionId } from "../../machine/entries.ts";
-import { formatCalled, listNeeded } from "../../machine/features.ts";
-import type { Failure } from "../../machine/sessions.ts";
+} from "../../machine/sessions/client-draft.ts";
+import type { Failure } from "../../machine/sessions/sessions.ts";
 import { isInactive } from "../../machine/transaction.ts";
 import type { Serving } from "../../server/requests/serving.ts";
 import type { Timers } from "../../timers.ts";

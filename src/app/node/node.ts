@@ -22,7 +22,7 @@ import {
 import type { OracleClient } from "../../client/oracle-client.ts";
 import { runDetached } from "../../context.ts";
 import type { Machine, ReadonlyState } from "../../machine/definition.ts";
-import type { Scope } from "../../machine/scope.ts";
+import type { Scope } from "../../machine/tables/scope.ts";
 import { checkSynchronous } from "../../machine/transaction.ts";
 import { handOver } from "../../paxos/node/hand-over.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";

@@ -11,7 +11,7 @@ import { nodeDisk } from "../../disk/node-disk.ts";
 import { envelopeWithAdvice } from "../../envelope/envelope.ts";
 import type { StateMachine } from "../../log.ts";
 import { Definition } from "../../machine/definition.ts";
-import { NEEDS_EFFECTS } from "../../machine/scope.ts";
+import { NEEDS_EFFECTS } from "../../machine/tables/scope.ts";
 import type { MonitoringPort } from "../../monitoring/port.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import { logDriver } from "../../oracle/drivers/log.ts";

@@ -1,8 +1,8 @@
 /** Stops loading machines before they exhaust the heap, which would abort the process. */
 import { OracleError } from "../../base/errors.ts";
-import { SEQUENCE_BYTES } from "../../machine/quota.ts";
 import { sizeOfState } from "../../machine/state.ts";
 import { StoredMachine } from "../../machine/stored-machine.ts";
+import { SEQUENCE_BYTES } from "../../machine/tables/quota.ts";
 import type { ReplayMachines } from "../../recovery/state/stopped-node.ts";
 import { findHeapLimit, hasRoomOutsideHeap, isHeapExhausted } from "./heap.ts";
 

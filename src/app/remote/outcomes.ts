@@ -1,7 +1,7 @@
 /** Converts between the values and errors of calls and their form in `tsoracle.app.v1`. */
 import { messageOf, OracleError } from "../../base/errors.ts";
 import type { Outcome } from "../../gen/tsoracle/app/v1/app.ts";
-import { decodeValue, encodeValue } from "../../machine/values.ts";
+import { decodeValue, encodeValue } from "../../machine/encoding/values.ts";
 
 const NONE = Buffer.alloc(0);
 const DETAIL_LENGTH_MAX = 2_000;

@@ -1,6 +1,6 @@
 /** Runs the reverts that arrive at the client port. They can read only the node's own archive. */
 import { OracleError } from "../../base/errors.ts";
-import { encodeValue } from "../../machine/values.ts";
+import { encodeValue } from "../../machine/encoding/values.ts";
 import type { RevertHandler } from "../../server/shared/options.ts";
 import type { Application } from "../node/application.ts";
 

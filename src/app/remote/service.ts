@@ -14,8 +14,8 @@ import {
   QueryResponse,
 } from "../../gen/tsoracle/app/v1/app.ts";
 import { Status } from "../../grpc/core/status.ts";
-import { NotReady } from "../../machine/indexes.ts";
-import { encodeValue } from "../../machine/values.ts";
+import { encodeValue } from "../../machine/encoding/values.ts";
+import { NotReady } from "../../machine/tables/indexes.ts";
 import { ANY_CALL, type RuledUnaryMethod } from "../../server/access/method-rules.ts";
 import type { Serving } from "../../server/requests/serving.ts";
 import type { ApplicationService } from "../../server/rpc/application-service.ts";

@@ -8,15 +8,15 @@ import type {
   SessionCall,
   SessionResult,
 } from "../../gen/tsoracle/app/v1/app.ts";
+import { CALLS_IN_FLIGHT_MAX } from "../../machine/encoding/limits.ts";
+import type { Call } from "../../machine/entries.ts";
+import { commandOf } from "../../machine/features.ts";
 import {
   type ClientSession,
   toClientPrefix,
   toSessionId,
-} from "../../machine/clients/client-sessions.ts";
-import { CALLS_IN_FLIGHT_MAX } from "../../machine/encoding/limits.ts";
-import type { Call } from "../../machine/entries.ts";
-import { commandOf } from "../../machine/features.ts";
-import type { CallResult } from "../../machine/sessions.ts";
+} from "../../machine/sessions/client-sessions.ts";
+import type { CallResult } from "../../machine/sessions/sessions.ts";
 import type { Admitted } from "../../server/rpc/unary.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { Reads } from "../calls/reads.ts";

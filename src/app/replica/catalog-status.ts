@@ -1,8 +1,8 @@
 /** Describes the indexes and the memory of a machine, for its status. */
 
-import { CONSUMERS_TABLE, findProblem, listSpecs } from "../../machine/catalog.ts";
-import type { Quota } from "../../machine/quota.ts";
-import { NEEDS_EFFECTS } from "../../machine/scope.ts";
+import { CONSUMERS_TABLE, findProblem, listSpecs } from "../../machine/tables/catalog.ts";
+import type { Quota } from "../../machine/tables/quota.ts";
+import { NEEDS_EFFECTS } from "../../machine/tables/scope.ts";
 import type { DefinedMachine } from "./defined-machine.ts";
 
 /** A failed index is in `problems`, whichever member declares it, and not in `building`. */

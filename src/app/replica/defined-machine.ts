@@ -1,15 +1,15 @@
 /** The state machine of one channel, together with the definitions of this node's release. */
 import { OracleError, WrongRelease } from "../../base/errors.ts";
 import type { AppliedAt } from "../../log.ts";
-import { FEED_TABLE, type StoredIndex } from "../../machine/catalog.ts";
 import type { Definition, Tables } from "../../machine/definition.ts";
 import type { InputEntry } from "../../machine/entries.ts";
-import { NotReady } from "../../machine/indexes.ts";
-import type { Rows } from "../../machine/rows.ts";
-import { NEEDS_EFFECTS, Scope } from "../../machine/scope.ts";
 import type { MachineState } from "../../machine/state.ts";
 import { StoredMachine } from "../../machine/stored-machine.ts";
-import { TableView } from "../../machine/table.ts";
+import { FEED_TABLE, type StoredIndex } from "../../machine/tables/catalog.ts";
+import { NotReady } from "../../machine/tables/indexes.ts";
+import type { Rows } from "../../machine/tables/rows.ts";
+import { NEEDS_EFFECTS, Scope } from "../../machine/tables/scope.ts";
+import { TableView } from "../../machine/tables/table.ts";
 import type { OracleMachine } from "../../oracle/rules/machine.ts";
 import { InputReplay } from "./input-replay.ts";
 

@@ -3,14 +3,19 @@ import { crc32 } from "node:zlib";
 import { WrongRelease } from "../../base/errors.ts";
 import { unreachable } from "../../base/invariant.ts";
 import type { Definition } from "../../machine/definition.ts";
+import { encodeValue } from "../../machine/encoding/values.ts";
 import type { Batch, Call, Capabilities, Hashes, InputEntry } from "../../machine/entries.ts";
-import type { Key } from "../../machine/keys.ts";
-import { toRowBytes } from "../../machine/rows.ts";
-import type { Recorder } from "../../machine/scope.ts";
-import { admitBatch, admitCall, type CallResult, dropResults } from "../../machine/sessions.ts";
+import {
+  admitBatch,
+  admitCall,
+  type CallResult,
+  dropResults,
+} from "../../machine/sessions/sessions.ts";
 import { type MachineState, openRows } from "../../machine/state.ts";
+import type { Key } from "../../machine/tables/keys.ts";
+import { toRowBytes } from "../../machine/tables/rows.ts";
+import type { Recorder } from "../../machine/tables/scope.ts";
 import { causes, createInactive, runCommand, runMigration } from "../../machine/transaction.ts";
-import { encodeValue } from "../../machine/values.ts";
 import type { OracleMachine } from "../../oracle/rules/machine.ts";
 import { physicalMsOf, timestamp } from "../../oracle/rules/timestamp.ts";
 

@@ -1,9 +1,9 @@
 /** Orders the rows of a revert, so that unique indexes hold after each group, and so between batches. */
 import { OracleError } from "../../base/errors.ts";
 import type { Group, Undo } from "../../machine/built-ins/revert.ts";
-import type { IndexSpec } from "../../machine/catalog.ts";
-import { decodeRow, findDuplicate } from "../../machine/indexes.ts";
-import type { Scope } from "../../machine/scope.ts";
+import type { IndexSpec } from "../../machine/tables/catalog.ts";
+import { decodeRow, findDuplicate } from "../../machine/tables/indexes.ts";
+import type { Scope } from "../../machine/tables/scope.ts";
 import type { Pace } from "../calls/reads.ts";
 import { identifyRow } from "./history.ts";
 

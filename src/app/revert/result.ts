@@ -6,7 +6,7 @@ import type { CallOptions } from "../../client/limits.ts";
 import { type Group, isConflict, type Outcome } from "../../machine/built-ins/revert.ts";
 import type { Definition } from "../../machine/definition.ts";
 import type { CommandItem } from "../../machine/feed.ts";
-import type { Key } from "../../machine/keys.ts";
+import type { Key } from "../../machine/tables/keys.ts";
 import type { Change } from "../feed/changes.ts";
 
 /** The options of `node.revert`. `deadlineMs` limits the whole revert, and defaults to ten minutes. */

@@ -16,13 +16,13 @@ import {
   type Undo,
 } from "../../machine/built-ins/revert.ts";
 import type { Definition } from "../../machine/definition.ts";
+import { encodeValue } from "../../machine/encoding/values.ts";
 import { BUILT_IN_BYTES_MAX } from "../../machine/entries.ts";
 import { type Cursor, formatCursor, parseCursor } from "../../machine/feed.ts";
-import { NotReady } from "../../machine/indexes.ts";
-import { measureGrowth } from "../../machine/quota.ts";
-import { cloneTables } from "../../machine/rows.ts";
-import { Scope } from "../../machine/scope.ts";
-import { encodeValue } from "../../machine/values.ts";
+import { NotReady } from "../../machine/tables/indexes.ts";
+import { measureGrowth } from "../../machine/tables/quota.ts";
+import { cloneTables } from "../../machine/tables/rows.ts";
+import { Scope } from "../../machine/tables/scope.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { Pace, Reads } from "../calls/reads.ts";
 import type { Members } from "../members/members.ts";

@@ -2,13 +2,13 @@
 import type { Base } from "../../app/archive/bases.ts";
 import { unreachable } from "../../base/invariant.ts";
 import { isoTime } from "../../format.ts";
-import { isHidden } from "../../machine/catalog.ts";
+import { decodeValue } from "../../machine/encoding/values.ts";
 import { type CommandItem, formatCursor } from "../../machine/feed.ts";
 import { formatValue, tag } from "../../machine/json/format.ts";
-import type { Position } from "../../machine/keys.ts";
-import { toRowBytes } from "../../machine/rows.ts";
-import { decodeValue } from "../../machine/values.ts";
-import { decodeWrites } from "../../machine/writes.ts";
+import { isHidden } from "../../machine/tables/catalog.ts";
+import type { Position } from "../../machine/tables/keys.ts";
+import { toRowBytes } from "../../machine/tables/rows.ts";
+import { decodeWrites } from "../../machine/tables/writes.ts";
 import type { HistoryEvent } from "../archive/history.ts";
 import { escapeControls, formatJson } from "../io/print.ts";
 

@@ -2,8 +2,8 @@
 
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { formatValue } from "../../machine/json/format.ts";
-import type { Position } from "../../machine/keys.ts";
-import type { Rows } from "../../machine/rows.ts";
+import type { Position } from "../../machine/tables/keys.ts";
+import type { Rows } from "../../machine/tables/rows.ts";
 import { quoteForShell } from "../io/print.ts";
 
 /** A JSON string, or the characters up to the next comma. */

@@ -2,10 +2,10 @@
 import { types } from "node:util";
 import { isBytes } from "../../base/encoding/bytes.ts";
 import { usageError } from "../../base/exit-codes.ts";
+import { decodeValue } from "../../machine/encoding/values.ts";
 import { formatValue } from "../../machine/json/format.ts";
-import type { Position } from "../../machine/keys.ts";
-import { type Rows, toRowBytes } from "../../machine/rows.ts";
-import { decodeValue } from "../../machine/values.ts";
+import type { Position } from "../../machine/tables/keys.ts";
+import { type Rows, toRowBytes } from "../../machine/tables/rows.ts";
 import type { Reporter } from "../../recovery/reporter.ts";
 
 /** The rows to export, in order. They can be iterated repeatedly. */

@@ -52,7 +52,7 @@ async function revert(machine: string, cursor: string, flags: RevertFlags): Prom
   const { dryRun = false, skipConflicts = false, acceptGaps = false, timeout: deadlineMs } = flags;
   const request = { machine, cursor, dryRun, skipConflicts, acceptGaps, deadlineMs };
   const { timeMs, ...result } = await sendToArchiver(request, flags);
-  const { decodeKey } = await import("../../machine/keys.ts");
+  const { decodeKey } = await import("../../machine/tables/keys.ts");
   const { formatValue } = await import("../../machine/json/format.ts");
   const { command, restored, alreadyRestored, conflictCount, numbers } = result;
   const time = isoTime(Number(timeMs));

@@ -2,10 +2,10 @@
 import { types } from "node:util";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { invariant } from "../../base/invariant.ts";
-import { findProblem, type IndexSpec, listSpecs } from "../../machine/catalog.ts";
-import { decodeRow, keyOfEntry } from "../../machine/indexes.ts";
-import type { Position } from "../../machine/keys.ts";
 import { type MachineState, openRows } from "../../machine/state.ts";
+import { findProblem, type IndexSpec, listSpecs } from "../../machine/tables/catalog.ts";
+import { decodeRow, keyOfEntry } from "../../machine/tables/indexes.ts";
+import type { Position } from "../../machine/tables/keys.ts";
 import type { Reporter } from "../../recovery/reporter.ts";
 import { quoteForShell } from "../io/print.ts";
 import type { Selection } from "./formats.ts";

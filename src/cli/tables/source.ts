@@ -6,11 +6,11 @@ import { OracleError } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import { frameCodec } from "../../envelope/frame.ts";
 import type { StateMachine } from "../../log.ts";
-import { isHidden } from "../../machine/catalog.ts";
 import { entryCodec } from "../../machine/entries.ts";
-import type { Rows } from "../../machine/rows.ts";
 import type { MachineState } from "../../machine/state.ts";
 import { StoredMachine } from "../../machine/stored-machine.ts";
+import { isHidden } from "../../machine/tables/catalog.ts";
+import type { Rows } from "../../machine/tables/rows.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
 import { backUpState } from "../../recovery/backup.ts";
 import {

@@ -96,7 +96,7 @@ const FEATURES_MAX = 256;
 export function connect<M>(options: ConnectOptions): AppClient<M> {
   const resolved = resolveConnectOptions(options);
   const world = { transport: createTransport(resolved), timers: realTimers, random: Math.random };
-  const encoder = import("../../machine/values.ts");
+  const encoder = import("../../machine/encoding/values.ts");
   encoder.catch(() => undefined); // Each call reports it.
   return new RemoteApplication(resolved, world, encoder);
 }

@@ -2,9 +2,10 @@
  * The library's own commands. They travel the path of an ordinary call, but need no activation. No
  * name of a user's command can contain `#`.
  */
-import { SESSION_COMMAND } from "../clients/client-draft.ts";
+
 import type { Definition, Transaction } from "../definition.ts";
-import type { Scope } from "../scope.ts";
+import { SESSION_COMMAND } from "../sessions/client-draft.ts";
+import type { Scope } from "../tables/scope.ts";
 import { CURSOR_COMMAND, runCursorCommand } from "./cursors.ts";
 import { REVERT_COMMAND, runRevertCommand } from "./revert.ts";
 

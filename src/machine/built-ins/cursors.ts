@@ -1,11 +1,12 @@
 /** The cursors of a machine's consumers, as a hidden table, and the command that writes them. */
-import { CONSUMERS_TABLE } from "../catalog.ts";
+
 import type { Transaction } from "../definition.ts";
-import { decodeRow } from "../indexes.ts";
-import type { RowsByTable } from "../rows.ts";
-import type { Scope } from "../scope.ts";
+import { decodeValue, encodeStored, encodeValue } from "../encoding/values.ts";
 import { type MachineState, openRows } from "../state.ts";
-import { decodeValue, encodeStored, encodeValue } from "../values.ts";
+import { CONSUMERS_TABLE } from "../tables/catalog.ts";
+import { decodeRow } from "../tables/indexes.ts";
+import type { RowsByTable } from "../tables/rows.ts";
+import type { Scope } from "../tables/scope.ts";
 
 export interface Progress {
   /** The last change that was handled. It is undefined until a first rebuild has finished. */

@@ -11,11 +11,11 @@ import {
 } from "../../base/encoding/shape.ts";
 import { OracleError } from "../../base/errors.ts";
 import type { Definition, Transaction } from "../definition.ts";
-import { decodeKey } from "../keys.ts";
-import { toRowBytes, toStoredRow } from "../rows.ts";
-import type { Scope } from "../scope.ts";
-import { encodeValue } from "../values.ts";
-import type { Write } from "../writes.ts";
+import { encodeValue } from "../encoding/values.ts";
+import { decodeKey } from "../tables/keys.ts";
+import { toRowBytes, toStoredRow } from "../tables/rows.ts";
+import type { Scope } from "../tables/scope.ts";
+import type { Write } from "../tables/writes.ts";
 
 /** `row` is the earlier row. */
 export interface Undo extends Write {

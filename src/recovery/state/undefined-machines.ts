@@ -4,10 +4,10 @@ import { OracleError } from "../../base/errors.ts";
 import type { AbsentMachines } from "../../envelope/envelope.ts";
 import type { Part } from "../../envelope/frame.ts";
 import type { AppliedAt, RestoreSink } from "../../log.ts";
-import { EMPTY_CATALOG } from "../../machine/catalog.ts";
 import { entryCodec, type InputEntry } from "../../machine/entries.ts";
 import { createState, type MachineState, restoreChunk } from "../../machine/state.ts";
 import { StoredMachine } from "../../machine/stored-machine.ts";
+import { EMPTY_CATALOG } from "../../machine/tables/catalog.ts";
 import type { OracleMachine } from "../../oracle/rules/machine.ts";
 
 /** A channel whose first entry or chunk has another format is hand-written, and is skipped. */

@@ -9,7 +9,7 @@ import { type AppClient, type ConnectOptions, connectInWorld } from "../../clien
 import type { ClientWorld } from "../../client/routing/retry.ts";
 import type { ReplacingDisk } from "../../disk/disk.ts";
 import { envelope } from "../../envelope/envelope.ts";
-import { encodeCopy } from "../../machine/values.ts";
+import { encodeCopy } from "../../machine/encoding/values.ts";
 import { type AccessFile, AccessRules, createToken } from "../../server/access/rules.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { toCaller } from "../failover/client-wire.ts";

@@ -9,7 +9,7 @@ import { createPrng, type Prng } from "../../../src/base/prng.ts";
 import type { AppClient } from "../../../src/client/app/connect.ts";
 import type { Transport } from "../../../src/client/connection/transport.ts";
 import type { ClientWorld } from "../../../src/client/routing/retry.ts";
-import { decodeValue } from "../../../src/machine/values.ts";
+import { decodeValue } from "../../../src/machine/encoding/values.ts";
 import type { Endpoint } from "../../../src/net/endpoint.ts";
 import { StateFileReader } from "../../../src/recovery/backup-file.ts";
 import { restoreApplication } from "../../../src/recovery/restore-application.ts";

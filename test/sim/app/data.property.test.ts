@@ -13,7 +13,7 @@ import {
   table,
 } from "../../../src/app/index.ts";
 import { createPrng } from "../../../src/base/prng.ts";
-import { findProblem, listSpecs } from "../../../src/machine/catalog.ts";
+import { findProblem, listSpecs } from "../../../src/machine/tables/catalog.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { Builds, kind, node, Run, step } from "../../support/app-run.ts";
 import { property } from "../../support/property.ts";

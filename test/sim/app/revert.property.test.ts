@@ -1,9 +1,9 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { defineMachine, table } from "../../../src/app/index.ts";
-import { FEED_TABLE } from "../../../src/machine/catalog.ts";
+import { VALUE_BYTES_MAX } from "../../../src/machine/encoding/values.ts";
 import { findHead, formatCursor } from "../../../src/machine/feed.ts";
-import { VALUE_BYTES_MAX } from "../../../src/machine/values.ts";
+import { FEED_TABLE } from "../../../src/machine/tables/catalog.ts";
 import { TestCluster } from "../../../src/testing/app/test-cluster.ts";
 import { FaultyDisk } from "../../../src/testing/index.ts";
 import { property } from "../../support/property.ts";

@@ -4,7 +4,7 @@ import { type ArchivedChange, openBaseChain, readChain } from "../../../src/app/
 import { parsePoint } from "../../../src/app/archive/points.ts";
 import { applyArchive, type ReplayOptions } from "../../../src/app/archive/replay.ts";
 import { listIfExists } from "../../../src/disk/disk.ts";
-import { decodeRow } from "../../../src/machine/indexes.ts";
+import { decodeRow } from "../../../src/machine/tables/indexes.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 // The archive imports this on first use, and virtual time would not wait for it.
 import "../../../src/recovery/backup-file.ts";

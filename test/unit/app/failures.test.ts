@@ -5,8 +5,8 @@ import { HELD_PROMISES_MAX } from "../../../src/app/process/started-promises.ts"
 import { Supervisor } from "../../../src/app/process/supervisor.ts";
 import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
 import { withResolvers } from "../../../src/base/resolvers.ts";
+import { encodeValue } from "../../../src/machine/encoding/values.ts";
 import { runCommand } from "../../../src/machine/transaction.ts";
-import { encodeValue } from "../../../src/machine/values.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { timestamp } from "../../../src/oracle/rules/timestamp.ts";
 import { hasFailedMigration } from "../../../src/server/rpc/machine-diagnosis.ts";

@@ -1,7 +1,7 @@
 /** Builds that fail, compete with writes or replace a unique index, and members that stay away. */
 import { expect, test } from "vitest";
 import { type AppNode, defineMachine, type State, table } from "../../../src/app/index.ts";
-import type { IndexDeclarations } from "../../../src/machine/index-view.ts";
+import type { IndexDeclarations } from "../../../src/machine/tables/index-view.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 
 type User = { email?: unknown; team?: number };

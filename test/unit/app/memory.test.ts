@@ -4,8 +4,8 @@ import { expect, test } from "vitest";
 import { defineMachine, type Table, table } from "../../../src/app/index.ts";
 import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
 import { CapturedState } from "../../../src/machine/captured-state.ts";
-import { Rows } from "../../../src/machine/rows.ts";
 import { createState, encodeState, openRows } from "../../../src/machine/state.ts";
+import { Rows } from "../../../src/machine/tables/rows.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { property } from "../../support/property.ts";
 

@@ -4,7 +4,7 @@ import { defineMachine, type Transaction, table } from "../../../src/app/index.t
 import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
 import { addRecord, findRename } from "../../../src/machine/declared-tables.ts";
 import { Definition } from "../../../src/machine/definition.ts";
-import { Rows } from "../../../src/machine/rows.ts";
+import { Rows } from "../../../src/machine/tables/rows.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { createShop, type Shop } from "../../support/shop-releases.ts";
 

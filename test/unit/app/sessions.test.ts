@@ -5,8 +5,8 @@ import { defineMachine, table } from "../../../src/app/index.ts";
 import { instantiate } from "../../../src/app/node/open.ts";
 import type { DefinedMachine } from "../../../src/app/replica/defined-machine.ts";
 import { epoch } from "../../../src/base/epoch.ts";
+import { encodeValue } from "../../../src/machine/encoding/values.ts";
 import { entryCodec, type MachineEntry } from "../../../src/machine/entries.ts";
-import { encodeValue } from "../../../src/machine/values.ts";
 import { realTimers } from "../../../src/timers.ts";
 import { at } from "../../support/oracle/oracle-life.ts";
 

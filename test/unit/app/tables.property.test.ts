@@ -1,12 +1,12 @@
 /** Values and tables, compared with naive models. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { compareKeys, type Key } from "../../../src/machine/keys.ts";
-import { Rows, type RowsByTable } from "../../../src/machine/rows.ts";
-import { Scope } from "../../../src/machine/scope.ts";
-import { TableView } from "../../../src/machine/table.ts";
-import { decodeValue, encodeValue } from "../../../src/machine/values.ts";
-import { decodeWrites, WriteSet } from "../../../src/machine/writes.ts";
+import { decodeValue, encodeValue } from "../../../src/machine/encoding/values.ts";
+import { compareKeys, type Key } from "../../../src/machine/tables/keys.ts";
+import { Rows, type RowsByTable } from "../../../src/machine/tables/rows.ts";
+import { Scope } from "../../../src/machine/tables/scope.ts";
+import { TableView } from "../../../src/machine/tables/table.ts";
+import { decodeWrites, WriteSet } from "../../../src/machine/tables/writes.ts";
 import { property } from "../../support/property.ts";
 
 const { value } = fc.letrec((tie) => ({

@@ -1,12 +1,12 @@
 /** The types of bounds, and pages, in tables and indexes. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { toIndexSpec } from "../../../../src/machine/index-view.ts";
-import type { Key } from "../../../../src/machine/keys.ts";
-import type { Page } from "../../../../src/machine/queries/pages.ts";
-import type { RowsByTable } from "../../../../src/machine/rows.ts";
-import { Scope } from "../../../../src/machine/scope.ts";
-import { TableView } from "../../../../src/machine/table.ts";
+import { toIndexSpec } from "../../../../src/machine/tables/index-view.ts";
+import type { Key } from "../../../../src/machine/tables/keys.ts";
+import type { Page } from "../../../../src/machine/tables/pages.ts";
+import type { RowsByTable } from "../../../../src/machine/tables/rows.ts";
+import { Scope } from "../../../../src/machine/tables/scope.ts";
+import { TableView } from "../../../../src/machine/tables/table.ts";
 import { property } from "../../../support/property.ts";
 
 /** Writes each row in a separate scope, as commands do. A row of `undefined` is a deletion. */

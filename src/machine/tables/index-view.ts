@@ -1,11 +1,11 @@
 /** Indexes, as an application declares and queries them. */
 import { inspect } from "node:util";
-import { invalidOption, OracleError } from "../base/errors.ts";
+import { invalidOption, OracleError } from "../../base/errors.ts";
+import { checkBoundType } from "./bound-types.ts";
 import type { IndexSpec } from "./catalog.ts";
 import { decodeRow, keyOfEntry, toIndexed } from "./indexes.ts";
 import { endOfPrefix, type Key, type Position, toKey } from "./keys.ts";
-import { checkBoundType } from "./queries/bound-types.ts";
-import { type Page, type PageOptions, readPage } from "./queries/pages.ts";
+import { type Page, type PageOptions, readPage } from "./pages.ts";
 import {
   type Bounds,
   type Caller,
@@ -14,7 +14,7 @@ import {
   READER,
   resolveRange,
   scanRows,
-} from "./queries/ranges.ts";
+} from "./ranges.ts";
 import type { Scope } from "./scope.ts";
 
 /** The names of the fields of `Row` that an index can have. */

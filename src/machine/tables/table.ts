@@ -1,20 +1,14 @@
 /** Sorted tables, as commands and readers see them. */
-import { OracleError } from "../base/errors.ts";
+import { OracleError } from "../../base/errors.ts";
+import { encodeStored } from "../encoding/values.ts";
 import type { IndexSpec } from "./catalog.ts";
 import { IndexView } from "./index-view.ts";
 import { decodeRow } from "./indexes.ts";
 import { type Key, type KeyPart, toKey } from "./keys.ts";
-import { type Page, type PageOptions, readPage } from "./queries/pages.ts";
-import {
-  type Caller,
-  type GivenRange,
-  READER,
-  resolveTableRange,
-  scanRows,
-} from "./queries/ranges.ts";
+import { type Page, type PageOptions, readPage } from "./pages.ts";
+import { type Caller, type GivenRange, READER, resolveTableRange, scanRows } from "./ranges.ts";
 import type { Rows } from "./rows.ts";
 import type { Scope } from "./scope.ts";
-import { encodeStored } from "./values.ts";
 
 /**
  * Selects the rows of a scan. A row must satisfy all conditions that are given. A bound such as

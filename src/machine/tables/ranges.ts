@@ -2,9 +2,9 @@
 import { OracleError } from "../../base/errors.ts";
 import { integerArgument } from "../../base/options.ts";
 import { warnOnce } from "../../unknown-options.ts";
-import { compareKeys, endOfPrefix, type Position, toKey } from "../keys.ts";
-import type { Rows } from "../rows.ts";
 import { checkBoundType } from "./bound-types.ts";
+import { compareKeys, endOfPrefix, type Position, toKey } from "./keys.ts";
+import type { Rows } from "./rows.ts";
 
 const BOUNDS = ["from", "after", "before", "prefix"] as const;
 const RANGE_FIELDS: readonly string[] = [...BOUNDS, "reverse", "limit"];

@@ -3,10 +3,10 @@ import { inspect } from "node:util";
 import { crc32 } from "node:zlib";
 import { OracleError } from "../../base/errors.ts";
 import { integerArgument } from "../../base/options.ts";
-import { compareKeys, decodePosition, type Key, type Position } from "../keys.ts";
-import type { Rows } from "../rows.ts";
-import { encodeValue } from "../values.ts";
+import { encodeValue } from "../encoding/values.ts";
+import { compareKeys, decodePosition, type Key, type Position } from "./keys.ts";
 import { type Bounds, type GivenRange, scanRows } from "./ranges.ts";
+import type { Rows } from "./rows.ts";
 
 /** What `page` takes in addition to a range. */
 export interface PageOptions {

@@ -1,7 +1,7 @@
 /** What one round does to the client sessions. Only the leader checks their bounds. */
+
+import { decodeValue, encodeValue } from "../encoding/values.ts";
 import type { Batch } from "../entries.ts";
-import type { CallResult, Failure } from "../sessions.ts";
-import { decodeValue, encodeValue } from "../values.ts";
 import {
   type ClientChanges,
   type ClientSessions,
@@ -9,6 +9,7 @@ import {
   measureResult,
   SESSION_BYTES,
 } from "./client-sessions.ts";
+import type { CallResult, Failure } from "./sessions.ts";
 
 /** A node calls it for a client. Opening returns the ID. */
 export const SESSION_COMMAND = "#session";

@@ -5,11 +5,11 @@
 // This build never loads the native add-on, and does not see the extensions that a program
 // registers with "msgpackr".
 import { Packr } from "msgpackr/index-no-eval";
-import { VALUE_BYTES_MAX } from "./encoding/limits.ts";
-import { copyValue, tooLarge } from "./encoding/plain-values.ts";
+import { VALUE_BYTES_MAX } from "./limits.ts";
+import { copyValue, tooLarge } from "./plain-values.ts";
 
-export { VALUE_BYTES_MAX } from "./encoding/limits.ts";
-export { decodeValue } from "./encoding/plain-values.ts";
+export { VALUE_BYTES_MAX } from "./limits.ts";
+export { decodeValue } from "./plain-values.ts";
 
 const SLAB_BYTES = 8_192;
 

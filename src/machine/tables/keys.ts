@@ -1,9 +1,9 @@
 /** The keys of a table, and their order. */
 
-import { kindOf } from "../base/encoding/bytes.ts";
-import { U64_MAX } from "../base/encoding/u64.ts";
-import { OracleError } from "../base/errors.ts";
-import { decodeValue } from "./values.ts";
+import { kindOf } from "../../base/encoding/bytes.ts";
+import { U64_MAX } from "../../base/encoding/u64.ts";
+import { OracleError } from "../../base/errors.ts";
+import { decodeValue } from "../encoding/values.ts";
 
 /** A simple key, or one element of a tuple key. */
 export type KeyPart = string | number | bigint;

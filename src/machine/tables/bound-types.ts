@@ -4,8 +4,8 @@
  */
 import { inspect } from "node:util";
 import { OracleError } from "../../base/errors.ts";
-import { compareKeys, type Position } from "../keys.ts";
-import type { Rows } from "../rows.ts";
+import { compareKeys, type Position } from "./keys.ts";
+import type { Rows } from "./rows.ts";
 
 /** The text of a number, a date or a boolean. An index stores all three as numbers. */
 const NUMERIC_TEXTS = [

@@ -3,7 +3,8 @@
  * derives the entries from the writes, and only the leader checks them.
  */
 import { inspect, types } from "node:util";
-import { OracleError } from "../base/errors.ts";
+import { OracleError } from "../../base/errors.ts";
+import { decodeValue } from "../encoding/values.ts";
 import type { IndexSpec, StoredIndex } from "./catalog.ts";
 import {
   compareKeys,
@@ -14,7 +15,6 @@ import {
   toKeyPart,
 } from "./keys.ts";
 import { type Rows, toRowBytes } from "./rows.ts";
-import { decodeValue } from "./values.ts";
 
 /** An index or a feed that will be available without any action, so that a caller can wait for it. */
 export class NotReady extends OracleError {

@@ -1,6 +1,6 @@
 /** The sessions of callers without a disk. Only the log opens and ends one, and a batch never does. */
 import type { SessionId } from "../entries.ts";
-import { type CallResult, type Session, sizeOfResult } from "../sessions.ts";
+import { type CallResult, type Session, sizeOfResult } from "./sessions.ts";
 
 export interface ClientSession extends Session {
   /** The user who opened it, or an empty string if there were no access rules. */

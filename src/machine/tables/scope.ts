@@ -1,5 +1,5 @@
 /** The tables that one callback receives, for as long as it runs. */
-import { OracleError } from "../base/errors.ts";
+import { OracleError } from "../../base/errors.ts";
 import { findProblem, type IndexSpec, type StoredIndex } from "./catalog.ts";
 import { checkIndexable, decodeRow, NotReady, writeIndexed } from "./indexes.ts";
 import type { Key } from "./keys.ts";

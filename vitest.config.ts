@@ -8,8 +8,8 @@ const SLOW = [
   "sim/file-driver-durability",
   // Simulations of whole clusters.
   "sim/{cluster,stack,machine,first-claim,exclusive-leases,stalled-lanes,silent-leader}",
-  "sim/app/vanished-clients",
-  "sim/{app-partitions,app.property,app/*.property,failover.property,replica-commands.property}",
+  "sim/app/{partitions,vanished-clients,*.property}",
+  "sim/{failover.property,replica-commands.property}",
   "unit/paxos/{recorder,log-conformance,snapshots/node-snapshots}",
   "unit/paxos/storage/{conformance,replaced-directory}",
   "unit/{stores/etcd-chain.property,server/session-eviction}",

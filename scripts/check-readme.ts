@@ -7,8 +7,8 @@ import { cpSync, existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { findCommands, readFile } from "../test/support/manual.ts";
-import { CHECKS } from "./package/readme-commands.ts";
 import { root, run } from "./package/user.ts";
+import { CHECKS } from "./readme/commands.ts";
 
 const copy = mkdtempSync(join(tmpdir(), "tsoracle-readme-"));
 try {
@@ -18,7 +18,7 @@ try {
   }
   for (const command of findCommands(readFile("README.md"))) {
     const check = CHECKS.get(command);
-    assert(check, `add the README's command "${command}" to scripts/package/readme-commands.ts`);
+    assert(check, `add the README's command "${command}" to scripts/readme/commands.ts`);
     console.log(command);
     await check(copy, command);
   }

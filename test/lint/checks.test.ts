@@ -1,6 +1,6 @@
 /** No test is left out of the checks that run automatically. */
 import { expect, test } from "vitest";
-import { findNoise } from "../../scripts/package/test-output.ts";
+import { findNoise } from "../../scripts/readme/test-output.ts";
 import { readFile } from "../support/manual.ts";
 import { readSource, sourceFiles } from "./modules.ts";
 

@@ -879,6 +879,6 @@ export const APP_MUTANTS: readonly Mutant[] = [
     edits: [
       { file: "src/app/calls/reads.ts", find: "this.#gathering.delete(deadlineMs);", replace: "" },
     ],
-    tests: ["test/unit/app/reads/groups.test.ts"],
+    tests: ["test/unit/app/read-groups.test.ts"],
   },
 ];

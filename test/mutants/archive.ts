@@ -1,6 +1,6 @@
 import type { Mutant } from "./mutant.ts";
 
-const tests = ["test/unit/app/archive.property.test.ts"] as const;
+const tests = ["test/unit/app/archive/archive.property.test.ts"] as const;
 const model = ["test/sim/app/archive.property.test.ts"] as const;
 const examples = ["test/unit/app/archive/keeper.test.ts"] as const;
 

@@ -111,11 +111,11 @@ const TRIGGERS: Readonly<Record<FailpointName, Triggers>> = {
   "client/before-send": { client: "load" },
   "client/after-send": { client: "load" },
   "client/before-delivery": { client: "load" },
-  // `tsoracle serve` runs no application: test/sim/app.property.test.ts.
+  // `tsoracle serve` runs no application: test/sim/app/calls.property.test.ts.
   "app/before-forward": {},
   "app/before-propose": {},
   "app/before-part": {},
-  "archive/before-flush": {}, // test/unit/app/archive.property.test.ts
+  "archive/before-flush": {}, // test/unit/app/archive/archive.property.test.ts
 };
 
 /** One cell of the table: an action at a site, on one kind of node. */

@@ -1,19 +1,19 @@
 /** Archivers that move between failing nodes, and share a disk that loses power. */
 import fc from "fast-check";
 import { expect } from "vitest";
-import { BACKUP_LIMITS } from "../../../src/app/archive/backup.ts";
-import { applyArchive } from "../../../src/app/archive/replay.ts";
-import { writeArchive } from "../../../src/app/archive/writer.ts";
-import { defineMachine, table } from "../../../src/app/index.ts";
-import { silentLogger } from "../../../src/base/logger.ts";
-import { createPrng } from "../../../src/base/prng.ts";
-import { applyCatalog } from "../../../src/machine/apply.ts";
-import { createState, type MachineState, restoreChunk } from "../../../src/machine/state.ts";
-import { encodeBackup, StateFileReader } from "../../../src/recovery/backup-file.ts";
-import { VirtualProcess } from "../../../src/testing/failover/virtual-process.ts";
-import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
-import { TestCluster } from "../../../src/testing/index.ts";
-import { property } from "../../support/property.ts";
+import { BACKUP_LIMITS } from "../../../../src/app/archive/backup.ts";
+import { applyArchive } from "../../../../src/app/archive/replay.ts";
+import { writeArchive } from "../../../../src/app/archive/writer.ts";
+import { defineMachine, table } from "../../../../src/app/index.ts";
+import { silentLogger } from "../../../../src/base/logger.ts";
+import { createPrng } from "../../../../src/base/prng.ts";
+import { applyCatalog } from "../../../../src/machine/apply.ts";
+import { createState, type MachineState, restoreChunk } from "../../../../src/machine/state.ts";
+import { encodeBackup, StateFileReader } from "../../../../src/recovery/backup-file.ts";
+import { VirtualProcess } from "../../../../src/testing/failover/virtual-process.ts";
+import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
+import { TestCluster } from "../../../../src/testing/index.ts";
+import { property } from "../../../support/property.ts";
 
 const NAMES = ["a", "b"] as const;
 

@@ -1,9 +1,9 @@
 /** Concurrent reads share a barrier, but only one that began after they did. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { Reads } from "../../../../src/app/calls/reads.ts";
-import { withResolvers } from "../../../../src/base/resolvers.ts";
-import { realTimers } from "../../../../src/timers.ts";
+import { Reads } from "../../../src/app/calls/reads.ts";
+import { withResolvers } from "../../../src/base/resolvers.ts";
+import { realTimers } from "../../../src/timers.ts";
 
 function start() {
   const barriers: (() => void)[] = [];

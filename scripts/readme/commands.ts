@@ -5,8 +5,8 @@ import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { findSamples, readFile } from "../../test/support/manual.ts";
+import { run } from "../package/user.ts";
 import { findNoise } from "./test-output.ts";
-import { run } from "./user.ts";
 
 type Check = (clone: string, command: string) => void | Promise<void>;
 

@@ -2,10 +2,10 @@
 import { setImmediate } from "node:timers/promises";
 import fc from "fast-check";
 import { expect } from "vitest";
-import { OracleError } from "../../src/base/errors.ts";
-import { TestCluster } from "../../src/testing/index.ts";
-import { Builds, type Operation, type Row, Run, step } from "../support/app-run.ts";
-import { property } from "../support/property.ts";
+import { OracleError } from "../../../src/base/errors.ts";
+import { TestCluster } from "../../../src/testing/index.ts";
+import { Builds, type Operation, type Row, Run, step } from "../../support/app-run.ts";
+import { property } from "../../support/property.ts";
 
 /** Only a `getSeq` that failed can have taken a number that no caller received. */
 function checkNumbers(run: Run, records: readonly Row[], first: bigint, next: bigint): void {

@@ -6,9 +6,13 @@ import { runInNewContext } from "node:vm";
 import fc from "fast-check";
 import { addExtension, Packr } from "msgpackr";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { createCodec, whole } from "../../../src/base/encoding/shape.ts";
-import { decodeValue, encodeValue, VALUE_BYTES_MAX } from "../../../src/machine/encoding/values.ts";
-import { property } from "../../support/property.ts";
+import { createCodec, whole } from "../../../../src/base/encoding/shape.ts";
+import {
+  decodeValue,
+  encodeValue,
+  VALUE_BYTES_MAX,
+} from "../../../../src/machine/encoding/values.ts";
+import { property } from "../../../support/property.ts";
 
 const packer = new Packr({ useRecords: false, variableMapSize: true });
 const encode = (value: unknown) => encodeValue("a value", value);
@@ -257,7 +261,7 @@ test("msgpackr's global extensions affect neither values nor shapes", () => {
 
 test("an extension that a program registers for Date does not change stored Dates", () => {
   // In a separate process, because msgpackr cannot remove an extension.
-  const values = new URL("../../../src/machine/encoding/values.ts", import.meta.url).href;
+  const values = new URL("../../../../src/machine/encoding/values.ts", import.meta.url).href;
   const program = `
     import { addExtension, pack } from "msgpackr";
     import { encodeValue } from "${values}";

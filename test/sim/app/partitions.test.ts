@@ -1,7 +1,7 @@
 /** Commands travel to the leader on the transfer lane, which can stall on its own (rule F7). */
 import { expect, test } from "vitest";
-import { TestCluster } from "../../src/testing/index.ts";
-import { v1 } from "../support/ledger-releases.ts";
+import { TestCluster } from "../../../src/testing/index.ts";
+import { v1 } from "../../support/ledger-releases.ts";
 
 /** The lanes open in a random order, so some seeds catch only the control lane while it dials. */
 test.each([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12])(

@@ -14,9 +14,9 @@ import type { Call, SessionId } from "../../machine/entries.ts";
 import { removeUser } from "../../machine/features.ts";
 import type { Failure } from "../../machine/sessions/sessions.ts";
 import type { PeerTimers } from "../../timers.ts";
-import type { Offer } from "../members/messages.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { CommandMeter } from "./command-meter.ts";
+import { createRelease, type Offer } from "./offer.ts";
 
 export interface CallsParts {
   readonly machine: DefinedMachine;
@@ -196,10 +196,4 @@ function explainDelay({ command, deadlineMs }: WaitingCall) {
       `${removeUser(command)} was not sent within ${deadlineMs} ms, because no leader was known, this node was catching up, or earlier calls were still in flight`,
     ),
   };
-}
-
-/** Returns an offer without calls, which discards the results up to the serial `through`. */
-export function createRelease(session: SessionId, through: number): Offer {
-  const batch = { session, waitingFrom: through + 1, after: 0, calls: [] };
-  return { batch, deadlineMs: 0, isResent: false };
 }

@@ -3,8 +3,8 @@ import { OracleError } from "../../base/errors.ts";
 import { HELD_BYTES_MAX } from "../../machine/sessions/client-draft.ts";
 import { measureResult } from "../../machine/sessions/client-sessions.ts";
 import type { PeerTimers } from "../../timers.ts";
-import type { Offer } from "../members/messages.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
+import type { Offer } from "./offer.ts";
 
 export interface ClientBatchesParts {
   readonly machine: DefinedMachine;

@@ -1,7 +1,7 @@
 /** The offers that wait for the leader. It may drop one at any time, because callers resend. */
 import { CALLS_IN_FLIGHT_MAX } from "../../machine/encoding/limits.ts";
 import { QUEUED_MS_MAX } from "../../server/requests/pending-requests.ts";
-import type { Offer } from "../members/messages.ts";
+import type { Offer } from "../calls/offer.ts";
 
 export interface QueuedOffer extends Offer {
   /** The time from which its calls must not start, by the leader's monotonic clock. */

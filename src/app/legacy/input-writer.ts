@@ -4,8 +4,8 @@ import { channel } from "../../channels/channel.ts";
 import type { ReplicatedLog } from "../../log.ts";
 import { entryCodec, type InputEntry } from "../../machine/entries.ts";
 import { describeThrown, runMigration } from "../../machine/transaction.ts";
+import type { Offer } from "../calls/offer.ts";
 import type { ActivationResult, CallsResult, Timestamps } from "../leader/writer.ts";
-import type { Offer } from "../members/messages.ts";
 import type { PlannedActivation } from "../releases/activation.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 

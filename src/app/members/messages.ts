@@ -21,6 +21,7 @@ import {
 import { type Check, checksShape } from "../../machine/state.ts";
 import { indexSpecShape } from "../../machine/tables/catalog.ts";
 import { CHANNELS_MAX } from "../../paxos/transport/transport.ts";
+import type { Offer } from "../calls/offer.ts";
 
 /** An RPC of `node.oracle`. `nonce` identifies the calling process, and `id` its request. */
 export interface OracleRequest {
@@ -46,15 +47,6 @@ export interface Report {
   readonly type: "report";
   readonly compactedThrough: number;
   readonly machines: readonly { readonly name: string; readonly checks: readonly Check[] }[];
-}
-
-/** A batch, with what the leader needs to limit its running time. */
-export interface Offer {
-  readonly batch: Batch;
-  /** The longest time limit among the calls. */
-  readonly deadlineMs: number;
-  /** Whether an earlier leader received a call, which may be why it no longer leads. */
-  readonly isResent: boolean;
 }
 
 /** See `MemoryStatus`. */

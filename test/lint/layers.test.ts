@@ -28,6 +28,40 @@ const PAXOS = [
   "paxos/node",
 ];
 const ORACLE = ["oracle", "oracle/rules", "oracle/drivers"];
+const MACHINE = ["machine/encoding", "machine/tables", "machine"];
+/** The parts of `src/app`, from the bottom. Each may import those before it. */
+const APP = [
+  "app/process",
+  "app/replica",
+  "app/calls",
+  "app/releases",
+  "app/members",
+  "app/leader",
+  "app/legacy",
+  "app/feed",
+  "app/consumers",
+  "app/archive",
+  "app/revert",
+  "app/remote",
+  "app/node",
+  "app/index.ts",
+];
+const BELOW_APP = [
+  ...API,
+  "disk",
+  ...PAXOS,
+  "envelope",
+  "channels",
+  ...ORACLE,
+  "net",
+  "grpc/core",
+  "server",
+  "client",
+  "monitoring",
+  "recovery",
+  ...MACHINE,
+  "gen",
+];
 const WIRE = ["@grpc/grpc-js", "@bufbuild/protobuf"];
 
 /** What each unit may import. */
@@ -90,39 +124,26 @@ const LAYERS: LayerRules = {
       packages: WIRE,
     },
     client: {
-      imports: [...API, "oracle/rules", "net", "http2", "grpc", "grpc/core", "gen", "machine"],
+      imports: [...API, "oracle/rules", "net", "http2", "grpc", "grpc/core", "gen", ...MACHINE],
       packages: [...WIRE, "fastest-levenshtein"],
     },
     // the HTTP API: a client of the gRPC methods that the server gives it
     http: {
-      imports: [...API, "oracle/rules", "net", "grpc", "grpc/core", "client", "gen", "machine"],
+      imports: [...API, "oracle/rules", "net", "grpc", "grpc/core", "client", "gen", ...MACHINE],
     },
     monitoring: {
       imports: [...API, "oracle", "oracle/rules", "net", "server"],
       packages: ["prom-client"],
     },
-    machine: {
-      imports: [...JOINT, "unknown-options.ts", "oracle/rules"],
-      packages: ["msgpackr", "sorted-btree"],
+    "machine/encoding": { imports: [...JOINT, "unknown-options.ts"], packages: ["msgpackr"] },
+    "machine/tables": {
+      imports: [...JOINT, "unknown-options.ts", "machine/encoding"],
+      packages: ["sorted-btree"],
     },
-    app: {
-      imports: [
-        ...API,
-        "disk",
-        ...PAXOS,
-        "envelope",
-        "channels",
-        ...ORACLE,
-        "net",
-        "grpc/core",
-        "server",
-        "client",
-        "monitoring",
-        "recovery",
-        "machine",
-        "gen",
-      ],
-    },
+    machine: { imports: [...JOINT, "unknown-options.ts", "oracle/rules", ...MACHINE] },
+    ...Object.fromEntries(
+      APP.map((unit, at) => [unit, { imports: [...BELOW_APP, ...APP.slice(0, at)] }]),
+    ),
     // backups, restores and recovery; it prints nothing, and reports through a `Reporter`
     recovery: {
       imports: [
@@ -137,15 +158,15 @@ const LAYERS: LayerRules = {
         "grpc/core",
         "server",
         "gen",
-        "machine",
+        ...MACHINE,
       ],
       packages: ["csv-parse"],
     },
     cli: {
       imports: [
         "recovery",
-        "app",
-        "machine",
+        ...APP,
+        ...MACHINE,
         "stores/shared",
         "stores/etcd",
         "stores/postgres",
@@ -197,8 +218,8 @@ const LAYERS: LayerRules = {
         "client",
         "checkers",
         "gen",
-        "app",
-        "machine",
+        ...APP,
+        ...MACHINE,
       ],
       // No test runner. The package check imports the test kit without the optional fast-check.
       packages: [...Object.keys(dependencies), "fast-check"],
@@ -253,14 +274,23 @@ test("recovery leaves the standard streams to its caller", () => {
 });
 
 test("the allowed imports name existing units and form no cycle", () => {
-  const below = (unit: string, path: readonly string[]): string[] => {
+  const checked = new Set<string>();
+  const check = (unit: string, path: readonly string[]): void => {
+    if (checked.has(unit)) return;
     expect(LAYERS.units, "an arrow ends in a unit").toHaveProperty([unit]);
     expect(path, "a unit below itself").not.toContain(unit);
-    return (LAYERS.units[unit]?.imports ?? [])
-      .filter((to) => to !== unit)
-      .flatMap((to) => below(to, [...path, unit]));
+    for (const to of LAYERS.units[unit]?.imports ?? []) {
+      if (to !== unit) check(to, [...path, unit]);
+    }
+    checked.add(unit);
   };
-  for (const unit of Object.keys(LAYERS.units)) below(unit, []);
+  for (const unit of Object.keys(LAYERS.units)) check(unit, []);
+});
+
+test("the page on applications lists the folders of src/app in their order", () => {
+  const page = readSource(root, "docs/internals/applications.md");
+  const listed = [...page.matchAll(/^\| `(\w+)\/` \|/gm)].map(([, folder]) => `app/${folder}`);
+  expect([...listed, "app/index.ts"]).toEqual(APP);
 });
 
 test("only two files of the CLI load testing", () => {
@@ -340,6 +370,17 @@ describe("the layer check detects violations", () => {
     ["client/x.ts", 'import { a } from "../server/index.ts";', /client must not import server/],
     ["client/x.ts", 'import { a } from "../index.ts";', /client must not import index\.ts/],
     ["disk/x.ts", 'import { helper } from "../../test/support/x.ts";', /belongs to no layer/],
+    ["app/x.ts", "", /belongs to no layer/],
+    [
+      "app/remote/x.ts",
+      'import type { A } from "../node/application.ts";',
+      /app\/remote must not import app\/node/,
+    ],
+    [
+      "machine/tables/x.ts",
+      'import { a } from "../state.ts";',
+      /machine\/tables must not import machine$/,
+    ],
     ["basement/x.ts", "", /belongs to no layer/],
     [
       "oracle/drivers/x.ts",

@@ -3,7 +3,6 @@ import { messageOf } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { PeerTimers } from "../../timers.ts";
-import { BACKUP_LIMITS } from "../archive/backup.ts";
 import type { Members } from "../members/members.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 
@@ -23,6 +22,7 @@ const EFFECTS_FORMAT = 7;
 const CONSENT_MS = 2_500;
 /** The time between two forced snapshots, in ms. It doubles up to `max`. */
 const SNAPSHOT_MS = { min: 20, max: 600_000 };
+const SNAPSHOT_DEADLINE_MS = 600_000;
 
 export class Switchover {
   readonly #machine: DefinedMachine;
@@ -126,7 +126,7 @@ export class Switchover {
   async #takeSnapshot(): Promise<void> {
     const { members, timers, logger } = this.#parts;
     this.#snapshotAt = Number.POSITIVE_INFINITY;
-    await members.log.snapshot(BACKUP_LIMITS).catch((error: unknown) => {
+    await members.log.snapshot({ deadlineMs: SNAPSHOT_DEADLINE_MS }).catch((error: unknown) => {
       const fields = { event: "switch-snapshot-failed", error: messageOf(error) };
       logger.info(fields, "the log still has inputs, because no snapshot was taken");
     });

@@ -39,8 +39,10 @@ import type { Memory } from "../members/memory.ts";
 import { Supervisor } from "../process/supervisor.ts";
 import { findLacking, type MemberVersions } from "../releases/activation.ts";
 import { TableCheck } from "../releases/table-check.ts";
+import type { CallableMachine, CallTerms } from "../remote/callable-machine.ts";
 import { describeCatalog, describeRetention, measureTables } from "../replica/catalog-status.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
+import type { RevertibleMachine } from "../revert/reverts.ts";
 
 /** The state of a defined machine on one node. */
 export interface MachineStatus {
@@ -95,13 +97,7 @@ export interface HostParts
   readonly onFault: (error: unknown) => void;
 }
 
-/** What a call needs in addition to its input, and on whose behalf it is made. */
-export interface CallTerms {
-  readonly requires?: string | readonly string[] | undefined;
-  readonly user?: string | undefined;
-}
-
-export class HostedMachine {
+export class HostedMachine implements CallableMachine, RevertibleMachine {
   readonly machine: DefinedMachine;
   readonly calls: Calls;
   readonly clientBatches: ClientBatches;
@@ -182,7 +178,6 @@ export class HostedMachine {
     return this.meters.find((meter) => meter.command === command);
   }
 
-  /** @throws OracleError as `prepare`, or TSO_OVERLOADED */
   call(
     meter: CommandMeter,
     input: unknown,
@@ -192,10 +187,6 @@ export class HostedMachine {
     return this.calls.call(this.prepare(meter.command, input, terms), limits, meter);
   }
 
-  /**
-   * Validates and encodes a call.
-   * @throws OracleError TSO_INVALID_ARGUMENT, or TSO_NOT_ACTIVE if a member lacks the machine
-   */
   prepare(command: string, given: unknown, terms: CallTerms): Omit<Call, "serial"> {
     const { name, definition } = this.machine;
     const { requires = [], user } = terms;
@@ -212,7 +203,6 @@ export class HostedMachine {
     return { command: formatCalled(command, distinct, user), input };
   }
 
-  /** Opens or ends client sessions. @throws OracleError TSO_NOT_ACTIVE, or as a call */
   async changeSessions(input: SessionInput, limits?: CallLimits): Promise<unknown> {
     this.#checkKnownToMembers();
     if (!this.switchover.usesEffects) {

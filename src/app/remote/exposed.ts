@@ -6,7 +6,7 @@ import { UNRESTRICTED } from "../../server/access/user.ts";
 import type { Admitted } from "../../server/rpc/unary.ts";
 import type { CommandMeter } from "../calls/command-meter.ts";
 import { hasSchema, SchemaPromised } from "../calls/inputs.ts";
-import type { HostedMachine } from "../node/hosted-machine.ts";
+import type { CallableMachine } from "./callable-machine.ts";
 import type { ExposedNames } from "./expose.ts";
 
 export type NameKind = "command" | "query";
@@ -22,10 +22,10 @@ export interface SingleCall {
 
 export class Exposed {
   readonly #names: ExposedNames;
-  readonly #machines: ReadonlyMap<string, HostedMachine>;
+  readonly #machines: ReadonlyMap<string, CallableMachine>;
   #closing: OracleError | undefined;
 
-  constructor(names: ExposedNames, machines: ReadonlyMap<string, HostedMachine>, logger: Logger) {
+  constructor(names: ExposedNames, machines: ReadonlyMap<string, CallableMachine>, logger: Logger) {
     this.#names = names;
     this.#machines = machines;
     for (const [machine, hosted] of machines) {
@@ -52,7 +52,7 @@ export class Exposed {
   }
 
   /** @throws OracleError TSO_DENIED or TSO_INVALID_ARGUMENT, unless the caller may call something */
-  findMachine(machine: string, { user, deny }: Admitted): HostedMachine {
+  findMachine(machine: string, { user, deny }: Admitted): CallableMachine {
     if (!user.mayUse(machine)) throw toDenied(deny(`call machine ${quote(machine)}`));
     const hosted = this.#names.has(machine) ? this.#machines.get(machine) : undefined;
     if (hosted !== undefined) return hosted;
@@ -69,7 +69,7 @@ export class Exposed {
    * @throws OracleError TSO_DENIED or TSO_INVALID_ARGUMENT
    */
   checkName(
-    hosted: HostedMachine,
+    hosted: CallableMachine,
     name: string,
     admitted: Admitted,
     expected?: NameKind,

@@ -2,10 +2,19 @@
 import { OracleError } from "../../base/errors.ts";
 import { encodeValue } from "../../machine/encoding/values.ts";
 import type { RevertHandler } from "../../server/shared/options.ts";
-import type { Application } from "../node/application.ts";
+import type { RevertibleMachine, Reverts } from "../revert/reverts.ts";
+
+/** A running application, as the handler uses it. */
+export interface RevertibleApplication {
+  readonly reverts: Reverts;
+  /** @throws OracleError TSO_INVALID_ARGUMENT if no defined machine has this name */
+  findMachine(name: string): RevertibleMachine;
+}
 
 /** @param findApplication returns undefined while the node is starting */
-export function createRevertHandler(findApplication: () => Application | undefined): RevertHandler {
+export function createRevertHandler(
+  findApplication: () => RevertibleApplication | undefined,
+): RevertHandler {
   return async ({ machine, cursor, deadlineMs, ...switches }) => {
     try {
       const application = findApplication();

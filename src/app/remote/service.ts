@@ -22,11 +22,17 @@ import type { ApplicationService } from "../../server/rpc/application-service.ts
 import { strictly } from "../../server/rpc/request.ts";
 import { type Admitted, unary } from "../../server/rpc/unary.ts";
 import { type Answer, failed, ok } from "../../server/shared/answer.ts";
-import type { Application } from "../node/application.ts";
 import type { ExposedNames } from "./expose.ts";
-import { nameUser } from "./exposed.ts";
+import { type Exposed, nameUser } from "./exposed.ts";
 import { createCallMethod } from "./json-call.ts";
 import { decodeInput, toFailedOutcome, toReturnedOutcome } from "./outcomes.ts";
+import type { SessionCalls } from "./session-calls.ts";
+
+/** A running application, as the service uses it. */
+export interface CallableApplication {
+  readonly exposed: Exposed;
+  readonly sessionCalls: SessionCalls;
+}
 
 const SERVICE = "/tsoracle.app.v1.ApplicationService";
 const WAIT_MS_MAX = 300_000;
@@ -52,7 +58,7 @@ const TRANSIENT: readonly ErrorCode[] = [
 /** @param findApplication returns undefined while the node is starting */
 export function createApplicationService(
   exposed: ExposedNames,
-  findApplication: () => Application | undefined,
+  findApplication: () => CallableApplication | undefined,
 ): ApplicationService {
   const call: ApplicationService["call"] = async (request, admitted) => {
     const { deadlineMs = DEADLINE_MS.usual } = request;
@@ -83,12 +89,12 @@ export function createApplicationService(
 /** Returns the methods that `connect` uses. */
 export function applicationMethods(
   serving: Serving,
-  findApplication: () => Application | undefined,
+  findApplication: () => CallableApplication | undefined,
 ): readonly RuledUnaryMethod[] {
   const answerWith =
     <Request extends { readonly waitMs: number }, Response>(
       run: (
-        application: Application,
+        application: CallableApplication,
         ...args: [Request, Admitted, CallLimits]
       ) => Promise<Response>,
     ) =>

@@ -21,7 +21,7 @@ import type { Admitted } from "../../server/rpc/unary.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { Reads } from "../calls/reads.ts";
 import type { Members } from "../members/members.ts";
-import type { HostedMachine } from "../node/hosted-machine.ts";
+import type { CallableMachine } from "./callable-machine.ts";
 import { type Exposed, nameUser, toDenied } from "./exposed.ts";
 import { decodeInput, toFailedOutcome, toReturnedOutcome } from "./outcomes.ts";
 
@@ -102,7 +102,7 @@ export class SessionCalls {
   }
 
   /** A schema can enlarge an input, so the calls at the end may have to wait for the next request. */
-  #prepare(hosted: HostedMachine, received: readonly SessionCall[], admitted: Admitted) {
+  #prepare(hosted: CallableMachine, received: readonly SessionCall[], admitted: Admitted) {
     const user = nameUser(admitted);
     const calls: Call[] = [];
     const refused: SessionResult[] = [];
@@ -124,7 +124,7 @@ export class SessionCalls {
   }
 
   /** This node may be behind, so only a barrier shows that a session has ended. */
-  async #isOpen(hosted: HostedMachine, id: string, admitted: Admitted, limits: CallLimits) {
+  async #isOpen(hosted: CallableMachine, id: string, admitted: Admitted, limits: CallLimits) {
     const find = () => this.#find(hosted, id);
     const session = find() ?? (await this.#parts.reads.until(find, () => true, limits));
     if (session === undefined) return false;
@@ -132,7 +132,7 @@ export class SessionCalls {
     throw toDenied(admitted.deny("use the session of another user"));
   }
 
-  #find({ machine }: HostedMachine, id: string): ClientSession | undefined {
+  #find({ machine }: CallableMachine, id: string): ClientSession | undefined {
     const clusterId = this.#findClusterId();
     if (clusterId === undefined || !id.startsWith(toClientPrefix(clusterId))) return undefined;
     return machine.state.clients.get(id);
@@ -165,7 +165,7 @@ function checkSerials(calls: readonly SessionCall[]): void {
 
 /** @param result is missing if the node that received an earlier copy has left the call out */
 function toResult(
-  hosted: HostedMachine,
+  hosted: CallableMachine,
   call: Call,
   result: CallResult | undefined,
   ms: number,

@@ -27,7 +27,7 @@ import type { PeerTimers } from "../../timers.ts";
 import type { Pace, Reads } from "../calls/reads.ts";
 import type { Members } from "../members/members.ts";
 import type { Memory } from "../members/memory.ts";
-import type { HostedMachine } from "../node/hosted-machine.ts";
+import type { DefinedMachine } from "../replica/defined-machine.ts";
 import { findChange, readUndos } from "./history.ts";
 import { findBlockers, groupRows } from "./order.ts";
 import {
@@ -51,8 +51,14 @@ export interface RevertsParts {
   readonly deadlineMs: number;
 }
 
+/** A running machine, as a revert uses it. */
+export interface RevertibleMachine {
+  readonly machine: DefinedMachine;
+  callBuiltIn(command: string, input: Uint8Array, limits: CallLimits): Promise<unknown>;
+}
+
 interface Request extends RevertOptions {
-  readonly hosted: HostedMachine;
+  readonly hosted: RevertibleMachine;
   readonly cursor: Cursor;
   readonly archive: string;
   readonly limits: CallLimits;
@@ -78,7 +84,7 @@ export class Reverts {
   }
 
   /** See `AppNode.revert`. */
-  async revert(hosted: HostedMachine, given: string, options: RevertOptions = {}) {
+  async revert(hosted: RevertibleMachine, given: string, options: RevertOptions = {}) {
     const { reads, timers, deadlineMs } = this.#parts;
     checkOptions(options);
     const limits = callLimits(options, LIMITS);

@@ -8,17 +8,17 @@ import type { Definition } from "./definition.ts";
 import type { Batch, Call } from "./entries.ts";
 import { commandOf, listNeeded } from "./features.ts";
 import type { BatchEffects, CallEffects, Round } from "./round.ts";
-import { ClientDraft, type DraftSession, SESSION_COMMAND } from "./sessions/client-draft.ts";
-import { isClient } from "./sessions/client-sessions.ts";
 import {
   admitBatch,
   admitCall,
   type CallResult,
+  type CallSession,
   type Failure,
   openSession,
-  type Session,
   sizeOfResult,
-} from "./sessions/sessions.ts";
+} from "./sessions/call-sessions.ts";
+import { ClientDraft, type DraftSession, SESSION_COMMAND } from "./sessions/client-draft.ts";
+import { isClient } from "./sessions/client-sessions.ts";
 import type { MachineState } from "./state.ts";
 import { writeIndexed } from "./tables/indexes.ts";
 import { measureGrowth, type Quota, SEQUENCE_BYTES } from "./tables/quota.ts";
@@ -60,7 +60,7 @@ export class Fork {
   readonly #changed = new Map<string, Rows>();
   /** The writes of the successful commands in `#changed`. */
   #written: Uint8Array[] = [];
-  readonly #sessions: Map<string, Session>;
+  readonly #sessions: Map<string, CallSession>;
   readonly #clients: ClientDraft;
   readonly #oracle: OracleDraft;
   /** The sequences as the assumed rounds leave them. */

@@ -16,8 +16,8 @@ import type { SequenceState } from "../oracle/rules/state.ts";
 import { BUILT_INS } from "./built-ins/built-ins.ts";
 import { type Capabilities, capabilitiesShape, type SessionId, sessionIdShape } from "./entries.ts";
 import type { Allocated } from "./numbers.ts";
+import { type CallResult, resultShape } from "./sessions/call-sessions.ts";
 import type { ClientChanges } from "./sessions/client-sessions.ts";
-import { type CallResult, resultShape } from "./sessions/sessions.ts";
 import { type Catalog, catalogShape } from "./tables/catalog.ts";
 
 export interface Round {

@@ -15,8 +15,13 @@ import {
 import { OracleError } from "../base/errors.ts";
 import { encodeValue } from "./encoding/values.ts";
 import { type Capabilities, capabilitiesShape, type SessionId, sessionIdShape } from "./entries.ts";
+import {
+  type CallResult,
+  type CallSession,
+  resultShape,
+  sizeOfResult,
+} from "./sessions/call-sessions.ts";
 import { ClientSessions } from "./sessions/client-sessions.ts";
-import { type CallResult, resultShape, type Session, sizeOfResult } from "./sessions/sessions.ts";
 import {
   type Catalog,
   CONSUMERS_TABLE,
@@ -61,7 +66,7 @@ export interface MachineState extends Head, Progress {
   /** Also has the tables that only a newer release declares. */
   tables: Map<string, Rows>;
   /** By disk. The session of a removed member stays, or a delayed call would run again. */
-  readonly sessions: Map<string, Session>;
+  readonly sessions: Map<string, CallSession>;
   readonly clients: ClientSessions;
 }
 
@@ -234,7 +239,7 @@ function* encodeClients(clients: ClientSessions): Generator<Uint8Array> {
   if (clients.isUsed && clients.size === 0) {
     yield chunkCodec.encode({ type: "clients", sessions: [] });
   }
-  const sizeOf = ({ results }: Session) =>
+  const sizeOf = ({ results }: CallSession) =>
     [...results.values()].reduce((sum, result) => sum + sizeOfResult(result), 0);
   for (const group of split(clients.values(), sizeOf)) {
     const sessions = group.map(({ id, user, applied, results }) => ({

@@ -16,8 +16,8 @@ import {
   type Round,
   roundCodec,
 } from "./round.ts";
+import { admitCall, dropResults, openSession } from "./sessions/call-sessions.ts";
 import { isClient } from "./sessions/client-sessions.ts";
-import { admitCall, dropResults, openSession } from "./sessions/sessions.ts";
 import {
   countRows,
   createState,

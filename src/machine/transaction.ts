@@ -13,7 +13,7 @@ import { decodeValue, encodeValue } from "./encoding/values.ts";
 import type { Call } from "./entries.ts";
 import { commandOf, removeUser, userOf } from "./features.ts";
 import { type Allocated, Numbers, type SequenceChange } from "./numbers.ts";
-import { type CallResult, FAILURE_CODES, type Failure } from "./sessions/sessions.ts";
+import { type CallResult, FAILURE_CODES, type Failure } from "./sessions/call-sessions.ts";
 import type { StoredIndex } from "./tables/catalog.ts";
 import type { Caller } from "./tables/ranges.ts";
 import type { Rows, RowsByTable } from "./tables/rows.ts";

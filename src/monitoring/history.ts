@@ -82,7 +82,7 @@ interface CommandSample {
   readonly failures: Readonly<Record<string, number>>;
 }
 
-export class History {
+export class StatusHistory {
   /** The samples of the last minute, plus the one before them. */
   readonly #minute: Sample[] = [];
   /** One sample per `POINT_MS` of the last hour, plus the one before them. */

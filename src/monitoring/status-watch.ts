@@ -1,6 +1,6 @@
 /** Samples a server every few seconds, so that the status page can show the last hour. */
 import type { ServerReadings } from "../server/rpc/readings.ts";
-import { History } from "./history.ts";
+import { StatusHistory } from "./history.ts";
 import { ProcessWatch } from "./process-readings.ts";
 import { type Status, statusOf } from "./status.ts";
 
@@ -20,7 +20,7 @@ const EVERY_MS = 2_000;
 export class StatusWatch {
   readonly #server: StatusWatchOptions["server"];
   readonly #processWatch: ProcessWatch;
-  readonly #history = new History();
+  readonly #history = new StatusHistory();
   readonly #closed = new AbortController();
   readonly #timer: NodeJS.Timeout;
   #process: ReturnType<ProcessWatch["read"]>;

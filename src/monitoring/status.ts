@@ -14,10 +14,10 @@ import {
 } from "../server/shared/log-status.ts";
 import type {
   CommandTraffic,
-  History,
   Latency,
   Leadership,
   Rates,
+  StatusHistory,
   TrafficPoint,
 } from "./history.ts";
 import { epochNumber, knownLeader } from "./leader.ts";
@@ -117,7 +117,7 @@ interface Details {
 export interface StatusParts {
   readonly server: ServerReadings;
   readonly process: ProcessReadings;
-  readonly history: History;
+  readonly history: StatusHistory;
   readonly nowMs: number;
 }
 

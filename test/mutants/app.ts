@@ -214,7 +214,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     breaks: ["commands"],
     edits: [
       {
-        file: "src/machine/sessions/sessions.ts",
+        file: "src/machine/sessions/call-sessions.ts",
         find: "serial <= session.applied",
         replace: "serial < session.applied",
       },
@@ -226,7 +226,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     breaks: ["commands"],
     edits: [
       {
-        file: "src/machine/sessions/sessions.ts",
+        file: "src/machine/sessions/call-sessions.ts",
         find: " || batch.after > session.applied",
         replace: "",
       },
@@ -736,7 +736,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     breaks: ["consumers"],
     edits: [
       {
-        file: "src/app/consumers/term.ts",
+        file: "src/app/consumers/delivery.ts",
         find: "await this.#invoke(() => handler(",
         replace: "this.#advance(formatCursor(item.cursor)); await this.#invoke(() => handler(",
       },
@@ -766,7 +766,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     breaks: ["consumers"],
     edits: [
       {
-        file: "src/app/consumers/term.ts",
+        file: "src/app/consumers/delivery.ts",
         find: "cursor === options.acceptLoss",
         replace: "options.acceptLoss !== undefined",
       },

@@ -418,7 +418,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
     breaks: ["wrong-disk"],
     edits: [
       {
-        file: "src/paxos/transport/sessions.ts",
+        file: "src/paxos/transport/peer-sessions.ts",
         find: `      known.disputed = true;
 `,
         replace: "",

@@ -19,7 +19,7 @@ import { decodeValue, encodeValue } from "../../src/machine/encoding/values.ts";
 import { entryCodec } from "../../src/machine/entries.ts";
 import { formatCursor, itemCodec, parseCursor } from "../../src/machine/feed.ts";
 import { EMPTY_ROUND, roundCodec } from "../../src/machine/round.ts";
-import type { CallResult } from "../../src/machine/sessions/sessions.ts";
+import type { CallResult } from "../../src/machine/sessions/call-sessions.ts";
 import {
   createState,
   encodeState,

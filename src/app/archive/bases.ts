@@ -158,7 +158,7 @@ export async function* streamBackup(
 }
 
 /** Reads and verifies the backup file of a base. @throws OracleError TSO_WRONG_FORMAT */
-export async function readBackup(disk: Disk, root: string, base: Base) {
+export async function readBaseBackup(disk: Disk, root: string, base: Base) {
   const { StateFileReader } = await import("../../recovery/backup-file.ts");
   const path = toBasePath(root, base.serial, "backup");
   const reader = new StateFileReader({

@@ -1,4 +1,4 @@
-/** Keeps the archive of the option `archive`: it runs sessions, prunes, and reports the state. */
+/** Keeps the archive of the option `archive`: it starts runs, prunes, and reports the state. */
 import { join } from "node:path";
 import { OracleError } from "../../base/errors.ts";
 import type { DirectoryLock } from "../../disk/disk.ts";
@@ -15,8 +15,8 @@ import {
   listRanges,
   toBasePath,
 } from "./bases.ts";
+import { ArchiveRun, type ArchiveRunParts, BARRIER_MS } from "./run.ts";
 import { lockForWriting } from "./segment-writer.ts";
-import { BARRIER_MS, Session, type SessionParts } from "./session.ts";
 import { isLate } from "./writer.ts";
 
 /** The option `archive` of `startNode`. */
@@ -46,7 +46,7 @@ export interface ArchiveStatus {
   readonly problem: string | undefined;
 }
 
-export interface KeeperParts extends Omit<SessionParts, "keepMs" | "onSaved" | "onBaseFailed"> {
+export interface KeeperParts extends Omit<ArchiveRunParts, "keepMs" | "onSaved" | "onBaseFailed"> {
   readonly timers: Timers;
   /** Called after the status has changed. */
   readonly onChange: () => void;
@@ -155,7 +155,7 @@ export class ArchiveKeeper {
 
   async #runLocked(): Promise<"finished" | "ended"> {
     const lock = await this.#lock();
-    const session = new Session(this.#root, {
+    const run = new ArchiveRun(this.#root, {
       ...this.#parts,
       keepMs: this.#keepMs,
       onSaved: (base) => this.#onSaved(base),
@@ -171,11 +171,11 @@ export class ArchiveKeeper {
       const limits = { deadlineMs: BARRIER_MS, signal: undefined };
       await this.#parts.reads.startLoop(() => this.#checkOwner(newest), limits);
       await this.#store.removeUnfinished();
-      await session.open(bases, newest && (await this.#isIntact(newest)) ? newest : undefined);
-      return await this.#runSteps(session, lock);
+      await run.open(bases, newest && (await this.#isIntact(newest)) ? newest : undefined);
+      return await this.#runSteps(run, lock);
     } finally {
       this.#currentMs = undefined;
-      await session.close();
+      await run.close();
       await lock.release();
     }
   }
@@ -191,18 +191,18 @@ export class ArchiveKeeper {
     }
   }
 
-  async #runSteps(session: Session, lock: DirectoryLock): Promise<"finished" | "ended"> {
+  async #runSteps(run: ArchiveRun, lock: DirectoryLock): Promise<"finished" | "ended"> {
     const { timers, onChange } = this.#parts;
     let checkAt = 0;
     while (!this.#stopped.signal.aborted) {
       const isLast = this.#finishing.signal.aborted;
       if (lock.failure !== undefined) throw lock.failure;
       if (isLast || timers.now() >= checkAt) {
-        await session.check();
-        await this.#checkAndPrune(session.base);
+        await run.check();
+        await this.#checkAndPrune(run.base);
         checkAt = timers.now() + CHECK_MS;
       }
-      const result = await session.step(isLast);
+      const result = await run.step(isLast);
       if (result.status === "ended") return "ended";
       if (result.status === "current") {
         this.#currentMs = result.throughMs;
@@ -211,7 +211,7 @@ export class ArchiveKeeper {
         onChange();
       }
       // Without a quorum, nothing more would be applied.
-      if (isLast && (session.base !== undefined || this.#baseFailure !== undefined)) break;
+      if (isLast && (run.base !== undefined || this.#baseFailure !== undefined)) break;
       await timers.wait(
         STEP_MS[result.status],
         isLast ? this.#stopped.signal : this.#finishing.signal,
@@ -235,7 +235,7 @@ export class ArchiveKeeper {
     this.#replacedFiles.delete(serial);
   }
 
-  /** The last session may have ended because its segment was replaced, which no size reveals. */
+  /** The last run may have ended because its segment was replaced, which no size reveals. */
   async #isIntact(base: Base): Promise<boolean> {
     if (this.#lostFiles.has(base.serial)) return false;
     const replaced = await this.#store.findReplacedFile(base);

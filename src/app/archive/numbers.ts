@@ -7,7 +7,7 @@ import { type CommandItem, itemCodec } from "../../machine/feed.ts";
 import type { OracleTables, SequenceState } from "../../oracle/rules/state.ts";
 import { physicalMsOf, timestamp } from "../../oracle/rules/timestamp.ts";
 import type { Unrecorded } from "../../recovery/plan.ts";
-import { type Base, listFiles, readBackup } from "./bases.ts";
+import { type Base, listFiles, readBaseBackup } from "./bases.ts";
 import { listDirectory, refuseArchive } from "./chain.ts";
 import { decodeSegment } from "./segments.ts";
 
@@ -103,7 +103,7 @@ export class ArchivedNumbers {
     const later: [string, SequenceState][] = [...this.#taken];
     for (const newer of bases.toReversed()) {
       if (newer === base) break;
-      const backup = await readBackup(disk, root, newer).catch(noteDamage);
+      const backup = await readBaseBackup(disk, root, newer).catch(noteDamage);
       if (backup === undefined) continue;
       for (const each of backup.tables.sequences()) later.push([...each]);
       this.#highWater = Math.max(this.#highWater, backup.tables.highWater);

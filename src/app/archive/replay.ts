@@ -24,7 +24,7 @@ import { OracleMachine } from "../../oracle/rules/machine.ts";
 import type { ApplicationBackup } from "../../recovery/restore-application.ts";
 import { TableReader } from "../../recovery/state/table-reader.ts";
 import { HeapGuard } from "../process/heap-guard.ts";
-import { BASES_FOLDER, type Base, listBases, readBackup, toBasePath } from "./bases.ts";
+import { BASES_FOLDER, type Base, listBases, readBaseBackup, toBasePath } from "./bases.ts";
 import { type Chain, listDirectory, openBaseChain, readChain, refuseArchive } from "./chain.ts";
 import { ArchivedNumbers } from "./numbers.ts";
 import { chooseBase, findCut, type Point } from "./points.ts";
@@ -57,10 +57,10 @@ export interface ReplayedBackup extends ApplicationBackup {
  * TSO_STORAGE
  */
 export function applyArchive(root: string, options: ReplayOptions = {}): Promise<ReplayedBackup> {
-  return guardStorage(root, () => new Replay(root, options).run(options.backup));
+  return guardStorage(root, () => new ArchiveReplay(root, options).run(options.backup));
 }
 
-class Replay {
+class ArchiveReplay {
   readonly #root: string;
   readonly #disk: Disk;
   readonly #until: Point;
@@ -148,7 +148,7 @@ class Replay {
     if (until.type === "time" && until.ms > base.throughMs) {
       this.#warnings.add(`${end}, which is before ${isoTime(until.ms)}`);
     }
-    return { base, backup: await readBackup(this.#disk, this.#root, base) };
+    return { base, backup: await readBaseBackup(this.#disk, this.#root, base) };
   }
 
   /** Returns undefined for a machine without archived changes. */

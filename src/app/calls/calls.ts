@@ -12,11 +12,11 @@ import { CALLS_IN_FLIGHT_MAX } from "../../machine/encoding/limits.ts";
 import { decodeValue } from "../../machine/encoding/values.ts";
 import type { Call, SessionId } from "../../machine/entries.ts";
 import { removeUser } from "../../machine/features.ts";
-import type { Failure } from "../../machine/sessions/sessions.ts";
+import type { Failure } from "../../machine/sessions/call-sessions.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { CommandMeter } from "./command-meter.ts";
-import { createRelease, type Offer } from "./offer.ts";
+import { createAcknowledgement, type Offer } from "./offer.ts";
 
 export interface CallsParts {
   readonly machine: DefinedMachine;
@@ -111,11 +111,11 @@ export class Calls {
   }
 
   /** Lets the leader discard the delivered results, if no batch is about to do that. */
-  releaseResults(): void {
+  acknowledgeResults(): void {
     const { machine, session, send } = this.#parts;
     const { revision, sessions } = machine.state;
     if (this.size === 0 && revision > 0 && sessions.get(session.disk)?.results.size) {
-      send(createRelease(session, this.#waiting.lastSerial));
+      send(createAcknowledgement(session, this.#waiting.lastSerial));
     }
   }
 

@@ -8,7 +8,7 @@ import { decodeValue } from "../../machine/encoding/values.ts";
 import type { Call, SessionId } from "../../machine/entries.ts";
 import { commandOf } from "../../machine/features.ts";
 import type { CallEffects, Round } from "../../machine/round.ts";
-import type { CallResult, Failure } from "../../machine/sessions/sessions.ts";
+import type { CallResult, Failure } from "../../machine/sessions/call-sessions.ts";
 import type { StoredIndex } from "../../machine/tables/catalog.ts";
 import { cloneTables, type RowsByTable } from "../../machine/tables/rows.ts";
 import { WriteSet } from "../../machine/tables/writes.ts";

@@ -11,7 +11,7 @@ export interface Offer {
 }
 
 /** Returns an offer without calls, which discards the results up to the serial `through`. */
-export function createRelease(session: SessionId, through: number): Offer {
+export function createAcknowledgement(session: SessionId, through: number): Offer {
   const batch = { session, waitingFrom: through + 1, after: 0, calls: [] };
   return { batch, deadlineMs: 0, isResent: false };
 }

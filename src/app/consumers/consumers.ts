@@ -7,6 +7,7 @@ import { listConsumers, type StoredConsumer } from "../../machine/built-ins/curs
 import { findHead, formatCursor } from "../../machine/feed.ts";
 import { FEED_TABLE } from "../../machine/tables/catalog.ts";
 import type { Members } from "../members/members.ts";
+import { Delivery, type DeliveryParts, type Subscription } from "./delivery.ts";
 import {
   type ConsumeOptions,
   type Consumer,
@@ -15,9 +16,8 @@ import {
   checkName,
 } from "./options.ts";
 import { type ConsumerStatus, measureConsumer } from "./status.ts";
-import { type Subscription, Term, type TermParts } from "./term.ts";
 
-export interface ConsumersParts extends TermParts {
+export interface ConsumersParts extends DeliveryParts {
   readonly oracle: OracleClient;
   readonly members: Members;
   /** Returns ms since 1970. */
@@ -162,10 +162,10 @@ export class Consumers {
     const initial = await reads.until(prepare, () => true, { deadlineMs, signal });
     runner.obstacle = undefined;
     await oracle.withLease(this.#toHolder(name), { ifHeld: "wait", signal }, async (lease) => {
-      const claimed = (await call({ type: "claim", name, initial })) as StoredConsumer;
+      const acquired = (await call({ type: "claim", name, initial })) as StoredConsumer;
       const fields = { event: "consumer-started", machine: machine.name, consumer: name };
       this.#parts.logger.info(fields, `this node runs consumer ${name} of machine ${machine.name}`);
-      await new Term(this.#parts, runner, lease, claimed).run();
+      await new Delivery(this.#parts, runner, lease, acquired).run();
     });
   }
 

@@ -4,12 +4,12 @@
  */
 
 import type { Round } from "../../machine/round.ts";
-import { sizeOfResult } from "../../machine/sessions/sessions.ts";
+import { sizeOfResult } from "../../machine/sessions/call-sessions.ts";
 import type { Catalog } from "../../machine/tables/catalog.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { AppendResult } from "./writer.ts";
 
-interface Flight {
+interface RoundInFlight {
   readonly round: Round;
   readonly base: number;
   readonly calls: number;
@@ -18,7 +18,7 @@ interface Flight {
 }
 
 /** What a new round builds on. */
-export interface Footing {
+export interface StartingPoint {
   /** The revision after `pending`. */
   readonly base: number;
   /** The rounds that are not applied yet, oldest first. */
@@ -38,7 +38,7 @@ const FORGETTING_MS = 0.01;
 export class Pipeline {
   readonly #timers: PeerTimers;
   /** Oldest first. */
-  readonly #flights = new Set<Flight>();
+  readonly #inFlight = new Set<RoundInFlight>();
   /**
    * After a round was void or lost, the others in flight are void too, and a lost one may yet be
    * applied. Rounds then run alone until one of them has been applied.
@@ -47,23 +47,23 @@ export class Pipeline {
   #lastBegunAt = Number.NEGATIVE_INFINITY;
   #roundTripMs = 0;
   #shortestMs = Number.POSITIVE_INFINITY;
-  #onLanding: (() => void) | undefined;
+  #onOutcome: (() => void) | undefined;
 
   constructor(timers: PeerTimers) {
     this.#timers = timers;
   }
 
   get isEmpty(): boolean {
-    return this.#flights.size === 0;
+    return this.#inFlight.size === 0;
   }
 
   /** Returns undefined if no round may begin before those in flight have their outcomes. */
-  findFooting(revision: number): Footing | undefined {
-    const flights = [...this.#flights];
-    const last = flights.at(-1);
+  findStartingPoint(revision: number): StartingPoint | undefined {
+    const rounds = [...this.#inFlight];
+    const last = rounds.at(-1);
     if (last === undefined) return { base: revision, pending: [] };
     if (!this.#isReliable) return undefined;
-    const pending = flights.filter(({ base }) => base >= revision).map(({ round }) => round);
+    const pending = rounds.filter(({ base }) => base >= revision).map(({ round }) => round);
     const base = revision + pending.length;
     // Another leader's rounds may have been applied.
     return base === last.base + 1 ? { base, pending } : undefined;
@@ -74,7 +74,7 @@ export class Pipeline {
     const isAlone = this.isEmpty;
     const begunAt = this.#timers.now();
     const outcome = appended.then((result) => {
-      this.#flights.delete(flight);
+      this.#inFlight.delete(added);
       this.#roundTripMs = this.#timers.now() - begunAt;
       if (result.status === "applied") {
         this.#shortestMs = Math.min(this.#shortestMs + FORGETTING_MS, this.#roundTripMs);
@@ -82,11 +82,11 @@ export class Pipeline {
       } else {
         this.#isReliable = false;
       }
-      this.#onLanding?.();
+      this.#onOutcome?.();
       return result;
     });
-    const flight = { round, base, outcome, ...measure(round) };
-    this.#flights.add(flight);
+    const added = { round, base, outcome, ...measure(round) };
+    this.#inFlight.add(added);
     this.#lastBegunAt = begunAt;
     return outcome;
   }
@@ -95,13 +95,13 @@ export class Pipeline {
   async waitForTurn(): Promise<void> {
     while (!this.isEmpty) {
       const depth = Math.min(DEPTH.max, Math.floor(this.#shortestMs / DEPTH.msPerRound));
-      const hasRoom = this.#isReliable && this.#flights.size < depth && fits(this.#flights);
+      const hasRoom = this.#isReliable && this.#inFlight.size < depth && fits(this.#inFlight);
       // Spreading the rounds over a round trip keeps them from leaving in a burst.
       const leftMs = this.#lastBegunAt + this.#roundTripMs / depth - this.#timers.now();
       if (hasRoom && leftMs <= 0) return;
       let stopTimer: (() => void) | undefined;
       await new Promise<void>((resolve) => {
-        this.#onLanding = resolve;
+        this.#onOutcome = resolve;
         if (hasRoom) stopTimer = this.#timers.after(leftMs, resolve);
       });
       stopTimer?.();
@@ -109,7 +109,7 @@ export class Pipeline {
   }
 
   async drain(): Promise<void> {
-    for (const { outcome } of this.#flights) await outcome;
+    for (const { outcome } of this.#inFlight) await outcome;
   }
 }
 
@@ -121,7 +121,7 @@ export function canPipeline(round: Round, { indexes }: Catalog): boolean {
   return fits([measure(round)]);
 }
 
-function measure({ batches }: Round): Pick<Flight, "calls" | "bytes"> {
+function measure({ batches }: Round): Pick<RoundInFlight, "calls" | "bytes"> {
   const size = { calls: 0, bytes: 0 };
   for (const { calls } of batches) {
     size.calls += Math.max(1, calls.length);
@@ -130,12 +130,12 @@ function measure({ batches }: Round): Pick<Flight, "calls" | "bytes"> {
   return size;
 }
 
-function fits(flights: Iterable<Pick<Flight, "calls" | "bytes">>): boolean {
+function fits(rounds: Iterable<Pick<RoundInFlight, "calls" | "bytes">>): boolean {
   let calls = 0;
   let bytes = 0;
-  for (const flight of flights) {
-    calls += flight.calls;
-    bytes += flight.bytes;
+  for (const round of rounds) {
+    calls += round.calls;
+    bytes += round.bytes;
   }
   return calls < IN_FLIGHT_MAX.calls && bytes < IN_FLIGHT_MAX.bytes;
 }

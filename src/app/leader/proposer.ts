@@ -14,7 +14,7 @@ import { listNeeded } from "../../machine/features.ts";
 import { packTimestamp } from "../../oracle/rules/timestamp.ts";
 import type { Serving } from "../../server/requests/serving.ts";
 import type { PeerTimers } from "../../timers.ts";
-import { createRelease, type Offer } from "../calls/offer.ts";
+import { createAcknowledgement, type Offer } from "../calls/offer.ts";
 import type { Members } from "../members/members.ts";
 import type { TableCheck } from "../releases/table-check.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
@@ -157,7 +157,8 @@ export class Proposer {
     await writer.endUpkeep(epoch);
     // A removed member will never collect its results.
     for (const { id, applied, results } of machine.state.sessions.values()) {
-      if (results.size > 0 && !members.hasDisk(id.disk)) this.offer(createRelease(id, applied));
+      if (results.size > 0 && !members.hasDisk(id.disk))
+        this.offer(createAcknowledgement(id, applied));
     }
   }
 

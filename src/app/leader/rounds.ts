@@ -165,8 +165,8 @@ export class Rounds {
     const isLate = (): boolean => timers.now() - began >= ROUND_MS;
     const ran = await supervisor.run(limit, (enter) => {
       const { name, activeDefinition: definition, state } = this.#machine;
-      const footing = this.#pipeline.findFooting(state.revision);
-      if (footing === undefined) return undefined;
+      const start = this.#pipeline.findStartingPoint(state.revision);
+      if (start === undefined) return undefined;
       const oracle = this.#machine.oracle.state;
       const fork = new Fork({
         name,
@@ -182,14 +182,14 @@ export class Rounds {
         clientRoom: findClientRoom(memory.own.maxStateBytes),
         nowMs: Math.floor(clock()),
       });
-      for (const round of footing.pending) fork.assume(round);
+      for (const round of start.pending) fork.assume(round);
       const finished: QueuedOffer[] = [];
       for (const offer of offers) {
         // A migration, a hold or another machine's round may have delayed this round.
         if (!hasExpired(offer, began) && !fork.run(offer.batch)) break;
         finished.push(offer);
       }
-      return { round: fork.finish(), base: footing.base, finished };
+      return { round: fork.finish(), base: start.base, finished };
     });
     if (ran === undefined) {
       await this.#pipeline.drain();

@@ -27,10 +27,10 @@ import { SessionCalls } from "../remote/session-calls.ts";
 import { describeCatalog } from "../replica/catalog-status.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import { Reverts } from "../revert/reverts.ts";
-import { HostedMachine, type HostParts } from "./hosted-machine.ts";
+import { HostedMachine, type HostedMachineParts } from "./hosted-machine.ts";
 
 export interface ApplicationParts
-  extends Pick<HostParts, "replication" | "partSizes" | "memory" | "clock"> {
+  extends Pick<HostedMachineParts, "replication" | "partSizes" | "memory" | "clock"> {
   readonly machines: readonly DefinedMachine[];
   readonly exposed: ExposedNames;
   readonly archive: NodeArchiveOptions | undefined;

@@ -8,12 +8,12 @@ import type { CallLimits } from "../../client/limits.ts";
 import { CURSOR_COMMAND, encodeCursorInput } from "../../machine/built-ins/cursors.ts";
 import type { Call, SessionId } from "../../machine/entries.ts";
 import { formatCalled, listNeeded } from "../../machine/features.ts";
+import type { Failure } from "../../machine/sessions/call-sessions.ts";
 import {
   encodeSessionInput,
   SESSION_COMMAND,
   type SessionInput,
 } from "../../machine/sessions/client-draft.ts";
-import type { Failure } from "../../machine/sessions/sessions.ts";
 import { isInactive } from "../../machine/transaction.ts";
 import type { Serving } from "../../server/requests/serving.ts";
 import type { Timers } from "../../timers.ts";
@@ -39,7 +39,7 @@ import type { Memory } from "../members/memory.ts";
 import { Supervisor } from "../process/supervisor.ts";
 import { findLacking, type MemberVersions } from "../releases/activation.ts";
 import { TableCheck } from "../releases/table-check.ts";
-import type { CallableMachine, CallTerms } from "../remote/callable-machine.ts";
+import type { CallAttributes, CallableMachine } from "../remote/callable-machine.ts";
 import { describeCatalog, describeRetention, measureTables } from "../replica/catalog-status.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { RevertibleMachine } from "../revert/reverts.ts";
@@ -79,7 +79,7 @@ export interface MachineStatus {
   readonly problems: readonly string[];
 }
 
-export interface HostParts
+export interface HostedMachineParts
   extends Pick<ConsumersParts, "reads" | "oracle" | "stopped" | "deadlineMs"> {
   readonly members: Members;
   readonly serving: Serving;
@@ -107,13 +107,13 @@ export class HostedMachine implements CallableMachine, RevertibleMachine {
   readonly proposer: Proposer;
   readonly switchover: Switchover;
   readonly tableCheck: TableCheck;
-  readonly #parts: HostParts;
+  readonly #parts: HostedMachineParts;
   readonly #supervisor: Supervisor;
   readonly #failures: Failures;
   readonly #expiry = new SessionExpiry();
   #divergence: Divergence | undefined;
 
-  constructor(machine: DefinedMachine, parts: HostParts) {
+  constructor(machine: DefinedMachine, parts: HostedMachineParts) {
     const { members } = parts;
     const { name } = machine;
     this.machine = machine;
@@ -182,14 +182,14 @@ export class HostedMachine implements CallableMachine, RevertibleMachine {
     meter: CommandMeter,
     input: unknown,
     limits: CallLimits,
-    terms: CallTerms,
+    attributes: CallAttributes,
   ): Promise<unknown> {
-    return this.calls.call(this.prepare(meter.command, input, terms), limits, meter);
+    return this.calls.call(this.prepare(meter.command, input, attributes), limits, meter);
   }
 
-  prepare(command: string, given: unknown, terms: CallTerms): Omit<Call, "serial"> {
+  prepare(command: string, given: unknown, attributes: CallAttributes): Omit<Call, "serial"> {
     const { name, definition } = this.machine;
-    const { requires = [], user } = terms;
+    const { requires = [], user } = attributes;
     const input = encodeInput(definition, command, given);
     const features = Array.isArray(requires) ? requires : [requires];
     if (!features.every((each) => definition.features.includes(each))) {
@@ -250,7 +250,7 @@ export class HostedMachine implements CallableMachine, RevertibleMachine {
     this.#failIfRetired();
     this.switchover.runUpkeep();
     this.proposer.runUpkeep();
-    this.calls.releaseResults();
+    this.calls.acknowledgeResults();
     this.#endIdleSessions();
   }
 

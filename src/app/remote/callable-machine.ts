@@ -2,8 +2,8 @@
 import type { OracleError } from "../../base/errors.ts";
 import type { CallLimits } from "../../client/limits.ts";
 import type { Call } from "../../machine/entries.ts";
+import type { Failure } from "../../machine/sessions/call-sessions.ts";
 import type { SessionInput } from "../../machine/sessions/client-draft.ts";
-import type { Failure } from "../../machine/sessions/sessions.ts";
 import type { ClientBatches } from "../calls/client-batches.ts";
 import type { CommandMeter } from "../calls/command-meter.ts";
 import type { Queries } from "../calls/queries.ts";
@@ -19,12 +19,17 @@ export interface CallableMachine {
    * Calls the command of `meter` in this node's session.
    * @throws OracleError as `prepare`, or TSO_OVERLOADED
    */
-  call(meter: CommandMeter, input: unknown, limits: CallLimits, terms: CallTerms): Promise<unknown>;
+  call(
+    meter: CommandMeter,
+    input: unknown,
+    limits: CallLimits,
+    attributes: CallAttributes,
+  ): Promise<unknown>;
   /**
    * Validates and encodes a call.
    * @throws OracleError TSO_INVALID_ARGUMENT, or TSO_NOT_ACTIVE if a member lacks the machine
    */
-  prepare(command: string, input: unknown, terms: CallTerms): Omit<Call, "serial">;
+  prepare(command: string, input: unknown, attributes: CallAttributes): Omit<Call, "serial">;
   /** Opens or ends client sessions. @throws OracleError TSO_NOT_ACTIVE, or as a call */
   changeSessions(input: SessionInput, limits: CallLimits): Promise<unknown>;
   /** Converts the stored failure of a call to the error that its caller receives. */
@@ -32,7 +37,7 @@ export interface CallableMachine {
 }
 
 /** What a call needs in addition to its input, and on whose behalf it is made. */
-export interface CallTerms {
+export interface CallAttributes {
   readonly requires?: string | readonly string[] | undefined;
   readonly user?: string | undefined;
 }

@@ -11,12 +11,12 @@ import type {
 import { CALLS_IN_FLIGHT_MAX } from "../../machine/encoding/limits.ts";
 import type { Call } from "../../machine/entries.ts";
 import { commandOf } from "../../machine/features.ts";
+import type { CallResult } from "../../machine/sessions/call-sessions.ts";
 import {
   type ClientSession,
   toClientPrefix,
   toSessionId,
 } from "../../machine/sessions/client-sessions.ts";
-import type { CallResult } from "../../machine/sessions/sessions.ts";
 import type { Admitted } from "../../server/rpc/unary.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { Reads } from "../calls/reads.ts";

@@ -10,7 +10,7 @@ import {
   admitCall,
   type CallResult,
   dropResults,
-} from "../../machine/sessions/sessions.ts";
+} from "../../machine/sessions/call-sessions.ts";
 import { type MachineState, openRows } from "../../machine/state.ts";
 import type { Key } from "../../machine/tables/keys.ts";
 import { toRowBytes } from "../../machine/tables/rows.ts";

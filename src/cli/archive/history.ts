@@ -30,7 +30,7 @@ export function listMachines({ bases, segments }: Contents): readonly string[] {
   return [...new Set(bases.length > 0 ? listed : segments.keys())].sort();
 }
 
-export class History {
+export class ArchiveHistory {
   readonly #root: string;
   readonly #machine: string;
   readonly #losses: Losses;

@@ -1,5 +1,5 @@
 /** `tables changes`, which selects from the history in an archive. */
-import { type Base, formatRanges, readBackup } from "../../app/archive/bases.ts";
+import { type Base, formatRanges, readBaseBackup } from "../../app/archive/bases.ts";
 import type { Point } from "../../app/archive/points.ts";
 import { HeapGuard } from "../../app/process/heap-guard.ts";
 import { U64_MAX } from "../../base/encoding/u64.ts";
@@ -10,7 +10,7 @@ import { counted, HOUR_MS } from "../../format.ts";
 import { type CommandItem, type Cursor, formatCursor } from "../../machine/feed.ts";
 import type { Position } from "../../machine/tables/keys.ts";
 import { decodeWrites } from "../../machine/tables/writes.ts";
-import { History, type Losses, listMachines, reportLoss } from "../archive/history.ts";
+import { ArchiveHistory, type Losses, listMachines, reportLoss } from "../archive/history.ts";
 import { type Contents, checkArchiveDir, listContents, parsePointFlag } from "../archive/input.ts";
 import { escapeControls, printChunks } from "../io/print.ts";
 import { Progress, stderrReporter } from "../io/progress.ts";
@@ -127,7 +127,9 @@ class Listing implements Losses {
   }
 
   async *#readHistory(machine: string, contents: Contents) {
-    for await (const event of new History(this.#flags.archive, machine, this).read(contents)) {
+    for await (const event of new ArchiveHistory(this.#flags.archive, machine, this).read(
+      contents,
+    )) {
       this.#progress.update(++this.#read);
       yield event;
     }
@@ -184,7 +186,7 @@ class Listing implements Losses {
     const { archive: root, table, command } = this.#flags;
     if (this.#isKey === undefined || table === undefined || command !== undefined) return undefined;
     try {
-      const { application } = await readBackup(nodeDisk, root, base);
+      const { application } = await readBaseBackup(nodeDisk, root, base);
       const { state } = await loadMachine(application, machine, new HeapGuard("tool"));
       const versions: Version[] = [];
       for (const [key, row] of state.tables.get(table)?.entries() ?? []) {

@@ -24,7 +24,7 @@ interface Moment {
   readonly wall: number;
 }
 
-interface Session {
+interface OpenClientSession {
   readonly id: string;
   /** A time before the session's last use. A response may be read long after it was sent. */
   usedAt: Moment;
@@ -43,7 +43,7 @@ export class MachineSession {
   readonly #parts: MachineSessionParts;
   readonly #waiting: WaitingCalls;
   readonly #copies = new WeakMap<WaitingCall, Copies>();
-  #session: Session | undefined;
+  #session: OpenClientSession | undefined;
   /** The consecutive requests that have brought no progress. */
   #failures = 0;
   #isRunning = false;
@@ -128,7 +128,7 @@ export class MachineSession {
     return true;
   }
 
-  async #send(session: Session): Promise<boolean> {
+  async #send(session: OpenClientSession): Promise<boolean> {
     const { machine, nodes, timers } = this.#parts;
     let calls: readonly WaitingCall[] = [];
     const exchanged = await nodes.exchange("callInSession", () => {
@@ -179,7 +179,7 @@ export class MachineSession {
     return calls;
   }
 
-  #settle(session: Session, { results }: CallInSessionResponse): void {
+  #settle(session: OpenClientSession, { results }: CallInSessionResponse): void {
     const now = this.#parts.timers.now();
     for (const { serial, outcome: encoded, isLocal } of results) {
       const call = this.#waiting.get(Number(serial));

@@ -29,7 +29,7 @@ import {
 } from "./options.ts";
 import { SequenceQueue } from "./queue.ts";
 import { Refused } from "./refused.ts";
-import { Sessions } from "./sessions.ts";
+import { SequenceSessions } from "./sessions.ts";
 import { SharedBlocks } from "./shared-blocks.ts";
 
 export interface SequencesParts {
@@ -50,7 +50,7 @@ export class Sequences {
   readonly #known: KnownSequences;
   readonly #firsts: FirstValues;
   readonly #queue: SequenceQueue;
-  readonly #sessions: Sessions;
+  readonly #sessions: SequenceSessions;
 
   constructor({ context, calls, random, defaults, checkSequences }: SequencesParts) {
     this.#context = context;
@@ -69,7 +69,7 @@ export class Sequences {
       known: this.#known,
       takeShared: (key, callers) => shared.take(key, callers),
     });
-    this.#sessions = new Sessions(context, calls, this.#queue, random);
+    this.#sessions = new SequenceSessions(context, calls, this.#queue, random);
   }
 
   async next(key: string, count: number, options?: GetSeqOptions): Promise<SequenceBlock> {

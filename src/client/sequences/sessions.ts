@@ -45,7 +45,7 @@ interface Moment {
 }
 
 /** The state shared by the requests of one session. */
-class Session {
+class SequenceSession {
   readonly id: number;
   /** When the last answered request began. */
   usedAt: Moment;
@@ -98,12 +98,12 @@ class Session {
   }
 }
 
-export class Sessions {
+export class SequenceSessions {
   readonly #context: RetryContext;
   readonly #calls: Calls;
   readonly #random: () => number;
   readonly #queue: SequenceQueue;
-  #session: Session | undefined;
+  #session: SequenceSession | undefined;
   /** Settles when the pending attempt to open a session succeeds or fails. */
   #opening: Promise<unknown> | undefined;
   #isRefusedUntil = 0;
@@ -214,13 +214,13 @@ export class Sessions {
     return { now: timers.now(), wall: timers.wall() };
   }
 
-  #current(): Session | undefined {
+  #current(): SequenceSession | undefined {
     if (this.#session?.isIdle(this.#moment()) === true) this.#session = undefined;
     return this.#session;
   }
 
   /** The session was evicted, lost in a recovery, or has no room for another answer. */
-  #onSessionRefused(session: Session, reason: string): void {
+  #onSessionRefused(session: SequenceSession, reason: string): void {
     if (this.#session !== session) return;
     this.#session = undefined;
     this.#context.logger.info(
@@ -239,7 +239,7 @@ export class Sessions {
   }
 
   /** Opens a session, or waits for a concurrent caller to open one, within `limits`. */
-  async #open(limits: CallLimits): Promise<Session | undefined> {
+  async #open(limits: CallLimits): Promise<SequenceSession | undefined> {
     const { timers } = this.#context;
     const endsAt = timers.now() + limits.deadlineMs;
     for (;;) {
@@ -258,7 +258,7 @@ export class Sessions {
     }
   }
 
-  async #openNow(limits: CallLimits): Promise<Session | undefined> {
+  async #openNow(limits: CallLimits): Promise<SequenceSession | undefined> {
     const { timers } = this.#context;
     const startedAt = this.#moment();
     try {
@@ -270,7 +270,11 @@ export class Sessions {
             }
           : { type: "value", value: Number(id), epoch: epochFromParts(epoch.hi, epoch.lo) },
       );
-      this.#session = new Session(id, Math.floor(this.#random() * SERIAL.randomBelow), startedAt);
+      this.#session = new SequenceSession(
+        id,
+        Math.floor(this.#random() * SERIAL.randomBelow),
+        startedAt,
+      );
       return this.#session;
     } catch (error) {
       if (!(error instanceof OracleError) || !REFUSALS.has(error.code)) throw error;
@@ -281,7 +285,7 @@ export class Sessions {
   }
 
   async #sendInSession(
-    session: Session,
+    session: SequenceSession,
     blocks: readonly BlockRequest[],
     limits: CallLimits,
   ): Promise<SequenceAnswer> {

@@ -2,6 +2,7 @@
 
 import { decodeValue, encodeValue } from "../encoding/values.ts";
 import type { Batch } from "../entries.ts";
+import type { CallResult, Failure } from "./call-sessions.ts";
 import {
   type ClientChanges,
   type ClientSessions,
@@ -9,7 +10,6 @@ import {
   measureResult,
   SESSION_BYTES,
 } from "./client-sessions.ts";
-import type { CallResult, Failure } from "./sessions.ts";
 
 /** A node calls it for a client. Opening returns the ID. */
 export const SESSION_COMMAND = "#session";

@@ -1,8 +1,8 @@
 /** The sessions of callers without a disk. Only the log opens and ends one, and a batch never does. */
 import type { SessionId } from "../entries.ts";
-import { type CallResult, type Session, sizeOfResult } from "./sessions.ts";
+import { type CallResult, type CallSession, sizeOfResult } from "./call-sessions.ts";
 
-export interface ClientSession extends Session {
+export interface ClientSession extends CallSession {
   /** The user who opened it, or an empty string if there were no access rules. */
   readonly user: string;
 }

@@ -5,7 +5,7 @@
 
 import type { NodeId } from "../../base/ids.ts";
 import type { PeerTimers } from "../../timers.ts";
-import type { ProcessIdentity } from "./sessions.ts";
+import type { ProcessIdentity } from "./peer-sessions.ts";
 
 /**
  * How a control stream ended:
@@ -43,7 +43,7 @@ interface ControlSession {
 
 export class LostConnections {
   readonly #context: LostConnectionsContext;
-  /** Keyed by disk, as in `Sessions`, because a process replaces another only on the same disk. */
+  /** Keyed by disk, as in `PeerSessions`, because a process replaces another only on the same disk. */
   readonly #byDisk = new Map<string, ControlSession>();
 
   constructor(context: LostConnectionsContext) {

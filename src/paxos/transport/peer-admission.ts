@@ -11,7 +11,7 @@ import {
   type RefusalFault,
   type WelcomeFrame,
 } from "./frames.ts";
-import { type ProcessIdentity, SESSIONS_MAX, Sessions } from "./sessions.ts";
+import { PeerSessions, type ProcessIdentity, SESSIONS_MAX } from "./peer-sessions.ts";
 import type { PeerIdentity, TransportReceiver } from "./transport.ts";
 
 export interface Refusal {
@@ -25,7 +25,7 @@ export interface Refusal {
 type LineageEvents = Pick<TransportReceiver, "onSuperseded" | "onPredecessors">;
 
 export class PeerAdmission {
-  readonly #sessions = new Sessions();
+  readonly #sessions = new PeerSessions();
   readonly #events: LineageEvents;
   #self: PeerIdentity;
 

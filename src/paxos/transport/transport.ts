@@ -4,7 +4,7 @@ import { unreachable } from "../../base/invariant.ts";
 import type { PaxosMessage } from "../core/model/messages.ts";
 import type { FormingMessage } from "../forming/messages.ts";
 import type { PeerTransportOptions } from "./options.ts";
-import type { ProcessIdentity } from "./sessions.ts";
+import type { ProcessIdentity } from "./peer-sessions.ts";
 
 /** The identity that a process presents to its peers on every stream. */
 export interface PeerIdentity extends ProcessIdentity {

@@ -6,7 +6,7 @@
 import type { Codec } from "../../base/encoding/shape.ts";
 import type { Compare, KeyValue, RequestOp, TxnResponse } from "../../gen/etcdserverpb/rpc.ts";
 import { type Head, hasLost, headCodec } from "../shared/head.ts";
-import { adviseRecovery, History } from "../shared/history.ts";
+import { adviseRecovery, CommitHistory } from "../shared/history.ts";
 import {
   createMark,
   type Fence,
@@ -53,7 +53,7 @@ export class EtcdHistory {
   readonly #members: Members;
   readonly #keys: Keys;
   readonly #flags: string;
-  readonly #history: History;
+  readonly #history: CommitHistory;
   #seen: Found | undefined;
   /** A rollback that was detected. It counts even if a later leader has covered its traces. */
   #evidence: string | undefined;
@@ -64,7 +64,7 @@ export class EtcdHistory {
     this.#keys = keys;
     this.#flags = `--etcd-endpoints ${members.endpoints.join(",")} --etcd-prefix ${keys.all}`;
     const block = (reason: string): Promise<void> => this.#block(reason);
-    this.#history = new History({ store: "etcd", flags: this.#flags, block });
+    this.#history = new CommitHistory({ store: "etcd", flags: this.#flags, block });
   }
 
   /** The newest state seen so far. Read it before sending a request, and pass it to `check`. */
@@ -96,7 +96,7 @@ export class EtcdHistory {
 
   /**
    * Checks the response to a write that ends with `reads`.
-   * @throws See `History.reportRollback`.
+   * @throws See `CommitHistory.reportRollback`.
    */
   check(answer: TxnResponse, before: Found | undefined): Promise<Found> {
     return this.#check(decode(answer), before);
@@ -107,7 +107,7 @@ export class EtcdHistory {
     if (this.#evidence === undefined && !isBehind(found, this.#seen)) this.#seen = found;
   }
 
-  /** See `History.reportRollback`. */
+  /** See `CommitHistory.reportRollback`. */
   reportRollback(evidence: string): Promise<never> {
     return this.#history.reportRollback(evidence);
   }

@@ -1,7 +1,7 @@
 /** One server's view of the database. Every row that it returns was checked for a rollback. */
 import { messageOf, OracleError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
-import { History } from "../shared/history.ts";
+import { CommitHistory } from "../shared/history.ts";
 import { type Connections, PostgresError } from "./connections.ts";
 import { buildHomeSql, isWithheld } from "./home.ts";
 import { createMissing, type Names } from "./schema.ts";
@@ -14,7 +14,7 @@ const IDLE_MS = 5_000;
 
 export class Database {
   readonly names: Names;
-  readonly history: History;
+  readonly history: CommitHistory;
   /** The last error, if no row has been received since. */
   lastFailure: string | undefined;
   readonly #connections: Connections;
@@ -26,7 +26,7 @@ export class Database {
     this.names = names;
     this.#connections = connections;
     this.#logger = logger;
-    this.history = new History({
+    this.history = new CommitHistory({
       store: "PostgreSQL",
       flags: RECOVER_FLAGS,
       block: (reason) => this.#block(reason),
@@ -48,7 +48,7 @@ export class Database {
 
   /**
    * Runs a statement that returns the row.
-   * @throws PostgresError, and the errors of `History.reportRollback`.
+   * @throws PostgresError, and the errors of `CommitHistory.reportRollback`.
    */
   async fetch(
     run: (statements: Statements) => Promise<HeadRow | undefined>,

@@ -14,7 +14,7 @@ export interface HistoryOptions {
   readonly block: (reason: string) => Promise<void>;
 }
 
-export class History {
+export class CommitHistory {
   readonly #options: HistoryOptions;
   #seen: Position | undefined;
 

@@ -8,7 +8,7 @@ import { createPrng, type Prng } from "../../base/prng.ts";
 import type { StateMachine } from "../../log.ts";
 import type { PaxosMessage } from "../../paxos/core/model/messages.ts";
 import type { CoreOptions } from "../../paxos/core/model/options.ts";
-import { Sessions } from "../../paxos/transport/sessions.ts";
+import { PeerSessions } from "../../paxos/transport/peer-sessions.ts";
 import type { TurnInput } from "../../paxos/turn/actions.ts";
 import { Turn } from "../../paxos/turn/turn.ts";
 import type { SimulatedDisk } from "./disk.ts";
@@ -64,7 +64,7 @@ export class SimulatedProcess implements ObservedProcess {
   readonly impostor: boolean;
   /** For each peer, the process that sent the most recent message. */
   readonly heard = new Map<NodeId, ProcessName>();
-  readonly #sessions = new Sessions();
+  readonly #sessions = new PeerSessions();
   readonly #tracer: InputTracer | undefined;
   #backlog: TurnInput[] = [];
   #missedTicks = 0;

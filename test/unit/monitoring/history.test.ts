@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { epoch } from "../../../src/base/epoch.ts";
 import { DURATION_BOUNDS_S, Histogram } from "../../../src/base/measures.ts";
-import { History } from "../../../src/monitoring/history.ts";
+import { StatusHistory } from "../../../src/monitoring/history.ts";
 import type { ServerReadings } from "../../../src/server/rpc/readings.ts";
 import {
   followerReadings,
@@ -18,8 +18,8 @@ function recorded(
   everyMs: number,
   throughMs: number,
   readingsAt: (ms: number) => ServerReadings,
-): History {
-  const history = new History();
+): StatusHistory {
+  const history = new StatusHistory();
   for (let ms = 0; ms <= throughMs; ms += everyMs) {
     history.record({ server: readingsAt(ms), process: processReadings() }, START_MS + ms);
   }
@@ -66,7 +66,7 @@ test("latencies are those of the last minute", () => {
 });
 
 test("a change of leader is recorded with its start and end times", () => {
-  const history = new History();
+  const history = new StatusHistory();
   const second = logStatus({ node: 1, role: "follower", leader: 2 });
   history.recordLeader(serverReadings({ log: logStatus() }), START_MS);
   history.recordLeader(
@@ -96,7 +96,7 @@ test("a change of leader is recorded with its start and end times", () => {
 });
 
 test("a follower that loses sight of the leader does not take its return for a change", () => {
-  const history = new History();
+  const history = new StatusHistory();
   const cut = followerReadings({ peers: [peerStatus(1, { connected: false }), peerStatus(3)] });
   history.recordLeader(followerReadings(), START_MS);
   history.recordLeader(cut, START_MS + 1_000);
@@ -108,7 +108,7 @@ test("a follower that loses sight of the leader does not take its return for a c
 });
 
 test("a node that was cut off for long does not take its return for the election of another", () => {
-  const history = new History();
+  const history = new StatusHistory();
   const cut = followerReadings({
     peers: [1, 3].map((node) => peerStatus(node, { connected: false })),
   });
@@ -124,7 +124,7 @@ test("a node that was cut off for long does not take its return for the election
 });
 
 test("a leader whose epoch is not known for a moment was not elected again", () => {
-  const history = new History();
+  const history = new StatusHistory();
   const known = serverReadings({ log: logStatus() });
   const unknown = { ...known, serving: false, epoch: undefined };
   for (const [second, readings] of [unknown, known, unknown, known].entries()) {
@@ -134,7 +134,7 @@ test("a leader whose epoch is not known for a moment was not elected again", () 
 });
 
 test("leaderships that ended an hour ago are forgotten, and there are 200 at most", () => {
-  const history = new History();
+  const history = new StatusHistory();
   const lead = (round: number, atMs: number): void =>
     history.recordLeader(
       serverReadings({ epoch: epoch(BigInt(round) << 64n), log: logStatus() }),

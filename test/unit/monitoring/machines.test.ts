@@ -7,7 +7,7 @@ import {
   selectMachines,
 } from "../../../src/cli/status/machines.ts";
 import type { ArchiveState } from "../../../src/gen/tsoracle/node/v1/node.ts";
-import { History } from "../../../src/monitoring/history.ts";
+import { StatusHistory } from "../../../src/monitoring/history.ts";
 import { ARCHIVE_SERIES } from "../../../src/monitoring/metrics/archive-series.ts";
 import { MACHINE_SERIES } from "../../../src/monitoring/metrics/machine-series.ts";
 import { describeMachine } from "../../../src/server/rpc/machine-diagnosis.ts";
@@ -151,7 +151,7 @@ test("the page's figures of a command cover the last minute", () => {
   const memory = { stateBytes: 0, warningBytes: 1, maxStateBytes: 2 };
   const application = { isReady: true, memory, memoryProblem: undefined, commands: [meter] };
   const server = serverReadings({ log: logStatus({ application }) });
-  const history = new History();
+  const history = new StatusHistory();
   for (let second = 0; second <= 120; second += 2) {
     const ms = second < 60 ? 1_000 : 10;
     if (second % 20 === 0) meter.countFailure(ms, new Error("aborted"));

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { History } from "../../../src/monitoring/history.ts";
+import { StatusHistory } from "../../../src/monitoring/history.ts";
 import { type Status, statusOf } from "../../../src/monitoring/status.ts";
 import type { ServerReadings } from "../../../src/server/rpc/readings.ts";
 import {
@@ -13,7 +13,7 @@ import {
 
 function status(server: ServerReadings): Status {
   const process = processReadings();
-  const history = new History();
+  const history = new StatusHistory();
   history.record({ server, process }, START_MS);
   return statusOf({ server, process, history, nowMs: START_MS });
 }

@@ -1,7 +1,7 @@
 /** What monitoring shows of the etcd behind a server. */
 import { expect, test } from "vitest";
 import { readiness } from "../../../src/monitoring/health.ts";
-import { History } from "../../../src/monitoring/history.ts";
+import { StatusHistory } from "../../../src/monitoring/history.ts";
 import { STORE_SERIES } from "../../../src/monitoring/metrics/store-series.ts";
 import { type Status, statusOf } from "../../../src/monitoring/status.ts";
 import type { StoreMember, StoreStatus } from "../../../src/oracle/store-status.ts";
@@ -40,7 +40,7 @@ const ETCD: StoreStatus = {
 
 function status(server: ServerReadings): Status {
   const process = processReadings();
-  const history = new History();
+  const history = new StatusHistory();
   history.record({ server, process }, START_MS);
   return statusOf({ server, process, history, nowMs: START_MS });
 }

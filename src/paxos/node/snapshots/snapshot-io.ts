@@ -102,7 +102,7 @@ export function concatenate(buffers: readonly Uint8Array[]): Uint8Array {
 }
 
 /** Interrupts long-running work, so that it does not delay the node's turns. */
-export class Pauses {
+export class WorkPacer {
   readonly #isBackground: boolean;
   #workingSince = performance.now();
 

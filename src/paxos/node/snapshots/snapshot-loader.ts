@@ -9,9 +9,9 @@ import {
   DiskFailure,
   IO_BYTES,
   onDisk,
-  Pauses,
   type SnapshotStoreParts,
   type SnapshotTask,
+  WorkPacer,
 } from "./snapshot-io.ts";
 
 /** The node is stopping, so the state that is being built is no longer needed. */
@@ -84,7 +84,7 @@ export class SnapshotLoader {
   async #restoreFirst(candidates: readonly SnapshotMeta[]): Promise<SnapshotMeta | undefined> {
     for (const meta of candidates) {
       try {
-        (await this.prepare(meta, new Pauses({ isBackground: false }))).install();
+        (await this.prepare(meta, new WorkPacer({ isBackground: false }))).install();
         return meta;
       } catch (error) {
         if (error instanceof LoaderStopped) return undefined;
@@ -107,7 +107,7 @@ export class SnapshotLoader {
    * Builds the snapshot's state alongside the live state.
    * @throws DiskFailure, LoaderStopped, or any error of the state machine.
    */
-  async prepare(meta: SnapshotMeta, pauses: Pauses): Promise<Prepared> {
+  async prepare(meta: SnapshotMeta, pacer: WorkPacer): Promise<Prepared> {
     const task: SnapshotTask = { type: "restoring", slot: meta.slot, bytes: 0, of: meta.bytes };
     this.#tasks.add(task);
     const sink = this.#parts.machine.stage();
@@ -122,7 +122,7 @@ export class SnapshotLoader {
         const next = () => onDisk(async () => chunks.next());
         for (let chunk = await next(); chunk.done !== true; chunk = await next()) {
           await this.#unlessStopped(sink.write(chunk.value));
-          await pauses.pauseIfDue();
+          await pacer.pauseIfDue();
         }
         task.bytes += data.length;
       }
@@ -141,7 +141,7 @@ export class SnapshotLoader {
    */
   async isIntact(
     { id, bytes, sha256 }: SnapshotMeta,
-    pauses: Pauses,
+    pacer: WorkPacer,
   ): Promise<boolean | undefined> {
     const hash = createHash("sha256");
     const buffer = new Uint8Array(IO_BYTES);
@@ -153,7 +153,7 @@ export class SnapshotLoader {
       if (data === undefined || data.length === 0) return false;
       hash.update(data);
       at += data.length;
-      await pauses.pauseIfDue();
+      await pacer.pauseIfDue();
     }
     return hash.digest("hex") === sha256;
   }

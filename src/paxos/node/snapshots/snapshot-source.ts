@@ -6,7 +6,7 @@ import { failpoint, failpointsArmed } from "../../../base/failpoints.ts";
 import type { SnapshotMeta } from "../../core/model/snapshot.ts";
 import type { SnapshotInput } from "../../turn/actions.ts";
 import type { SnapshotPiece } from "../../turn/snapshot-transfer.ts";
-import { IO_BYTES, Pauses, type SnapshotStoreParts } from "./snapshot-io.ts";
+import { IO_BYTES, type SnapshotStoreParts, WorkPacer } from "./snapshot-io.ts";
 import type { SnapshotLoader } from "./snapshot-loader.ts";
 
 export class SnapshotSource {
@@ -69,7 +69,7 @@ export class SnapshotSource {
     const { id, slot, bytes } = meta;
     const isIntact = await this.#loader.isIntact(
       meta,
-      new Pauses({ isBackground: !this.#parts.isSimulated }),
+      new WorkPacer({ isBackground: !this.#parts.isSimulated }),
     );
     if (isIntact === undefined) return;
     if (isIntact) {

@@ -17,9 +17,9 @@ import {
   isFull,
   isTight,
   onDisk,
-  Pauses,
   type SnapshotStoreParts,
   type SnapshotTask,
+  WorkPacer,
 } from "./snapshot-io.ts";
 import { LoaderStopped, SnapshotLoader } from "./snapshot-loader.ts";
 import { SnapshotSource } from "./snapshot-source.ts";
@@ -283,7 +283,7 @@ export class SnapshotStore {
     try {
       const prepared = await this.#loader.prepare(
         meta,
-        new Pauses({ isBackground: !this.#parts.isSimulated }),
+        new WorkPacer({ isBackground: !this.#parts.isSimulated }),
       );
       if (failpointsArmed()) await failpoint("snapshot/staged");
       if (this.#isStopped) return prepared.discard();

@@ -10,9 +10,9 @@ import {
   hasRoom,
   IO_BYTES,
   onDisk,
-  Pauses,
   type SnapshotStoreParts,
   type SnapshotTask,
+  WorkPacer,
 } from "./snapshot-io.ts";
 
 export class SnapshotWriter {
@@ -46,7 +46,7 @@ export class SnapshotWriter {
     );
     try {
       const buffer = new WriteBuffer((data) => onDisk(() => sink.write(data)));
-      const pauses = new Pauses({ isBackground: !this.#parts.isSimulated });
+      const pacer = new WorkPacer({ isBackground: !this.#parts.isSimulated });
       await buffer.add(snapshotHead());
       let chunks = 0;
       for await (const chunk of this.#chunksOf(view)) {
@@ -55,7 +55,7 @@ export class SnapshotWriter {
         await buffer.add(chunk);
         chunks += 1;
         task.bytes = buffer.total;
-        await pauses.pauseIfDue();
+        await pacer.pauseIfDue();
       }
       await buffer.add(snapshotEnd(chunks));
       await buffer.flush();

@@ -39,7 +39,7 @@ export const resultShape = union<CallResult, "type">("type", {
 });
 
 /** The calls of the latest start of one node. */
-export interface Session {
+export interface CallSession {
   readonly id: SessionId;
   /** The serial of the last call that took effect. */
   applied: number;
@@ -48,7 +48,10 @@ export interface Session {
 }
 
 /** Returns undefined for a process that a later one has replaced. */
-export function openSession(sessions: Map<string, Session>, id: SessionId): Session | undefined {
+export function openSession(
+  sessions: Map<string, CallSession>,
+  id: SessionId,
+): CallSession | undefined {
   const known = sessions.get(id.disk);
   if (known !== undefined && id.boot <= known.id.boot) {
     return id.boot === known.id.boot && id.nonce === known.id.nonce ? known : undefined;
@@ -62,19 +65,22 @@ export function openSession(sessions: Map<string, Session>, id: SessionId): Sess
  * Returns the session of a batch that may run. A call runs only after every earlier call that its
  * node is still waiting for, so a batch that has overtaken another one is ignored.
  */
-export function admitBatch(sessions: Map<string, Session>, batch: Batch): Session | undefined {
+export function admitBatch(
+  sessions: Map<string, CallSession>,
+  batch: Batch,
+): CallSession | undefined {
   const session = openSession(sessions, batch.session);
   return session === undefined || batch.after > session.applied ? undefined : session;
 }
 
 /** Advances the session to a call. Returns false for a duplicate, or if a later call has run. */
-export function admitCall(session: Pick<Session, "applied">, serial: number): boolean {
+export function admitCall(session: Pick<CallSession, "applied">, serial: number): boolean {
   if (serial <= session.applied) return false;
   session.applied = serial;
   return true;
 }
 
-export function dropResults({ results }: Session, waitingFrom: number): void {
+export function dropResults({ results }: CallSession, waitingFrom: number): void {
   for (const serial of results.keys()) {
     if (serial >= waitingFrom) break;
     results.delete(serial);

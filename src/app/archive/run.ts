@@ -1,6 +1,6 @@
 /**
  * One unbroken run of a managed archive. It continues the newest base if it can, and otherwise takes
- * a new one. After any failure, a new session works out the situation from the files again.
+ * a new one. After any failure, a new run works out the situation from the files again.
  */
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
@@ -18,7 +18,7 @@ import { FeedCopier } from "./feed-copier.ts";
 import { type SegmentFile, SegmentWriter, type SegmentWriterParts } from "./segment-writer.ts";
 import { isLate } from "./writer.ts";
 
-export interface SessionParts extends Omit<SegmentWriterParts, "disk">, BaseStoreParts {
+export interface ArchiveRunParts extends Omit<SegmentWriterParts, "disk">, BaseStoreParts {
   readonly machines: readonly DefinedMachine[];
   readonly reads: Reads;
   readonly timers: PeerTimers;
@@ -26,7 +26,7 @@ export interface SessionParts extends Omit<SegmentWriterParts, "disk">, BaseStor
   readonly keepMs: number;
   /** Called with each base that is saved, whether it is new or its range has grown. */
   readonly onSaved: (base: Base) => void;
-  /** Called if a new base fails, which does not end the session. */
+  /** Called if a new base fails, which does not end the run. */
   readonly onBaseFailed: (error: unknown) => void;
 }
 
@@ -35,7 +35,7 @@ export type StepResult =
   | { readonly status: "current"; readonly throughMs: number }
   /** There is no base yet, or no quorum. */
   | { readonly status: "waiting" }
-  /** A migration or a change of the machines needs a new session. */
+  /** A migration or a change of the machines needs a new run. */
   | { readonly status: "ended" };
 
 interface Stream {
@@ -67,9 +67,9 @@ const CHANGES_BYTES_MIN = 16 * 1024 * 1024;
 /** A base takes a snapshot of the node, so a failed one is retried only after this time, in ms. */
 const BASE_RETRY_MS = { min: 1_000, max: 60_000 };
 
-export class Session {
+export class ArchiveRun {
   readonly #root: string;
-  readonly #parts: SessionParts;
+  readonly #parts: ArchiveRunParts;
   readonly #store: BaseStore;
   readonly #streams: Stream[] = [];
   readonly #closed = new AbortController();
@@ -78,7 +78,7 @@ export class Session {
   #next: NextBase | undefined;
   #retry = { at: 0, ms: BASE_RETRY_MS.min };
 
-  constructor(root: string, parts: SessionParts) {
+  constructor(root: string, parts: ArchiveRunParts) {
     this.#root = root;
     this.#parts = parts;
     this.#store = new BaseStore(root, parts);
@@ -225,7 +225,7 @@ export class Session {
   #needsBase(): boolean {
     const { timers, clock, keepMs } = this.#parts;
     if (this.#next !== undefined || timers.now() < this.#retry.at) return false;
-    // The first activation would end the session before the base is complete.
+    // The first activation would end the run before the base is complete.
     if (this.#streams.length === 0 && this.#parts.machines.length > 0) return false;
     if (this.#base === undefined) return true;
     const { machines, bytes, fromMs } = this.#base;
@@ -290,7 +290,7 @@ function extendBase(base: Base, ends: Ends, written: Files, confirmedMs: number 
     const listed = machine.files.map((file) => [file.name, file] as const);
     const files = new Map([...listed, ...(written.get(machine.name) ?? [])]);
     const end = ends.get(machine.name);
-    invariant(end !== undefined, "a session copies every feed of its base");
+    invariant(end !== undefined, "a run copies every feed of its base");
     return { ...machine, ...end, files: [...files.values()] };
   });
   return { ...base, machines, throughMs: Math.max(base.throughMs, confirmedMs ?? 0) };

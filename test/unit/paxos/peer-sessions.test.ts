@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 import type { NodeId } from "../../../src/base/ids.ts";
-import { SESSIONS_MAX, Sessions } from "../../../src/paxos/transport/sessions.ts";
+import { PeerSessions, SESSIONS_MAX } from "../../../src/paxos/transport/peer-sessions.ts";
 
 const one = 1 as NodeId;
 const two = 2 as NodeId;
 
 test("a process stays accepted until another one claims its disk", () => {
-  const sessions = new Sessions();
+  const sessions = new PeerSessions();
   expect(sessions.admit({ node: one, storageId: "a", boot: 3, nonce: 7 })).toBe("accepted");
   expect(sessions.admit({ node: one, storageId: "a", boot: 3, nonce: 7 })).toBe("accepted");
   expect(sessions.admit({ node: two, storageId: "b", boot: 3, nonce: 8 })).toBe("accepted");
@@ -14,7 +14,7 @@ test("a process stays accepted until another one claims its disk", () => {
 });
 
 test("a later process replaces the one before it, which is then refused", () => {
-  const sessions = new Sessions();
+  const sessions = new PeerSessions();
   sessions.admit({ node: one, storageId: "a", boot: 3, nonce: 7 });
   expect(sessions.admit({ node: one, storageId: "a", boot: 4, nonce: 9 })).toBe("accepted");
   expect(sessions.admit({ node: one, storageId: "a", boot: 3, nonce: 7 })).toBe("older-boot");
@@ -22,7 +22,7 @@ test("a later process replaces the one before it, which is then refused", () => 
 });
 
 test("two processes with one boot count are both refused, until one is restarted", () => {
-  const sessions = new Sessions();
+  const sessions = new PeerSessions();
   sessions.admit({ node: one, storageId: "a", boot: 3, nonce: 7 });
   expect(sessions.admit({ node: one, storageId: "a", boot: 3, nonce: 8 })).toBe(
     "duplicate-process",
@@ -36,7 +36,7 @@ test("two processes with one boot count are both refused, until one is restarted
 });
 
 test("boot counts of other disks do not matter: a node is accepted again after a start on a wrong directory", () => {
-  const sessions = new Sessions();
+  const sessions = new PeerSessions();
   sessions.admit({ node: one, storageId: "a", boot: 3, nonce: 7 });
   expect(sessions.admit({ node: one, storageId: "wrong", boot: 9, nonce: 8 })).toBe("accepted");
   expect(sessions.admit({ node: one, storageId: "a", boot: 4, nonce: 9 })).toBe("accepted");
@@ -44,7 +44,7 @@ test("boot counts of other disks do not matter: a node is accepted again after a
 });
 
 test("disks beyond the limit are refused, known ones are still accepted", () => {
-  const sessions = new Sessions();
+  const sessions = new PeerSessions();
   for (let disk = 0; disk < SESSIONS_MAX; disk++) {
     expect(sessions.admit({ node: one, storageId: `${disk}`, boot: 1, nonce: 1 })).toBe("accepted");
   }

@@ -32,7 +32,7 @@ export type Admission = "accepted" | "older-boot" | "duplicate-process" | "too-m
 /** The maximum number of disks that a process tracks, which is far more than a cluster has. */
 export const SESSIONS_MAX = 1_024;
 
-interface Session {
+interface PeerSession {
   readonly boot: number;
   readonly nonce: number;
   /** Whether two processes claim this boot count. */
@@ -45,8 +45,8 @@ interface Session {
  * started on the wrong directory could be refused permanently on its own directory. Nothing is
  * stored, because peers present their boot counts again after a restart.
  */
-export class Sessions {
-  readonly #byDisk = new Map<string, Session>();
+export class PeerSessions {
+  readonly #byDisk = new Map<string, PeerSession>();
   /** Incremented whenever a previously accepted process may have to be refused. */
   changes = 0;
 

@@ -1,4 +1,4 @@
-/** Delivers the changes of one consumer, from this node's claim until it must stop. */
+/** Delivers the changes of one consumer, for as long as this node owns its cursor. */
 import { OracleError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { CallLimits } from "../../client/limits.ts";
@@ -14,7 +14,7 @@ import { openScan } from "../feed/scan.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { ConsumeOptions, ConsumerContext, ConsumerHandler } from "./options.ts";
 
-export interface TermParts {
+export interface DeliveryParts {
   readonly machine: DefinedMachine;
   readonly reads: Reads;
   readonly timers: Timers;
@@ -38,11 +38,11 @@ const SAVE_MS = 250;
 const RETRY_MS = { min: 100, max: 30_000 };
 const ERROR_LENGTH_MAX = 500;
 
-export class Term {
-  readonly #parts: TermParts;
+export class Delivery {
+  readonly #parts: DeliveryParts;
   readonly #subscription: Subscription;
   readonly #lease: HeldLease;
-  readonly #claim: bigint;
+  readonly #ownerToken: bigint;
   readonly #ended = new AbortController();
   readonly #context: ConsumerContext = Object.freeze({ signal: this.#ended.signal });
   readonly #limits: CallLimits;
@@ -51,18 +51,18 @@ export class Term {
   #retryMs = RETRY_MS.min;
 
   constructor(
-    parts: TermParts,
+    parts: DeliveryParts,
     subscription: Subscription,
     lease: HeldLease,
-    claimed: StoredConsumer,
+    acquired: StoredConsumer,
   ) {
     this.#parts = parts;
     this.#subscription = subscription;
     this.#lease = lease;
-    this.#claim = claimed.claim;
+    this.#ownerToken = acquired.claim;
     this.#limits = { deadlineMs: parts.deadlineMs, signal: this.#ended.signal };
-    this.#progress = claimed;
-    this.#saved = claimed;
+    this.#progress = acquired;
+    this.#saved = acquired;
   }
 
   /** The cursor is saved alongside the delivery, so neither waits for the other. */
@@ -89,7 +89,7 @@ export class Term {
     const progress = this.#progress;
     const { name } = this.#subscription;
     try {
-      await this.#parts.call({ ...progress, type: "save", name, claim: this.#claim });
+      await this.#parts.call({ ...progress, type: "save", name, claim: this.#ownerToken });
       this.#saved = progress;
     } catch (error) {
       // Any other failure is retried with the next save.
@@ -115,13 +115,13 @@ export class Term {
     }
   }
 
-  /** Returns at the end of the term, or after the cursor has moved other than by a change. */
+  /** Returns at the end of the delivery, or after the cursor has moved other than by a change. */
   async #deliver(): Promise<void> {
     const { machine, reads } = this.#parts;
     const { handler, options } = this.#subscription;
     const { cursor } = this.#progress;
     const after = parseCursor(cursor);
-    // The claim was applied here, so this replica is not behind the cursor.
+    // This replica has applied the acquisition of the cursor, so it is not behind it.
     const { rows } = machine.openFeed();
     if (after === undefined || !hasCursor(rows, after)) {
       if (options.rebuild !== undefined) return this.#rebuild();

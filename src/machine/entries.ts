@@ -16,11 +16,13 @@ import { U64_MAX } from "../base/encoding/u64.ts";
 import { NAMES_MAX } from "./definition.ts";
 import { CALLS_IN_FLIGHT_MAX, VALUE_BYTES_MAX } from "./encoding/limits.ts";
 
-/** Identifies one start of one node. */
+/** Identifies a node session, which is one start of one node, or a client session. */
 export interface SessionId {
-  /** The storage ID of the node's disk. */
+  /** The storage ID of the node's disk. A client session has its ID here: see `clientIdOf`. */
   readonly disk: string;
+  /** The number of starts on that disk, or 0 for a client session. */
   readonly boot: number;
+  /** A random number that distinguishes starts on copies of a disk, or 0 for a client session. */
   readonly nonce: number;
 }
 

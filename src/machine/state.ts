@@ -21,7 +21,7 @@ import {
   resultShape,
   sizeOfResult,
 } from "./sessions/call-sessions.ts";
-import { ClientSessions } from "./sessions/client-sessions.ts";
+import { ClientSessions, clientIdOf } from "./sessions/client-sessions.ts";
 import {
   type Catalog,
   CONSUMERS_TABLE,
@@ -243,7 +243,7 @@ function* encodeClients(clients: ClientSessions): Generator<Uint8Array> {
     [...results.values()].reduce((sum, result) => sum + sizeOfResult(result), 0);
   for (const group of split(clients.values(), sizeOf)) {
     const sessions = group.map(({ id, user, applied, results }) => ({
-      id: id.disk,
+      id: clientIdOf(id),
       user,
       applied,
       results: [...results].map(([serial, result]) => ({ serial, result })),

@@ -17,7 +17,7 @@ import {
   roundCodec,
 } from "./round.ts";
 import { admitCall, dropResults, openSession } from "./sessions/call-sessions.ts";
-import { isClient } from "./sessions/client-sessions.ts";
+import { clientIdOf, isClient } from "./sessions/client-sessions.ts";
 import {
   countRows,
   createState,
@@ -204,7 +204,7 @@ export abstract class StoredMachine implements StateMachine {
 
   #applyBatch({ session: id, waitingFrom, calls }: BatchEffects): void {
     const { sessions, clients } = this.#state;
-    const client = isClient(id) ? clients.get(id.disk) : undefined;
+    const client = isClient(id) ? clients.get(clientIdOf(id)) : undefined;
     const session = isClient(id) ? client : openSession(sessions, id);
     if (client !== undefined) clients.dropResults(client, waitingFrom);
     else if (session !== undefined) dropResults(session, waitingFrom);

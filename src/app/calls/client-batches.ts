@@ -1,7 +1,7 @@
 /** The batches that this node has received from clients of one machine, and is waiting to apply. */
 import { OracleError } from "../../base/errors.ts";
 import { HELD_BYTES_MAX } from "../../machine/sessions/client-draft.ts";
-import { measureResult } from "../../machine/sessions/client-sessions.ts";
+import { clientIdOf, measureResult } from "../../machine/sessions/client-sessions.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { Offer } from "./offer.ts";
@@ -84,7 +84,7 @@ export class ClientBatches {
 
   /** The leader postpones the rest of a batch once its session or its user has no more room. */
   #isFinished({ batch }: Offer): boolean {
-    const session = this.#parts.machine.state.clients.get(batch.session.disk);
+    const session = this.#parts.machine.state.clients.get(clientIdOf(batch.session));
     if (session === undefined || session.applied >= (batch.calls.at(-1)?.serial ?? 0)) return true;
     if (session.applied < batch.waitingFrom) return false;
     let heldBytes = 0;

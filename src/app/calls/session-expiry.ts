@@ -2,7 +2,7 @@
  * Finds the client sessions that are no longer used. Every node watches them, so that leader changes
  * do not prolong their life. Only the log ends one, so no replica depends on its own clock.
  */
-import type { ClientSessions } from "../../machine/sessions/client-sessions.ts";
+import { type ClientSessions, clientIdOf } from "../../machine/sessions/client-sessions.ts";
 
 /** Upkeeps are counted instead of time, so that a suspended node does not find all sessions idle. */
 const UPKEEPS_PER_SCAN = 60;
@@ -26,14 +26,15 @@ export class SessionExpiry {
     if (this.#upkeeps % UPKEEPS_PER_SCAN !== 0) return [];
     const seen = new Map<string, Seen>();
     const groups: string[][] = [];
-    for (const { id, applied } of clients.values()) {
-      const before = this.#seen.get(id.disk);
+    for (const { id: session, applied } of clients.values()) {
+      const id = clientIdOf(session);
+      const before = this.#seen.get(id);
       const idleScans = before?.applied === applied ? before.idleScans + 1 : 0;
-      seen.set(id.disk, { applied, idleScans });
+      seen.set(id, { applied, idleScans });
       if (idleScans < IDLE_SCANS) continue;
       const group = groups.at(-1);
-      if (group === undefined || group.length === IDS_PER_CALL) groups.push([id.disk]);
-      else group.push(id.disk);
+      if (group === undefined || group.length === IDS_PER_CALL) groups.push([id]);
+      else group.push(id);
     }
     this.#seen = seen;
     return groups;

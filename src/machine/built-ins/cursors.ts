@@ -16,11 +16,17 @@ export interface Progress {
 }
 
 export interface StoredConsumer extends Progress {
-  /** The timestamp of the latest claim. Only the runner that made it can save. */
+  /**
+   * The owner token, which is the timestamp of the call that last acquired the cursor. A save with
+   * another token is refused. The field's name is stored, and is unrelated to the oracle's claims.
+   */
   readonly claim: bigint;
 }
 
-/** A claim and a save return the consumer as it is stored afterwards. */
+/**
+ * The input of `CURSOR_COMMAND`. The type `claim` acquires the cursor for the calling node. That
+ * type and `save` return the consumer as it is stored afterwards.
+ */
 export type CursorInput = { readonly name: string } & (
   | { readonly type: "claim"; readonly initial: string | undefined }
   | ({ readonly type: "save" } & StoredConsumer)
@@ -59,7 +65,7 @@ export function runCursorCommand(
   return store({ cursor, error: stored?.error, claim: tx.timestamp });
 }
 
-/** Sets a cursor in a state that is being restored. No runner has a claim on it. */
+/** Sets a cursor in a state that is being restored. No node owns the cursor afterwards. */
 export function restoreConsumer(state: MachineState, name: string, cursor: string): void {
   const consumer: StoredConsumer = { cursor, error: undefined, claim: 0n };
   openRows(state, CONSUMERS_TABLE).set(name, encodeStored("a consumer", consumer));

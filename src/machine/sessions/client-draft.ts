@@ -6,6 +6,7 @@ import type { CallResult, Failure } from "./call-sessions.ts";
 import {
   type ClientChanges,
   type ClientSessions,
+  clientIdOf,
   createClientId,
   measureResult,
   SESSION_BYTES,
@@ -67,9 +68,10 @@ export class ClientDraft {
    * run again.
    */
   admitBatch({
-    session: { disk: id },
+    session: sessionId,
     waitingFrom,
   }: Pick<Batch, "session" | "waitingFrom">): DraftSession | undefined {
+    const id = clientIdOf(sessionId);
     const known = this.#sessions.get(id);
     if (known !== undefined) return known;
     const stored = this.#stored.get(id);

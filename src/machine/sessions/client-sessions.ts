@@ -37,6 +37,11 @@ export function toSessionId(id: string): SessionId {
   return { disk: id, boot: 0, nonce: 0 };
 }
 
+/** Returns the ID of a client session. This is the inverse of `toSessionId`. */
+export function clientIdOf({ disk }: SessionId): string {
+  return disk;
+}
+
 export function isClient({ disk }: SessionId): boolean {
   return disk.startsWith(CLIENT_MARK);
 }
@@ -106,7 +111,7 @@ export class ClientSessions {
     const copy = new ClientSessions();
     copy.isUsed = this.isUsed;
     for (const { id, user, applied, results } of this.#sessions.values()) {
-      const session = copy.open(id.disk, user, applied);
+      const session = copy.open(clientIdOf(id), user, applied);
       for (const [serial, result] of results) copy.addResult(session, serial, result);
     }
     return copy;

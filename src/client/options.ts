@@ -1,3 +1,4 @@
+import type { BackoffBounds } from "../base/backoff.ts";
 import { invalidOption } from "../base/errors.ts";
 import { type Logger, silentLogger } from "../base/logger.ts";
 import { integerOption } from "../base/options.ts";
@@ -112,7 +113,7 @@ export interface ResolvedOptions {
   readonly token: TokenSource | undefined;
   readonly deadlineMs: number;
   readonly attemptTimeoutMs: number;
-  readonly backoff: { readonly baseMs: number; readonly maxMs: number };
+  readonly backoff: BackoffBounds;
   readonly leaderTtlMs: number;
   readonly queueMax: number;
   readonly callsMax: number;

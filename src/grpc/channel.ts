@@ -3,6 +3,8 @@
  * that has been silent for a long time, or is close to its call limit, is replaced before it can
  * lose requests.
  */
+
+import { Backoff } from "../base/backoff.ts";
 import { messageOf } from "../base/errors.ts";
 import { failpoint, isDropped } from "../base/failpoints.ts";
 import { type DialOptions, dial } from "../net/dial.ts";
@@ -72,7 +74,7 @@ const STALE_MS = 1_000;
 /** Time that a stale connection has to answer a ping before it is replaced, in ms. */
 const PROOF_MS = 500;
 /** Minimum interval between connection attempts, in ms. It doubles after each failure. */
-const BACKOFF_MS = { first: 50, last: 1_000 };
+const REDIAL = { baseMs: 50, maxMs: 1_000 };
 /**
  * A connection is replaced once it has used this fraction of its stream IDs or of its call limit.
  * The remainder serves callers while the replacement is opened.
@@ -104,6 +106,8 @@ export class Channel {
   #timer: NodeJS.Timeout | undefined;
   #keepaliveMs: number;
   #problem = "";
+  readonly #backoff = new Backoff(REDIAL);
+  /** The time that must pass after `#dialledAt` before the next attempt. */
   #backoffMs = 0;
   #dialledAt = Number.NEGATIVE_INFINITY;
   /** The number of calls on the previous connection when the server closed it. */
@@ -267,8 +271,7 @@ export class Channel {
       return;
     }
     this.#dial((socket) => {
-      this.#socket = socket;
-      this.#backoffMs = 0;
+      this.#adopt(socket);
       this.#endConnecting({ type: "ready" });
     });
   }
@@ -283,8 +286,7 @@ export class Channel {
       return;
     }
     this.#dial((socket) => {
-      this.#socket = socket;
-      this.#backoffMs = 0;
+      this.#adopt(socket);
       this.#retire(worn);
     });
   }
@@ -318,10 +320,16 @@ export class Channel {
     });
   }
 
+  #adopt(socket: ClientSocket): void {
+    this.#socket = socket;
+    this.#backoff.reset();
+    this.#backoffMs = 0;
+  }
+
   #fail(details: string): void {
     this.#cancelDial = undefined;
     this.#problem = details;
-    this.#backoffMs = Math.min(BACKOFF_MS.last, Math.max(BACKOFF_MS.first, 2 * this.#backoffMs));
+    this.#backoffMs = this.#backoff.next();
     if (this.#socket?.isReady !== true) setImmediate(() => this.#onRefused());
   }
 

@@ -4,6 +4,7 @@
  * forwards, so a call cannot loop.
  */
 import type { Readable } from "node:stream";
+import { Backoff } from "../base/backoff.ts";
 import { unreachable } from "../base/invariant.ts";
 import { codecOf, replyOf } from "../client/connection/grpc-transport.ts";
 import type { Messages, Method, Reply } from "../client/connection/transport.ts";
@@ -21,8 +22,8 @@ import type { Oracle } from "./routes.ts";
 const DEADLINE_MS = 10_000;
 /** How long attempts that found no leader and had no effect are repeated, in ms. */
 const LEADER_WAIT_MS = 2_000;
-/** The pause between such attempts, in ms. It doubles each time. */
-const PAUSE_MS = { first: 25, last: 250 };
+/** The pause between such attempts. */
+const RETRY = { baseMs: 25, maxMs: 250 };
 const RESEND = "send the same request again";
 
 export interface CallParts {
@@ -64,7 +65,8 @@ export class Calls implements Oracle {
   ): Promise<Messages[M]["response"]> {
     const message = codecOf(method).encodeRequest(request);
     let waitUntil: number | undefined;
-    for (let pauseMs = PAUSE_MS.first; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS.last)) {
+    const backoff = new Backoff(RETRY);
+    for (;;) {
       const local = await this.#send(method, message, undefined);
       // A follower answers the frontier with zeros and a hint.
       if (local.type === "answer" && local.hint === undefined) return local.value;
@@ -76,6 +78,7 @@ export class Calls implements Oracle {
         missed = readFailure(method, remote, leader);
       }
       waitUntil ??= Math.min(performance.now() + LEADER_WAIT_MS, this.#startedAt + DEADLINE_MS);
+      const pauseMs = backoff.next();
       if (performance.now() + pauseMs > waitUntil) {
         throw new Problem("TSO_NO_LEADER", missed.reason);
       }

@@ -1,5 +1,6 @@
 /** Keeps the archive of the option `archive`: it starts runs, prunes, and reports the state. */
 import { join } from "node:path";
+import { Backoff } from "../../base/backoff.ts";
 import { OracleError } from "../../base/errors.ts";
 import type { DirectoryLock } from "../../disk/disk.ts";
 import { storageError } from "../../disk/storage-error.ts";
@@ -59,8 +60,8 @@ const STEP_MS = { current: 200, waiting: 20 };
 const CHECK_MS = 5_000;
 /** The older bases are checked only this often, in ms, because they can have thousands of files. */
 const FULL_CHECK_MS = 60_000;
-/** The pause after a failure, in ms. It doubles up to `max`. */
-const RETRY_MS = { min: 200, max: 10_000 };
+/** The pause after a failure. */
+const RETRY = { baseMs: 200, maxMs: 10_000 };
 const LAG_PROBLEM_MS = 30_000;
 /** The first attempt during a close may only discover a lost file, which the second one repairs. */
 const CLOSING_ATTEMPTS = 2;
@@ -87,7 +88,7 @@ export class ArchiveKeeper {
   #isStandby = false;
   #failure: string | undefined;
   #baseFailure: string | undefined;
-  #retryMs = RETRY_MS.min;
+  readonly #backoff = new Backoff(RETRY);
 
   constructor({ directory, keepDays = KEEP_DAYS }: NodeArchiveOptions, parts: KeeperParts) {
     this.#root = directory;
@@ -146,9 +147,9 @@ export class ArchiveKeeper {
         if (this.#stopped.signal.aborted) return;
         await this.#onFailure(error);
         if (closingAttempts >= (isLate(error) ? 1 : CLOSING_ATTEMPTS)) return;
+        const delayMs = this.#backoff.next();
         // A wait for the leader has already taken its time.
-        if (!isLate(error)) await timers.wait(this.#retryMs, this.#finishing.signal);
-        this.#retryMs = Math.min(2 * this.#retryMs, RETRY_MS.max);
+        if (!isLate(error)) await timers.wait(delayMs, this.#finishing.signal);
       }
     }
   }
@@ -207,7 +208,7 @@ export class ArchiveKeeper {
       if (result.status === "current") {
         this.#currentMs = result.throughMs;
         this.#failure = undefined;
-        this.#retryMs = RETRY_MS.min;
+        this.#backoff.reset();
         onChange();
       }
       // Without a quorum, nothing more would be applied.

@@ -4,6 +4,7 @@
  */
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
+import { Backoff } from "../../base/backoff.ts";
 import { OracleError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import type { Logger } from "../../base/logger.ts";
@@ -65,7 +66,7 @@ const IDLE_SAVE_MS = 10_000;
 /** Below this size, changes do not cause a new base, however small the last one is. */
 const CHANGES_BYTES_MIN = 16 * 1024 * 1024;
 /** A base takes a snapshot of the node, so a failed one is retried only after this time, in ms. */
-const BASE_RETRY_MS = { min: 1_000, max: 60_000 };
+const BASE_RETRY = { baseMs: 1_000, maxMs: 60_000 };
 
 export class ArchiveRun {
   readonly #root: string;
@@ -76,7 +77,8 @@ export class ArchiveRun {
   /** The base that the segments continue. */
   #base: Base | undefined;
   #next: NextBase | undefined;
-  #retry = { at: 0, ms: BASE_RETRY_MS.min };
+  readonly #backoff = new Backoff(BASE_RETRY);
+  #retryAt = 0;
 
   constructor(root: string, parts: ArchiveRunParts) {
     this.#root = root;
@@ -224,7 +226,7 @@ export class ArchiveRun {
 
   #needsBase(): boolean {
     const { timers, clock, keepMs } = this.#parts;
-    if (this.#next !== undefined || timers.now() < this.#retry.at) return false;
+    if (this.#next !== undefined || timers.now() < this.#retryAt) return false;
     // The first activation would end the run before the base is complete.
     if (this.#streams.length === 0 && this.#parts.machines.length > 0) return false;
     if (this.#base === undefined) return true;
@@ -245,12 +247,11 @@ export class ArchiveRun {
     const finished = this.#store.writeBackup(names, this.#closed.signal).then(
       (base) => {
         next.base = base;
-        this.#retry = { at: 0, ms: BASE_RETRY_MS.min };
+        this.#backoff.reset();
       },
       (error: unknown) => {
-        const { ms } = this.#retry;
         this.#next = undefined;
-        this.#retry = { at: timers.now() + ms, ms: Math.min(2 * ms, BASE_RETRY_MS.max) };
+        this.#retryAt = timers.now() + this.#backoff.next();
         if (!this.#closed.signal.aborted) onBaseFailed(error);
       },
     );

@@ -3,6 +3,7 @@
  * has applied it. The machine's session makes all copies but one have no effect.
  */
 
+import { Backoff } from "../../base/backoff.ts";
 import { OracleError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import { BATCH_BYTES, type WaitingCall, WaitingCalls } from "../../client/app/waiting-calls.ts";
@@ -30,8 +31,8 @@ export interface CallsParts {
 }
 
 const IN_FLIGHT_BYTES = 4 * 1024 * 1024;
-/** The time without progress after which calls are resent, in ms. It doubles up to `max`. */
-const RESEND_MS = { min: 250, max: 2_000 };
+/** The time without progress after which calls are resent. */
+const RESEND = { baseMs: 250, maxMs: 2_000 };
 
 export class Calls {
   readonly #parts: CallsParts;
@@ -42,7 +43,7 @@ export class Calls {
   #sent = 0;
   /** The highest serial that was sent before the last leader change. */
   #sentToEarlier = 0;
-  #resendMs = RESEND_MS.min;
+  readonly #backoff = new Backoff(RESEND);
   #resendAt = 0;
   #isScheduled = false;
 
@@ -177,14 +178,13 @@ export class Calls {
 
   #resendIfDue(now: number): void {
     if (now < this.#resendAt) return;
-    this.#resendMs = Math.min(2 * this.#resendMs, RESEND_MS.max);
-    this.#resendAt = now + this.#resendMs;
+    this.#resendAt = now + this.#backoff.next();
     this.resend();
   }
 
   #noteProgress(now: number): void {
-    this.#resendMs = RESEND_MS.min;
-    this.#resendAt = now + RESEND_MS.min;
+    this.#backoff.reset();
+    this.#resendAt = now + this.#backoff.next();
   }
 }
 

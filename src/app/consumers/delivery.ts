@@ -1,4 +1,6 @@
 /** Delivers the changes of one consumer, for as long as this node owns its cursor. */
+
+import { Backoff } from "../../base/backoff.ts";
 import { OracleError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { CallLimits } from "../../client/limits.ts";
@@ -34,8 +36,8 @@ export interface Subscription {
 
 /** The pause between two writes of the cursor, in ms. A crash repeats the changes of that time. */
 const SAVE_MS = 250;
-/** The pause after a failure, in ms. It doubles up to `max`. */
-const RETRY_MS = { min: 100, max: 30_000 };
+/** The pause after a failure. */
+const RETRY = { baseMs: 100, maxMs: 30_000 };
 const ERROR_LENGTH_MAX = 500;
 
 export class Delivery {
@@ -48,7 +50,7 @@ export class Delivery {
   readonly #limits: CallLimits;
   #progress: Progress;
   #saved: Progress;
-  #retryMs = RETRY_MS.min;
+  readonly #backoff = new Backoff(RETRY);
 
   constructor(
     parts: DeliveryParts,
@@ -108,9 +110,9 @@ export class Delivery {
         if (signal.aborted) return;
         const error = describeThrown(thrown).slice(0, ERROR_LENGTH_MAX).toWellFormed();
         if (error !== this.#progress.error) this.#progress = { ...this.#progress, error };
-        this.#log("warn", "consumer-failed", `retries in ${this.#retryMs} ms: ${error}`);
-        await this.#parts.timers.wait(this.#retryMs, signal);
-        this.#retryMs = Math.min(2 * this.#retryMs, RETRY_MS.max);
+        const delayMs = this.#backoff.next();
+        this.#log("warn", "consumer-failed", `retries in ${delayMs} ms: ${error}`);
+        await this.#parts.timers.wait(delayMs, signal);
       }
     }
   }
@@ -164,7 +166,7 @@ export class Delivery {
 
   #advance(cursor: string | undefined): void {
     this.#progress = { cursor, error: undefined };
-    this.#retryMs = RETRY_MS.min;
+    this.#backoff.reset();
   }
 
   #log(level: "info" | "warn", event: string, what: string): void {

@@ -1,4 +1,6 @@
 /** Keeps the followers from electing another leader while slow work blocks this one. */
+
+import { Backoff } from "../../base/backoff.ts";
 import type { Epoch } from "../../base/epoch.ts";
 import { HOUR_MS } from "../../format.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
@@ -12,7 +14,7 @@ const PAUSE_MARGIN_MS = 2_000;
 export class Pauses {
   readonly #log: Pick<PaxosNode, "pause">;
   readonly #timers: PeerTimers;
-  #limitMs = PAUSE_MS;
+  readonly #limit = new Backoff({ baseMs: PAUSE_MS, maxMs: HOUR_MS });
 
   constructor(log: Pick<PaxosNode, "pause">, timers: PeerTimers) {
     this.#log = log;
@@ -21,7 +23,7 @@ export class Pauses {
 
   /** The longest pause. It doubles whenever the work needed longer, up to an hour. */
   get limitMs(): number {
-    return this.#limitMs;
+    return this.#limit.delayMs;
   }
 
   /** Runs `work` during a pause of up to `ms`. It is lost if no quorum confirms the pause. */
@@ -31,14 +33,8 @@ export class Pauses {
     work: () => Promise<Result>,
   ): Promise<Result | { readonly status: "lost" }> {
     const began = this.#timers.now();
-    const result = await this.#log.pause(
-      epoch,
-      Math.min(ms, this.#limitMs) + PAUSE_MARGIN_MS,
-      work,
-    );
-    if (this.#timers.now() - began >= this.#limitMs) {
-      this.#limitMs = Math.min(2 * this.#limitMs, HOUR_MS);
-    }
+    const result = await this.#log.pause(epoch, Math.min(ms, this.limitMs) + PAUSE_MARGIN_MS, work);
+    if (this.#timers.now() - began >= this.limitMs) this.#limit.next();
     return result ?? { status: "lost" };
   }
 }

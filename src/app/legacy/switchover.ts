@@ -1,4 +1,6 @@
 /** Decides when a machine switches from inputs to effects, and then removes the inputs from disk. */
+
+import { Backoff } from "../../base/backoff.ts";
 import { messageOf } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { Logger } from "../../base/logger.ts";
@@ -20,8 +22,8 @@ export interface SwitchoverParts {
 const EFFECTS_FORMAT = 7;
 /** A member repeats its consent at every upkeep, and may have been restarted after this time. */
 const CONSENT_MS = 2_500;
-/** The time between two forced snapshots, in ms. It doubles up to `max`. */
-const SNAPSHOT_MS = { min: 20, max: 600_000 };
+/** The time between two forced snapshots. */
+const SNAPSHOT_INTERVAL = { baseMs: 20, maxMs: 600_000 };
 const SNAPSHOT_DEADLINE_MS = 600_000;
 
 export class Switchover {
@@ -29,7 +31,7 @@ export class Switchover {
   readonly #parts: SwitchoverParts;
   readonly #consents = new Map<NodeId, { readonly isGiven: boolean; readonly until: number }>();
   #isProblemLogged = false;
-  #snapshotMs = SNAPSHOT_MS.min;
+  readonly #snapshotBackoff = new Backoff(SNAPSHOT_INTERVAL);
   #snapshotAt = 0;
 
   constructor(machine: DefinedMachine, parts: SwitchoverParts) {
@@ -130,7 +132,6 @@ export class Switchover {
       const fields = { event: "switch-snapshot-failed", error: messageOf(error) };
       logger.info(fields, "the log still has inputs, because no snapshot was taken");
     });
-    this.#snapshotAt = timers.now() + this.#snapshotMs;
-    this.#snapshotMs = Math.min(2 * this.#snapshotMs, SNAPSHOT_MS.max);
+    this.#snapshotAt = timers.now() + this.#snapshotBackoff.next();
   }
 }

@@ -1,4 +1,6 @@
 /** Writes lines without blocking, even if the reader is slow or has stopped reading. */
+
+import { Backoff } from "../../base/backoff.ts";
 import { isErrno } from "../../disk/disk.ts";
 
 /**
@@ -12,7 +14,7 @@ export const WAITING_BYTES_MAX = 4 * 1_048_576;
 /** The bytes written per turn of the event loop, equal to the capacity of a pipe. */
 const TURN_BYTES = 65_536;
 /** The delay between attempts, in ms. It doubles while the reader makes no progress. */
-const RETRY_MS = { first: 4, last: 64 } as const;
+const RETRY = { baseMs: 4, maxMs: 64 };
 /** How long an exiting process waits for the reader, in ms: without progress, and in total. */
 const LAST_WAIT_MS = { idle: 3_000, total: 5_000 } as const;
 
@@ -41,7 +43,7 @@ export class LineWriter {
   #written = 0;
   /** The error of the last attempt, if it failed. */
   #lastError: unknown;
-  #retryMs: number = RETRY_MS.first;
+  readonly #backoff = new Backoff(RETRY);
   #timer: NodeJS.Timeout | undefined;
 
   /** @param gapLine creates the line that is written in place of dropped lines */
@@ -75,7 +77,7 @@ export class LineWriter {
       if (this.#written > before) progress = now();
       else if (now() - progress >= LAST_WAIT_MS.idle) return;
       if (now() - start >= LAST_WAIT_MS.total) return;
-      sleep(RETRY_MS.first);
+      sleep(RETRY.baseMs);
     }
   }
 
@@ -83,8 +85,7 @@ export class LineWriter {
     this.#timer = setTimeout(() => {
       this.#timer = undefined;
       if (!this.#flush(TURN_BYTES)) this.#retryLater();
-    }, this.#retryMs).unref();
-    this.#retryMs = Math.min(2 * this.#retryMs, RETRY_MS.last);
+    }, this.#backoff.next()).unref();
   }
 
   #add(line: Uint8Array): void {
@@ -137,7 +138,7 @@ export class LineWriter {
       const written = this.#output(bytes);
       this.#written += written;
       this.#lastError = undefined;
-      this.#retryMs = RETRY_MS.first;
+      this.#backoff.reset();
       return written;
     } catch (error) {
       this.#lastError = error;

@@ -1,4 +1,6 @@
 /** Sends an application client's requests to one node, and moves to the next one when that fails. */
+
+import { computeBackoff } from "../../base/backoff.ts";
 import { ERROR_OUTCOMES, type ErrorCode, OracleError } from "../../base/errors.ts";
 import type { Outcome } from "../../gen/tsoracle/app/v1/app.ts";
 import { Status, statusName } from "../../grpc/core/status.ts";
@@ -81,7 +83,7 @@ export class Nodes {
     const { endpoints, backoff } = this.#options;
     if (failures === 0 || failures % endpoints.length !== 0) return;
     const doublings = failures / endpoints.length - 1;
-    const boundMs = Math.min(backoff.maxMs, backoff.baseMs * 2 ** doublings);
+    const boundMs = computeBackoff(backoff, doublings);
     const { timers, random } = this.#world;
     await new Promise<void>((resolve) => timers.after(random() * boundMs, resolve));
   }

@@ -7,6 +7,8 @@
  * endpoint further. A node from a leader hint is tried before the rest of the pass. The caller
  * backs off between passes (`nextPass` in `retry.ts`).
  */
+
+import { type BackoffBounds, computeBackoff } from "../../base/backoff.ts";
 import { epochFromParts } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
 import { LeaderHint } from "../../gen/tsoracle/v1/tso.ts";
@@ -25,7 +27,7 @@ export interface SearchContext {
   readonly secure: boolean;
   readonly leaders: LeaderCache;
   readonly metrics: ClientMetrics;
-  readonly backoff: { readonly baseMs: number; readonly maxMs: number };
+  readonly backoff: BackoffBounds;
   /** Returns a number in [0, 1). */
   readonly random: () => number;
 }
@@ -115,8 +117,7 @@ export class Search {
     if (this.#failure !== undefined && !this.#expectsLeader) {
       return new OracleError("TSO_SERVER_ERROR", this.#failure);
     }
-    const { baseMs, maxMs } = this.#context.backoff;
-    const longestMs = Math.min(maxMs, baseMs * 2 ** this.#passes);
+    const longestMs = computeBackoff(this.#context.backoff, this.#passes);
     this.#passes += 1;
     this.#remaining = this.#newPass(now);
     // Full jitter keeps clients that lost the same leader from retrying at the same moment.

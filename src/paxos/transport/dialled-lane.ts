@@ -2,6 +2,8 @@
  * Sends this node's messages to one peer on one lane, through a bounded buffer and a stream that is
  * reopened whenever it ends.
  */
+
+import { computeBackoff } from "../../base/backoff.ts";
 import type { Pieces } from "../../base/encoding/pieces.ts";
 import {
   type DialContext,
@@ -277,11 +279,9 @@ export class DialledLane implements DialOwner {
   #dialAgain(): void {
     if (this.#closed) return;
     const { settings, random } = this.#context;
-    const { reconnectMinMs, reconnectMaxMs } = settings;
+    const bounds = { baseMs: settings.reconnectMinMs, maxMs: settings.reconnectMaxMs };
     this.#dialAfter(
-      this.#failures === 0
-        ? 0
-        : Math.min(reconnectMaxMs, reconnectMinMs * 2 ** (this.#failures - 1)) * (0.5 + random()),
+      this.#failures === 0 ? 0 : computeBackoff(bounds, this.#failures - 1) * (0.5 + random()),
     );
   }
 

@@ -3,6 +3,8 @@
  * the leader, the gate raises the fence in the store before serving. When leadership is lost, it
  * stops serving immediately.
  */
+
+import { Backoff } from "../../base/backoff.ts";
 import type { Epoch } from "../../base/epoch.ts";
 import { isError, messageOf, OracleError } from "../../base/errors.ts";
 import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
@@ -23,8 +25,8 @@ import type { LeaseClock } from "./clocks.ts";
 import { type TakeOverResult, takeOver } from "./take-over.ts";
 import { Window } from "./window.ts";
 
-/** Delay before a failed take-over is retried, in ms. It doubles from `first` to `last`. */
-const FENCE_RETRY_MS = { first: 25, last: 250 };
+/** Delay before a failed take-over is retried. */
+const FENCE_RETRY = { baseMs: 25, maxMs: 250 };
 
 /** Whether a server is answering requests and, if not, what it knows about the leader. */
 export type ServingState =
@@ -316,7 +318,7 @@ export class Gate {
   async #takeOver(announced: AnnouncedLeadership): Promise<void> {
     const { logger } = this.#options;
     const { epoch } = announced;
-    let retryMs: number = FENCE_RETRY_MS.first;
+    const backoff = new Backoff(FENCE_RETRY);
     for (let times = 1; this.#announced === announced; times++) {
       const result = await takeOver({
         epoch,
@@ -347,8 +349,7 @@ export class Gate {
           "take-over failed temporarily; retrying",
         );
       }
-      await this.#timers.wait(retryMs, announced.ended.signal);
-      retryMs = Math.min(retryMs * 2, FENCE_RETRY_MS.last);
+      await this.#timers.wait(backoff.next(), announced.ended.signal);
     }
   }
 

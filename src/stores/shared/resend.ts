@@ -1,5 +1,6 @@
 /** Sends copies of a write until its outcome is known. */
 
+import { Backoff } from "../../base/backoff.ts";
 import { isError } from "../../base/errors.ts";
 /** The time after which the outcome of a write is reported as unknown, in ms. */
 export const SETTLE_MS = 10_000;
@@ -8,7 +9,7 @@ export const SETTLE_MS = 10_000;
  * flight and their responses still count, because a busy store may need longer.
  */
 const NEXT_COPY_MS = 1_000;
-const PAUSE_MS = { first: 5, last: 200 };
+const RETRY = { baseMs: 5, maxMs: 200 };
 
 /** An error of the store or the connection, as opposed to a bug. */
 export interface Failure extends Error {
@@ -42,7 +43,7 @@ export async function* sendCopies<Answer, F extends Failure>(
 ): AsyncGenerator<Reply<Answer, F>, void, void> {
   const inFlight = new Set<Copy<Answer, F>>();
   let isLost = false;
-  let pauseMs = PAUSE_MS.first;
+  const backoff = new Backoff(RETRY);
   for (let leftMs = SETTLE_MS; leftMs > 0; ) {
     const began = performance.now();
     // A copy that timed out immediately would hide the store's real error.
@@ -62,10 +63,9 @@ export async function* sendCopies<Answer, F extends Failure>(
       // The caller continues only if it could not determine the outcome of this copy.
       if (found.fate !== "refused") isLost = true;
       next.copy.failOver();
-      await new Promise((resolve) => setTimeout(resolve, pauseMs));
-      pauseMs = Math.min(pauseMs * 2, PAUSE_MS.last);
+      await new Promise((resolve) => setTimeout(resolve, backoff.next()));
     }
-    leftMs -= Math.min(performance.now() - began, NEXT_COPY_MS + pauseMs);
+    leftMs -= Math.min(performance.now() - began, NEXT_COPY_MS + backoff.delayMs);
   }
 }
 

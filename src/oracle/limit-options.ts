@@ -7,12 +7,18 @@ export type Deployment = "server" | "application";
 /** Unlike the defaults of a server, these also raise the limits of existing data. */
 const APPLICATION_LIMITS = { maxKeys: 1_000_000 } as const;
 
-const FLAGS: Readonly<Partial<Record<keyof OracleLimits, string>>> = {
-  maxKeys: "--max-seq-keys",
-  maxCount: "--max-seq-count",
-  maxBatchKeys: "--max-seq-batch-keys",
-  maxLeases: "--max-leases",
-};
+/** The flags of `tsoracle serve` that set limits, in the order of its help. */
+export const LIMIT_FLAGS = [
+  { limit: "maxKeys", flag: "--max-seq-keys", counts: "sequences" },
+  { limit: "maxCount", flag: "--max-seq-count", counts: "sequence values per block" },
+  { limit: "maxBatchKeys", flag: "--max-seq-batch-keys", counts: "sequences per batch" },
+  { limit: "maxLeases", flag: "--max-leases", counts: "concurrent leases" },
+] as const;
+
+/** Returns the flag of `tsoracle serve` that sets a limit, if there is one. */
+export function findLimitFlag(name: keyof OracleLimits): string | undefined {
+  return LIMIT_FLAGS.find(({ limit }) => limit === name)?.flag;
+}
 
 /** Returns the values to which the leader raises the stored limits. */
 export function resolveWantedLimits(given: GivenLimits, deployment: Deployment): GivenLimits {
@@ -35,7 +41,8 @@ export function findDeployment(
 /** Returns the name of a limit's option in messages. */
 export function nameLimit(name: keyof OracleLimits, deployment: Deployment): string {
   if (deployment === "application") return `oracle.limits.${name}`;
-  return FLAGS[name] === undefined ? `limits.${name}` : `${FLAGS[name]} (limits.${name})`;
+  const flag = findLimitFlag(name);
+  return flag === undefined ? `limits.${name}` : `${flag} (limits.${name})`;
 }
 
 /** Returns the last clause of a refusal at this limit. */

@@ -6,7 +6,7 @@ import { formatKeySize } from "../../client/arguments.ts";
 import { sequencePages } from "../../client/pages.ts";
 import type { Sequence } from "../../gen/tsoracle/node/v1/node.ts";
 import { Status, statusName } from "../../grpc/core/status.ts";
-import { findDeployment, nameLimit } from "../../oracle/limit-options.ts";
+import { findDeployment, findLimitFlag, nameLimit } from "../../oracle/limit-options.ts";
 import type { SequenceLine } from "../../recovery/lists/lines.ts";
 import { Progress } from "../io/progress.ts";
 import { CallerRefused } from "./connection.ts";
@@ -101,7 +101,8 @@ async function validateLines(
   // Servers of the first release do not report their limit.
   if (maxSequences !== undefined && created > 0 && sequences + created > maxSequences) {
     const deployment = findDeployment(log);
-    const option = deployment === "server" ? "--max-seq-keys" : nameLimit("maxKeys", deployment);
+    const option =
+      deployment === "server" ? findLimitFlag("maxKeys") : nameLimit("maxKeys", deployment);
     throw new ExitError(
       EXIT.notApplied,
       `the file has ${created} new sequences, but the server already has ${sequences} of at most ${maxSequences} (${option}). Nothing was changed`,

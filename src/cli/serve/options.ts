@@ -3,8 +3,9 @@
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { usageError } from "../../base/exit-codes.ts";
 import { CLAIMS_MAX } from "../../oracle/claim-limit.ts";
+import { LIMIT_FLAGS } from "../../oracle/limit-options.ts";
 import { RETENTION_MS_MIN } from "../../oracle/rules/claims/rules.ts";
-import { DEFAULT_LIMITS, LIMIT_RANGES, type OracleLimits } from "../../oracle/rules/limits.ts";
+import { DEFAULT_LIMITS, type GivenLimits, LIMIT_RANGES } from "../../oracle/rules/limits.ts";
 import { type LogFilter, parseLogFilter } from "../io/log-filter.ts";
 import { keepStopSignals } from "../io/signals.ts";
 import { acceptClockJump, type ClockFlags, maxClockJump } from "../options/clock-options.ts";
@@ -25,11 +26,8 @@ export interface ServeFlags extends ClockFlags, ServerTlsFlags, FailpointFlags {
   readonly failoverAdvance: number;
   readonly leaseTtlFloor: number;
   readonly leaseTtlCeiling: number;
-  /** The limits are present only if they were set explicitly: a default never raises a limit. */
-  readonly maxSeqKeys?: number;
-  readonly maxSeqCount?: number;
-  readonly maxSeqBatchKeys?: number;
-  readonly maxLeases?: number;
+  /** The limits that were set explicitly. A default never raises a stored limit. */
+  readonly limits: GivenLimits;
   readonly claimsMax: number;
   readonly claimRetention: number;
   readonly dateClaimsOnArrival?: boolean;
@@ -67,7 +65,7 @@ export const METRICS_LISTEN_DEFAULT = "127.0.0.1:9551";
 
 /** Adds the shared options. Each command passes its own `--listen`, because the defaults differ. */
 export function addServeOptions(command: Command, listen: Option): Command {
-  return command
+  command
     .hook("preAction", keepStopSignals)
     .addOption(
       option(
@@ -115,15 +113,9 @@ export function addServeOptions(command: Command, listen: Option): Command {
         "300s",
         parseDurationBetween("1ms", "365d"),
       ),
-    )
-    .addOption(limit("--max-seq-keys <n>", "maximum number of sequences", "maxKeys"))
-    .addOption(
-      limit("--max-seq-count <n>", "maximum number of sequence values per block", "maxCount"),
-    )
-    .addOption(
-      limit("--max-seq-batch-keys <n>", "maximum number of sequences per batch", "maxBatchKeys"),
-    )
-    .addOption(limit("--max-leases <n>", "maximum number of concurrent leases", "maxLeases"))
+    );
+  for (const each of LIMIT_FLAGS) command.addOption(createLimitOption(each));
+  return command
     .addOption(
       option(
         "--claims-max <n>",
@@ -234,7 +226,7 @@ export async function readServeFlags<Flags extends Omit<ServeFlags, "listen">>(
   if (flags.leaseTtlFloor > flags.leaseTtlCeiling) {
     throw usageError("--lease-ttl-floor must not exceed --lease-ttl-ceiling");
   }
-  return flags;
+  return { ...flags, limits: readLimits(command) };
 }
 
 function duration(
@@ -252,11 +244,15 @@ function parseRetention(text: string): number {
   throw new InvalidArgumentError(`"${text}" must be 0s or at least 1h.`);
 }
 
-function limit(flags: string, description: string, name: keyof OracleLimits): Option {
-  const { from, through } = LIMIT_RANGES[name];
-  const defaultValue = DEFAULT_LIMITS[name];
+function createLimitOption({ limit, flag, counts }: (typeof LIMIT_FLAGS)[number]): Option {
+  const { from, through } = LIMIT_RANGES[limit];
   return option(
-    flags,
-    `${description}; can be raised but never lowered (default: ${defaultValue})`,
+    `${flag} <n>`,
+    `maximum number of ${counts}; can be raised but never lowered (default: ${DEFAULT_LIMITS[limit]})`,
   ).argParser(parseWhole(from, through));
+}
+
+function readLimits(command: Command): GivenLimits {
+  const readFlag = (flag: string) => command.getOptionValue(new Option(flag).attributeName());
+  return Object.fromEntries(LIMIT_FLAGS.map(({ limit, flag }) => [limit, readFlag(flag)]));
 }

@@ -150,12 +150,7 @@ export function toServerOptions({
     acceptClockJump: flags.acceptClockJump,
     leaseTtlFloorMs: flags.leaseTtlFloor,
     leaseTtlCeilingMs: flags.leaseTtlCeiling,
-    limits: {
-      maxKeys: flags.maxSeqKeys,
-      maxCount: flags.maxSeqCount,
-      maxBatchKeys: flags.maxSeqBatchKeys,
-      maxLeases: flags.maxLeases,
-    },
+    limits: flags.limits,
     claims: {
       max: flags.claimsMax,
       retentionMs: flags.claimRetention,

@@ -4,7 +4,7 @@
  */
 
 import { nameOption } from "../base/option-names.ts";
-import { formatCount, formatElapsed, formatSmallSize } from "../format.ts";
+import { counted, formatCount, formatElapsed, formatSmallSize } from "../format.ts";
 import { findDeployment } from "../oracle/limit-options.ts";
 import { NEARLY_FULL } from "../oracle/rules/limits.ts";
 import { ARCHIVE_ADVICE } from "../server/rpc/archive-diagnosis.ts";
@@ -199,7 +199,7 @@ function checkState({ server, nowMs }: WarningInputs): readonly Warning[] {
   if (aheadMs > AHEAD_MS) {
     found.push(
       warning(
-        `timestamps are ${formatCount(aheadMs / 3_600_000)} hours ahead of this machine's clock`,
+        `timestamps are ${counted(Math.round(aheadMs / 3_600_000), "hour")} ahead of this machine's clock`,
         "Timestamps remain unique and increasing. A new leader starts above the longest lease; if no lease is that long, a node's clock is or was wrong.",
       ),
     );
@@ -261,7 +261,7 @@ function checkProcess(inputs: WarningInputs): readonly Warning[] {
   if (logLinesDropped > 0) {
     found.push(
       warning(
-        `${formatCount(logLinesDropped)} log lines were dropped in the last hour`,
+        `${counted(logLinesDropped, "log line was", "log lines were")} dropped in the last hour`,
         "The program that reads this process's output is too slow or has hung. Calls are still being served.",
       ),
     );

@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { U64_MAX } from "../../base/encoding/u64.ts";
 import { OracleError } from "../../base/errors.ts";
 import type { Disk } from "../../disk/disk.ts";
+import { counted } from "../../format.ts";
 import { type CommandItem, itemCodec } from "../../machine/feed.ts";
 import type { OracleTables, SequenceState } from "../../oracle/rules/state.ts";
 import { physicalMsOf, timestamp } from "../../oracle/rules/timestamp.ts";
@@ -75,7 +76,7 @@ export class ArchivedNumbers {
       if (isNew) lines.push(`sequence ${JSON.stringify(key)} begins in the archive, at ${first}`);
       if (missing <= 0n) continue;
       warnings.add(
-        `${missing} numbers of ${JSON.stringify(key)} from ${from} to ${next - 1n} are not in the archive. They were skipped, or went to getSeq or another machine, which may also have later numbers`,
+        `${counted(missing, "number")} of ${JSON.stringify(key)} from ${from} to ${next - 1n} ${missing === 1n ? "is" : "are"} not in the archive. Such numbers were skipped, or went to getSeq or another machine, which may also have later numbers`,
       );
     }
   }

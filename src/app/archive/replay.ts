@@ -4,7 +4,7 @@ import { OracleError } from "../../base/errors.ts";
 import { type Disk, listIfExists } from "../../disk/disk.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { guardStorage } from "../../disk/storage-error.ts";
-import { isoTime } from "../../format.ts";
+import { counted, isoTime } from "../../format.ts";
 import { applyCatalog, applyCommand } from "../../machine/apply.ts";
 import { listConsumers, restoreConsumer } from "../../machine/built-ins/cursors.ts";
 import {
@@ -232,7 +232,7 @@ class ArchiveReplay {
     const head = findHead(openRows(state, FEED_TABLE));
     const time = last === undefined ? "" : ` at ${isoTime(last.nowMs)}`;
     this.#lines.push(
-      `applied ${head.position - from.position} commands from ${directory}, through ${formatCursor(head)}${time}`,
+      `applied ${counted(head.position - from.position, "command")} from ${directory}, through ${formatCursor(head)}${time}`,
     );
   }
 

@@ -1,5 +1,5 @@
 /** Derives the status of a consumer from the replicated state, so that every node can report it. */
-import { formatElapsed } from "../../format.ts";
+import { counted, formatElapsed } from "../../format.ts";
 import type { Progress } from "../../machine/built-ins/cursors.ts";
 import {
   findHead,
@@ -53,7 +53,7 @@ export function listProblems(machine: string, status: ConsumerStatus): readonly 
     );
   } else if (lagMs >= CONSUMER_LIMITS.lagMs || retentionUsed >= CONSUMER_LIMITS.retentionUsed) {
     problems.push(
-      `${subject} is ${lag} changes and ${formatElapsed(lagMs)} behind, which is about ${Math.floor(100 * retentionUsed)} % of the feed's retention. At 100 %, it loses its cursor. Check its handler, or raise retentionBytes. ${removal}`,
+      `${subject} is ${counted(lag, "change")} and ${formatElapsed(lagMs)} behind, which is about ${Math.floor(100 * retentionUsed)} % of the feed's retention. At 100 %, it loses its cursor. Check its handler, or raise retentionBytes. ${removal}`,
     );
   }
   return problems;

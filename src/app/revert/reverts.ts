@@ -5,6 +5,7 @@ import type { Logger } from "../../base/logger.ts";
 import { CALL_OPTIONS, type CallLimits, callLimits } from "../../client/limits.ts";
 import type { Disk } from "../../disk/disk.ts";
 import { guardStorage } from "../../disk/storage-error.ts";
+import { counted } from "../../format.ts";
 import {
   checkVersion,
   classify,
@@ -129,14 +130,14 @@ export class Reverts {
     } catch (error) {
       if (result.restored === 0) throw error;
       // Every other code would promise that nothing has taken effect.
-      const detail = `${error instanceof OracleError ? error.detail : messageOf(error)}. The revert had already restored ${result.restored} rows, and is safe to repeat`;
+      const detail = `${error instanceof OracleError ? error.detail : messageOf(error)}. The revert had already restored ${counted(result.restored, "row")}, and is safe to repeat`;
       throw new OracleError("TSO_OUTCOME_UNKNOWN", detail, { cause: error });
     } finally {
       const { restored, conflictCount } = result;
       const cursor = formatCursor(request.cursor);
       this.#parts.logger.info(
         { event: "reverted", machine: machine.name, cursor, restored, conflictCount },
-        `restored ${restored} of the ${undos.size} rows that ${item.command} had changed`,
+        `restored ${restored} of the ${counted(undos.size, "row")} that ${item.command} had changed`,
       );
     }
   }

@@ -8,6 +8,7 @@ import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
 import { LogLimiter } from "../../base/log-limiter.ts";
+import { counted } from "../../format.ts";
 import { VOTERS_MAX } from "../../paxos/core/model/configuration.ts";
 import { exitCodeOf } from "../io/exit-codes.ts";
 import { type ChangeReport, FailedChange, RefusedChange, requestChange } from "./changes.ts";
@@ -178,7 +179,7 @@ function planPromotion({ id, isConnected, problem, lag }: MemberView): Step {
   if (lag === undefined || lag > PROMOTION_LAG_MAX) {
     return {
       type: "wait",
-      reason: `node ${id} is catching up${lag === undefined ? "" : `: it is ${lag} entries behind`}`,
+      reason: `node ${id} is catching up${lag === undefined ? "" : `: it is ${counted(lag, "entry", "entries")} behind`}`,
     };
   }
   return { type: "promote", id };

@@ -1,5 +1,6 @@
 /** The output of `tsoracle admin members` and `tsoracle admin capabilities`. */
 
+import { counted } from "../../format.ts";
 import { formatColumns } from "../io/columns.ts";
 import { print } from "../io/print.ts";
 import { formatMachines } from "../status/machines.ts";
@@ -61,7 +62,7 @@ function describeState({ isConnected, problem, lag, leads }: MemberView): string
   if (leads) return "leads";
   if (!isConnected) return `not connected${problem === undefined ? "" : `: ${problem}`}`;
   if (lag === undefined) return "connected";
-  return lag === 0 ? "has the whole log" : `lacks ${lag} entries`;
+  return lag === 0 ? "has the whole log" : `lacks ${counted(lag, "entry", "entries")}`;
 }
 
 /**

@@ -5,6 +5,7 @@ import { messageOf, OracleError } from "../../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { formatKeySize } from "../../client/arguments.ts";
 import { claimPages, sequencePages } from "../../client/pages.ts";
+import { counted } from "../../format.ts";
 import type { Sequence } from "../../gen/tsoracle/node/v1/node.ts";
 import {
   claimLine,
@@ -207,7 +208,7 @@ async function initFrom(file: string, flags: InitFlags): Promise<void> {
     return initSequences(calls, name, sequences);
   });
   await print(flags, { sequences: sequences.length, set, before }, [
-    `${sequences.length} sequences: ${set} set, ${before} already set`,
+    `${counted(sequences.length, "sequence")}: ${set} set, ${before} already set`,
   ]);
 }
 

@@ -1,6 +1,7 @@
 /** Reads the files of a stopped node for `tsoracle doctor`. */
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
+import { counted } from "../../format.ts";
 import { inspectFileDirectory } from "../../oracle/drivers/file.ts";
 import { formatBallot } from "../../paxos/core/model/ballot.ts";
 import { membersOf } from "../../paxos/node/member-addresses.ts";
@@ -166,7 +167,7 @@ async function inspectSingleNode(directory: string): Promise<Inspection> {
       kind: "single node",
       epoch: `${epoch}`,
       "high water": `${highWater} ms`,
-      holds: `${sequences} sequences, ${leases} leases`,
+      holds: `${counted(sequences, "sequence")}, ${counted(leases, "lease")}`,
       ...formatFileRows(files),
     },
   };
@@ -182,7 +183,7 @@ function formatFileRows({
   readonly torn: boolean;
 }): Readonly<Record<string, string>> {
   return {
-    files: `${frames} frames, in ${segments.first === segments.last ? `segment ${segments.first}` : `segments ${segments.first} to ${segments.last}`}`,
+    files: `${counted(frames, "frame")}, in ${segments.first === segments.last ? `segment ${segments.first}` : `segments ${segments.first} to ${segments.last}`}`,
     end: torn
       ? "an incomplete write from a crash; it was never acknowledged, and the next start removes it"
       : "clean",

@@ -3,6 +3,7 @@ import type { Command } from "commander";
 import type { ReplayOptions } from "../../app/archive/replay.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import { invariant } from "../../base/invariant.ts";
+import { counted } from "../../format.ts";
 import type { Imported } from "../../recovery/import.ts";
 import { sequenceLine } from "../../recovery/lists/lines.ts";
 import type { Restored } from "../../recovery/plan.ts";
@@ -188,7 +189,7 @@ export function addImport(program: Command): void {
       await print(flags, { file, ...named, ...counts, ...report?.value }, [
         changes.length === 0 && imported.machines === undefined
           ? `${describeLocation(location)} already has everything in ${inputName(source)}; nothing was changed`
-          : `imported ${inputName(source)} into ${describeLocation(location)}: ${sequences.length} sequences and ${leases} leases were ${describeEffect(imported)}`,
+          : `imported ${inputName(source)} into ${describeLocation(location)}: ${counted(sequences.length, "sequence")} and ${counted(leases, "lease")} were ${describeEffect(imported)}`,
         ...(report?.lines ?? []),
       ]);
     });
@@ -223,7 +224,7 @@ async function importRunning(file: string, flags: ImportFlags): Promise<void> {
   const { importIntoRunning } = await import("./import-running.ts");
   const { set, before } = await importIntoRunning(file, flags);
   await print(flags, { file, endpoints, sequences: set + before, set, before }, [
-    `imported ${inputName(file)} into ${endpoints.join(", ")}: ${set} sequences were set, ${before} were already set`,
+    `imported ${inputName(file)} into ${endpoints.join(", ")}: ${counted(set, "sequence was", "sequences were")} set, ${counted(before, "was", "were")} already set`,
   ]);
 }
 
@@ -308,7 +309,7 @@ export function addBackup(program: Command): void {
       const at = new Date(exportedAtMs).toISOString();
       const value = { file, at, ...running, ...holds, bytes, sha256, machines };
       await printAlongside(file, flags, { ...value, ...(leftOut.length > 0 && { leftOut }) }, [
-        `backed up ${flags.endpoints.join(", ")} to ${outputName(file)}: ${holds.sequences} sequences, ${holds.leases} leases, high water ${holds.highWater} ms, ${bytes} bytes`,
+        `backed up ${flags.endpoints.join(", ")} to ${outputName(file)}: ${counted(holds.sequences, "sequence")}, ${counted(holds.leases, "lease")}, high water ${holds.highWater} ms, ${bytes} bytes`,
         `the state ${running?.entry === undefined ? "" : `after entry ${running.entry} of cluster ${running.clusterId}, `}at ${at}`,
         `sha256 ${sha256}`,
         ...describeMachines(machines, leftOut),

@@ -5,7 +5,7 @@
  */
 
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
-import { isoTime } from "../../format.ts";
+import { counted, isoTime } from "../../format.ts";
 import type { OracleTables } from "../../oracle/rules/state.ts";
 import { physicalMsOf } from "../../oracle/rules/timestamp.ts";
 import { applicationError, readImportable } from "../../recovery/import.ts";
@@ -48,7 +48,7 @@ function checkClaims(file: string, { claims: { count, forgottenMs } }: OracleTab
   if (count === 0 && forgottenMs === 0) return;
   const has =
     count > 0
-      ? `${count} claims`
+      ? `${counted(count, "claim")}`
       : `a record of claims that expired through ${isoTime(forgottenMs)}`;
   throw new ExitError(
     EXIT.notApplied,
@@ -62,7 +62,7 @@ function checkLeases(file: string, tables: OracleTables): void {
   const last = [...tables.leases()].reduce((ms, { expiresAtMs }) => Math.max(ms, expiresAtMs), 0);
   throw new ExitError(
     EXIT.notApplied,
-    `${file} has ${tables.leaseCount} leases, which cannot be imported into a running server. ${NEW_CLUSTER}. ` +
+    `${file} has ${counted(tables.leaseCount, "lease")}, which cannot be imported into a running server. ${NEW_CLUSTER}. ` +
       `Leases from Rust tsoracle expire by the wall clock, so for those you can also retry after ${isoTime(last)}`,
   );
 }

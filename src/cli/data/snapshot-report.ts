@@ -4,6 +4,7 @@ import { OracleError } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { SnapshotReader } from "../../disk/snapshot-format.ts";
+import { counted } from "../../format.ts";
 import { isLogDirectory } from "../../paxos/storage/directory.ts";
 import { withStoppedLog } from "../../paxos/storage/offline/stopped-log.ts";
 import { StateFileReader } from "../../recovery/backup-file.ts";
@@ -52,7 +53,11 @@ async function inspectDirectory(directory: string): Promise<Inspection> {
       unusable,
       compactedThrough: image?.compactedThrough,
     },
-    lines: [`node ${node}: ${snapshots.length} snapshots, ${begins}`, ...lines, ...unusable],
+    lines: [
+      `node ${node}: ${counted(snapshots.length, "snapshot")}, ${begins}`,
+      ...lines,
+      ...unusable,
+    ],
     fault: describeUnusable(snapshots, unusable),
   };
 }
@@ -64,7 +69,7 @@ export function describeUnusable(
 ): string | undefined {
   return unusable.length === 0
     ? undefined
-    : `${unusable.length} of ${unusable.length + usable.length} snapshots cannot be used: ${unusable[0]}`;
+    : `${unusable.length} of ${counted(unusable.length + usable.length, "snapshot")} cannot be used: ${unusable[0]}`;
 }
 
 /**
@@ -91,7 +96,7 @@ async function inspectFile(path: string): Promise<Inspection> {
     return {
       report: { kind: "snapshot", bytes, chunks, largest, sha256 },
       lines: [
-        `a snapshot: ${chunks} chunks, the largest has ${largest} bytes, ${bytes} bytes in total`,
+        `a snapshot: ${counted(chunks, "chunk")}, the largest has ${largest} bytes, ${bytes} bytes in total`,
         `sha256 ${sha256}`,
         "ok: all chunk checksums are valid",
       ],
@@ -111,7 +116,7 @@ async function inspectFile(path: string): Promise<Inspection> {
       sha256,
     },
     lines: [
-      `${running === undefined ? "an exported state" : "a backup of a running server"}: ${head.sequences} sequences, ${head.leases} leases, high water ${head.highWater} ms`,
+      `${running === undefined ? "an exported state" : "a backup of a running server"}: ${counted(head.sequences, "sequence")}, ${counted(head.leases, "lease")}, high water ${head.highWater} ms`,
       `exported at ${new Date(head.exportedAtMs).toISOString()}${entry}, ${bytes} bytes, sha256 ${sha256}`,
       ...(machines === undefined ? [] : [`machines: ${machines.join(", ")}`]),
       "ok: the entire file can be read",

@@ -6,7 +6,7 @@ import { EPOCH_ZERO, type Epoch, epochParts } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import type { OracleClient } from "../../client/index.ts";
-import { isoTime } from "../../format.ts";
+import { counted, isoTime } from "../../format.ts";
 import { physicalMsOf } from "../../oracle/rules/timestamp.ts";
 import { unescapeKey } from "../../recovery/lists/lines.ts";
 import { decodeText } from "../../recovery/lists/text-encoding.ts";
@@ -194,7 +194,7 @@ async function report(
       untouched,
     },
     [
-      `${receipt} has the next values of ${next.size} sequences, ${asked} of them fetched by this run`,
+      `${receipt} has the next values of ${counted(next.size, "sequence")}, ${asked} of them fetched by this run`,
       `timestamps resume after ${isoTime(highWater)}`,
       ...unused.map(
         ({ key, count, next: value }) =>
@@ -213,7 +213,7 @@ async function report(
 
 function formatKeys(keys: readonly string[]): string {
   const named = keys.slice(0, SHOWN_MAX).map((key) => JSON.stringify(key));
-  return `${named.join(", ")}${keys.length > SHOWN_MAX ? ` and ${keys.length - SHOWN_MAX} others` : ""}`;
+  return `${named.join(", ")}${keys.length > SHOWN_MAX ? ` and ${counted(keys.length - SHOWN_MAX, "other")}` : ""}`;
 }
 
 /**

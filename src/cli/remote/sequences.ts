@@ -4,6 +4,7 @@ import { messageOf } from "../../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { formatKeySize } from "../../client/arguments.ts";
 import { sequencePages } from "../../client/pages.ts";
+import { counted } from "../../format.ts";
 import type { Sequence } from "../../gen/tsoracle/node/v1/node.ts";
 import { Status, statusName } from "../../grpc/core/status.ts";
 import { findDeployment, findLimitFlag, nameLimit } from "../../oracle/limit-options.ts";
@@ -59,7 +60,7 @@ export async function initSequences(
     if (admitted === 0) throw error;
     throw new ExitError(
       EXIT.unknown,
-      `${messageOf(error)}. At least ${set} of ${open.length} sequences were set: run the same command again to resume`,
+      `${messageOf(error)}. At least ${set} of ${counted(open.length, "sequence was", "sequences were")} set: run the same command again to resume`,
     );
   }
   return { set, before: lines.length - open.length };
@@ -88,10 +89,11 @@ async function validateLines(
   });
   if (refused.length > 0) {
     const named = refused.slice(0, SHOWN_MAX).join("\n");
-    const others = refused.length > SHOWN_MAX ? `\nand ${refused.length - SHOWN_MAX} others` : "";
+    const others =
+      refused.length > SHOWN_MAX ? `\nand ${counted(refused.length - SHOWN_MAX, "other")}` : "";
     throw new ExitError(
       EXIT.notApplied,
-      `${named}${others}\n${refused.length} of ${lines.length} lines were rejected, and nothing was changed`,
+      `${named}${others}\n${refused.length} of ${counted(lines.length, "line was", "lines were")} rejected, and nothing was changed`,
     );
   }
   const created = lines.filter(({ key }) => !known.has(key)).length;
@@ -105,7 +107,7 @@ async function validateLines(
       deployment === "server" ? findLimitFlag("maxKeys") : nameLimit("maxKeys", deployment);
     throw new ExitError(
       EXIT.notApplied,
-      `the file has ${created} new sequences, but the server already has ${sequences} of at most ${maxSequences} (${option}). Nothing was changed`,
+      `the file has ${counted(created, "new sequence")}, but the server already has ${sequences} of at most ${maxSequences} (${option}). Nothing was changed`,
     );
   }
   return lines.filter(({ key, next }) => known.get(key)?.first !== next);

@@ -2,7 +2,7 @@
 import type { Command } from "commander";
 import { ERROR_OUTCOMES, type ErrorCode, OracleError } from "../../base/errors.ts";
 import { EXIT, ExitError } from "../../base/exit-codes.ts";
-import { isoTime } from "../../format.ts";
+import { counted, isoTime } from "../../format.ts";
 import type { RevertRequest, RevertResult } from "../../gen/tsoracle/node/v1/node.ts";
 import { Status } from "../../grpc/core/status.ts";
 import { formatColumns } from "../io/columns.ts";
@@ -61,7 +61,7 @@ async function revert(machine: string, cursor: string, flags: RevertFlags): Prom
     key: formatValue(decodeKey(each.table, each.key)),
   }));
   const lines = [
-    `${dryRun ? "would restore" : "restored"} ${restored} rows of ${command} at ${time}; ${alreadyRestored} already restored, ${conflictCount} in conflict`,
+    `${dryRun ? "would restore" : "restored"} ${counted(restored, "row")} of ${command} at ${time}; ${alreadyRestored} already restored, ${conflictCount} in conflict`,
     ...numbers.map(({ key, start, count }) => `it took ${count} from ${start} of ${key}`),
   ];
   if (conflictCount > 0) {

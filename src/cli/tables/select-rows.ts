@@ -2,6 +2,7 @@
 import { types } from "node:util";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { invariant } from "../../base/invariant.ts";
+import { counted } from "../../format.ts";
 import { type MachineState, openRows } from "../../machine/state.ts";
 import { findProblem, type IndexSpec, listSpecs } from "../../machine/tables/catalog.ts";
 import { decodeRow, keyOfEntry } from "../../machine/tables/indexes.ts";
@@ -41,7 +42,7 @@ export function selectRows(state: MachineState, query: IndexQuery, reporter: Rep
     const row = Object(decodeRow(readRow(key)));
     return fields.slice(0, prefix.length).map((field) => row[field]);
   };
-  const unindexed = `${rows.size - entries.size} of the ${rows.size} rows of ${table} are not in index ${name}, because ${fields.join(" or ")} is null or missing`;
+  const unindexed = `${rows.size - entries.size} of the ${counted(rows.size, "row")} of ${table} are not in index ${name}, because ${fields.join(" or ")} is null or missing`;
   const [first] = entries.entries();
   if (first === undefined) throw new ExitError(EXIT.failed, unindexed);
   const keys: Position[] = [];

@@ -2,6 +2,7 @@
 import { existsSync } from "node:fs";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { usageError } from "../../base/exit-codes.ts";
+import { counted } from "../../format.ts";
 import { silentReporter } from "../../recovery/reporter.ts";
 import { createUntilOption } from "../archive/archive.ts";
 import { formatColumns } from "../io/columns.ts";
@@ -191,7 +192,7 @@ async function exportTable(
   await writeText(file, lines);
   if (file !== "-") {
     await print(flags, { file, format, rows: rows.size, entry }, [
-      `exported ${rows.size} rows of ${table} to ${file}${entry === undefined ? "" : `, as of entry ${entry}`}`,
+      `exported ${counted(rows.size, "row")} of ${table} to ${file}${entry === undefined ? "" : `, as of entry ${entry}`}`,
     ]);
   }
 }

@@ -1,6 +1,7 @@
 /** Finds keys that a spreadsheet, a database export or a wrong encoding has probably changed. */
 
 import { usageError } from "../../base/exit-codes.ts";
+import { counted } from "../../format.ts";
 import type { NamedLines } from "./lines.ts";
 
 export const GARBLED = "contains U+FFFD, which replaces bytes that are not UTF-8";
@@ -54,7 +55,8 @@ export function refuseSimilarKeys(
     ];
   });
   if (faults.length === 0) return;
-  const others = faults.length > SHOWN_MAX ? [`and ${faults.length - SHOWN_MAX} others`] : [];
+  const others =
+    faults.length > SHOWN_MAX ? [`and ${counted(faults.length - SHOWN_MAX, "other")}`] : [];
   throw usageError(
     [
       ...faults.slice(0, SHOWN_MAX),

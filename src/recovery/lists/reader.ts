@@ -2,6 +2,7 @@
 import { encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { U64_MAX } from "../../base/encoding/u64.ts";
 import { usageError } from "../../base/exit-codes.ts";
+import { counted } from "../../format.ts";
 import { LIMIT_RANGES } from "../../oracle/rules/limits.ts";
 import {
   checkValuesAreNext,
@@ -107,7 +108,7 @@ function checkIsComplete(list: List, problem: Problem): void {
   if (footer !== undefined && footer.count !== data.length) {
     throw problem(
       footer.line,
-      `the footer reports ${footer.count} rows, but ${data.length} were read as sequences: export the list again, or delete this line if you have edited the list`,
+      `the footer reports ${counted(footer.count, "row")}, but ${counted(data.length, "was read as a sequence", "were read as sequences")}: export the list again, or delete this line if you have edited the list`,
     );
   }
   // `seq list` terminates every line. Two-column lists are exempt, as they may be hand-written.
@@ -223,6 +224,8 @@ function describeLayout(name: string, list: List): string | undefined {
     `${name}: read as ${width === 2 ? "key" : "key, first value"} and ${list.values} value, separated by ${SEPARATORS.get(separator)}`,
     header === undefined ? "no header" : `${quote(header)} is the header`,
     ...titles.slice(0, SHOWN_MAX).map((title) => `${quote(title)} is a title`),
-    ...(titles.length > SHOWN_MAX ? [`${titles.length - SHOWN_MAX} more lines are titles`] : []),
+    ...(titles.length > SHOWN_MAX
+      ? [counted(titles.length - SHOWN_MAX, "more line is a title", "more lines are titles")]
+      : []),
   ].join("; ");
 }

@@ -11,6 +11,7 @@ import { nodeDisk } from "../../disk/node-disk.ts";
 import { SnapshotReader } from "../../disk/snapshot-format.ts";
 import { envelopePart } from "../../envelope/envelope.ts";
 import { frameCodec } from "../../envelope/frame.ts";
+import { counted } from "../../format.ts";
 import type { StateMachine } from "../../log.ts";
 import { StoredMachine } from "../../machine/stored-machine.ts";
 import { readFileDirectory } from "../../oracle/drivers/file.ts";
@@ -57,7 +58,7 @@ export interface ReplayMachines {
 }
 
 export function describeContents({ sequenceCount, leaseCount, highWater }: OracleTables): string {
-  return `${sequenceCount} sequences, ${leaseCount} leases, high water ${highWater} ms`;
+  return `${counted(sequenceCount, "sequence")}, ${counted(leaseCount, "lease")}, high water ${highWater} ms`;
 }
 
 export function describePosition({
@@ -71,7 +72,7 @@ export function describePosition({
   if (undecided === 0) return `${place}; other nodes may have later entries`;
   return withUndecided
     ? `${place}, including ${undecided} that may be undecided; other nodes may have later entries`
-    : `${place}; this disk has ${undecided} later entries that may be decided, and other nodes may have more`;
+    : `${place}; this disk has ${counted(undecided, "later entry", "later entries")} that may be decided, and other nodes may have more`;
 }
 
 export function describeUnreplayed(unreplayed: readonly string[]): string {

@@ -3,7 +3,7 @@
 import { LogLimiter } from "../../base/log-limiter.ts";
 import type { Logger } from "../../base/logger.ts";
 import { nameOption } from "../../base/option-names.ts";
-import { isoTime } from "../../format.ts";
+import { counted, isoTime } from "../../format.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import { BATCH_MAX } from "../../oracle/rules/batches.ts";
 import type { Claim } from "../../oracle/rules/claims/claim.ts";
@@ -150,5 +150,5 @@ function formatKeptMessage(kept: number, { clock, wallMs, retentionMs }: Times):
     clock - wallMs > CLOCK_TOLERANCE * retentionMs
       ? `The stored clock reads ${isoTime(clock)} and this machine's clock reads ${isoTime(wallMs)}, so one of them is or was wrong. The claims are kept until the difference is within a tenth of ${nameOption("--claim-retention")}; raise that option or ${nameOption("--claims-max")}`
       : `They are dropped once their dates are half of ${nameOption("--claim-retention")} in the past. A claim without a date counts from when retention was turned on`;
-  return `${kept} expired claims are kept, because dropping them would make the server refuse new claims with recent dates. ${cause}`;
+  return `${counted(kept, "expired claim is", "expired claims are")} kept, because dropping them would make the server refuse new claims with recent dates. ${cause}`;
 }

@@ -122,7 +122,7 @@ describe("a file of sequences", () => {
     const args = ["seq", "init", "--from", "-", "--endpoints", address];
     expect(await processes.start(args, { wrapper }).ended).toMatchObject({
       code: 0,
-      stdout: "1 sequences: 1 set, 0 already set\n",
+      stdout: "1 sequence: 1 set, 0 already set\n",
     });
   });
 

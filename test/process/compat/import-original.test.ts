@@ -97,7 +97,7 @@ test("a running cluster imports the receipt once its clock has passed the old se
   };
   expect(await imported(receipt(now, [lease]))).toMatchObject({
     code: 3,
-    stderr: expect.stringContaining("has 1 leases, which cannot be imported into a running server"),
+    stderr: expect.stringContaining("has 1 lease, which cannot be imported into a running server"),
   });
   const file = receipt(now - 1_000);
   for (const counts of ["2 sequences were set, 0", "0 sequences were set, 2"]) {

@@ -63,7 +63,7 @@ test("the new server continues its sequences and leases, with higher timestamps"
   const server = processes.start(serve(directory));
   const client = connect(await server.serving());
   expect(server.stderr).toContain(
-    `took over ${directory} from Rust tsoracle: 2 sequences, 1 leases, high water ${highWater} ms.`,
+    `took over ${directory} from Rust tsoracle: 2 sequences, 1 lease, high water ${highWater} ms.`,
   );
   expect(await client.getSeq("orders")).toMatchObject({ start: 7n });
   expect(await client.getSeq("Köln", 9)).toMatchObject({ start: BIG });
@@ -133,6 +133,6 @@ test.each(["takeover/kept", "takeover/sealed", "takeover/written"])(
     expect(killed).toMatchObject({ signal: "SIGKILL", stdout: "" });
     const server = processes.start(serve(directory));
     expect(await connect(await server.serving()).getSeq("orders")).toMatchObject({ start: 7n });
-    expect(server.stderr).toContain("from Rust tsoracle: 2 sequences, 1 leases, high water");
+    expect(server.stderr).toContain("from Rust tsoracle: 2 sequences, 1 lease, high water");
   },
 );

@@ -115,7 +115,7 @@ test("rows, numbers, timestamps and the archive itself continue after a restore"
     "--skip=10",
   ]);
   expect(stdout).toContain('"invoices" from 6 to 16');
-  expect(stdout).toContain('1 numbers of "invoices" from 1 to 5');
+  expect(stdout).toContain('1 number of "invoices" from 1 to 5');
   expect(stdout).not.toContain("added or raised");
 });
 

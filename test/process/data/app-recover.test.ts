@@ -49,7 +49,7 @@ test("offline commands read effects without any code, and an earlier release ref
     leftOut: ["ledger"],
   });
   const { stdout } = await runInProcess(["doctor", "--data-dir", directory]);
-  expect(stdout).toContain("1 sequences");
+  expect(stdout).toContain("1 sequence");
   expect(stdout).not.toContain("not replayed");
 
   const earlier = [unpackReleasedBuild(createRoot(), "417c71f9"), "export", join(root, "earlier")];

@@ -113,7 +113,7 @@ test("a write between two batches stops the revert, and stays", async () => {
     .waitFor(({ shop }) => shop.items.size > 0)
     .then(() => write([1_999, { note: "later" }]));
   await expect(node.revert("shop", cursor)).rejects.toThrow(
-    /OUTCOME_UNKNOWN.*items 1999 \(changed\).*already restored 1500 rows/,
+    /OUTCOME_UNKNOWN.*items 1999 \(changed\).*already restored 1,500 rows/,
   );
   await later;
   expect(await node.revert("shop", cursor, { skipConflicts: true })).toMatchObject({
@@ -191,7 +191,7 @@ test("the command line finds the node with the archive, and reports conflicts", 
   expect(await revert("shops", cursor)).toMatchObject({ code: 2 });
   expect(await revert("shop", "42")).toMatchObject({ code: 2 });
   expect((await revert("shop", cursor, "--dry-run")).stdout).toMatch(
-    /would restore 1 rows.*items +1 +changed.*needs --skip-conflicts/s,
+    /would restore 1 row.*items +1 +changed.*needs --skip-conflicts/s,
   );
   expect(await revert("shop", cursor)).toMatchObject({
     code: 3,

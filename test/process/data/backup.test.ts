@@ -30,7 +30,7 @@ async function backup(server: Server): Promise<string> {
   const file = inNew("oracle.backup");
   expect(await run("backup", file, "--endpoints", server.address)).toMatchObject({
     code: 0,
-    stdout: expect.stringMatching(/^backed up .*: 2 sequences, 1 leases, .*\nthe state at 20/),
+    stdout: expect.stringMatching(/^backed up .*: 2 sequences, 1 lease, .*\nthe state at 20/),
     stderr: "",
   });
   return file;
@@ -105,7 +105,7 @@ test("a backup goes through pipes completely, or the command fails", async () =>
   expect(await shell('"$@" backup - | "$@" import - --data-dir new --skip 5')).toMatchObject({
     code: 0,
     stdout: expect.stringMatching(/^imported standard input into new: .*\ninvoices\t0\t6\n$/s),
-    stderr: expect.stringMatching(/^backed up \S+ to standard output: 1 sequences/),
+    stderr: expect.stringMatching(/^backed up \S+ to standard output: 1 sequence/),
   });
   const saved = await shell('"$@" backup - --json > saved');
   expect(JSON.parse(saved.stderr).bytes).toBe(readFileSync(join(cwd, "saved")).length);
@@ -144,7 +144,7 @@ test("a backup is never mistaken for an export, even by the first release", asyn
   expect(existsSync(directory)).toBe(false);
   expect(await run("snapshot", "inspect", file)).toMatchObject({
     code: 0,
-    stdout: expect.stringMatching(/^a backup of a running server: 2 sequences, 1 leases/),
+    stdout: expect.stringMatching(/^a backup of a running server: 2 sequences, 1 lease/),
   });
 });
 

@@ -141,7 +141,7 @@ describe.concurrent("doctor on an intact directory", () => {
     const { code, stdout } = await doctor(directory);
     expect(code).toBe(0);
     expect(stdout).toMatch(/^kind {9}single node$/m);
-    expect(stdout).toMatch(/^holds {8}1 sequences, 0 leases$/m);
+    expect(stdout).toMatch(/^holds {8}1 sequence, 0 leases$/m);
     expect(stdout).toMatch(/^ok: /m);
   });
 
@@ -195,7 +195,7 @@ describe.concurrent("doctor on an unusable directory", () => {
     expect(stdout).toMatch(/^log {10}entries 1 to 41, decided through 41$/m);
     expect(stdout).not.toMatch(/^ok: /m);
     expect(stderr).toBe(
-      `error: 1 of 1 snapshots cannot be used: ${data}: its checksum does not match\n`,
+      `error: 1 of 1 snapshot cannot be used: ${data}: its checksum does not match\n`,
     );
   });
 

@@ -217,7 +217,7 @@ describe.skipIf(await isRocksdbMissing())("with RocksDB installed", () => {
       return ended.stdout;
     };
     expect(await run("tables", "export", "ledger", "invoices")).toContain('"key":"a"');
-    expect(await run("doctor")).toContain("1 sequences");
+    expect(await run("doctor")).toContain("1 sequence");
     expect(await run("recover", "--nothing-is-missing")).toContain('storage: "wal"');
     await expect(start({ ...placeOf(1), storage: "rocksdb" })).rejects.toThrow(/"wal".* recovered/);
     expect(await (await start(placeOf(1))).machines.ledger.issue("d")).toBe(3n);

@@ -218,7 +218,7 @@ test("a node on RocksDB also moves, and damage from a bad sector is detected and
   expect(await processes.run(["doctor", "--data-dir", dataDir])).toMatchObject({
     ...damaged,
     stdout: expect.stringMatching(
-      /^state {8}1 sequences, 0 leases, high water \d+ ms, after entry/m,
+      /^state {8}1 sequence, 0 leases, high water \d+ ms, after entry/m,
     ),
   });
   expect(await nodes.setAddresses(1, moved)).toMatchObject({ code: 0 });

@@ -54,7 +54,7 @@ describe.concurrent("an exported oracle", () => {
     const { code, stdout } = await processes.run(["import", "--data-dir", directory, exported]);
     expect(code).toBe(0);
     expect(stdout).toBe(
-      `imported ${exported} into ${directory}: 1 sequences and 1 leases were added or raised\n`,
+      `imported ${exported} into ${directory}: 1 sequence and 1 lease were added or raised\n`,
     );
     const again = await processes.run(["import", "--data-dir", directory, exported]);
     expect(again.stdout).toBe(
@@ -92,7 +92,7 @@ describe.concurrent("an exported oracle", () => {
     const { code, stdout } = await processes.run(["snapshot", "inspect", exported]);
     expect(code).toBe(0);
     expect(stdout).toMatch(
-      /^an exported state: 1 sequences, 1 leases, high water \d+ ms\nexported at .*, \d+ bytes, sha256 [0-9a-f]{64}\nok: the entire file can be read\n$/,
+      /^an exported state: 1 sequence, 1 lease, high water \d+ ms\nexported at .*, \d+ bytes, sha256 [0-9a-f]{64}\nok: the entire file can be read\n$/,
     );
     const json = JSON.parse(
       (await processes.run(["snapshot", "inspect", exported, "--json"])).stdout,
@@ -223,7 +223,7 @@ describe.concurrent("the directory of a node of the log", () => {
     const { code, stdout } = await processes.run(["snapshot", "inspect", directory]);
     expect(code).toBe(0);
     expect(stdout).toMatch(
-      /^node 4: 1 snapshots, the log begins after entry 0\n(ab){16} {2}through entry 3, configuration 1, \d+ bytes, sha256 [0-9a-f]{64}\n$/,
+      /^node 4: 1 snapshot, the log begins after entry 0\n(ab){16} {2}through entry 3, configuration 1, \d+ bytes, sha256 [0-9a-f]{64}\n$/,
     );
     const file = join(directory, "snapshots", `${"ab".repeat(16)}.data`);
     const one = await processes.run(["snapshot", "inspect", file]);
@@ -236,7 +236,7 @@ describe.concurrent("the directory of a node of the log", () => {
     refusedWith(
       await processes.run(["snapshot", "inspect", directory]),
       1,
-      /1 of 1 snapshots cannot be used: .*its checksum does not match/,
+      /1 of 1 snapshot cannot be used: .*its checksum does not match/,
     );
     refusedWith(
       await processes.run(["snapshot", "inspect", used]),

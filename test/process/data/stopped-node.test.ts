@@ -11,7 +11,7 @@ import { Processes } from "../../support/processes/server-process.ts";
 const CLUSTER = fileURLToPath(
   new URL("../../fixtures/released/4bad028/cluster.tar.gz", import.meta.url),
 );
-const HOLDS = "3 sequences, 1 leases, high water 1797613352324 ms";
+const HOLDS = "3 sequences, 1 lease, high water 1797613352324 ms";
 const PLACE = "after entry 11; other nodes may have later entries";
 
 const processes = new Processes();

@@ -169,7 +169,7 @@ describe.skipIf(isMissing("etcd"))("the commands for servers on etcd", () => {
     const next = (await granted("invoices")) + 5n;
     await stopAll();
     const saved = await onEtcd("export", exported);
-    expect(saved).toMatchObject({ code: 0, stdout: expect.stringContaining("1 sequences") });
+    expect(saved).toMatchObject({ code: 0, stdout: expect.stringContaining("1 sequence") });
     const directory = join(processes.directory(), "single");
     const single = await processes.run(["import", exported, "--data-dir", directory]);
     expect(single).toMatchObject({ code: 0 });
@@ -177,11 +177,11 @@ describe.skipIf(isMissing("etcd"))("the commands for servers on etcd", () => {
     const elsewhere = ["import", exported, "--etcd-prefix", "/other/"];
     expect(await onEtcd(...elsewhere)).toMatchObject({
       code: 0,
-      stdout: expect.stringContaining("1 sequences and 0 leases were added or raised"),
+      stdout: expect.stringContaining("1 sequence and 0 leases were added or raised"),
     });
     expect((await onEtcd(...elsewhere)).stdout).toContain("nothing was changed");
     const listed = await onEtcd("doctor", "--etcd-prefix", "/other/");
-    expect(listed).toMatchObject({ code: 0, stdout: expect.stringContaining("1 sequences") });
+    expect(listed).toMatchObject({ code: 0, stdout: expect.stringContaining("1 sequence") });
 
     await startAll();
     expect(await granted("invoices")).toBe(next);

@@ -9,7 +9,7 @@ import { OracleTables } from "../../../src/oracle/rules/state.ts";
 
 test.each([
   [
-    "1 claims",
+    "1 claim",
     { type: "claim", key: "k", name: "order-1", claim: { first: 0n, count: 1, atMs: 1 } },
   ],
   ["claims that expired through 1970-01-01", { type: "claims-forgotten", throughMs: 5 }],

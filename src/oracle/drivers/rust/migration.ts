@@ -23,6 +23,7 @@ import { createJournal } from "../../../disk/journal.ts";
 import { nodeDisk } from "../../../disk/node-disk.ts";
 import { listSegments } from "../../../disk/recovery.ts";
 import { guardStorage } from "../../../disk/storage-error.ts";
+import { counted } from "../../../format.ts";
 import type { OracleTables } from "../../rules/state.ts";
 import { REMEDY, readLockedFileDirectory } from "../file.ts";
 import { frameOf } from "../file-ops.ts";
@@ -156,7 +157,7 @@ function describeTakeover(
   { sequenceCount, leaseCount, highWater }: OracleTables,
 ): string {
   return (
-    `took over ${directory} from Rust tsoracle: ${sequenceCount} sequences, ${leaseCount} leases, high water ${highWater} ms. ` +
+    `took over ${directory} from Rust tsoracle: ${counted(sequenceCount, "sequence")}, ${counted(leaseCount, "lease")}, high water ${highWater} ms. ` +
     `The old files are preserved as *${kept("")}; reverting to them is safe only until this server grants a value`
   );
 }

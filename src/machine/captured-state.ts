@@ -1,7 +1,7 @@
 /** The state of a machine while its snapshot is written. */
 import { cloneState, encodeState, type MachineState } from "./state.ts";
 
-/** It shares its rows with the live state, so it keeps every row that is replaced in the heap. */
+/** A copy that shares its rows with the live state, and so keeps every replaced row in the heap. */
 export class CapturedState {
   #remaining: IterableIterator<Uint8Array>;
   #writtenBytes = 0;
@@ -17,7 +17,9 @@ export class CapturedState {
     }
   }
 
-  /** Encodes the rest in one step, which frees those rows, if the writes so far require that. */
+  /**
+   * Counts a write. After too many, it encodes all remaining chunks, which frees the replaced rows.
+   */
   onWritten(bytes: number, isTooMuch: (bytes: number) => boolean): void {
     this.#writtenBytes += bytes;
     if (!this.#isInHeap || !isTooMuch(this.#writtenBytes)) return;

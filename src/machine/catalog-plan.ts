@@ -24,17 +24,17 @@ import { decodeWrites } from "./tables/writes.ts";
 /** The indexes and the feed retention that one member declares. */
 export interface Declared {
   readonly indexes: readonly IndexSpec[];
-  /** 0 without a feed. */
+  /** The feed's retention, or 0 without a feed. */
   readonly retentionBytes: number;
 }
 
 export interface CatalogParts {
-  /** One for each member. For a part that it lacks, the member needs what the catalog has. */
+  /** The declarations of each member. An unknown part counts as whatever the catalog has. */
   readonly members: readonly Partial<Declared>[];
   readonly quota: Quota;
   readonly createSeed: () => number;
   readonly epoch: Epoch;
-  /** A monotonic time. */
+  /** The current time of a monotonic clock. */
   readonly nowMs: number;
 }
 
@@ -59,15 +59,21 @@ const ROW_COST = 512;
 /** A failed build is retried after `factor` times its duration, within these bounds. */
 const RETRY = { factor: 10, minMs: 5_000, maxMs: 600_000 };
 
-/** Its memory only paces the builds, so a new leader needs none of it. */
+/**
+ * Plans the changes of one catalog. The planner's state only paces the builds, so a new leader
+ * needs none of it.
+ */
 export class CatalogPlanner {
-  /** By the ID of the index. */
+  /** The latest attempt to build each index, by its ID. */
   readonly #attempts = new Map<string, Attempt>();
   /** The cost of the rows that the round since the last step has written, by table. */
   readonly #written = new Map<string, number>();
   #epoch: Epoch | undefined;
 
-  /** The next step does as much additional work as `round` has added, so writes cannot outrun it. */
+  /**
+   * Records the writes of a round. The next step does as much additional work as `round` has added,
+   * so writes cannot outrun it.
+   */
   onRound({ batches }: Round, { indexes }: Catalog): void {
     this.#written.clear();
     if (!indexes.some(({ build }) => build !== undefined && build.problem === undefined)) return;
@@ -80,8 +86,8 @@ export class CatalogPlanner {
   }
 
   /**
-   * Something is added as soon as one member declares it, and dropped once no member does. Returns
-   * undefined if nothing changes.
+   * Returns the next catalog. An index or a feed is added as soon as one member declares it, and
+   * dropped once no member does. Returns undefined if nothing changes.
    */
   plan(state: Readonly<MachineState>, parts: CatalogParts): Catalog | undefined {
     const { members, quota, createSeed, epoch } = parts;
@@ -172,7 +178,10 @@ export function listKept(
   );
 }
 
-/** An ID determines the rest of its index, apart from the build. */
+/**
+ * Whether two lists have the same indexes and builds. An ID determines the rest of its index, apart
+ * from the build.
+ */
 function isSame(planned: readonly StoredIndex[], stored: readonly StoredIndex[]): boolean {
   const summarise = ({ id, build }: StoredIndex) => [id, build && [build.through, build.problem]];
   return isDeepStrictEqual(planned.map(summarise), stored.map(summarise));

@@ -17,7 +17,10 @@ type StoredTables = Readonly<Pick<MachineState, "active" | "tables">>;
 export type RenameFinding =
   | { readonly status: "none" }
   | {
-      /** Without a record, an added table cannot be told from one that has always been empty. */
+      /**
+       * The confidence of the finding. Without a record, an added table cannot be distinguished
+       * from one that has always been empty.
+       */
       readonly status: "certain" | "suspected";
       /** Tables that have rows, but that the release neither declares nor drops. */
       readonly lost: readonly string[];
@@ -25,7 +28,10 @@ export type RenameFinding =
     };
 
 const MARK = "#tables=";
-/** Only a release that replaces a table needs another group, and a new version starts again. */
+/**
+ * The maximum number of groups in a record. Only a release that replaces a table needs another
+ * group, and a new version starts again.
+ */
 const GROUPS_MAX = 16;
 
 export function removeRecord({ version, commands }: Capabilities): Capabilities {

@@ -15,10 +15,11 @@ import type { ReadonlyTable, Table } from "./tables/table.ts";
 /** The declaration of a table, as returned by {@link table}. */
 export interface TableDeclaration<K extends Key = Key, Row = unknown, I = unknown> {
   readonly kind: "table";
+  /** The table's indexes, by name. */
   readonly indexes?: I;
   /** The name under which the rows are stored, if it is not the name in `state`. */
   readonly storedName?: string | undefined;
-  /** Carries the types. It is never set. */
+  /** The types of the keys and rows. This field exists only for the compiler, and is never set. */
   readonly types?: { readonly key: K; readonly row: Row };
 }
 
@@ -72,8 +73,8 @@ export interface Transaction {
    */
   readonly timeMs: number;
   /**
-   * The name in the access rules of the user who made the call from another process. It is undefined
-   * for a call through `node.machines`, and for every call if there are no access rules.
+   * The name in the access rules of the user who made the call from another process. It is
+   * undefined for a call through `node.machines`, and for every call if there are no access rules.
    */
   readonly user?: string | undefined;
   /**
@@ -97,7 +98,7 @@ export interface Transaction {
   ): never;
 }
 
-/** What a query receives in addition to the tables and its input. */
+/** The third argument of a query, after the tables and the input. */
 export type QueryContext = Pick<Transaction, "user" | "refuse">;
 
 /** Any value except a promise. */
@@ -120,7 +121,9 @@ export type Queries<S extends StateDeclaration> = Readonly<
   Record<string, (state: ReadonlyState<S>, input: never, context: QueryContext) => Synchronous>
 >;
 
-/** The input that callers of a command pass. It is `unknown` if the command does not declare one. */
+/**
+ * The input that callers of a command pass. It is `unknown` if the command does not declare one.
+ */
 export type InputOf<Command> = Command extends (
   state: never,
   input: infer I,
@@ -161,9 +164,9 @@ export interface MachineOptions<
   /** The tables. All rows are kept in memory on every node. */
   readonly state: S;
   /**
-   * The stored names of tables that this release no longer needs. Without it, a release that loses
-   * a table with rows and adds another one is refused as a rename. The rows stay, for a rollback,
-   * until the next version is activated.
+   * The stored names of tables that this release no longer needs. Without this list, a release that
+   * loses a table with rows and adds another one is refused as a rename. The rows stay, for a
+   * rollback, until the next version is activated.
    */
   readonly dropped?: readonly string[] | undefined;
   /** The commands. Editing one changes only later calls, and never the stored data. */
@@ -175,14 +178,14 @@ export interface MachineOptions<
    */
   readonly queries?: Q | undefined;
   /**
-   * Names for what this release understands, such as a new field of an input. A call with the option
+   * The names of this release's features, such as a new field of an input. A call with the option
    * `requires` fails with TSO_NOT_ACTIVE until every member lists that name.
    */
   readonly features?: readonly string[] | undefined;
   /**
    * Keeps the latest changes for `node.changes`, in `retentionBytes` of memory on every node (at
-   * least 1024). All of it counts towards `maxStateBytes`. All feeds together can have half of that
-   * limit. The highest value of all members applies.
+   * least 1024). The whole retention counts towards `maxStateBytes`. All feeds together can have
+   * half of that limit. The highest value of all members applies.
    */
   readonly feed?: { readonly retentionBytes: number } | undefined;
   /**
@@ -202,8 +205,8 @@ export interface MachineOptions<
   readonly changedTables?: readonly NoInfer<keyof S & string>[] | undefined;
   /**
    * Converts the state when this version is activated. Each table of `state` starts with the rows
-   * of the previous table of the same stored name. If this function throws, the previous version stays
-   * active.
+   * of the previous table of the same stored name. If this function throws, the previous version
+   * stays active.
    */
   readonly migrate?:
     | ((state: State<S>, previous: ReadonlyState<Before>) => void | undefined)
@@ -212,6 +215,7 @@ export interface MachineOptions<
 
 /** A machine definition, as returned by {@link defineMachine}. It holds no state. */
 export interface Machine<S extends StateDeclaration = StateDeclaration, C = unknown, Q = unknown> {
+  /** The version of this definition. */
   readonly version: number;
   readonly state: S;
   readonly commands: C;
@@ -429,8 +433,8 @@ export function hasSameRows(
  * Defines a replicated state machine. A command is a transaction: its writes and the numbers that
  * it allocates all take effect, or none does if it throws.
  *
- * The leader runs a command, and replicates its effects. It takes effect once, but can run more than
- * once, so it must change nothing except through its tables and `tx`.
+ * The leader runs a command, and replicates its effects. It takes effect once, but can run more
+ * than once, so it must change nothing except through its tables and `tx`.
  * @throws OracleError TSO_INVALID_OPTION
  */
 export function defineMachine<

@@ -27,7 +27,7 @@ export interface SessionId {
 }
 
 export interface Call {
-  /** Increases with each call of a session. */
+  /** The call's number, which increases with each call of a session. */
   readonly serial: number;
   readonly command: string;
   readonly input: Uint8Array;
@@ -56,7 +56,7 @@ export interface EffectsEntry {
   readonly type: "effects";
   /** The revision on which the round ran. */
   readonly base: number;
-  /** The parts of a round count from 0. */
+  /** The position of this part in its round, from 0. */
   readonly index: number;
   readonly isLast: boolean;
   readonly bytes: Uint8Array;
@@ -64,9 +64,12 @@ export interface EffectsEntry {
 
 /** The entries of a log of inputs. After the first round, only `check` has an effect. */
 export type InputEntry =
-  /** The calls have consecutive timestamps, starting at `timestamp`. */
+  /** A batch of calls. The calls have consecutive timestamps, starting at `timestamp`. */
   | { readonly type: "calls"; readonly batch: Batch; readonly timestamp: bigint }
-  /** Ignored unless `from` is the active version, which is 0 before the first activation. */
+  /**
+   * An activation, which is ignored unless `from` is the active version, which is 0 before the
+   * first activation.
+   */
   | { readonly type: "activate"; readonly from: number; readonly to: Capabilities }
   /**
    * Makes every replica record its hash, for comparison with the others. It contains the leader's
@@ -76,9 +79,11 @@ export type InputEntry =
 
 /** Running CRC-32 values of everything that the commands have done. */
 export interface Hashes {
-  /** Covers the writes, the allocated numbers and the results. */
+  /** The hash of the writes, the allocated numbers and the results. */
   readonly hash: number;
-  /** Covers only the allocated numbers, and the calls that received them, in a log of inputs. */
+  /**
+   * The hash of only the allocated numbers, and the calls that received them, in a log of inputs.
+   */
   readonly numbersHash: number;
 }
 
@@ -88,7 +93,10 @@ export const sessionIdShape: Shape<SessionId> = record({
   nonce: whole(),
 });
 
-/** The input of a built-in command, whose name has `#`, has room for the largest row and key. */
+/**
+ * The size limit for the input of a built-in command, which leaves room for the largest row and
+ * key.
+ */
 export const BUILT_IN_BYTES_MAX = 480 * 1024;
 
 const callShape = refined(
@@ -129,7 +137,10 @@ const entryShape = union<MachineEntry, "type">("type", {
   effects: [4, record({ base: whole(), index: whole(), isLast: boolean, bytes })],
 });
 
-/** The formats start at 110, so that the command of a hand-written machine is not taken for one. */
+/**
+ * The codec of entries. Its formats start at 110, so that the command of a hand-written machine is
+ * not taken for one.
+ */
 export const entryCodec = createFormatsCodec(
   "an entry of a defined machine",
   new Map([110, 111].map((format) => [format, entryShape])),

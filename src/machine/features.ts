@@ -25,7 +25,7 @@ export function commandOf(called: string): string {
   return listNeeded(called)[0] ?? called;
 }
 
-/** A user's name can contain the mark too. */
+/** Returns the user of a call, if any. A user's name can contain the mark too. */
 export function userOf(called: string): string | undefined {
   const at = called.indexOf(USER_MARK);
   return at < 0 ? undefined : called.slice(at + 1);

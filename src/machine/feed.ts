@@ -1,7 +1,8 @@
 /**
- * The change feed, as a hidden table whose keys count from 0. A row is a hash in hex, followed by an
- * item. Each hash covers its item and the previous hash, so a cursor, which is a key with its hash,
- * identifies a history. The first row has no item, and is the oldest cursor that can continue.
+ * The change feed, as a hidden table whose keys count from 0. A row is a hash in hex, followed by
+ * an item. Each hash covers its item and the previous hash, so a cursor, which is a key with its
+ * hash, identifies a history. The first row has no item, and is the oldest cursor that can
+ * continue.
  */
 import { crc32 } from "node:zlib";
 import {
@@ -25,7 +26,7 @@ export type CommandItem = Pick<
 
 export type FeedItem =
   | ({ readonly type: "command" } & CommandItem)
-  /** The writes of a migration are not in the feed. */
+  /** A migration, whose writes are not in the feed. */
   | { readonly type: "migration"; readonly version: number };
 
 export interface Cursor {
@@ -60,7 +61,7 @@ export const itemCodec = createCodec(
 const HASH_LENGTH = 8;
 /** The overhead of a row, in bytes. It must never change, or replicas would trim differently. */
 const ROW_BYTES = 56;
-/** A string cannot be much longer. */
+/** The size of the largest item that is retained. A string cannot be much longer. */
 const ITEM_BYTES_MAX = 256 * 1024 * 1024;
 
 export function createFeed(seed: number): Rows {
@@ -138,7 +139,7 @@ export function readNewest(rows: Rows): Uint8Array | undefined {
   return row.length > HASH_LENGTH ? toRowBytes(row).subarray(HASH_LENGTH) : undefined;
 }
 
-/** The strings of one feed sort in its order. */
+/** Formats a cursor, so that the cursors of one feed sort in the feed's order. */
 export function formatCursor({ position, hash }: Cursor): string {
   return `${String(position).padStart(15, "0")}-${toHex(hash)}`;
 }

@@ -48,15 +48,21 @@ export interface ForkParts {
   readonly nowMs: number;
 }
 
-/** A round ends after the call with which its effects reach this size. */
+/** The target size of a round's effects. The round ends after the call that reaches it. */
 const ROUND_BYTES = 384 * 1024;
 
-/** It reads the live state without changing it, so it must be used within one synchronous step. */
+/**
+ * The state on which one round runs. A fork reads the live state without changing it, so it must be
+ * used within one synchronous step.
+ */
 export class Fork {
   readonly #parts: ForkParts;
   /** The tables as of the start or the last rollback. They are never written. */
   #tables: Map<string, Rows>;
-  /** The commands share these clones, because cloning for each would copy a path of the tree. */
+  /**
+   * The clones of the written tables. The commands share them, because cloning for each would copy
+   * a path of the tree.
+   */
   readonly #changed = new Map<string, Rows>();
   /** The writes of the successful commands in `#changed`. */
   #written: Uint8Array[] = [];
@@ -66,7 +72,7 @@ export class Fork {
   /** The sequences as the assumed rounds leave them. */
   readonly #assumed = new Map<string, SequenceState>();
   readonly #keys = new Set<string>();
-  /** See `Scope.violated`. */
+  /** The IDs of the indexes that the round drops. See `Scope.violated`. */
   readonly #violated = new Set<string>();
   readonly #batches: BatchEffects[] = [];
   #calls = 0;
@@ -81,7 +87,9 @@ export class Fork {
     this.#oracle = new OracleDraft(parts.oracle);
   }
 
-  /** Continues from a round that is not applied yet. Call it before `run`, in the order of the log. */
+  /**
+   * Continues from a round that is not applied yet. Call it before `run`, in the order of the log.
+   */
   assume({ sequences, batches }: Round): void {
     const { state, quota } = this.#parts;
     const open = (table: string): Rows => {
@@ -128,7 +136,7 @@ export class Fork {
       }
       calls.push(effects);
     }
-    // A batch without calls only releases results, and a batch of duplicates needs no entry.
+    // A batch without calls only acknowledges results, and a batch of duplicates needs no entry.
     if (calls.length > 0 || batch.calls.length === 0) {
       this.#batches.push({ session: batch.session, waitingFrom: batch.waitingFrom, calls });
     }
@@ -160,7 +168,10 @@ export class Fork {
     }
   }
 
-  /** Returns undefined if the call must wait for an index, or for its client to receive results. */
+  /**
+   * Runs a client's call. Returns undefined if the call must wait for an index, or for its client
+   * to receive results.
+   */
   #runClientCall(call: Call, session: DraftSession): CallEffects | undefined {
     const admission = this.#clients.admitCall(session);
     if (admission.status === "postponed") return undefined;
@@ -173,7 +184,7 @@ export class Fork {
   }
 
   /**
-   * Returns undefined if the call must wait for an index.
+   * Runs a call. Returns undefined if the call must wait for an index.
    * @param refusal becomes the result, and the command does not run
    */
   #runCall(call: Call, refusal?: Failure): CallEffects | undefined {

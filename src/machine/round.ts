@@ -25,7 +25,7 @@ export interface Round {
   readonly sequences: readonly SequenceEffect[];
   readonly batches: readonly BatchEffects[];
   readonly activation?: Activation | undefined;
-  /** Replaces the catalog, before anything else in the round is applied. */
+  /** The new catalog, which takes effect before anything else in the round is applied. */
   readonly catalog?: Catalog | undefined;
   readonly clients?: ClientChanges | undefined;
 }
@@ -112,8 +112,8 @@ const clientsShape = record<ClientChanges>({
 });
 
 /**
- * Format 2 has the fields of format 1. It stops release 0.2.0, which would publish a cursor as a
- * change. Format 3 opens or ends client sessions.
+ * The codec of rounds. Format 2 has the fields of format 1. It stops release 0.2.0, which would
+ * publish a cursor as a change. Format 3 opens or ends client sessions.
  */
 export const roundCodec = createFormatsCodec(
   "a round of effects",

@@ -43,7 +43,7 @@ interface Head {
   active: Capabilities;
   /** The slot of the last migration, or 0. */
   migratedAt: number;
-  /** See `Hashes` for this field and the next. */
+  /** The running hash. `Hashes` defines this field and the next. */
   hash: number;
   numbersHash: number;
   /** The latest checks, oldest first. */
@@ -63,9 +63,12 @@ export interface MachineState extends Head, Progress {
   /** The parts of a round whose last part has not been applied yet. */
   staged: readonly Uint8Array[];
   catalog: Catalog;
-  /** Also has the tables that only a newer release declares. */
+  /** The tables by stored name, including those that only a newer release declares. */
   tables: Map<string, Rows>;
-  /** By disk. The session of a removed member stays, or a delayed call would run again. */
+  /**
+   * The node sessions, by disk. The session of a removed member stays, or a delayed call would run
+   * again.
+   */
   readonly sessions: Map<string, CallSession>;
   readonly clients: ClientSessions;
 }
@@ -97,7 +100,7 @@ export function sizeOfState({ tables, catalog, clients }: Readonly<MachineState>
   return size;
 }
 
-/** Includes the entries of indexes and the items of the feed. */
+/** Counts all rows, including the entries of indexes and the items of the feed. */
 export function countRows({ tables }: Readonly<MachineState>): number {
   let count = 0;
   for (const rows of tables.values()) count += rows.size;
@@ -201,10 +204,13 @@ function chooseFormat(chunk: Chunk): number {
   return chunk.type === "progress" || chunk.type === "staged" || chunk.type === "catalog" ? 2 : 1;
 }
 
-/** Encoding a chunk blocks the event loop, so chunks are small. */
+/** The size of a chunk, which is small because encoding it blocks the event loop. */
 const CHUNK = { items: 1_000, bytes: 256 * 1024 };
 
-/** The chunks depend only on the contents of the state, and not on its history. */
+/**
+ * Yields the chunks of a snapshot. The chunks depend only on the contents of the state, and not on
+ * its history.
+ */
 export function* encodeState(state: MachineState): Generator<Uint8Array> {
   yield chunkCodec.encode({ type: "head", ...state });
   if (state.revision > 0) yield chunkCodec.encode({ type: "progress", ...state });
@@ -234,7 +240,10 @@ export function* encodeState(state: MachineState): Generator<Uint8Array> {
   }
 }
 
-/** A chunk without sessions records that there have been some. */
+/**
+ * Yields the chunks of the client sessions. A chunk without sessions records that there have been
+ * some.
+ */
 function* encodeClients(clients: ClientSessions): Generator<Uint8Array> {
   if (clients.isUsed && clients.size === 0) {
     yield chunkCodec.encode({ type: "clients", sessions: [] });
@@ -260,7 +269,10 @@ function restoreClients(clients: ClientSessions, sessions: readonly StoredClient
   }
 }
 
-/** Decodes a chunk of a snapshot, but not its keys and rows. @throws OracleError TSO_WRONG_FORMAT */
+/**
+ * Decodes a chunk of a snapshot, but not its keys and rows.
+ * @throws OracleError TSO_WRONG_FORMAT
+ */
 export function decodeChunk(encoded: Uint8Array): Chunk {
   return chunkCodec.decode(encoded);
 }

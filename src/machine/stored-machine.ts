@@ -37,7 +37,7 @@ export interface MemoryGuard {
   readonly mustMoveSnapshot: (writtenBytes: number) => boolean;
 }
 
-/** It must not throw. */
+/** Receives a failed call as it is applied. A listener must not throw. */
 type FailureListener = (session: SessionId, call: CallEffects) => void;
 
 const CHECKS_KEPT = 16;
@@ -45,7 +45,10 @@ const CHECKS_KEPT = 16;
 const WORK_PER_CALL = 2;
 const NO_RESULT = new Uint8Array();
 
-/** Results are kept in the sessions, because the calling node need not be the leader. */
+/**
+ * A replica of one machine. Results are kept in the sessions, because the calling node need not be
+ * the leader.
+ */
 export abstract class StoredMachine implements StateMachine {
   /** The oracle in the same envelope. */
   readonly oracle: OracleMachine;
@@ -74,7 +77,9 @@ export abstract class StoredMachine implements StateMachine {
     this.#onChange = onChange;
   }
 
-  /** Sets the function that is called for a failed call, while the tables are as that call saw them. */
+  /**
+   * Sets the function that is called for a failed call, while the tables are as that call saw them.
+   */
   watchFailures(onFailure: FailureListener): void {
     this.#onFailure = onFailure;
   }
@@ -148,7 +153,7 @@ export abstract class StoredMachine implements StateMachine {
     };
   }
 
-  /** See `WorkEstimate`. */
+  /** Whether a replay could still repair the state. See `WorkEstimate`. */
   protected get isProvisional(): boolean {
     return false;
   }
@@ -167,7 +172,10 @@ export abstract class StoredMachine implements StateMachine {
     restoreChunk(state, chunk);
   }
 
-  /** A round whose conditions do not hold is void: it changes nothing, not even the revision. */
+  /**
+   * Stages one part of a round, and applies the round with its last part. A round whose conditions
+   * do not hold is void: it changes nothing, not even the revision.
+   */
   #applyPart(part: EffectsEntry, staged: readonly Uint8Array[], { slot }: AppliedAt): void {
     const state = this.#state;
     const earlier = part.index === 0 ? [] : staged;

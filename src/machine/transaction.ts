@@ -26,20 +26,23 @@ export interface CommandContext {
   readonly oracle: OracleState;
   readonly recorder: Recorder;
   readonly nowMs: number;
-  /** Undefined while the log has inputs. */
+  /** The indexes of the catalog, or undefined while the log has inputs. */
   readonly indexes?: readonly StoredIndex[];
   /** Clones of some of `tables`, which the command changes in place even if it fails. */
   readonly changed?: Map<string, Rows>;
 }
 
-/** The caller adopts `tables` and `sequences` only if the command has returned. */
+/**
+ * The result and the effects of a command. The caller adopts `tables` and `sequences` only if the
+ * command has returned.
+ */
 export interface Execution {
   readonly result: CallResult;
   /** Whether the command threw, other than by exhausting the memory or the stack in a write. */
   readonly isRepeatable: boolean;
   /** Whether the command needs an index that is still being built. */
   readonly isEarly: boolean;
-  /** See `Scope.violated`. */
+  /** The IDs of the indexes to drop. See `Scope.violated`. */
   readonly violated: readonly string[];
   readonly numbers: readonly Allocated[];
   readonly sequences: readonly SequenceChange[];
@@ -141,7 +144,10 @@ export function runMigration(
   }
 }
 
-/** Upgraded nodes have been reading an unlisted table as if its rows had the new type. */
+/**
+ * Rejects a migration that wrote to an unlisted table, which upgraded nodes have been reading as if
+ * its rows had the new type.
+ */
 function checkListed(changed: RowsByTable, current: Definition, next: Definition): void {
   const unlisted = [...changed.keys()]
     .filter((storedName) => current.storedNames.includes(storedName))
@@ -181,7 +187,7 @@ function openTables(definition: Definition, scope: Scope, caller: Caller): Table
 /** @throws OracleError TSO_INVALID_ARGUMENT if `returned` is a promise */
 export function checkSynchronous(what: string, returned: unknown): void {
   if (typeof returned !== "object" || !types.isPromise(returned)) return;
-  // It rejects as soon as it uses a table, which must not end the process.
+  // The promise rejects as soon as its code uses a table, which must not end the process.
   returned.catch(() => undefined);
   throw new OracleError(
     "TSO_INVALID_ARGUMENT",
@@ -194,7 +200,10 @@ export function createInactive(machine: string, command: string): Failure {
   return { type: "failed", code: "TSO_NOT_ACTIVE", detail };
 }
 
-/** A stored failure has only a code and a message, and a command can throw the same code. */
+/**
+ * Whether a failure comes from `createInactive`. A stored failure has only a code and a message,
+ * and a command can throw the same code.
+ */
 export function isInactive({ detail }: Failure, machine: string, command: string): boolean {
   return detail === createInactive(machine, command).detail;
 }
@@ -212,7 +221,10 @@ export function describeThrown(error: unknown): string {
   return inspectThrown(error).detail;
 }
 
-/** A command can throw any value, and every operation on an arbitrary object can throw too. */
+/**
+ * Describes an exception. A command can throw any value, and every operation on an arbitrary object
+ * can throw too.
+ */
 function inspectThrown(error: unknown): Omit<Failure, "type"> {
   const fail = (detail: string, code: Failure["code"] = "TSO_COMMAND_FAILED") => ({
     code,

@@ -14,6 +14,7 @@ export interface ArchivesParts extends KeeperParts {
   readonly deadlineMs: number;
 }
 
+/** The longest time for which calls wait for the first base. */
 const HOLD_MS = 2_000;
 /** The retention of a feed that exists only for the archive. It covers a restart of this node. */
 const RETENTION = { minBytes: 1_024, maxBytes: 16 * 1024 * 1024, share: 1 / 16 };
@@ -46,8 +47,8 @@ export class Archives {
   }
 
   /**
-   * Whether calls should wait for the first base, so that even the first command can be undone. They
-   * wait only in an application that has never had a call, and only briefly.
+   * Whether calls should wait for the first base, so that even the first command can be undone.
+   * They wait only in an application that has never had a call, and only briefly.
    */
   get holdsCalls(): boolean {
     if (this.#keeper === undefined || this.#hasReleasedCalls) return false;

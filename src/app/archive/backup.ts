@@ -11,7 +11,7 @@ export interface BackupResult {
   readonly entry: number;
   /** The names of the machines in the backup. */
   readonly machines: readonly string[];
-  /** The size of the file. */
+  /** The size of the file, in bytes. */
   readonly bytes: number;
   /** The SHA-256 hash of the file, in hex. */
   readonly sha256: string;
@@ -49,7 +49,7 @@ async function openBackup(log: PaxosNode, limits: CallLimits): Promise<AsyncIter
   return encodeBackup({ exportedAtMs, entry, clusterId: log.status().clusterId ?? "" }, chunks);
 }
 
-/** The recovery code reports failures as exit codes of the command. */
+/** Converts an `ExitError`, with which the recovery code reports failures, to an `OracleError`. */
 export function rethrowForApi(error: unknown): never {
   if (!(error instanceof ExitError)) throw error;
   const code = error.exitCode === EXIT.usage ? "TSO_INVALID_ARGUMENT" : "TSO_STORAGE";

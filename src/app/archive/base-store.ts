@@ -24,7 +24,7 @@ import { decodeSegment, listSegments } from "./segments.ts";
 export interface BaseStoreParts {
   readonly disk: ReplacingDisk;
   readonly log: Pick<PaxosNode, "snapshot" | "status">;
-  /** Returns ms since 1970. */
+  /** Returns the wall clock, in ms since 1970. */
   readonly clock: () => number;
 }
 
@@ -96,8 +96,8 @@ export class BaseStore {
   }
 
   /**
-   * Deletes bases, and the segments that precede all those of the remaining ones. A base goes before
-   * its segments, so an interruption leaves only files that a later call deletes.
+   * Deletes bases, and the segments that precede all those of the remaining ones. A base goes
+   * before its segments, so an interruption leaves only files that a later call deletes.
    */
   async prune(expired: readonly Base[], kept: readonly Base[]): Promise<void> {
     const { disk } = this.#parts;
@@ -131,7 +131,10 @@ export class BaseStore {
     }
   }
 
-  /** Returns the size. A file that cannot be completed is removed, because the disk may be full. */
+  /**
+   * Writes a file durably, and returns its size. A file that cannot be completed is removed,
+   * because the disk may be full.
+   */
   async #write(path: string, chunks: AsyncIterable<Uint8Array>): Promise<number> {
     const { disk } = this.#parts;
     const file = await disk.create(path);

@@ -1,6 +1,6 @@
 /**
- * The base backups of an archive that a node manages. Each is a backup file with a range file, which
- * lists the segments that continue it. A base exists once its range file does.
+ * The base backups of an archive that a node manages. Each is a backup file with a range file,
+ * which lists the segments that continue it. A base exists once its range file does.
  */
 import { join } from "node:path";
 import { createCodec, list, record, refined, text, whole } from "../../base/encoding/shape.ts";
@@ -13,7 +13,10 @@ import type { Cursor } from "../../machine/feed.ts";
 import { hasSize, type SegmentFile } from "./segment-writer.ts";
 import { cursorShape, seedShape } from "./segments.ts";
 
-/** Times are in ms since 1970, by the clock of the archiving node. */
+/**
+ * A base backup, and the segments that continue it. Times are in ms since 1970, by the clock of the
+ * archiving node.
+ */
 export interface Base {
   readonly serial: number;
   readonly clusterId: string;
@@ -21,9 +24,12 @@ export interface Base {
   readonly entry: number;
   /** The size of the backup file. */
   readonly bytes: number;
-  /** The backup has no command from after this time. */
+  /** The start of the restorable range. The backup has no command from after this time. */
   readonly fromMs: number;
-  /** The backup and the segments have every command that was acknowledged before this time. */
+  /**
+   * The end of the restorable range. The backup and the segments have every command that was
+   * acknowledged before this time.
+   */
   readonly throughMs: number;
   /** The machines that have a feed. The cursors of each kind are as of one log entry. */
   readonly machines: readonly BaseMachine[];
@@ -37,7 +43,7 @@ export interface BaseMachine {
   /** The last change that is known to be durable. */
   readonly through: Cursor;
   readonly files: readonly SegmentFile[];
-  /** How far each consumer had come at `through`. The feed itself does not record that. */
+  /** The cursor of each consumer as of `through`, which the feed itself does not record. */
   readonly consumers: readonly ConsumerCursor[];
 }
 
@@ -47,17 +53,17 @@ export interface ConsumerCursor {
 }
 
 export interface BaseList {
-  /** Oldest first. */
+  /** The readable bases, oldest first. */
   readonly bases: readonly Base[];
   /** The paths of damaged range files, and of files that the archive did not write. */
   readonly unreadable: readonly string[];
 }
 
-/** No machine can have this name. */
+/** The subdirectory of the bases. No machine can have this name. */
 export const BASES_FOLDER = "_bases";
 const READ_BYTES = 256 * 1024;
 
-/** A name from a file becomes part of a path. */
+/** The name of a machine or a segment, which is validated because it becomes part of a path. */
 const nameShape = refined(text, (name) =>
   /^[a-z\d-]+(\.changes)?$/.test(name) ? undefined : "expected the name of a machine or a segment",
 );

@@ -21,7 +21,7 @@ export interface ArchivedChange {
 export interface Chain {
   readonly disk: Disk;
   readonly directory: string;
-  /** `bytes` limits a segment to the part that a base lists. */
+  /** The segments, oldest first. `bytes` limits a segment to the part that a base lists. */
   readonly segments: readonly (Segment & { readonly bytes?: number })[];
   readonly seed: number;
   /** The last change in the backup. */

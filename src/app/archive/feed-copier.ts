@@ -23,11 +23,14 @@ interface Captured {
   readonly next: Uint8Array | undefined;
 }
 
-/** A record ends with the item that reaches this size. */
+/** The target size of a record, which ends with the item that reaches it. */
 const RECORD_BYTES = 256 * 1024;
 /** An upper estimate of what an item adds to its writes and numbers in the feed, in bytes. */
 const ITEM_BYTES = 256;
-/** The most that is kept in memory beyond the feed's retention. It fits into one record. */
+/**
+ * The maximum size of the changes that are kept in memory beyond the feed's retention. It fits into
+ * one record.
+ */
 const BACKLOG_BYTES_MAX = 128 * 1024 * 1024;
 
 export class FeedCopier {
@@ -39,10 +42,10 @@ export class FeedCopier {
   /** The clones that `flush` has yet to write, oldest first. */
   readonly #captured: Captured[] = [];
   #backlogBytes = 0;
-  /** What commands have added to the feed since the last clone. */
+  /** The size of the items that commands have added to the feed since the last clone. */
   #addedBytes = 0;
 
-  /** The machine's state must be current, or it would take `after` for a lost cursor. */
+  /** @param machine must have a current state, or `after` would appear to be a lost cursor */
   constructor(machine: DefinedMachine, writer: SegmentWriter, after: Cursor | undefined) {
     this.#machine = machine;
     this.#writer = writer;
@@ -95,8 +98,9 @@ export class FeedCopier {
   }
 
   /**
-   * A burst or a single large command can push items out of the feed before the next flush. Those
-   * are the commands that a user most wants to undo, so the feed is cloned before they are added.
+   * Clones the feed if a command could evict unwritten items. A burst or a single large command can
+   * push items out of the feed before the next flush. Those are the commands that a user most wants
+   * to undo, so the feed is cloned before they are added.
    */
   #beforeCommand(call: CommandItem): void {
     const { catalog, tables } = this.#machine.state;

@@ -23,16 +23,20 @@ import { isLate } from "./writer.ts";
 /** The option `archive` of `startNode`. */
 export interface NodeArchiveOptions {
   /**
-   * It is created if necessary. Put it on storage that survives the loss of the data directories.
-   * It must not overlap the data directory.
+   * The archive's directory, which is created if necessary. Put it on storage that survives the
+   * loss of the data directories. It must not overlap the data directory.
    */
   readonly directory: string;
-  /** For how many days every moment can be restored. It must be above 0. @defaultValue 7 */
+  /**
+   * The number of days for which every moment can be restored. It must be above 0.
+   * @defaultValue 7
+   */
   readonly keepDays?: number | undefined;
 }
 
 /** The state of the archive that a node keeps. */
 export interface ArchiveStatus {
+  /** The directory of the option `archive`. */
   readonly directory: string;
   /** Whether another node writes to the same directory. This one takes over if that node stops. */
   readonly isStandby: boolean;
@@ -58,12 +62,18 @@ const KEEP_DAYS = 7;
 const STEP_MS = { current: 200, waiting: 20 };
 /** The interval at which the files of the newest base are checked, and old ones pruned, in ms. */
 const CHECK_MS = 5_000;
-/** The older bases are checked only this often, in ms, because they can have thousands of files. */
+/**
+ * The interval at which older bases are checked. It is longer, because they can have thousands of
+ * files.
+ */
 const FULL_CHECK_MS = 60_000;
 /** The pause after a failure. */
 const RETRY = { baseMs: 200, maxMs: 10_000 };
 const LAG_PROBLEM_MS = 30_000;
-/** The first attempt during a close may only discover a lost file, which the second one repairs. */
+/**
+ * The number of attempts during a close. The first may only discover a lost file, which the second
+ * one repairs.
+ */
 const CLOSING_ATTEMPTS = 2;
 
 export class ArchiveKeeper {
@@ -83,7 +93,10 @@ export class ArchiveKeeper {
   /** The files that have the right size, but other contents, by the serial of their base. */
   readonly #replacedFiles = new Map<number, string>();
   #fullCheckAt = 0;
-  /** It is later than the range file if nothing has changed since that was saved. */
+  /**
+   * The time through which the current run has archived every command. It is later than the time in
+   * the range file if nothing has changed since that file was saved.
+   */
   #currentMs: number | undefined;
   #isStandby = false;
   #failure: string | undefined;
@@ -236,7 +249,10 @@ export class ArchiveKeeper {
     this.#replacedFiles.delete(serial);
   }
 
-  /** The last run may have ended because its segment was replaced, which no size reveals. */
+  /**
+   * Whether a base can be continued. The last run may have ended because its segment was replaced,
+   * which no size reveals.
+   */
   async #isIntact(base: Base): Promise<boolean> {
     if (this.#lostFiles.has(base.serial)) return false;
     const replaced = await this.#store.findReplacedFile(base);
@@ -247,8 +263,9 @@ export class ArchiveKeeper {
   }
 
   /**
-   * A new cluster on lost volumes would make its empty state the newest base, and
-   * the real ones would be pruned in time. A restored cluster has the feeds of the archived one.
+   * Refuses the archive of another cluster. A new cluster on lost volumes would make its empty
+   * state the newest base, and the real ones would be pruned in time. A restored cluster has the
+   * feeds of the archived one.
    */
   #checkOwner(newest: Base | undefined): void {
     const { log, machines } = this.#parts;
@@ -291,7 +308,10 @@ export class ArchiveKeeper {
     this.#lostFiles.set(base.serial, path);
   }
 
-  /** It also runs without a current base, because a full volume may need the room for one. */
+  /**
+   * Checks the files, and deletes expired bases. This also runs without a current base, because a
+   * full volume may need the room for one.
+   */
   async #checkAndPrune(current: Base | undefined): Promise<void> {
     await this.#checkFiles(current);
     const lost = current && this.#lostFiles.get(current.serial);

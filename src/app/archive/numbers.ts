@@ -12,7 +12,10 @@ import { type Base, listFiles, readBaseBackup } from "./bases.ts";
 import { listDirectory, refuseArchive } from "./chain.ts";
 import { decodeSegment } from "./segments.ts";
 
-/** The commands took `count` of the numbers in `[first, next)`. */
+/**
+ * The numbers of one sequence in the archive. The commands took `count` of the numbers in
+ * `[first, next)`.
+ */
 interface Taken {
   first: bigint;
   next: bigint;
@@ -37,7 +40,7 @@ interface Rest {
 
 export class ArchivedNumbers {
   readonly #taken = new Map<string, Taken>();
-  /** Filled by `reserveRest`. */
+  /** The numbers that were issued after the restored point, as found by `reserveRest`. */
   readonly unrecorded: Unrecorded[] = [];
   #highWater = 0;
 

@@ -1,4 +1,6 @@
-/** Points in an archive's history: how they are specified, and which base and commands precede one. */
+/**
+ * Points in an archive's history: how they are specified, and which base and commands precede one.
+ */
 import { inspect, isDeepStrictEqual, types } from "node:util";
 import { invalidOption, OracleError } from "../../base/errors.ts";
 import type { Disk } from "../../disk/disk.ts";
@@ -10,7 +12,7 @@ import { type ArchivedChange, type Chain, openBaseChain, readChain } from "./cha
 
 export type Point =
   | { readonly type: "end" }
-  /** Commands whose `tx.now` is later are left out, together with everything after them. */
+  /** A time. Commands whose `tx.now` is later are left out, together with everything after them. */
   | { readonly type: "time"; readonly ms: number }
   /** The first change to leave out. */
   | { readonly type: "cursor"; readonly cursor: Cursor };
@@ -24,6 +26,7 @@ export interface Located extends ArchivedChange {
 const TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?) ?(Z|[+-]\d\d(?::?\d\d)?)$/i;
 
 /**
+ * Parses a cursor or a time.
  * @param name the option or flag, for the error
  * @throws OracleError TSO_INVALID_OPTION
  */
@@ -104,8 +107,9 @@ export async function locateChange(
 }
 
 /**
- * Returns the timestamp of the first command to leave out, or undefined if there is none. Timestamps
- * follow real time across machines, so no command that stays can depend on one that is left out.
+ * Returns the timestamp of the first command to leave out, or undefined if there is none.
+ * Timestamps follow real time across machines, so no command that stays can depend on one that is
+ * left out.
  * @param endsAtMigration whether a migration ends the history, instead of being an error later
  * @throws OracleError TSO_INVALID_ARGUMENT if no chain has the cursor, or TSO_WRONG_FORMAT
  */
@@ -169,7 +173,10 @@ async function findChange(
   return undefined;
 }
 
-/** A base that has lost a file can still restore the points before that file. */
+/**
+ * Sorts complete bases first. A base that has lost a file can still restore the points before that
+ * file.
+ */
 async function putCompleteFirst(disk: Disk, root: string, bases: readonly Base[]): Promise<Base[]> {
   const complete: Base[] = [];
   const incomplete: Base[] = [];

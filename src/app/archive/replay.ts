@@ -32,11 +32,11 @@ import { chooseBase, findCut, type Point } from "./points.ts";
 export interface ReplayOptions {
   /** A backup of the user's choice. Without it, the archive's own base for `until` is used. */
   readonly backup?: (ApplicationBackup & { readonly exportedAtMs?: number }) | undefined;
-  /** @defaultValue the end of the archive */
+  /** The point to restore. @defaultValue the end of the archive */
   readonly until?: Point | undefined;
   /** The base to use instead of the one for `until`. */
   readonly base?: Base | undefined;
-  /** Whether the result is only looked at. Its sequences are then not safe to restore. */
+  /** Whether the result is only inspected. Its sequences are then not safe to restore. */
   readonly isReadOnly?: boolean | undefined;
   readonly disk?: Disk | undefined;
 }
@@ -66,7 +66,7 @@ class ArchiveReplay {
   readonly #until: Point;
   readonly #guard = new HeapGuard("tool");
   readonly #lines: string[] = [];
-  /** A chain is read more than once, and repeats its warnings. */
+  /** The warnings for the report. They form a set, because a chain is read more than once. */
   readonly #warnings = new Set<string>();
   readonly #numbers = new ArchivedNumbers();
   readonly #base: Base | undefined;
@@ -151,7 +151,10 @@ class ArchiveReplay {
     return { base, backup: await readBaseBackup(this.#disk, this.#root, base) };
   }
 
-  /** Returns undefined for a machine without archived changes. */
+  /**
+   * Loads a machine from the backup, and opens its chain. Returns undefined for a machine without
+   * archived changes.
+   */
   async #openMachine(name: string, { application }: ApplicationBackup, base: Base | undefined) {
     const directory = join(this.#root, name);
     const section = application.machines.get(name);
@@ -236,7 +239,10 @@ class ArchiveReplay {
     );
   }
 
-  /** A consumer that had passed the restored point has handled every change before it. */
+  /**
+   * Restores the consumers' cursors. A consumer that had passed the restored point has handled
+   * every change before it.
+   */
   #moveConsumers(machine: string, state: MachineState, base: Base | undefined): void {
     const head = findHead(openRows(state, FEED_TABLE));
     const recorded = base?.machines.find(({ name }) => name === machine)?.consumers ?? [];
@@ -257,8 +263,9 @@ class ArchiveReplay {
   }
 
   /**
-   * Changes of the catalog are not archived, so no leader may have checked the archived writes
-   * against the backup's indexes. A release that declares a dropped index builds it again.
+   * Drops the indexes that are incomplete, or that the restored rows violate. Changes of the
+   * catalog are not archived, so no leader may have checked the archived writes against the
+   * backup's indexes. A release that declares a dropped index builds it again.
    */
   #dropBrokenIndexes(machine: string, state: MachineState): void {
     const isSound = (index: StoredIndex): boolean => {

@@ -1,4 +1,6 @@
-/** Restores an application from a backup or an archive. The recovery code is loaded on first use. */
+/**
+ * Restores an application from a backup or an archive. The recovery code is loaded on first use.
+ */
 import { stat } from "node:fs/promises";
 import { kindOf } from "../../base/encoding/bytes.ts";
 import { U64_MAX } from "../../base/encoding/u64.ts";
@@ -15,17 +17,21 @@ import { parsePoint } from "./points.ts";
 
 /** The options of {@link restoreBackup}. At least one of `sequences` and `skip` is required. */
 export interface RestoreOptions {
-  /** A file from `node.backup` or `tsoracle backup`. The archive of the option `archive` needs none. */
+  /**
+   * The path of a backup from `node.backup` or `tsoracle backup`. An archive that was written with
+   * the option `archive` of `startNode` has its own backups, and needs no file.
+   */
   readonly file?: string | undefined;
   /**
-   * The directory of the option `archive` or of `node.archive`, whose commands are applied on top of
-   * a backup. It can lag, so `sequences` or `skip` is still required, and `skip` counts from its end.
+   * The directory of the option `archive` or of `node.archive`, whose commands are applied on top
+   * of a backup. An archive can lag, so `sequences` or `skip` is still required, and `skip` counts
+   * from its end.
    */
   readonly archive?: string | undefined;
   /**
-   * Where all machines stop in the archive: a time, which needs a zone if it is a string, or the
-   * cursor of the first change to leave out. Later numbers in the archive are not issued again. An
-   * explicit `undefined` is refused.
+   * The point in the archive to which all machines are restored: a time, which needs a zone if it
+   * is a string, or the cursor of the first change to leave out. Later numbers in the archive are
+   * not issued again. An explicit `undefined` is refused.
    * @defaultValue the end of the archive
    */
   readonly until?: Date | string;
@@ -37,8 +43,8 @@ export interface RestoreOptions {
    */
   readonly sequences?: Readonly<Record<string, bigint>> | undefined;
   /**
-   * Advances each sequence in the backup by at least this many values, which can leave a gap. Pass 0
-   * only for a drill, or if you are certain that nothing was allocated after the backup.
+   * Advances each sequence in the backup by at least this many values, which can leave a gap. Pass
+   * 0 only for a drill, or if you are certain that nothing was allocated after the backup.
    */
   readonly skip?: number | bigint | undefined;
   /** Accepts new keys that resemble stored ones, such as `Invoices`. @defaultValue false */

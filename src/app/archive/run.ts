@@ -1,6 +1,6 @@
 /**
- * One unbroken run of a managed archive. It continues the newest base if it can, and otherwise takes
- * a new one. After any failure, a new run works out the situation from the files again.
+ * One unbroken run of a managed archive. It continues the newest base if it can, and otherwise
+ * takes a new one. After any failure, a new run works out the situation from the files again.
  */
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
@@ -61,11 +61,11 @@ interface NextBase {
 
 /** The wait for a quorum, in ms. Without one, changes are still written. */
 export const BARRIER_MS = 1_000;
-/** The range file of an idle application is updated at this interval, in ms. */
+/** The interval at which the range file of an idle application is updated. */
 const IDLE_SAVE_MS = 10_000;
-/** Below this size, changes do not cause a new base, however small the last one is. */
+/** The size below which changes do not cause a new base, however small the last one is. */
 const CHANGES_BYTES_MIN = 16 * 1024 * 1024;
-/** A base takes a snapshot of the node, so a failed one is retried only after this time, in ms. */
+/** The delay before a failed base is retried, because each attempt takes a snapshot of the node. */
 const BASE_RETRY = { baseMs: 1_000, maxMs: 60_000 };
 
 export class ArchiveRun {
@@ -91,6 +91,7 @@ export class ArchiveRun {
   }
 
   /**
+   * Opens the segment writers, and continues the newest base if possible.
    * @param bases all bases in the archive
    * @param newest the newest base, if its files are complete
    * @throws as `step`, or OracleError TSO_NOT_ACTIVE or TSO_NO_LEADER until all feeds can be read
@@ -135,7 +136,7 @@ export class ArchiveRun {
    */
   async step(isLast: boolean): Promise<StepResult> {
     if (this.#needsBase()) await this.#beginBase();
-    // Its backup precedes the cursors that are captured below.
+    // A completed backup precedes the cursors that are captured below.
     const completed = this.#next?.base;
     const confirmedMs = await this.#confirm();
     const feeds = this.#streams.map(({ machine, seed }) => ({ name: machine.name, seed }));
@@ -187,7 +188,10 @@ export class ArchiveRun {
     await Promise.allSettled(this.#streams.map(({ writer }) => writer.close()));
   }
 
-  /** A machine has no commands before it is activated. @throws OracleError TSO_NOT_ACTIVE */
+  /**
+   * Lists the feeds of the active machines. A machine has no commands before it is activated.
+   * @throws OracleError TSO_NOT_ACTIVE
+   */
   #listFeeds() {
     const active = this.#parts.machines.filter(({ state }) => state.active.version > 0);
     return active.map((machine) => ({ machine, ...machine.openStoredFeed() }));
@@ -239,7 +243,10 @@ export class ArchiveRun {
     return clock() - fromMs > keepMs;
   }
 
-  /** The new base shares no segment with the changes before it, so that those can be pruned. */
+  /**
+   * Starts to write a base. The new base shares no segment with the changes before it, so that
+   * those can be pruned.
+   */
   async #beginBase(): Promise<void> {
     const { timers, onBaseFailed } = this.#parts;
     for (const { writer } of this.#streams) await writer.endSegment();
@@ -271,7 +278,10 @@ function ignoreDamage(error: unknown): undefined {
   throw error;
 }
 
-/** A lost cursor is left out, because its position may be one of another feed. */
+/**
+ * Lists the cursors of a machine's consumers. A lost cursor is left out, because its position may
+ * be one of another feed.
+ */
 function listCursors(machine: DefinedMachine): readonly ConsumerCursor[] {
   const { rows } = machine.openStoredFeed();
   return [...listConsumers(machine.state.tables)].flatMap(([name, stored]) => {

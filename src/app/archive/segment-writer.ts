@@ -40,7 +40,9 @@ interface OpenSegment {
   last: { readonly at: number; readonly head: Uint8Array } | undefined;
 }
 
-/** A segment is read as a whole. Its last record can exceed this size. */
+/**
+ * The size at which a segment ends, because it is read as a whole. Its last record can exceed this.
+ */
 const SEGMENT_BYTES = 8 * 1024 * 1024;
 
 /** Creates a directory if necessary, and locks it for writing. @throws OracleError TSO_LOCKED */
@@ -60,7 +62,10 @@ export async function lockForWriting(
   }
 }
 
-/** Existing segments are never written again, so a torn record stays at the end of its file. */
+/**
+ * Writes the segments of one machine. Existing segments are never written again, so a torn record
+ * stays at the end of its file.
+ */
 export class SegmentWriter {
   readonly directory: string;
   readonly #lock: DirectoryLock;
@@ -121,8 +126,8 @@ export class SegmentWriter {
   }
 
   /**
-   * Writes through a descriptor succeed even after its file has left the archive, so this reads the
-   * last record back by its path.
+   * Checks that the open segment is still in the archive. Writes through a descriptor succeed even
+   * after its file has left the archive, so this reads the last record back by its path.
    * @throws OracleError TSO_STORAGE
    */
   async check(): Promise<void> {
@@ -139,7 +144,7 @@ export class SegmentWriter {
     );
   }
 
-  /** The next record begins a new segment. */
+  /** Closes the open segment, so that the next record begins a new segment. */
   async endSegment(): Promise<void> {
     await this.check();
     const file = this.#open?.file;
@@ -170,7 +175,10 @@ export class SegmentWriter {
   }
 }
 
-/** Includes files that were compressed or renamed, so that they can return to their places. */
+/**
+ * Returns the highest serial in a directory. It includes files that were compressed or renamed, so
+ * that they can return to their places.
+ */
 export async function findLastSerial(disk: Disk, directory: string): Promise<number> {
   const serials = (await disk.list(directory)).map((name) => Number(/^\d{10}/.exec(name) ?? 0));
   return serials.reduce((a, b) => Math.max(a, b), 0);

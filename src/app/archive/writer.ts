@@ -10,7 +10,9 @@ import { SegmentWriter, type SegmentWriterParts } from "./segment-writer.ts";
 
 /** The options of `node.archive`. */
 export interface ArchiveOptions {
-  /** The archive, which is created if necessary. Each machine has a subdirectory in it. */
+  /**
+   * The archive's directory, which is created if necessary. Each machine has a subdirectory in it.
+   */
   readonly directory: string;
   /** Stops archiving, once the changes that this node has applied are durable. */
   readonly signal?: AbortSignal | undefined;

@@ -1,6 +1,6 @@
 /**
- * The calls of one process to one machine. Each is sent to the leader repeatedly, until this node
- * has applied it. The machine's session makes all copies but one have no effect.
+ * The calls of one process to one machine. Each call is sent to the leader repeatedly, until this
+ * node has applied it. The machine's session makes all copies but one have no effect.
  */
 
 import { Backoff } from "../../base/backoff.ts";
@@ -66,7 +66,8 @@ export class Calls {
   }
 
   /**
-   * The serial is assigned before this returns, so calls take effect in call order.
+   * Queues a call, and resolves with its result. The serial is assigned before this method returns,
+   * so calls take effect in call order.
    * @throws OracleError TSO_OVERLOADED
    */
   call(call: Omit<Call, "serial">, limits: CallLimits, meter?: CommandMeter): Promise<unknown> {

@@ -63,7 +63,9 @@ export class ClientBatches {
     });
   }
 
-  /** Call it after the state has changed. */
+  /**
+   * Finishes the applied batches, and sends any unsent ones. Call it after the state has changed.
+   */
   collect(): void {
     for (const pending of this.#pending) {
       if (this.#isFinished(pending.offer)) pending.finish();
@@ -82,7 +84,10 @@ export class ClientBatches {
     for (const { finish } of this.#pending) finish();
   }
 
-  /** The leader postpones the rest of a batch once its session or its user has no more room. */
+  /**
+   * Whether a batch will get no further results. The leader postpones the rest of a batch once its
+   * session or its user has no more room.
+   */
   #isFinished({ batch }: Offer): boolean {
     const session = this.#parts.machine.state.clients.get(clientIdOf(batch.session));
     if (session === undefined || session.applied >= (batch.calls.at(-1)?.serial ?? 0)) return true;

@@ -7,7 +7,10 @@ export class CommandMeter implements CommandReadings {
   readonly machine: string;
   readonly command: string;
   readonly durations = new Histogram(DURATION_BOUNDS_S);
-  /** Prometheus misses the first increase of a series that did not start at 0. */
+  /**
+   * The number of failed calls, by error code. The usual codes start at 0, because Prometheus
+   * misses the first increase of a series that did not start at 0.
+   */
   readonly failures: Record<string, number> = { TSO_COMMAND_FAILED: 0, TSO_COMMAND_REFUSED: 0 };
 
   constructor(machine: string, command: string) {

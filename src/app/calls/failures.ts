@@ -1,6 +1,6 @@
 /**
- * Finds the exception behind a failed call, for `error.cause`. No encoding preserves its class, so a
- * node that did not run the call runs it again, on the rows and numbers that it saw.
+ * Finds the exception behind a failed call, for `error.cause`. No encoding preserves its class, so
+ * a node that did not run the call runs it again, on the rows and numbers that it saw.
  */
 import { OracleError } from "../../base/errors.ts";
 import type { Definition } from "../../machine/definition.ts";
@@ -65,7 +65,10 @@ export class Failures {
     }
   }
 
-  /** The error has no `cause` if the exception cannot be reproduced. */
+  /**
+   * Converts a stored failure to an error. The error has no `cause` if the exception cannot be
+   * reproduced.
+   */
   toError(call: Call, failure: Failure): OracleError {
     const options = causes.has(failure)
       ? { cause: causes.get(failure) }

@@ -7,10 +7,16 @@ import { describeThrown } from "../../machine/transaction.ts";
 import { ownSchemas } from "./command.ts";
 
 const ISSUES_SHOWN = 3;
-/** A rejection needs a few microtasks for each level of a schema. Real I/O is not awaited. */
+/**
+ * The longest wait for a schema's rejection. A rejection needs a few microtasks for each level of a
+ * schema. Real I/O is not awaited.
+ */
 const MICROTASKS_MAX = 1_000;
 
-/** Zod returns a rejected promise if a transform throws, so the reason is not known immediately. */
+/**
+ * The error for a schema that returned a promise. Zod returns a rejected promise if a transform
+ * throws, so the reason is not known immediately.
+ */
 export class SchemaPromised extends OracleError {
   #thrown: OracleError | undefined;
 
@@ -74,7 +80,10 @@ export function hasSchema(definition: Definition, name: string): boolean {
   return findSchema(definition, name) !== undefined;
 }
 
-/** A command that a version has taken over unchanged keeps its schema. */
+/**
+ * Returns the schema of a command or a query. A command that a version has taken over unchanged
+ * keeps its schema.
+ */
 function findSchema(
   { inputs, commands, queries, previous }: Definition,
   command: string,

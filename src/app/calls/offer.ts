@@ -10,7 +10,10 @@ export interface Offer {
   readonly isResent: boolean;
 }
 
-/** Returns an offer without calls, which discards the results up to the serial `through`. */
+/**
+ * Returns an offer without calls, which lets the leader discard the results up to the serial
+ * `through`.
+ */
 export function createAcknowledgement(session: SessionId, through: number): Offer {
   const batch = { session, waitingFrom: through + 1, after: 0, calls: [] };
   return { batch, deadlineMs: 0, isResent: false };

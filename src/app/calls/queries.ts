@@ -8,7 +8,10 @@ import type { DefinedMachine } from "../replica/defined-machine.ts";
 import { encodeInput, SchemaPromised } from "./inputs.ts";
 import type { Reads } from "./reads.ts";
 
-/** An invalid argument, such as a damaged page token, usually comes from the caller's input. */
+/**
+ * The errors of a query that reach its caller unchanged. An invalid argument, such as a damaged
+ * page token, usually comes from the caller's input.
+ */
 const PASSED_ON: readonly ErrorCode[] = [
   "TSO_COMMAND_REFUSED",
   "TSO_INVALID_ARGUMENT",
@@ -24,12 +27,17 @@ export class Queries {
     this.#reads = reads;
   }
 
-  /** The result is encoded for a local caller too, so that a query works alike everywhere. */
+  /**
+   * Runs a query. The result is encoded for a local caller too, so that a query works alike
+   * everywhere.
+   */
   async run(...args: Parameters<Queries["runEncoded"]>): Promise<unknown> {
     return decodeValue(await this.runEncoded(...args));
   }
 
-  /** @throws OracleError TSO_COMMAND_REFUSED, TSO_COMMAND_FAILED, TSO_INVALID_ARGUMENT, or as a read */
+  /**
+   * @throws OracleError TSO_COMMAND_REFUSED, TSO_COMMAND_FAILED, TSO_INVALID_ARGUMENT, or as a read
+   */
   async runEncoded(
     name: string,
     given: unknown,

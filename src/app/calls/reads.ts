@@ -10,9 +10,12 @@ import { NotReady } from "../../machine/tables/indexes.ts";
 import type { PeerTimers } from "../../timers.ts";
 
 const READS_MAX = 16_384;
-/** No loop starts while this many are waiting. */
+/** The number of waiting feed loops at which no further loop can start. */
 const LOOPS_MAX = 16_384;
-/** A loop holds no room while its consumer works, so running loops need a reserve. */
+/**
+ * The limit for loops that have already started. It is higher, because a loop is not counted while
+ * its consumer works.
+ */
 const RUNNING_LOOPS_MAX = 2 * LOOPS_MAX;
 /** The pause after a barrier has failed for lack of a leader or of room, in ms. */
 const RETRY_MS = 50;
@@ -59,7 +62,9 @@ export class Reads {
     this.#timers = timers;
   }
 
-  /** Calls `read` once the state is current, and after each later change until `accepts` is true. */
+  /**
+   * Calls `read` once the state is current, and after each later change until `accepts` is true.
+   */
   until<T>(read: () => T, accepts: (value: T) => boolean, limits: CallLimits): Promise<T> {
     if (this.#reads.size >= READS_MAX) {
       return Promise.reject(createOverloaded(this.#reads, "reads", READS_MAX));
@@ -116,7 +121,10 @@ export class Reads {
     return promise;
   }
 
-  /** The barrier begins after the group's last read has, so it is valid for all of them. */
+  /**
+   * Starts a group of reads. Its barrier begins after its last read, so it is valid for all of
+   * them.
+   */
   #openGroup(deadlineMs: number): Group {
     return runDetached(() => {
       const reads = new Set<TimedRead>();

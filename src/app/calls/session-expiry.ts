@@ -1,14 +1,17 @@
 /**
- * Finds the client sessions that are no longer used. Every node watches them, so that leader changes
- * do not prolong their life. Only the log ends one, so no replica depends on its own clock.
+ * Finds the client sessions that are no longer used. Every node watches them, so that leader
+ * changes do not prolong their life. Only the log ends one, so no replica depends on its own clock.
  */
 import { type ClientSessions, clientIdOf } from "../../machine/sessions/client-sessions.ts";
 
-/** Upkeeps are counted instead of time, so that a suspended node does not find all sessions idle. */
+/**
+ * The interval between scans. Upkeeps are counted instead of time, so that a suspended node does
+ * not find all sessions idle.
+ */
 const UPKEEPS_PER_SCAN = 60;
-/** These scans take ten minutes. */
+/** The number of scans after which an idle session ends. They take ten minutes. */
 const IDLE_SCANS = 10;
-/** The IDs of this many sessions fit into the input of one call. */
+/** The number of session IDs that fit into the input of one call. */
 const IDS_PER_CALL = 2_000;
 
 interface Seen {

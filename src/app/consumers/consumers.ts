@@ -20,7 +20,7 @@ import { type ConsumerStatus, measureConsumer } from "./status.ts";
 export interface ConsumersParts extends DeliveryParts {
   readonly oracle: OracleClient;
   readonly members: Members;
-  /** Returns ms since 1970. */
+  /** Returns the wall clock, in ms since 1970. */
   readonly clock: () => number;
 }
 
@@ -33,7 +33,9 @@ interface Runner extends Subscription {
 }
 
 const RETRY_MS = 500;
-/** A short wait is normal while the members start. */
+/**
+ * The number of failed attempts before a warning. A short wait is normal while the members start.
+ */
 const ATTEMPTS_BEFORE_WARNING = 10;
 const CLOSING_MS = 5_000;
 
@@ -92,7 +94,10 @@ export class Consumers {
     };
   }
 
-  /** The lease shows that no node runs the consumer, which would otherwise begin again. */
+  /**
+   * Deletes a consumer's cursor. Taking its lease proves that no node runs the consumer, which
+   * would otherwise begin again.
+   */
   async remove(name: string): Promise<boolean> {
     const { machine, oracle, reads, call, deadlineMs } = this.#parts;
     checkName(name);
@@ -109,7 +114,10 @@ export class Consumers {
     }
   }
 
-  /** Call it when the replay has ended, before any call is sent. */
+  /**
+   * Records where consumers with `from: "now"` begin. Call it when the replay has ended, before any
+   * call is sent.
+   */
   onCaughtUp(): void {
     for (const runner of this.#runners) runner.head = this.#findHead();
   }

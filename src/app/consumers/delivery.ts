@@ -22,7 +22,7 @@ export interface DeliveryParts {
   readonly timers: Timers;
   readonly logger: Logger;
   readonly deadlineMs: number;
-  /** Aborted once the node can make no more calls. */
+  /** A signal that is aborted once the node can make no more calls. */
   readonly stopped: AbortSignal;
   readonly call: (input: CursorInput) => Promise<unknown>;
 }
@@ -67,7 +67,10 @@ export class Delivery {
     this.#saved = acquired;
   }
 
-  /** The cursor is saved alongside the delivery, so neither waits for the other. */
+  /**
+   * Delivers changes until the lease ends. The cursor is saved concurrently, so the handler never
+   * waits for it.
+   */
   async run(): Promise<void> {
     const { timers, stopped } = this.#parts;
     const { signal } = this.#lease;
@@ -117,7 +120,10 @@ export class Delivery {
     }
   }
 
-  /** Returns at the end of the delivery, or after the cursor has moved other than by a change. */
+  /**
+   * Passes changes to the handler. Returns at the end of the delivery, or after the cursor has
+   * moved other than by a change.
+   */
   async #deliver(): Promise<void> {
     const { machine, reads } = this.#parts;
     const { handler, options } = this.#subscription;
@@ -157,7 +163,10 @@ export class Delivery {
     this.#advance(scan.cursor);
   }
 
-  /** After a pause of the process, the lease may have expired before its signal says so. */
+  /**
+   * Runs a callback of the user if the lease is still held. After a pause of the process, the lease
+   * may have expired before its signal says so.
+   */
   #invoke(callback: () => unknown): unknown {
     this.#lease.assertHeld();
     this.#ended.signal.throwIfAborted();

@@ -9,7 +9,10 @@ import type { Scan } from "../feed/scan.ts";
 
 /** The second argument of a consumer's callbacks. */
 export interface ConsumerContext {
-  /** Aborted when this node must stop running the consumer. Throw if the work is unfinished. */
+  /**
+   * A signal that is aborted when this node must stop running the consumer. Throw if the work is
+   * unfinished.
+   */
   readonly signal: AbortSignal;
 }
 
@@ -22,19 +25,26 @@ export type ConsumerHandler<S extends StateDeclaration = StateDeclaration> = (
 /** The options of `node.consume`. At least one of `from` and `rebuild` is required. */
 export interface ConsumeOptions<S extends StateDeclaration = StateDeclaration> {
   /**
-   * Where a new consumer begins: `"now"`, `"start"` for the moment at which the feed was added, or
-   * after a cursor. It has no effect once the cluster has stored a cursor under this name. It is
-   * required, unless there is a `rebuild`.
+   * The point at which a new consumer begins: `"now"`, `"start"` for the moment at which the feed
+   * was added, or after a cursor. It has no effect once the cluster has stored a cursor under this
+   * name. It is required, unless there is a `rebuild`.
    */
   readonly from?: "now" | "start" | (string & {}) | undefined;
   /**
-   * Catches up from the tables instead of the feed. It is called for a new consumer without `from`,
-   * at a migration, and if the cursor is lost. The handler then continues after the scan.
+   * A callback that catches up from the tables instead of the feed. It is called for a new consumer
+   * without `from`, at a migration, and if the cursor is lost. The handler then continues after the
+   * scan.
    */
   readonly rebuild?: ((scan: Scan<S>, context: ConsumerContext) => unknown) | undefined;
-  /** A lost cursor from the status. If it is the stored one, the missing changes are skipped. */
+  /**
+   * The lost cursor that the status reports. If it matches the stored cursor, the missing changes
+   * are skipped.
+   */
   readonly acceptLoss?: string | undefined;
-  /** Consumers that this node does not run, and of which this one is not a renamed version. */
+  /**
+   * The names of existing consumers that this node does not run. Listing them confirms that this
+   * consumer is new, and is not one of them under another name.
+   */
   readonly alongside?: readonly string[] | undefined;
   /** Stops the consumer on this node, like `close()`. */
   readonly signal?: AbortSignal | undefined;
@@ -57,7 +67,10 @@ const NAMES: OptionNames<ConsumeOptions> = {
   signal: true,
 };
 
-/** With the machine's name, it fits into the default limit of a lease's holder. */
+/**
+ * A valid consumer name. Together with the machine's name, it fits into the default limit of a
+ * lease's holder.
+ */
 const NAME = /^[\w.-]{1,48}$/;
 
 /** @throws OracleError TSO_INVALID_ARGUMENT */

@@ -28,14 +28,21 @@ export type ChangedRow<S extends StateDeclaration = StateDeclaration> = {
 
 /** A command that has taken effect, and has written rows or taken numbers. */
 export interface Change<S extends StateDeclaration = StateDeclaration> {
-  /** Pass it as `after` to continue behind this change, on any node. */
+  /**
+   * The position of this change in the feed. Pass it as `after` to continue with the next change,
+   * on any node.
+   */
   readonly cursor: string;
+  /** The name of the command. */
   readonly command: string;
   /** The command's `tx.timestamp`. */
   readonly timestamp: Timestamp;
   /** The command's `tx.now`. */
   readonly time: Date;
-  /** In no usable order, so a copy must defer its constraints until it has applied all of them. */
+  /**
+   * The rows that the command set or deleted. Their order is unspecified, so a copy must defer its
+   * constraints until it has applied all of them.
+   */
   readonly writes: readonly ChangedRow<S>[];
   /** The numbers `[start, start + count)` that the command took from each sequence. */
   readonly numbers: readonly {
@@ -47,7 +54,10 @@ export interface Change<S extends StateDeclaration = StateDeclaration> {
 
 /** The options of `node.changes`. `deadlineMs` limits only the initial wait for the leader. */
 export interface ChangesOptions extends CallOptions {
-  /** The cursor of a change or of a scan. @defaultValue the moment at which the feed was added */
+  /**
+   * The cursor of the change or scan after which the iteration begins.
+   * @defaultValue the moment at which the feed was added
+   */
   readonly after?: string | undefined;
   /**
    * What happens at a new version of the machine, whose migration's writes are not in the feed.
@@ -80,8 +90,9 @@ export function checkChangesOptions(options: ChangesOptions = {}): void {
 }
 
 /**
- * A generator queues `return` and `throw` behind a pending `next`, which never settles on an idle
- * feed. Here they first abort `ended`, upon which the generator must finish.
+ * Makes a generator stop promptly when it is closed. A generator queues `return` and `throw` behind
+ * a pending `next`, which never settles on an idle feed. Here they first abort `ended`, upon which
+ * the generator must finish.
  */
 export function makeInterruptible<T>(
   generate: (ended: AbortSignal) => AsyncGenerator<T, void>,

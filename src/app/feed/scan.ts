@@ -10,7 +10,10 @@ import type { Range } from "../../machine/tables/table.ts";
 import type { Pace } from "../calls/reads.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 
-/** The tables of a machine as of one log entry. Rows that change later stay in memory with it. */
+/**
+ * The tables of a machine as of one log entry. Rows that change later stay in memory for as long as
+ * the scan is referenced.
+ */
 export interface Scan<S extends StateDeclaration = StateDeclaration> {
   /** The cursor from which `node.changes` continues, or undefined if the machine has no feed. */
   readonly cursor: string | undefined;

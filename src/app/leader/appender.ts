@@ -12,8 +12,9 @@ import type { Pauses } from "./pauses.ts";
 import type { AppendResult } from "./writer.ts";
 
 export interface PartSizes {
-  /** @defaultValue 512 KiB */
+  /** The maximum size of a part. @defaultValue 512 KiB */
   readonly bytes: number | undefined;
+  /** The largest entry that the log accepts while its disk is nearly full. */
   readonly lowDiskEntryBytes: number;
 }
 
@@ -35,7 +36,10 @@ export interface Placement {
   readonly propose?: Propose | undefined;
 }
 
-/** Applying a larger round can block the nodes for longer than a short election timeout. */
+/**
+ * The size above which a round needs a pause, because applying it can block the nodes for longer
+ * than a short election timeout.
+ */
 const LARGE_BYTES = 4 * 1024 * 1024;
 const PART_BYTES = 512 * 1024;
 /** An upper bound of what an entry adds to its part. */

@@ -1,4 +1,6 @@
-/** The offers that wait for the leader. It may drop one at any time, because callers resend. */
+/**
+ * The offers that wait for the leader. The queue may drop one at any time, because callers resend.
+ */
 import { CALLS_IN_FLIGHT_MAX } from "../../machine/encoding/limits.ts";
 import { QUEUED_MS_MAX } from "../../server/requests/pending-requests.ts";
 import type { Offer } from "../calls/offer.ts";
@@ -11,7 +13,7 @@ export interface QueuedOffer extends Offer {
 const QUEUE_MAX = { batches: 4_096, bytes: 32 * 1024 * 1024 };
 
 export class OfferQueue {
-  /** In order of arrival. An offer stays until all of its calls have run. */
+  /** The offers, in order of arrival. An offer stays until all of its calls have run. */
   readonly #offers = new Set<QueuedOffer>();
   /** The offers whose last calls are in a round that has no outcome yet. */
   readonly #inFlight = new Set<QueuedOffer>();
@@ -25,13 +27,15 @@ export class OfferQueue {
   add(offer: Offer, now: number): void {
     if (this.#offers.size === QUEUE_MAX.batches || this.#bytes >= QUEUE_MAX.bytes) return;
     const { batch, deadlineMs, isResent } = offer;
-    // A release of results has no deadline, and neither has a batch from release 41f72d67.
+    // An acknowledgement has no deadline, and neither has a batch from release 41f72d67.
     const ageMax = deadlineMs === 0 ? QUEUED_MS_MAX : Math.min(deadlineMs, QUEUED_MS_MAX);
     this.#offers.add({ batch, deadlineMs, isResent, expiresAt: now + ageMax });
     this.#bytes += sizeOf(offer);
   }
 
-  /** Drops expired offers, and returns the oldest others that one round may run. Those stay queued. */
+  /**
+   * Drops expired offers, and returns the oldest others that one round may run. Those stay queued.
+   */
   select(now: number): readonly QueuedOffer[] {
     const offers: QueuedOffer[] = [];
     let calls = 0;

@@ -26,7 +26,9 @@ export class Pauses {
     return this.#limit.delayMs;
   }
 
-  /** Runs `work` during a pause of up to `ms`. It is lost if no quorum confirms the pause. */
+  /**
+   * Runs `work` during a pause of up to `ms`. The result is `lost` if no quorum confirms the pause.
+   */
   async run<Result>(
     epoch: Epoch,
     ms: number,

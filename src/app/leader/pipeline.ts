@@ -9,6 +9,7 @@ import type { Catalog } from "../../machine/tables/catalog.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { AppendResult } from "./writer.ts";
 
+/** A round that has been appended, and has no outcome yet. */
 interface RoundInFlight {
   readonly round: Round;
   readonly base: number;
@@ -17,7 +18,7 @@ interface RoundInFlight {
   readonly outcome: Promise<AppendResult>;
 }
 
-/** What a new round builds on. */
+/** The state on which a new round runs. */
 export interface StartingPoint {
   /** The revision after `pending`. */
   readonly base: number;
@@ -25,28 +26,31 @@ export interface StartingPoint {
   readonly pending: readonly Round[];
 }
 
-/** Each round repeats the writes of those in flight, so these are limited. */
+/** The limit for all rounds in flight together, because each new round repeats their writes. */
 const IN_FLIGHT_MAX = { calls: 128, bytes: 64 * 1024 };
 /**
- * One round may be in flight for each `msPerRound` of the shortest recent round trip. That time is
- * the network's and the disk's. When the processor is what delays rounds, more of them only add work.
+ * The depth of the pipeline. One round may be in flight for each `msPerRound` of the shortest
+ * recent round trip. That time is the network's and the disk's. When the processor is what delays
+ * rounds, more of them only add work.
  */
 const DEPTH = { msPerRound: 2.5, max: 8 };
-/** The shortest round trip is forgotten by this much with each round, in ms. */
+/** The amount by which the shortest round trip rises with each round, so that old values expire. */
 const FORGETTING_MS = 0.01;
 
 export class Pipeline {
   readonly #timers: PeerTimers;
-  /** Oldest first. */
+  /** The rounds in flight, oldest first. */
   readonly #inFlight = new Set<RoundInFlight>();
   /**
-   * After a round was void or lost, the others in flight are void too, and a lost one may yet be
-   * applied. Rounds then run alone until one of them has been applied.
+   * Whether new rounds may build on those in flight. After a round was void or lost, the others in
+   * flight are void too, and a lost one may yet be applied. Rounds then run alone until one of them
+   * has been applied.
    */
   #isReliable = false;
   #lastBegunAt = Number.NEGATIVE_INFINITY;
   #roundTripMs = 0;
   #shortestMs = Number.POSITIVE_INFINITY;
+  /** Wakes `waitForTurn` when a round has left the pipeline. */
   #onOutcome: (() => void) | undefined;
 
   constructor(timers: PeerTimers) {
@@ -57,7 +61,10 @@ export class Pipeline {
     return this.#inFlight.size === 0;
   }
 
-  /** Returns undefined if no round may begin before those in flight have their outcomes. */
+  /**
+   * Returns the starting point of the next round, or undefined if no round may begin before those
+   * in flight have their outcomes.
+   */
   findStartingPoint(revision: number): StartingPoint | undefined {
     const rounds = [...this.#inFlight];
     const last = rounds.at(-1);
@@ -69,7 +76,7 @@ export class Pipeline {
     return base === last.base + 1 ? { base, pending } : undefined;
   }
 
-  /** Returns the outcome, which settles after the round has left the pipeline. */
+  /** Adds a round. Returns its outcome, which settles after the round has left the pipeline. */
   add(round: Round, base: number, appended: Promise<AppendResult>): Promise<AppendResult> {
     const isAlone = this.isEmpty;
     const begunAt = this.#timers.now();

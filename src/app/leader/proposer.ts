@@ -29,15 +29,15 @@ export interface ProposerParts {
   readonly members: Members;
   readonly serving: Serving;
   readonly timers: PeerTimers;
-  /** Returns ms since 1970. */
+  /** Returns the wall clock, in ms since 1970. */
   readonly clock: () => number;
   readonly logger: Logger;
   readonly onFault: (error: unknown) => void;
 }
 
-/** A migration blocks the leader, so a failed one is not retried sooner than this, in ms. */
+/** The minimum delay before a failed migration is retried, because it blocks the leader. */
 const MIGRATION_RETRY_MS = 60_000;
-/** The cluster serves for this multiple of the time for which an attempt has blocked it. */
+/** The delay before a migration is retried, as a multiple of the duration of its last attempt. */
 const MIGRATION_WAIT_FACTOR = 4;
 
 export class Proposer {
@@ -45,7 +45,10 @@ export class Proposer {
   readonly #queue = new OfferQueue();
   /** The epoch of the last upkeep, or undefined if another one is due. */
   #keptUpIn: Epoch | undefined;
-  /** A round has the calls of many callers, so it must not see the async context of one. */
+  /**
+   * The async context of the loop. A round has the calls of many callers, so it must not see the
+   * async context of one.
+   */
   readonly #context = new AsyncResource("tsoracle-proposer");
   /** Whether the catalog may need another step. Such steps alternate with the rounds of calls. */
   #isBuilding = false;
@@ -103,7 +106,7 @@ export class Proposer {
     this.#isRunning = false;
   }
 
-  /** An offer is removed once it needs no further round. Its caller resends any call that has not run. */
+  /** Removes the offers that need no further round. A caller resends any call that has not run. */
   #onResult(offers: readonly QueuedOffer[], result: CallsResult): void {
     switch (result.status) {
       case "applied":

@@ -43,7 +43,7 @@ export interface RoundsParts {
   readonly memory: Memory;
   /** Returns a number in [0, 1). */
   readonly random: () => number;
-  /** Returns ms since 1970. */
+  /** Returns the wall clock, in ms since 1970. */
   readonly clock: () => number;
   readonly timers: PeerTimers;
   readonly logger: Logger;
@@ -60,14 +60,14 @@ type MigrationResult =
   | { readonly status: "migrated"; readonly migration: Migration }
   | { readonly status: "failed"; readonly reason: string };
 
-/** A round ends after the call with which it has run for this long. */
+/** The target duration of a round, which ends after the call that reaches it. */
 const ROUND_MS = 20;
-/** After a command has taken this long, its next round is announced. */
+/** The duration from which a command counts as slow, so that its next round runs in a pause. */
 const SLOW_MS = 200;
-/** After a conflict, rounds hold the log for this long. */
+/** The time after a conflict during which rounds hold the log. */
 const HOLD_MS = 1_000;
 
-/** The methods are those of `Writer`. */
+/** Writes a log of effects. `Writer` documents the methods. */
 export class Rounds {
   readonly #machine: DefinedMachine;
   readonly #parts: RoundsParts;
@@ -214,7 +214,10 @@ export class Rounds {
     return isPartial ? { status: "partial", finished } : result;
   }
 
-  /** A round ends after a slow call, so its last call is the one that took the time. */
+  /**
+   * Records which commands are slow. A round ends after a slow call, so its last call is the one
+   * that took the time.
+   */
   #noteDuration({ batches }: Round, ms: number): void {
     const last = batches.findLast(({ calls }) => calls.length > 0)?.calls.at(-1);
     if (last === undefined) return;
@@ -257,7 +260,10 @@ export class Rounds {
     return { tables, writes: writes.encode() };
   }
 
-  /** Retrying alone would starve the commands, because `getSeq` never has to retry. */
+  /**
+   * Makes the next rounds hold the log. Retrying alone would starve the commands, because `getSeq`
+   * never has to retry.
+   */
   #onConflict(round: Round): void {
     const { timers, logger } = this.#parts;
     const { name: machine, oracle } = this.#machine;

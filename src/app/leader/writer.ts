@@ -1,9 +1,14 @@
-/** What the leader's queue needs to write to the log of one machine, and the possible results. */
+/**
+ * The interface through which the leader writes to the log of one machine, and the possible
+ * results.
+ */
 import type { Epoch } from "../../base/epoch.ts";
 import type { PlannedActivation } from "../releases/activation.ts";
 import type { QueuedOffer } from "./offer-queue.ts";
 
-/** Its caller awaits each method before it calls the next one. */
+/**
+ * Appends the entries of one machine. The caller awaits each method before it calls the next one.
+ */
 export interface Writer {
   /** Resolves once `runCalls` should be called again. Until then, more offers can accumulate. */
   waitForTurn(): Promise<void>;
@@ -45,7 +50,10 @@ export type CallsResult =
       readonly finished: readonly QueuedOffer[];
       readonly outcome: Promise<AppendResult>;
     }
-  /** No call could run: each had expired, was a duplicate, or must wait for an earlier call or an index. */
+  /**
+   * No call could run: each had expired, was a duplicate, or must wait for an earlier call or an
+   * index.
+   */
   | { readonly status: "unchanged" };
 
 export type ActivationResult =

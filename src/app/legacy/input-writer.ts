@@ -32,7 +32,10 @@ export class InputWriter {
     this.#drained = outcome.then(() => earlier, this.#onFault);
   }
 
-  /** The outcome is unknown, because this method does not wait for its entries. */
+  /**
+   * Appends the calls as inputs. The outcome is unknown, because this method does not wait for its
+   * entries.
+   */
   runCalls(offers: readonly Offer[], { epoch, first }: Timestamps): CallsResult {
     let timestamp = first;
     for (const { batch } of offers.filter((each) => each.batch.calls.length > 0)) {
@@ -43,8 +46,8 @@ export class InputWriter {
   }
 
   /**
-   * A migration that fails must stay out of the log: after a fix, a node that replayed it would
-   * succeed where the others had failed.
+   * Appends an activation. A migration that fails must stay out of the log: after a fix, a node
+   * that replayed it would succeed where the others had failed.
    */
   async activate({ to, isMigration }: PlannedActivation, epoch: Epoch): Promise<ActivationResult> {
     const { state, activeDefinition } = this.#machine;

@@ -59,7 +59,10 @@ export class SwitchingWriter implements Writer {
     return rounds.runCalls(offers, timestamps);
   }
 
-  /** After the first round, only checks can be in flight, and no round depends on one. */
+  /**
+   * Waits for the inputs in flight. After the first round, only checks can be in flight, and no
+   * round depends on one.
+   */
   async drain(): Promise<unknown> {
     return this.#machine.state.revision > 0 ? undefined : this.#inputs.drain();
   }
@@ -89,7 +92,7 @@ export class SwitchingWriter implements Writer {
     return this.#parts.rounds.updateCatalog(epoch);
   }
 
-  /** Once all members consent, it appends the first round, after which inputs have no effect. */
+  /** Appends the first round once all members consent. After that round, inputs have no effect. */
   async beginUpkeep(epoch: Epoch): Promise<void> {
     const { appender, switchover, logger } = this.#parts;
     if (switchover.usesEffects || switchover.decision !== "switch") return;
@@ -108,7 +111,10 @@ export class SwitchingWriter implements Writer {
     return this.#check(epoch);
   }
 
-  /** Waits for the inputs in flight, so that the check has the hashes of the state before it. */
+  /**
+   * Appends a check if one is due. It first waits for the inputs in flight, so that the check has
+   * the hashes of the state before it.
+   */
   async #check(epoch: Epoch): Promise<void> {
     await this.drain();
     const { isChecked, hash, numbersHash, switchedAt } = this.#machine.state;

@@ -1,4 +1,6 @@
-/** Decides when a machine switches from inputs to effects, and then removes the inputs from disk. */
+/**
+ * Decides when a machine switches from inputs to effects, and then removes the inputs from disk.
+ */
 
 import { Backoff } from "../../base/backoff.ts";
 import { messageOf } from "../../base/errors.ts";
@@ -20,7 +22,10 @@ export interface SwitchoverParts {
 
 /** The format with which a member announces that it can apply effects. */
 const EFFECTS_FORMAT = 7;
-/** A member repeats its consent at every upkeep, and may have been restarted after this time. */
+/**
+ * The time for which a consent is valid. A member repeats it at every upkeep, and may have been
+ * restarted after this time.
+ */
 const CONSENT_MS = 2_500;
 /** The time between two forced snapshots. */
 const SNAPSHOT_INTERVAL = { baseMs: 20, maxMs: 600_000 };
@@ -39,7 +44,10 @@ export class Switchover {
     this.#parts = parts;
   }
 
-  /** A new machine starts with effects, even while a member has not been heard from. */
+  /**
+   * Whether the leader logs effects. A new machine starts with effects, even while a member has not
+   * been heard from.
+   */
   get usesEffects(): boolean {
     const { revision, active } = this.#machine.state;
     if (revision > 0) return true;
@@ -113,7 +121,10 @@ export class Switchover {
     return this.#machine.replay.differsAt === undefined || this.#parts.replication === "effects";
   }
 
-  /** Replicas that differ could disagree on whether a round is void. */
+  /**
+   * Whether this node consents to the switch. Replicas that differ could disagree on whether a
+   * round is void.
+   */
   get #isWilling(): boolean {
     return this.#acceptsRows && this.#parts.replication !== "inputs" && !this.#parts.isDiverged();
   }
@@ -124,7 +135,10 @@ export class Switchover {
     return (this.#parts.members.log.status().compactedThrough ?? 0) < switchedAt;
   }
 
-  /** The log is compacted up to the older of two snapshots, so this runs at least twice. */
+  /**
+   * Takes a snapshot to remove the inputs. The log is compacted up to the older of two snapshots,
+   * so this runs at least twice.
+   */
   async #takeSnapshot(): Promise<void> {
     const { members, timers, logger } = this.#parts;
     this.#snapshotAt = Number.POSITIVE_INFINITY;

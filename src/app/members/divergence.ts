@@ -18,7 +18,10 @@ export interface Divergence {
   readonly isOutvoted: boolean;
 }
 
-/** @param members every member, including this node and those without a report */
+/**
+ * Returns where this replica differs from other members, if it does.
+ * @param members every member, including this node and those without a report
+ */
 export function findDivergence(
   own: readonly Check[],
   members: readonly ReportedChecks[],

@@ -19,8 +19,8 @@ import {
 } from "./messages.ts";
 
 /**
- * A member is absent after this many upkeeps without its profile, which take ten minutes. A clock
- * would also count the time for which this node was itself blocked or suspended.
+ * The number of upkeeps without a profile after which a member is absent. They take ten minutes. A
+ * clock would also count the time for which this node was itself blocked or suspended.
  */
 const ABSENT_UPKEEPS = 600;
 
@@ -176,7 +176,7 @@ export class Members {
     return this.#upkeeps - Math.max(this.#heardAt.get(id) ?? 0, since) >= ABSENT_UPKEEPS;
   }
 
-  /** A release that cannot be decoded counts as one without machines. */
+  /** Decodes a member's release. An unreadable release counts as one without machines. */
   #decode(bytes: Uint8Array): Release {
     try {
       const release = this.#releases.get(bytes) ?? releaseCodec.decode(bytes);

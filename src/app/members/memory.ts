@@ -31,7 +31,7 @@ export class Memory {
   readonly own: MemoryLimits;
   readonly #guard = new HeapGuard("node");
   readonly #logger: Logger;
-  /** What sets this process's `maxStateBytes`. */
+  /** The setting that determines this process's `maxStateBytes`, for messages. */
   readonly #source: string;
   #members: Pick<Members, "profiles"> | undefined;
   #isWarned = false;
@@ -60,7 +60,7 @@ export class Memory {
     for (const machine of machines) this.#guard.add(machine);
   }
 
-  /** From now on, the limits that the members report apply too. */
+  /** Applies the limits that the members report, in addition to those of this process. */
   watchMembers(members: Pick<Members, "profiles">): void {
     this.#members = members;
   }
@@ -107,7 +107,10 @@ export class Memory {
     this.#isWarned = problem !== undefined;
   }
 
-  /** Members report only their limits. Each names its own source in its `state-large` warning. */
+  /**
+   * Describes the origin of a limit. Members report only their limits. Each names its own source in
+   * its `state-large` warning.
+   */
   #describeSource(maxStateBytes: number): string {
     const isOwn = maxStateBytes === this.own.maxStateBytes;
     return `as set by ${isOwn ? this.#source : "another member, whose log names the source"}`;

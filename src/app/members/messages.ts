@@ -1,4 +1,4 @@
-/** What the nodes of an application send to each other, in addition to the log's messages. */
+/** The messages that the nodes of an application exchange, in addition to those of the log. */
 import {
   boolean,
   bytes,
@@ -42,23 +42,23 @@ export interface OracleResponse {
   readonly message: Uint8Array;
 }
 
-/** Sent periodically to every member. */
+/** A node's compaction point and latest hashes, which it sends periodically to every member. */
 export interface Report {
   readonly type: "report";
   readonly compactedThrough: number;
   readonly machines: readonly { readonly name: string; readonly checks: readonly Check[] }[];
 }
 
-/** See `MemoryStatus`. */
+/** The memory limits of one process, as defined in `MemoryStatus`. */
 export interface MemoryLimits {
   readonly warningBytes: number;
   readonly maxStateBytes: number;
 }
 
-/** The settings of a process that the leader must respect. It is sent with each report. */
+/** The settings of a process that the leader must respect. A profile is sent with each report. */
 export interface Profile extends MemoryLimits {
   readonly type: "profile";
-  /** Only the versions that have an index or a feed. */
+  /** The indexes and the feed of each version that has any. */
   readonly declared: readonly (Declared & { readonly machine: string; readonly version: number })[];
 }
 

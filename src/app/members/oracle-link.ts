@@ -30,7 +30,10 @@ const NO_LEADER = { type: "lost", sent: false, reason: "connect_failure" } as co
 export class OracleLink implements Transport {
   readonly #parts: OracleLinkParts;
   readonly #methods: ReadonlyMap<string, UnaryMethod>;
-  /** The callback receives undefined if the leader has changed. */
+  /**
+   * The callbacks of the requests in flight, by ID. A callback receives undefined if the leader has
+   * changed.
+   */
   readonly #inFlight = new Map<number, (response: OracleResponse | undefined) => void>();
   #lastId = 0;
   /** The last request from each node. */
@@ -86,7 +89,9 @@ export class OracleLink implements Transport {
     for (const id of [...this.#inFlight.keys()]) this.#settle(id, undefined);
   }
 
-  /** Runs a request of this node or another one. `respond` is called at most once, asynchronously. */
+  /**
+   * Runs a request of this node or another one. `respond` is called at most once, asynchronously.
+   */
   onRequest(
     from: number,
     request: OracleRequest,

@@ -46,16 +46,19 @@ export interface ApplicationParts
 }
 
 /**
- * A node first applies everything that was decided before it started, and then waits for the indexes
- * of its release. It never returns to an earlier stage, because the builds that follow a migration
- * would take all nodes out of service together.
+ * The stage of a node's start. A node first applies everything that was decided before it started,
+ * and then waits for the indexes of its release. It never returns to an earlier stage, because the
+ * builds that follow a migration would take all nodes out of service together.
  */
 type Startup = "replaying" | "building" | "finished";
 
 /** The interval of activations, checks and reports, in ms. */
 const UPKEEP_MS = 1_000;
 const BARRIER_RETRY_MS = 200;
-/** A slow command suspends elections until its deadline, so another process cannot choose freely. */
+/**
+ * The cap on the deadline of a remote call, unless the node's own deadline is longer. A slow
+ * command suspends elections until its deadline, so another process cannot choose freely.
+ */
 const REMOTE_DEADLINE_MS = 60_000;
 
 export class Application {
@@ -128,7 +131,9 @@ export class Application {
     this.#onChange();
   }
 
-  /** Whether this node has applied everything that was decided before it started, and can read it. */
+  /**
+   * Whether this node has applied everything that was decided before it started, and can read it.
+   */
   get isReady(): boolean {
     this.#advanceStartup();
     return this.#startup === "finished" && !this.#isMigrating;
@@ -140,8 +145,8 @@ export class Application {
   }
 
   /**
-   * Prepares a shutdown. Returns true once no call or consumer is left and, on a single node, the next
-   * start either replays no inputs or can verify all of them.
+   * Prepares a shutdown. Returns true once no call or consumer is left and, on a single node, the
+   * next start either replays no inputs or can verify all of them.
    */
   settle(): boolean {
     const hosted = [...this.machines.values()];
@@ -229,7 +234,7 @@ export class Application {
     }
   }
 
-  /** Waits until the log has applied the entries of its current turn. */
+  /** Settles calls and reads, once the log has applied the entries of its current turn. */
   #onChange(): void {
     if (this.#hasChanged) return;
     this.#hasChanged = true;
@@ -261,7 +266,10 @@ export class Application {
     );
   }
 
-  /** The first barrier ends the replay, before the read that passed it sees the tables. */
+  /**
+   * Waits for a barrier of the log. The first barrier ends the replay, before the read that passed
+   * it sees the tables.
+   */
   #passBarrier(): Promise<void> {
     const passed = this.#parts.log.barrier();
     return this.#startup === "replaying" ? passed.then(() => this.#onCaughtUp()) : passed;

@@ -47,10 +47,10 @@ export interface ApplicationOptions<M extends Machines = Machines>
   > {
   /**
    * Starts the application's servers and consumers. There may be no leader yet. The node is not
-   * ready until this has finished, and the process exits if it fails.
+   * ready until this callback has finished, and the process exits if it fails.
    *
-   * It can return a function that stops them. At a shutdown, the node keeps working until that
-   * function has finished, or `--shutdown-grace` has passed.
+   * The callback can return a function that stops them. At a shutdown, the node keeps working until
+   * that function has finished, or `--shutdown-grace` has passed.
    */
   readonly start?:
     | ((node: AppNode<M>) => void | (() => unknown) | Promise<void> | Promise<() => unknown>)
@@ -59,7 +59,7 @@ export interface ApplicationOptions<M extends Machines = Machines>
 
 /** The result of {@link defineApplication}. */
 export class ApplicationDefinition<M extends Machines = Machines> {
-  /** The options that it was defined with. */
+  /** The options that were passed to `defineApplication`. */
   readonly options: ApplicationOptions<M>;
 
   /** @internal */

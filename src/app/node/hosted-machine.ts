@@ -46,12 +46,15 @@ import type { RevertibleMachine } from "../revert/reverts.ts";
 
 /** The state of a defined machine on one node. */
 export interface MachineStatus {
+  /** The machine's name in the option `machines`. */
   readonly name: string;
   /** The active version, or 0 before the first activation. */
   readonly version: number;
   /** The version that this node's release defines. */
   readonly releaseVersion: number;
-  /** The commands of this node's release that cannot be called yet, and such features as `+name`. */
+  /**
+   * The commands of this node's release that cannot be called yet, and such features as `+name`.
+   */
   readonly inactiveCommands: readonly string[];
   /** The members whose upgrade the inactive version or commands are waiting for. */
   readonly waitingFor: readonly number[];
@@ -69,13 +72,18 @@ export interface MachineStatus {
   readonly rows: Readonly<Record<string, number>>;
   /** The declared indexes that are still being built, as `table.index`. */
   readonly building: readonly string[];
-  /** The estimated memory of each table with its indexes, and of the feed as `#changes`, in bytes. */
+  /**
+   * The estimated memory of each table with its indexes, and of the feed as `#changes`, in bytes.
+   */
   readonly bytes: Readonly<Record<string, number>>;
   /** The members that have applied other effects than this node. Rows are not compared. */
   readonly differsFrom: readonly number[];
   /** The consumers of the feed, whichever node runs them. */
   readonly consumers: readonly ConsumerStatus[];
-  /** Messages about a table, an index, the feed, a consumer, a failed migration, stopped code, or a differing replay or replica. */
+  /**
+   * Messages about a table, an index, the feed, a consumer, a failed migration, stopped code, or a
+   * differing replay or replica.
+   */
   readonly problems: readonly string[];
 }
 
@@ -90,7 +98,7 @@ export interface HostedMachineParts
   readonly partSizes: PartSizes;
   readonly memory: Memory;
   readonly random: () => number;
-  /** Returns ms since 1970. */
+  /** Returns the wall clock, in ms since 1970. */
   readonly clock: () => number;
   readonly timers: Timers;
   readonly logger: Logger;
@@ -163,7 +171,9 @@ export class HostedMachine implements CallableMachine, RevertibleMachine {
     }
   }
 
-  /** Whether this node runs alone, and is going to activate its version without waiting for others. */
+  /**
+   * Whether this node runs alone, and is going to activate its version without waiting for others.
+   */
   get isAboutToMigrate(): boolean {
     const { state, definition } = this.machine;
     const isBehind = state.active.version > 0 && state.active.version < definition.version;
@@ -229,7 +239,9 @@ export class HostedMachine implements CallableMachine, RevertibleMachine {
     );
   }
 
-  /** The machine must use effects. The call is not counted in the metrics. */
+  /**
+   * Calls a built-in command. The machine must use effects. The call is not counted in the metrics.
+   */
   async callBuiltIn(
     command: string,
     input: Uint8Array,
@@ -238,7 +250,10 @@ export class HostedMachine implements CallableMachine, RevertibleMachine {
     return this.calls.call({ command, input }, limits);
   }
 
-  /** Call it once this node has applied everything that was decided before it started. */
+  /**
+   * Ends the replay. Call this method once the node has applied everything that was decided before
+   * it started.
+   */
   onCaughtUp(): void {
     this.machine.replay.finish();
     this.consumers.onCaughtUp();
@@ -275,14 +290,17 @@ export class HostedMachine implements CallableMachine, RevertibleMachine {
     );
   }
 
-  /** If a call fails, the next scan finds its sessions again. */
+  /**
+   * Ends the client sessions that have expired. If a call fails, the next scan finds its sessions
+   * again.
+   */
   #endIdleSessions(): void {
     const groups = this.#expiry.runUpkeep(this.machine.state.clients);
     if (this.#parts.serving.state.type !== "serving") return;
     for (const ids of groups) this.changeSessions({ type: "end", ids }).catch(() => undefined);
   }
 
-  /** A leader that has retired the machine ignores its calls. */
+  /** Rejects the waiting calls if the leader has retired the machine, because it ignores them. */
   #failIfRetired(): void {
     const { name } = this.machine;
     if (this.calls.size === 0 || !this.#parts.members.isRetiredByLeader(name)) return;

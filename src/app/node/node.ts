@@ -74,25 +74,33 @@ export type MachineViews<M extends Machines> = {
 
 /** The state of a node and of its defined machines. */
 export interface AppNodeStatus extends NodeStatus {
+  /** The status of each defined machine. */
   readonly machines: readonly MachineStatus[];
+  /** The size of the state, and its limits. */
   readonly memory: MemoryStatus;
-  /** Undefined without the option `archive`. */
+  /** The status of the archive, or undefined without the option `archive`. */
   readonly archive?: ArchiveStatus | undefined;
 }
 
-/** A node moves only downwards in this list. `error` is what it refuses work with. */
+/** The life cycle of a node, in order. The node refuses work with `error`. */
 type Phase =
   | { readonly status: "running" }
-  /** Reads still work, because a caller whose read fails might repeat its command. */
+  /**
+   * The node is closing. Reads still work, because a caller whose read fails might repeat its
+   * command.
+   */
   | { readonly status: "draining"; readonly error: OracleError }
   | { readonly status: "closed"; readonly error: OracleError }
   | { readonly status: "failed"; readonly error: OracleError };
 
 /** The time limit for each of the waits in `close()`, in ms. */
 const CLOSING_MS = 5_000;
-/** The wait for reads is shorter, because new ones can keep arriving. */
+/** The time limit for reads in `close()`. It is shorter, because new reads can keep arriving. */
 const CLOSING_READS_MS = 1_000;
-/** Counted from the call of `close()`. The later waits add up to 11 s, so it takes 25 s at most. */
+/**
+ * The time after the call of `close()` by which its snapshot must finish. The later waits add up to
+ * 11 s, so closing takes 25 s at most.
+ */
 const CLOSING_SNAPSHOT_UNTIL_MS = 14_000;
 export const CLOSE_MS_MAX = 25_000;
 const FEED_WAIT_MS = 5_000;
@@ -188,7 +196,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
 
   /**
    * Reads the state linearizably: `read` sees every command that any node had acknowledged before
-   * this call. It must be synchronous, and sees all machines as of the same log entry.
+   * this call. The callback must be synchronous, and sees all machines as of the same log entry.
    * @throws OracleError TSO_NO_LEADER at the deadline, TSO_OVERLOADED or TSO_CLOSED
    */
   async read<T>(read: (machines: MachineViews<M>) => T, options?: CallOptions): Promise<T> {
@@ -256,7 +264,8 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   /**
-   * Deletes the cursor of a consumer that no node runs any more, and with it its status and metrics.
+   * Deletes the cursor of a consumer that no node runs any more, and with it its status and
+   * metrics.
    * @returns whether the consumer existed
    * @throws OracleError TSO_LEASE_HELD if a node still runs it, or as a call
    */
@@ -322,15 +331,16 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   /**
-   * Undoes one command, by putting back the earlier rows from the archive. Later commands stay: a row
-   * is restored only if it still is as the command left it. A large revert runs in batches, each of
-   * which is an ordinary change. If it stops after some of them, it rejects with TSO_OUTCOME_UNKNOWN,
-   * and is safe to repeat.
+   * Undoes one command, by putting back the earlier rows from the archive. Later commands stay: a
+   * row is restored only if it still is as the command left it. A large revert runs in batches,
+   * each of which is an ordinary change. If it stops after some of them, it rejects with
+   * TSO_OUTCOME_UNKNOWN, and is safe to repeat.
    *
-   * @param cursor that of the command's change
+   * @param cursor the cursor of the command's change
    * @param options `deadlineMs` limits the whole revert, and defaults to ten minutes.
-   * @throws OracleError TSO_COMMAND_REFUSED with the `refusal.code` `conflicts`, `gaps` or `migrated`,
-   * TSO_INVALID_ARGUMENT, TSO_WRONG_FORMAT, TSO_STORAGE, TSO_LIMIT_REACHED, TSO_DEADLINE, or as a call
+   * @throws OracleError TSO_COMMAND_REFUSED with the `refusal.code` `conflicts`, `gaps` or
+   * `migrated`, TSO_INVALID_ARGUMENT, TSO_WRONG_FORMAT, TSO_STORAGE, TSO_LIMIT_REACHED,
+   * TSO_DEADLINE, or as a call
    */
   async revert(
     machine: keyof M & string,
@@ -351,10 +361,10 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   /**
-   * Rejects new calls, signals consumers and lease holders, waits briefly for the work in flight, and hands
-   * the leadership over. It takes a snapshot if that shortens the next start. Until then, `read` and
-   * `readStale` keep working. It then closes the ports and the storage. The waits add up to 25
-   * seconds at most. It is safe to call this method more than once.
+   * Rejects new calls, signals consumers and lease holders, waits briefly for the work in flight,
+   * and hands the leadership over. It takes a snapshot if that shortens the next start. Until then,
+   * `read` and `readStale` keep working. It then closes the ports and the storage. The waits add up
+   * to 25 seconds at most. It is safe to call this method more than once.
    */
   close(): Promise<void> {
     if (this.#phase.status === "running") {
@@ -391,8 +401,9 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   /**
-   * The leader adds a feed shortly after a start, and no archive applies to a backup without it. A
-   * feed that is waiting for a deploy must not prevent a backup, so a failure is ignored.
+   * Waits briefly for the declared feeds. The leader adds a feed shortly after a start, and no
+   * archive applies to a backup without it. A feed that is waiting for a deploy must not prevent a
+   * backup, so a failure is ignored.
    */
   async #waitForFeeds({ deadlineMs, signal }: CallLimits): Promise<void> {
     const { machines, reads } = this.parts.application;
@@ -552,7 +563,10 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     finished.abort();
   }
 
-  /** A snapshot of a replica that has failed or differs would preserve what a replay may repair. */
+  /**
+   * Whether to take a snapshot before closing. A snapshot of a replica that has failed or differs
+   * would preserve what a replay may repair.
+   */
   #isSnapshotUseful(): boolean {
     if (this.#phase.status !== "draining" || !this.log.isSnapshotWorthTaking) return false;
     return this.status().machines.every(({ differsFrom }) => differsFrom.length === 0);

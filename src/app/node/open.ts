@@ -44,7 +44,7 @@ import { describeMissingMachine, RetiredMachine } from "../replica/retired-machi
 import { Application } from "./application.ts";
 import { checkPeerPort, type Machines, type ResolvedOptions } from "./options.ts";
 
-/** What the test cluster replaces with simulations, and what the command provides itself. */
+/** The environment of a node, which the test cluster simulates, and the command partly provides. */
 export interface World {
   readonly timers: Timers;
   readonly random?: Prng;
@@ -82,7 +82,7 @@ export function instantiate(machines: Machines): Instances {
   return { oracle, machines: Object.fromEntries(instances) };
 }
 
-/** If a step fails, everything that was opened before is closed. */
+/** Opens all parts of a node. If a step fails, everything that was opened before is closed. */
 export async function openParts(
   options: ResolvedOptions,
   world: World,
@@ -286,8 +286,9 @@ function checkStorage(storage: LogStorage, { directory, address, init }: Resolve
 }
 
 /**
- * Every founder pledges its disk before the cluster forms (rule I7). If an archive already exists,
- * an unpledged disk can therefore only found a second cluster, which would repeat its numbers.
+ * Refuses to found a cluster next to an archive. Every founder pledges its disk before the cluster
+ * forms (rule I7). If an archive already exists, an unpledged disk can therefore only found a
+ * second cluster, which would repeat its numbers.
  */
 async function checkNewCluster(
   { founding }: LogStorage,

@@ -40,7 +40,7 @@ export interface AppOracleOptions
 
 /** The options of {@link startNode}. */
 export interface NodeOptions<M extends Machines = Machines> {
-  /** This node's data directory. It is created if necessary. */
+  /** This node's data directory, which is created if necessary. */
   readonly directory: string;
   /**
    * The application's machines. Each is a definition from `defineMachine`, or a new instance of a
@@ -132,9 +132,10 @@ export interface NodeOptions<M extends Machines = Machines> {
    */
   readonly core?: PaxosNodeOptions["core"];
   /**
-   * Only for data whose log has the inputs of commands. `"inputs"` postpones the one-way switch to
-   * effects. `"effects"` allows it even if this node's replay differed from the log. Neither undoes
-   * a switch. `"inputs"` cannot be combined with `expose` or `archive`.
+   * Controls the switch to effects, for data whose log has the inputs of commands. `"inputs"`
+   * postpones the one-way switch to effects. `"effects"` allows it even if this node's replay
+   * differed from the log. Neither undoes a switch. `"inputs"` cannot be combined with `expose` or
+   * `archive`.
    * @defaultValue switches once every member can, unless a replay differed
    */
   readonly replication?: "inputs" | "effects" | undefined;
@@ -324,7 +325,9 @@ function resolveEndpoint(
   );
 }
 
-/** @throws OracleError TSO_INVALID_OPTION if other machines could use the port without a certificate */
+/**
+ * @throws OracleError TSO_INVALID_OPTION if other machines could use the port without a certificate
+ */
 export function checkPeerPort(listen: string, { peerTls, allowInsecurePeer }: NodeOptions): void {
   if (peerTls !== undefined || allowInsecurePeer === true || isLoopback(listen)) return;
   throw invalidOption(

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 /** An amount of memory that the process cannot exceed. */
 export interface MemoryLimit {
   readonly bytes: number;
-  /** What sets the limit, as a noun phrase for messages. */
+  /** The origin of the limit, as a noun phrase for messages. */
   readonly source: string;
 }
 
@@ -28,7 +28,10 @@ export function readCgroupLimit(read: ReadText = readText): MemoryLimit | undefi
   return limits.find((limit) => limits.every((other) => limit.bytes <= other.bytes));
 }
 
-/** `membership` has one line of the form `ID:CONTROLLERS:PATH` for each hierarchy. */
+/**
+ * Lists the files that can contain a limit. `membership` has one line of the form
+ * `ID:CONTROLLERS:PATH` for each hierarchy.
+ */
 function listLimitFiles(membership: string): readonly string[] {
   const v1 = /^\d+:(?:[^:\n]*,)?memory(?:,[^:\n]*)?:(.*)$/m.exec(membership)?.[1];
   if (v1 !== undefined) {
@@ -42,7 +45,10 @@ function listLimitFiles(membership: string): readonly string[] {
   return v2 === undefined ? [] : listGroups(ROOT, v2).map((group) => `${group}/memory.max`);
 }
 
-/** Lists from the mount point downwards. A container may have its own group mounted there. */
+/**
+ * Lists a group and its ancestors, from the mount point downwards. A container may have its own
+ * group mounted there.
+ */
 function listGroups(mount: string, path: string): readonly string[] {
   const names = path.split("/").filter((name) => name !== "");
   // The group is outside the process's namespace, so the mounted groups do not limit it.

@@ -41,7 +41,9 @@ export class HeapGuard {
     return this.#machines.reduce((sum, { state }) => sum + sizeOfState(state), sequences);
   }
 
-  /** From now on, a snapshot that does not fit fails with TSO_LIMIT_REACHED. */
+  /**
+   * Guards a machine, so that restoring a snapshot that does not fit fails with TSO_LIMIT_REACHED.
+   */
   add(machine: StoredMachine): void {
     this.#machines.push(machine);
     const fitting = this.fittingBytes;
@@ -55,7 +57,7 @@ export class HeapGuard {
   }
 
   /**
-   * For a replay, whose final size is unknown.
+   * Checks the heap during a replay, whose final size is unknown.
    * @throws OracleError TSO_LIMIT_REACHED if the heap has no room for further changes
    */
   checkGrowth(): void {
@@ -64,7 +66,10 @@ export class HeapGuard {
     throw this.#toError(need, 2 * this.heap.bytes);
   }
 
-  /** Garbage alone can exceed a container's share, because V8 does not know that limit. */
+  /**
+   * Whether the state is too large and the heap is nearly exhausted. Garbage alone can exceed a
+   * container's share, because V8 does not know that limit.
+   */
   #isFull(staged: number): boolean {
     return this.stateBytes + staged > this.fittingBytes && isHeapExhausted(this.heap.bytes);
   }

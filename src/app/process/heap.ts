@@ -4,11 +4,16 @@ import { type MemoryLimit, readCgroupLimit } from "./cgroup.ts";
 import { findOldSpaceLimit, readHeapSettings } from "./old-space.ts";
 
 const MIB = 1024 * 1024;
-/** What a process needs outside that heap: the runtime, short-lived objects and the log's buffers. */
+/**
+ * The memory that a process needs outside the old generation: the runtime, short-lived objects and
+ * the log's buffers.
+ */
 const OUTSIDE_BYTES = 192 * MIB;
-/** V8 gives up when collections free too little, which can happen from this share of the heap. */
+/**
+ * The share of the heap above which V8 may abort the process, because collections free too little.
+ */
 const EXHAUSTED_SHARE = 0.8;
-/** Writes may always use this share, because the measured heap includes garbage. */
+/** The share of the heap that writes may always use, because the measured heap includes garbage. */
 const WRITE_SHARE_MIN = 1 / 16;
 const CACHE_SHARE = 1 / 16;
 
@@ -38,7 +43,9 @@ export function findWriteLimit(): number {
   return Math.floor(Math.min(share, 2 ** 31));
 }
 
-/** Returns the memory that the log's cache may use. Small entries consist mostly of heap objects. */
+/**
+ * Returns the memory that the log's cache may use. Small entries consist mostly of heap objects.
+ */
 export function findCacheLimit(): number {
   return Math.floor(CACHE_SHARE * findHeapLimit().bytes);
 }
@@ -59,7 +66,10 @@ function findLimits(): ProcessLimits {
   return limits;
 }
 
-/** V8 limits whole pages, including their gaps, and may promote all young objects together. */
+/**
+ * Returns the memory that counts towards the old generation's limit. V8 limits whole pages,
+ * including their gaps, and may promote all young objects together.
+ */
 function measureOldSpace(): number {
   try {
     const sizes = v8

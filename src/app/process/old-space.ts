@@ -4,7 +4,7 @@ import v8 from "node:v8";
 import { type ResourceLimits, resourceLimits } from "node:worker_threads";
 import type { MemoryLimit } from "./cgroup.ts";
 
-/** What determines the heap of a thread. */
+/** The settings that determine the heap of a thread. */
 export interface HeapSettings {
   /** The limit of both generations together. */
   readonly totalBytes: number;
@@ -12,7 +12,7 @@ export interface HeapSettings {
   readonly flags: string;
   /** The memory to which `--max-old-space-size-percentage` refers. */
   readonly memoryBytes: number;
-  /** It is empty in the main thread. */
+  /** The limits of this worker thread, which are empty in the main thread. */
   readonly worker: ResourceLimits;
   readonly nodeMajor: number;
 }
@@ -29,7 +29,10 @@ export function readHeapSettings(): HeapSettings {
   };
 }
 
-/** The percentage overrides the size, and both override the `resourceLimits` of a worker. */
+/**
+ * Returns the limit of the old generation. The percentage overrides the size, and both override the
+ * `resourceLimits` of a worker.
+ */
 export function findOldSpaceLimit(settings: HeapSettings): MemoryLimit {
   const { totalBytes, flags, memoryBytes, worker } = settings;
   const percent = findFlag(flags, "max-old-space-size-percentage");
@@ -49,7 +52,10 @@ export function findOldSpaceLimit(settings: HeapSettings): MemoryLimit {
   return { bytes, source: "V8's heap limit" };
 }
 
-/** The young generation consists of three semi-spaces, whose size V8 rounds up to a power of two. */
+/**
+ * Estimates the size of the young generation. It consists of three semi-spaces, whose size V8
+ * rounds up to a power of two.
+ */
 function estimateYoungBytes({ totalBytes, flags, worker, nodeMajor }: HeapSettings): number {
   const semiSpaceMib = findFlag(flags, "max-semi-space-size");
   const flaggedBytes = 3 * 2 ** Math.ceil(Math.log2(semiSpaceMib)) * MIB;

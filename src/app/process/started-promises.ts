@@ -1,4 +1,6 @@
-/** Finds the promises that synchronous code starts, so that their rejections do not end the process. */
+/**
+ * Finds the promises that synchronous code starts, so that their rejections do not end the process.
+ */
 import { inspect } from "node:util";
 import v8 from "node:v8";
 
@@ -102,7 +104,10 @@ export class StartedPromises<Task> {
   }
 }
 
-/** Also returns the number of promises that `work` started. Their rejections are ignored. */
+/**
+ * Runs `work`, and returns its value and the number of promises that it started. Their rejections
+ * are ignored.
+ */
 export function runIgnoringPromises<T>(work: () => T): { value: T; promises: number } {
   const promises = new StartedPromises<true>(() => undefined);
   promises.enter(true);
@@ -114,7 +119,10 @@ export function runIgnoringPromises<T>(work: () => T): { value: T; promises: num
   }
 }
 
-/** Only `inspect` reveals the state of a promise synchronously. */
+/**
+ * Whether a promise is pending or rejected. Only `inspect` reveals the state of a promise
+ * synchronously.
+ */
 function canReject(promise: Promise<unknown>): boolean {
   try {
     const options = { depth: 0, customInspect: false, showProxy: true, maxStringLength: 0 };

@@ -1,4 +1,6 @@
-/** Runs the application's code so that an endless loop or a stray promise fails only its own call. */
+/**
+ * Runs the application's code so that an endless loop or a stray promise fails only its own call.
+ */
 
 import { type Context, createContext, Script } from "node:vm";
 import { OracleError } from "../../base/errors.ts";
@@ -19,7 +21,7 @@ export type Enter = (task: Task) => Thrown | undefined;
 
 export interface TimeLimit {
   readonly ms: number;
-  /** Enforces the limit regardless of its cost. */
+  /** Whether the limit is enforced regardless of its cost. */
   readonly isRequired: boolean;
 }
 
@@ -29,11 +31,11 @@ type Outcome<T> =
 
 /** The shortest time after which a command is stopped. */
 export const COMMAND_LIMIT_MS = 10_000;
-/** Enforcing a time limit starts a thread, so optional ones are limited to this rate and burst. */
+/** The rate and burst at which optional time limits are enforced, because each starts a thread. */
 const GUARDS = { everyMs: 50, burst: 20 };
 /**
- * A repetition is stopped after `limitMs`. Repetitions may take `share` of the time, and none begins
- * once they have exceeded that by `burstMs`.
+ * The budget for running failed calls again. A repetition is stopped after `limitMs`. Repetitions
+ * may take `share` of the time, and none begins once they have exceeded that by `burstMs`.
  */
 const REPETITIONS = { limitMs: 2_000, share: 0.25, burstMs: 1_000 };
 const REPORT_EVERY_MS = 1_000;
@@ -59,7 +61,10 @@ export class Supervisor {
     return this.#problem;
   }
 
-  /** Runs `work` again whenever one of its tasks has to be stopped. It must have no side effects. */
+  /**
+   * Runs `work` again whenever one of its tasks has to be stopped. `work` must have no side
+   * effects.
+   */
   async run<T>({ ms, isRequired }: TimeLimit, work: (enter: Enter) => T): Promise<T> {
     for (;;) {
       // A rejection that comes after the current turn of the event loop is too late to fail its task.
@@ -95,7 +100,9 @@ export class Supervisor {
     }
   }
 
-  /** Runs a failed call again to obtain its exception, unless that has taken too much time lately. */
+  /**
+   * Runs a failed call again to obtain its exception, unless that has taken too much time lately.
+   */
   repeat<T>(task: Task, work: () => T): Outcome<T> | { readonly status: "skipped" } {
     const { limitMs, share, burstMs } = REPETITIONS;
     const began = this.#timers.now();
@@ -152,7 +159,7 @@ export class Supervisor {
 
 let sandbox: { readonly script: Script; readonly context: Context } | undefined;
 
-/** If `work` is stopped, its `finally` blocks have not run. */
+/** Runs `work` with a time limit. If `work` is stopped, its `finally` blocks have not run. */
 function runWithin<T>(ms: number, work: () => T): Outcome<T> {
   sandbox ??= { script: new Script("work()"), context: createContext() };
   const { script, context } = sandbox;

@@ -18,13 +18,17 @@ export class TableCheck {
     this.#logger = logger;
   }
 
-  /** A suspected rename. It stays until a restart, because the next record accepts the tables. */
+  /**
+   * The warning about a suspected rename. It stays until a restart, because the next record accepts
+   * the tables.
+   */
   get problem(): string | undefined {
     return this.#problem;
   }
 
   /**
-   * Call it only once the state is current, because an earlier one may have had other tables.
+   * Checks the release's tables against the state. The state must be current, because an earlier
+   * one may have had other tables.
    * @throws OracleError TSO_WRONG_FORMAT
    */
   run(): void {
@@ -44,7 +48,10 @@ export class TableCheck {
     this.#logger.warn({ event: "table-maybe-renamed", machine, tables: found.lost }, this.#problem);
   }
 
-  /** Call it once, at the start, so that a developer sees the warning before a rollout. */
+  /**
+   * Warns about tables that cannot be read during a rollout. It runs at the start, so that a
+   * developer sees the warning before a rollout.
+   */
   warnOfUnreadable(): void {
     const { name: machine, definition, state } = this.#machine;
     const { previous, version, changedTables } = definition;

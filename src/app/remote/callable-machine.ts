@@ -36,7 +36,7 @@ export interface CallableMachine {
   toError(call: Call, failure: Failure): OracleError;
 }
 
-/** What a call needs in addition to its input, and on whose behalf it is made. */
+/** The features that a call requires, and the user on whose behalf it is made. */
 export interface CallAttributes {
   readonly requires?: string | readonly string[] | undefined;
   readonly user?: string | undefined;

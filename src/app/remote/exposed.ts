@@ -14,7 +14,7 @@ export type NameKind = "command" | "query";
 /** A call without a session. */
 export interface SingleCall {
   readonly machine: string;
-  /** A command or a query. */
+  /** The name of a command or a query. */
   readonly name: string;
   readonly input: unknown;
   readonly requires: readonly string[];
@@ -51,7 +51,9 @@ export class Exposed {
     if (this.#closing !== undefined) throw this.#closing;
   }
 
-  /** @throws OracleError TSO_DENIED or TSO_INVALID_ARGUMENT, unless the caller may call something */
+  /**
+   * @throws OracleError TSO_DENIED or TSO_INVALID_ARGUMENT, unless the caller may call something
+   */
   findMachine(machine: string, { user, deny }: Admitted): CallableMachine {
     if (!user.mayUse(machine)) throw toDenied(deny(`call machine ${quote(machine)}`));
     const hosted = this.#names.has(machine) ? this.#machines.get(machine) : undefined;
@@ -64,7 +66,8 @@ export class Exposed {
   }
 
   /**
-   * The error does not tell a hidden name from one that does not exist.
+   * Checks that the caller may use a name. The error does not distinguish a hidden name from one
+   * that does not exist.
    * @param expected the kind that the caller asked for, if it did
    * @throws OracleError TSO_DENIED or TSO_INVALID_ARGUMENT
    */

@@ -13,11 +13,14 @@ import type { ReadRequest } from "../../server/rpc/request.ts";
 import { unary } from "../../server/rpc/unary.ts";
 import { failed, ok, type Refused } from "../../server/shared/answer.ts";
 
-/** Clients and proxies allow 8 KiB for all trailers, including the message. */
+/**
+ * The size limit of a refusal. Clients and proxies allow 8 KiB for all trailers, including the
+ * message.
+ */
 const REFUSAL_BYTES_MAX = 2_048;
 const DETAIL_BYTES_MAX = 1_024;
 
-/** For errors that had no effect. Any other such error is FAILED_PRECONDITION. */
+/** The gRPC statuses of errors that had no effect. Any other such error is FAILED_PRECONDITION. */
 const STATUSES: Readonly<Partial<Record<ErrorCode, Status>>> = {
   TSO_INVALID_ARGUMENT: Status.INVALID_ARGUMENT,
   TSO_UNAUTHENTICATED: Status.UNAUTHENTICATED,
@@ -79,7 +82,10 @@ function withCodes(call: UnaryCall): UnaryCall {
   };
 }
 
-/** Retry policies commonly list UNAVAILABLE, INTERNAL or DEADLINE_EXCEEDED, but not UNKNOWN. */
+/**
+ * Converts an error to a gRPC failure. An unknown outcome becomes UNKNOWN, because retry policies
+ * commonly list UNAVAILABLE, INTERNAL or DEADLINE_EXCEEDED.
+ */
 function toRefused({ code, outcome, detail, refusal }: OracleError): Refused {
   const status = outcome === "unknown" ? Status.UNKNOWN : STATUSES[code];
   // Percent-encoding triples each byte of a message that is not ASCII.

@@ -1,4 +1,6 @@
-/** Opens, uses and ends the sessions of `connect` clients, on the node that receives their requests. */
+/**
+ * Opens, uses and ends the sessions of `connect` clients, on the node that receives their requests.
+ */
 import { OracleError } from "../../base/errors.ts";
 import { BATCH_BYTES } from "../../client/app/waiting-calls.ts";
 import type { CallLimits } from "../../client/limits.ts";
@@ -61,7 +63,10 @@ export class SessionCalls {
     await hosted.changeSessions({ type: "end", ids: [id] }, limits);
   }
 
-  /** An error with TSO_DENIED or TSO_INVALID_ARGUMENT means that no call has been offered. */
+  /**
+   * Runs the calls of one request. An error with TSO_DENIED or TSO_INVALID_ARGUMENT means that no
+   * call has been offered.
+   */
   async call(
     request: CallInSessionRequest,
     admitted: Admitted,
@@ -101,7 +106,10 @@ export class SessionCalls {
     return { ...NO_RESULTS, results: [...refused, ...applied] };
   }
 
-  /** A schema can enlarge an input, so the calls at the end may have to wait for the next request. */
+  /**
+   * Validates and encodes the calls. A schema can enlarge an input, so the calls at the end may
+   * have to wait for the next request.
+   */
   #prepare(hosted: CallableMachine, received: readonly SessionCall[], admitted: Admitted) {
     const user = nameUser(admitted);
     const calls: Call[] = [];
@@ -123,7 +131,10 @@ export class SessionCalls {
     return { calls, refused };
   }
 
-  /** This node may be behind, so only a barrier shows that a session has ended. */
+  /**
+   * Whether a session is open. This node may be behind, so only a barrier shows that a session has
+   * ended.
+   */
   async #isOpen(hosted: CallableMachine, id: string, admitted: Admitted, limits: CallLimits) {
     const find = () => this.#find(hosted, id);
     const session = find() ?? (await this.#parts.reads.until(find, () => true, limits));

@@ -5,7 +5,10 @@ import type { Quota } from "../../machine/tables/quota.ts";
 import { NEEDS_EFFECTS } from "../../machine/tables/scope.ts";
 import type { DefinedMachine } from "./defined-machine.ts";
 
-/** A failed index is in `problems`, whichever member declares it, and not in `building`. */
+/**
+ * Lists the indexes that are being built, and those that cannot be built. A failed index is in
+ * `problems`, whichever member declares it, and not in `building`.
+ */
 export function describeCatalog(
   machine: DefinedMachine,
 ): Record<"building" | "problems", string[]> {

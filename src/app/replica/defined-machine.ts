@@ -114,7 +114,10 @@ export class DefinedMachine extends StoredMachine {
     );
   }
 
-  /** Until a snapshot has the rows of an edited command, restoring the code repairs them. */
+  /**
+   * Whether the state may still need a replay of inputs. Until a snapshot has the rows of an edited
+   * command, restoring the code repairs them.
+   */
   protected override get isProvisional(): boolean {
     return this.hasInputs || this.replay.differsAt !== undefined;
   }
@@ -127,7 +130,10 @@ export class DefinedMachine extends StoredMachine {
     this.findVersion(version);
   }
 
-  /** An index of an inactive version is listed as a failed build, so that no read waits for it. */
+  /**
+   * Lists the indexes for a read. An index of an inactive version is listed as a failed build, so
+   * that no read waits for it.
+   */
   #listIndexes(): readonly StoredIndex[] {
     const { state, definition, activeDefinition } = this;
     if (activeDefinition === definition) return state.catalog.indexes;

@@ -48,7 +48,9 @@ export class InputReplay {
     this.#isReplaying = false;
   }
 
-  /** @throws OracleError TSO_WRONG_FORMAT if the entry needs a version or command that is missing */
+  /**
+   * @throws OracleError TSO_WRONG_FORMAT if the entry needs a version or command that is missing
+   */
   apply(state: MachineState, entry: InputEntry, slot: number): void {
     switch (entry.type) {
       case "calls":
@@ -65,8 +67,9 @@ export class InputReplay {
   }
 
   /**
-   * Comparing with the other members would miss a command that was edited on all of them, so a
-   * replay is compared with the log. If it allocates other numbers, the node would issue some twice.
+   * Checks the replay against the recorded hashes. Comparing with the other members would miss a
+   * command that was edited on all of them, so a replay is compared with the log. If it allocates
+   * other numbers, the node would issue some twice.
    */
   #check(state: MachineState, recorded: Hashes, slot: number): void {
     if (recorded.numbersHash !== state.numbersHash) {

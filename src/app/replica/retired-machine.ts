@@ -25,7 +25,10 @@ export class RetiredMachine extends StoredMachine {
     return super.apply(bytes, at);
   }
 
-  /** The envelope skips a compound entry if this or `draft` is absent, which would reissue numbers. */
+  /**
+   * Refuses a compound entry. The envelope would skip that entry if `check` or `draft` is absent,
+   * which would reissue numbers.
+   */
   get check(): never {
     throw this.#refuseHandWritten();
   }

@@ -1,4 +1,6 @@
-/** Finds a command in an archive, and the rows that it replaced, without loading the archived state. */
+/**
+ * Finds a command in an archive, and the rows that it replaced, without loading the archived state.
+ */
 import { OracleError } from "../../base/errors.ts";
 import type { Disk } from "../../disk/disk.ts";
 import { SnapshotReader } from "../../disk/snapshot-format.ts";
@@ -65,7 +67,10 @@ async function listOwnBases({ disk, root }: Source, { name, seed }: Present): Pr
   }));
 }
 
-/** A change of the cluster before a restore counts if this cluster has a later cursor of that one. */
+/**
+ * Whether a change belongs to this cluster's history. A change from before a restore does if this
+ * cluster has that cursor, or a later one of the same cluster.
+ */
 async function isInherited(
   { disk, root, pace }: Source,
   present: Present,
@@ -148,7 +153,7 @@ export async function readUndos(source: Source, located: Located, writes: Uint8A
   return { version, undos };
 }
 
-/** Equal keys, such as 1 and 1n, get the same string. */
+/** Returns a string that identifies a row. Equal keys, such as 1 and 1n, get the same string. */
 export function identifyRow(table: string, key: Position): string {
   if (typeof key === "object") return `${table}[${key.map((part) => identifyRow("", part))}]`;
   if (typeof key === "string") return table + JSON.stringify(key);

@@ -1,4 +1,7 @@
-/** Orders the rows of a revert, so that unique indexes hold after each group, and so between batches. */
+/**
+ * Orders the rows of a revert, so that unique indexes hold after each group, and so between
+ * batches.
+ */
 import { OracleError } from "../../base/errors.ts";
 import type { Group, Undo } from "../../machine/built-ins/revert.ts";
 import type { IndexSpec } from "../../machine/tables/catalog.ts";
@@ -9,17 +12,17 @@ import { identifyRow } from "./history.ts";
 
 interface Visit {
   readonly undo: Undo;
-  /** Its position among the rows that have no group yet. */
+  /** The row's position among the rows that have no group yet. */
   readonly at: number;
-  /** The lowest such position that it depends on. */
+  /** The lowest such position that the row depends on. */
   lowest: number;
   readonly blockers: Undo[];
 }
 
 /**
- * A row follows those that now have its earlier unique values. The groups are the strongly
- * connected components of that relation, by Tarjan's algorithm. A chain can be as long as the
- * table, so there is no recursion.
+ * Groups and orders the rows. A row follows those that now have its earlier unique values. The
+ * groups are the strongly connected components of that relation, by Tarjan's algorithm. A chain can
+ * be as long as the table, so there is no recursion.
  */
 export async function groupRows(
   undos: ReadonlyMap<string, Undo>,

@@ -9,7 +9,9 @@ import type { CommandItem } from "../../machine/feed.ts";
 import type { Key } from "../../machine/tables/keys.ts";
 import type { Change } from "../feed/changes.ts";
 
-/** The options of `node.revert`. `deadlineMs` limits the whole revert, and defaults to ten minutes. */
+/**
+ * The options of `node.revert`. `deadlineMs` limits the whole revert, and defaults to ten minutes.
+ */
 export interface RevertOptions extends CallOptions {
   /**
    * Reports what would happen, including conflicts and numbers, and writes nothing.
@@ -21,27 +23,36 @@ export interface RevertOptions extends CallOptions {
    * @defaultValue false
    */
   readonly skipConflicts?: boolean | undefined;
-  /** Reverts a command that took numbers. They are never issued again. @defaultValue false */
+  /**
+   * Allows reverting a command that took numbers. Those numbers are never issued again.
+   * @defaultValue false
+   */
   readonly acceptGaps?: boolean | undefined;
   /**
    * The directory of an archive that has base backups.
-   * @defaultValue that of this node's option `archive`
+   * @defaultValue the directory of this node's option `archive`
    */
   readonly archive?: string | undefined;
 }
 
 /** A row that a revert does not put back. */
 export interface RevertConflict {
+  /** The name of the row's table. */
   readonly table: string;
+  /** The row's key. */
   readonly key: Key;
   /**
-   * `changed`: a later command has changed the row. `index`: another row has a unique value of the
-   * earlier row, or an index cannot hold one of its fields. `undeclared`: the release lacks the table.
+   * The cause of the conflict. `changed`: a later command has changed the row. `index`: another row
+   * has a unique value of the earlier row, or an index cannot hold one of its fields. `undeclared`:
+   * the release lacks the table.
    */
   readonly reason: "changed" | "index" | "undeclared";
 }
 
-/** What a revert has done, or in a dry run would do. `command`, `time` and `numbers` describe the change. */
+/**
+ * The result of a revert, or the expected result of a dry run. `command`, `time` and `numbers`
+ * describe the change.
+ */
 export interface RevertResult extends Pick<Change, "command" | "time" | "numbers"> {
   /** The number of rows that were put back, including those that the command had created. */
   readonly restored: number;
@@ -49,6 +60,7 @@ export interface RevertResult extends Pick<Change, "command" | "time" | "numbers
   readonly alreadyRestored: number;
   /** The first 100 conflicts. */
   readonly conflicts: readonly RevertConflict[];
+  /** The number of conflicts, including those that are not listed. */
   readonly conflictCount: number;
 }
 

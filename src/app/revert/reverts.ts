@@ -1,4 +1,6 @@
-/** Reverts a command: reads the earlier rows, rehearses on a copy of the tables, and sends batches. */
+/**
+ * Reverts a command: reads the earlier rows, rehearses on a copy of the tables, and sends batches.
+ */
 import { inspect } from "node:util";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
@@ -71,9 +73,12 @@ type Batch = readonly Group[];
 const LIMITS: CallLimits = { deadlineMs: 600_000, signal: undefined };
 const SWITCHES = { dryRun: true, skipConflicts: true, acceptGaps: true };
 const OPTIONS = Object.keys({ ...SWITCHES, archive: true, ...CALL_OPTIONS });
-/** Other calls wait while a batch runs, so batches are small. A group is never split. */
+/**
+ * The size of a batch, which is small because other calls wait while it runs. A group is never
+ * split.
+ */
 const BATCH = { rows: 500, bytes: 128 * 1024 };
-/** The most that the encoding adds to each row of a batch. */
+/** The maximum size that the encoding adds to each row of a batch. */
 const FRAMING_BYTES = 32;
 
 export class Reverts {
@@ -242,7 +247,10 @@ function* splitBatches(groups: readonly Group[], definition: Definition): Genera
   if (batch.length > 0) yield batch;
 }
 
-/** A mere warning about a misspelt `dryRun` would come after the rows have been written. */
+/**
+ * Rejects unknown options. A mere warning about a misspelt `dryRun` would come after the rows have
+ * been written.
+ */
 function checkOptions(options: RevertOptions): void {
   if (typeof options !== "object" || options === null) {
     throw invalid("the third argument", options, "options such as { dryRun: true }");

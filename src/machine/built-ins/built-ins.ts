@@ -10,7 +10,7 @@ import { CURSOR_COMMAND, runCursorCommand } from "./cursors.ts";
 import { REVERT_COMMAND, runRevertCommand } from "./revert.ts";
 
 export interface BuiltIn {
-  /** Whether its writes are left out of the feed and of the memory limit. */
+  /** Whether the command's writes are left out of the feed and of the memory limit. */
   readonly isBookkeeping: boolean;
   run(scope: Scope, input: Uint8Array, tx: Transaction, active: Definition): unknown;
 }
@@ -23,7 +23,10 @@ export const BUILT_INS: ReadonlyMap<string, BuiltIn> = new Map<string, BuiltIn>(
   [REVERT_COMMAND, { isBookkeeping: false, run: runRevertCommand }],
 ]);
 
-/** `SESSION_COMMAND` changes no table, so the fork runs it by itself. */
+/**
+ * Whether a command belongs to the library. `SESSION_COMMAND` is not in `BUILT_INS`, because it
+ * changes no table, and the fork runs it directly.
+ */
 export function isBuiltIn(command: string): boolean {
   return BUILT_INS.has(command) || command === SESSION_COMMAND;
 }

@@ -17,7 +17,7 @@ import { toRowBytes, toStoredRow } from "../tables/rows.ts";
 import type { Scope } from "../tables/scope.ts";
 import type { Write } from "../tables/writes.ts";
 
-/** `row` is the earlier row. */
+/** The write that undoes a change to one row. `row` is the earlier row. */
 export interface Undo extends Write {
   /** The digest of the row that the command left. */
   readonly left: string;
@@ -33,13 +33,19 @@ export interface RevertInput {
   readonly groups: readonly Group[];
 }
 
-/** The command returns, or refuses with, one byte for each row, which is an index into this list. */
+/**
+ * The possible outcomes for a row. The command returns, or refuses with, one byte for each row,
+ * which is an index into this list.
+ */
 export const OUTCOMES = ["restored", "already-restored", "changed", "index", "undeclared"] as const;
 export type Outcome = (typeof OUTCOMES)[number];
 
 export const REVERT_COMMAND = "#revert";
 
-/** A row can be as large as a value, so the input is not one. An absent row is empty. */
+/**
+ * The codec of the input, which can exceed the size limit of a value, because a single row can
+ * reach it. An absent row is empty.
+ */
 const inputCodec = createCodec(
   "the input of a revert",
   1,

@@ -19,7 +19,10 @@ const COPIES: Factories = {
   timestamp: (unixMs) => new Date(unixMs),
 };
 
-/** msgpackr recognises the class that it saw when it was loaded, which fake timers replace. */
+/**
+ * The original `Date` class. msgpackr recognises the class that it saw when it was loaded, which
+ * fake timers replace.
+ */
 const LoadedDate = Date;
 
 /**

@@ -18,6 +18,7 @@ const packer = new Packr({ useRecords: false });
 let isPacking = false;
 
 /**
+ * Validates and encodes a value.
  * @param what identifies the value in error messages
  * @returns a view of a shared buffer, which is never overwritten. Copy it to keep it for long.
  * @throws OracleError TSO_INVALID_ARGUMENT with the path of the unsupported part, or the size limit

@@ -1,10 +1,12 @@
-/** The inverse of `format.ts`. It refuses any text that it could not read without a loss or a guess. */
+/**
+ * The inverse of `format.ts`. It refuses any text that it could not read without a loss or a guess.
+ */
 import { readStrictJson } from "../../base/encoding/strict-json.ts";
 import { DEPTH_MAX } from "../../base/encoding/unpack.ts";
 import { OracleError } from "../../base/errors.ts";
 
 export const JSON_BYTES_MAX = 1024 * 1024;
-/** The most that `toExponential` can produce. */
+/** The highest number of digits that `toExponential` can produce. */
 const DIGITS_MAX = 101;
 const SPECIAL_NUMBERS: readonly string[] = ["-0", "Infinity", "-Infinity", "NaN"];
 
@@ -89,14 +91,17 @@ function textTag(example: string, convert: (text: string) => unknown): Tag {
   return { example, read };
 }
 
-/** `Date` alone would accept local times, and read 30 February as a day in March. */
+/**
+ * Reads a time in UTC. `Date` alone would accept local times, and read 30 February as a day in
+ * March.
+ */
 function readDate(text: string): Date | undefined {
   const full = text.replace(/(?<=:\d\d)Z$/, ".000Z");
   const date = new Date(full);
   return !Number.isNaN(date.getTime()) && date.toISOString() === full ? date : undefined;
 }
 
-/** `Buffer` alone would skip whatever is not base64. */
+/** Reads padded base64. `Buffer` alone would skip whatever is not base64. */
 function readBytes(text: string): Uint8Array | undefined {
   const bytes = Buffer.from(text, "base64");
   return bytes.toString("base64") === text ? new Uint8Array(bytes) : undefined;

@@ -10,7 +10,10 @@ export const FAILURE_CODES = [
   "TSO_LIMIT_REACHED",
 ] as const;
 
-/** Only a client session is refused for lack of room. Release 0.2.0 cannot read that code. */
+/**
+ * The codes that a stored result can have. Only a client session is refused for lack of room.
+ * Release 0.2.0 cannot read that code.
+ */
 const STORED_CODES = [...FAILURE_CODES, "TSO_OVERLOADED"] as const;
 
 export interface Failure {
@@ -27,7 +30,10 @@ const plain = { code: oneOf(STORED_CODES), detail: text };
 const plainShape = record(plain);
 const refusalShape = record<Omit<Failure, "type">>({ ...plain, refusal: optional(bytes) });
 
-/** The third field is omitted where possible, because snapshots of format 1 do not have it. */
+/**
+ * The stored form of a failure. `refusal` is omitted where possible, because snapshots of format 1
+ * do not have it.
+ */
 const failureShape: typeof refusalShape = {
   write: (failure) => (failure.refusal === undefined ? plainShape : refusalShape).write(failure),
   read: (raw) => (Array.isArray(raw) && raw.length === 2 ? plainShape : refusalShape).read(raw),
@@ -38,7 +44,7 @@ export const resultShape = union<CallResult, "type">("type", {
   failed: [2, failureShape],
 });
 
-/** The calls of the latest start of one node. */
+/** The calls of one caller: the latest start of a node, or a client. */
 export interface CallSession {
   readonly id: SessionId;
   /** The serial of the last call that took effect. */
@@ -47,7 +53,10 @@ export interface CallSession {
   readonly results: Map<number, CallResult>;
 }
 
-/** Returns undefined for a process that a later one has replaced. */
+/**
+ * Returns a node's session, and opens it if necessary. Returns undefined for a process that a later
+ * one has replaced.
+ */
 export function openSession(
   sessions: Map<string, CallSession>,
   id: SessionId,

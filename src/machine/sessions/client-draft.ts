@@ -1,4 +1,4 @@
-/** What one round does to the client sessions. Only the leader checks their bounds. */
+/** The changes that one round makes to the client sessions. Only the leader checks their bounds. */
 
 import { decodeValue, encodeValue } from "../encoding/values.ts";
 import type { Batch } from "../entries.ts";
@@ -12,7 +12,7 @@ import {
   SESSION_BYTES,
 } from "./client-sessions.ts";
 
-/** A node calls it for a client. Opening returns the ID. */
+/** The built-in command with which a node opens or ends client sessions. Opening returns the ID. */
 export const SESSION_COMMAND = "#session";
 
 export type SessionInput =
@@ -23,11 +23,11 @@ export function encodeSessionInput(input: SessionInput): Uint8Array {
   return new Uint8Array(encodeValue(`the input of ${SESSION_COMMAND}`, input));
 }
 
-/** A session runs no further call while its client has not received this many bytes of results. */
+/** The size of undelivered results at which a session runs no further call. */
 export const HELD_BYTES_MAX = 1024 * 1024;
 
 const MIB = 1024 * 1024;
-/** New sessions leave the rest of a user's room to the calls of the sessions that are open. */
+/** The share of a user's room up to which sessions can be opened. The rest is for their calls. */
 const OPENING_SHARE = 3 / 4;
 
 /** Returns the memory for the client sessions of one machine, in bytes. */
@@ -64,8 +64,8 @@ export class ClientDraft {
   }
 
   /**
-   * Returns undefined if the session has ended. Opening it here would let a delayed copy of a batch
-   * run again.
+   * Returns the session of a batch, or undefined if the session has ended. Opening it here would
+   * let a delayed copy of a batch run again.
    */
   admitBatch({
     session: sessionId,
@@ -85,7 +85,10 @@ export class ClientDraft {
     return session;
   }
 
-  /** A refusal is a result too, so a user without room gets only one at a time in each session. */
+  /**
+   * Decides whether a call may run. A refusal is a result too, so a user without room gets only one
+   * at a time in each session.
+   */
   admitCall({ user, heldBytes }: DraftSession): Admission {
     if (heldBytes >= HELD_BYTES_MAX) return { status: "postponed" };
     const failure = this.#checkRoom(user, 1);
@@ -114,13 +117,16 @@ export class ClientDraft {
     return toResult(id);
   }
 
-  /** Returns undefined if the round opens and ends no session. */
+  /** Returns the sessions that the round opens and ends, or undefined if there are none. */
   finish(): ClientChanges | undefined {
     if (this.#opened.length + this.#ended.length === 0) return undefined;
     return { opened: this.#opened, ended: this.#ended };
   }
 
-  /** A user may take half of what the others leave, so there is always room for another one. */
+  /**
+   * Returns a failure if the user has no room. A user may take half of what the others leave, so
+   * there is always room for another one.
+   */
   #checkRoom(user: string, usable: number): Failure | undefined {
     const own = this.#stored.bytesOf(user) + (this.#growthByUser.get(user) ?? 0);
     const others = this.#stored.bytes + this.#growth - own;

@@ -1,13 +1,15 @@
-/** The sessions of callers without a disk. Only the log opens and ends one, and a batch never does. */
+/**
+ * The sessions of callers without a disk. Only the log opens and ends one, and a batch never does.
+ */
 import type { SessionId } from "../entries.ts";
 import { type CallResult, type CallSession, sizeOfResult } from "./call-sessions.ts";
 
 export interface ClientSession extends CallSession {
-  /** The user who opened it, or an empty string if there were no access rules. */
+  /** The user who opened the session, or an empty string if there were no access rules. */
   readonly user: string;
 }
 
-/** What a round does to the sessions, after its calls. */
+/** The sessions that a round opens and ends, after its calls. */
 export interface ClientChanges {
   readonly opened: readonly { readonly id: string; readonly user: string }[];
   readonly ended: readonly string[];
@@ -18,12 +20,13 @@ export const SESSION_BYTES = 450;
 /** The approximate heap of a result, without its value. */
 const RESULT_BYTES = 250;
 
-/** No storage ID begins with it. */
+/** The prefix of a client session's ID. No storage ID begins with it. */
 const CLIENT_MARK = "#";
 
 /**
- * The timestamp keeps an ID from being used again. A restore creates a new cluster, whose state can
- * have the effects of calls that its sessions lack, so it accepts only IDs with its own prefix.
+ * Returns the ID of a new client session. The timestamp keeps an ID from being used again. A
+ * restore creates a new cluster, whose state can have the effects of calls that its sessions lack,
+ * so it accepts only IDs with its own prefix.
  */
 export function createClientId(clusterId: string, timestamp: bigint): string {
   return `${toClientPrefix(clusterId)}${timestamp}`;
@@ -53,7 +56,7 @@ export function measureResult(result: CallResult): number {
 export class ClientSessions {
   /** Whether a session was ever opened, so that every member has had to read their format. */
   isUsed = false;
-  /** In the order of opening. */
+  /** The sessions by ID, in the order of opening. */
   readonly #sessions = new Map<string, ClientSession>();
   readonly #bytesByUser = new Map<string, number>();
   #bytes = 0;

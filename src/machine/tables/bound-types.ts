@@ -15,7 +15,8 @@ const NUMERIC_TEXTS = [
 ];
 
 /**
- * Takes constant time, unless no key has the bound's type.
+ * Rejects a bound of the wrong type. The check takes constant time, unless no key has the bound's
+ * type.
  * @param subject names the table or the index
  * @throws OracleError TSO_INVALID_ARGUMENT
  */

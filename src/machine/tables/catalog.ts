@@ -14,7 +14,10 @@ export interface IndexSpec {
 }
 
 export interface StoredIndex extends IndexSpec {
-  /** Undefined once the index has every row. Writes maintain it from the beginning. */
+  /**
+   * The progress of the build, or undefined once the index has every row. Writes maintain the index
+   * from the beginning.
+   */
   readonly build?: IndexBuild | undefined;
 }
 
@@ -47,8 +50,9 @@ export function isHidden(table: string): boolean {
 const MARKER_SUFFIX = "#failed";
 
 /**
- * Returns what the catalog has instead of an index whose build has failed. It is an index of a table
- * that does not exist, so no release derives rows for it, checks a write against it or queries it.
+ * Returns what the catalog has instead of an index whose build has failed. It is an index of a
+ * table that does not exist, so no release derives rows for it, checks a write against it or
+ * queries it.
  */
 export function createMarker(index: IndexSpec, problem: string): StoredIndex {
   const id = index.id + MARKER_SUFFIX;

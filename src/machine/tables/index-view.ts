@@ -53,8 +53,8 @@ export type IndexValues<Row, Declared> = Declared extends { readonly fields: inf
     >;
 
 /**
- * Like `Range`. A bound has the values of the first fields. It can also have the values of all
- * fields, followed by a row's key.
+ * Selects rows of an index, as `Range` does for a table. A bound has the values of the first
+ * fields. It can also have the values of all fields, followed by a row's key.
  */
 export type IndexRange<K extends Key, Values extends readonly unknown[]> = {
   readonly [Bound in "from" | "after" | "before" | "prefix"]?:
@@ -68,7 +68,9 @@ export interface TableIndex<K extends Key, Row, Values extends readonly unknown[
   get(values: Values): Row | undefined;
   /** Returns the keys that the rows have in the table. */
   keys(range?: IndexRange<K, Values>): K[];
+  /** Returns the rows in `range`, in the order of the index. */
   values(range?: IndexRange<K, Values>): Row[];
+  /** Returns the keys and rows in `range`, in the order of the index. */
   entries(range?: IndexRange<K, Values>): [K, Row][];
   /**
    * Returns one page of `range`, and the token of the next.

@@ -16,7 +16,10 @@ import {
 } from "./keys.ts";
 import { type Rows, toRowBytes } from "./rows.ts";
 
-/** An index or a feed that will be available without any action, so that a caller can wait for it. */
+/**
+ * The error for an index or a feed that will be available without any action, so that a caller can
+ * wait for it.
+ */
 export class NotReady extends OracleError {
   constructor(detail: string) {
     super("TSO_NOT_ACTIVE", detail);
@@ -63,8 +66,8 @@ export function* listUnbuilt(
 }
 
 /**
- * @throws OracleError TSO_INVALID_ARGUMENT if a field cannot be indexed, or TSO_COMMAND_REFUSED if a
- * unique index has its values for another row
+ * @throws OracleError TSO_INVALID_ARGUMENT if a field cannot be indexed, or TSO_COMMAND_REFUSED if
+ * a unique index has its values for another row
  */
 export function checkIndexable(index: IndexSpec, entries: Rows, key: Position, row: unknown): void {
   if (findDuplicate(index, entries, key, row) === undefined) return;
@@ -112,7 +115,7 @@ export function toIndexed({ table, name }: IndexSpec, value: unknown): KeyPart {
   return toKeyPart(`${table}, in its index ${name},`, isNumeric ? Number(value) : value);
 }
 
-/** Returns undefined for a row that is not indexed, because a field is null or missing. */
+/** Returns the indexed values of a row, or undefined if a field is null or missing. */
 function readFields(index: IndexSpec, row: unknown): readonly KeyPart[] | undefined {
   if (typeof row !== "object" || row === null) return undefined;
   const values = index.fields.map((field) =>
@@ -122,7 +125,10 @@ function readFields(index: IndexSpec, row: unknown): readonly KeyPart[] | undefi
   return values.map((value) => toIndexed(index, value));
 }
 
-/** A row from before the index can have an invalid field. It has no entry, and stops the build. */
+/**
+ * Returns the index entry of a row. A row from before the index can have an invalid field. It has
+ * no entry, and stops the build.
+ */
 function findEntry(index: IndexSpec, key: Position, row: unknown): Position | undefined {
   try {
     const values: readonly Position[] | undefined = readFields(index, row);

@@ -66,7 +66,7 @@ export function decodeKey(table: string, encoded: Uint8Array): Key {
   return decodeWith(table, encoded, toKey);
 }
 
-/** Also accepts the entry of an index, which is a tuple of keys. */
+/** Decodes a key, or the entry of an index, which is a tuple of keys. */
 export function decodePosition(table: string, encoded: Uint8Array): Position {
   return decodeWith(table, encoded, (_, key) =>
     Array.isArray(key) ? key.map((each) => toKey(table, each)) : toKey(table, key),

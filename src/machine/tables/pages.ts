@@ -8,7 +8,7 @@ import { compareKeys, decodePosition, type Key, type Position } from "./keys.ts"
 import { type Bounds, type GivenRange, scanRows } from "./ranges.ts";
 import type { Rows } from "./rows.ts";
 
-/** What `page` takes in addition to a range. */
+/** The options that `page` takes in addition to a range. */
 export interface PageOptions {
   /**
    * The `next` of the previous page, which must have had the same `prefix` and `reverse`. Without
@@ -21,6 +21,7 @@ export interface PageOptions {
 
 /** Consecutive rows of a table or an index. */
 export interface Page<K extends Key, Row> {
+  /** The keys and rows of this page, in order. */
   readonly entries: [K, Row][];
   /** The token of the next page, or undefined if no row follows. It needs no escaping in a URL. */
   readonly next: string | undefined;
@@ -59,7 +60,7 @@ export function readPage(
   return { pairs, next: hasMore && last ? encodeToken(last[0], seed) : undefined };
 }
 
-/** As a bound, a token would be taken for a string key. */
+/** Rejects a token that was passed as a bound, where it would be mistaken for a string key. */
 function checkOptions(subject: string, options: GivenRange): void {
   const isToken = (bound: unknown) => typeof bound === "string" && bound.startsWith(TOKEN_START);
   const isObject = typeof options === "object" && options !== null;
@@ -70,7 +71,10 @@ function checkOptions(subject: string, options: GivenRange): void {
   );
 }
 
-/** Only narrows the range, so a forged token cannot reach other rows. */
+/**
+ * Returns the bounds of the next page. They only narrow the range, so a forged token cannot reach
+ * other rows.
+ */
 function continueAfter(bounds: Bounds, last: Position): Bounds {
   const { low, high, isReversed } = bounds;
   if (isReversed) {

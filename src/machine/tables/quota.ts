@@ -1,4 +1,6 @@
-/** How much memory a command adds to the state. Only the leader checks it, so replicas never refuse. */
+/**
+ * How much memory a command adds to the state. Only the leader checks it, so replicas never refuse.
+ */
 import type { OracleError } from "../../base/errors.ts";
 import type { RowsByTable } from "./rows.ts";
 

@@ -23,13 +23,16 @@ export interface Bounds extends Record<"low" | "after" | "high" | "prefix", Posi
 export interface Caller {
   /** Names a command or a migration in warnings. A read has no name. */
   readonly name?: string;
-  /** Whether it runs from a log of inputs, whose results must not change, even those of mistakes. */
+  /**
+   * Whether the code runs from a log of inputs, whose results must not change, even those of
+   * mistakes.
+   */
   readonly isReplay: boolean;
 }
 
 export const READER: Caller = { isReplay: false };
 
-/** `rows` must not change during the iteration. */
+/** Yields the rows within the bounds. `rows` must not change during the iteration. */
 export function* scanRows(
   rows: Rows,
   { low, after, high, isReversed, limit }: Bounds,

@@ -7,7 +7,10 @@ const BTree = "default" in sortedBtree ? sortedBtree.default : sortedBtree;
 
 type Pair = [key: Position, row: string];
 
-/** The package's own types are not used, because they depend on the module system. */
+/**
+ * The methods of `sorted-btree` that tables use. The package's own types are not used, because they
+ * depend on the module system.
+ */
 interface Tree {
   readonly size: number;
   get(key: Position): string | undefined;
@@ -99,7 +102,9 @@ export class Rows {
     return this.#tree.entriesReversed(before, undefined, true);
   }
 
-  /** Takes constant time, because the copies share their nodes until they are changed. */
+  /**
+   * Returns a copy in constant time, because the copies share their nodes until they are changed.
+   */
   clone(): Rows {
     const copy = new Rows(this.#tree.clone());
     copy.#bytes = this.#bytes;
@@ -123,7 +128,10 @@ function toTypeSlot(part: KeyPart, at = -1): number {
   return 2 * (at + 1) + Number(typeof part === "string");
 }
 
-/** Includes the row's share of the end of a page, where no further row of its size fits. */
+/**
+ * Estimates the heap that a row occupies, including its share of the end of a page, where no
+ * further row of its size fits.
+ */
 export function sizeOfRow({ length }: string): number {
   if (length <= 1) return 0; // V8 shares these strings, such as an encoded `true`.
   const size = HEAP.string + length;

@@ -9,7 +9,9 @@ import { Rows, type RowsByTable } from "./rows.ts";
 export interface Recorder {
   /** Whether the deletion of a missing key is left out. The hashes of a log of inputs cover it. */
   readonly skipsMissingKeys?: boolean;
-  /** `row` is undefined for a deletion, and `indexes` is the number that the table has. */
+  /**
+   * Records a write. `row` is undefined for a deletion, and `indexes` counts the table's indexes.
+   */
   write(table: string, key: Key, row: string | undefined, indexes: number): void;
   allocate?(key: string, start: bigint, count: number): void;
 }
@@ -20,8 +22,8 @@ export const NEEDS_EFFECTS =
 const NO_ROWS = new Rows();
 
 /**
- * Writes go to clones, which a failed command discards. An undo could not repair a tree after a
- * stack overflow or a timeout in the middle of an operation.
+ * One callback's access to the tables. Writes go to clones, which a failed command discards. An
+ * undo could not repair a tree after a stack overflow or a timeout in the middle of an operation.
  */
 export class Scope {
   /** The clones of the tables that were written. */
@@ -133,7 +135,10 @@ export class Scope {
     this.#isOpen = false;
   }
 
-  /** An index whose build has failed refuses no write, even while it is being retried. */
+  /**
+   * Checks a write against an index. An index whose build has failed refuses no write, even while
+   * it is being retried.
+   */
   #check(index: IndexSpec, key: Key, row: unknown): void {
     if (this.violated.includes(index.id)) return;
     const entries = this.read(index.id);

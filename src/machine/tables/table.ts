@@ -25,7 +25,7 @@ export interface Range<K extends Key> {
   readonly prefix?:
     | (K extends string ? string : K extends KeyPart ? never : readonly KeyPart[])
     | undefined;
-  /** Starts at the highest key. @defaultValue false */
+  /** Whether to start at the highest key. @defaultValue false */
   readonly reverse?: boolean | undefined;
   /** The maximum number of rows. @defaultValue no limit */
   readonly limit?: number | undefined;
@@ -38,7 +38,9 @@ export interface Range<K extends Key> {
 export interface ReadonlyTable<K extends Key, Row> {
   /** The number of rows. */
   readonly size: number;
+  /** Returns a copy of the row, or undefined if there is none. */
   get(key: K): Row | undefined;
+  /** Returns whether a row has this key. */
   has(key: K): boolean;
   /** Returns the keys in `range`, in order. */
   keys(range?: Range<K>): K[];
@@ -57,7 +59,7 @@ export interface ReadonlyTable<K extends Key, Row> {
 export interface Table<K extends Key, Row> extends ReadonlyTable<K, Row> {
   /** Stores a copy of `row`. */
   set(key: K, row: Row): void;
-  /** Returns whether the row existed. */
+  /** Deletes a row, and returns whether it existed. */
   delete(key: K): boolean;
 }
 
@@ -67,7 +69,7 @@ export class TableView implements Table<Key, unknown> {
   readonly #indexes: readonly IndexSpec[];
   readonly #caller: Caller;
 
-  /** @param indexes those of all tables of the definition */
+  /** @param indexes the indexes of all tables of the definition */
   constructor(name: string, scope: Scope, indexes: readonly IndexSpec[] = [], caller = READER) {
     this.#caller = caller;
     this.#indexes = indexes;
@@ -132,7 +134,10 @@ export class TableView implements Table<Key, unknown> {
     return this.#scope.read(this.#name);
   }
 
-  /** Returns a list, so that a command can change the table while it processes the rows. */
+  /**
+   * Returns the rows of a range as a list, so that a command can change the table while it
+   * processes the rows.
+   */
   #scan(range: Range<Key> = {}): [Key, string][] {
     const rows = this.#open();
     const pairs = scanRows(rows, resolveTableRange(this.#name, rows, range, this.#caller));

@@ -20,10 +20,10 @@ export const NO_WRITES: Uint8Array = new Uint8Array();
 const HEADER_BYTES = 6;
 /** The approximate heap that a pending write needs in addition to its key and row. */
 const OVERHEAD_BYTES = 200;
-/** Writes up to this size are accepted without looking at the heap. */
+/** The size up to which writes are accepted without measuring the heap. */
 const UNCHECKED_BYTES = 4 * 1024 * 1024;
 
-/** Keeps the last write of each key. */
+/** Collects the writes of one command or migration, and keeps the last write of each key. */
 export class WriteSet implements Recorder {
   readonly skipsMissingKeys = true;
   readonly #tables = new Map<string, Map<string, string>>();

@@ -139,7 +139,7 @@ describe("a file of sequences", () => {
     expect(await first).toMatchObject({
       code: 4,
       stdout: "",
-      stderr: expect.stringContaining(`of ${MANY} sequences were set: run the same command again`),
+      stderr: expect.stringContaining(`of ${MANY.toLocaleString("en-US")} sequences were set: run the same command again`),
     });
     const again = await processes.serve(directory);
     const { code, stdout } = await seq(from, again.address);
@@ -167,7 +167,7 @@ describe("a file of sequences", () => {
     cluster.signal(leader, "SIGKILL");
     expect(await moving).toMatchObject({
       code: 0,
-      stdout: `${MANY} sequences: ${MANY} set, 0 already set\n`,
+      stdout: `${MANY.toLocaleString("en-US")} sequences: ${MANY} set, 0 already set\n`,
     });
     const lines = (await listOf(cluster.endpoints)).trimEnd().split("\n");
     expect(lines).toHaveLength(MANY);

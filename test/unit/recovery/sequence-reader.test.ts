@@ -253,7 +253,7 @@ describe("a list that could be misread is refused:", () => {
     ['a,1\n"b,2\nc,3\n', /line 2: a quoted cell is not closed before a separator/],
     [
       "key|next\na|1\n(2 rows)\n",
-      /line 3: the footer reports 2 rows, but 1 were read as sequences/,
+      /line 3: the footer reports 2 rows, but 1 was read as a sequence/,
     ],
     ["+---+---+\n| a | 1 |\n| b | 2", /line 3: the table has no bottom border/],
     ["-[ RECORD 1 ]--\nname | a\nnext | 42\n", /line 1: this is the expanded output of psql/],

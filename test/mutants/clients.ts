@@ -20,8 +20,8 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
       },
       {
         file: "src/machine/stored-machine.ts",
-        find: "clients.get(id.disk)",
-        replace: '(clients.get(id.disk) ?? clients.open(id.disk, ""))',
+        find: "clients.get(clientIdOf(id))",
+        replace: '(clients.get(clientIdOf(id)) ?? clients.open(clientIdOf(id), ""))',
       },
     ],
     tests: SESSIONS,

@@ -160,8 +160,9 @@ export class Proposer {
     await writer.endUpkeep(epoch);
     // A removed member will never collect its results.
     for (const { id, applied, results } of machine.state.sessions.values()) {
-      if (results.size > 0 && !members.hasDisk(id.disk))
+      if (results.size > 0 && !members.hasDisk(id.disk)) {
         this.offer(createAcknowledgement(id, applied));
+      }
     }
   }
 

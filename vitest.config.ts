@@ -17,20 +17,15 @@ const SLOW = [
   "unit/testing/*",
 ].map((name) => `test/${name}.test.ts`);
 
-/**
- * Process tests that run one at a time: they put nodes under load, depend on short time limits, or
- * restart a process on a port that is not reserved, which another test could take in between.
- */
+/** Process tests that run one at a time. A test that only needs its port kept uses `reservePorts`. */
 const ALONE = [
-  ...["cli/bench", "cli/cluster", "cli/sequences"],
-  ...["cluster/chaos", "cluster/outside", "cluster/paused-leader", "cluster/power"],
-  ...["cluster/raised-limits", "cluster/replace-members", "cluster/stalled-lane"],
-  ...["cluster/rolling-restart", "cluster/rolling-tls", "cluster/slow-commands"],
-  ...["cluster/full-heap", "cluster/rocksdb-grpc-js"],
-  ...["compat/rolling-update", "remote/connect"],
-  ...["serve/closing", "serve/failpoints", "serve/floods", "serve/kill", "serve/serve-file"],
-  ...["etcd/chaos", "postgres/chaos"],
-  ...["log/kill", "log/snapshots", "monitoring/prometheus", "wire/client"],
+  // These put nodes under load, and depend on their progress or on short time limits.
+  ...["cluster/chaos", "cluster/full-heap", "cluster/paused-leader", "cluster/power"],
+  ...["cluster/replace-members", "cluster/rolling-restart", "cluster/rolling-tls"],
+  ...["cluster/slow-commands", "cluster/stalled-lane", "compat/rolling-update"],
+  ...["serve/closing", "serve/failpoints", "serve/floods", "serve/kill"],
+  // The command chooses its own ports, and must find them free again after a restart.
+  "cli/cluster",
 ].map((name) => `test/process/${name}.test.ts`);
 
 /**
@@ -77,7 +72,8 @@ export default defineConfig(({ mode }) => {
   const others = [
     project("lint", inProcess),
     project("slow", { ...inProcess, include: SLOW }),
-    project("process", { ...withPrograms, exclude: ALONE }),
+    // These tests wait for a third of their time, so they get one worker more than there are cores.
+    project("process", { ...withPrograms, exclude: ALONE, maxWorkers: 3 }),
     // Examples restart nodes on their ports, so they run apart from the process tests.
     project("examples", { testTimeout: 120_000, sequence: { groupOrder: 1 } }),
     project("process-alone", {

@@ -3,6 +3,7 @@
  * for a script.
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { reservePort } from "../../support/processes/ports.ts";
 import { Processes, type Server } from "../../support/processes/server-process.ts";
 
 const processes = new Processes();
@@ -122,7 +123,10 @@ describe.concurrent("bench", () => {
 
   test("seq survives a server crash, and counts the unknown outcomes by error code", async () => {
     const directory = processes.directory();
-    const first = await processes.serve(directory);
+    const first = await processes.serve(directory, [
+      "--listen",
+      `127.0.0.1:${await reservePort()}`,
+    ]);
     const bench = processes.start([
       "bench",
       "--json",

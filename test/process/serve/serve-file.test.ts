@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { connect as connectTls } from "node:tls";
 import { fileURLToPath } from "node:url";
 import { afterAll, describe, expect, test } from "vitest";
+import { reservePort } from "../../support/processes/ports.ts";
 import {
   COMMAND,
   type Ended,
@@ -138,7 +139,10 @@ describe.concurrent("how a server ends", () => {
 
   test("after it ended the directory is free immediately, and the address too", async () => {
     const directory = processes.directory();
-    const first = await processes.serve(directory);
+    const first = await processes.serve(directory, [
+      "--listen",
+      `127.0.0.1:${await reservePort()}`,
+    ]);
     await first.stop();
     const again = processes.start(["--listen", first.address, "--state-dir", directory]);
     expect(await again.serving()).toBe(first.address);

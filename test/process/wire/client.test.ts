@@ -41,6 +41,7 @@ import { memoryDriver } from "../../../src/oracle/drivers/memory.ts";
 import { OracleServer } from "../../../src/server/index.ts";
 import { realTimers } from "../../../src/timers.ts";
 import { onRequest } from "../../support/client/without-sessions.ts";
+import { reservePort } from "../../support/processes/ports.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 import { grpcJsService } from "../../support/wire/grpc-js-services.ts";
 
@@ -144,7 +145,7 @@ test("the client's methods work against a real server", async () => {
 
 test("a client that was idle for long works after the server was killed twice, and was gone a while", async () => {
   const directory = processes.directory();
-  let server = await processes.serve(directory);
+  let server = await processes.serve(directory, ["--listen", `127.0.0.1:${await reservePort()}`]);
   const { address } = server;
   // An idle channel is given up after a second instead of half an hour.
   const { client, transport } = idleClient(address);

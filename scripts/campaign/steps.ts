@@ -1,5 +1,5 @@
 /** The steps that a campaign runs in addition to the cluster simulations. */
-import { readdirSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 
 export interface Step {
   readonly name: string;
@@ -120,6 +120,12 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
       ],
       lines: 40,
     },
+    {
+      name: "repetitions",
+      args: vitest(...listRepeatedTests()),
+      env: { ALL_REPETITIONS: "true" },
+      lines: 6,
+    },
     { name: "h2spec", args: ["scripts/h2spec.ts"], lines: 4 },
     { name: "http clients", args: ["scripts/check-http-clients.ts"], lines: 4 },
     { name: "installs", args: ["scripts/check-installs.ts"], lines: 40 },
@@ -136,4 +142,13 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
       lines: 6,
     },
   ];
+}
+
+/** Lists the test files that leave some of their repetitions out of `verify`. */
+function listRepeatedTests(): readonly string[] {
+  const folder = new URL("../../test/", import.meta.url);
+  return readdirSync(folder, { recursive: true, encoding: "utf8" })
+    .filter((file) => file.endsWith(".test.ts"))
+    .filter((file) => readFileSync(new URL(file, folder), "utf8").includes("isNightly"))
+    .map((file) => `test/${file}`);
 }

@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import { ledger } from "../../examples/invoicing/service.ts";
 import { readFile } from "../support/manual.ts";
 import { exampleOutput, nodeOutput } from "../support/processes/examples.ts";
+import { isNightly } from "../support/seeds.ts";
 import { isMissing } from "../support/tools.ts";
 
 test("the service has at most 90 lines", () => {
@@ -35,7 +36,7 @@ test("the demonstration loses no invoice when the leader is killed", async () =>
   }
 });
 
-test.skipIf(isMissing("postgres")).each(["1", "2"])(
+test.skipIf(isMissing("postgres")).each(isNightly ? ["1", "2"] : ["1"])(
   "PostgreSQL equals the ledger although leaders and consumers are killed, with seed %s",
   async (seed) => {
     const output = await nodeOutput("--import", "tsx", "test/examples/invoicing-kills.ts", seed);

@@ -8,7 +8,7 @@ import {
 import { isQuick, SEEDED } from "../support/seeds.ts";
 
 /** The last four failed once. `scripts/elections.ts` runs 2,000 seeds. */
-const seeds = isQuick ? [1] : [1, 2, 3, 4, 29, 33, 40, 173];
+const seeds = isQuick ? [1] : [1, 29, 33, 40, 173];
 
 const kinds: readonly (readonly [
   name: string,

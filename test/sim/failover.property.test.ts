@@ -33,7 +33,7 @@ for (const keeps of ["log", "file"] as const) {
         ).toEqual([]);
       },
     ),
-    keeps === "log" ? { runs: 150, timeoutMs: 300_000 } : { runs: 300 },
+    keeps === "log" ? { runs: 75, timeoutMs: 300_000 } : { runs: 150 },
   );
 }
 

@@ -15,6 +15,7 @@ import { FaultyDisk, type PowerCut } from "../../src/testing/faulty-disk.ts";
 import { type CrashPoint, crashingDisk, isCrash } from "../support/disk/crashes.ts";
 import { range } from "../support/disk/journals.ts";
 import { drawRun, printView, type Run, runOf } from "../support/oracle/oracle-runs.ts";
+import { isNightly } from "../support/seeds.ts";
 
 const DIRECTORY = "/data";
 const COMMANDS = 200;
@@ -151,7 +152,7 @@ const WHEN: readonly [CrashPoint["when"], CrashPoint["when"]] = ["before", "afte
 
 describe.each([
   { segmentBytes: 4_096, seed: 1 },
-  { segmentBytes: 8_192, seed: 2 },
+  ...(isNightly ? [{ segmentBytes: 8_192, seed: 2 }] : []),
 ])("a run of 200 commands in segments of $segmentBytes bytes", async ({ segmentBytes, seed }) => {
   const run = drawRun({ seed, commands: COMMANDS, processes: 5, limits: LIMITS });
   const { operations } = await wholeRun(run, segmentBytes);

@@ -6,6 +6,9 @@
 /** Set by `vitest.config.ts` for `npm test`. */
 export const isQuick = process.env["TEST_TIER"] === "quick";
 
+/** Set by `npm run nightly`, which runs every test file that reads it with all repetitions. */
+export const isNightly = process.env["ALL_REPETITIONS"] === "true";
+
 /** Options of every test whose work depends on `isQuick`: `npm run verify` repeats only those. */
 export const SEEDED = { tags: ["seeded"] };
 

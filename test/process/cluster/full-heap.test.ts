@@ -4,6 +4,7 @@ import { fileURLToPath } from "node:url";
 import { afterEach, expect, test, vi } from "vitest";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { Processes, type Running } from "../../support/processes/server-process.ts";
+import { isNightly } from "../../support/seeds.ts";
 
 const script = fileURLToPath(
   new URL("../../support/processes/programs/filling-node.ts", import.meta.url),
@@ -39,7 +40,7 @@ async function startFull(shape: string) {
   return { nodes, start, call, expectAll, count };
 }
 
-test.each(["small", "large", "tuple"])(
+test.each(isNightly ? ["small", "large", "tuple"] : ["large"])(
   "nodes that are full of %s rows keep serving",
   async (shape) => {
     const { nodes, start, call, expectAll, count } = await startFull(shape);

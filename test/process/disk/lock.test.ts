@@ -12,6 +12,7 @@ import { OracleError } from "../../../src/base/errors.ts";
 import { lockDirectory } from "../../../src/disk/lock.ts";
 import { lockByFile } from "../../../src/disk/lock-file.ts";
 import { fileDriver } from "../../../src/oracle/drivers/file.ts";
+import { isNightly } from "../../support/seeds.ts";
 
 const HOLDER = fileURLToPath(
   new URL("../../support/processes/programs/lock-holder.mjs", import.meta.url),
@@ -47,7 +48,7 @@ afterAll(async () => {
 
 describe("of two processes that lock one directory concurrently", () => {
   test.each<{ how: How; pairs: number }>([
-    { how: "lock", pairs: 200 },
+    { how: "lock", pairs: isNightly ? 200 : 40 },
     { how: "driver", pairs: 20 },
   ])(
     "exactly one wins each time, though the one before it was killed ($pairs pairs, $how)",

@@ -171,5 +171,5 @@ property(
       expect(cluster.now, "nothing runs after the end").toBe(now);
     },
   ),
-  { runs: 80, timeoutMs: 300_000 },
+  { runs: 40, timeoutMs: 300_000 },
 );

@@ -18,10 +18,10 @@ import { Members } from "../../../src/stores/etcd/members.ts";
 import { StoreOnEtcd } from "../../../src/stores/etcd/store.ts";
 import type { Version } from "../../../src/stores/etcd/versions.ts";
 import { FakeEtcd, type FaultRates, type Restore } from "../../support/etcd/fake-etcd.ts";
-import { SEEDED } from "../../support/seeds.ts";
+import { isNightly, SEEDED } from "../../support/seeds.ts";
 
 /** The grants of one seed vary from none to hundreds, so their minimum needs several seeds. */
-const SEEDS = Number(process.env["SEEDS"] ?? 8);
+const SEEDS = Number(process.env["SEEDS"] ?? (isNightly ? 8 : 4));
 const FIRST = Number(process.env["SEED"] ?? 1);
 /** Virtual time for each seed, ms. */
 const RUN_MS = 30_000;

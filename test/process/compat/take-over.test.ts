@@ -80,7 +80,7 @@ test("the new server continues its sequences and leases, with higher timestamps"
   expect(await connect(await again.serving()).getSeq("orders")).toMatchObject({ start: 8n });
 });
 
-test("while the old server runs, or without `flock`, it is refused and left as it was", async () => {
+test("a Rust directory is refused unchanged while its server runs, or without `flock`", async () => {
   const { directory } = originalDirectory();
   const before = contentsOf(directory);
   const lock = join(directory, "LOCK");
@@ -103,7 +103,7 @@ test("while the old server runs, or without `flock`, it is refused and left as i
   expect(contentsOf(directory)).toEqual(before);
 });
 
-test("one that was only made by `init`, with any time, is served without --accept-clock-jump", async () => {
+test("a Rust directory fresh from `init`, with any time, is served without --accept-clock-jump", async () => {
   const directory = processes.directory();
   writeFileSync(join(directory, "state"), stateFile(500));
   const server = processes.start(serve(directory));

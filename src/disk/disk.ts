@@ -36,11 +36,18 @@ export interface Disk {
   syncDirectory(path: string): Promise<void>;
   /**
    * Acquires an exclusive lock on the directory.
+   * @param enqueue Runs the file operations that the lock makes while it is held. Pass it for a
+   * volume that can hang, which an exiting process then does not touch.
    * @throws OracleError TSO_LOCKED if another process, or another caller in this process, holds the
    * lock.
    */
-  lock(directory: string): Promise<DirectoryLock>;
+  lock(
+    directory: string,
+    enqueue?: <T>(operation: () => Promise<T>) => Promise<T>,
+  ): Promise<DirectoryLock>;
 }
+
+export type Enqueue = Parameters<Disk["lock"]>[1];
 
 export interface RemoveOptions {
   /**

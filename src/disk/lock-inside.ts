@@ -11,7 +11,7 @@ import { open, readdir, realpath } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as wait } from "node:timers/promises";
 import { OracleError } from "../base/errors.ts";
-import type { DirectoryLock } from "./disk.ts";
+import type { DirectoryLock, Enqueue } from "./disk.ts";
 import {
   CHECK_EVERY_MS,
   LockSocket,
@@ -33,11 +33,11 @@ const STOPPED_AFTER_MS = 3 * CHECK_EVERY_MS;
  * the other sockets, and reads the directory only after their owners have had time to notice.
  * @throws OracleError TSO_LOCKED if another process holds the lock or is trying to acquire it.
  */
-export async function lockInside(directory: string): Promise<DirectoryLock> {
+export async function lockInside(directory: string, enqueue?: Enqueue): Promise<DirectoryLock> {
   const path = await realpath(directory);
   const boot = await readBootId();
   return withShortPath(path, async (place) => {
-    const own = await LockSocket.publish({ path, place, boot });
+    const own = await LockSocket.publish({ path, place, boot }, enqueue === undefined);
     try {
       const elsewhere = await findOthers({ path, place, boot, own: own.name });
       return {
@@ -47,8 +47,9 @@ export async function lockInside(directory: string): Promise<DirectoryLock> {
         warnings: [...own.warnings, ...(elsewhere.length > 0 ? [usedElsewhere(path)] : [])],
         release: () => own.release(),
         beginWriting: async () => {
-          own.watch();
-          for (const name of elsewhere) await removeSocket(join(path, name));
+          const run = enqueue ?? ((operation) => operation());
+          own.watch(run);
+          for (const name of elsewhere) await run(() => removeSocket(join(path, name)));
           if (elsewhere.length > 0) await wait(STOPPED_AFTER_MS);
           if (own.failure !== undefined) throw own.failure; // both processes started simultaneously
         },

@@ -5,7 +5,7 @@ import { chmod, readdir, readFile, rename, unlink } from "node:fs/promises";
 import { connect, createServer, type Server } from "node:net";
 import { basename, dirname, join } from "node:path";
 import { isError, OracleError } from "../base/errors.ts";
-import { isErrno } from "./disk.ts";
+import { type Enqueue, isErrno } from "./disk.ts";
 
 /**
  * The socket name starts with the machine's boot ID. Releases that predate these sockets treat them
@@ -61,7 +61,10 @@ export class LockSocket {
   }
 
   /** Listens before it publishes the name, as other processes remove unresponsive sockets. */
-  static async publish({ path, place, boot }: SocketPlace): Promise<LockSocket> {
+  static async publish(
+    { path, place, boot }: SocketPlace,
+    isRemovedAtExit = true,
+  ): Promise<LockSocket> {
     for (let attempt = 1; attempt <= ATTEMPTS; attempt++) {
       const server = createServer((socket) => socket.destroy());
       const unfinished = newName(boot);
@@ -83,8 +86,10 @@ export class LockSocket {
         await closeServer(server);
         return LockSocket.#withoutSocket(path, "it does not accept connections");
       }
-      if (held.size === 0) process.once("exit", removeHeld);
-      held.add(join(path, name));
+      if (isRemovedAtExit) {
+        if (held.size === 0) process.once("exit", removeHeld);
+        held.add(join(path, name));
+      }
       return new LockSocket(path, server, { name, warnings: [] });
     }
     return LockSocket.#withoutSocket(path, "the socket file keeps disappearing");
@@ -103,9 +108,9 @@ export class LockSocket {
   }
 
   /** Starts watching for removal of the socket by another machine or an older release. */
-  watch(): void {
+  watch(enqueue: NonNullable<Enqueue>): void {
     if (this.name === undefined || this.#isReleased || this.#failure !== undefined) return;
-    this.#timer = setTimeout(() => void this.#check(), CHECK_EVERY_MS).unref();
+    this.#timer = setTimeout(() => void this.#check(enqueue), CHECK_EVERY_MS).unref();
   }
 
   async release(): Promise<void> {
@@ -119,16 +124,16 @@ export class LockSocket {
     await closeServer(this.#server);
   }
 
-  async #check(): Promise<void> {
+  async #check(enqueue: NonNullable<Enqueue>): Promise<void> {
     // Opening a directory forces NFS to query its server. The next write detects a failing disk.
-    const names = await readdir(dirname(this.#path)).catch(() => undefined);
+    const names = await enqueue(() => readdir(dirname(this.#path))).catch(() => undefined);
     if (names?.includes(basename(this.#path)) === false && !this.#isReleased) {
       this.#failure = new OracleError(
         "TSO_LOCKED",
         `${this.#path} was removed: a server on another machine, or an older build in another container, uses this directory. Only one may: stop the other before you start this one again`,
       );
     }
-    this.watch();
+    this.watch(enqueue);
   }
 }
 

@@ -1,7 +1,7 @@
 import { stat } from "node:fs/promises";
 import { createServer } from "node:net";
 import { OracleError } from "../base/errors.ts";
-import { type DirectoryLock, isErrno } from "./disk.ts";
+import { type DirectoryLock, type Enqueue, isErrno } from "./disk.ts";
 import { bindOnBun } from "./lock-bun.ts";
 import { lockByFile } from "./lock-file.ts";
 import { createLockedError, findSocketHolder } from "./lock-holder.ts";
@@ -21,10 +21,10 @@ const SOCKET_NAME_BYTES = 108;
  * arbitrates atomically between processes that start together, and because older releases respect
  * it.
  */
-export async function lockDirectory(directory: string): Promise<DirectoryLock> {
+export async function lockDirectory(directory: string, enqueue?: Enqueue): Promise<DirectoryLock> {
   switch (process.platform) {
     case "linux":
-      return lockBySocket(directory);
+      return lockBySocket(directory, enqueue);
     case "darwin":
     case "win32":
       return lockByFile(directory, process.platform);
@@ -36,7 +36,7 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
   }
 }
 
-async function lockBySocket(directory: string): Promise<DirectoryLock> {
+async function lockBySocket(directory: string, enqueue?: Enqueue): Promise<DirectoryLock> {
   const { dev, ino } = await stat(directory, { bigint: true });
   // Some Node versions pad the name to the full address length and others do not. A name that
   // already has the full length is the same in all versions.
@@ -44,7 +44,7 @@ async function lockBySocket(directory: string): Promise<DirectoryLock> {
   const releaseName = "bun" in process.versions ? bindOnBun(name) : await listenOn(name);
   if (releaseName === undefined) throw createLockedError(directory, await findSocketHolder(name));
   try {
-    const inside = await lockInside(directory);
+    const inside = await lockInside(directory, enqueue);
     return {
       get failure() {
         return inside.failure;

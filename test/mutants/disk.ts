@@ -176,7 +176,7 @@ setTimeout(() => segment.file.datasync().catch(() => {}), 1000);`,
     edits: [
       {
         file: "src/disk/lock.ts",
-        find: "return lockBySocket(directory);",
+        find: "return lockBySocket(directory, enqueue);",
         replace: "return { release: async () => {} };",
       },
     ],

@@ -62,8 +62,13 @@ export interface TestClusterOptions<M extends Machines>
   readonly linkDelayMs?: number | undefined;
   /** Makes every disk count as nearly full. @internal */
   readonly isDiskLow?: boolean | undefined;
+  /** Gives the founders the option `join` too, as the Helm chart does. @internal */
+  readonly foundersMayJoin?: boolean | undefined;
   /** Returns the option `archive` and its disk, at each start of a node. @internal */
-  readonly archive?: (id: number) => { options?: NodeArchiveOptions; disk: ReplacingDisk };
+  readonly archive?: (
+    id: number,
+    onEnd: Surroundings["onEnd"],
+  ) => { options?: NodeArchiveOptions; disk: ReplacingDisk };
 }
 
 const LOW_DISK_BYTES = 2 ** 40;
@@ -109,6 +114,7 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
       partBytes: true,
       linkDelayMs: true,
       isDiskLow: true,
+      foundersMayJoin: true,
       archive: true,
     });
     const cluster = await new TestCluster(options).launch();
@@ -200,12 +206,15 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
       expose = this.#options.expose,
       access = this.#options.access,
     } = this.#releaseOptions.get(id) ?? {};
-    const archive = this.#options.archive?.(id);
+    const archive = this.#options.archive?.(id, onEnd);
     const peers = founders.map((each) => ({ id: each, address: peerAddress(each) }));
     const join = { through: founders.map(peerAddress), address: peerAddress(id) };
+    const founding = this.#options.foundersMayJoin
+      ? { id, peers, join }
+      : { id, peers, init: true };
     const node = await AppNode.inWorld(
       {
-        ...(founders.includes(id) ? { id, peers, init: true } : { join }),
+        ...(founders.includes(id) ? founding : { join }),
         directory: DIRECTORY,
         deadlineMs,
         logger,

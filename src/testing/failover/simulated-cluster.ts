@@ -312,11 +312,21 @@ export abstract class SimulatedCluster<Node> {
    * @internal
    */
   replaceDisks(restored: FaultyDisk): void {
-    for (const id of this.ids) {
-      this.kill(id);
-      this.#disks.set(id, id === 1 ? restored : new FaultyDisk());
-    }
+    for (const id of this.ids) this.swapDisk(id, id === 1 ? restored : new FaultyDisk());
     this.#founders = [1];
+  }
+
+  /** Kills a node, gives it another disk, and returns its previous one. @internal */
+  swapDisk(id: number, disk: FaultyDisk): FaultyDisk | undefined {
+    this.kill(id);
+    const previous = this.#disks.get(id);
+    this.#disks.set(id, disk);
+    return previous;
+  }
+
+  /** The timers of virtual time, for code outside the nodes. @internal */
+  get timers(): PeerTimers {
+    return this.#timers;
   }
 
   /** Starts a node from the contents of its disk, unless it is already running. */

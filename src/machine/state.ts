@@ -28,9 +28,10 @@ import {
   catalogShape,
   EMPTY_CATALOG,
   FEED_TABLE,
+  isBookkeepingTable,
   isHidden,
 } from "./tables/catalog.ts";
-import { decodeKey, decodePosition } from "./tables/keys.ts";
+import { decodeKey, decodePosition, type Position } from "./tables/keys.ts";
 import { cloneTables, Rows, toRowBytes, toStoredRow } from "./tables/rows.ts";
 
 /** A replica's hash as of a `check` entry. */
@@ -95,7 +96,7 @@ export function createState(): MachineState {
 export function sizeOfState({ tables, catalog, clients }: Readonly<MachineState>): number {
   let size = (catalog.feed?.retentionBytes ?? 0) + clients.bytes;
   for (const [name, rows] of tables) {
-    if (name !== FEED_TABLE && name !== CONSUMERS_TABLE) size += rows.bytes;
+    if (name !== FEED_TABLE && !isBookkeepingTable(name)) size += rows.bytes;
   }
   return size;
 }
@@ -231,13 +232,18 @@ export function* encodeState(state: MachineState): Generator<Uint8Array> {
   yield* encodeClients(state.clients);
   for (const [table, rows] of [...state.tables].sort(([a], [b]) => (a < b ? -1 : 1))) {
     for (const group of split(rows.entries(), ([key, row]) => String(key).length + row.length)) {
-      yield chunkCodec.encode({
-        type: "rows",
-        table,
-        rows: group.map(([key, row]) => ({ key: encodeValue("a key", key), row: toRowBytes(row) })),
-      });
+      yield encodeRows(table, group);
     }
   }
+}
+
+/** Returns a chunk that adds rows to a table. */
+export function encodeRows(table: string, pairs: readonly [Position, string][]): Uint8Array {
+  const rows = pairs.map(([key, row]) => ({
+    key: encodeValue("a key", key),
+    row: toRowBytes(row),
+  }));
+  return chunkCodec.encode({ type: "rows", table, rows });
 }
 
 /**
@@ -279,7 +285,22 @@ export function decodeChunk(encoded: Uint8Array): Chunk {
 
 /** Adds one chunk of a snapshot to `state`. @throws OracleError TSO_WRONG_FORMAT */
 export function restoreChunk(state: MachineState, encoded: Uint8Array): void {
+  addChunk(state, decodeChunk(encoded));
+}
+
+/** Like `restoreChunk`, but keeps only the library's own tables, and only the end of the feed. */
+export function restoreBookkeeping(state: MachineState, encoded: Uint8Array): void {
   const chunk = decodeChunk(encoded);
+  if (chunk.type !== "rows" || isBookkeepingTable(chunk.table)) {
+    addChunk(state, chunk);
+  } else if (chunk.table === FEED_TABLE) {
+    state.tables.delete(FEED_TABLE);
+    addChunk(state, { ...chunk, rows: chunk.rows.slice(-1) });
+  }
+}
+
+/** Adds a decoded chunk of a snapshot to `state`. */
+export function addChunk(state: MachineState, chunk: Chunk): void {
   if (chunk.type === "head" || chunk.type === "progress") {
     const { type: _, ...head } = chunk;
     Object.assign(state, head);

@@ -11,7 +11,7 @@ import { Fork } from "../../machine/fork.ts";
 import { EMPTY_ROUND, type Migration, type Round } from "../../machine/round.ts";
 import { findClientRoom } from "../../machine/sessions/client-draft.ts";
 import { findConflict } from "../../machine/stored-machine.ts";
-import { CONSUMERS_TABLE, FEED_TABLE } from "../../machine/tables/catalog.ts";
+import { FEED_TABLE, isBookkeepingTable } from "../../machine/tables/catalog.ts";
 import { measureGrowth } from "../../machine/tables/quota.ts";
 import { WriteSet } from "../../machine/tables/writes.ts";
 import { describeThrown, runMigration } from "../../machine/transaction.ts";
@@ -251,9 +251,9 @@ export class Rounds {
     const tables = [
       ...new Set([...next.storedNames, ...listOrphans(state, this.#machine.definition)]),
     ];
-    const kept = [FEED_TABLE, CONSUMERS_TABLE, ...tables, ...keptIndexes];
+    const kept = [FEED_TABLE, ...tables, ...keptIndexes];
     for (const [name, rows] of state.tables) {
-      if (!kept.includes(name)) growth -= rows.bytes;
+      if (!kept.includes(name) && !isBookkeepingTable(name)) growth -= rows.bytes;
     }
     const full = this.#parts.memory.createQuota()(growth);
     if (full !== undefined) throw full;

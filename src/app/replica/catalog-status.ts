@@ -1,6 +1,6 @@
 /** Describes the indexes and the memory of a machine, for its status. */
 
-import { CONSUMERS_TABLE, findProblem, listSpecs } from "../../machine/tables/catalog.ts";
+import { findProblem, isBookkeepingTable, listSpecs } from "../../machine/tables/catalog.ts";
 import type { Quota } from "../../machine/tables/quota.ts";
 import { NEEDS_EFFECTS } from "../../machine/tables/scope.ts";
 import type { DefinedMachine } from "./defined-machine.ts";
@@ -42,7 +42,7 @@ export function describeRetention(
 export function measureTables({ definition, state }: DefinedMachine): Record<string, number> {
   const sizes = new Map(Object.keys(definition.state).map((name) => [name, 0]));
   for (const [name, { bytes }] of state.tables) {
-    if (name === CONSUMERS_TABLE) continue;
+    if (isBookkeepingTable(name)) continue;
     const storedName = state.catalog.indexes.find(({ id }) => id === name)?.table ?? name;
     const table = definition.findTable(storedName) ?? storedName;
     sizes.set(table, (sizes.get(table) ?? 0) + bytes);

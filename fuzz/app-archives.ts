@@ -32,7 +32,12 @@ applyCatalog(initial, {
   feed: { seed, retentionBytes: 1_024 },
 });
 const capture = () => ({ chunks: () => encodeState(initial), release: () => undefined });
-const application = { entry: 1, machines: new Map([["m", { capture }]]), used: new Set(["m"]) };
+const application = {
+  clusterId: "",
+  entry: 1,
+  machines: new Map([["m", { capture }]]),
+  used: new Set(["m"]),
+};
 const items = roundCodec
   .decode(new AppReplica().run(createBatch(100, INPUTS)))
   .batches.flatMap(({ calls }) => calls.filter(({ writes }) => writes.length > 0))

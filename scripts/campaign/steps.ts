@@ -72,6 +72,11 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
       lines: 12,
     },
     {
+      name: "life",
+      args: ["scripts/life.ts", "--from", seed, "--seeds", perMinute(5, 1, 2_000)],
+      lines: 20,
+    },
+    {
       name: "wal",
       args: ["scripts/wal-seeds.ts", "--from", seed, "--seconds", secondsOf(0.05)],
       lines: 6,

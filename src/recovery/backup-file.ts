@@ -38,6 +38,8 @@ const headCodec = createCodec(
 
 /** The part of a backup that does not belong to the oracle. */
 export interface ApplicationState {
+  /** The cluster whose state this is. */
+  readonly clusterId: string;
   readonly entry: number;
   /** The sections can be read in any order, repeatedly, or not at all. */
   readonly machines: ReadonlyMap<string, Pick<StateMachine, "capture">>;
@@ -164,7 +166,7 @@ class BackupReader {
     return {
       head: { exportedAtMs, highWater, sequences, leases, running: { entry, clusterId } },
       tables,
-      application: { entry, machines: this.#machines, used: this.#used },
+      application: { clusterId, entry, machines: this.#machines, used: this.#used },
     };
   }
 

@@ -8,6 +8,7 @@ import { encodeUtf8 } from "../base/encoding/bytes.ts";
 import { U64_MAX } from "../base/encoding/u64.ts";
 import { usageError } from "../base/exit-codes.ts";
 import { isoTime } from "../format.ts";
+import type { HistoryEnd, OriginRow } from "../machine/origins.ts";
 import {
   DEFAULT_LIMITS,
   higherLimits,
@@ -82,6 +83,8 @@ export interface Archived {
   /** The physical time of the newest command, in ms. */
   readonly highWater: number;
   readonly unrecorded: readonly Unrecorded[];
+  /** The ends of the histories in the archives, for the origin of the new cluster. */
+  readonly seen: readonly HistoryEnd[];
   readonly lines: readonly string[];
   readonly warnings: readonly string[];
 }
@@ -89,6 +92,10 @@ export interface Archived {
 export interface Restored extends RestorePlan {
   /** Whether the result is an application's directory, which accepts no second import. */
   readonly isApplication?: boolean;
+  /** Where the feed of each machine continues, and its consumers. */
+  readonly feeds?: readonly OriginRow[];
+  /** Lines that name the last command of each feed, if no archive was applied. */
+  readonly lastCommands?: readonly string[];
   readonly archived?: Archived | undefined;
   /** The lease that holds back the safe frontier for the lost leases, if the limits allow one. */
   readonly hold: Lease | undefined;

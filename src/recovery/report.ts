@@ -13,7 +13,16 @@ export interface Report {
  * @param isLoss whether anything may have been issued after that
  */
 export function buildRestoreReport(restored: Restored, source: string, isLoss = true): Report {
-  const { raised, created, unlisted, highWater, leasesEnd, hold, archived } = restored;
+  const {
+    raised,
+    created,
+    unlisted,
+    highWater,
+    leasesEnd,
+    hold,
+    archived,
+    lastCommands = [],
+  } = restored;
   const warnings = isLoss ? collectWarnings(restored, source) : [];
   const keysOf = (sequences: readonly { readonly key: string }[]) =>
     sequences.map(({ key }) => key);
@@ -28,7 +37,7 @@ export function buildRestoreReport(restored: Restored, source: string, isLoss = 
       warnings,
     },
     lines: [
-      ...(archived?.lines ?? []),
+      ...(archived?.lines ?? lastCommands),
       ...formatSection("raised", raised, ({ from, next }) => `from ${from} to ${next}`),
       ...formatSection("new", created, ({ next }) => `begins at ${next}`),
       ...formatSection("not in the list", unlisted, ({ next }) => `continues at ${next}`),
@@ -51,13 +60,19 @@ function formatSection<T extends { readonly key: string }>(
 }
 
 function collectWarnings(restored: Restored, source: string): readonly string[] {
-  const { unlisted, leasesEnd, archived, isApplication } = restored;
+  const { unlisted, leasesEnd, archived, isApplication, feeds = [] } = restored;
   const repeat = isApplication
     ? "delete the new directory and restore again"
     : "repeat this command";
   const unraised = unlisted.filter(({ isSkipped }) => !isSkipped).length;
   return [
     ...(archived?.warnings ?? []),
+    ...feeds.flatMap(({ from, consumers }) =>
+      consumers.map(
+        (name) =>
+          `consumer ${name} of machine ${from.machine} may have handled changes after change ${from.position}, which are gone. With the option rebuild, it rebuilds its copy. Otherwise, check what it did with them`,
+      ),
+    ),
     ...(unraised === 0
       ? []
       : [

@@ -2,11 +2,13 @@
 import type { Disk } from "../disk/disk.ts";
 import { nodeDisk } from "../disk/node-disk.ts";
 import { guardStorage } from "../disk/storage-error.ts";
+import type { OriginRow } from "../machine/origins.ts";
 import { OracleTables } from "../oracle/rules/state.ts";
 import { ALONE } from "../paxos/node/member-addresses.ts";
 import { buildDirectory, completeDirectory } from "../paxos/storage/offline/new-directory.ts";
 import type { ApplicationState } from "./backup-file.ts";
 import { firstNode, randomId } from "./first-node.ts";
+import { addOrigin, describeLastCommand } from "./new-origin.ts";
 import type { Archived, GrantedSince, Restored } from "./plan.ts";
 import { raiseBackup } from "./raise-backup.ts";
 
@@ -36,16 +38,27 @@ export async function restoreApplication(
   tables.change({ type: "high-water", highWater });
   if (archived !== undefined) tables.change({ type: "limits", limits: restored.limits });
   const node = { clusterId: randomId(), node: ALONE.id, address: ALONE.address };
+  const origin = {
+    clusterId: node.clusterId,
+    parentId: application.clusterId,
+    seen: archived?.seen ?? [],
+  };
+  const feeds: OriginRow[] = [];
+  const lastCommands: string[] = [];
+  const machines = addOrigin(application, origin, (row, state) => {
+    feeds.push(row);
+    lastCommands.push(describeLastCommand(row.from.machine, state));
+  });
   await guardStorage(directory, () => disk.makeDirectory(directory));
   const lock = await disk.lock(directory);
   try {
     await buildDirectory(disk, directory, {
       command: "restoreBackup, or tsoracle import",
-      ...firstNode(node, tables, application),
+      ...firstNode(node, tables, machines),
     });
     await completeDirectory(disk, directory);
   } finally {
     await lock.release();
   }
-  return { ...restored, highWater, archived, isApplication: true };
+  return { ...restored, highWater, archived, feeds, lastCommands, isApplication: true };
 }

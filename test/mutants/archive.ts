@@ -1,7 +1,7 @@
 import type { Mutant } from "./mutant.ts";
 
 const tests = ["test/unit/app/archive/archive.property.test.ts"] as const;
-const model = ["test/sim/app/archive.property.test.ts"] as const;
+const model = ["test/sim/app/life.test.ts"] as const;
 const examples = ["test/unit/app/archive/keeper.test.ts"] as const;
 
 export const ARCHIVE_MUTANTS: readonly Mutant[] = [
@@ -35,8 +35,8 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/app/archive/replay.ts",
-        find: "await this.#numbers.reserveRest(tables, rest, notes);",
-        replace: "void rest;",
+        find: "await this.#numbers.reserveRest(tables, { archives, names, base }, notes);",
+        replace: "",
       },
     ],
     tests: model,
@@ -58,9 +58,9 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     breaks: ["archive"],
     edits: [
       {
-        file: "src/app/archive/keeper.ts",
-        find: "serial < newest && throughMs < keptFromMs",
-        replace: "serial < newest && throughMs < keptFromMs + this.#keepMs",
+        file: "src/app/archive/inventory.ts",
+        find: "this.runningMs - keepMs",
+        replace: "this.runningMs",
       },
     ],
     tests: model,
@@ -82,12 +82,126 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     breaks: ["archive"],
     edits: [
       {
-        file: "src/app/archive/keeper.ts",
-        find: "if (replaced === undefined) return true;",
-        replace: "if (replaced === undefined || base.serial > 0) return true;",
+        file: "src/app/archive/inventory.ts",
+        find: "if (replaced === undefined) return base;",
+        replace: "if (replaced === undefined || base.serial > 0) return base;",
       },
     ],
     tests: examples,
+  },
+  {
+    name: "an archive is pruned by the wall clock",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/inventory.ts",
+        find: "endedMs >= keptFromMs",
+        replace: "base.throughMs >= this.#parts.clock() - keepMs",
+      },
+    ],
+    tests: model,
+  },
+  {
+    name: "a node continues the archive of another cluster",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/histories.ts",
+        find: 'return { ...refusal, reason: "unrelated" };',
+        replace: "return granted;",
+      },
+    ],
+    tests: model,
+  },
+  {
+    name: "a backup file follows an abandoned history",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/file-chain.ts",
+        find: "target === undefined || target.clusterId === clusterId",
+        replace: "true",
+      },
+    ],
+    tests: model,
+  },
+  {
+    name: "a restored consumer keeps its copy",
+    breaks: ["archive"],
+    edits: [{ file: "src/app/consumers/delivery.ts", find: "!this.#hasRebuilt", replace: "false" }],
+    tests: model,
+  },
+  {
+    name: "an empty node with an archive founds a cluster",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/node/open.ts",
+        find: "foundingObstacle === undefined ? peers : undefined",
+        replace: "peers",
+      },
+    ],
+    tests: model,
+  },
+  {
+    name: "a restore uses the stalest archive",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/histories.ts",
+        find: "compareEnds(b.newest, a.newest)",
+        replace: "compareEnds(a.newest, b.newest)",
+      },
+    ],
+    tests: model,
+  },
+  {
+    name: "a recovery ignores a fresher archive",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/recovery/quorum-loss/recover.ts",
+        find: "succession.objections.length > 0",
+        replace: "false",
+      },
+    ],
+    tests: model,
+  },
+  {
+    name: "a member supersedes commands that its cluster has lost",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/histories.ts",
+        find: "hasOrigin && known.length > 0",
+        replace: "false",
+      },
+    ],
+    tests: model,
+  },
+  {
+    name: "an archive runs file operations concurrently",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/queued-disk.ts",
+        find: "last = result.then(ignore, ignore);",
+        replace: "",
+      },
+    ],
+    tests: examples,
+  },
+  {
+    name: "an archive's backlog ignores the heap",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/backlog.ts",
+        find: "Math.min(BYTES_MAX, this.#findSpareBytes())",
+        replace: "BYTES_MAX",
+      },
+    ],
+    tests: ["test/process/data/archive-budget.test.ts"],
   },
   {
     name: "a revert overwrites a later write",

@@ -8,6 +8,7 @@ import {
   type KeeperParts,
   type NodeArchiveOptions,
 } from "./keeper.ts";
+import { describeHang } from "./queued-disk.ts";
 import { type ArchiveOptions, writeArchive } from "./writer.ts";
 
 export interface ArchivesParts extends KeeperParts {
@@ -34,6 +35,7 @@ export class Archives {
   readonly #failures = new Map<string, string>();
   #holdUntil: number | undefined;
   #hasReleasedCalls = false;
+  #isHangLogged = false;
 
   constructor(options: NodeArchiveOptions | undefined, parts: ArchivesParts) {
     this.#parts = parts;
@@ -60,7 +62,8 @@ export class Archives {
   }
 
   get problems(): readonly string[] {
-    return [this.status()?.problem ?? [], ...this.#failures.values()].flat();
+    const problem = this.status()?.problem ?? describeHang(this.#parts.disk);
+    return [problem ?? [], ...this.#failures.values()].flat();
   }
 
   status(): ArchiveStatus | undefined {
@@ -91,6 +94,15 @@ export class Archives {
       if (!isExpected) this.#failures.set(machine.name, problem);
       throw error;
     }
+  }
+
+  /** Logs a hung volume, which the waiting archiver cannot do. */
+  runUpkeep(): void {
+    const problem = describeHang(this.#parts.disk);
+    if (problem !== undefined && !this.#isHangLogged) {
+      this.#parts.logger.error({ event: "archive-hung" }, problem);
+    }
+    this.#isHangLogged = problem !== undefined;
   }
 
   /** Ends archiving once everything that this node has applied is durable. */

@@ -5,7 +5,7 @@ import { listIfExists, type ReplacingDisk, removeIfExists } from "../../disk/dis
 import { stageSections } from "../../envelope/snapshot.ts";
 import type { RestoreSink } from "../../log.ts";
 import { findHead } from "../../machine/feed.ts";
-import { createState, decodeChunk, type MachineState, restoreChunk } from "../../machine/state.ts";
+import { createState, type MachineState, restoreBookkeeping } from "../../machine/state.ts";
 import { FEED_TABLE } from "../../machine/tables/catalog.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
 import { BACKUP_LIMITS } from "./backup.ts";
@@ -13,6 +13,7 @@ import {
   BASES_FOLDER,
   type Base,
   type BaseMachine,
+  decodeBase,
   encodeBase,
   listSerials,
   toBasePath,
@@ -28,6 +29,15 @@ export interface BaseStoreParts {
   readonly clock: () => number;
 }
 
+export interface WrittenBackup {
+  /** The base, which has no segments and is not saved yet. */
+  readonly base: Base;
+  readonly unfedRounds: number;
+}
+
+/** The size after which a file is flushed, so that no single flush delays the segments for long. */
+const FLUSH_BYTES = 16 * 1024 * 1024;
+
 export class BaseStore {
   readonly #root: string;
   readonly #directory: string;
@@ -39,8 +49,8 @@ export class BaseStore {
     this.#parts = parts;
   }
 
-  /** Writes a backup file, and returns its base, which has no segments and is not saved yet. */
-  async writeBackup(names: readonly string[], signal: AbortSignal): Promise<Base> {
+  /** Writes a backup file, and finds the ends of the feeds of the named machines in it. */
+  async writeBackup(names: readonly string[], signal: AbortSignal): Promise<WrittenBackup> {
     const { disk, log, clock } = this.#parts;
     const { encodeBackup } = await import("../../recovery/backup-file.ts");
     const serial = (await findLastSerial(disk, this.#directory)) + 1;
@@ -61,13 +71,15 @@ export class BaseStore {
       const from = findHead(rows);
       return [{ name, seed: catalog.feed.seed, from, through: from, files: [], consumers: [] }];
     });
-    return { serial, clusterId, entry, bytes, fromMs, throughMs: fromMs, machines };
+    const base = { serial, clusterId, entry, bytes, fromMs, throughMs: fromMs, machines };
+    return { base, unfedRounds: countUnfedRounds([...feeds.values()]) };
   }
 
   /** Creates or replaces the range file atomically. */
   async save(base: Base): Promise<void> {
     const { disk } = this.#parts;
     const path = toBasePath(this.#root, base.serial, "range");
+    await this.#checkReplaceable(path, base);
     await removeIfExists(disk, `${path}.tmp`);
     await this.#write(`${path}.tmp`, encodeBase(base));
     await disk.rename(`${path}.tmp`, path);
@@ -131,6 +143,16 @@ export class BaseStore {
     }
   }
 
+  /** Refuses to overwrite another base, as after a volume was mounted over the directory. */
+  async #checkReplaceable(path: string, { clusterId, entry }: Base): Promise<void> {
+    const stored = await this.#parts.disk
+      .read(path)
+      .then(decodeBase)
+      .catch(() => undefined);
+    if (stored === undefined || (stored.clusterId === clusterId && stored.entry === entry)) return;
+    throw new OracleError("TSO_STORAGE", `${path} was replaced by another base`);
+  }
+
   /**
    * Writes a file durably, and returns its size. A file that cannot be completed is removed,
    * because the disk may be full.
@@ -143,6 +165,7 @@ export class BaseStore {
       for await (const chunk of chunks) {
         await file.write(chunk, bytes);
         bytes += chunk.length;
+        if (bytes % FLUSH_BYTES < chunk.length) await file.datasync();
       }
       await file.datasync();
     } catch (error) {
@@ -155,6 +178,11 @@ export class BaseStore {
   }
 }
 
+/** Counts the rounds of the machines without a feed, which only a base can archive. */
+export function countUnfedRounds(states: readonly Readonly<MachineState>[]): number {
+  return states.reduce((sum, { catalog, revision }) => sum + (catalog.feed ? 0 : revision), 0);
+}
+
 /** Passes a snapshot through, and restores the catalog and the end of the feed of each machine. */
 async function* keepFeeds(
   chunks: AsyncIterable<Uint8Array>,
@@ -163,12 +191,7 @@ async function* keepFeeds(
 ): AsyncIterable<Uint8Array> {
   const ignore = (): void => undefined;
   const createSink = (state: MachineState): RestoreSink => ({
-    write: (bytes) => {
-      const chunk = decodeChunk(bytes);
-      const isFeed = chunk.type === "rows" && chunk.table === FEED_TABLE;
-      if (isFeed) state.tables.clear();
-      if (isFeed || chunk.type === "catalog") restoreChunk(state, bytes);
-    },
+    write: (bytes) => restoreBookkeeping(state, bytes),
     finish: () => ({ install: ignore, discard: ignore }),
     discard: ignore,
   });

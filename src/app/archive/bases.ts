@@ -10,6 +10,7 @@ import { nodeDisk } from "../../disk/node-disk.ts";
 import { encodeSnapshot, SnapshotReader } from "../../disk/snapshot-format.ts";
 import { DATE_MS_MAX, isoTime } from "../../format.ts";
 import type { Cursor } from "../../machine/feed.ts";
+import { type Origin, originShape } from "../../machine/origins.ts";
 import { hasSize, type SegmentFile } from "./segment-writer.ts";
 import { cursorShape, seedShape } from "./segments.ts";
 
@@ -33,6 +34,32 @@ export interface Base {
   readonly throughMs: number;
   /** The machines that have a feed. The cursors of each kind are as of one log entry. */
   readonly machines: readonly BaseMachine[];
+  /** The base's place among the histories, unless release 0.3.0 has written it. */
+  readonly history?: BaseHistory | undefined;
+}
+
+export interface BaseHistory {
+  /** An ID that all bases of one archive and of its copies share. */
+  readonly archiveId: string;
+  /** The origins of the base's cluster and of its ancestors. A founded cluster has none. */
+  readonly origins: readonly Origin[];
+  /**
+   * For how long nodes had kept the archive when they last saved this base, by monotonic clocks.
+   */
+  readonly runningMs: number;
+  /** The number of rounds in the backup's machines that have no feed. */
+  readonly unfedRounds: number;
+}
+
+/** The location of an archive. */
+export interface ArchivePlace {
+  readonly disk: Disk;
+  readonly root: string;
+}
+
+export interface Archive extends ArchivePlace {
+  /** The bases, oldest first. */
+  readonly bases: readonly Base[];
 }
 
 export interface BaseMachine {
@@ -61,6 +88,8 @@ export interface BaseList {
 
 /** The subdirectory of the bases. No machine can have this name. */
 export const BASES_FOLDER = "_bases";
+export const ASSIGNED_FILE = "ASSIGNED";
+export const VANISHED_FILE = "VANISHED";
 const READ_BYTES = 256 * 1024;
 
 /** The name of a machine or a segment, which is validated because it becomes part of a path. */
@@ -71,7 +100,7 @@ const nameShape = refined(text, (name) =>
 export const baseCodec = createCodec(
   "the range file of a base backup",
   1,
-  record<Base>({
+  record<Omit<Base, "history">>({
     serial: whole(),
     clusterId: text,
     entry: whole(),
@@ -91,20 +120,34 @@ export const baseCodec = createCodec(
   }),
 );
 
+/** The codec of a range file's second chunk. Release 0.3.0 reads only the first. */
+const historyCodec = createCodec(
+  "the history of a base backup",
+  1,
+  record<BaseHistory>({
+    archiveId: text,
+    origins: list(originShape),
+    runningMs: whole(),
+    unfedRounds: whole(),
+  }),
+);
+
 export function toBasePath(root: string, serial: number, kind: "backup" | "range"): string {
   return join(root, BASES_FOLDER, `${String(serial).padStart(10, "0")}.${kind}`);
 }
 
 export function encodeBase(base: Base): AsyncIterable<Uint8Array> {
-  return encodeSnapshot([baseCodec.encode(base)]);
+  const history = base.history === undefined ? [] : [historyCodec.encode(base.history)];
+  return encodeSnapshot([baseCodec.encode(base), ...history]);
 }
 
 /** @throws OracleError TSO_WRONG_FORMAT */
 export function decodeBase(bytes: Uint8Array): Base {
   const reader = new SnapshotReader();
-  const [chunk = new Uint8Array()] = [...reader.push(bytes)];
+  const [chunk = new Uint8Array(), history] = [...reader.push(bytes)];
   reader.end();
-  return baseCodec.decode(chunk);
+  const base = baseCodec.decode(chunk);
+  return history === undefined ? base : { ...base, history: historyCodec.decode(history) };
 }
 
 export async function listBases(disk: Disk, root: string): Promise<BaseList> {
@@ -113,7 +156,8 @@ export async function listBases(disk: Disk, root: string): Promise<BaseList> {
   const unreadable: string[] = [];
   for (const name of await listIfExists(disk, directory)) {
     const path = join(directory, name);
-    if (name === LOCK_NAME || /^\d{10}\.(backup|range\.tmp)$/.test(name)) continue;
+    if ([LOCK_NAME, ASSIGNED_FILE, VANISHED_FILE].includes(name)) continue;
+    if (/^\d{10}\.(backup|range\.tmp)$/.test(name)) continue;
     try {
       const base = /^\d{10}\.range$/.test(name) ? decodeBase(await disk.read(path)) : undefined;
       if (base?.serial === Number.parseInt(name, 10)) bases.push(base);
@@ -188,13 +232,36 @@ export interface TimeRange {
   readonly throughMs: number;
 }
 
-/** Returns the times that the bases cover, oldest first, with overlapping ranges joined. */
-export function listRanges(bases: readonly Base[]): readonly TimeRange[] {
+/**
+ * Returns the times that the bases cover, oldest first, with overlapping ranges joined.
+ * @param all includes the damaged bases, which still show where their predecessors end
+ */
+export function listRanges(bases: readonly Base[], all = bases): readonly TimeRange[] {
   const ranges: TimeRange[] = [];
-  for (const { fromMs, throughMs } of bases.toSorted((a, b) => a.fromMs - b.fromMs)) {
+  const corrected = correctRanges(all);
+  const own = bases.flatMap((base) => corrected.get(base) ?? []);
+  for (const { fromMs, throughMs } of own.sort((a, b) => a.fromMs - b.fromMs)) {
     const last = ranges.at(-1);
     if (last === undefined || fromMs > last.throughMs) ranges.push({ fromMs, throughMs });
     else ranges.splice(-1, 1, { ...last, throughMs: Math.max(last.throughMs, throughMs) });
+  }
+  return ranges;
+}
+
+/**
+ * Returns the range of each base. Serials order the bases, so one can end after its successor only
+ * by a wrong clock. It then ends where that successor begins.
+ */
+export function correctRanges(bases: readonly Base[]): ReadonlyMap<Base, TimeRange> {
+  const ranges = new Map<Base, TimeRange>();
+  let successor: TimeRange | undefined;
+  for (const base of bases.toSorted((a, b) => b.serial - a.serial)) {
+    const { fromMs } = base;
+    const throughMs =
+      successor && base.throughMs > successor.throughMs ? successor.fromMs : base.throughMs;
+    if (fromMs > throughMs) continue;
+    successor = { fromMs, throughMs };
+    ranges.set(base, successor);
   }
   return ranges;
 }

@@ -9,7 +9,7 @@ import {
   formatCursor,
   itemCodec,
 } from "../../machine/feed.ts";
-import type { BaseMachine } from "./bases.ts";
+import { type Archive, type BaseMachine, listSerials } from "./bases.ts";
 import { decodeSegment, parseSegmentName, type Segment } from "./segments.ts";
 
 export interface ArchivedChange {
@@ -69,8 +69,10 @@ export async function* readChain(chain: Chain): AsyncGenerator<ArchivedChange> {
   let end = from;
   let lastRead: Cursor | undefined;
   for (const segment of segments.slice(Math.max(first, 0))) {
+    if (end.position === through?.position) break;
     const { path } = segment;
-    for (const { seed, after, items } of await readRecords(chain, segment, end)) {
+    const { records, isShort } = await readRecords(chain, segment, end);
+    for (const { seed, after, items } of records) {
       if (seed !== chain.seed) throw refuseArchive(path, OTHER_HISTORY);
       if (after.position > end.position) {
         throw refuseArchive(
@@ -90,7 +92,12 @@ export async function* readChain(chain: Chain): AsyncGenerator<ArchivedChange> {
       }
       if (end.position === through?.position) break;
     }
-    if (end.position === through?.position) break;
+    if (isShort && end.position !== through?.position) {
+      throw refuseArchive(
+        path,
+        `the file is missing or truncated. Put it back, or restore to a point before it, which follows ${formatCursor(end)}`,
+      );
+    }
   }
   if (through !== undefined && formatCursor(end) !== formatCursor(through)) {
     throw refuseArchive(
@@ -105,19 +112,39 @@ export async function* readChain(chain: Chain): AsyncGenerator<ArchivedChange> {
   );
 }
 
+/** Yields the changes of a chain up to its first gap or damage. */
+export async function* readIntact(chain: Chain): AsyncGenerator<ArchivedChange> {
+  try {
+    yield* readChain(chain);
+  } catch (error) {
+    if (!(error instanceof OracleError && error.code === "TSO_WRONG_FORMAT")) throw error;
+  }
+}
+
+/** Returns the segments of a machine, except those that the bases of other clusters list. */
+export async function listOwnSegments(
+  { disk, root, bases }: Archive,
+  machine: string,
+  clusterId: string,
+): Promise<readonly Segment[]> {
+  const foreign = new Set(
+    listSerials(
+      bases.filter((base) => base.clusterId !== clusterId),
+      machine,
+    ),
+  );
+  const { segments } = await listDirectory(disk, join(root, machine));
+  return segments.filter(({ serial }) => !foreign.has(serial));
+}
+
 async function readRecords(chain: Chain, segment: Chain["segments"][number], end: Cursor) {
   const { path, after, bytes: listed } = segment;
   const bytes = await chain.disk.read(path).catch((error: unknown) => {
     if (isErrno(error, "ENOENT")) return new Uint8Array();
     throw error;
   });
-  if (listed !== undefined && bytes.length < listed) {
-    throw refuseArchive(
-      path,
-      `the file is missing or truncated. Put it back, or restore to a point before it, which follows ${formatCursor(end)}`,
-    );
-  }
   const { records, tornBytes } = decodeSegment(path, bytes.subarray(0, listed));
+  if (listed !== undefined && bytes.length < listed) return { records, isShort: true };
   if (listed !== undefined && tornBytes > 0) {
     throw refuseArchive(path, "its last record is damaged");
   }
@@ -128,7 +155,7 @@ async function readRecords(chain: Chain, segment: Chain["segments"][number], end
   if (records.length === 0 && after > end.position) {
     chain.onWarning?.(`${path} is empty, but its name shows that ${describeGap(end, after)}`);
   }
-  return records;
+  return { records, isShort: false };
 }
 
 function checkOverlap(chain: Chain, path: string, cursor: Cursor, end: Cursor): void {

@@ -8,8 +8,9 @@ import { type CommandItem, itemCodec } from "../../machine/feed.ts";
 import type { OracleTables, SequenceState } from "../../oracle/rules/state.ts";
 import { physicalMsOf, timestamp } from "../../oracle/rules/timestamp.ts";
 import type { Unrecorded } from "../../recovery/plan.ts";
-import { type Base, listFiles, readBaseBackup } from "./bases.ts";
+import { type Archive, type Base, listFiles, readBaseBackup } from "./bases.ts";
 import { listDirectory, refuseArchive } from "./chain.ts";
+import { groupByCluster } from "./histories.ts";
 import { decodeSegment } from "./segments.ts";
 
 /**
@@ -23,20 +24,21 @@ interface Taken {
 }
 
 /** The report of a restore. */
-interface Notes {
+export interface Notes {
   readonly lines: string[];
+  /** The warnings form a set, because a chain is read more than once. */
   readonly warnings: Set<string>;
 }
 
 interface Rest {
-  readonly disk: Disk;
-  readonly root: string;
+  readonly archives: readonly Archive[];
   /** The subdirectories that may have segments. */
   readonly names: readonly string[];
-  readonly bases: readonly Base[];
   /** The base that was restored, unless the user has chosen a backup. */
   readonly base: Base | undefined;
 }
+
+const KEYS_SHOWN = 10;
 
 export class ArchivedNumbers {
   readonly #taken = new Map<string, Taken>();
@@ -86,33 +88,26 @@ export class ArchivedNumbers {
 
   /**
    * Continues each sequence after the changes that were left out. They count whether or not they
-   * continue the chain, and so does the newest intact backup, which has the numbers of any gap.
+   * continue the chain, and so does the newest intact backup of each cluster, which has the numbers
+   * of any gap.
    */
   async reserveRest(tables: OracleTables, rest: Rest, { warnings }: Notes): Promise<void> {
-    const { disk, root, names, bases, base } = rest;
     const noteDamage = (error: unknown): void => {
       if (!(error instanceof OracleError)) throw error;
       warnings.add(`later numbers may be missing from this report: ${error.detail}`);
     };
-    const earlier = bases.filter(({ serial }) => serial < (base?.serial ?? 0));
-    const covered = new Set(
-      earlier.flatMap((each) => listFiles(root, each)).map(({ path }) => path),
-    );
-    for (const { path } of base === undefined ? [] : listFiles(root, base)) covered.delete(path);
-    for (const name of names) {
-      for (const { path } of (await listDirectory(disk, join(root, name))).segments) {
-        if (!covered.has(path)) await this.#addSegment(disk, path).catch(noteDamage);
+    const backedUp: [string, SequenceState][] = [];
+    for (const archive of rest.archives) {
+      const covered = await this.#addBackups(archive, rest.base, backedUp, noteDamage);
+      const { disk, root, bases } = archive;
+      const listed = bases.flatMap(({ machines }) => machines.map(({ name }) => name));
+      for (const name of new Set([...rest.names, ...listed])) {
+        for (const { path } of (await listDirectory(disk, join(root, name))).segments) {
+          if (!covered.has(path)) await this.#addSegment(disk, path).catch(noteDamage);
+        }
       }
     }
-    const later: [string, SequenceState][] = [...this.#taken];
-    for (const newer of bases.toReversed()) {
-      if (newer === base) break;
-      const backup = await readBaseBackup(disk, root, newer).catch(noteDamage);
-      if (backup === undefined) continue;
-      for (const each of backup.tables.sequences()) later.push([...each]);
-      this.#highWater = Math.max(this.#highWater, backup.tables.highWater);
-      break;
-    }
+    const later = [...this.#taken, ...backedUp];
     const unrecordedFrom = new Map<string, bigint>();
     for (const [key, { first, next }] of later) {
       const stored = tables.sequence(key) ?? { first, next: first };
@@ -127,6 +122,41 @@ export class ArchivedNumbers {
         `the numbers ${from} to ${last} of ${JSON.stringify(key)} were issued later, and now have no record. They will not be issued again`,
       );
     }
+  }
+
+  /** Returns the ranges of the numbers that were added, for a message. */
+  describe(): string {
+    const ranges = [...this.#taken].map(
+      ([key, { first, next }]) => `the numbers ${first} to ${next - 1n} of ${JSON.stringify(key)}`,
+    );
+    const others = ranges.splice(KEYS_SHOWN).length;
+    if (others > 0) ranges.push(`numbers of ${counted(others, "other sequence")}`);
+    return ranges.join(", ") || "no numbers";
+  }
+
+  /**
+   * Collects the sequences of each cluster's newest intact backup, unless that is the restored one.
+   * @returns the paths of the segments that precede those backups
+   */
+  async #addBackups(
+    { disk, root, bases }: Archive,
+    restored: Base | undefined,
+    sequences: [string, SequenceState][],
+    noteDamage: (error: unknown) => void,
+  ): Promise<ReadonlySet<string>> {
+    const covered = new Set(bases.flatMap((base) => listFiles(root, base)).map(({ path }) => path));
+    for (const group of groupByCluster(bases)) {
+      for (const base of group.toReversed()) {
+        for (const { path } of listFiles(root, base)) covered.delete(path);
+        if (base === restored) break;
+        const backup = await readBaseBackup(disk, root, base).catch(noteDamage);
+        if (backup === undefined) continue;
+        for (const each of backup.tables.sequences()) sequences.push([...each]);
+        this.#highWater = Math.max(this.#highWater, backup.tables.highWater);
+        break;
+      }
+    }
+    return covered;
   }
 
   async #addSegment(disk: Disk, path: string): Promise<void> {

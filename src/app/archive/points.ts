@@ -7,8 +7,9 @@ import type { Disk } from "../../disk/disk.ts";
 import { isoTime } from "../../format.ts";
 import { type Cursor, formatCursor, parseCursor } from "../../machine/feed.ts";
 import type { Pace } from "../calls/reads.ts";
-import { type Base, type BaseMachine, findLostFile, formatRanges } from "./bases.ts";
-import { type ArchivedChange, type Chain, openBaseChain, readChain } from "./chain.ts";
+import { type Base, type BaseMachine, correctRanges, findLostFile, formatRanges } from "./bases.ts";
+import { type ArchivedChange, type Chain, openBaseChain, readChain, readIntact } from "./chain.ts";
+import { omitDetours } from "./histories.ts";
 
 export type Point =
   | { readonly type: "end" }
@@ -51,8 +52,7 @@ function parseTime(given: unknown): number {
 }
 
 /**
- * Returns the base from which `point` can be restored. Where two overlap, it is the older one,
- * unless that has lost a file.
+ * Returns the base from which `point` can be restored.
  * @throws OracleError TSO_INVALID_ARGUMENT if the archive does not cover the point
  */
 export async function chooseBase(
@@ -65,10 +65,14 @@ export async function chooseBase(
   const newest = bases.at(-1);
   if (newest === undefined) throw refuseEmpty(root);
   if (point.type === "end") return newest;
-  const covering = bases.filter((each) => each.fromMs <= point.ms && point.ms <= each.throughMs);
-  const [found] = await putCompleteFirst(disk, root, covering);
-  if (found !== undefined) return found;
-  if (point.ms > newest.throughMs) return newest;
+  const covering = await listCovering(disk, root, omitDetours(bases), point.ms);
+  const { complete, incomplete } = await splitByCompleteness(disk, root, covering);
+  // A wrong clock can have extended any range, so an older base needs more evidence than that.
+  const latest = complete.at(-1) ?? covering.at(-1);
+  for (const base of [...complete, ...incomplete]) {
+    if (base === latest) return base;
+    if (await passesTime(disk, root, base, point.ms, latest?.throughMs ?? 0)) return base;
+  }
   throw new OracleError(
     "TSO_INVALID_ARGUMENT",
     `the archive ${root} cannot restore ${isoTime(point.ms)}. It covers ${formatRanges(bases)}`,
@@ -88,7 +92,9 @@ export async function locateChange(
 ): Promise<Located> {
   if (bases.length === 0) throw refuseEmpty(root);
   let damage: unknown;
-  for (const base of await putCompleteFirst(disk, root, bases)) {
+  // A base that has lost a file can still restore the points before that file.
+  const { complete, incomplete } = await splitByCompleteness(disk, root, bases.toReversed());
+  for (const base of [...complete, ...incomplete]) {
     for (const machine of base.machines) {
       if (cursor.position > machine.through.position) continue;
       try {
@@ -173,18 +179,63 @@ async function findChange(
   return undefined;
 }
 
+/** Returns the bases whose range has a time, and their successors that have an earlier command. */
+async function listCovering(
+  disk: Disk,
+  root: string,
+  bases: readonly Base[],
+  ms: number,
+): Promise<readonly Base[]> {
+  const ranges = correctRanges(bases);
+  const covering: Base[] = [];
+  for (const [at, base] of bases.entries()) {
+    const { fromMs, throughMs } = ranges.get(base) ?? base;
+    const isInRange = fromMs <= ms && (ms <= throughMs || at === bases.length - 1);
+    const isSuccessor = at > 0 && covering.at(-1) === bases[at - 1];
+    if (isInRange || (isSuccessor && (await beginsBy(disk, root, base, ms)))) covering.push(base);
+  }
+  return covering;
+}
+
+/** Whether the first command of any machine after a base's backup is dated `ms` or earlier. */
+async function beginsBy(disk: Disk, root: string, base: Base, ms: number): Promise<boolean> {
+  for (const machine of base.machines) {
+    const first = await readIntact(openBaseChain(disk, root, machine)).next();
+    if (!first.done && first.value.item.type === "command" && first.value.item.nowMs <= ms) {
+      return true;
+    }
+  }
+  return false;
+}
+
 /**
- * Sorts complete bases first. A base that has lost a file can still restore the points before that
- * file.
+ * Whether a base's own commands show that it continues past `ms`. A command that is dated after
+ * `endMs`, the end of a later base, shows only that a clock was wrong.
  */
-async function putCompleteFirst(disk: Disk, root: string, bases: readonly Base[]): Promise<Base[]> {
+async function passesTime(
+  disk: Disk,
+  root: string,
+  base: Base,
+  ms: number,
+  endMs: number,
+): Promise<boolean> {
+  for (const machine of base.machines) {
+    for await (const { item } of readIntact(openBaseChain(disk, root, machine))) {
+      if (item.type === "migration") break;
+      if (item.nowMs > ms && item.nowMs <= endMs) return true;
+    }
+  }
+  return false;
+}
+
+async function splitByCompleteness(disk: Disk, root: string, bases: readonly Base[]) {
   const complete: Base[] = [];
   const incomplete: Base[] = [];
   for (const base of bases) {
     const lost = await findLostFile(disk, root, base);
     (lost === undefined ? complete : incomplete).push(base);
   }
-  return [...complete, ...incomplete];
+  return { complete, incomplete };
 }
 
 function refuseEmpty(root: string): OracleError {

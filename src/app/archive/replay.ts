@@ -5,10 +5,7 @@ import { type Disk, listIfExists } from "../../disk/disk.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { guardStorage } from "../../disk/storage-error.ts";
 import { counted, isoTime } from "../../format.ts";
-import { applyCatalog, applyCommand } from "../../machine/apply.ts";
-import { listConsumers, restoreConsumer } from "../../machine/built-ins/cursors.ts";
 import {
-  type CommandItem,
   type Cursor,
   findHead,
   formatCursor,
@@ -17,17 +14,29 @@ import {
   readNewest,
 } from "../../machine/feed.ts";
 import { encodeState, type MachineState, openRows } from "../../machine/state.ts";
-import { FEED_TABLE, type StoredIndex } from "../../machine/tables/catalog.ts";
-import { checkIndexable, decodeRow } from "../../machine/tables/indexes.ts";
-import { Rows } from "../../machine/tables/rows.ts";
+import { FEED_TABLE } from "../../machine/tables/catalog.ts";
+import type { Rows } from "../../machine/tables/rows.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
+import type { Archived } from "../../recovery/plan.ts";
 import type { ApplicationBackup } from "../../recovery/restore-application.ts";
 import { TableReader } from "../../recovery/state/table-reader.ts";
 import { HeapGuard } from "../process/heap-guard.ts";
-import { BASES_FOLDER, type Base, listBases, readBaseBackup, toBasePath } from "./bases.ts";
+import { dropBrokenIndexes, moveConsumers } from "./adjustments.ts";
+import {
+  type Archive,
+  BASES_FOLDER,
+  type Base,
+  listBases,
+  readBaseBackup,
+  toBasePath,
+} from "./bases.ts";
 import { type Chain, listDirectory, openBaseChain, readChain, refuseArchive } from "./chain.ts";
-import { ArchivedNumbers } from "./numbers.ts";
+import { findTargetBase, openFileChain } from "./file-chain.ts";
+import { ArchivedNumbers, type Notes } from "./numbers.ts";
+import { listSeen, type NamedCommand, reportStops, type Stop } from "./omissions.ts";
+import { PartialReader, type RowFilter } from "./partial-reader.ts";
 import { chooseBase, findCut, type Point } from "./points.ts";
+import { cutBase } from "./short-copy.ts";
 
 export interface ReplayOptions {
   /** A backup of the user's choice. Without it, the archive's own base for `until` is used. */
@@ -38,14 +47,36 @@ export interface ReplayOptions {
   readonly base?: Base | undefined;
   /** Whether the result is only inspected. Its sequences are then not safe to restore. */
   readonly isReadOnly?: boolean | undefined;
+  /** The only rows that a read-only result needs. It then has no indexes. */
+  readonly keeps?: RowFilter | undefined;
+  /** Other members' archives, whose numbers are not issued again either. */
+  readonly others?: readonly Archive[] | undefined;
   readonly disk?: Disk | undefined;
 }
 
 export interface ReplayedBackup extends ApplicationBackup {
+  readonly archived: Archived;
   /** The machines to which the archive was applied. All others are as in the backup. */
   readonly states: ReadonlyMap<string, MachineState>;
   /** The `tx.now` of the newest command that was applied, or 0. */
   readonly lastCommandMs: number;
+}
+
+/** The backup that a replay begins with. */
+interface Start {
+  readonly backup: ApplicationBackup;
+  /** The base of that backup, or undefined for a file of the user's. */
+  readonly base: Base | undefined;
+  /** A base of the history to follow, if the archive has one. */
+  readonly target: Base | undefined;
+}
+
+interface OpenMachine {
+  readonly name: string;
+  readonly reader: TableReader;
+  readonly chain: Chain;
+  /** The last command in the backup, if its feed has retained that. */
+  readonly last: NamedCommand | undefined;
 }
 
 /**
@@ -57,146 +88,182 @@ export interface ReplayedBackup extends ApplicationBackup {
  * TSO_STORAGE
  */
 export function applyArchive(root: string, options: ReplayOptions = {}): Promise<ReplayedBackup> {
-  return guardStorage(root, () => new ArchiveReplay(root, options).run(options.backup));
+  const { disk = nodeDisk } = options;
+  return guardStorage(root, async () => {
+    const { bases, unreadable } = await listBases(disk, root);
+    return new ArchiveReplay({ disk, root, bases }, options).run(unreadable);
+  });
 }
 
 class ArchiveReplay {
-  readonly #root: string;
-  readonly #disk: Disk;
+  readonly #archive: Archive;
+  readonly #options: ReplayOptions;
   readonly #until: Point;
   readonly #guard = new HeapGuard("tool");
-  readonly #lines: string[] = [];
-  /** The warnings for the report. They form a set, because a chain is read more than once. */
-  readonly #warnings = new Set<string>();
+  readonly #notes: Notes = { lines: [], warnings: new Set() };
   readonly #numbers = new ArchivedNumbers();
-  readonly #base: Base | undefined;
-  readonly #isReadOnly: boolean;
   #lastCommandMs = 0;
 
-  constructor(root: string, options: ReplayOptions) {
-    const { disk = nodeDisk, until = { type: "end" }, base, isReadOnly = false } = options;
-    this.#base = base;
-    this.#isReadOnly = isReadOnly;
-    this.#root = root;
-    this.#disk = disk;
-    this.#until = until;
+  constructor(archive: Archive, options: ReplayOptions) {
+    this.#archive = archive;
+    this.#options = options;
+    this.#until = options.until ?? { type: "end" };
   }
 
-  async run(given: ReplayOptions["backup"]): Promise<ReplayedBackup> {
-    const { bases, unreadable } = await listBases(this.#disk, this.#root);
-    const { base, backup } = await this.#openBackup(given, bases, unreadable);
-    const { tables, application } = backup;
-    const listed = [
-      ...application.machines.keys(),
-      ...bases.flatMap(({ machines }) => machines.map(({ name }) => name)),
-      ...(await listIfExists(this.#disk, this.#root)),
-    ];
-    const names = [...new Set(listed)].filter((name) => name !== BASES_FOLDER);
-    const opened = new Map<string, { readonly state: MachineState; readonly chain: Chain }>();
-    for (const name of names) {
-      const machine = await this.#openMachine(name, backup, base);
-      if (machine !== undefined) opened.set(name, machine);
-    }
-    if (opened.size === 0 && base === undefined) {
-      throw refuseArchive(
-        this.#root,
-        "it has no files named MACHINE/*.changes. Specify the directory that was passed to node.archive",
-      );
-    }
-    const chains = [...opened.values()].map(({ chain }) => chain);
-    const cut = await findCut(chains, this.#until, base !== undefined);
+  async run(unreadable: readonly string[]): Promise<ReplayedBackup> {
+    const { isReadOnly = false, others = [] } = this.#options;
+    const notes = this.#notes;
+    const start = await this.#openBackup(unreadable);
+    const { base, target } = start;
+    const { tables, application } = start.backup;
+    const names = await this.#listNames(start);
+    const opened = await this.#openMachines(names, start);
+    const listed = opened.map(({ chain }) => chain);
+    const { chains, cut } =
+      base === undefined
+        ? { chains: listed, cut: await findCut(listed, this.#until, false) }
+        : await cutBase(base, listed, this.#until);
+
+    const clusterId = target?.clusterId ?? application.clusterId;
+    const archives = [this.#archive, ...others];
     const machines = new Map(application.machines);
-    for (const [name, { state, chain }] of opened) {
-      await this.#applyChain(chain, state, cut);
-      this.#dropBrokenIndexes(name, state);
-      if (!this.#isReadOnly) this.#moveConsumers(name, state, base);
-      const view = { chunks: () => encodeState(state), release: () => undefined };
+    const stops: Stop[] = [];
+    for (const [at, machine] of opened.entries()) {
+      const { name, reader } = machine;
+      const stop = await this.#applyChain({ ...machine, chain: chains[at] ?? machine.chain }, cut);
+      stops.push(stop);
+      dropBrokenIndexes(name, reader.state, notes);
+      if (!isReadOnly) moveConsumers(reader.state, stop, { clusterId, archives, base }, notes);
+      const view = { chunks: () => encodeState(reader.state), release: () => undefined };
       machines.set(name, { capture: () => view });
     }
-    const notes = { lines: this.#lines, warnings: this.#warnings };
-    if (!this.#isReadOnly) this.#numbers.advanceSequences(tables, notes);
-    if (!this.#isReadOnly && (base !== undefined || this.#until.type !== "end")) {
-      const rest = { disk: this.#disk, root: this.#root, names, bases, base };
-      await this.#numbers.reserveRest(tables, rest, notes);
+    await reportStops({ clusterId, archives }, stops, this.#until, notes);
+    if (!isReadOnly) {
+      this.#numbers.advanceSequences(tables, notes);
+      await this.#numbers.reserveRest(tables, { archives, names, base }, notes);
     }
+
     const { highWater, unrecorded } = this.#numbers;
+    const seen = isReadOnly ? [] : await listSeen(archives);
     return {
       tables,
-      application: { ...application, machines },
+      application: { ...application, clusterId, machines },
       lastCommandMs: this.#lastCommandMs,
-      archived: { highWater, unrecorded, lines: this.#lines, warnings: [...this.#warnings] },
-      states: new Map([...opened].map(([name, { state }]) => [name, state])),
+      archived: { highWater, unrecorded, seen, lines: notes.lines, warnings: [...notes.warnings] },
+      states: new Map(opened.map(({ name, reader }) => [name, reader.state])),
     };
   }
 
-  async #openBackup(
-    given: ReplayOptions["backup"],
-    bases: readonly Base[],
-    unreadable: readonly string[],
-  ): Promise<{ readonly base: Base | undefined; readonly backup: ApplicationBackup }> {
+  async #openBackup(unreadable: readonly string[]): Promise<Start> {
+    const { disk, root, bases } = this.#archive;
+    const { lines, warnings } = this.#notes;
+    const { backup: given } = this.#options;
     const until = this.#until;
     if (given !== undefined) {
       if (given.exportedAtMs !== undefined) this.#refuseLaterBackup(given.exportedAtMs);
-      return { base: undefined, backup: given };
+      return { backup: given, base: undefined, target: await findTargetBase(this.#archive, until) };
     }
-    for (const path of unreadable) this.#warnings.add(`did not use ${path}, which cannot be read`);
-    const base = this.#base ?? (await chooseBase(this.#disk, this.#root, bases, until));
-    const path = toBasePath(this.#root, base.serial, "backup");
-    this.#lines.push(`used the base backup ${path} of ${isoTime(base.fromMs)}`);
+    for (const path of unreadable) warnings.add(`did not use ${path}, which cannot be read`);
+    const base = this.#options.base ?? (await chooseBase(disk, root, bases, until));
+    const path = toBasePath(root, base.serial, "backup");
+    lines.push(`used the base backup ${path} of ${isoTime(base.fromMs)}`);
     const end = `the archive is complete through ${isoTime(base.throughMs)}`;
-    if (until.type === "end") this.#lines.push(end);
+    if (until.type !== "cursor" && base === bases.at(-1)) lines.push(end);
     if (until.type === "time" && until.ms > base.throughMs) {
-      this.#warnings.add(`${end}, which is before ${isoTime(until.ms)}`);
+      warnings.add(`${end}, which is before ${isoTime(until.ms)}`);
     }
-    return { base, backup: await readBaseBackup(this.#disk, this.#root, base) };
+    const newest = bases.at(-1) ?? base;
+    if (newest.clusterId !== base.clusterId) {
+      warnings.add(
+        `the point belongs to cluster ${base.clusterId}, so every command of the later cluster ${newest.clusterId} is left out`,
+      );
+    }
+    return { backup: await readBaseBackup(disk, root, base), base, target: base };
+  }
+
+  /** Lists the subdirectories that may have segments. */
+  async #listNames({ backup }: Start): Promise<readonly string[]> {
+    const { disk, root, bases } = this.#archive;
+    const listed = [
+      ...backup.application.machines.keys(),
+      ...bases.flatMap(({ machines }) => machines.map(({ name }) => name)),
+      ...(await listIfExists(disk, root)),
+    ];
+    return [...new Set(listed)].filter((name) => name !== BASES_FOLDER);
+  }
+
+  async #openMachines(names: readonly string[], start: Start): Promise<readonly OpenMachine[]> {
+    const opened: OpenMachine[] = [];
+    for (const name of names) {
+      if (await this.#hasChanges(name, start)) opened.push(await this.#openMachine(name, start));
+    }
+    if (opened.length > 0 || start.base !== undefined) return opened;
+    throw refuseArchive(
+      this.#archive.root,
+      "it has no files named MACHINE/*.changes. Specify the directory that was passed to node.archive",
+    );
   }
 
   /**
-   * Loads a machine from the backup, and opens its chain. Returns undefined for a machine without
-   * archived changes.
+   * Whether the archive continues a machine. It warns about the files and machines that it skips.
    */
-  async #openMachine(name: string, { application }: ApplicationBackup, base: Base | undefined) {
-    const directory = join(this.#root, name);
-    const section = application.machines.get(name);
-    const { segments, others } = await listDirectory(this.#disk, directory);
+  async #hasChanges(
+    name: string,
+    { backup: { application }, base, target }: Start,
+  ): Promise<boolean> {
+    const { disk, root } = this.#archive;
+    const { warnings } = this.#notes;
+    const isInBackup = application.machines.has(name);
+    const { segments, others } = await listDirectory(disk, join(root, name));
     for (const path of others) {
-      if (section === undefined && !path.includes(".changes")) continue;
-      this.#warnings.add(
+      if (!isInBackup && !path.includes(".changes")) continue;
+      warnings.add(
         `did not apply ${path}. If it has changes, give it its original name and contents`,
       );
     }
-    const listed = base?.machines.find((each) => each.name === name);
-    if (base === undefined ? segments.length === 0 : listed === undefined) {
-      // A machine that is not activated has no entries.
-      if (section !== undefined && (base === undefined || application.used.has(name))) {
-        this.#warnings.add(`machine ${name} has no archive, and is restored as of the backup`);
-      }
-      return undefined;
+    if (base === undefined && segments.length > 0) return true;
+    const listed = target?.machines.find((each) => each.name === name);
+    if (listed !== undefined && (base !== undefined || listed.through.position > 0)) return true;
+    // A machine that is not activated has no entries.
+    if (isInBackup && (base === undefined || application.used.has(name))) {
+      warnings.add(`machine ${name} has no archive, and is restored as of the backup`);
     }
-    const reader = new TableReader(new OracleMachine());
+    return false;
+  }
+
+  /** Loads a machine from the backup, and opens its chain. */
+  async #openMachine(
+    name: string,
+    { backup: { application }, base, target }: Start,
+  ): Promise<OpenMachine> {
+    const { disk, root } = this.#archive;
+    const { keeps } = this.#options;
+    const reader = keeps ? new PartialReader(keeps) : new TableReader(new OracleMachine());
     this.#guard.add(reader);
-    await reader.load(section);
-    const { state } = reader;
-    const seed = state.catalog.feed?.seed;
+    await reader.load(application.machines.get(name));
+    const seed = reader.state.catalog.feed?.seed;
     if (seed === undefined) {
       throw refuseArchive(
-        directory,
+        join(root, name),
         "the backup has no feed of this machine. Use a backup from after the feed was added",
       );
     }
-    const feed = openRows(state, FEED_TABLE).clone();
-    const lastMs = findLastTime(feed);
-    if (lastMs !== undefined) this.#refuseLaterBackup(lastMs);
+    const feed = openRows(reader.state, FEED_TABLE).clone();
+    const last = findLastCommand(name, feed);
+    if (last !== undefined) this.#refuseLaterBackup(last.item.nowMs);
+    const from = findHead(feed);
+    const listed = base?.machines.find((each) => each.name === name);
+    const fileEnd = { clusterId: application.clusterId, machine: name, seed, from };
     const chain: Chain = {
       ...(listed === undefined
-        ? { disk: this.#disk, directory, segments, seed }
-        : openBaseChain(this.#disk, this.#root, listed)),
-      from: findHead(feed),
+        ? await openFileChain(this.#archive, fileEnd, target)
+        : openBaseChain(disk, root, listed)),
+      from,
       agreesWithBackup: (cursor: Cursor) =>
         feed.get(cursor.position) === undefined || hasCursor(feed, cursor),
-      onWarning: (warning) => this.#warnings.add(warning),
+      onWarning: (warning) => this.#notes.warnings.add(warning),
     };
-    return { state, chain };
+    return { name, reader, chain, last };
   }
 
   #refuseLaterBackup(ms: number): void {
@@ -208,10 +275,11 @@ class ArchiveReplay {
   }
 
   /** @param cut the timestamp of the first command to leave out */
-  async #applyChain(chain: Chain, state: MachineState, cut: bigint | undefined): Promise<void> {
-    const { directory, from, through } = chain;
+  async #applyChain(opened: OpenMachine, cut: bigint | undefined): Promise<Stop> {
+    const { name: machine, reader, chain } = opened;
+    const { directory, from, seed } = chain;
     const until = this.#until.type === "cursor" ? formatCursor(this.#until.cursor) : undefined;
-    let last: CommandItem | undefined;
+    let last: NamedCommand | undefined;
     let migration: string | undefined;
     for await (const { cursor, item } of readChain(chain)) {
       if (formatCursor(cursor) === until) break;
@@ -220,77 +288,32 @@ class ArchiveReplay {
         migration ??= `change ${cursor.position} is the migration to version ${item.version}, whose writes are not archived`;
       }
       // A base ends at its migration. Otherwise, it is an error to need anything that follows one.
-      if (migration !== undefined && through !== undefined) break;
+      if (migration !== undefined && this.#options.backup === undefined) break;
       if (migration !== undefined && (item.type === "command" || this.#until.type === "end")) {
         throw refuseArchive(directory, `${migration}. Use a backup from after the migration`);
       }
       if (item.type === "migration") continue;
-      applyCommand(state, item);
+      reader.applyCommand(item);
       this.#guard.checkGrowth();
       this.#numbers.add(directory, item);
-      last = item;
+      last = { machine, cursor, item };
       this.#lastCommandMs = Math.max(this.#lastCommandMs, item.nowMs);
     }
-    if (migration !== undefined) this.#warnings.add(`stopped in ${directory}, where ${migration}`);
-    const head = findHead(openRows(state, FEED_TABLE));
-    const time = last === undefined ? "" : ` at ${isoTime(last.nowMs)}`;
-    this.#lines.push(
+    if (migration !== undefined) {
+      this.#notes.warnings.add(`stopped in ${directory}, where ${migration}`);
+    }
+    const head = last?.cursor ?? from;
+    const time = last === undefined ? "" : ` at ${isoTime(last.item.nowMs)}`;
+    this.#notes.lines.push(
       `applied ${counted(head.position - from.position, "command")} from ${directory}, through ${formatCursor(head)}${time}`,
     );
-  }
-
-  /**
-   * Restores the consumers' cursors. A consumer that had passed the restored point has handled
-   * every change before it.
-   */
-  #moveConsumers(machine: string, state: MachineState, base: Base | undefined): void {
-    const head = findHead(openRows(state, FEED_TABLE));
-    const recorded = base?.machines.find(({ name }) => name === machine)?.consumers ?? [];
-    for (const name of listConsumers(state.tables).keys()) {
-      if (recorded.some((each) => each.name === name)) continue;
-      this.#warnings.add(
-        `consumer ${name} of machine ${machine} has its cursor from the backup, and will receive later changes again`,
-      );
-    }
-    for (const { name, cursor } of recorded) {
-      const isAhead = cursor.position > head.position;
-      restoreConsumer(state, name, formatCursor(isAhead ? head : cursor));
-      if (!isAhead) continue;
-      this.#warnings.add(
-        `consumer ${name} of machine ${machine} has handled changes that were left out. If it keeps a copy, call node.removeConsumer before you start it, so that it rebuilds`,
-      );
-    }
-  }
-
-  /**
-   * Drops the indexes that are incomplete, or that the restored rows violate. Changes of the
-   * catalog are not archived, so no leader may have checked the archived writes against the
-   * backup's indexes. A release that declares a dropped index builds it again.
-   */
-  #dropBrokenIndexes(machine: string, state: MachineState): void {
-    const isSound = (index: StoredIndex): boolean => {
-      if (index.build !== undefined) return false;
-      const entries = state.tables.get(index.id) ?? new Rows();
-      try {
-        for (const [key, row] of state.tables.get(index.table)?.entries() ?? []) {
-          checkIndexable(index, entries, key, decodeRow(row));
-        }
-        return true;
-      } catch (error) {
-        if (!(error instanceof OracleError)) throw error;
-        this.#warnings.add(
-          `dropped the index ${index.table}.${index.name} of machine ${machine}, because archived rows violate it`,
-        );
-        return false;
-      }
-    };
-    applyCatalog(state, { ...state.catalog, indexes: state.catalog.indexes.filter(isSound) });
+    return { machine, seed, head, last: last ?? opened.last };
   }
 }
 
-/** Returns the time of the newest change, if that is a command which the feed has retained. */
-function findLastTime(feed: Rows): number | undefined {
+/** Returns the newest change, if that is a command which the feed has retained. */
+function findLastCommand(machine: string, feed: Rows): NamedCommand | undefined {
   const bytes = readNewest(feed);
   const item = bytes && itemCodec.decode(bytes);
-  return item?.type === "command" ? item.nowMs : undefined;
+  return item?.type === "command" ? { machine, cursor: findHead(feed), item } : undefined;
 }

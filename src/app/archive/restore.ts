@@ -7,6 +7,7 @@ import { U64_MAX } from "../../base/encoding/u64.ts";
 import { invalidOption, OracleError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import { integerOption } from "../../base/options.ts";
+import { nodeDisk } from "../../disk/node-disk.ts";
 import { DAY_MS, HOUR_MS } from "../../format.ts";
 import { LIMIT_RANGES } from "../../oracle/rules/limits.ts";
 import type { GrantedSince } from "../../recovery/plan.ts";
@@ -26,8 +27,10 @@ export interface RestoreOptions {
    * The directory of the option `archive` or of `node.archive`, whose commands are applied on top
    * of a backup. An archive can lag, so `sequences` or `skip` is still required, and `skip` counts
    * from its end.
+   *
+   * Pass the archives of all members as a list. The freshest one of the newest history is used.
    */
-  readonly archive?: string | undefined;
+  readonly archive?: string | readonly string[] | undefined;
   /**
    * The point in the archive to which all machines are restored: a time, which needs a zone if it
    * is a string, or the cursor of the first change to leave out. Later numbers in the archive are
@@ -99,8 +102,9 @@ async function readLatest({ file, archive, until }: RestoreOptions): Promise<App
   const point = until === undefined ? undefined : parsePoint("until", until);
   const backup = file === undefined ? undefined : await readBackupFile(file);
   if (archive !== undefined) {
-    const { applyArchive } = await import("./replay.ts");
-    return applyArchive(archive, { backup, until: point });
+    const { applyFreshest } = await import("./freshest.ts");
+    const places = [archive].flat().map((root) => ({ disk: nodeDisk, root }));
+    return applyFreshest(places, { backup, until: point });
   }
   invariant(backup !== undefined, "a restore without an archive has a file");
   return backup;
@@ -155,7 +159,8 @@ function resolveRestoreOptions(options: RestoreOptions): GrantedSince {
   for (const name of [source, "directory", "file"] as const) {
     const path = options?.[name];
     if (name === "file" && source === "archive" && path === undefined) continue;
-    if (typeof path === "string" && path !== "") continue;
+    const paths = name === "archive" && Array.isArray(path) && path.length > 0 ? path : [path];
+    if (paths.every((each) => typeof each === "string" && each !== "")) continue;
     throw invalidOption(`${name} is ${kindOf(path)}, but must be a path`);
   }
   if (options.until !== undefined && source === "file") {

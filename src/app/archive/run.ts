@@ -10,17 +10,37 @@ import { invariant } from "../../base/invariant.ts";
 import type { Logger } from "../../base/logger.ts";
 import { listConsumers } from "../../machine/built-ins/cursors.ts";
 import { type Cursor, findHead, hasCursor, parseCursor } from "../../machine/feed.ts";
+import type { Origin } from "../../machine/origins.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { Reads } from "../calls/reads.ts";
-import type { DefinedMachine } from "../replica/defined-machine.ts";
-import { BaseStore, type BaseStoreParts } from "./base-store.ts";
-import { type Base, type BaseMachine, type ConsumerCursor, listSerials } from "./bases.ts";
-import { FeedCopier } from "./feed-copier.ts";
+import { openStoredFeed } from "../replica/stored-feed.ts";
+import type { Backlog } from "./backlog.ts";
+import {
+  BaseStore,
+  type BaseStoreParts,
+  countUnfedRounds,
+  type WrittenBackup,
+} from "./base-store.ts";
+import {
+  type Base,
+  type BaseHistory,
+  type BaseMachine,
+  type ConsumerCursor,
+  listSerials,
+  type TimeRange,
+} from "./bases.ts";
+import { type ArchivedMachine, FeedCopier } from "./feed-copier.ts";
+import type { Inventory } from "./inventory.ts";
 import { type SegmentFile, SegmentWriter, type SegmentWriterParts } from "./segment-writer.ts";
 import { isLate } from "./writer.ts";
 
 export interface ArchiveRunParts extends Omit<SegmentWriterParts, "disk">, BaseStoreParts {
-  readonly machines: readonly DefinedMachine[];
+  readonly machines: readonly ArchivedMachine[];
+  /** The retired machines, which other members can still run during a rollout. */
+  readonly retired: readonly ArchivedMachine[];
+  readonly origins: readonly Origin[];
+  readonly inventory: Inventory;
+  readonly backlog: Backlog;
   readonly reads: Reads;
   readonly timers: PeerTimers;
   readonly logger: Logger;
@@ -36,11 +56,11 @@ export type StepResult =
   | { readonly status: "current"; readonly throughMs: number }
   /** There is no base yet, or no quorum. */
   | { readonly status: "waiting" }
-  /** A migration or a change of the machines needs a new run. */
-  | { readonly status: "ended" };
+  /** A feed was added or removed, which needs a new run. */
+  | { readonly status: "feeds-changed" };
 
 interface Stream {
-  readonly machine: DefinedMachine;
+  readonly machine: ArchivedMachine;
   readonly seed: number;
   readonly writer: SegmentWriter;
   readonly copier: FeedCopier;
@@ -52,11 +72,34 @@ type Files = Map<string, Map<string, SegmentFile>>;
 /** Where the feed and the consumers of each machine were at one log entry. */
 type Ends = ReadonlyMap<string, Pick<BaseMachine, "through" | "consumers">>;
 
+/** The changes that the feeds do not have, and after which a base cannot be continued. */
+interface Breaks {
+  /** The slot of the last migration. */
+  readonly migratedAt: number;
+  readonly unfedRounds: number;
+}
+
+/** What one step has made durable. */
+interface Flushed extends Breaks {
+  readonly ends: Ends;
+  readonly written: Files;
+  /**
+   * The time before which every acknowledged command is included, or undefined without a quorum.
+   */
+  readonly confirmed: Moment | undefined;
+}
+
+/** Simultaneous readings of the wall clock and the monotonic clock. */
+interface Moment {
+  readonly wallMs: number;
+  readonly at: number;
+}
+
 /** A base whose backup is being written. */
 interface NextBase {
   readonly files: Files;
   readonly finished: Promise<void>;
-  base?: Base;
+  backup?: WrittenBackup;
 }
 
 /** The wait for a quorum, in ms. Without one, changes are still written. */
@@ -68,6 +111,9 @@ const CHANGES_BYTES_MIN = 16 * 1024 * 1024;
 /** The delay before a failed base is retried, because each attempt takes a snapshot of the node. */
 const BASE_RETRY = { baseMs: 1_000, maxMs: 60_000 };
 
+/** The difference between the two clocks from which the wall clock counts as having been set. */
+const CLOCK_STEP_MS = 1_000;
+
 export class ArchiveRun {
   readonly #root: string;
   readonly #parts: ArchiveRunParts;
@@ -76,6 +122,8 @@ export class ArchiveRun {
   readonly #closed = new AbortController();
   /** The base that the segments continue. */
   #base: Base | undefined;
+  /** The `fromMs` with which this run found that base, and when it did. */
+  #began: Moment = { wallMs: 0, at: 0 };
   #next: NextBase | undefined;
   readonly #backoff = new Backoff(BASE_RETRY);
   #retryAt = 0;
@@ -92,35 +140,36 @@ export class ArchiveRun {
 
   /**
    * Opens the segment writers, and continues the newest base if possible.
-   * @param bases all bases in the archive
-   * @param newest the newest base, if its files are complete
    * @throws as `step`, or OracleError TSO_NOT_ACTIVE or TSO_NO_LEADER until all feeds can be read
    */
-  async open(bases: readonly Base[], newest: Base | undefined): Promise<void> {
-    const { reads } = this.#parts;
+  async open(): Promise<void> {
+    const { reads, inventory, backlog, timers } = this.#parts;
+    const newest = await inventory.findIntactNewest();
+    await this.#store.removeUnfinished();
     const limits = { deadlineMs: BARRIER_MS, signal: undefined };
     const machines = await reads.startLoop(
       () => this.#listFeeds().map((each) => each.machine),
       limits,
     );
-    const writers = new Map<DefinedMachine, SegmentWriter>();
-    const archivedEnds = new Map<DefinedMachine, Cursor | undefined>();
+    const writers = new Map<ArchivedMachine, SegmentWriter>();
+    const archivedEnds = new Map<ArchivedMachine, Cursor | undefined>();
     try {
       for (const machine of machines) {
         const writer = await SegmentWriter.open(join(this.#root, machine.name), this.#parts);
         writers.set(machine, writer);
-        writer.reserveSerials(listSerials(bases, machine.name));
+        writer.reserveSerials(listSerials(inventory.bases, machine.name));
         archivedEnds.set(machine, await writer.findEnd().catch(ignoreDamage));
       }
       this.#base = newest !== undefined && this.#canContinue(newest) ? newest : undefined;
+      this.#began = { wallMs: newest?.fromMs ?? 0, at: timers.now() };
       for (const [machine, writer] of writers) {
-        const { rows, seed } = machine.openStoredFeed();
+        const { rows, seed } = openStoredFeed(machine);
         // Records after `through` are not part of the base, so they are written again.
         const listed = this.#base?.machines.find(({ name }) => name === machine.name);
         // A new base does not need the changes before it, but a backup of the user's may.
         const end = archivedEnds.get(machine);
         const start = end !== undefined && hasCursor(rows, end) ? end : findHead(rows);
-        const copier = new FeedCopier(machine, writer, listed?.through ?? start);
+        const copier = new FeedCopier(machine, writer, listed?.through ?? start, backlog);
         this.#streams.push({ machine, seed, writer, copier });
         writers.delete(machine);
       }
@@ -136,44 +185,19 @@ export class ArchiveRun {
    */
   async step(isLast: boolean): Promise<StepResult> {
     if (this.#needsBase()) await this.#beginBase();
-    // A completed backup precedes the cursors that are captured below.
-    const completed = this.#next?.base;
-    const confirmedMs = await this.#confirm();
+    // A backup that completes later could be ahead of the cursors that the flush captures.
+    const completed = this.#next?.backup;
+    const confirmed = await this.#confirm();
     const feeds = this.#streams.map(({ machine, seed }) => ({ name: machine.name, seed }));
-    if (!this.#hasSameFeeds(feeds)) return { status: "ended" };
-    const migratedAt = this.#findLastMigration();
-    const ends: Ends = new Map(
-      this.#streams.map(({ machine, copier }) => [
-        machine.name,
-        { through: copier.capture(), consumers: listCursors(machine) },
-      ]),
-    );
-    const written: Files = new Map();
-    for (const { machine, copier } of this.#streams) {
-      const files = await copier.flush();
-      addFiles(written, machine.name, files);
-      if (this.#next !== undefined) addFiles(this.#next.files, machine.name, files);
-    }
-    if (this.#base !== undefined) {
-      // A restore stops at a migration, so the range must not include any later time.
-      const hasEnded = migratedAt > this.#base.entry;
-      const next = extendBase(this.#base, ends, written, hasEnded ? undefined : confirmedMs);
-      const isIdle =
-        next.throughMs - this.#base.throughMs < IDLE_SAVE_MS &&
-        isDeepStrictEqual(next.machines, this.#base.machines);
-      if (!isIdle || isLast || completed !== undefined) await this.#save(next);
-      if (hasEnded) return { status: "ended" };
-    }
+    if (!this.#hasSameFeeds(feeds)) return { status: "feeds-changed" };
+
+    const flushed = await this.#flush(confirmed);
+    await this.#extendBase(flushed, isLast || completed !== undefined);
     // Without a quorum, the backup may lack commands that were acknowledged before its time.
-    if (completed !== undefined && this.#next !== undefined && confirmedMs !== undefined) {
-      if (migratedAt > completed.entry || !this.#hasSameFeeds(completed.machines)) {
-        return { status: "ended" };
-      }
-      await this.#save(extendBase(completed, ends, this.#next.files, confirmedMs));
-      this.#next = undefined;
-    }
-    if (this.#base === undefined || confirmedMs === undefined) return { status: "waiting" };
-    return { status: "current", throughMs: confirmedMs };
+    if (completed !== undefined && confirmed !== undefined) await this.#adopt(completed, flushed);
+
+    if (this.#base === undefined || confirmed === undefined) return { status: "waiting" };
+    return { status: "current", throughMs: confirmed.wallMs };
   }
 
   /** @throws OracleError TSO_STORAGE if a segment that is being written has left the archive */
@@ -188,40 +212,114 @@ export class ArchiveRun {
     await Promise.allSettled(this.#streams.map(({ writer }) => writer.close()));
   }
 
-  /**
-   * Lists the feeds of the active machines. A machine has no commands before it is activated.
-   * @throws OracleError TSO_NOT_ACTIVE
-   */
+  /** Makes all feeds durable, as of one log entry. */
+  async #flush(confirmed: Moment | undefined): Promise<Flushed> {
+    const breaks = this.#findBreaks();
+    const ends: Ends = new Map(
+      this.#streams.map(({ machine, copier }) => [
+        machine.name,
+        { through: copier.capture(), consumers: listCursors(machine) },
+      ]),
+    );
+    const written: Files = new Map();
+    for (const { machine, copier } of this.#streams) {
+      const files = await copier.flush();
+      addFiles(written, machine.name, files);
+      if (this.#next !== undefined) addFiles(this.#next.files, machine.name, files);
+    }
+    return { ...breaks, ends, written, confirmed };
+  }
+
+  /** Records a flush in the current base, and gives that base up if it cannot be continued. */
+  async #extendBase(flushed: Flushed, mustSave: boolean): Promise<void> {
+    const base = this.#base;
+    if (base === undefined) return;
+    const hasEnded = isBroken(base, flushed);
+    // A restore stops at a migration, so the range must not include any later time.
+    const times = hasEnded ? undefined : this.#findTimes(flushed.confirmed);
+    const next = {
+      ...base,
+      ...times,
+      machines: extendMachines(base, flushed.ends, flushed.written),
+    };
+    const idleMs = next.throughMs - base.throughMs;
+    const isIdle =
+      idleMs >= 0 && idleMs < IDLE_SAVE_MS && isDeepStrictEqual(next.machines, base.machines);
+    if (!isIdle || mustSave) await this.#save(next);
+    if (hasEnded) this.#base = undefined;
+  }
+
+  /** Makes a completed backup the current base, unless it is already outdated. */
+  async #adopt({ base: written, unfedRounds }: WrittenBackup, flushed: Flushed): Promise<void> {
+    const files = this.#next?.files ?? new Map();
+    const base = { ...written, history: this.#describeHistory(unfedRounds) };
+    this.#next = undefined;
+    if (isBroken(base, flushed) || !this.#hasSameFeeds(base.machines)) {
+      return this.#store.removeBackup(base.serial);
+    }
+    this.#began = { wallMs: base.fromMs, at: this.#parts.timers.now() };
+    const machines = extendMachines(base, flushed.ends, files);
+    await this.#save({ ...base, machines, ...this.#findTimes(flushed.confirmed) });
+  }
+
+  /** Returns the range of the current base. Both ends follow a wall clock that is corrected. */
+  #findTimes(now: Moment | undefined): TimeRange | undefined {
+    if (now === undefined) return undefined;
+    const { wallMs, at } = this.#began;
+    const correctedMs = Math.max(0, now.wallMs - Math.max(0, Math.floor(now.at - at)));
+    const fromMs =
+      correctedMs < wallMs - CLOCK_STEP_MS ? correctedMs : Math.min(wallMs, now.wallMs);
+    return { fromMs, throughMs: now.wallMs };
+  }
+
+  #describeHistory(unfedRounds: number): BaseHistory {
+    const { inventory, origins, log, clock } = this.#parts;
+    const known = inventory.bases.at(-1)?.history?.archiveId;
+    const archiveId = known ?? `${log.status().storageId}/${Math.floor(clock())}`;
+    return { archiveId, origins, runningMs: inventory.runningMs, unfedRounds };
+  }
+
+  /** Lists the machines to copy. No leader adds a feed to a machine that it has retired. */
+  #listCopied(): readonly ArchivedMachine[] {
+    const { machines, retired } = this.#parts;
+    return [
+      ...machines.filter(({ state }) => state.active.version > 0),
+      ...retired.filter(({ state }) => state.catalog.feed !== undefined),
+    ];
+  }
+
+  /** @throws OracleError TSO_NOT_ACTIVE */
   #listFeeds() {
-    const active = this.#parts.machines.filter(({ state }) => state.active.version > 0);
-    return active.map((machine) => ({ machine, ...machine.openStoredFeed() }));
+    return this.#listCopied().map((machine) => ({ machine, ...openStoredFeed(machine) }));
   }
 
   #hasSameFeeds(expected: readonly { readonly name: string; readonly seed: number }[]): boolean {
-    const active = this.#parts.machines.filter(({ state }) => state.active.version > 0);
-    const isExpected = ({ name, state }: DefinedMachine): boolean =>
+    const active = this.#listCopied();
+    const isExpected = ({ name, state }: ArchivedMachine): boolean =>
       expected.some((each) => each.name === name && each.seed === state.catalog.feed?.seed);
     return active.length === expected.length && active.every(isExpected);
   }
 
-  #findLastMigration(): number {
-    return Math.max(0, ...this.#parts.machines.map(({ state }) => state.migratedAt));
+  #findBreaks(): Breaks {
+    const states = [...this.#parts.machines, ...this.#parts.retired].map(({ state }) => state);
+    const migratedAt = Math.max(0, ...states.map((state) => state.migratedAt));
+    return { migratedAt, unfedRounds: countUnfedRounds(states) };
   }
 
   #canContinue(base: Base): boolean {
     if (base.clusterId !== this.#parts.log.status().clusterId) return false;
-    if (!this.#hasSameFeeds(base.machines) || this.#findLastMigration() > base.entry) return false;
+    if (!this.#hasSameFeeds(base.machines) || isBroken(base, this.#findBreaks())) return false;
     return this.#listFeeds().every(({ machine, rows }) =>
       base.machines.some(({ name, through }) => name === machine.name && hasCursor(rows, through)),
     );
   }
 
   /** Returns a time before which this node has applied every acknowledged command, if it can. */
-  async #confirm(): Promise<number | undefined> {
-    const { reads, clock } = this.#parts;
-    const nowMs = Math.floor(clock());
+  async #confirm(): Promise<Moment | undefined> {
+    const { reads, clock, timers } = this.#parts;
+    const now = { wallMs: Math.floor(clock()), at: timers.now() };
     try {
-      return await reads.startLoop(() => nowMs, { deadlineMs: BARRIER_MS, signal: undefined });
+      return await reads.startLoop(() => now, { deadlineMs: BARRIER_MS, signal: undefined });
     } catch (error) {
       if (isLate(error)) return undefined;
       throw error;
@@ -248,12 +346,12 @@ export class ArchiveRun {
    * those can be pruned.
    */
   async #beginBase(): Promise<void> {
-    const { timers, onBaseFailed } = this.#parts;
+    const { machines, retired, timers, onBaseFailed } = this.#parts;
     for (const { writer } of this.#streams) await writer.endSegment();
-    const names = this.#streams.map(({ machine }) => machine.name);
+    const names = [...machines, ...retired].map(({ name }) => name);
     const finished = this.#store.writeBackup(names, this.#closed.signal).then(
-      (base) => {
-        next.base = base;
+      (backup) => {
+        next.backup = backup;
         this.#backoff.reset();
       },
       (error: unknown) => {
@@ -266,7 +364,8 @@ export class ArchiveRun {
     this.#next = next;
   }
 
-  async #save(base: Base): Promise<void> {
+  async #save(given: Base): Promise<void> {
+    const base = { ...given, history: this.#describeHistory(given.history?.unfedRounds ?? 0) };
     await this.#store.save(base);
     this.#base = base;
     this.#parts.onSaved(base);
@@ -282,8 +381,8 @@ function ignoreDamage(error: unknown): undefined {
  * Lists the cursors of a machine's consumers. A lost cursor is left out, because its position may
  * be one of another feed.
  */
-function listCursors(machine: DefinedMachine): readonly ConsumerCursor[] {
-  const { rows } = machine.openStoredFeed();
+function listCursors(machine: ArchivedMachine): readonly ConsumerCursor[] {
+  const { rows } = openStoredFeed(machine);
   return [...listConsumers(machine.state.tables)].flatMap(([name, stored]) => {
     const cursor = parseCursor(stored.cursor);
     return cursor !== undefined && hasCursor(rows, cursor) ? { name, cursor } : [];
@@ -296,13 +395,16 @@ function addFiles(all: Files, machine: string, files: readonly SegmentFile[]): v
   }
 }
 
-function extendBase(base: Base, ends: Ends, written: Files, confirmedMs: number | undefined): Base {
-  const machines = base.machines.map((machine) => {
+function isBroken({ entry, history }: Base, { migratedAt, unfedRounds }: Breaks): boolean {
+  return migratedAt > entry || unfedRounds !== (history?.unfedRounds ?? 0);
+}
+
+function extendMachines(base: Base, ends: Ends, written: Files): readonly BaseMachine[] {
+  return base.machines.map((machine) => {
     const listed = machine.files.map((file) => [file.name, file] as const);
     const files = new Map([...listed, ...(written.get(machine.name) ?? [])]);
     const end = ends.get(machine.name);
     invariant(end !== undefined, "a run copies every feed of its base");
     return { ...machine, ...end, files: [...files.values()] };
   });
-  return { ...base, machines, throughMs: Math.max(base.throughMs, confirmedMs ?? 0) };
 }

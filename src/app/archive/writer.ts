@@ -5,6 +5,7 @@ import { guardStorage } from "../../disk/storage-error.ts";
 import { NotReady } from "../../machine/tables/indexes.ts";
 import type { Reads } from "../calls/reads.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
+import type { Backlog } from "./backlog.ts";
 import { FeedCopier } from "./feed-copier.ts";
 import { SegmentWriter, type SegmentWriterParts } from "./segment-writer.ts";
 
@@ -20,6 +21,7 @@ export interface ArchiveOptions {
 
 export interface ArchiveParts extends SegmentWriterParts {
   readonly machine: DefinedMachine;
+  readonly backlog: Backlog;
   readonly reads: Reads;
   readonly signal: AbortSignal;
   /** The limit for one attempt to reach the leader, in ms. */
@@ -33,7 +35,7 @@ export function writeArchive(root: string, parts: ArchiveParts): Promise<void> {
     try {
       const end = await writer.findEnd();
       await catchUp(parts);
-      const copier = new FeedCopier(parts.machine, writer, end);
+      const copier = new FeedCopier(parts.machine, writer, end, parts.backlog);
       await copy(copier, writer.directory, parts).finally(() => copier.stop());
       await writer.check();
     } catch (cause) {

@@ -8,6 +8,7 @@ import type { HeldLease } from "../../client/with-lease.ts";
 import type { RunInContext } from "../../context.ts";
 import type { CursorInput, Progress, StoredConsumer } from "../../machine/built-ins/cursors.ts";
 import { findHead, findOldest, formatCursor, hasCursor, parseCursor } from "../../machine/feed.ts";
+import { isBeforeRestore } from "../../machine/origins.ts";
 import { describeThrown } from "../../machine/transaction.ts";
 import type { Timers } from "../../timers.ts";
 import type { Reads } from "../calls/reads.ts";
@@ -50,6 +51,7 @@ export class Delivery {
   readonly #limits: CallLimits;
   #progress: Progress;
   #saved: Progress;
+  #hasRebuilt = false;
   readonly #backoff = new Backoff(RETRY);
 
   constructor(
@@ -126,7 +128,7 @@ export class Delivery {
    */
   async #deliver(): Promise<void> {
     const { machine, reads } = this.#parts;
-    const { handler, options } = this.#subscription;
+    const { name, handler, options } = this.#subscription;
     const { cursor } = this.#progress;
     const after = parseCursor(cursor);
     // This replica has applied the acquisition of the cursor, so it is not behind it.
@@ -138,6 +140,15 @@ export class Delivery {
         this.#log("warn", "consumer-skipped", `skips the lost changes from ${cursor} to ${oldest}`);
         return this.#advance(oldest);
       }
+    }
+    // A copy may contain changes that a restore has discarded, which no cursor can show.
+    if (
+      options.rebuild !== undefined &&
+      after !== undefined &&
+      !this.#hasRebuilt &&
+      isBeforeRestore(machine.state, name, after.position)
+    ) {
+      return this.#rebuild();
     }
     // Without a pending change, no success would clear an earlier error.
     if (cursor === formatCursor(findHead(rows)) && this.#progress.error !== undefined) {
@@ -160,6 +171,7 @@ export class Delivery {
     const scan = await reads.until(open, () => true, this.#limits);
     this.#log("info", "consumer-rebuilding", `rebuilds from a scan at ${scan.cursor}`);
     await this.#invoke(() => this.#subscription.options.rebuild?.(scan, this.#context));
+    this.#hasRebuilt = true;
     this.#advance(scan.cursor);
   }
 

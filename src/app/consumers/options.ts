@@ -32,8 +32,8 @@ export interface ConsumeOptions<S extends StateDeclaration = StateDeclaration> {
   readonly from?: "now" | "start" | (string & {}) | undefined;
   /**
    * A callback that catches up from the tables instead of the feed. It is called for a new consumer
-   * without `from`, at a migration, and if the cursor is lost. The handler then continues after the
-   * scan.
+   * without `from`, at a migration, after a restore or a recovery, and if the cursor is lost. The
+   * handler then continues after the scan.
    */
   readonly rebuild?: ((scan: Scan<S>, context: ConsumerContext) => unknown) | undefined;
   /**

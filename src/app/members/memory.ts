@@ -74,6 +74,11 @@ export class Memory {
     };
   }
 
+  /** The memory for the archives' backlog, which leaves as much for a snapshot's replaced rows. */
+  get backlogBytes(): number {
+    return this.#guard.spareBytes / 2;
+  }
+
   get problem(): string | undefined {
     const { stateBytes, warningBytes, maxStateBytes } = this.status();
     if (stateBytes < warningBytes) return undefined;

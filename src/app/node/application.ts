@@ -8,14 +8,16 @@ import type { Logger } from "../../base/logger.ts";
 import { VERSION } from "../../base/version.ts";
 import { OracleClient } from "../../client/oracle-client.ts";
 import { runDetached } from "../../context.ts";
-import type { ReplacingDisk } from "../../disk/disk.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
 import type { Serving } from "../../server/requests/serving.ts";
 import { nodeMethods } from "../../server/rpc/node-service.ts";
 import { tsoMethods } from "../../server/rpc/tso-service.ts";
 import type { Timers } from "../../timers.ts";
 import { Archives, chooseRetention } from "../archive/archives.ts";
+import { Backlog } from "../archive/backlog.ts";
 import type { NodeArchiveOptions } from "../archive/keeper.ts";
+import type { DataDirectory } from "../archive/markers.ts";
+import type { QueuedDisk } from "../archive/queued-disk.ts";
 import { Reads } from "../calls/reads.ts";
 import { Members } from "../members/members.ts";
 import type { Memory } from "../members/memory.ts";
@@ -26,15 +28,20 @@ import { Exposed } from "../remote/exposed.ts";
 import { SessionCalls } from "../remote/session-calls.ts";
 import { describeCatalog } from "../replica/catalog-status.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
+import type { RetiredMachine } from "../replica/retired-machine.ts";
 import { Reverts } from "../revert/reverts.ts";
 import { HostedMachine, type HostedMachineParts } from "./hosted-machine.ts";
 
 export interface ApplicationParts
   extends Pick<HostedMachineParts, "replication" | "partSizes" | "memory" | "clock"> {
   readonly machines: readonly DefinedMachine[];
+  readonly retired: readonly RetiredMachine[];
   readonly exposed: ExposedNames;
   readonly archive: NodeArchiveOptions | undefined;
-  readonly archiveDisk: ReplacingDisk;
+  readonly archiveDisk: QueuedDisk;
+  readonly dataDirectory: DataDirectory;
+  /** Why this node may only join a cluster, if it started without data next to an archive. */
+  readonly foundingObstacle: string | undefined;
   readonly log: PaxosNode;
   readonly serving: Serving;
   readonly timers: Timers;
@@ -120,6 +127,7 @@ export class Application {
     this.archives = new Archives(parts.archive, {
       ...parts,
       disk: parts.archiveDisk,
+      backlog: new Backlog(() => this.memory.backlogBytes),
       reads,
       onChange,
     });
@@ -137,6 +145,12 @@ export class Application {
   get isReady(): boolean {
     this.#advanceStartup();
     return this.#startup === "finished" && !this.#isMigrating;
+  }
+
+  /** Why this node waits instead of founding a cluster, until it has joined one. */
+  get foundingObstacle(): string | undefined {
+    const { foundingObstacle, log } = this.#parts;
+    return foundingObstacle && log.status().clusterId === undefined ? foundingObstacle : undefined;
   }
 
   /** On the leader, the members that are seconds behind in applying the log. */
@@ -327,15 +341,20 @@ export class Application {
   }
 
   #sendProfile(): void {
-    const { machines, archive } = this.#parts;
+    const { machines, retired, archive } = this.#parts;
     const { maxStateBytes } = this.memory.own;
     const forArchive = archive === undefined ? 0 : chooseRetention(maxStateBytes, machines.length);
+    // Other members can still run a retired machine, so the archive keeps its feed.
+    const ofRetired = retired.map(({ name: machine, state }) => {
+      return { machine, version: state.active.version, indexes: [], retentionBytes: forArchive };
+    });
     const declared = machines
       .flatMap(({ name: machine, definition }) =>
         definition.versions.map(({ version, indexes, feed }) => {
           return { machine, version, indexes, retentionBytes: feed?.retentionBytes ?? forArchive };
         }),
       )
+      .concat(ofRetired)
       .filter(({ indexes, retentionBytes }) => indexes.length > 0 || retentionBytes > 0);
     this.#members.broadcast({ type: "profile", ...this.memory.own, declared });
   }
@@ -345,6 +364,7 @@ export class Application {
     this.#members.onUpkeep();
     this.#sendProfile();
     this.memory.runUpkeep();
+    this.archives.runUpkeep();
     const hosted = [...this.machines.values()];
     this.#members.broadcast({
       type: "report",

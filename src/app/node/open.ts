@@ -31,7 +31,8 @@ import { OracleServer } from "../../server/server.ts";
 import type { LogStatus } from "../../server/shared/log-status.ts";
 import { realTimers, type Timers } from "../../timers.ts";
 import { readBackup } from "../archive/backup.ts";
-import { listBases } from "../archive/bases.ts";
+import { findFoundingObstacle } from "../archive/founding.ts";
+import { createQueuedDisk } from "../archive/queued-disk.ts";
 import { Memory } from "../members/memory.ts";
 import { releaseCodec } from "../members/messages.ts";
 import { findCacheLimit } from "../process/heap.ts";
@@ -122,7 +123,12 @@ export async function openParts(
   try {
     const monitoring = await openMonitoring(options);
     if (monitoring !== undefined) opened.push(monitoring);
-    const log = await openLog(options, world, { machine, host, access });
+    const archiveDisk = createQueuedDisk(world.archiveDisk ?? nodeDisk, timers);
+    const { log, foundingObstacle } = await openLog(
+      options,
+      { ...world, archiveDisk },
+      { machine, host, access },
+    );
     opened.push(log);
     const endpointOf = (node: NodeId) => log.endpointOf(node);
     const driver = logDriver({
@@ -168,9 +174,12 @@ export async function openParts(
       logger,
       onFault,
       machines: defined,
+      retired: Object.values(retired),
       exposed,
       archive: options.archive,
-      archiveDisk: world.archiveDisk ?? nodeDisk,
+      archiveDisk,
+      dataDirectory: { disk: world.storage?.disk ?? nodeDisk, path: options.directory },
+      foundingObstacle,
       memory,
       clock: oracle.clock ?? timers.wall,
       replication: options.replication,
@@ -192,6 +201,7 @@ export function readStatus(log: PaxosNode, application: Application | undefined,
   const status = log.status();
   const machines = [...(application?.machines.values() ?? [])].map((each) => each.status());
   const problems = [
+    application?.foundingObstacle ?? [],
     ...status.problems,
     ...machines.flatMap((each) => each.problems),
     memory.problem ?? [],
@@ -218,7 +228,7 @@ async function openLog(
   options: ResolvedOptions,
   world: World,
   parts: Pick<PaxosNodeOptions, "machine" | "host" | "access">,
-): Promise<PaxosNode> {
+): Promise<{ readonly log: PaxosNode; readonly foundingObstacle: string | undefined }> {
   const { directory, address, join, init, electionTimeoutMs, endpoint, logger } = options;
   const cacheBytes =
     options.core?.cacheBytes ?? Math.min(resolveCore(options).cacheBytes, findCacheLimit());
@@ -230,10 +240,11 @@ async function openLog(
   const node = isAlone ? ALONE.id : options.id;
   const storage = await openStorage(options, world, { node, join: join !== undefined });
   for (const repair of storage.repairs) logger.warn({ event: "storage-opened", directory }, repair);
+  let foundingObstacle: string | undefined;
   let transport: OpenTransport;
   try {
     checkStorage(storage, options);
-    await checkNewCluster(storage, options, world);
+    foundingObstacle = await checkNewCluster(storage, options, world);
     transport = world.transport ?? (await createTransport(storage, options, world));
   } catch (error) {
     await storage.close();
@@ -242,11 +253,13 @@ async function openLog(
   const members = membersOn(storage);
   const isSole = members?.length === 1 && (isAlone || members[0]?.id === storage.node);
   const configuredPeers = isAlone ? [ALONE] : options.peers;
-  return PaxosNode.start({
+  // A sole member moves to its new address by a change of the configuration, once it leads.
+  const peers = isSole && join === undefined ? members : configuredPeers;
+  const log = await PaxosNode.start({
     ...parts,
     storage,
     transport,
-    join,
+    join: join && foundingObstacle ? { ...join, address } : join,
     init,
     electionTimeoutMs,
     core,
@@ -255,10 +268,11 @@ async function openLog(
     timers: world.timers,
     random: world.random,
     diskRoom: world.diskRoom,
-    // A sole member moves to its new address by a change of the configuration, once it leads.
-    peers: isSole && join === undefined ? members : configuredPeers,
+    // Without a list of founders, a node can only join.
+    peers: foundingObstacle === undefined ? peers : undefined,
     dumpDirectory: world.storage === undefined ? directory : undefined,
   });
+  return { log, foundingObstacle };
 }
 
 function openStorage(
@@ -286,22 +300,22 @@ function checkStorage(storage: LogStorage, { directory, address, init }: Resolve
 }
 
 /**
- * Refuses to found a cluster next to an archive. Every founder pledges its disk before the cluster
- * forms (rule I7). If an archive already exists, an unpledged disk can therefore only found a
- * second cluster, which would repeat its numbers.
+ * Returns why an empty node may only join a cluster, if its archive forbids founding one.
+ * @throws OracleError TSO_INVALID_OPTION if the node cannot join either
  */
 async function checkNewCluster(
   { founding }: LogStorage,
-  { directory, archive, join }: ResolvedOptions,
-  { archiveDisk = nodeDisk }: World,
-): Promise<void> {
-  if (archive === undefined || join !== undefined || founding.type !== "unformed") return;
-  // An unreadable volume never stops a node. The archive's keeper reports it.
-  const listed = await listBases(archiveDisk, archive.directory).catch(() => undefined);
-  if (listed === undefined || listed.bases.length === 0) return;
-  throw invalidOption(
-    `${directory} has no data, but ${archive.directory} has the archive of a cluster, whose numbers a new cluster would issue again. Check the path and the volume. If that cluster still runs, join it. If its data is lost, restore the archive into a new directory: see docs/operations/undo.md#restore. To start again from nothing, use an empty archive directory`,
-  );
+  { directory, archive, join, logger }: ResolvedOptions,
+  { archiveDisk = nodeDisk, timers }: World,
+): Promise<string | undefined> {
+  if (archive === undefined || founding.type !== "unformed") return undefined;
+  const found = await findFoundingObstacle(archiveDisk, archive.directory, timers);
+  if (found === undefined) return undefined;
+  const reason = `${directory} has no data, but ${found}`;
+  if (join === undefined) throw invalidOption(reason);
+  const obstacle = `this node waits to join a cluster, and will not found one: ${reason}`;
+  logger.warn({ event: "archive-without-data" }, obstacle);
+  return obstacle;
 }
 
 async function createTransport(

@@ -41,18 +41,20 @@ export class HeapGuard {
     return this.#machines.reduce((sum, { state }) => sum + sizeOfState(state), sequences);
   }
 
-  /**
-   * Guards a machine, so that restoring a snapshot that does not fit fails with TSO_LIMIT_REACHED.
+  /** The memory in which replaced rows can be kept, in addition to the state. */
+  get spareBytes(): number {
+    return Math.max(this.fittingBytes - this.stateBytes, 0) + REPLACED_SHARE * this.fittingBytes;
+  }
+
+  /** Guards a machine, so that restoring a snapshot that does not fit fails with TSO_LIMIT_REACHED.
    */
   add(machine: StoredMachine): void {
     this.#machines.push(machine);
-    const fitting = this.fittingBytes;
     const canMove = hasRoomOutsideHeap();
     machine.guardMemory({
       isRestoreTooLarge: (staged) => this.#isFull(this.#countStaged(machine, staged)),
       toRestoreError: (staged) => this.#toRestoreError(this.#countStaged(machine, staged)),
-      mustMoveSnapshot: (written) =>
-        canMove && written > Math.max(fitting - this.stateBytes, 0) + REPLACED_SHARE * fitting,
+      mustMoveSnapshot: (written) => canMove && written > this.spareBytes,
     });
   }
 

@@ -5,13 +5,13 @@ import type { Definition, Tables } from "../../machine/definition.ts";
 import type { InputEntry } from "../../machine/entries.ts";
 import type { MachineState } from "../../machine/state.ts";
 import { StoredMachine } from "../../machine/stored-machine.ts";
-import { FEED_TABLE, type StoredIndex } from "../../machine/tables/catalog.ts";
-import { NotReady } from "../../machine/tables/indexes.ts";
+import type { StoredIndex } from "../../machine/tables/catalog.ts";
 import type { Rows } from "../../machine/tables/rows.ts";
-import { NEEDS_EFFECTS, Scope } from "../../machine/tables/scope.ts";
+import { Scope } from "../../machine/tables/scope.ts";
 import { TableView } from "../../machine/tables/table.ts";
 import type { OracleMachine } from "../../oracle/rules/machine.ts";
 import { InputReplay } from "./input-replay.ts";
+import { openStoredFeed } from "./stored-feed.ts";
 
 export class DefinedMachine extends StoredMachine {
   readonly name: string;
@@ -85,21 +85,7 @@ export class DefinedMachine extends StoredMachine {
         `the feed of machine ${this.name} ${this.#describeVersions()}`,
       );
     }
-    return this.openStoredFeed();
-  }
-
-  /**
-   * Opens the feed whether a release declares it or an archive has asked for it.
-   * @throws OracleError TSO_NOT_ACTIVE, which may be a `NotReady`
-   */
-  openStoredFeed(): { readonly rows: Rows; readonly seed: number } {
-    const rows = this.state.tables.get(FEED_TABLE);
-    const { feed } = this.state.catalog;
-    if (rows !== undefined && feed !== undefined) return { rows, seed: feed.seed };
-    if (this.hasInputs) throw new OracleError("TSO_NOT_ACTIVE", NEEDS_EFFECTS);
-    throw new NotReady(
-      `the leader has not added the feed of machine ${this.name} yet. If this persists, see status().problems`,
-    );
+    return openStoredFeed(this);
   }
 
   /** @throws OracleError TSO_WRONG_FORMAT if this release lacks the version, or `command` in it */

@@ -13,11 +13,11 @@ import type { OracleMachine } from "../../oracle/rules/machine.ts";
  * because another member or a later release may define it. Whatever needs its code stops the node.
  */
 export class RetiredMachine extends StoredMachine {
-  readonly #name: string;
+  readonly name: string;
 
   constructor(name: string, oracle: OracleMachine) {
     super(oracle);
-    this.#name = name;
+    this.name = name;
   }
 
   override apply(bytes: Uint8Array, at: AppliedAt): Uint8Array {
@@ -57,7 +57,7 @@ export class RetiredMachine extends StoredMachine {
   protected applyInput(_: MachineState, { type }: InputEntry): void {
     if (type === "check") return;
     throw new WrongRelease(
-      `machine ${this.#name} cannot be retired yet, because the log has the inputs of its commands. Keep it in machines until status() reports canEditCommands. No data was changed`,
+      `machine ${this.name} cannot be retired yet, because the log has the inputs of its commands. Keep it in machines until status() reports canEditCommands. No data was changed`,
     );
   }
 
@@ -76,7 +76,7 @@ export class RetiredMachine extends StoredMachine {
 
   #refuseHandWritten(alternative = ""): WrongRelease {
     return new WrongRelease(
-      `machine ${this.#name} cannot be retired, because it is hand-written${alternative}, and only its code can apply its entries. Keep it in machines. No data was changed`,
+      `machine ${this.name} cannot be retired, because it is hand-written${alternative}, and only its code can apply its entries. Keep it in machines. No data was changed`,
     );
   }
 }

@@ -5,7 +5,6 @@ import { inspect } from "node:util";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import { CALL_OPTIONS, type CallLimits, callLimits } from "../../client/limits.ts";
-import type { Disk } from "../../disk/disk.ts";
 import { guardStorage } from "../../disk/storage-error.ts";
 import { counted } from "../../format.ts";
 import {
@@ -27,10 +26,12 @@ import { measureGrowth } from "../../machine/tables/quota.ts";
 import { cloneTables } from "../../machine/tables/rows.ts";
 import { Scope } from "../../machine/tables/scope.ts";
 import type { PeerTimers } from "../../timers.ts";
+import { describeHang, type QueuedDisk } from "../archive/queued-disk.ts";
 import type { Pace, Reads } from "../calls/reads.ts";
 import type { Members } from "../members/members.ts";
 import type { Memory } from "../members/memory.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
+import { openStoredFeed } from "../replica/stored-feed.ts";
 import { findChange, readUndos } from "./history.ts";
 import { findBlockers, groupRows } from "./order.ts";
 import {
@@ -44,7 +45,7 @@ import {
 
 export interface RevertsParts {
   readonly archive: { readonly directory: string } | undefined;
-  readonly archiveDisk: Disk;
+  readonly archiveDisk: QueuedDisk;
   readonly members: Members;
   readonly memory: Memory;
   readonly reads: Reads;
@@ -103,6 +104,8 @@ export class Reverts {
     if (this.#isRunning) {
       throw new OracleError("TSO_OVERLOADED", "this node is already running a revert");
     }
+    const hang = describeHang(this.#parts.archiveDisk);
+    if (hang !== undefined) throw new OracleError("TSO_STORAGE", `cannot revert: ${hang}`);
     const late = new AbortController();
     const stopTimer = timers.after(limits.deadlineMs, () =>
       late.abort(new OracleError("TSO_DEADLINE", `the revert took over ${limits.deadlineMs} ms`)),
@@ -116,6 +119,7 @@ export class Reverts {
     } finally {
       this.#isRunning = false;
       stopTimer();
+      late.abort(); // This removes the listeners of `signal`.
     }
   }
 
@@ -156,7 +160,7 @@ export class Reverts {
         const detail = `node ${lacking.join(", ")} must first be started with a release of tsoracle that can revert`;
         throw new NotReady(detail);
       }
-      const { rows, seed } = machine.openStoredFeed();
+      const { rows, seed } = openStoredFeed(machine);
       const { clusterId } = members.log.status();
       return { name: machine.name, clusterId, seed, feed: rows.clone() };
     };
@@ -174,10 +178,13 @@ export class Reverts {
         { refusal: { code: "migrated" } },
       );
     };
-    return guardStorage(root, read).catch((error: unknown) => {
-      limits.signal?.throwIfAborted(); // The caller's reason is not a failure of the storage.
-      throw error;
-    });
+    // The volume may hang, so the deadline must not wait for it.
+    return Promise.race([guardStorage(root, read), rejectOnAbort(limits.signal)]).catch(
+      (error: unknown) => {
+        limits.signal?.throwIfAborted(); // The caller's reason is not a failure of the storage.
+        throw error;
+      },
+    );
   }
 
   /** @throws OracleError TSO_LIMIT_REACHED */
@@ -221,6 +228,12 @@ export class Reverts {
       throw refusal?.code === "conflicts" ? refuseConflicts(add(refusal.data)) : error;
     }
   }
+}
+
+function rejectOnAbort(signal: AbortSignal | undefined): Promise<never> {
+  return new Promise((_, reject) => {
+    signal?.addEventListener("abort", () => reject(signal.reason), { once: true });
+  });
 }
 
 function* splitBatches(groups: readonly Group[], definition: Definition): Generator<Batch> {

@@ -1,5 +1,5 @@
 /** The `archive` commands, and the options with which other commands read an archive. */
-import { type Command, Option } from "commander";
+import { type Command, InvalidArgumentError, Option } from "commander";
 import { parseDurationBetween } from "../options/values.ts";
 import type { VerifyFlags } from "./verify.ts";
 
@@ -11,10 +11,17 @@ It exits with 1 if any part of the archive cannot be restored, even an old one,
 or if the archive is further behind than --max-lag. A file that a restore does
 not need is only a warning.`;
 
+const ASSIGN_HELP = `
+A node refuses an archive if another cluster has written commands there that
+its own lacks. This command gives those commands up: later restores follow the
+assigned cluster, and the other one's files are pruned after keepDays. Stop the
+other cluster first. The refusing node needs no restart.`;
+
 export function addArchive(program: Command): void {
-  program
+  const archive = program
     .command("archive")
-    .description("check the archive of an application")
+    .description("check the archive of an application, or assign it to a cluster");
+  archive
     .command("verify")
     .description("check that an archive can be restored, and print the times that it covers")
     .argument("<dir>", "directory of the archive")
@@ -25,16 +32,45 @@ export function addArchive(program: Command): void {
       // An idle node records its progress every 10 s.
       parseDurationBetween("15s", "365d"),
     )
+    .addOption(
+      new Option(
+        "--newest",
+        "check only the newest restore, without holding its rows in memory",
+      ).conflicts("backup"),
+    )
     .option("--json", "print JSON")
     .addHelpText("after", VERIFY_HELP)
     .action(async (root: string, flags: VerifyFlags) =>
       (await import("./verify.ts")).verifyArchive(root, flags),
     );
+  archive
+    .command("assign")
+    .description("let a cluster continue an archive that its node refuses")
+    .argument("<dir>", "directory of the archive")
+    .argument("<cluster>", "ID of the cluster, as in the node's problem")
+    .option("--json", "print JSON")
+    .addHelpText("after", ASSIGN_HELP)
+    .action(async (root: string, cluster: string, flags: { json?: boolean }) =>
+      (await import("./assign.ts")).assign(root, cluster, flags),
+    );
+}
+
+/** Creates the option `--archive` of a command that takes the archives of several members. */
+export function createArchivesOption(description: string): Option {
+  return new Option("--archive <dir>", description).argParser(
+    (root, earlier: readonly string[] = []) => [...earlier, root],
+  );
+}
+
+/** Parses the option `--archive` of a command that reads only one. */
+export function parseSingleArchive(root: string, earlier: string | undefined): string {
+  if (earlier === undefined || earlier === root) return root;
+  throw new InvalidArgumentError(`This command reads one archive, and already has ${earlier}.`);
 }
 
 export function createUntilOption(): Option {
   return new Option(
     "--until <point>",
-    "stop in the archive at a time with its zone, or before the change with this cursor",
+    "stop in the archive after the commands through a time with its zone, or before the change with this cursor",
   );
 }

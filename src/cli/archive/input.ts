@@ -1,7 +1,13 @@
 /** Checks the archive that the user specifies, and finds out what it contains. */
 import { existsSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
-import { BASES_FOLDER, type Base, listBases, toBasePath } from "../../app/archive/bases.ts";
+import {
+  type ArchivePlace,
+  BASES_FOLDER,
+  type Base,
+  listBases,
+  toBasePath,
+} from "../../app/archive/bases.ts";
 import { listDirectory } from "../../app/archive/chain.ts";
 import { type Point, parsePoint } from "../../app/archive/points.ts";
 import type { Segment } from "../../app/archive/segments.ts";
@@ -44,6 +50,12 @@ export async function checkArchiveDir(root: string): Promise<void> {
   }
 }
 
+/** Checks the directories of a repeated `--archive`. */
+export async function locateArchives(roots: readonly string[]): Promise<readonly ArchivePlace[]> {
+  for (const root of roots) await checkArchiveDir(root);
+  return roots.map((root) => ({ disk: nodeDisk, root }));
+}
+
 export async function listContents(root: string): Promise<Contents> {
   const { bases, unreadable } = await listBases(nodeDisk, root);
   const strays = [...unreadable];
@@ -73,7 +85,9 @@ export async function listContents(root: string): Promise<Contents> {
   };
 }
 
-/** A node deletes the range file first, so this explains any other file of the base that is gone. */
+/**
+ * A node deletes the range file first, so this explains any other file of the base that is gone.
+ */
 export function isPruned(root: string, { serial }: Base): boolean {
   return !existsSync(toBasePath(root, serial, "range"));
 }

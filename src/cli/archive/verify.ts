@@ -1,8 +1,11 @@
 /** Verifies an archive by restoring each of its bases in memory. */
 import { type Base, listRanges, type TimeRange } from "../../app/archive/bases.ts";
+import { omitDetours } from "../../app/archive/histories.ts";
+import { findVanished } from "../../app/archive/markers.ts";
 import { applyArchive } from "../../app/archive/replay.ts";
 import { OracleError } from "../../base/errors.ts";
 import { EXIT, ExitError } from "../../base/exit-codes.ts";
+import { nodeDisk } from "../../disk/node-disk.ts";
 import { counted, isoTime } from "../../format.ts";
 import { escapeControls, print } from "../io/print.ts";
 import { Progress } from "../io/progress.ts";
@@ -13,6 +16,7 @@ import { type Contents, checkArchiveDir, isPruned, listContents } from "./input.
 export interface VerifyFlags {
   readonly backup?: string;
   readonly maxLag?: number;
+  readonly newest?: boolean;
   readonly json?: boolean;
 }
 
@@ -32,7 +36,9 @@ const ATTEMPTS = 10;
 export async function verifyArchive(root: string, flags: VerifyFlags): Promise<void> {
   const { backup, maxLag } = flags;
   await checkArchiveDir(root);
-  const found = await (backup === undefined ? verifyBases(root) : verifyBackup(root, backup));
+  const found = await (backup === undefined
+    ? verifyBases(root, flags)
+    : verifyBackup(root, backup));
   const { warnings, listedMs } = found;
   const newest = found.ranges.at(-1);
   const lagMs = newest && Math.max(0, listedMs - newest.throughMs);
@@ -40,6 +46,11 @@ export async function verifyArchive(root: string, flags: VerifyFlags): Promise<v
   if (lagMs !== undefined && maxLag !== undefined && lagMs > maxLag) {
     problems.push(
       `the archive is ${Math.ceil(lagMs / 1_000)} s behind, but --max-lag is ${formatDuration(maxLag)}`,
+    );
+  }
+  if (newest !== undefined && maxLag !== undefined && newest.throughMs - Date.now() > maxLag) {
+    problems.push(
+      `the archive ends in the future, at ${isoTime(newest.throughMs)}, so its lag is unknown. Check the clocks`,
     );
   }
   const ranges = found.ranges.map(({ fromMs, throughMs }) => ({
@@ -57,19 +68,23 @@ export async function verifyArchive(root: string, flags: VerifyFlags): Promise<v
   if (!ok) throw new ExitError(EXIT.failed, `${root} has ${counted(problems.length, "problem")}`);
 }
 
-async function verifyBases(root: string): Promise<Findings> {
+async function verifyBases(root: string, { newest = false }: VerifyFlags): Promise<Findings> {
   for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
     const listedMs = Date.now();
     const contents = await listContents(root);
     const problems = [...contents.problems];
     if (contents.bases.length === 0) problems.push(explainNoBase(root, contents));
+    const vanished = await findVanished(nodeDisk, root);
+    if (vanished !== undefined) problems.push(vanished);
+    const bases = newest ? contents.bases.slice(-1) : omitDetours(contents.bases);
+    const keeps = newest ? () => false : undefined;
     const sound: Base[] = [];
     let isOutdated = false;
     const progress = new Progress("verifying", "base backups");
-    for (const [done, base] of contents.bases.toReversed().entries()) {
-      progress.update(done, contents.bases.length);
+    for (const [done, base] of bases.toReversed().entries()) {
+      progress.update(done, bases.length);
       try {
-        await applyArchive(root, { base, isReadOnly: true });
+        await applyArchive(root, { base, isReadOnly: true, keeps });
         sound.push(base);
       } catch (error) {
         if (isPruned(root, base)) isOutdated ||= done === 0;
@@ -78,7 +93,7 @@ async function verifyBases(root: string): Promise<Findings> {
     }
     progress.end();
     if (!isOutdated) {
-      return { ranges: listRanges(sound), problems, listedMs, warnings: contents.warnings };
+      return { ranges: listRanges(sound, bases), problems, listedMs, warnings: contents.warnings };
     }
   }
   throw new ExitError(

@@ -9,8 +9,7 @@ import { sequenceLine } from "../../recovery/lists/lines.ts";
 import type { Restored } from "../../recovery/plan.ts";
 import { buildRestoreReport, type Report } from "../../recovery/report.ts";
 import type { StateLocation } from "../../recovery/state/location.ts";
-import { createUntilOption } from "../archive/archive.ts";
-import type { ArchiveFlags } from "../archive/input.ts";
+import { createArchivesOption, createUntilOption } from "../archive/archive.ts";
 import { inputName, openImport } from "../io/input-files.ts";
 import { checkOutput, outputName, printAlongside, writeOutput } from "../io/output-files.ts";
 import { print } from "../io/print.ts";
@@ -71,6 +70,9 @@ new --data-dir, on which the application then starts as the only node.
 archive of the option \`archive\` needs no file, and one of node.archive needs a
 backup. No number in the archive is issued again, even after --until. An archive
 can lag, so --sequences or --skip is still required.
+
+Repeat --archive for the archive of every member. The report shows how far each
+reaches, and the freshest one of the newest history is restored.
 
 A sequence created after the backup starts at 0 unless it is listed in FILE, and
 claims made after the backup are lost. An import only raises values, so you can
@@ -135,7 +137,9 @@ function describeLeftOut(channels: readonly string[]): readonly string[] {
   return [`warning: the file contains only the oracle, and leaves out ${channels.join(", ")}`];
 }
 
-type ImportFlags = LocationFlags & RestoreFlags & ConnectionFlags & ArchiveFlags;
+type ImportFlags = LocationFlags &
+  RestoreFlags &
+  ConnectionFlags & { readonly archive?: readonly string[]; readonly until?: string };
 
 const OFFLINE_OPTIONS = ["dataDir", "etcdEndpoints", "sequences", "skip", "above"] as const;
 
@@ -150,7 +154,9 @@ export function addImport(program: Command): void {
     addLocationOptions(command, "data directory of the stopped single server; created if missing"),
   );
   command
-    .option("--archive <dir>", "restore an application from this archive")
+    .addOption(
+      createArchivesOption("restore an application from this archive; repeat it for each member"),
+    )
     .addOption(createUntilOption());
   addConnectionOptions(command)
     .argument(
@@ -158,7 +164,7 @@ export function addImport(program: Command): void {
       "a file from `tsoracle export` or `tsoracle backup` (- for standard input), a receipt from `tsoracle takeover`, the directory of a stopped Rust tsoracle server, or the receipt from that server's `export file`",
     )
     .action(async (file: string | undefined, flags: ImportFlags) => {
-      const source = file ?? flags.archive;
+      const source = file ?? flags.archive?.join(", ");
       if (source === undefined) throw usageError("specify the file to import, or --archive DIR");
       if (flags.until !== undefined && flags.archive === undefined) {
         throw usageError("--until requires --archive DIR");
@@ -211,12 +217,12 @@ async function importStopped(
 }
 
 /** Checks the flags, and returns a function that applies the archive. */
-async function openArchive(root: string, flags: ArchiveFlags) {
-  const { checkArchiveDir, parsePointFlag } = await import("../archive/input.ts");
-  const { applyArchive } = await import("../../app/archive/replay.ts");
+async function openArchive(roots: readonly string[], flags: ImportFlags) {
+  const { locateArchives, parsePointFlag } = await import("../archive/input.ts");
+  const { applyFreshest } = await import("../../app/archive/freshest.ts");
   const until = parsePointFlag("--until", flags.until);
-  await checkArchiveDir(root);
-  return (backup?: ReplayOptions["backup"]) => applyArchive(root, { backup, until });
+  const places = await locateArchives(roots);
+  return (backup?: ReplayOptions["backup"]) => applyFreshest(places, { backup, until });
 }
 
 async function importRunning(file: string, flags: ImportFlags): Promise<void> {

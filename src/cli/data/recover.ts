@@ -3,8 +3,10 @@ import type { Command } from "commander";
 import { usageError } from "../../base/exit-codes.ts";
 import type { GrantedSince } from "../../recovery/plan.ts";
 import type { ProbeOptions } from "../../recovery/probe.ts";
+import type { CompareArchives } from "../../recovery/quorum-loss/inheritance.ts";
 import type { Report } from "../../recovery/report.ts";
 import type { Reporter } from "../../recovery/reporter.ts";
+import { createArchivesOption } from "../archive/archive.ts";
 import { checkDataDir, checkOwner } from "../io/input-files.ts";
 import { print } from "../io/print.ts";
 import { stderrReporter } from "../io/progress.ts";
@@ -56,6 +58,7 @@ interface OfflineFlags extends PeerTlsFlags {
 }
 
 interface RecoverFlags extends OfflineFlags, RestoreFlags, MachinesFlags {
+  readonly archive?: readonly string[];
   readonly nothingIsMissing?: boolean;
 }
 
@@ -68,11 +71,20 @@ export function addRecover(program: Command): void {
     .addHelpText("after", RECOVER_HELP);
   addLocationOptions(command, "data directory of the stopped node");
   addMachinesOption(addRestoreOptions(addOfflineOptions(command)))
+    .addOption(
+      createArchivesOption(
+        "refuse if this archive of the application has later commands; repeat it for each member",
+      ),
+    )
     .option("--nothing-is-missing", "confirm that the state contains everything that was issued")
     .action(async (flags: RecoverFlags) => {
       const location = await resolveExistingLocation(command);
       if ("store" in location) {
-        refuseFlags(command, /^--(?:peer-tls-|old-machines-|machines$)/, location.store.kind);
+        refuseFlags(
+          command,
+          /^--(?:peer-tls-|old-machines-|machines$|archive$)/,
+          location.store.kind,
+        );
       } else {
         refuseFlags(command, /^--(?:etcd-|allow-unlisted-keys$)/, "--data-dir");
       }
@@ -99,11 +111,19 @@ export function addRecover(program: Command): void {
           ...offlineOptions(location.directory, flags),
           since,
           instances: await loadMachines(flags),
+          compareArchives: flags.archive && (await openArchives(flags.archive)),
           onDisk: onFound,
         });
       }
       await print(flags, report.value, report.lines);
     });
+}
+
+async function openArchives(roots: readonly string[]): Promise<CompareArchives> {
+  const { locateArchives } = await import("../archive/input.ts");
+  const { compareWithDisk } = await import("../../app/archive/freshest.ts");
+  const places = await locateArchives(roots);
+  return (inheritance) => compareWithDisk(places, inheritance);
 }
 
 /** Reads the options that describe what the state is missing. Returns `undefined` if none is set. */

@@ -32,10 +32,8 @@ export function findRow(table: string, rows: Rows, words: readonly string[]): [P
     throw usageError(`${typed} matches ${found.length} keys: specify ${keys.join(" or ")}`);
   }
   const [first] = rows.entries();
-  throw new ExitError(
-    EXIT.failed,
-    `table ${table} has no row with the key ${typed}. Its first key is ${formatValue(first?.[0])}`,
-  );
+  const example = first === undefined ? "" : `. Its first key is ${formatValue(first[0])}`;
+  throw new ExitError(EXIT.failed, `table ${table} has no row with the key ${typed}${example}`);
 }
 
 /** Returns a test of whether `words` spell a key. */

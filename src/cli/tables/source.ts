@@ -1,5 +1,6 @@
 /** Reads an application's tables from a backup, an archive, a stopped node or a running node. */
 
+import type { RowFilter } from "../../app/archive/partial-reader.ts";
 import { applyArchive } from "../../app/archive/replay.ts";
 import { guardReplay, HeapGuard } from "../../app/process/heap-guard.ts";
 import { OracleError } from "../../base/errors.ts";
@@ -39,6 +40,8 @@ export interface SourceFlags extends ConnectionFlags, MachinesFlags, ArchiveFlag
   readonly backup?: string;
   readonly dataDir?: string;
   readonly withUndecided?: boolean;
+  /** The rows that are needed. An archive then loads no others, so a table can appear empty. */
+  readonly keeps?: RowFilter;
 }
 
 interface Table {
@@ -79,6 +82,7 @@ export async function readTables(
   only?: string,
 ): Promise<Pick<Source, "entry"> & { readonly tables: readonly Table[] }> {
   const { entry, machines } = await readSource(flags, only);
+  const isPartial = flags.archive !== undefined && flags.keeps !== undefined;
   const tables: Table[] = [];
   for (const [machine, each] of machines) {
     if (each instanceof TableReader && each.hasInputs) {
@@ -89,7 +93,9 @@ export async function readTables(
     const state = findState(each);
     if (state !== undefined) {
       for (const [table, rows] of [...state.tables].sort(([a], [b]) => (a < b ? -1 : 1))) {
-        if (!isHidden(table) && rows.size > 0) tables.push({ machine, table, rows, state });
+        if (!isHidden(table) && (rows.size > 0 || isPartial)) {
+          tables.push({ machine, table, rows, state });
+        }
       }
       continue;
     }
@@ -150,6 +156,7 @@ async function readArchive(
     backup,
     until,
     isReadOnly: true,
+    keeps: flags.keeps,
   });
   const machines = new Map<string, StateMachine | MachineState>();
   const guard = new HeapGuard("tool");

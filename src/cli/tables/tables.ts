@@ -3,8 +3,9 @@ import { existsSync } from "node:fs";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { usageError } from "../../base/exit-codes.ts";
 import { counted } from "../../format.ts";
+import type { Position } from "../../machine/tables/keys.ts";
 import { silentReporter } from "../../recovery/reporter.ts";
-import { createUntilOption } from "../archive/archive.ts";
+import { createUntilOption, parseSingleArchive } from "../archive/archive.ts";
 import { formatColumns } from "../io/columns.ts";
 import { writeText } from "../io/output-files.ts";
 import { print } from "../io/print.ts";
@@ -91,7 +92,7 @@ export function addTables(program: Command): void {
     .command("changes")
     .description("list the commands in an archive, or the versions of one row")
     .argument("[machine]", "name of the machine; the default is all machines")
-    .requiredOption("--archive <dir>", "directory of the archive")
+    .requiredOption("--archive <dir>", "directory of the archive", parseSingleArchive)
     .option("--since <point>", "begin at a time with its zone, or at the change with this cursor")
     .addOption(createUntilOption())
     .option("--command <name>", "only calls of this command")
@@ -107,7 +108,7 @@ export function addTables(program: Command): void {
 function addSourceOptions(command: Command): Command {
   command
     .option("--backup <file>", "read a backup, or - for standard input")
-    .option("--archive <dir>", "read an archive, as of its end or of --until")
+    .option("--archive <dir>", "read an archive, as of its end or of --until", parseSingleArchive)
     .addOption(createUntilOption())
     .option("--data-dir <dir>", "read the data directory of a stopped node")
     .option("--with-undecided", "include the directory's last log entries, which may be undecided")
@@ -153,9 +154,11 @@ async function getRow(
   flags: SourceFlags,
 ): Promise<void> {
   const { readTable } = await import("./source.ts");
-  const { findRow } = await import("./find-row.ts");
+  const { createKeyMatcher, findRow } = await import("./find-row.ts");
   const { formatJsonLine } = await import("./formats.ts");
-  const { rows } = await readTable(flags, machine, table);
+  const isMatch = createKeyMatcher(words);
+  const keeps = (name: string, key: Position) => name === table && isMatch(key);
+  const { rows } = await readTable({ ...flags, keeps }, machine, table);
   await writeText("-", [formatJsonLine(...findRow(table, rows, words))]);
 }
 

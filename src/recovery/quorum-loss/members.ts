@@ -1,7 +1,7 @@
 /** Reads the members of a cluster after quorum loss, and checks that none of them is running. */
 import { LEADERSHIPS_MAX } from "../../base/epoch.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
-import { nodeDisk } from "../../disk/node-disk.ts";
+import type { Disk } from "../../disk/disk.ts";
 import { type Member, votersOf } from "../../paxos/core/model/configuration.ts";
 import { membersOf } from "../../paxos/node/member-addresses.ts";
 import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
@@ -20,6 +20,7 @@ export interface LostCluster {
 
 /** @throws ExitError if this node is not a member, or needs no recovery. */
 export async function readLostCluster(
+  disk: Disk,
   dataDir: string,
   { node, founding, image, engine }: StoppedLog,
 ): Promise<LostCluster> {
@@ -28,7 +29,7 @@ export async function readLostCluster(
   }
   const { configuration, promised } = image;
   const { clusterId } = founding.charter;
-  const addresses = await newAddressesIn(clusterId, nodeDisk, dataDir).catch(() => undefined);
+  const addresses = await newAddressesIn(clusterId, disk, dataDir).catch(() => undefined);
   const members = membersOf(configuration, addresses);
   const self = members.find(({ id }) => id === node);
   if (self === undefined) {

@@ -7,6 +7,7 @@
 import { existsSync } from "node:fs";
 import { messageOf } from "../../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
+import type { ReplacingDisk } from "../../disk/disk.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
 import { appendAsLoneVoter } from "../../paxos/storage/offline/lone-append.ts";
@@ -20,6 +21,7 @@ import {
   replaceDirectory,
 } from "../../paxos/storage/offline/replaced-directory.ts";
 import { withStoppedLog } from "../../paxos/storage/offline/stopped-log.ts";
+import { withStoppedWal } from "../../paxos/storage/offline/stopped-wal.ts";
 import { openWal } from "../../paxos/storage/wal.ts";
 import { type GrantedSince, planRestore } from "../plan.ts";
 import type { ProbeOptions } from "../probe.ts";
@@ -27,6 +29,7 @@ import type { Report } from "../report.ts";
 import type { Reporter } from "../reporter.ts";
 import type { ReplayMachines } from "../state/stopped-node.ts";
 import { RecoveryCommands } from "./commands.ts";
+import { type CompareArchives, planSuccession, type Succession } from "./inheritance.ts";
 import { type LostCluster, readLostCluster, refuseRunningMembers } from "./members.ts";
 import { buildDiskReport, buildSuccessorReport, nextSteps } from "./report.ts";
 import { readSurvivor } from "./survivor.ts";
@@ -37,9 +40,13 @@ export interface RecoverOptions extends ProbeOptions {
   readonly since: GrantedSince | undefined;
   /** The application's machines (`--machines`). */
   readonly instances?: ReplayMachines | undefined;
+  /** Compares the disk with the archives of `--archive`. */
+  readonly compareArchives?: CompareArchives | undefined;
   /** Receives a report of the disk's contents before anything is changed. */
   readonly onDisk: (found: Report) => Promise<void>;
   readonly reporter: Reporter;
+  /** Replaces the file system and the clock, and skips the search for running members. */
+  readonly simulated?: { readonly disk: ReplacingDisk; readonly nowMs: number } | undefined;
 }
 
 /**
@@ -47,9 +54,10 @@ export interface RecoverOptions extends ProbeOptions {
  */
 export async function recover(options: RecoverOptions): Promise<Report> {
   const { dataDir, since } = options;
-  const lock = await nodeDisk.lock(dataDir);
+  const disk = options.simulated?.disk ?? nodeDisk;
+  const lock = await disk.lock(dataDir);
   try {
-    const resumed = await finishReplacement(nodeDisk, dataDir);
+    const resumed = await finishReplacement(disk, dataDir);
     const { value, lines } =
       resumed && since === undefined ? buildResumedReport(dataDir) : await raise(options);
     return { value: { ...(resumed && { resumed }), ...value }, lines };
@@ -70,23 +78,27 @@ function buildResumedReport(dataDir: string): Report {
 }
 
 async function raise(options: RecoverOptions): Promise<Report> {
-  const { dataDir, reporter } = options;
+  const { dataDir, reporter, simulated } = options;
+  const disk = simulated?.disk ?? nodeDisk;
   const progress = reporter.progress("reading snapshots");
   const prepare = async (log: StoppedLog): Promise<Outcome> => {
     progress.end();
     const recovery = await planRecovery(options, log);
     return recovery.cluster.isRecovered
       ? { append: () => append(dataDir, log, recovery) }
-      : { report: await prepareSuccessor(dataDir, log, recovery) };
+      : { report: await prepareSuccessor(disk, dataDir, log, recovery) };
+  };
+  const replace = async (prepared: Outcome): Promise<void> => {
+    if ("report" in prepared) await replaceDirectory(disk, dataDir);
   };
   try {
-    const outcome = await withStoppedLog(dataDir, progress.update, prepare, async (prepared) => {
-      if ("report" in prepared) await replaceDirectory(nodeDisk, dataDir);
-    });
+    const outcome = await (simulated === undefined
+      ? withStoppedLog(dataDir, progress.update, prepare, replace)
+      : withStoppedWal({ directory: dataDir, disk }, prepare, replace));
     return "report" in outcome ? outcome.report : await outcome.append();
   } catch (error) {
-    if (!(await isBeingReplaced(nodeDisk, dataDir))) {
-      await cancelReplacement(nodeDisk, dataDir);
+    if (!(await isBeingReplaced(disk, dataDir))) {
+      await cancelReplacement(disk, dataDir);
       throw error;
     }
     throw new ExitError(
@@ -102,6 +114,7 @@ type Outcome = { readonly report: Report } | { readonly append: () => Promise<Re
 interface Recovery {
   readonly cluster: LostCluster;
   readonly nowMs: number;
+  readonly succession: Succession;
   readonly commands: RecoveryCommands;
   /** Call this after the commands have been executed. */
   report(clusterId: string, oldFiles: string | undefined): Report;
@@ -109,12 +122,18 @@ interface Recovery {
 
 /** Reports the disk's contents and runs all checks, without changing anything. */
 async function planRecovery(options: RecoverOptions, log: StoppedLog): Promise<Recovery> {
-  const { dataDir, since, onDisk, reporter, instances } = options;
-  const cluster = await readLostCluster(dataDir, log);
+  const { dataDir, since, onDisk, reporter, instances, simulated } = options;
+  const cluster = await readLostCluster(simulated?.disk ?? nodeDisk, dataDir, log);
   const { members, self, isRecovered } = cluster;
   const survivor = await readSurvivor(log, reporter, instances);
-  const found = buildDiskReport(log.node, survivor);
+  const succession = await planSuccession(survivor, cluster.clusterId, options.compareArchives);
+  const found = buildDiskReport(log.node, survivor, succession.lines);
   await onDisk(found);
+  if (succession.objections.length > 0) {
+    throw usageError(
+      `${succession.objections.join("; ")}. If that is this application, restore its archives with \`tsoracle import --archive\` instead (docs/operations/application-recovery.md). To recover without an archive's commands, leave it out. Nothing was changed`,
+    );
+  }
   if (since === undefined) {
     throw usageError(
       isRecovered
@@ -128,30 +147,39 @@ async function planRecovery(options: RecoverOptions, log: StoppedLog): Promise<R
       `--skip ${since.skip} counts from the values before the recovery, which the log of node ${log.node} no longer contains: specify the next values with --sequences FILE only. Nothing was changed`,
     );
   }
-  if (!isRecovered) await refuseRunningMembers(options, members, self.address);
-  const nowMs = Date.now(); // The lost nodes issue nothing after this time.
+  if (!isRecovered && simulated === undefined) {
+    await refuseRunningMembers(options, members, self.address);
+  }
+  const nowMs = simulated?.nowMs ?? Date.now(); // The lost nodes issue nothing after this time.
   const plan = planRestore({ ...survivor, original: original ?? new Map() }, since, nowMs);
   const commands = new RecoveryCommands(survivor.tables, plan);
   const report = (clusterId: string, oldFiles: string | undefined): Report => {
     const isSkipRepeated = isRecovered && since.skip !== undefined;
     const successor = { clusterId, node: log.node, isSkipRepeated };
-    const { value, lines } = buildSuccessorReport(survivor, commands.restored, successor);
+    const restored = { ...commands.restored, feeds: isRecovered ? [] : succession.feeds };
+    const { value, lines } = buildSuccessorReport(survivor, restored, successor);
     const next = nextSteps({ oldFiles, address: self.address, isWalNow: log.engine !== "wal" });
     return { value: { ...found.value, ...value, oldFiles }, lines: [...lines, ...next] };
   };
-  return { cluster, nowMs, commands, report };
+  return { cluster, succession, nowMs, commands, report };
 }
 
 /** Creates the new files alongside the old ones. */
 async function prepareSuccessor(
+  disk: ReplacingDisk,
   dataDir: string,
   log: StoppedLog,
-  { cluster, nowMs, commands, report }: Recovery,
+  { cluster, succession, nowMs, commands, report }: Recovery,
 ): Promise<Report> {
   const { address } = cluster.self;
-  const content = await loneVoter(log, { address, nowMs, commandsOf: commands.execute });
+  const content = await loneVoter(log, {
+    address,
+    nowMs,
+    clusterId: succession.clusterId,
+    commandsOf: (epoch) => [...commands.execute(epoch), ...succession.entries],
+  });
   // The stored command omits the directory, whose path may be different on a retry.
-  await prepareReplacement(nodeDisk, dataDir, { ...content, command: "tsoracle recover" });
+  await prepareReplacement(disk, dataDir, { ...content, command: "tsoracle recover" });
   return report(content.charter.clusterId, oldPlace(dataDir));
 }
 

@@ -13,6 +13,7 @@ import type { Survivor } from "./survivor.ts";
 export function buildDiskReport(
   node: number,
   { tables, through, undecided, channels }: Survivor,
+  feeds: readonly string[] = [],
 ): Report {
   const { clock, highWater } = tables;
   const written = highWater === 0 ? {} : { after: isoTime(clock), before: isoTime(highWater) };
@@ -25,6 +26,7 @@ export function buildDiskReport(
       written,
       undecided,
       ...(channels.length > 0 && { machines: channels }),
+      ...(feeds.length > 0 && { feeds }),
     },
     lines: [
       `last entry   ${through}${time}${doubt}`,
@@ -32,6 +34,7 @@ export function buildDiskReport(
       ...(channels.length === 0
         ? []
         : [`machines     ${channels.join(", ")}: kept as of the last entry`]),
+      ...feeds,
     ],
   };
 }

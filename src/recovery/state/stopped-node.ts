@@ -13,6 +13,7 @@ import { envelopePart } from "../../envelope/envelope.ts";
 import { frameCodec } from "../../envelope/frame.ts";
 import { counted } from "../../format.ts";
 import type { StateMachine } from "../../log.ts";
+import type { MachineState } from "../../machine/state.ts";
 import { StoredMachine } from "../../machine/stored-machine.ts";
 import { readFileDirectory } from "../../oracle/drivers/file.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
@@ -46,6 +47,8 @@ export interface StoppedState {
   readonly channels: readonly string[];
   /** The defined machines whose commands were skipped, so that `tables` may lack their numbers. */
   readonly unreplayed: readonly string[];
+  /** The states of the defined machines. Only those in `instances` have their rows. */
+  readonly states: ReadonlyMap<string, MachineState>;
 }
 
 /** The state machines of one node, in their initial state. */
@@ -229,6 +232,10 @@ export async function readStoppedState(
       `the log has no oracle entries, only entries for ${[...used].join(", ")}`,
     );
   }
+  const states = new Map<string, MachineState>();
+  for (const [name, each] of [...absent.machines, ...Object.entries(machines)]) {
+    if (each instanceof StoredMachine) states.set(name, each.state);
+  }
   const undecided = image.last - known;
   return {
     tables: oracle.state,
@@ -238,6 +245,7 @@ export async function readStoppedState(
     hasPeers,
     channels: [...used].filter((channel) => channel !== "oracle").sort(),
     unreplayed,
+    states,
   };
 }
 

@@ -1,6 +1,8 @@
 /** Holds the rows of a defined machine, without its definition. */
 import type { StateMachine } from "../../log.ts";
+import { applyCommand } from "../../machine/apply.ts";
 import type { InputEntry } from "../../machine/entries.ts";
+import type { CommandItem } from "../../machine/feed.ts";
 import { createState, type MachineState, restoreChunk } from "../../machine/state.ts";
 import { StoredMachine } from "../../machine/stored-machine.ts";
 import { isReadable } from "./undefined-machines.ts";
@@ -26,6 +28,11 @@ export class TableReader extends StoredMachine {
     (await sink.finish()).install();
     // The snapshot of a defined machine always has a head.
     this.isHandWritten ??= true;
+  }
+
+  /** Applies an archived command, except for its numbers. */
+  applyCommand(item: CommandItem): void {
+    applyCommand(this.state, item);
   }
 
   protected applyInput(_: MachineState, entry: InputEntry): void {

@@ -5,9 +5,14 @@ import type { AbsentMachines } from "../../envelope/envelope.ts";
 import type { Part } from "../../envelope/frame.ts";
 import type { AppliedAt, RestoreSink } from "../../log.ts";
 import { entryCodec, type InputEntry } from "../../machine/entries.ts";
-import { createState, type MachineState, restoreChunk } from "../../machine/state.ts";
+import {
+  createState,
+  type MachineState,
+  restoreBookkeeping,
+  restoreChunk,
+} from "../../machine/state.ts";
 import { StoredMachine } from "../../machine/stored-machine.ts";
-import { EMPTY_CATALOG } from "../../machine/tables/catalog.ts";
+import { type Catalog, isHidden } from "../../machine/tables/catalog.ts";
 import type { OracleMachine } from "../../oracle/rules/machine.ts";
 
 /** A channel whose first entry or chunk has another format is hand-written, and is skipped. */
@@ -23,6 +28,10 @@ export class UndefinedMachines implements AbsentMachines {
   /** The machines with logged inputs, whose numbers only their commands can determine. */
   get unreplayed(): readonly string[] {
     return [...this.#machines].flatMap(([name, each]) => (each.hasInputs ? [name] : [])).sort();
+  }
+
+  get machines(): ReadonlyMap<string, StoredMachine> {
+    return this.#machines;
   }
 
   /** Returns the machine to which an entry belongs, unless it is hand-written. */
@@ -63,13 +72,17 @@ export class UndefinedMachines implements AbsentMachines {
   }
 }
 
-/** Discards all rows, so that a tool does not need the application's memory. */
+/** The retention of a feed whose end is all that a tool needs. */
+const RETENTION_BYTES = 64 * 1024;
+
+/** Discards the application's rows, so that a tool does not need its memory. */
 class RowlessMachine extends StoredMachine {
   hasInputs = false;
 
   override apply(bytes: Uint8Array, at: AppliedAt): Uint8Array {
     const result = super.apply(bytes, at);
-    this.state.tables.clear();
+    const { tables } = this.state;
+    for (const name of tables.keys()) if (!isHidden(name)) tables.delete(name);
     return result;
   }
 
@@ -82,14 +95,18 @@ class RowlessMachine extends StoredMachine {
   }
 
   protected override restoreChunk(state: MachineState, chunk: Uint8Array): void {
-    super.restoreChunk(state, chunk);
-    state.tables.clear();
-    state.catalog = EMPTY_CATALOG;
+    restoreBookkeeping(state, chunk);
+    state.catalog = reduceCatalog(state.catalog);
   }
 
-  protected override applyCatalog(): void {
-    // Indexes and the feed need the rows.
+  protected override applyCatalog(state: MachineState, catalog: Catalog): void {
+    super.applyCatalog(state, reduceCatalog(catalog));
   }
+}
+
+/** Omits the indexes, which need the rows. */
+function reduceCatalog({ feed }: Catalog): Catalog {
+  return { indexes: [], feed: feed && { seed: feed.seed, retentionBytes: RETENTION_BYTES } };
 }
 
 export function isReadable(read: () => unknown): boolean {

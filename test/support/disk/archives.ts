@@ -2,12 +2,20 @@
 import { BASES_FOLDER, listBases } from "../../../src/app/archive/bases.ts";
 import { type ArchivedChange, openBaseChain, readChain } from "../../../src/app/archive/chain.ts";
 import { parsePoint } from "../../../src/app/archive/points.ts";
-import { applyArchive, type ReplayOptions } from "../../../src/app/archive/replay.ts";
+import {
+  applyArchive,
+  type ReplayedBackup,
+  type ReplayOptions,
+} from "../../../src/app/archive/replay.ts";
 import { listIfExists } from "../../../src/disk/disk.ts";
+import type { MachineState } from "../../../src/machine/state.ts";
 import { decodeRow } from "../../../src/machine/tables/indexes.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 // The archive imports this on first use, and virtual time would not wait for it.
 import "../../../src/recovery/backup-file.ts";
+import { applyFreshest } from "../../../src/app/archive/freshest.ts";
+import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
+import { TableReader } from "../../../src/recovery/state/table-reader.ts";
 
 export const ARCHIVE = "/archive";
 const FOLDERS = [BASES_FOLDER, "a", "b", "c"];
@@ -58,9 +66,32 @@ export async function restore(
 ) {
   const point = until === undefined ? undefined : parsePoint("until", until);
   const restored = await applyArchive(ARCHIVE, { disk, until: point, backup });
-  const readTable = (machine: string, table: string) => {
-    const rows = restored.states.get(machine)?.tables.get(table)?.entries() ?? [];
+  return addReaders(restored);
+}
+
+/** Restores copies of several archives. */
+export async function restoreFreshest(disks: readonly FaultyDisk[], until?: Date) {
+  const copies = await Promise.all(disks.map(copyArchive));
+  const places = copies.map((disk) => ({ disk, root: ARCHIVE }));
+  return addReaders(await applyFreshest(places, { until: until && parsePoint("until", until) }));
+}
+
+async function addReaders(restored: ReplayedBackup) {
+  const states = new Map(restored.states);
+  for (const [name, section] of restored.application.machines) {
+    if (states.has(name)) continue;
+    const reader = new TableReader(new OracleMachine());
+    await reader.load(section);
+    states.set(name, reader.state);
+  }
+  const readTable = toTableReader((machine) => states.get(machine));
+  return { ...restored, readTable, warnings: restored.archived.warnings };
+}
+
+/** Returns a function that decodes the rows of a table. */
+export function toTableReader(findState: (machine: string) => MachineState | undefined) {
+  return (machine: string, table: string) => {
+    const rows = findState(machine)?.tables.get(table)?.entries() ?? [];
     return new Map([...rows].map(([key, row]) => [key, decodeRow(row)]));
   };
-  return { ...restored, readTable, warnings: restored.archived?.warnings ?? [] };
 }

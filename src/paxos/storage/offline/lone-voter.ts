@@ -20,6 +20,8 @@ const READ_BYTES = 4 * 1024 * 1024;
 const BATCH = 64;
 
 export interface LoneVoterOptions {
+  /** The ID of the new cluster. @defaultValue a random one */
+  readonly clusterId?: string;
   /** The HOST:PORT at which joining nodes will reach this node. */
   readonly address: string;
   /** The wall clock time in milliseconds since 1970, from which the new ballot is derived. */
@@ -36,7 +38,7 @@ export interface LoneVoterOptions {
  */
 export async function loneVoter(
   log: StoppedLog,
-  { address, nowMs, commandsOf }: LoneVoterOptions,
+  { address, nowMs, commandsOf, clusterId = randomBytes(16).toString("hex") }: LoneVoterOptions,
 ): Promise<NewDirectory> {
   const { node, founding, image } = log;
   if (founding.type !== "formed" || image === undefined) {
@@ -69,7 +71,7 @@ export async function loneVoter(
     storageId,
     predecessor: founding.charter.clusterId,
     // Slot 1 is unchanged, so the charter keeps the founders listed there.
-    charter: { ...founding.charter, clusterId: randomBytes(16).toString("hex") },
+    charter: { ...founding.charter, clusterId },
     image: {
       ...image,
       promised: origin,

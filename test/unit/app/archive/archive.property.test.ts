@@ -1,6 +1,7 @@
 /** Archivers that move between failing nodes, and share a disk that loses power. */
 import fc from "fast-check";
 import { expect } from "vitest";
+import { Backlog } from "../../../../src/app/archive/backlog.ts";
 import { BACKUP_LIMITS } from "../../../../src/app/archive/backup.ts";
 import { applyArchive } from "../../../../src/app/archive/replay.ts";
 import { writeArchive } from "../../../../src/app/archive/writer.ts";
@@ -77,6 +78,7 @@ property(
           signal,
           logger: silentLogger,
           deadlineMs: 60_000,
+          backlog: new Backlog(() => 2 ** 30),
           segmentBytes: 3_000,
         };
         return Promise.all(

@@ -4,6 +4,7 @@ import { expect, test } from "vitest";
 import { type Base, decodeBase, encodeBase } from "../../../../src/app/archive/bases.ts";
 import { decodeSegment, encodeRecord } from "../../../../src/app/archive/segments.ts";
 import { toChange } from "../../../../src/app/feed/changes.ts";
+import { originRowCodec } from "../../../../src/machine/origins.ts";
 import { DEFINITION } from "../../../support/app-replica.ts";
 import { fromHex, toHex } from "../../../support/decoding.ts";
 import { property } from "../../../support/property.ts";
@@ -66,6 +67,29 @@ test("a range file of format 1 is read, and written identically", async () => {
   expect(toHex(await encode(base))).toBe(hex);
 });
 
+const position = { machine: "shop", seed: 7, position: 1 };
+const seen = [{ clusterId: "parent", archiveId: "archive", progress: 900, feeds: [position] }];
+const origin = { clusterId: "cluster", parentId: "parent", seen };
+
+test("a range file with a history is read, and written identically", async () => {
+  const history = {
+    archiveId: "archive",
+    origins: [{ ...origin, from: [position] }],
+    runningMs: 6_000,
+    unfedRounds: 2,
+  };
+  const base = { ...decodeBase(fromHex(readFixture("archive-range.hex"))), history };
+  const hex = readFixture("archive-range-history.hex");
+  expect(decodeBase(fromHex(hex))).toEqual(base);
+  expect(toHex(await encode(base))).toBe(hex);
+});
+
+test("the origin of a cluster is read, and written identically", () => {
+  const row = { ...origin, from: position, consumers: ["email"] };
+  expect(originRowCodec.decode(fromHex(readFixture("origin.hex")))).toEqual(row);
+  expect(toHex(originRowCodec.encode(row))).toBe(readFixture("origin.hex"));
+});
+
 const name = fc.stringMatching(/^[a-z0-9-]{1,32}$/);
 const hash = fc.nat(2 ** 32 - 1);
 const cursor = fc.record({ position: fc.maxSafeNat(), hash });
@@ -77,7 +101,17 @@ const machine = fc.record({
   files: fc.array(fc.record({ name: name.map((each) => `${each}.changes`), bytes: fc.nat() })),
   consumers: fc.array(fc.record({ name, cursor })),
 });
+const feeds = fc.array(fc.record({ machine: name, seed: hash, position: fc.nat() }), {
+  maxLength: 2,
+});
+const end = fc.record({ clusterId: name, archiveId: name, progress: fc.maxSafeNat(), feeds });
+const origins = fc.array(
+  fc.record({ clusterId: name, parentId: name, from: feeds, seen: fc.array(end) }),
+  { maxLength: 2 },
+);
+const history = fc.record({ archiveId: name, origins, runningMs: fc.nat(), unfedRounds: fc.nat() });
 const base = fc.record({
+  history: fc.option(history, { nil: undefined }),
   serial: fc.nat(),
   clusterId: fc.string(),
   entry: fc.maxSafeNat(),

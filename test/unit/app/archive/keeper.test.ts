@@ -50,8 +50,9 @@ async function start({ disk = new FaultyDisk(), nodes = 1, seed = 0, archivers =
   const backUp = async () => {
     const { slot: entry, chunks } = await cluster.node(1).log.snapshot({ deadlineMs: 1_000 });
     const exportedAtMs = cluster.date.getTime();
+    const { clusterId = "" } = cluster.node(1).status();
     const file: Uint8Array[] = [];
-    for await (const bytes of encodeBackup({ entry, exportedAtMs, clusterId: "" }, chunks)) {
+    for await (const bytes of encodeBackup({ entry, exportedAtMs, clusterId }, chunks)) {
       file.push(bytes);
     }
     return () => {
@@ -254,6 +255,43 @@ describe("the directory", () => {
     expect(await listPaths(disk)).not.toContain(old);
     expect(await run.listSerials()).toEqual([2, 3]);
     expect(await restoreKeys(disk)).toEqual([[1, 2, 3, 4], []]);
+  });
+});
+
+describe("a hung volume", () => {
+  test("gets one operation, is reported, and delays neither commands nor a revert's deadline", async () => {
+    await using run = await start();
+    const node = run.cluster.node(1);
+    await run.put("a", 1);
+    const { cursor = "" } = await node.scan("a");
+    const resumes: (() => void)[] = [];
+    run.disk.before = () => new Promise((resume) => resumes.push(resume));
+    await run.put("b", 2);
+    await expect(node.revert("a", cursor, { deadlineMs: 1_000 })).rejects.toThrow("TSO_DEADLINE");
+    await run.cluster.pass(13_000);
+    expect(node.status().problems.join()).toContain("has not answered");
+    expect(resumes).toHaveLength(1);
+
+    run.disk.before = undefined;
+    resumes[0]?.();
+    await run.put("a", 3);
+    expect(node.status().problems).toEqual([]);
+    expect(await restoreKeys(run.disk)).toEqual([[1, 3], [2]]);
+  });
+
+  test("is reported within 15 seconds on an idle node, and does not delay its restart", async () => {
+    await using run = await start();
+    await run.put("a", 1);
+    run.disk.before = () => new Promise(() => undefined);
+    await run.cluster.pass(15_000);
+    expect(run.cluster.node(1).status().problems.join()).toContain("has not answered");
+    const node = await run.cluster.deploy(1, machines);
+    expect(await node.machines.a.put([2], { deadlineMs: 5_000 })).toBe(2n);
+  });
+
+  test("keeps an empty node from founding a cluster", async () => {
+    const disk = new FaultyDisk({ before: () => new Promise(() => undefined) });
+    await expect(start({ disk })).rejects.toThrow("no answer within");
   });
 });
 

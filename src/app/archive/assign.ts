@@ -1,0 +1,31 @@
+/** Records an operator's decision about which cluster continues an archive. */
+import { join } from "node:path";
+import { OracleError } from "../../base/errors.ts";
+import type { Disk } from "../../disk/disk.ts";
+import { BASES_FOLDER, type Base, listBases } from "./bases.ts";
+import { writeAssignment } from "./markers.ts";
+
+/**
+ * Lets a cluster continue after the newest base, which it returns. No base is changed.
+ * @throws OracleError TSO_LOCKED while a node writes to the archive, or TSO_INVALID_ARGUMENT
+ */
+export async function assignArchive(disk: Disk, root: string, clusterId: string): Promise<Base> {
+  if (!/^[\da-f]{32}$/.test(clusterId)) {
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `the cluster is ${JSON.stringify(clusterId.slice(0, 80))}, but must be the 32 hexadecimal digits from the node's problem`,
+    );
+  }
+  const newest = (await listBases(disk, root)).bases.at(-1);
+  if (newest === undefined) {
+    throw new OracleError("TSO_INVALID_ARGUMENT", `${root} has no base backup: check the path`);
+  }
+  if (newest.clusterId === clusterId) return newest;
+  const lock = await disk.lock(join(root, BASES_FOLDER));
+  try {
+    await writeAssignment(disk, root, { clusterId, serial: newest.serial });
+    return newest;
+  } finally {
+    await lock.release();
+  }
+}

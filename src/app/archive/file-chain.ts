@@ -1,0 +1,62 @@
+/**
+ * Selects the changes that continue a backup file, in an archive that can have several histories.
+ */
+import { join } from "node:path";
+import { OracleError } from "../../base/errors.ts";
+import { type Cursor, formatCursor } from "../../machine/feed.ts";
+import type { Archive, Base } from "./bases.ts";
+import { type Chain, listDirectory, listOwnSegments, readIntact, refuseArchive } from "./chain.ts";
+import { chooseBase, type Point } from "./points.ts";
+
+/** Where a backup file ends in the feed of one machine. */
+interface FileEnd {
+  readonly clusterId: string;
+  readonly machine: string;
+  readonly seed: number;
+  readonly from: Cursor;
+}
+
+/** Returns a base of the history that has the point. A point before all bases has none. */
+export async function findTargetBase(
+  { disk, root, bases }: Archive,
+  until: Point,
+): Promise<Base | undefined> {
+  try {
+    return await chooseBase(disk, root, bases, until);
+  } catch (error) {
+    if (!(error instanceof OracleError)) throw error;
+    return until.type === "time" ? bases.findLast(({ fromMs }) => fromMs <= until.ms) : undefined;
+  }
+}
+
+/**
+ * Returns the chain from a backup file into the history of `target`.
+ * @throws OracleError TSO_WRONG_FORMAT if the changes after the file lead into another history
+ */
+export async function openFileChain(
+  archive: Archive,
+  { clusterId, machine, seed, from }: FileEnd,
+  target: Base | undefined,
+): Promise<Chain> {
+  const { disk, root } = archive;
+  const directory = join(root, machine);
+  if (target === undefined || target.clusterId === clusterId) {
+    return {
+      disk,
+      directory,
+      seed,
+      from,
+      segments: await listOwnSegments(archive, machine, clusterId),
+    };
+  }
+  const { segments } = await listDirectory(disk, directory);
+  const through = target.machines.find(({ name }) => name === machine)?.through;
+  const chain = { disk, directory, seed, from, segments, through };
+  let end = from;
+  for await (const { cursor } of readIntact(chain)) end = cursor;
+  if (through !== undefined && formatCursor(end) === formatCursor(through)) return chain;
+  throw refuseArchive(
+    directory,
+    `the backup file is from cluster ${clusterId}, and its changes do not lead to those of cluster ${target.clusterId}, which is another history. Omit the file, because the archive has its own base backups`,
+  );
+}

@@ -1,0 +1,189 @@
+/**
+ * Decides which cluster may write to an archive, and which archive a restore follows. A *history*
+ * is what one cluster has written. These functions are pure, and order histories by their origins.
+ */
+import type { FeedPosition, HistoryEnd, Origin } from "../../machine/origins.ts";
+import type { Base } from "./bases.ts";
+
+/** What a cluster knows about itself. */
+export interface Identity {
+  readonly clusterId: string;
+  /** The origins of this cluster and of its ancestors. */
+  readonly origins: readonly Origin[];
+  /** The seeds of its feeds. */
+  readonly seeds: readonly number[];
+}
+
+/** An operator's decision that a cluster continues an archive after the base `serial`. */
+export interface Assignment {
+  readonly clusterId: string;
+  readonly serial: number;
+}
+
+export interface ArchiveFacts {
+  /** The bases, oldest first. */
+  readonly bases: readonly Base[];
+  readonly assignment?: Assignment | undefined;
+  /** Where the newest history ended when this process first read it. */
+  readonly observed?: HistoryEnd | undefined;
+  /** Whether another process holds the lock. */
+  readonly isLocked?: boolean;
+}
+
+/** Why a cluster must not continue after `newest`, which another cluster has written. */
+export type Refusal = { readonly type: "refuse"; readonly newest: Base } & (
+  | { readonly reason: "unrelated" | "superseded" | "written-since" | "locked" }
+  /** The archive has changes after `known`, which no restore of this cluster has seen. */
+  | { readonly reason: "lost-changes"; readonly known: readonly FeedPosition[] }
+);
+
+export type Access = { readonly type: "continue" } | { readonly type: "stand-by" } | Refusal;
+
+/** Decides whether a node of the cluster `own` continues an archive, stands by, or refuses it. */
+export function decideAccess(own: Identity, facts: ArchiveFacts): Access {
+  const { bases, assignment, observed, isLocked = false } = facts;
+  const granted: Access = { type: isLocked ? "stand-by" : "continue" };
+  const newest = bases.at(-1);
+  if (newest === undefined || newest.clusterId === own.clusterId) return granted;
+
+  const refusal = { type: "refuse", newest } as const;
+  if (!isRelated(own, bases)) return { ...refusal, reason: "unrelated" };
+  if (assignment?.clusterId === own.clusterId && assignment.serial === newest.serial) {
+    return granted;
+  }
+  if (listPredecessors(bases).includes(own.clusterId)) return { ...refusal, reason: "superseded" };
+
+  // A restore of release 0.3.0 recorded no origin, so what it left out counts as intended.
+  const hasOrigin = own.origins.some(({ clusterId }) => clusterId === own.clusterId);
+  const known = findLostChanges(own.origins, newest);
+  if (hasOrigin && known.length > 0) return { ...refusal, reason: "lost-changes", known };
+
+  const seen = own.origins.flatMap((origin) => origin.seen);
+  if (hasGrown(newest, seen) || (observed !== undefined && hasGrown(newest, [observed]))) {
+    return { ...refusal, reason: "written-since" };
+  }
+  return isLocked ? { ...refusal, reason: "locked" } : granted;
+}
+
+/** An archive that has at least one base. */
+export interface Candidate {
+  readonly bases: readonly Base[];
+  readonly newest: Base;
+}
+
+/**
+ * Returns the archives that end in the newest history, freshest first. That is the history whose
+ * cluster could continue every archive. The result is empty unless there is exactly one.
+ */
+export function rankArchives<T extends Candidate>(archives: readonly T[]): readonly T[] {
+  const newest = archives.filter((own) => archives.every((other) => canFollow(own, other)));
+  const [clusterId, rival] = new Set(newest.map((each) => each.newest.clusterId));
+  if (rival !== undefined) return [];
+  return archives
+    .filter((each) => each.newest.clusterId === clusterId)
+    .sort((a, b) => compareEnds(b.newest, a.newest));
+}
+
+/**
+ * Omits the bases of a drill or another cluster from which an ancestor has taken the archive back.
+ */
+export function omitDetours(bases: readonly Base[]): readonly Base[] {
+  const lastSerials = new Map(bases.map(({ clusterId, serial }) => [clusterId, serial]));
+  return bases.filter(({ serial, clusterId, history }) => {
+    const last = lastSerials.get(clusterId) ?? serial;
+    return !history?.origins.some(({ parentId }) => (lastSerials.get(parentId) ?? 0) > last);
+  });
+}
+
+/** Returns the bases of each cluster, oldest first. */
+export function groupByCluster(bases: readonly Base[]): readonly (readonly Base[])[] {
+  const clusterIds = new Set(bases.map(({ clusterId }) => clusterId));
+  return [...clusterIds].map((id) => bases.filter(({ clusterId }) => clusterId === id));
+}
+
+/** Returns the end of a history whose last base this is. */
+export function toHistoryEnd({
+  clusterId,
+  history,
+  fromMs,
+  throughMs,
+  machines,
+}: Base): HistoryEnd {
+  return {
+    clusterId,
+    // Release 0.3.0 records neither, but never changes `fromMs`, and only raises `throughMs`.
+    archiveId: history?.archiveId ?? String(fromMs),
+    progress: history?.runningMs ?? throughMs,
+    feeds: machines.map(({ name, seed, through }) => ({
+      machine: name,
+      seed,
+      position: through.position,
+    })),
+  };
+}
+
+function canFollow({ bases, newest }: Candidate, other: Candidate): boolean {
+  const { clusterId } = newest;
+  if (clusterId === other.newest.clusterId) return true;
+  if (!listPredecessors(bases).includes(other.newest.clusterId)) return false;
+  const seeds = newest.machines.map(({ seed }) => seed);
+  const access = decideAccess({ clusterId, origins: newest.history?.origins ?? [], seeds }, other);
+  if (access.type !== "refuse") return true;
+  // A predecessor that ran alongside this cluster may be the real one, and this one a drill.
+  const beganMs = bases.find((base) => base.clusterId === clusterId)?.fromMs ?? 0;
+  return access.reason !== "superseded" && other.newest.throughMs < beganMs;
+}
+
+/** Compares how far two bases of one cluster reach. */
+function compareEnds(a: Base, b: Base): number {
+  let difference = 0;
+  for (const { name, seed, through } of a.machines) {
+    const other = b.machines.find((each) => each.name === name && each.seed === seed);
+    difference += through.position - (other?.through ?? through).position;
+  }
+  return difference || a.entry - b.entry || a.throughMs - b.throughMs;
+}
+
+/** Lists the clusters that the newest one in an archive has replaced. */
+function listPredecessors(bases: readonly Base[]): readonly string[] {
+  const written = bases.map(({ clusterId }) => clusterId);
+  return [...written, ...listKnownClusters(bases.at(-1)?.history?.origins ?? [])];
+}
+
+function listKnownClusters(origins: readonly Origin[]): readonly string[] {
+  return origins.flatMap(({ parentId, seen }) => [parentId, ...seen.map((end) => end.clusterId)]);
+}
+
+/**
+ * Whether a cluster shares an ancestor with an archive. Without origins, a common feed shows it.
+ */
+function isRelated({ clusterId, origins, seeds }: Identity, bases: readonly Base[]): boolean {
+  const family = [clusterId, ...listKnownClusters(origins)];
+  if (listPredecessors(bases).some((each) => family.includes(each))) return true;
+  const feeds = bases.flatMap(({ machines }) => machines);
+  return feeds.length === 0 || feeds.some(({ seed }) => seeds.includes(seed));
+}
+
+/**
+ * Returns the last known position of each feed in which `base` has changes unknown to `origins`.
+ */
+function findLostChanges(origins: readonly Origin[], base: Base): readonly FeedPosition[] {
+  const isOfBase = ({ clusterId }: { clusterId: string }) => clusterId === base.clusterId;
+  const known = [
+    ...origins.filter(({ parentId }) => parentId === base.clusterId).flatMap(({ from }) => from),
+    ...origins.flatMap(({ seen }) => seen.filter(isOfBase)).flatMap(({ feeds }) => feeds),
+    ...(base.history?.origins.find(isOfBase)?.from ?? []),
+  ];
+  return toHistoryEnd(base).feeds.flatMap((end) => {
+    const same = known.filter(({ machine, seed }) => machine === end.machine && seed === end.seed);
+    const position = Math.max(0, ...same.map((each) => each.position));
+    return position < end.position ? { ...end, position } : [];
+  });
+}
+
+/** Whether the cluster of `base` has written to its archive since any of these readings of it. */
+function hasGrown(base: Base, readings: readonly HistoryEnd[]): boolean {
+  const { clusterId, archiveId, progress } = toHistoryEnd(base);
+  const same = readings.filter((end) => end.clusterId === clusterId && end.archiveId === archiveId);
+  return same.length > 0 && same.every((end) => end.progress < progress);
+}

@@ -1,0 +1,68 @@
+/** What the machines of a recovered cluster inherit, and how that compares with the archives. */
+import {
+  combineOrigins,
+  createOriginRow,
+  type HistoryEnd,
+  listOriginRows,
+  type Origin,
+  type OriginRow,
+} from "../../machine/origins.ts";
+import { randomId } from "../first-node.ts";
+import { describeLastCommand, encodeOriginEntry } from "../new-origin.ts";
+import type { Survivor } from "./survivor.ts";
+
+export interface Inheritance {
+  /** The origin that the new cluster would have. */
+  readonly origin: Origin;
+  /** The origins of the lost cluster and of its ancestors. */
+  readonly earlier: readonly Origin[];
+}
+
+export interface ArchiveComparison {
+  /** How far each archive reaches. */
+  readonly lines: readonly string[];
+  /** Why the disk is not the freshest copy. */
+  readonly objections: readonly string[];
+  readonly seen: readonly HistoryEnd[];
+}
+
+export type CompareArchives = (inheritance: Inheritance) => Promise<ArchiveComparison>;
+
+export interface Succession extends Omit<ArchiveComparison, "seen"> {
+  /** The ID of the new cluster. */
+  readonly clusterId: string;
+  readonly feeds: readonly OriginRow[];
+  /** The log entries that store `feeds`. */
+  readonly entries: readonly Uint8Array[];
+}
+
+const NOT_COMPARED =
+  "warning: no archive was compared with this disk. If members keep archives, specify each with --archive DIR, because they may have later commands";
+
+export async function planSuccession(
+  { states }: Survivor,
+  parentId: string,
+  compare: CompareArchives | undefined,
+): Promise<Succession> {
+  const clusterId = randomId();
+  const fed = [...states].flatMap(([name, state]) => {
+    const row = createOriginRow({ clusterId, parentId, seen: [] }, name, state);
+    return row === undefined ? [] : { name, state, row };
+  });
+  const compared = await compare?.({
+    origin: { clusterId, parentId, from: fed.map(({ row }) => row.from), seen: [] },
+    earlier: combineOrigins([...states.values()].flatMap(listOriginRows)),
+  });
+  const {
+    lines = fed.length > 0 ? [NOT_COMPARED] : [],
+    objections = [],
+    seen = [],
+  } = compared ?? {};
+  return {
+    clusterId,
+    objections,
+    lines: [...fed.map(({ name, state }) => describeLastCommand(name, state)), ...lines],
+    feeds: fed.map(({ row }) => row),
+    entries: fed.map(({ row, state }) => encodeOriginEntry({ ...row, seen }, state.revision)),
+  };
+}

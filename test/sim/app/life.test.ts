@@ -1,0 +1,22 @@
+/** The whole life of an application. `npm run life` runs more seeds. */
+import { test } from "vitest";
+import { type Action, simulateLife } from "../../support/life/simulation.ts";
+import { isQuick, SEEDED } from "../../support/seeds.ts";
+
+const seeds = Array.from({ length: isQuick ? 3 : 12 }, (_, index) => index + 1);
+
+test.each(seeds)("whatever reports success agrees with the model, with seed %i", SEEDED, (seed) =>
+  simulateLife(seed),
+);
+
+const COMBINATIONS: readonly (readonly [string, readonly Action[]])[] = [
+  ["a clock jump neither prunes nor prolongs a base", ["migrate", "turn a clock", "age"]],
+  ["a restore follows one history, and repairs a copy", ["add a machine", "restore a point"]],
+  ["another cluster's archive is refused", ["share a directory", "start a drill"]],
+  ["a recovery uses the freshest copy", ["lose two disks", "lose all disks"]],
+  ["a retired machine and a copy are complete", ["retire", "copy a live archive"]],
+];
+
+test.each(isQuick ? [] : COMBINATIONS)("%s", SEEDED, async (_, actions) => {
+  for (const seed of seeds.slice(0, 4)) await simulateLife(seed, actions);
+});

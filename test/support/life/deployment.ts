@@ -1,0 +1,223 @@
+/** Three pods with an archive each, their callers, and a consumer that keeps a copy. */
+import assert from "node:assert/strict";
+import { AppNode } from "../../../src/app/node/node.ts";
+import { silentLogger } from "../../../src/base/logger.ts";
+import { createPrng, type Prng } from "../../../src/base/prng.ts";
+import type { DirectoryLock } from "../../../src/disk/disk.ts";
+import { DAY_MS } from "../../../src/format.ts";
+import type { Machine } from "../../../src/machine/definition.ts";
+import { TestCluster } from "../../../src/testing/app/test-cluster.ts";
+import { extendTimers } from "../../../src/testing/failover/idle-timers.ts";
+import { DIRECTORY, SEGMENT_BYTES } from "../../../src/testing/failover/node.ts";
+import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
+import { ARCHIVE } from "../disk/archives.ts";
+import { type Event, Model } from "./model.ts";
+import { type Release, toOptions } from "./releases.ts";
+
+export const PODS = [1, 2, 3];
+export const KEEP_MS = 150_000;
+const ARCHIVE_OPTION = { directory: ARCHIVE, keepDays: KEEP_MS / DAY_MS };
+const FIRST_RELEASE: Release = { version: 1, hasC: false, isBRetired: false };
+/** Few ticks and heartbeats make a virtual second cheap. */
+const CORE = {
+  tickMs: 125,
+  heartbeatTicks: 2,
+  electionTicks: 9,
+  checkQuorumTicks: 9,
+  campaignTicks: 9,
+  graceTicks: 9,
+};
+
+type Cluster = TestCluster<Record<string, Machine>>;
+type Node = ReturnType<Cluster["node"]>;
+
+/** An archive's volume, and what healthy nodes have reported about it since it was last damaged. */
+export class Volume {
+  disk = new FaultyDisk();
+  readonly promisedTimes = new Set<number>();
+  readonly promisedEvents = new Set<Event>();
+
+  /** Returns the disk as one process sees it. When that process ends, its locks are released. */
+  mount(onEnd: (act: () => void) => void): FaultyDisk {
+    const { disk } = this;
+    const locks = new Set<DirectoryLock>();
+    let isOver = false;
+    onEnd(() => {
+      isOver = true;
+      for (const held of locks) void held.release().catch(() => undefined);
+    });
+    const lock = async (path: string): Promise<DirectoryLock> => {
+      const held = await disk.lock(path);
+      locks.add(held);
+      if (isOver) await held.release();
+      return { release: async () => (locks.delete(held) && !isOver ? held.release() : undefined) };
+    };
+    return new Proxy(disk, {
+      get: (_, name) => {
+        if (isOver) return () => Promise.reject(new Error("the process has ended"));
+        return name === "lock" ? lock : Reflect.get(disk, name).bind(disk);
+      },
+    });
+  }
+}
+
+export class Deployment {
+  readonly cluster: Cluster;
+  readonly prng: Prng;
+  readonly model = new Model();
+  /** The volume of each pod. Several pods can share one. */
+  readonly volumes: Map<number, Volume>;
+  /** The consumer's copy of the table `log` of machine `a`. */
+  readonly copy = new Map<unknown, unknown>();
+  release = FIRST_RELEASE;
+  /** Whether a wrong time may have been stored permanently, so that a time may be refused. */
+  hasWrongTimes = false;
+  #client: ReturnType<Cluster["connect"]>;
+  readonly #consuming = new WeakSet<Node>();
+  readonly #outsiders: Node[] = [];
+  #nextId = 0;
+
+  private constructor(cluster: Cluster, volumes: Map<number, Volume>, prng: Prng) {
+    this.cluster = cluster;
+    this.volumes = volumes;
+    this.prng = prng;
+    this.#client = cluster.connect({ deadlineMs: 60_000 });
+  }
+
+  static async start(seed: number): Promise<Deployment> {
+    const prng = createPrng(seed);
+    const volumes = new Map(PODS.map((id) => [id, new Volume()]));
+    const cluster = await TestCluster.start({
+      ...toOptions(FIRST_RELEASE),
+      seed,
+      core: CORE,
+      deadlineMs: 60_000,
+      linkDelayMs: prng.pick([0, 4, 20]),
+      foundersMayJoin: true,
+      archive: (id, onEnd) => ({
+        disk: volumes.get(id)?.mount(onEnd) ?? assert.fail(),
+        options: ARCHIVE_OPTION,
+      }),
+    });
+    return new Deployment(cluster, volumes, prng);
+  }
+
+  get nowMs(): number {
+    return this.cluster.date.getTime();
+  }
+
+  volumeOf(pod: number): Volume {
+    return this.volumes.get(pod) ?? assert.fail(`there is no pod ${pod}`);
+  }
+
+  pick<T>(items: readonly T[]): T {
+    return items[this.prng.below(items.length)] ?? assert.fail("nothing to pick");
+  }
+
+  async findLeader(): Promise<Node> {
+    return this.cluster.node(await this.cluster.serves());
+  }
+
+  /** Calls one or two machines concurrently, `times` times. Every call must succeed. */
+  async call(times = 2): Promise<void> {
+    const names = Object.keys(toOptions(this.release).machines);
+    for (let count = 0; count < times; count++) {
+      const machines = new Set([this.pick(names), this.pick(names)]);
+      await Promise.all([...machines].map((machine) => this.put(machine)));
+      await this.cluster.pass(this.prng.pick([3, 60, 300]));
+    }
+  }
+
+  async put(machine: string, caller: { machines: unknown } = this.#client): Promise<void> {
+    const input = { id: this.#nextId++, bytes: this.prng.pick([10, 10, 900, 6_000]) };
+    const calledMs = this.nowMs;
+    const { number, timestamp, nowMs } = await Object(caller.machines)[machine].put(input);
+    const isMisdated = nowMs < calledMs || nowMs > this.nowMs;
+    const times = { fromMs: isMisdated ? calledMs : nowMs, throughMs: this.nowMs, isMisdated };
+    this.model.add({ kind: "put", id: input.id, machine, number, timestamp, ...times });
+  }
+
+  /** Records an event that took no number, and has just ended. */
+  note(kind: Event["kind"], fromMs: number, id = 0): void {
+    this.model.add({ kind, machine: "a", id, number: 0n, fromMs, throughMs: this.nowMs });
+  }
+
+  /** Replaces the client, whose sessions end with its cluster. */
+  reconnect(): void {
+    this.#client = this.cluster.connect({ deadlineMs: 60_000 });
+  }
+
+  /** Kills a pod. Its volume loses unflushed writes, unless another pod is using it. */
+  crash(pod: number): void {
+    const volume = this.volumeOf(pod);
+    const { disk } = volume;
+    if (PODS.every((id) => id === pod || this.volumeOf(id) !== volume)) {
+      volume.disk = this.prng.chance(0.3) ? disk.kill() : disk.powerCut(this.prng);
+      volume.disk.capacityBytes = disk.capacityBytes;
+    }
+    this.cluster.kill(pod);
+  }
+
+  async deploy(pod: number, release = this.release): Promise<void> {
+    const { machines, ...options } = toOptions(release);
+    await this.cluster.deploy(pod, machines, options);
+  }
+
+  /** Starts the stopped pods, and the consumer on each. */
+  async heal(): Promise<void> {
+    await this.cluster.heal();
+    for (const node of PODS.map((id) => this.cluster.node(id))) {
+      if (!this.#consuming.has(node)) this.#consume(node);
+    }
+  }
+
+  /** Starts a single node that does not belong to production, and writes a row on it. */
+  async startOutsider(disk: FaultyDisk, volume: Volume): Promise<Node> {
+    const { machines, retired } = toOptions(this.release);
+    const node = await AppNode.inWorld(
+      {
+        directory: DIRECTORY,
+        init: true,
+        machines,
+        retired,
+        archive: ARCHIVE_OPTION,
+        core: CORE,
+        logger: silentLogger,
+        oracle: { clock: () => this.nowMs },
+      },
+      {
+        timers: extendTimers(this.cluster.timers),
+        random: createPrng(this.prng.below(2 ** 32)),
+        storage: { disk, segmentBytes: SEGMENT_BYTES.log },
+        archiveDisk: volume.disk,
+      },
+    );
+    this.#outsiders.push(node);
+    await Object(node.machines).a.put({ id: this.#nextId++, bytes: 1 });
+    return node;
+  }
+
+  async end(): Promise<void> {
+    for (const node of this.#outsiders) await node.close();
+    await this.cluster.end();
+  }
+
+  #consume(node: Node): void {
+    this.#consuming.add(node);
+    node.consume(
+      "a",
+      "copy",
+      ({ writes }) => {
+        for (const write of writes) {
+          if (write.table === "log" && write.type === "set") this.copy.set(write.key, write.row);
+        }
+      },
+      {
+        rebuild: async (scan) => {
+          this.copy.clear();
+          for await (const [key, row] of scan.entries("log")) this.copy.set(key, row);
+        },
+      },
+    );
+  }
+}

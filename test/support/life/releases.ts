@@ -1,0 +1,56 @@
+/** The application of the whole-life simulation, in each of its releases. */
+import { defineMachine, type Machine, type Transaction, table } from "../../../src/app/index.ts";
+
+export const MACHINES = ["a", "b", "c"] as const;
+export const SEQUENCE = "shared";
+/** The number of keys in the table `rows`, which commands overwrite and delete. */
+export const KEYS = 4;
+
+export interface Release {
+  /** The version of `a`, which is the only machine that migrates or declares a feed. */
+  readonly version: number;
+  readonly hasC: boolean;
+  readonly isBRetired: boolean;
+}
+
+const state = {
+  log: table<number, bigint>(),
+  rows: table<number, number>(),
+  texts: table<number, string>(),
+};
+
+/** Returns the options of a node that runs a release. */
+export function toOptions({ version, hasC, isBRetired }: Release) {
+  const machines: Record<string, Machine> = {
+    a: defineVersion(version, { retentionBytes: 4_000 }),
+    ...(!isBRetired && { b: defineVersion(1) }),
+    ...(hasC && { c: defineVersion(1) }),
+  };
+  const expose = Object.fromEntries(Object.keys(machines).map((name) => [name, ["put"]]));
+  return { machines, expose, retired: isBRetired ? ["b"] : [] };
+}
+
+function defineVersion(version: number, feed?: { retentionBytes: number }): Machine {
+  return defineMachine({
+    state,
+    ...(feed && { feed }),
+    ...(version > 1 && {
+      version,
+      previous: defineVersion(version - 1, feed),
+      migrate: ({ log }: { log: { set(key: number, row: bigint): void } }) => log.set(-version, 0n),
+    }),
+    commands: {
+      put({ log, rows, texts }, { id, bytes }: { id: number; bytes: number }, tx: Transaction) {
+        const number = tx.nextNumber(SEQUENCE, { first: 1n });
+        log.set(id, number);
+        rows.set(id % KEYS, id);
+        rows.delete((id + 1) % KEYS);
+        texts.set(0, "x".repeat(bytes));
+        return { number, timestamp: tx.timestamp, nowMs: tx.now.getTime() };
+      },
+      purge({ rows }) {
+        for (const key of rows.keys()) rows.delete(key);
+      },
+    },
+  });
+}

@@ -1,0 +1,63 @@
+/** Simulates the whole life of an application, as a series of incidents and disasters. */
+import { createPrng } from "../../../src/base/prng.ts";
+import { restore } from "../disk/archives.ts";
+import { checkArchive, checkEnd, checkProduction, waitForArchives } from "./checks.ts";
+import { Deployment, PODS } from "./deployment.ts";
+import * as disasters from "./disasters.ts";
+import * as incidents from "./incidents.ts";
+
+const ACTIONS = {
+  kill: incidents.kill,
+  partition: incidents.partition,
+  age: incidents.age,
+  "fill a volume": incidents.fillVolume,
+  "damage a file": incidents.damageFile,
+  "turn a clock": incidents.turnClock,
+  migrate: incidents.migrate,
+  "add a machine": incidents.addMachine,
+  retire: incidents.retire,
+  revert: incidents.revert,
+  "share a directory": incidents.shareDirectory,
+  "start a drill": incidents.startDrill,
+  "copy a live archive": incidents.copyLiveArchive,
+  "lose one disk": disasters.loseOneDisk,
+  "lose two disks": disasters.loseTwoDisks,
+  "lose all disks": disasters.loseAllDisks,
+  "restore a point": disasters.restorePoint,
+};
+
+export type Action = keyof typeof ACTIONS;
+export const ACTION_NAMES = Object.keys(ACTIONS) as [Action, ...Action[]];
+
+export function drawActions(seed: number): readonly Action[] {
+  const prng = createPrng(seed);
+  return Array.from({ length: 4 + prng.below(4) }, () => prng.pick(ACTION_NAMES));
+}
+
+/** @throws Error that names the seed and the action after which a check failed */
+export async function simulateLife(seed: number, actions = drawActions(seed)): Promise<void> {
+  const life = await Deployment.start(seed);
+  // Most actions affect one pod, so that their effects on its archive combine.
+  const unlucky = life.pick(PODS);
+  const begun: string[] = [];
+  try {
+    await life.heal();
+    await waitForArchives(life);
+    for (const action of actions) {
+      const pod = life.prng.chance(0.7) ? unlucky : life.pick(PODS);
+      begun.push(`${action} (pod ${pod})`);
+      await ACTIONS[action](life, pod);
+      await life.heal();
+      await waitForArchives(life);
+      await checkArchive(life, pod);
+    }
+    await checkProduction(life);
+    for (const volume of new Set(life.volumes.values())) {
+      checkEnd(life, await restore(volume.disk.powerCut()), [volume]);
+    }
+  } catch (cause) {
+    throw new Error(`seed ${seed}, after ${begun.join(", ")}: ${cause}`, { cause });
+  } finally {
+    await life.end();
+  }
+}

@@ -42,6 +42,7 @@ const PROBES = {
   postgres: ["postgres", "--version"],
   prometheus: ["prometheus", "--version"],
   promtool: ["promtool", "--version"],
+  rclone: ["rclone", "version"],
   strace: ["strace", "-V"],
 } as const;
 

@@ -4,7 +4,7 @@
  */
 import { spawnSync } from "node:child_process";
 import { chmodSync, copyFileSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { delimiter, join } from "node:path";
+import { delimiter, dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { render } from "./helm.ts";
 import { reservePorts } from "./ports.ts";
@@ -127,6 +127,14 @@ export class Pods {
   /** `kubectl exec` in any pod. */
   exec(replicas: number, ...args: readonly string[]): Promise<Ended> {
     return this.#processes.run(args, { env: this.#forCommand(this.#variables(replicas), 0) });
+  }
+
+  /** Returns the directory of a claim, such as `data-tsoracle-0` or `archive-tsoracle-0`. */
+  pathOfClaim(claim: string): string {
+    const pod = Number(claim.at(-1));
+    return claim.startsWith("archive-")
+      ? dirname(this.archiveOf(pod))
+      : (this.#volumes.get(pod) ?? "");
   }
 
   /** The machine of a pod is gone, with what was on it. */

@@ -124,6 +124,9 @@ export async function shareDirectory(life: Deployment, pod: number): Promise<voi
   if (life.prng.chance(0.5)) await stranger.close();
   await life.cluster.pass(1_500);
   await checkArchive(life, pod);
+  await life.cluster.until("the pod says that it is not archived", () =>
+    life.cluster.node(pod).status().archive?.problem?.includes("another cluster"),
+  );
   await stranger.close();
   await mount(own);
 }

@@ -4,7 +4,7 @@ import { guardStorage } from "../../disk/storage-error.ts";
 import { isoTime } from "../../format.ts";
 import type { ArchiveComparison, Inheritance } from "../../recovery/quorum-loss/inheritance.ts";
 import { type Archive, type ArchivePlace, type Base, listBases } from "./bases.ts";
-import { decideAccess, rankArchives } from "./histories.ts";
+import { decideAccess, rankArchives, toIdentity } from "./histories.ts";
 import { listSeen } from "./omissions.ts";
 import { describeRefusal } from "./refusals.ts";
 import { applyArchive, type ReplayedBackup, type ReplayOptions } from "./replay.ts";
@@ -34,10 +34,9 @@ export async function applyFreshest(
       const skipped = failures.map(
         ({ detail }) => `could not use an archive that is at least as fresh: ${detail}`,
       );
-      return {
-        ...result,
-        archived: { ...archived, lines, warnings: [...skipped, ...archived.warnings] },
-      };
+      const overlooked = await describeOverlooked(chosen.newest, others);
+      const warnings = [...skipped, ...overlooked, ...archived.warnings];
+      return { ...result, archived: { ...archived, lines, warnings } };
     } catch (error) {
       if (
         !(error instanceof OracleError) ||
@@ -55,6 +54,18 @@ export async function applyFreshest(
       `the archives end in different clusters, and none of them has replaced all the others: ${reaches.join("; ")}. One may be a drill or another deployment. Specify only the archives of the cluster to restore. Nothing was changed`,
     )
   );
+}
+
+/** Describes the commands of earlier clusters that the history of `newest` has never seen. */
+async function describeOverlooked(newest: Base, archives: readonly Archive[]): Promise<string[]> {
+  const warnings: string[] = [];
+  for (const archive of archives) {
+    const access = decideAccess(toIdentity(newest), archive);
+    if (access.type === "refuse" && access.reason === "lost-changes") {
+      warnings.push(`the archive ${archive.root} ${await describeRefusal(archive, access)}`);
+    }
+  }
+  return warnings;
 }
 
 /** Finds the archives that the cluster which a recovery is about to create could not continue. */

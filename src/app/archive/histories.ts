@@ -122,12 +122,16 @@ export function toHistoryEnd({
   };
 }
 
+/** Returns the identity of the cluster that has written a base. */
+export function toIdentity({ clusterId, history, machines }: Base): Identity {
+  return { clusterId, origins: history?.origins ?? [], seeds: machines.map(({ seed }) => seed) };
+}
+
 function canFollow({ bases, newest }: Candidate, other: Candidate): boolean {
   const { clusterId } = newest;
   if (clusterId === other.newest.clusterId) return true;
   if (!listPredecessors(bases).includes(other.newest.clusterId)) return false;
-  const seeds = newest.machines.map(({ seed }) => seed);
-  const access = decideAccess({ clusterId, origins: newest.history?.origins ?? [], seeds }, other);
+  const access = decideAccess(toIdentity(newest), other);
   if (access.type !== "refuse") return true;
   // A predecessor that ran alongside this cluster may be the real one, and this one a drill.
   const beganMs = bases.find((base) => base.clusterId === clusterId)?.fromMs ?? 0;

@@ -122,6 +122,19 @@ test("a member keeps the commands that a restore has overlooked, until the archi
   expect((await run(`archive assign archive ${"0".repeat(32)}`)).stderr).toContain("TSO_LOCKED");
 });
 
+test("a second restore reports the commands that the first one has overlooked", async () => {
+  await createStaleCopy();
+  renameSync(at("archive"), at("overlooked"));
+  renameSync(at("stale"), at("archive"));
+  await run("import --archive archive --data-dir one --skip 10");
+  await buy("one", "d");
+  const { stdout } = await run(
+    "import --archive overlooked --archive archive --data-dir two --skip 0",
+  );
+  expect(stdout).toMatch(/warning: the archive overlooked has 2 commands .* numbers 2 to 3/);
+  expect(await listOrders("--data-dir two")).toBe("ad");
+});
+
 test("a restore to a command's own time says that it includes the command", async () => {
   await buy("data", "a", "b");
   const { stdout: listed } = await run("tables changes --archive archive --json");

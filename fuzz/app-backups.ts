@@ -9,7 +9,7 @@ import { EXIT, ExitError } from "../src/base/exit-codes.ts";
 import { entryCodec } from "../src/machine/entries.ts";
 import { createState, encodeState, restoreChunk } from "../src/machine/state.ts";
 import { OracleTables } from "../src/oracle/rules/state.ts";
-import { ALONE } from "../src/paxos/node/member-addresses.ts";
+import { ALONE } from "../src/paxos/forming/member-list.ts";
 import { encodeBackup, type StateFile, StateFileReader } from "../src/recovery/backup-file.ts";
 import { firstNode, oracleSnapshot } from "../src/recovery/first-node.ts";
 import { raiseBackup } from "../src/recovery/raise-backup.ts";

@@ -4,7 +4,7 @@ import { nodeDisk } from "../disk/node-disk.ts";
 import { guardStorage } from "../disk/storage-error.ts";
 import type { OriginRow } from "../machine/origins.ts";
 import { OracleTables } from "../oracle/rules/state.ts";
-import { ALONE } from "../paxos/node/member-addresses.ts";
+import { ALONE } from "../paxos/forming/member-list.ts";
 import { buildDirectory, completeDirectory } from "../paxos/storage/offline/new-directory.ts";
 import type { ApplicationState } from "./backup-file.ts";
 import { firstNode, randomId } from "./first-node.ts";

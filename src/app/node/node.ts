@@ -46,6 +46,7 @@ import {
 } from "../feed/changes.ts";
 import { openScan, type Scan } from "../feed/scan.ts";
 import type { MemoryStatus } from "../members/memory.ts";
+import { moveToAddress } from "../members/own-address.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { RevertOptions, RevertResult } from "../revert/result.ts";
 import type { HostedMachine, MachineStatus } from "./hosted-machine.ts";
@@ -190,7 +191,10 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     const failed = withResolvers<unknown>();
     const node = new AppNode<M>(options, world, await openParts(options, world, failed.resolve));
     void failed.promise.then((error) => node.abort(error));
-    node.#moveToAddress().catch((error) => node.abort(error));
+    if (options.address !== undefined) {
+      const context = { timers: world.timers, logger: options.logger };
+      moveToAddress(node.log, options.address, context).catch((error) => node.abort(error));
+    }
     return node;
   }
 
@@ -501,21 +505,6 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
       return value;
     } finally {
       for (const scope of scopes) scope.close();
-    }
-  }
-
-  /** Gives a node that ran alone its new address, so that others can join it. */
-  async #moveToAddress(): Promise<void> {
-    const { address, logger } = this.#options;
-    if (address === undefined) return;
-    for await (const { role } of this.log.leadership()) {
-      const { node: id, members } = this.log.status();
-      if (members.length > 1 || members[0]?.address === address) return;
-      if (role !== "leader") continue;
-      const outcome = await this.log.changeMembers({ type: "set-address", id, address });
-      if (outcome.type === "changed" || this.#phase.status !== "running") return;
-      const reason = "detail" in outcome ? outcome.detail : outcome.type;
-      logger.warn({ event: "address-unchanged" }, `cannot move this node to ${address}: ${reason}`);
     }
   }
 

@@ -8,6 +8,9 @@ import { ADDRESS_LENGTH_MAX, VOTERS_MAX } from "../core/model/configuration.ts";
 import type { Charter } from "./charter.ts";
 import type { ListedNode } from "./messages.ts";
 
+/** A node that runs alone and has no address yet. The top-level domain is reserved. */
+export const ALONE = { id: 1 as NodeId, address: "alone.invalid:1" };
+
 /** A list of nodes: either `1=HOST:PORT,2=HOST:PORT`, as on the command line, or an array. */
 export type PeerList = string | readonly { readonly id: number; readonly address: string }[];
 

@@ -8,6 +8,7 @@ import { nameOption } from "../../base/option-names.ts";
 import type { Configuration, Member, MemberChange } from "../core/model/configuration.ts";
 import type { ChangeRefusal } from "../core/model/effects.ts";
 import type { Charter } from "../forming/charter.ts";
+import { ALONE } from "../forming/member-list.ts";
 import { FORMATS } from "../transport/transport.ts";
 import { type Answer, answerCodec, type JoinQuestion, questionCodec } from "./messages.ts";
 import type { RestrictedOperation } from "./peer-access.ts";
@@ -123,6 +124,10 @@ async function answerJoin(
     certificateFault(question.address) ??
     checkLearnerLimit(member, question);
   if (fault !== undefined) return final(fault);
+  // The learner would store an address at which it can never reach the leader.
+  if (configuration.members.some(({ address }) => address === ALONE.address)) {
+    return again("the leader ran alone or was restored, and has no peer address yet");
+  }
   return add(member, question);
 }
 

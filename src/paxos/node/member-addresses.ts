@@ -1,13 +1,9 @@
 /** Resolves the addresses of the cluster's members, including this node. */
-import type { NodeId } from "../../base/ids.ts";
 import type { Configuration } from "../core/model/configuration.ts";
 import { listOf, sameList } from "../forming/member-list.ts";
 import type { ListedNode } from "../forming/messages.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
 import type { NewAddresses } from "../storage/new-addresses.ts";
-
-/** A node that runs alone and has no address yet. The top-level domain is reserved. */
-export const ALONE = { id: 1 as NodeId, address: "alone.invalid:1" };
 
 /** The version of a cluster's first configuration, whose members are the charter's founders. */
 export const FIRST_VERSION = 1;

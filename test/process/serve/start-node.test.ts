@@ -1,5 +1,5 @@
 /** `startNode` on real directories and ports. */
-import { afterEach, expect, test } from "vitest";
+import { afterEach, expect, onTestFinished, test } from "vitest";
 import {
   type AppNode,
   type Machines,
@@ -10,6 +10,7 @@ import { silentLogger } from "../../../src/base/logger.ts";
 import { v1, v1b, v2 } from "../../support/ledger-releases.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { Processes } from "../../support/processes/server-process.ts";
+import { FaultProxy } from "../../support/wire/fault-proxy.ts";
 
 const processes = new Processes();
 const nodes: Pick<AppNode, "close">[] = [];
@@ -72,6 +73,31 @@ test("a single node continues after a restart, grows by join, and cannot then ru
   expect((await second.oracle.getSeq("records")).start).toBe(3n);
   await first.close();
   await expect(start({ directory, machines })).rejects.toThrow("needs id and peers");
+});
+
+test("a node joins one that ran alone, whose new address is unreachable at first", async () => {
+  const directory = processes.directory();
+  const alone = await start({ directory, machines, init: true });
+  await alone.machines.ledger.issue({ id: 1 });
+  await alone.close();
+  const [peerListen = "", address] = (await reservePorts(2)).map((port) => `127.0.0.1:${port}`);
+  const proxy = await FaultProxy.start(peerListen);
+  onTestFinished(() => proxy.close());
+  proxy.refuse();
+
+  const first = await start({
+    directory,
+    machines,
+    id: 1,
+    peers: `1=${proxy.address}`,
+    peerListen,
+  });
+  const join = { through: peerListen, address };
+  const second = await start({ directory: processes.directory(), machines, join });
+  await expect.poll(() => second.status().problems.join()).toContain("has no peer address yet");
+  proxy.open();
+  expect(await second.machines.ledger.issue({ id: 2 })).toBe(2n);
+  expect(first.status().members[0]?.address).toBe(proxy.address);
 });
 
 test("after a rollback, `done` and later calls name the version that the release lacks", async () => {

@@ -139,7 +139,9 @@ describe("a file of sequences", () => {
     expect(await first).toMatchObject({
       code: 4,
       stdout: "",
-      stderr: expect.stringContaining(`of ${MANY.toLocaleString("en-US")} sequences were set: run the same command again`),
+      stderr: expect.stringContaining(
+        `of ${MANY.toLocaleString("en-US")} sequences were set: run the same command again`,
+      ),
     });
     const again = await processes.serve(directory);
     const { code, stdout } = await seq(from, again.address);

@@ -250,7 +250,8 @@ export function listRanges(bases: readonly Base[], all = bases): readonly TimeRa
 
 /**
  * Returns the range of each base. Serials order the bases, so one can end after its successor only
- * by a wrong clock. It then ends where that successor begins.
+ * by a wrong clock. It then ends where that successor begins. Likewise, a base that seems to begin
+ * before its predecessor begins after that predecessor's end.
  */
 export function correctRanges(bases: readonly Base[]): ReadonlyMap<Base, TimeRange> {
   const ranges = new Map<Base, TimeRange>();
@@ -262,6 +263,13 @@ export function correctRanges(bases: readonly Base[]): ReadonlyMap<Base, TimeRan
     if (fromMs > throughMs) continue;
     successor = { fromMs, throughMs };
     ranges.set(base, successor);
+  }
+  let predecessor: TimeRange | undefined;
+  for (const [base, { fromMs, throughMs }] of [...ranges].reverse()) {
+    if (predecessor !== undefined && fromMs < predecessor.fromMs) {
+      ranges.set(base, { fromMs: Math.min(predecessor.throughMs + 1, throughMs), throughMs });
+    }
+    predecessor = ranges.get(base);
   }
   return ranges;
 }

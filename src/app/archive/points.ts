@@ -7,7 +7,14 @@ import type { Disk } from "../../disk/disk.ts";
 import { isoTime } from "../../format.ts";
 import { type Cursor, formatCursor, parseCursor } from "../../machine/feed.ts";
 import type { Pace } from "../calls/reads.ts";
-import { type Base, type BaseMachine, correctRanges, findLostFile, formatRanges } from "./bases.ts";
+import {
+  type Base,
+  type BaseMachine,
+  correctRanges,
+  findLostFile,
+  formatRanges,
+  type TimeRange,
+} from "./bases.ts";
 import { type ArchivedChange, type Chain, openBaseChain, readChain, readIntact } from "./chain.ts";
 import { omitDetours } from "./histories.ts";
 
@@ -191,19 +198,28 @@ async function listCovering(
   for (const [at, base] of bases.entries()) {
     const { fromMs, throughMs } = ranges.get(base) ?? base;
     const isInRange = fromMs <= ms && (ms <= throughMs || at === bases.length - 1);
-    const isSuccessor = at > 0 && covering.at(-1) === bases[at - 1];
-    if (isInRange || (isSuccessor && (await beginsBy(disk, root, base, ms)))) covering.push(base);
+    if (isInRange) {
+      covering.push(base);
+    } else if (at > 0 && covering.at(-1) === bases[at - 1]) {
+      const before = { fromMs: covering[0]?.fromMs ?? 0, throughMs: ms };
+      if (await beginsWithin(disk, root, base, before)) covering.push(base);
+    }
   }
   return covering;
 }
 
-/** Whether the first command of any machine after a base's backup is dated `ms` or earlier. */
-async function beginsBy(disk: Disk, root: string, base: Base, ms: number): Promise<boolean> {
+/** Whether the first command of any machine after a base's backup is dated within a range. */
+async function beginsWithin(
+  disk: Disk,
+  root: string,
+  base: Base,
+  { fromMs, throughMs }: TimeRange,
+): Promise<boolean> {
   for (const machine of base.machines) {
     const first = await readIntact(openBaseChain(disk, root, machine)).next();
-    if (!first.done && first.value.item.type === "command" && first.value.item.nowMs <= ms) {
-      return true;
-    }
+    if (first.done || first.value.item.type !== "command") continue;
+    const { nowMs } = first.value.item;
+    if (fromMs <= nowMs && nowMs <= throughMs) return true;
   }
   return false;
 }

@@ -8,9 +8,11 @@ import { counted, isoTime } from "../../format.ts";
 import {
   type Cursor,
   findHead,
+  findOldest,
   formatCursor,
   hasCursor,
   itemCodec,
+  readItem,
   readNewest,
 } from "../../machine/feed.ts";
 import { encodeState, type MachineState, openRows } from "../../machine/state.ts";
@@ -251,6 +253,10 @@ class ArchiveReplay {
     const feed = openRows(reader.state, FEED_TABLE).clone();
     const last = findLastCommand(name, feed);
     if (last !== undefined) this.#refuseLaterBackup(last.item.nowMs);
+    if (this.#until.type === "time" && target !== undefined) {
+      // A slow clock can have dated the backup and its last command before its other commands.
+      this.#refuseLaterBackup(findLatestTime(feed, target.throughMs));
+    }
     const from = findHead(feed);
     const listed = base?.machines.find((each) => each.name === name);
     const fileEnd = { clusterId: application.clusterId, machine: name, seed, from };
@@ -312,6 +318,18 @@ class ArchiveReplay {
 }
 
 /** Returns the newest change, if that is a command which the feed has retained. */
+/** Returns the latest time of a retained command. Only a fast clock dates one after `endMs`. */
+function findLatestTime(feed: Rows, endMs: number): number {
+  let latestMs = 0;
+  let stored = readItem(feed, findOldest(feed));
+  while (stored !== undefined) {
+    const item = itemCodec.decode(stored.bytes);
+    if (item.type === "command" && item.nowMs <= endMs) latestMs = Math.max(latestMs, item.nowMs);
+    stored = readItem(feed, stored.cursor);
+  }
+  return latestMs;
+}
+
 function findLastCommand(machine: string, feed: Rows): NamedCommand | undefined {
   const bytes = readNewest(feed);
   const item = bytes && itemCodec.decode(bytes);

@@ -12,7 +12,7 @@ import {
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { defineMachine, restoreBackup, startNode, table } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
 import { unpack } from "../../support/disk/unpack.ts";
@@ -40,10 +40,10 @@ afterEach(() => processes.end());
 const at = (name: string) => join(cwd, name);
 const locate = (path: string) => fileURLToPath(new URL(`../../../${path}`, import.meta.url));
 const run = (line: string) => runInProcess(line.split(" "), { cwd });
-const start = (data: string, archive = "archive") =>
+const start = (data: string) =>
   startNode({
     directory: at(data),
-    archive: { directory: at(archive) },
+    archive: { directory: at("archive") },
     machines: { shop },
     init: true,
     logger: silentLogger,
@@ -147,6 +147,30 @@ test("a restore to a command's own time says that it includes the command", asyn
   );
   expect(stdout).toMatch(new RegExp(`warning: buy ran exactly .*${first.cursor}`));
   expect(stdout).toContain(`first omitted command: buy of machine shop, ${second.cursor}`);
+});
+
+test("a backup that a slow clock has dated does not restore a time before its commands", async () => {
+  await buy("data", "a");
+  const until = new Date();
+  await using node = await start("data");
+  await node.machines.shop.buy("b");
+  const slowClock = vi.spyOn(Date, "now").mockReturnValue(Date.now() - 86_400_000);
+  onTestFinished(() => slowClock.mockRestore());
+  await node.machines.shop.buy("c");
+  await node.backup(at("file"));
+  slowClock.mockRestore();
+  await node.machines.shop.buy("d");
+  await waitForArchive(node);
+  await node.close();
+  await expect(
+    restoreBackup({
+      file: at("file"),
+      archive: at("archive"),
+      until,
+      directory: at("new"),
+      skip: 0,
+    }),
+  ).rejects.toThrow(`cannot restore ${until.toISOString()}`);
 });
 
 test("a short copy is refused, and restores through the last whole record on request", async () => {

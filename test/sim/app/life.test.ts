@@ -9,6 +9,10 @@ test.each(seeds)("whatever reports success agrees with the model, with seed %i",
   simulateLife(seed),
 );
 
+test("a base that a slow clock has dated does not hide an earlier history", SEEDED, () =>
+  simulateLife(1937),
+);
+
 const COMBINATIONS: readonly (readonly [string, readonly Action[]])[] = [
   ["a clock jump neither prunes nor prolongs a base", ["migrate", "turn a clock", "age"]],
   ["a restore follows one history, and repairs a copy", ["add a machine", "restore a point"]],

@@ -250,8 +250,8 @@ export function listRanges(bases: readonly Base[], all = bases): readonly TimeRa
 
 /**
  * Returns the range of each base. Serials order the bases, so one can end after its successor only
- * by a wrong clock. It then ends where that successor begins. Likewise, a base that seems to begin
- * before its predecessor begins after that predecessor's end.
+ * by a wrong clock. It then ends where that successor begins. The range of a base with a
+ * contradicted start is only its end.
  */
 export function correctRanges(bases: readonly Base[]): ReadonlyMap<Base, TimeRange> {
   const ranges = new Map<Base, TimeRange>();
@@ -262,16 +262,18 @@ export function correctRanges(bases: readonly Base[]): ReadonlyMap<Base, TimeRan
       successor && base.throughMs > successor.throughMs ? successor.fromMs : base.throughMs;
     if (fromMs > throughMs) continue;
     successor = { fromMs, throughMs };
-    ranges.set(base, successor);
-  }
-  let predecessor: TimeRange | undefined;
-  for (const [base, { fromMs, throughMs }] of [...ranges].reverse()) {
-    if (predecessor !== undefined && fromMs < predecessor.fromMs) {
-      ranges.set(base, { fromMs: Math.min(predecessor.throughMs + 1, throughMs), throughMs });
-    }
-    predecessor = ranges.get(base);
+    const isStartKnown = findContradiction(bases, base) === undefined;
+    ranges.set(base, { fromMs: isStartKnown ? fromMs : throughMs, throughMs });
   }
   return ranges;
+}
+
+/** Returns an older base that begins within the range of `base`, which takes a wrong clock. */
+export function findContradiction(bases: readonly Base[], base: Base): Base | undefined {
+  return bases.find(
+    ({ serial, fromMs }) =>
+      serial < base.serial && base.fromMs < fromMs && fromMs <= base.throughMs,
+  );
 }
 
 export function formatRanges(bases: readonly Base[]): string {

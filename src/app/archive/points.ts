@@ -11,6 +11,7 @@ import {
   type Base,
   type BaseMachine,
   correctRanges,
+  findContradiction,
   findLostFile,
   formatRanges,
   type TimeRange,
@@ -186,7 +187,10 @@ async function findChange(
   return undefined;
 }
 
-/** Returns the bases whose range has a time, and their successors that have an earlier command. */
+/**
+ * Returns the bases whose range has a time. Their successors, and bases with a contradicted start,
+ * count too if they have an earlier command.
+ */
 async function listCovering(
   disk: Disk,
   root: string,
@@ -200,9 +204,13 @@ async function listCovering(
     const isInRange = fromMs <= ms && (ms <= throughMs || at === bases.length - 1);
     if (isInRange) {
       covering.push(base);
-    } else if (at > 0 && covering.at(-1) === bases[at - 1]) {
-      const before = { fromMs: covering[0]?.fromMs ?? 0, throughMs: ms };
-      if (await beginsWithin(disk, root, base, before)) covering.push(base);
+      continue;
+    }
+    const isSuccessor = at > 0 && covering.at(-1) === bases[at - 1];
+    if (!isSuccessor && ms > throughMs) continue;
+    const older = isSuccessor ? covering[0] : findContradiction(bases, base);
+    if (older && (await beginsWithin(disk, root, base, { fromMs: older.fromMs, throughMs: ms }))) {
+      covering.push(base);
     }
   }
   return covering;

@@ -158,16 +158,18 @@ async function checkCursor(life: Deployment, disk: FaultyDisk, volume: Volume): 
   const restored = await restore(disk, formatCursor(cursor));
   const isAfter = (event: Event) =>
     event === first || (first.kind === "put" && event.fromMs > first.throughMs);
+  const [, version] = /is the migration to version (\d+)/.exec(restored.warnings.join()) ?? [];
+  const named = events.find(({ kind, id }) => kind === "migration" && id === -Number(version));
   const included = findIncluded(
-    events.filter((event) => !isAfter(event)),
+    events.filter((event) => !isAfter(event) && event !== named),
     restored.readTable,
   );
   const missing = events.filter(
     (each) => each.throughMs < first.fromMs && !included.includes(each),
   );
-  const isNamed =
-    missing[0]?.kind === "migration" && /is the migration/.test(restored.warnings.join());
-  if (!isNamed) assert.deepEqual(missing, [], "a restore has every command before its cursor");
+  if (missing[0] !== named) {
+    assert.deepEqual(missing, [], "a restore has every command before its cursor");
+  }
   checkNumbers(life, restored, included, [volume]);
 }
 

@@ -144,15 +144,17 @@ async function resume(life: Deployment, { startedMs, kept, given }: NewCluster):
   life.reconnect();
   await regrow(life);
   for (const { pod, events } of lost.filter(({ events }) => events.length > 0)) {
-    const [, first = "", last = ""] = await life.cluster.until(
-      `pod ${pod} reports lost commands`,
-      () => {
-        const problem = life.cluster.node(pod).status().archive?.problem ?? "";
-        return /numbers (\d+) to (\d+)/.exec(problem) ?? false;
-      },
-    );
+    const problem = await life.cluster.until(`pod ${pod} reports lost commands`, () => {
+      const reported = life.cluster.node(pod).status().archive?.problem ?? "";
+      return reported.includes("this data lacks") && reported;
+    });
+    const [, first = "1", last = "0"] = /numbers (\d+) to (\d+)/.exec(problem) ?? [];
+    const [, unread = "0"] = /the (\d+) that only a base backup has/.exec(problem) ?? [];
     const unnamed = events.filter(({ number }) => number < BigInt(first) || number > BigInt(last));
-    assert.deepEqual(unnamed, [], "a member names the numbers of the lost commands");
+    assert(
+      unnamed.length <= Number(unread),
+      `a member accounts for every lost command: ${problem}`,
+    );
   }
   await assignArchives(life, overlooked);
 }

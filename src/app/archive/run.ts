@@ -236,7 +236,7 @@ export class ArchiveRun {
     if (base === undefined) return;
     const hasEnded = isBroken(base, flushed);
     // A restore stops at a migration, so the range must not include any later time.
-    const times = hasEnded ? undefined : this.#findTimes(flushed.confirmed);
+    const times = hasEnded ? undefined : this.#findTimes(base, flushed.confirmed);
     const next = {
       ...base,
       ...times,
@@ -259,14 +259,17 @@ export class ArchiveRun {
     }
     this.#began = { wallMs: base.fromMs, at: this.#parts.timers.now() };
     const machines = extendMachines(base, flushed.ends, files);
-    await this.#save({ ...base, machines, ...this.#findTimes(flushed.confirmed) });
+    await this.#save({ ...base, machines, ...this.#findTimes(base, flushed.confirmed) });
   }
 
   /** Returns the range of the current base. Both ends follow a wall clock that is corrected. */
-  #findTimes(now: Moment | undefined): TimeRange | undefined {
+  #findTimes(base: Base, now: Moment | undefined): TimeRange | undefined {
     if (now === undefined) return undefined;
     const { wallMs, at } = this.#began;
-    const correctedMs = Math.max(0, now.wallMs - Math.max(0, Math.floor(now.at - at)));
+    const measuredMs = Math.max(0, now.wallMs - Math.max(0, Math.floor(now.at - at)));
+    // Rounding and drift must not withdraw a start that the status has reported.
+    const isSteady = Math.abs(measuredMs - base.fromMs) <= CLOCK_STEP_MS;
+    const correctedMs = isSteady ? Math.min(base.fromMs, now.wallMs) : measuredMs;
     const fromMs =
       correctedMs < wallMs - CLOCK_STEP_MS ? correctedMs : Math.min(wallMs, now.wallMs);
     return { fromMs, throughMs: now.wallMs };

@@ -9,10 +9,13 @@ test.each(seeds)("whatever reports success agrees with the model, with seed %i",
   simulateLife(seed),
 );
 
-test.each([
-  ["a base that a slow clock has dated does not hide an earlier history", 1937],
-  ["the corrected start of a base stays restorable", 11144],
-])("%s", SEEDED, (_, seed) => simulateLife(seed));
+test("a base that a slow clock has dated does not hide an earlier history", SEEDED, () =>
+  simulateLife(1937),
+);
+
+test("rounding does not withdraw the corrected start of a base", SEEDED, () =>
+  simulateLife(11144, ["turn a clock", "damage a file", "revert"]),
+);
 
 const COMBINATIONS: readonly (readonly [string, readonly Action[]])[] = [
   ["a clock jump neither prunes nor prolongs a base", ["migrate", "turn a clock", "age"]],

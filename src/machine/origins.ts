@@ -15,7 +15,7 @@ export interface Origin {
   readonly parentId: string;
   /** The last change of each feed that this cluster has inherited. */
   readonly from: readonly FeedPosition[];
-  /** What the restore found in its archives. Whatever it left out of that was reported then. */
+  /** The ends of the histories that the restore read. It has reported any omission up to them. */
   readonly seen: readonly HistoryEnd[];
 }
 

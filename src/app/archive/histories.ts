@@ -5,7 +5,7 @@
 import type { FeedPosition, HistoryEnd, Origin } from "../../machine/origins.ts";
 import type { Base } from "./bases.ts";
 
-/** What a cluster knows about itself. */
+/** The ID, ancestry and feeds of a cluster. */
 export interface Identity {
   readonly clusterId: string;
   /** The origins of this cluster and of its ancestors. */

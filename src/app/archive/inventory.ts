@@ -1,4 +1,4 @@
-/** What a node knows about the bases in its archive: which are complete, and which have expired. */
+/** Tracks which bases of a node's archive are complete, and prunes the expired ones. */
 import { OracleError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { PeerTimers } from "../../timers.ts";

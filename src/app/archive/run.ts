@@ -79,7 +79,7 @@ interface Breaks {
   readonly unfedRounds: number;
 }
 
-/** What one step has made durable. */
+/** The durable result of one step. */
 interface Flushed extends Breaks {
   readonly ends: Ends;
   readonly written: Files;

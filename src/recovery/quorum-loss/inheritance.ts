@@ -1,4 +1,4 @@
-/** What the machines of a recovered cluster inherit, and how that compares with the archives. */
+/** The origins that a recovered cluster inherits, and their comparison with the archives. */
 import {
   combineOrigins,
   createOriginRow,

@@ -4,6 +4,7 @@ import { OracleError } from "../../base/errors.ts";
 import { EXIT, ExitError } from "../../base/exit-codes.ts";
 import type { CallLimits } from "../../client/limits.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
+import { encodeBackup } from "../../recovery/backup-file.ts";
 
 /** The result of `node.backup`. */
 export interface BackupResult {
@@ -42,7 +43,6 @@ export async function writeBackup(
 }
 
 async function openBackup(log: PaxosNode, limits: CallLimits): Promise<AsyncIterable<Uint8Array>> {
-  const { encodeBackup } = await import("../../recovery/backup-file.ts");
   // The operator must account for everything after this time, so it precedes the snapshot.
   const exportedAtMs = Date.now();
   const { slot: entry, chunks } = await log.snapshot(limits);

@@ -8,6 +8,7 @@ import { findHead } from "../../machine/feed.ts";
 import { createState, type MachineState, restoreBookkeeping } from "../../machine/state.ts";
 import { FEED_TABLE } from "../../machine/tables/catalog.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
+import { encodeBackup } from "../../recovery/backup-file.ts";
 import { BACKUP_LIMITS } from "./backup.ts";
 import {
   BASES_FOLDER,
@@ -52,7 +53,6 @@ export class BaseStore {
   /** Writes a backup file, and finds the ends of the feeds of the named machines in it. */
   async writeBackup(names: readonly string[], signal: AbortSignal): Promise<WrittenBackup> {
     const { disk, log, clock } = this.#parts;
-    const { encodeBackup } = await import("../../recovery/backup-file.ts");
     const serial = (await findLastSerial(disk, this.#directory)) + 1;
     const exportedAtMs = Math.floor(clock());
     const { slot: entry, chunks } = await log.snapshot({ ...BACKUP_LIMITS, signal });

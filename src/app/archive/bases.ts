@@ -11,6 +11,7 @@ import { encodeSnapshot, SnapshotReader } from "../../disk/snapshot-format.ts";
 import { DATE_MS_MAX, isoTime } from "../../format.ts";
 import type { Cursor } from "../../machine/feed.ts";
 import { type Origin, originShape } from "../../machine/origins.ts";
+import { StateFileReader } from "../../recovery/backup-file.ts";
 import { hasSize, type SegmentFile } from "./segment-writer.ts";
 import { cursorShape, seedShape } from "./segments.ts";
 
@@ -209,7 +210,6 @@ export async function* streamBackup(
 
 /** Reads and verifies the backup file of a base. @throws OracleError TSO_WRONG_FORMAT */
 export async function readBaseBackup(disk: Disk, root: string, base: Base) {
-  const { StateFileReader } = await import("../../recovery/backup-file.ts");
   const path = toBasePath(root, base.serial, "backup");
   const reader = new StateFileReader({
     keepsMachines: true,

@@ -49,6 +49,11 @@ export class Inventory {
     return Math.ceil(this.#parts.timers.now() - this.#runningSince);
   }
 
+  /** The running time since the newest base began, which is when its predecessor ended. */
+  get newestAgeMs(): number {
+    return this.runningMs - (this.bases.at(-2)?.history?.runningMs ?? 0);
+  }
+
   /** Reads the bases. If that fails, there are none, because nothing can be restored. */
   async load(): Promise<void> {
     try {

@@ -317,7 +317,6 @@ class ArchiveReplay {
   }
 }
 
-/** Returns the newest change, if that is a command which the feed has retained. */
 /** Returns the latest time of a retained command. Only a fast clock dates one after `endMs`. */
 function findLatestTime(feed: Rows, endMs: number): number {
   let latestMs = 0;
@@ -330,6 +329,7 @@ function findLatestTime(feed: Rows, endMs: number): number {
   return latestMs;
 }
 
+/** Returns the newest change, if that is a command which the feed has retained. */
 function findLastCommand(machine: string, feed: Rows): NamedCommand | undefined {
   const bytes = readNewest(feed);
   const item = bytes && itemCodec.decode(bytes);

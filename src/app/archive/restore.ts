@@ -10,6 +10,7 @@ import { integerOption } from "../../base/options.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { DAY_MS, HOUR_MS } from "../../format.ts";
 import { LIMIT_RANGES } from "../../oracle/rules/limits.ts";
+import { StateFileReader } from "../../recovery/backup-file.ts";
 import type { GrantedSince } from "../../recovery/plan.ts";
 import type { ApplicationBackup } from "../../recovery/restore-application.ts";
 import type { OptionNames } from "../../unknown-options.ts";
@@ -111,7 +112,6 @@ async function readLatest({ file, archive, until }: RestoreOptions): Promise<App
 }
 
 async function readBackupFile(file: string) {
-  const { StateFileReader } = await import("../../recovery/backup-file.ts");
   const { streamFile } = await import("../../recovery/backup-sections.ts");
   // A pipe can be read only once. If the file is missing, reading it reports the error.
   const found = await stat(file).catch(() => undefined);

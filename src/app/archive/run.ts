@@ -27,8 +27,8 @@ import {
   type BaseMachine,
   type ConsumerCursor,
   listSerials,
-  type TimeRange,
 } from "./bases.ts";
+import { Dating, type Moment } from "./dating.ts";
 import { type ArchivedMachine, FeedCopier } from "./feed-copier.ts";
 import type { Inventory } from "./inventory.ts";
 import { type SegmentFile, SegmentWriter, type SegmentWriterParts } from "./segment-writer.ts";
@@ -89,12 +89,6 @@ interface Flushed extends Breaks {
   readonly confirmed: Moment | undefined;
 }
 
-/** Simultaneous readings of the wall clock and the monotonic clock. */
-interface Moment {
-  readonly wallMs: number;
-  readonly at: number;
-}
-
 /** A base whose backup is being written. */
 interface NextBase {
   readonly files: Files;
@@ -111,9 +105,6 @@ const CHANGES_BYTES_MIN = 16 * 1024 * 1024;
 /** The delay before a failed base is retried, because each attempt takes a snapshot of the node. */
 const BASE_RETRY = { baseMs: 1_000, maxMs: 60_000 };
 
-/** The difference between the two clocks from which the wall clock counts as having been set. */
-const CLOCK_STEP_MS = 1_000;
-
 export class ArchiveRun {
   readonly #root: string;
   readonly #parts: ArchiveRunParts;
@@ -122,8 +113,7 @@ export class ArchiveRun {
   readonly #closed = new AbortController();
   /** The base that the segments continue. */
   #base: Base | undefined;
-  /** The `fromMs` with which this run found that base, and when it did. */
-  #began: Moment = { wallMs: 0, at: 0 };
+  readonly #dating = new Dating();
   #next: NextBase | undefined;
   readonly #backoff = new Backoff(BASE_RETRY);
   #retryAt = 0;
@@ -161,7 +151,7 @@ export class ArchiveRun {
         archivedEnds.set(machine, await writer.findEnd().catch(ignoreDamage));
       }
       this.#base = newest !== undefined && this.#canContinue(newest) ? newest : undefined;
-      this.#began = { wallMs: newest?.fromMs ?? 0, at: timers.now() };
+      this.#dating.begin({ wallMs: newest?.fromMs ?? 0, at: timers.now() });
       for (const [machine, writer] of writers) {
         const { rows, seed } = openStoredFeed(machine);
         // Records after `through` are not part of the base, so they are written again.
@@ -184,13 +174,14 @@ export class ArchiveRun {
    * @throws OracleError TSO_CURSOR_LOST or TSO_STORAGE, or an error of the disk
    */
   async step(isLast: boolean): Promise<StepResult> {
-    if (this.#needsBase()) await this.#beginBase();
     // A backup that completes later could be ahead of the cursors that the flush captures.
     const completed = this.#next?.backup;
     const confirmed = await this.#confirm();
     const feeds = this.#streams.map(({ machine, seed }) => ({ name: machine.name, seed }));
     if (!this.#hasSameFeeds(feeds)) return { status: "feeds-changed" };
 
+    // A lagging node's backup would lack commands from long before its date.
+    if (confirmed !== undefined && this.#needsBase(confirmed)) await this.#beginBase();
     const flushed = await this.#flush(confirmed);
     await this.#extendBase(flushed, isLast || completed !== undefined);
     // Without a quorum, the backup may lack commands that were acknowledged before its time.
@@ -236,7 +227,9 @@ export class ArchiveRun {
     if (base === undefined) return;
     const hasEnded = isBroken(base, flushed);
     // A restore stops at a migration, so the range must not include any later time.
-    const times = hasEnded ? undefined : this.#findTimes(base, flushed.confirmed);
+    const times = hasEnded
+      ? undefined
+      : flushed.confirmed && this.#dating.findRange(base, flushed.confirmed);
     const next = {
       ...base,
       ...times,
@@ -257,22 +250,10 @@ export class ArchiveRun {
     if (isBroken(base, flushed) || !this.#hasSameFeeds(base.machines)) {
       return this.#store.removeBackup(base.serial);
     }
-    this.#began = { wallMs: base.fromMs, at: this.#parts.timers.now() };
+    this.#dating.begin({ wallMs: base.fromMs, at: this.#parts.timers.now() });
     const machines = extendMachines(base, flushed.ends, files);
-    await this.#save({ ...base, machines, ...this.#findTimes(base, flushed.confirmed) });
-  }
-
-  /** Returns the range of the current base. Both ends follow a wall clock that is corrected. */
-  #findTimes(base: Base, now: Moment | undefined): TimeRange | undefined {
-    if (now === undefined) return undefined;
-    const { wallMs, at } = this.#began;
-    const measuredMs = Math.max(0, now.wallMs - Math.max(0, Math.floor(now.at - at)));
-    // Rounding and drift must not withdraw a start that the status has reported.
-    const isSteady = Math.abs(measuredMs - base.fromMs) <= CLOCK_STEP_MS;
-    const correctedMs = isSteady ? Math.min(base.fromMs, now.wallMs) : measuredMs;
-    const fromMs =
-      correctedMs < wallMs - CLOCK_STEP_MS ? correctedMs : Math.min(wallMs, now.wallMs);
-    return { fromMs, throughMs: now.wallMs };
+    const times = flushed.confirmed && this.#dating.findRange(base, flushed.confirmed);
+    await this.#save({ ...base, machines, ...times });
   }
 
   #describeHistory(unfedRounds: number): BaseHistory {
@@ -321,6 +302,7 @@ export class ArchiveRun {
   async #confirm(): Promise<Moment | undefined> {
     const { reads, clock, timers } = this.#parts;
     const now = { wallMs: Math.floor(clock()), at: timers.now() };
+    this.#dating.observe(now);
     try {
       return await reads.startLoop(() => now, { deadlineMs: BARRIER_MS, signal: undefined });
     } catch (error) {
@@ -329,19 +311,19 @@ export class ArchiveRun {
     }
   }
 
-  #needsBase(): boolean {
-    const { timers, clock, keepMs } = this.#parts;
-    if (this.#next !== undefined || timers.now() < this.#retryAt) return false;
+  #needsBase(now: Moment): boolean {
+    const { inventory, keepMs } = this.#parts;
+    if (this.#next !== undefined || now.at < this.#retryAt) return false;
     // The first activation would end the run before the base is complete.
     if (this.#streams.length === 0 && this.#parts.machines.length > 0) return false;
     if (this.#base === undefined) return true;
-    const { machines, bytes, fromMs } = this.#base;
+    const { machines, bytes } = this.#base;
     const changed = machines
       .flatMap(({ files }) => files)
       .reduce((sum, each) => sum + each.bytes, 0);
     if (changed > Math.max(bytes, CHANGES_BYTES_MIN)) return true;
     // Without a later base, nothing of this one could ever be pruned.
-    return clock() - fromMs > keepMs;
+    return this.#dating.isDue(inventory.newestAgeMs, keepMs, now);
   }
 
   /**

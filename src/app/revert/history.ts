@@ -12,6 +12,7 @@ import { type Chunk, decodeChunk } from "../../machine/state.ts";
 import { decodeKey, type Position } from "../../machine/tables/keys.ts";
 import { type Rows, toStoredRow } from "../../machine/tables/rows.ts";
 import { decodeWrites, type Write } from "../../machine/tables/writes.ts";
+import { decodeBackupHead } from "../../recovery/backup-file.ts";
 import type { PeerTimers } from "../../timers.ts";
 import { type Base, listBases, streamBackup, toBasePath } from "../archive/bases.ts";
 import { openBaseChain, readChain, refuseArchive } from "../archive/chain.ts";
@@ -165,7 +166,6 @@ async function streamBase(
   { base, machine }: Located,
   onChunk: (chunk: Chunk) => void,
 ): Promise<void> {
-  const { decodeBackupHead } = await import("../../recovery/backup-file.ts");
   const ignore = (): void => undefined;
   const stage = (): RestoreSink => ({
     write: (bytes) => onChunk(decodeChunk(bytes)),

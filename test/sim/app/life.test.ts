@@ -13,8 +13,12 @@ test("a base that a slow clock has dated does not hide an earlier history", SEED
   simulateLife(1937),
 );
 
-test("rounding does not withdraw the corrected start of a base", SEEDED, () =>
-  simulateLife(11144, ["turn a clock", "damage a file", "revert"]),
+test("a second clock jump does not withdraw the times of a base", SEEDED, () =>
+  simulateLife(11144),
+);
+
+test("a lagging node takes no base that a short copy would misdate", SEEDED, () =>
+  simulateLife(21933),
 );
 
 const COMBINATIONS: readonly (readonly [string, readonly Action[]])[] = [

@@ -363,6 +363,7 @@ describe("a restore", () => {
   test("to a migration's cursor keeps the earlier commands of the other machines", async () => {
     await using run = await start({ nodes: 3 });
     const { cluster, disk } = run;
+    await cluster.until("there is a base", () => cluster.node(1).status().archive?.ranges[0]);
     await run.put("a", 1);
     await run.put("b", 2);
     for (const id of cluster.ids) {

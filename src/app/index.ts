@@ -112,4 +112,6 @@ export {
   startNode,
 } from "./node/node.ts";
 export type { AppOracleOptions, Machines, NodeOptions } from "./node/options.ts";
+export type { RowCorrection } from "./revert/corrected-rows.ts";
+export type { CorrectOptions, CorrectResult } from "./revert/corrections.ts";
 export type { RevertConflict, RevertOptions, RevertResult } from "./revert/result.ts";

@@ -1,12 +1,16 @@
 /** Changes the tables of a replica, together with their indexes and the feed. */
+
+import { isAttributed } from "./attribution.ts";
 import { isBookkeeping } from "./built-ins/built-ins.ts";
 import {
   appendItem,
   type CommandItem,
+  type Cursor,
   createFeed,
   type FeedItem,
   itemCodec,
   trimFeed,
+  trimThrough,
 } from "./feed.ts";
 import type { Migration } from "./round.ts";
 import { type MachineState, openRows } from "./state.ts";
@@ -18,13 +22,15 @@ import { decodeWrites } from "./tables/writes.ts";
 /** Applies a command that has returned, except for its numbers. */
 export function applyCommand(state: MachineState, call: CommandItem): void {
   applyWrites(state, call.writes);
+  state.isAudited ||= isAttributed(call);
   if (state.catalog.feed !== undefined && isChange(call)) {
     publish(state, { type: "command", ...call });
   }
 }
 
 /** Whether a feed gets an item for a command that has returned. */
-export function isChange({ command, writes, numbers }: CommandItem): boolean {
+export function isChange({ command, writes, numbers, reverts }: CommandItem): boolean {
+  if (reverts !== undefined) return true;
   return writes.length + numbers.length > 0 && !isBookkeeping(command);
 }
 
@@ -60,6 +66,12 @@ export function applyCatalog(state: MachineState, next: Catalog): void {
   if (next.feed === undefined) state.tables.delete(FEED_TABLE);
   else if (feed === undefined) state.tables.set(FEED_TABLE, createFeed(next.feed.seed));
   else trimFeed(openRows(state, FEED_TABLE), next.feed.retentionBytes);
+}
+
+export function applyExpiry(state: MachineState, through: Cursor): void {
+  const rows = state.tables.get(FEED_TABLE);
+  state.isAudited = true;
+  if (rows !== undefined) trimThrough(rows, through);
 }
 
 export function applyWrites(

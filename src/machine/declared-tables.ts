@@ -34,8 +34,9 @@ const MARK = "#tables=";
  */
 const GROUPS_MAX = 16;
 
+/** Removes the record, and the other marks of the library. No command or feature begins with `#`. */
 export function removeRecord({ version, commands }: Capabilities): Capabilities {
-  return { version, commands: commands.filter((name) => !name.startsWith(MARK)) };
+  return { version, commands: commands.filter((name) => !name.startsWith("#")) };
 }
 
 /**

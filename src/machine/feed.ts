@@ -6,9 +6,10 @@
  */
 import { crc32 } from "node:zlib";
 import {
-  createCodec,
+  createFormatsCodec,
   list,
   record,
+  type Shape,
   text,
   u64,
   union,
@@ -16,12 +17,14 @@ import {
   whole,
 } from "../base/encoding/shape.ts";
 import { OracleError } from "../base/errors.ts";
-import { allocatedShape, type CallEffects } from "./round.ts";
+import { type Attribution, attributionFields, type Cursor, isAttributed } from "./attribution.ts";
+import { allocatedShape } from "./numbers.ts";
+import type { CallEffects } from "./round.ts";
 import { Rows, toRowBytes, toStoredRow } from "./tables/rows.ts";
 
 export type CommandItem = Pick<
   CallEffects,
-  "command" | "timestamp" | "nowMs" | "numbers" | "writes"
+  "command" | "timestamp" | "nowMs" | "numbers" | "writes" | keyof Attribution
 >;
 
 export type FeedItem =
@@ -29,10 +32,7 @@ export type FeedItem =
   /** A migration, whose writes are not in the feed. */
   | { readonly type: "migration"; readonly version: number };
 
-export interface Cursor {
-  readonly position: number;
-  readonly hash: number;
-}
+export type { Cursor };
 
 export interface StoredItem {
   readonly cursor: Cursor;
@@ -40,22 +40,29 @@ export interface StoredItem {
   readonly bytes: Uint8Array;
 }
 
-export const itemCodec = createCodec(
-  "an item of a change feed",
-  1,
-  union<FeedItem, "type">("type", {
-    command: [
-      1,
-      record<CommandItem>({
-        command: text,
-        timestamp: u64,
-        nowMs: whole(),
-        numbers: list(allocatedShape),
-        writes: viewedBytes,
-      }),
-    ],
+const commandFields = {
+  command: text,
+  timestamp: u64,
+  nowMs: whole(),
+  numbers: list(allocatedShape),
+  writes: viewedBytes,
+};
+
+function createItemShape(command: Shape<CommandItem>): Shape<FeedItem> {
+  return union<FeedItem, "type">("type", {
+    command: [1, command],
     migration: [2, record({ version: whole() })],
-  }),
+  });
+}
+
+/** The codec of items. The format depends only on the item, because cursors hash its bytes. */
+export const itemCodec = createFormatsCodec(
+  "an item of a change feed",
+  new Map([
+    [1, createItemShape(record<Omit<CommandItem, keyof Attribution>>(commandFields))],
+    [2, createItemShape(record<CommandItem>({ ...commandFields, ...attributionFields }))],
+  ]),
+  (item) => (item.type === "command" && isAttributed(item) ? 2 : 1),
 );
 
 const HASH_LENGTH = 8;
@@ -79,16 +86,31 @@ export function appendItem(rows: Rows, bytes: Uint8Array, retentionBytes: number
 }
 
 export function trimFeed(rows: Rows, retentionBytes: number): void {
-  while (rows.size > 1 && measureFeed(rows) > retentionBytes) {
-    const { position } = toCursor(rows.entries());
-    rows.set(position, undefined);
-    rows.set(position + 1, rows.get(position + 1)?.slice(0, HASH_LENGTH));
-  }
+  while (rows.size > 1 && measureFeed(rows) > retentionBytes) dropOldest(rows);
+}
+
+/** Drops the items up to and including `cursor`, if the feed has it. */
+export function trimThrough(rows: Rows, cursor: Cursor): void {
+  if (!hasCursor(rows, cursor)) return;
+  while (findOldest(rows).position < cursor.position) dropOldest(rows);
+}
+
+function dropOldest(rows: Rows): void {
+  const { position } = toCursor(rows.entries());
+  rows.set(position, undefined);
+  rows.set(position + 1, rows.get(position + 1)?.slice(0, HASH_LENGTH));
 }
 
 /** Returns the size that the retention limits, in bytes. */
 export function measureFeed(rows: Rows): number {
   return rows.rowBytes + rows.size * ROW_BYTES;
+}
+
+/** Returns the part of that size that follows `cursor`. */
+export function measureAfter(rows: Rows, cursor: Cursor): number {
+  let bytes = 0;
+  for (const [, row] of rows.entries(cursor.position + 1)) bytes += row.length + ROW_BYTES;
+  return bytes;
 }
 
 /** Whether the feed can continue from `cursor`. */
@@ -131,6 +153,26 @@ export function readItem(rows: Rows, after: Cursor): StoredItem | undefined {
     cursor: toCursor([[after.position + 1, row]]),
     bytes: toRowBytes(row).subarray(HASH_LENGTH),
   };
+}
+
+/** Yields the decoded items that follow `after`. @throws OracleError TSO_CURSOR_LOST */
+export function* readFeed(
+  rows: Rows,
+  after: Cursor,
+): Generator<{ readonly cursor: Cursor; readonly item: FeedItem }> {
+  for (let next = readItem(rows, after); next !== undefined; next = readItem(rows, next.cursor)) {
+    yield { cursor: next.cursor, item: itemCodec.decode(next.bytes) };
+  }
+}
+
+/** Returns the cursor of a recent command, if the feed has retained it. */
+export function findCommand(rows: Rows, timestamp: bigint): Cursor | undefined {
+  for (const [position, row] of rows.entriesReversed()) {
+    if (row.length === HASH_LENGTH) break;
+    const item = itemCodec.decode(toRowBytes(row).subarray(HASH_LENGTH));
+    if (item.type === "command" && item.timestamp === timestamp) return toCursor([[position, row]]);
+  }
+  return undefined;
 }
 
 /** Returns the newest item, unless there is none or it was too large to keep. */

@@ -3,10 +3,10 @@
 import { OracleDraft, type OracleState, type SequenceState } from "../oracle/rules/state.ts";
 import { timestamp } from "../oracle/rules/timestamp.ts";
 import { applyWrites } from "./apply.ts";
-import { isBookkeeping, isBuiltIn } from "./built-ins/built-ins.ts";
+import { isBookkeeping, isBuiltIn, isRepair } from "./built-ins/built-ins.ts";
 import type { Definition } from "./definition.ts";
 import type { Batch, Call } from "./entries.ts";
-import { commandOf, listNeeded } from "./features.ts";
+import { commandOf, listNeeded, userOf } from "./features.ts";
 import type { BatchEffects, CallEffects, Round } from "./round.ts";
 import {
   admitBatch,
@@ -24,7 +24,13 @@ import { writeIndexed } from "./tables/indexes.ts";
 import { measureGrowth, type Quota, SEQUENCE_BYTES } from "./tables/quota.ts";
 import { cloneTables, Rows } from "./tables/rows.ts";
 import { decodeWrites, NO_WRITES, WriteSet } from "./tables/writes.ts";
-import { createInactive, runCommand, type Thrown, toFailure } from "./transaction.ts";
+import {
+  createInactive,
+  type Execution,
+  runCommand,
+  type Thrown,
+  toFailure,
+} from "./transaction.ts";
 
 export interface ForkParts {
   readonly name: string;
@@ -42,6 +48,8 @@ export interface ForkParts {
   readonly quota: Quota;
   /** Whether every member can apply the built-in commands. */
   readonly allowsBuiltIns?: boolean;
+  /** Whether every member reads `AUDIT_FORMAT`, which callers and repairs need. */
+  readonly allowsAudit?: boolean;
   /** The memory for client sessions, in bytes. */
   readonly clientRoom?: number;
   /** The wall clock, in ms since 1970. */
@@ -66,6 +74,8 @@ export class Fork {
   readonly #changed = new Map<string, Rows>();
   /** The writes of the successful commands in `#changed`. */
   #written: Uint8Array[] = [];
+  /** The writes of all assumed rounds and successful commands. */
+  readonly #unapplied: Uint8Array[] = [];
   readonly #sessions: Map<string, CallSession>;
   readonly #clients: ClientDraft;
   readonly #oracle: OracleDraft;
@@ -103,6 +113,7 @@ export class Fork {
     for (const batch of batches) {
       this.#assumeResults(batch);
       for (const { writes } of batch.calls) {
+        this.#unapplied.push(writes);
         for (const write of decodeWrites(writes)) writeIndexed(open, state.catalog.indexes, write);
       }
     }
@@ -202,13 +213,8 @@ export class Fork {
       numbers: [],
       writes: NO_WRITES,
     });
-    const isActive = (each: string) =>
-      state.active.commands.includes(each) && definition.provided.includes(each);
     if (refusal !== undefined) return skip(refusal);
-    const mayRun = isBuiltIn(command)
-      ? this.#parts.allowsBuiltIns
-      : command in definition.commands && listNeeded(call.command).every(isActive);
-    if (!mayRun) return skip(createInactive(name, call.command));
+    if (!this.#isActive(command, call)) return skip(createInactive(name, call.command));
     if (command === SESSION_COMMAND) return skip(this.#clients.run(call.input, stamp));
     const stopped = enter(call);
     if (stopped !== undefined) return skip(toFailure(command, stopped.error));
@@ -219,6 +225,7 @@ export class Fork {
       definition,
       tables: this.#tables,
       changed: this.#changed,
+      unapplied: this.#unapplied,
       oracle: this.#oracle,
       recorder,
       nowMs,
@@ -242,11 +249,40 @@ export class Fork {
       }
       writes = recorder.encode();
       this.#written.push(writes);
+      this.#unapplied.push(writes);
       for (const id of execution.violated) this.#violated.add(id);
       for (const change of sequences) this.#oracle.change(change);
     }
     this.#bytes += writes.length + sizeOfResult(result);
-    return { serial, command, timestamp: stamp, nowMs, result, isRepeatable, numbers, writes };
+    const effects = {
+      serial,
+      command,
+      timestamp: stamp,
+      nowMs,
+      result,
+      isRepeatable,
+      numbers,
+      writes,
+    };
+    return this.#attribute(effects, call, execution);
+  }
+
+  #isActive(command: string, call: Call): boolean {
+    const { definition, state, allowsAudit = false, allowsBuiltIns = false } = this.#parts;
+    if (isBuiltIn(command)) return isRepair(command) ? allowsAudit : allowsBuiltIns;
+    const isActive = (each: string) =>
+      state.active.commands.includes(each) && definition.provided.includes(each);
+    return command in definition.commands && listNeeded(call.command).every(isActive);
+  }
+
+  /** Records the caller of a change. Only a feed keeps it, so other machines need no new format. */
+  #attribute(effects: CallEffects, call: Call, { attribution }: Execution): CallEffects {
+    const { state, allowsAudit } = this.#parts;
+    const isKept = state.catalog.feed !== undefined && effects.result.type === "returned";
+    if (!allowsAudit || !isKept) return effects;
+    const user = userOf(call.command);
+    if (user === undefined && attribution === undefined) return effects;
+    return Object.assign(effects, attribution, { user });
   }
 
   /** Rebuilds the tables without the last command. Each write is repeated at most once. */

@@ -1,4 +1,6 @@
 /** The numbers that one command allocates, on a draft of the oracle's state. */
+
+import { record, text, u64, whole } from "../base/encoding/shape.ts";
 import { OracleError } from "../base/errors.ts";
 import { invariant } from "../base/invariant.ts";
 import { LIMIT_RANGES } from "../oracle/rules/limits.ts";
@@ -14,6 +16,8 @@ export interface Allocated {
   readonly start: bigint;
   readonly count: number;
 }
+
+export const allocatedShape = record<Allocated>({ key: text, start: u64, count: whole() });
 
 export type SequenceChange = Extract<OracleChange, { readonly type: "sequence" }>;
 

@@ -13,9 +13,16 @@ import {
   whole,
 } from "../base/encoding/shape.ts";
 import type { SequenceState } from "../oracle/rules/state.ts";
+import {
+  type Attribution,
+  attributionFields,
+  type Cursor,
+  cursorShape,
+  isAttributed,
+} from "./attribution.ts";
 import { BUILT_INS } from "./built-ins/built-ins.ts";
 import { type Capabilities, capabilitiesShape, type SessionId, sessionIdShape } from "./entries.ts";
-import type { Allocated } from "./numbers.ts";
+import { type Allocated, allocatedShape } from "./numbers.ts";
 import { type CallResult, resultShape } from "./sessions/call-sessions.ts";
 import type { ClientChanges } from "./sessions/client-sessions.ts";
 import { type Catalog, catalogShape } from "./tables/catalog.ts";
@@ -28,6 +35,8 @@ export interface Round {
   /** The new catalog, which takes effect before anything else in the round is applied. */
   readonly catalog?: Catalog | undefined;
   readonly clients?: ClientChanges | undefined;
+  /** The last item that leaves the feed because of its age. */
+  readonly expiredThrough?: Cursor | undefined;
 }
 
 export interface SequenceEffect {
@@ -42,7 +51,7 @@ export interface BatchEffects {
   readonly calls: readonly CallEffects[];
 }
 
-export interface CallEffects {
+export interface CallEffects extends Attribution {
   readonly serial: number;
   readonly command: string;
   readonly timestamp: bigint;
@@ -71,9 +80,7 @@ export const EMPTY_ROUND: Round = { sequences: [], batches: [] };
 
 const sequenceShape = optional(record<SequenceState>({ first: u64, next: u64 }));
 
-export const allocatedShape = record<Allocated>({ key: text, start: u64, count: whole() });
-
-const callShape = record<CallEffects>({
+const callFields = {
   serial: whole(),
   command: text,
   timestamp: u64,
@@ -82,19 +89,19 @@ const callShape = record<CallEffects>({
   isRepeatable: boolean,
   numbers: list(allocatedShape),
   writes: viewedBytes,
-});
+};
+
+function createBatchesShape(call: Shape<CallEffects>): Shape<readonly BatchEffects[]> {
+  return list(
+    record<BatchEffects>({ session: sessionIdShape, waitingFrom: whole(), calls: list(call) }),
+  );
+}
 
 const roundFields = {
   sequences: list(
     record<SequenceEffect>({ key: text, before: sequenceShape, after: sequenceShape }),
   ),
-  batches: list(
-    record<BatchEffects>({
-      session: sessionIdShape,
-      waitingFrom: whole(),
-      calls: list(callShape),
-    }),
-  ),
+  batches: createBatchesShape(record<Omit<CallEffects, keyof Attribution>>(callFields)),
   catalog: optional(catalogShape),
   activation: optional(
     record<Activation>({
@@ -104,28 +111,40 @@ const roundFields = {
   ),
 };
 
-const roundShape: Shape<Round> = record<Omit<Round, "clients">>(roundFields);
+const roundShape: Shape<Round> = record<Omit<Round, "clients" | "expiredThrough">>(roundFields);
 
 const clientsShape = record<ClientChanges>({
   opened: list(record({ id: text, user: text })),
   ended: list(text),
 });
 
+const sessionFields = { ...roundFields, clients: optional(clientsShape) };
+
+const auditedShape = record<Round>({
+  ...sessionFields,
+  batches: createBatchesShape(record<CallEffects>({ ...callFields, ...attributionFields })),
+  expiredThrough: optional(cursorShape),
+});
+
 /**
  * The codec of rounds. Format 2 has the fields of format 1. It stops release 0.2.0, which would
- * publish a cursor as a change. Format 3 opens or ends client sessions.
+ * publish a cursor as a change. Format 3 opens or ends client sessions. Format 4 attributes calls,
+ * or trims the feed by age.
  */
-export const roundCodec = createFormatsCodec(
+export const roundCodec = createFormatsCodec<Round>(
   "a round of effects",
   new Map([
     [1, roundShape],
     [2, roundShape],
-    [3, record<Round>({ ...roundFields, clients: optional(clientsShape) })],
+    [3, record<Omit<Round, "expiredThrough">>(sessionFields)],
+    [4, auditedShape],
   ]),
   chooseFormat,
 );
 
-function chooseFormat({ batches, clients }: Round): number {
+function chooseFormat({ batches, clients, expiredThrough }: Round): number {
+  if (expiredThrough !== undefined) return 4;
+  if (batches.some(({ calls }) => calls.some(isAttributed))) return 4;
   if (clients !== undefined) return 3;
   return batches.some(({ calls }) => calls.some(hasRunBuiltIn)) ? 2 : 1;
 }

@@ -64,6 +64,8 @@ export interface MachineState extends Head, Progress {
   /** The parts of a round whose last part has not been applied yet. */
   staged: readonly Uint8Array[];
   catalog: Catalog;
+  /** Whether `AUDIT_FORMAT` has been written, so that every member has had to read it. */
+  isAudited: boolean;
   /** The tables by stored name, including those that only a newer release declares. */
   tables: Map<string, Rows>;
   /**
@@ -86,6 +88,7 @@ export function createState(): MachineState {
     switchedAt: 0,
     staged: [],
     catalog: EMPTY_CATALOG,
+    isAudited: false,
     tables: new Map(),
     sessions: new Map(),
     clients: new ClientSessions(),
@@ -141,6 +144,7 @@ export type Chunk =
   | ({ readonly type: "head" } & Head)
   | ({ readonly type: "progress" } & Progress)
   | ({ readonly type: "catalog" } & Catalog)
+  | { readonly type: "audited" }
   | { readonly type: "staged"; readonly part: Uint8Array }
   | { readonly type: "session"; readonly id: SessionId; readonly applied: number }
   | {
@@ -191,15 +195,17 @@ const chunkShape = union<Chunk, "type">("type", {
   staged: [6, record({ part: bytes })],
   catalog: [7, catalogShape],
   clients: [8, record({ sessions: list(clientShape) })],
+  audited: [9, record({})],
 });
 
 const chunkCodec = createFormatsCodec(
   "a chunk of a defined machine's snapshot",
-  new Map([1, 2, 3].map((format) => [format, chunkShape])),
+  new Map([1, 2, 3, 4].map((format) => [format, chunkShape])),
   chooseFormat,
 );
 
 function chooseFormat(chunk: Chunk): number {
+  if (chunk.type === "audited") return 4;
   if (chunk.type === "clients") return 3;
   if (chunk.type === "rows" && chunk.table === CONSUMERS_TABLE) return 3;
   return chunk.type === "progress" || chunk.type === "staged" || chunk.type === "catalog" ? 2 : 1;
@@ -218,6 +224,7 @@ export function* encodeState(state: MachineState): Generator<Uint8Array> {
   if (state.catalog.indexes.length > 0 || state.catalog.feed !== undefined) {
     yield chunkCodec.encode({ type: "catalog", ...state.catalog });
   }
+  if (state.isAudited) yield chunkCodec.encode({ type: "audited" });
   for (const part of state.staged) yield chunkCodec.encode({ type: "staged", part });
   for (const [disk, { id, applied, results }] of state.sessions) {
     yield chunkCodec.encode({ type: "session", id, applied });
@@ -306,6 +313,8 @@ export function addChunk(state: MachineState, chunk: Chunk): void {
     Object.assign(state, head);
   } else if (chunk.type === "catalog") {
     state.catalog = { indexes: chunk.indexes, feed: chunk.feed };
+  } else if (chunk.type === "audited") {
+    state.isAudited = true;
   } else if (chunk.type === "staged") {
     state.staged = [...state.staged, chunk.part];
   } else if (chunk.type === "session") {

@@ -6,7 +6,7 @@ import { OracleError } from "../base/errors.ts";
 import type { AppliedAt, RestoreSink, SnapshotView, StateMachine, WorkEstimate } from "../log.ts";
 import type { OracleMachine } from "../oracle/rules/machine.ts";
 import type { OracleState } from "../oracle/rules/state.ts";
-import { applyCatalog, applyCommand, applyMigration, isChange } from "./apply.ts";
+import { applyCatalog, applyCommand, applyExpiry, applyMigration, isChange } from "./apply.ts";
 import { CapturedState } from "./captured-state.ts";
 import { type EffectsEntry, entryCodec, type InputEntry, type SessionId } from "./entries.ts";
 import {
@@ -196,6 +196,7 @@ export abstract class StoredMachine implements StateMachine {
     }
     for (const batch of round.batches) this.#applyBatch(batch);
     if (round.clients !== undefined) state.clients.apply(round.clients);
+    if (round.expiredThrough !== undefined) applyExpiry(state, round.expiredThrough);
     if (this.#guard) this.#captured?.onWritten(bytes.length, this.#guard.mustMoveSnapshot);
     state.revision += 1;
     state.hash = crc32(bytes, state.hash);

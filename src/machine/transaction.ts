@@ -6,6 +6,7 @@ import { OracleError } from "../base/errors.ts";
 import { invariant } from "../base/invariant.ts";
 import type { OracleState } from "../oracle/rules/state.ts";
 import { physicalMsOf, type Timestamp } from "../oracle/rules/timestamp.ts";
+import type { Attribution } from "./attribution.ts";
 import { BUILT_INS } from "./built-ins/built-ins.ts";
 import { listKept } from "./catalog-plan.ts";
 import type { Definition, Tables, Transaction } from "./definition.ts";
@@ -30,6 +31,8 @@ export interface CommandContext {
   readonly indexes?: readonly StoredIndex[];
   /** Clones of some of `tables`, which the command changes in place even if it fails. */
   readonly changed?: Map<string, Rows>;
+  /** The writes in `tables` and `changed` that the feed does not have yet. */
+  readonly unapplied?: readonly Uint8Array[];
 }
 
 /**
@@ -46,6 +49,8 @@ export interface Execution {
   readonly violated: readonly string[];
   readonly numbers: readonly Allocated[];
   readonly sequences: readonly SequenceChange[];
+  /** The reason and the target of a repair. */
+  readonly attribution: Attribution | undefined;
   /** The tables that the command changed. */
   readonly tables: RowsByTable;
 }
@@ -61,7 +66,7 @@ export const causes = new WeakMap<CallResult, unknown>();
 const DETAIL_LENGTH_MAX = 1_000;
 
 export function runCommand(
-  { definition, tables, oracle, recorder, nowMs, indexes, changed }: CommandContext,
+  { definition, tables, oracle, recorder, nowMs, indexes, changed, unapplied = [] }: CommandContext,
   { command: called, input }: Call,
   timestamp: Timestamp,
 ): Execution {
@@ -85,11 +90,15 @@ export function runCommand(
   // A replayed command can depend on its own changes to `tx.now`.
   if (caller.isReplay) Object.defineProperty(tx, "now", { value: tx.now, writable: true });
   let result: CallResult;
+  let attribution: Attribution | undefined;
+  const attribute = (given: Attribution): void => {
+    attribution = given;
+  };
   try {
     const returned =
       builtIn === undefined
         ? run?.(openTables(definition, scope, caller), decodeValue(input), tx)
-        : builtIn.run(scope, input, tx, definition);
+        : builtIn.run(scope, input, tx, { definition, unapplied, attribute });
     checkSynchronous(`command ${command}`, returned);
     const value = new Uint8Array(encodeValue(`the result of ${command}`, returned));
     scope.checkIntact();
@@ -105,6 +114,7 @@ export function runCommand(
     violated: scope.violated,
     numbers: numbers.allocated,
     sequences: numbers.changes,
+    attribution,
     tables: scope.changed,
   };
 }

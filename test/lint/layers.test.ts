@@ -41,6 +41,7 @@ const APP = [
   "app/feed",
   "app/consumers",
   "app/archive",
+  "app/erasure",
   "app/revert",
   "app/remote",
   "app/node",

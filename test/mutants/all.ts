@@ -11,6 +11,7 @@ import type { Mutant } from "./mutant.ts";
 import { NODE_MUTANTS } from "./node.ts";
 import { ORACLE_MUTANTS } from "./oracle.ts";
 import { PROTOCOL_MUTANTS } from "./protocol.ts";
+import { REPAIR_MUTANTS } from "./repairs.ts";
 import { REQUEST_MUTANTS } from "./requests.ts";
 import { STACK_MUTANTS } from "./stack.ts";
 import { STORE_MUTANTS } from "./stores.ts";
@@ -28,6 +29,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   leases: LEASE_MUTANTS,
   app: APP_MUTANTS,
   archive: ARCHIVE_MUTANTS,
+  repairs: REPAIR_MUTANTS,
   clients: CLIENT_MUTANTS,
   disk: DISK_MUTANTS,
   stores: STORE_MUTANTS,

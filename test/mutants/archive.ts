@@ -203,16 +203,4 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     ],
     tests: ["test/process/data/archive-budget.test.ts"],
   },
-  {
-    name: "a revert overwrites a later write",
-    breaks: ["revert"],
-    edits: [
-      {
-        file: "src/machine/built-ins/revert.ts",
-        find: 'return digestRow(current) === undo.left ? "restored" : "changed";',
-        replace: 'return "restored";',
-      },
-    ],
-    tests: ["test/sim/app/revert.property.test.ts"],
-  },
 ];

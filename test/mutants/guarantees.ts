@@ -28,6 +28,7 @@ export const GUARANTEES = {
   backup: "A backup is consistent",
   archive: "An archive restores every point in its range",
   revert: "A revert never overwrites a later write",
+  erasure: "An overwritten value is erased in time",
   import: "An import never lowers a counter",
   "retired-files": "Recovery and moves retire the old files",
   migration: "A migration repeats no numbers",

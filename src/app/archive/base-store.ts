@@ -122,10 +122,21 @@ export class BaseStore {
     const names = expired.flatMap(({ machines }) => machines.map(({ name }) => name));
     for (const name of new Set(names)) {
       const lastExpired = listSerials(expired, name).reduce((a, b) => Math.max(a, b), 0);
-      const before = listSerials(kept, name).reduce((a, b) => Math.min(a, b), lastExpired + 1);
-      for (const { path, serial } of await listSegments(disk, join(this.#root, name))) {
-        if (serial < before) await removeIfExists(disk, path);
+      await this.#removeSegments(name, kept, lastExpired + 1);
+    }
+  }
+
+  /** Deletes the files of bases and the segments that precede all those of `kept`. */
+  async removeBefore(kept: readonly Base[]): Promise<void> {
+    const { disk } = this.#parts;
+    for (const name of await listIfExists(disk, this.#directory)) {
+      const isOlder = kept.every(({ serial }) => Number.parseInt(name, 10) < serial);
+      if (isOlder && /^\d{10}\.(backup|range)$/.test(name)) {
+        await removeIfExists(disk, join(this.#directory, name));
       }
+    }
+    for (const name of new Set(kept.flatMap(({ machines }) => machines.map(({ name }) => name)))) {
+      await this.#removeSegments(name, kept, Number.POSITIVE_INFINITY);
     }
   }
 
@@ -140,6 +151,15 @@ export class BaseStore {
       const range = name.replace("backup", "range");
       if (names.some((each) => each.startsWith(range) && each !== `${range}.tmp`)) continue;
       await this.removeBackup(Number.parseInt(name, 10));
+    }
+  }
+
+  /** Deletes the segments of a machine that precede both `limit` and all those of `kept`. */
+  async #removeSegments(machine: string, kept: readonly Base[], limit: number): Promise<void> {
+    const { disk } = this.#parts;
+    const before = listSerials(kept, machine).reduce((a, b) => Math.min(a, b), limit);
+    for (const { path, serial } of await listSegments(disk, join(this.#root, machine))) {
+      if (serial < before) await removeIfExists(disk, path);
     }
   }
 

@@ -9,11 +9,12 @@ import { type Disk, isErrno, LOCK_NAME, listIfExists } from "../../disk/disk.ts"
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { encodeSnapshot, SnapshotReader } from "../../disk/snapshot-format.ts";
 import { DATE_MS_MAX, isoTime } from "../../format.ts";
+import { cursorShape } from "../../machine/attribution.ts";
 import type { Cursor } from "../../machine/feed.ts";
 import { type Origin, originShape } from "../../machine/origins.ts";
 import { StateFileReader } from "../../recovery/backup-file.ts";
 import { hasSize, type SegmentFile } from "./segment-writer.ts";
-import { cursorShape, seedShape } from "./segments.ts";
+import { seedShape } from "./segments.ts";
 
 /**
  * A base backup, and the segments that continue it. Times are in ms since 1970, by the clock of the

@@ -126,6 +126,7 @@ export class FeedCopier {
     if (catalog.feed === undefined || rows === undefined) return;
     const limit = catalog.feed.retentionBytes / 2;
     let bytes = ITEM_BYTES + call.writes.length;
+    bytes += (call.user?.length ?? 0) + 3 * (call.reason?.length ?? 0);
     for (const { key } of call.numbers) bytes += ITEM_BYTES + 3 * key.length;
     const unsafeBytes = this.#addedBytes - this.#safeBytes + bytes;
     if (unsafeBytes > limit && this.#backlog.hasRoom(unsafeBytes)) {

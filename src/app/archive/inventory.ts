@@ -24,6 +24,8 @@ export class Inventory {
   /** The files that have the right size, but other contents, by the serial of their base. */
   readonly #replacedFiles = new Map<number, string>();
   #fullCheckAt = 0;
+  /** The oldest base at the last removal of leftovers. */
+  #sweptBefore: number | undefined;
   /** The monotonic time at which `runningMs` was 0. */
   #runningSince: number;
 
@@ -121,6 +123,19 @@ export class Inventory {
     }
     for (const { serial } of expired) this.#forget(serial);
     await this.#store.prune(expired, this.bases);
+  }
+
+  /**
+   * Deletes the files that precede every base, which remain from outages and from damaged bases.
+   * The newest base must list the segments that are being written.
+   */
+  async removeLeftovers(keepMs: number): Promise<void> {
+    const [oldest] = this.bases;
+    if (oldest === undefined || oldest.serial === this.#sweptBefore) return;
+    // The files of `node.archive` stay until the bases reach back as far.
+    if (this.runningMs < keepMs) return;
+    await this.#store.removeBefore(this.bases);
+    this.#sweptBefore = oldest.serial;
   }
 
   #forget(serial: number): void {

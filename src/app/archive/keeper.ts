@@ -43,7 +43,7 @@ export interface NodeArchiveOptions {
   readonly directory: string;
   /**
    * The number of days for which every moment can be restored. It must be above 0.
-   * @defaultValue 7
+   * @defaultValue 7, or a quarter of `eraseWithinDays` if that is less
    */
   readonly keepDays?: number | undefined;
 }
@@ -72,6 +72,8 @@ export interface KeeperParts
   extends Omit<ArchiveRunParts, "keepMs" | "inventory" | "origins" | "onSaved" | "onBaseFailed"> {
   readonly disk: QueuedDisk;
   readonly dataDirectory: DataDirectory;
+  /** The schedule of the option `eraseWithinDays`, under which no old file may remain. */
+  readonly erasure: { readonly keepDays: number } | undefined;
   readonly timers: Timers;
   /** Called after the status has changed. */
   readonly onChange: () => void;
@@ -88,7 +90,7 @@ const PROBLEMS = {
   vanished: "archive-vanished",
 } as const;
 
-const KEEP_DAYS = 7;
+export const KEEP_DAYS = 7;
 /** The pause between two flushes, in ms. It is shorter without a base, or with a backlog. */
 const STEP_MS = { current: 200, waiting: 20, behind: 1 };
 /** The interval at which the files of the newest base are checked, and old ones pruned, in ms. */
@@ -129,7 +131,7 @@ export class ArchiveKeeper {
 
   constructor({ directory, keepDays = KEEP_DAYS }: NodeArchiveOptions, parts: KeeperParts) {
     this.#root = directory;
-    this.#keepMs = keepDays * DAY_MS;
+    this.#keepMs = (parts.erasure?.keepDays ?? keepDays) * DAY_MS;
     this.#parts = parts;
     this.#inventory = new Inventory(directory, parts);
     this.#startedMs = parts.clock();
@@ -297,6 +299,7 @@ export class ArchiveKeeper {
         await this.#inventory.check(run.base);
         // This also runs without a current base, because a full volume may need the room for one.
         await this.#inventory.prune(this.#keepMs);
+        if (this.#parts.erasure && run.base) await this.#inventory.removeLeftovers(this.#keepMs);
         await this.#checkMarkers();
         checkAt = timers.now() + CHECK_MS;
       }

@@ -170,7 +170,7 @@ async function findInChains(chains: readonly Chain[], wanted: Cursor): Promise<A
   );
 }
 
-async function findChange(
+export async function findChange(
   chain: Chain,
   wanted: Cursor,
   pace?: Pace,

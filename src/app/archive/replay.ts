@@ -8,11 +8,9 @@ import { counted, isoTime } from "../../format.ts";
 import {
   type Cursor,
   findHead,
-  findOldest,
   formatCursor,
   hasCursor,
   itemCodec,
-  readItem,
   readNewest,
 } from "../../machine/feed.ts";
 import { encodeState, type MachineState, openRows } from "../../machine/state.ts";
@@ -24,6 +22,7 @@ import type { ApplicationBackup } from "../../recovery/restore-application.ts";
 import { TableReader } from "../../recovery/state/table-reader.ts";
 import { HeapGuard } from "../process/heap-guard.ts";
 import { dropBrokenIndexes, moveConsumers } from "./adjustments.ts";
+import { findLatestTime } from "./backup-time.ts";
 import {
   type Archive,
   BASES_FOLDER,
@@ -236,7 +235,7 @@ class ArchiveReplay {
   /** Loads a machine from the backup, and opens its chain. */
   async #openMachine(
     name: string,
-    { backup: { application }, base, target }: Start,
+    { backup: { application, tables }, base, target }: Start,
   ): Promise<OpenMachine> {
     const { disk, root } = this.#archive;
     const { keeps } = this.#options;
@@ -255,7 +254,7 @@ class ArchiveReplay {
     if (last !== undefined) this.#refuseLaterBackup(last.item.nowMs);
     if (this.#until.type === "time" && target !== undefined) {
       // A slow clock can have dated the backup and its last command before its other commands.
-      this.#refuseLaterBackup(findLatestTime(feed, target.throughMs));
+      this.#refuseLaterBackup(findLatestTime(feed, target, tables.highWater));
     }
     const from = findHead(feed);
     const listed = base?.machines.find((each) => each.name === name);
@@ -276,7 +275,7 @@ class ArchiveReplay {
     if (this.#until.type !== "time" || ms <= this.#until.ms) return;
     throw new OracleError(
       "TSO_INVALID_ARGUMENT",
-      `the backup is from ${isoTime(ms)} or later, so it cannot restore ${isoTime(this.#until.ms)}. Use an earlier backup, or a later time`,
+      `the backup is from ${isoTime(ms)} or later, so it cannot restore ${isoTime(this.#until.ms)}. Use an earlier backup, a later time or a cursor`,
     );
   }
 
@@ -315,18 +314,6 @@ class ArchiveReplay {
     );
     return { machine, seed, head, last: last ?? opened.last };
   }
-}
-
-/** Returns the latest time of a retained command. Only a fast clock dates one after `endMs`. */
-function findLatestTime(feed: Rows, endMs: number): number {
-  let latestMs = 0;
-  let stored = readItem(feed, findOldest(feed));
-  while (stored !== undefined) {
-    const item = itemCodec.decode(stored.bytes);
-    if (item.type === "command" && item.nowMs <= endMs) latestMs = Math.max(latestMs, item.nowMs);
-    stored = readItem(feed, stored.cursor);
-  }
-  return latestMs;
 }
 
 /** Returns the newest change, if that is a command which the feed has retained. */

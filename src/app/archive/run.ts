@@ -8,8 +8,8 @@ import { Backoff } from "../../base/backoff.ts";
 import { OracleError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import type { Logger } from "../../base/logger.ts";
-import { listConsumers } from "../../machine/built-ins/cursors.ts";
-import { type Cursor, findHead, hasCursor, parseCursor } from "../../machine/feed.ts";
+import { listCursors } from "../../machine/built-ins/cursors.ts";
+import { type Cursor, findHead, hasCursor } from "../../machine/feed.ts";
 import type { Origin } from "../../machine/origins.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { Reads } from "../calls/reads.ts";
@@ -21,13 +21,7 @@ import {
   countUnfedRounds,
   type WrittenBackup,
 } from "./base-store.ts";
-import {
-  type Base,
-  type BaseHistory,
-  type BaseMachine,
-  type ConsumerCursor,
-  listSerials,
-} from "./bases.ts";
+import { type Base, type BaseHistory, type BaseMachine, listSerials } from "./bases.ts";
 import { Dating, type Moment } from "./dating.ts";
 import { type ArchivedMachine, FeedCopier } from "./feed-copier.ts";
 import type { Inventory } from "./inventory.ts";
@@ -209,7 +203,7 @@ export class ArchiveRun {
     const ends: Ends = new Map(
       this.#streams.map(({ machine, copier }) => [
         machine.name,
-        { through: copier.capture(), consumers: listCursors(machine) },
+        { through: copier.capture(), consumers: listCursors(machine.state.tables) },
       ]),
     );
     const written: Files = new Map();
@@ -360,18 +354,6 @@ export class ArchiveRun {
 function ignoreDamage(error: unknown): undefined {
   if (error instanceof OracleError && error.code === "TSO_WRONG_FORMAT") return undefined;
   throw error;
-}
-
-/**
- * Lists the cursors of a machine's consumers. A lost cursor is left out, because its position may
- * be one of another feed.
- */
-function listCursors(machine: ArchivedMachine): readonly ConsumerCursor[] {
-  const { rows } = openStoredFeed(machine);
-  return [...listConsumers(machine.state.tables)].flatMap(([name, stored]) => {
-    const cursor = parseCursor(stored.cursor);
-    return cursor !== undefined && hasCursor(rows, cursor) ? { name, cursor } : [];
-  });
 }
 
 function addFiles(all: Files, machine: string, files: readonly SegmentFile[]): void {

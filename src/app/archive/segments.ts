@@ -15,6 +15,7 @@ import {
   paddedLength,
   SECTOR,
 } from "../../disk/frame.ts";
+import { cursorShape } from "../../machine/attribution.ts";
 import type { Cursor } from "../../machine/feed.ts";
 
 export interface ArchiveRecord {
@@ -34,7 +35,6 @@ export interface Segment {
 
 const NONCE = Buffer.from("tsoracle-archive");
 export const seedShape = whole(2 ** 32 - 1);
-export const cursorShape = record<Cursor>({ position: whole(), hash: seedShape });
 const metaCodec = createCodec(
   "a record of an archive",
   1,

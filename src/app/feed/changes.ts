@@ -35,6 +35,15 @@ export interface Change<S extends StateDeclaration = StateDeclaration> {
   readonly cursor: string;
   /** The name of the command. */
   readonly command: string;
+  /**
+   * The authenticated caller, as in `tx.user`. It is absent for a call on a node, without access
+   * rules, and while any member runs release 0.3.0 or earlier.
+   */
+  readonly user?: string;
+  /** The reason that was given for a revert or a correction. */
+  readonly reason?: string;
+  /** The cursor of the change that this one undoes, if its command is `#revert`. */
+  readonly reverts?: string;
   /** The command's `tx.timestamp`. */
   readonly timestamp: Timestamp;
   /** The command's `tx.now`. */
@@ -162,7 +171,7 @@ export function toChange(stored: StoredItem, definition: Definition): Change {
       { cursor },
     );
   }
-  const { command, numbers, nowMs } = item;
+  const { command, numbers, nowMs, user, reason, reverts } = item;
   const writes = Array.from(decodeWrites(item.writes), (write): ChangedRow => {
     const { key, row } = write;
     const table = definition.findTable(write.table) ?? write.table;
@@ -172,6 +181,9 @@ export function toChange(stored: StoredItem, definition: Definition): Change {
   return {
     cursor,
     command,
+    ...(user !== undefined && { user }),
+    ...(reason !== undefined && { reason }),
+    ...(reverts !== undefined && { reverts: formatCursor(reverts) }),
     timestamp: timestamp(item.timestamp),
     time: new Date(nowMs),
     writes,

@@ -5,9 +5,9 @@ import { encodeEffectsFrame } from "../../envelope/frame.ts";
 import type { ReplicatedLog } from "../../log.ts";
 import { entryCodec } from "../../machine/entries.ts";
 import { type Round, roundCodec } from "../../machine/round.ts";
+import type { StoredMachine } from "../../machine/stored-machine.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
 import type { PeerTimers } from "../../timers.ts";
-import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { Pauses } from "./pauses.ts";
 import type { AppendResult } from "./writer.ts";
 
@@ -24,6 +24,9 @@ export interface AppenderParts {
   readonly partSizes: PartSizes;
   readonly timers: PeerTimers;
 }
+
+/** A defined or a retired machine. */
+type NamedMachine = StoredMachine & { readonly name: string };
 
 export type Propose = ReplicatedLog["propose"];
 
@@ -48,10 +51,10 @@ const FRAME_BYTES = 128;
 const RETRY = { ms: 50, count: 40 };
 
 export class Appender {
-  readonly #machine: DefinedMachine;
+  readonly #machine: NamedMachine;
   readonly #parts: AppenderParts;
 
-  constructor(machine: DefinedMachine, parts: AppenderParts) {
+  constructor(machine: NamedMachine, parts: AppenderParts) {
     this.#machine = machine;
     this.#parts = parts;
   }

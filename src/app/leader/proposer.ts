@@ -10,7 +10,8 @@ import type { Logger } from "../../base/logger.ts";
 import { isBuiltIn } from "../../machine/built-ins/built-ins.ts";
 import { removeRecord } from "../../machine/declared-tables.ts";
 import type { Call } from "../../machine/entries.ts";
-import { listNeeded } from "../../machine/features.ts";
+import { commandOf, listNeeded } from "../../machine/features.ts";
+import type { Cursor } from "../../machine/feed.ts";
 import { packTimestamp } from "../../oracle/rules/timestamp.ts";
 import type { Serving } from "../../server/requests/serving.ts";
 import type { PeerTimers } from "../../timers.ts";
@@ -53,6 +54,8 @@ export class Proposer {
   /** Whether the catalog may need another step. Such steps alternate with the rounds of calls. */
   #isBuilding = false;
   #isRunning = false;
+  /** The expiry that the next upkeep appends. */
+  #expiry: { readonly through: Cursor | undefined } | undefined;
   #failedMigration: { readonly problem: string; readonly retryAt: number } | undefined;
 
   constructor(parts: ProposerParts) {
@@ -69,9 +72,15 @@ export class Proposer {
     this.#start();
   }
 
+  /** Makes the next upkeep call `Writer.expire`. The machine must use effects. */
+  expire(through: Cursor | undefined): void {
+    this.#expiry = { through };
+  }
+
   /** Discards the queue, because another node is the leader. */
   clear(): void {
     this.#queue.clear();
+    this.#expiry = undefined;
   }
 
   /** Proposes a pending activation and a check. Call it periodically and after a take-over. */
@@ -138,7 +147,7 @@ export class Proposer {
     const { machine, writer, serving } = this.#parts;
     const { commands } = machine.state.active;
     const isActive = ({ command }: Call) =>
-      isBuiltIn(command) || listNeeded(command).every((each) => commands.includes(each));
+      isBuiltIn(commandOf(command)) || listNeeded(command).every((each) => commands.includes(each));
     // A member may have been upgraded since the last upkeep.
     if (!offers.every(({ batch }) => batch.calls.every(isActive))) await this.#activate(servingIn);
     const count = offers.reduce((sum, { batch }) => sum + batch.calls.length, 0);
@@ -157,6 +166,9 @@ export class Proposer {
     await writer.beginUpkeep(epoch);
     await this.#activate(epoch);
     await this.#updateCatalog(epoch);
+    const expiry = this.#expiry;
+    this.#expiry = undefined;
+    if (expiry !== undefined) await writer.expire(expiry.through, epoch);
     await writer.endUpkeep(epoch);
     // A removed member will never collect its results.
     for (const { id, applied, results } of machine.state.sessions.values()) {

@@ -4,9 +4,11 @@ import { isDeepStrictEqual } from "node:util";
 import type { Epoch } from "../../base/epoch.ts";
 import type { Logger } from "../../base/logger.ts";
 import { HOUR_MS } from "../../format.ts";
+import { addAuditMark } from "../../machine/audit.ts";
 import { CatalogPlanner, listKept } from "../../machine/catalog-plan.ts";
 import { addRecord, listOrphans, removeRecord } from "../../machine/declared-tables.ts";
 import { commandOf } from "../../machine/features.ts";
+import type { Cursor } from "../../machine/feed.ts";
 import { Fork } from "../../machine/fork.ts";
 import { EMPTY_ROUND, type Migration, type Round } from "../../machine/round.ts";
 import { findClientRoom } from "../../machine/sessions/client-draft.ts";
@@ -32,7 +34,13 @@ import type { Appender, Propose } from "./appender.ts";
 import { hasExpired, type QueuedOffer } from "./offer-queue.ts";
 import type { Pauses } from "./pauses.ts";
 import { canPipeline, Pipeline } from "./pipeline.ts";
-import type { ActivationResult, CallsResult, CatalogResult, Timestamps } from "./writer.ts";
+import type {
+  ActivationResult,
+  AppendResult,
+  CallsResult,
+  CatalogResult,
+  Timestamps,
+} from "./writer.ts";
 
 export interface RoundsParts {
   readonly members: Members;
@@ -110,7 +118,9 @@ export class Rounds {
     const members = this.#parts.members.versionsOf(name);
     const next = planActivation(active, listVersions(definition), members) ?? active;
     if (next.version === 0) return undefined;
-    const to = addRecord(next, state, definition);
+    const recorded = addRecord(next, state, definition);
+    const isCommon = this.#parts.members.withoutAudit(state).length === 0;
+    const to = isCommon ? addAuditMark(recorded) : recorded;
     return isDeepStrictEqual(to, state.active) ? undefined : toPlan(active, to);
   }
 
@@ -155,6 +165,12 @@ export class Rounds {
     return appender.append({ ...EMPTY_ROUND, catalog }, { base: state.revision, epoch });
   }
 
+  async expire(expiredThrough: Cursor | undefined, epoch: Epoch): Promise<AppendResult> {
+    await this.#pipeline.drain();
+    const base = this.#machine.state.revision;
+    return this.#parts.appender.append({ ...EMPTY_ROUND, expiredThrough }, { base, epoch });
+  }
+
   async #runCalls(
     offers: readonly QueuedOffer[],
     { epoch, first: timestamp }: Timestamps,
@@ -179,6 +195,7 @@ export class Rounds {
         findWriteLimit,
         quota: memory.createQuota(),
         allowsBuiltIns: this.#parts.members.withoutBuiltIns(state).length === 0,
+        allowsAudit: this.#parts.members.withoutAudit(state).length === 0,
         clientRoom: findClientRoom(memory.own.maxStateBytes),
         nowMs: Math.floor(clock()),
       });

@@ -3,6 +3,7 @@
  * results.
  */
 import type { Epoch } from "../../base/epoch.ts";
+import type { Cursor } from "../../machine/feed.ts";
 import type { PlannedActivation } from "../releases/activation.ts";
 import type { QueuedOffer } from "./offer-queue.ts";
 
@@ -21,6 +22,8 @@ export interface Writer {
   activate(plan: PlannedActivation, epoch: Epoch): Promise<ActivationResult>;
   /** Appends the next change of the indexes or the feed. */
   updateCatalog(epoch: Epoch): Promise<CatalogResult>;
+  /** Appends a round that only drops the feed's items up to a cursor, if one is given. */
+  expire(through: Cursor | undefined, epoch: Epoch): Promise<AppendResult>;
   /** Appends the writer's own entries that must precede an activation. */
   beginUpkeep(epoch: Epoch): Promise<void>;
   /** Appends a check of the replicas' hashes, if one is due. */

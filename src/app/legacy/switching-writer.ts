@@ -1,6 +1,7 @@
 /** Passes the leader's work to `Rounds`, or to `InputWriter` until the switch to effects. */
 import type { Epoch } from "../../base/epoch.ts";
 import type { Logger } from "../../base/logger.ts";
+import type { Cursor } from "../../machine/feed.ts";
 import { EMPTY_ROUND } from "../../machine/round.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { Appender } from "../leader/appender.ts";
@@ -8,6 +9,7 @@ import { hasExpired, type QueuedOffer } from "../leader/offer-queue.ts";
 import type { Rounds } from "../leader/rounds.ts";
 import type {
   ActivationResult,
+  AppendResult,
   CallsResult,
   CatalogResult,
   Timestamps,
@@ -90,6 +92,10 @@ export class SwitchingWriter implements Writer {
 
   updateCatalog(epoch: Epoch): Promise<CatalogResult> {
     return this.#parts.rounds.updateCatalog(epoch);
+  }
+
+  expire(through: Cursor | undefined, epoch: Epoch): Promise<AppendResult> {
+    return this.#parts.rounds.expire(through, epoch);
   }
 
   /** Appends the first round once all members consent. After that round, inputs have no effect. */

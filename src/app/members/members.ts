@@ -2,6 +2,7 @@
 import { OracleError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { Leadership } from "../../log.ts";
+import { AUDIT_FORMAT, hasAuditMark } from "../../machine/audit.ts";
 import { BUILT_INS_FORMAT } from "../../machine/built-ins/built-ins.ts";
 import type { Declared } from "../../machine/catalog-plan.ts";
 import type { MachineState } from "../../machine/state.ts";
@@ -133,6 +134,18 @@ export class Members {
   withoutBuiltIns({ tables, clients }: Readonly<MachineState>): readonly NodeId[] {
     if (clients.isUsed || tables.get(CONSUMERS_TABLE)?.size) return [];
     return this.log.membersWithoutFormat(BUILT_INS_FORMAT);
+  }
+
+  /**
+   * Returns the members for which `AUDIT_FORMAT` must wait. Once all have reported it, a member that
+   * has been down since this node started no longer counts.
+   */
+  withoutAudit({ isAudited, active }: Readonly<MachineState>): readonly NodeId[] {
+    if (isAudited) return [];
+    const lacking = this.log.membersWithoutFormat(AUDIT_FORMAT);
+    if (lacking.length === 0 || !hasAuditMark(active)) return lacking;
+    const heard = this.log.hosts().filter(({ release }) => release !== undefined);
+    return lacking.filter((id) => heard.some((each) => each.id === id));
   }
 
   versionsOf(machine: string): readonly MemberVersions[] {

@@ -19,6 +19,8 @@ import type { NodeArchiveOptions } from "../archive/keeper.ts";
 import type { DataDirectory } from "../archive/markers.ts";
 import type { QueuedDisk } from "../archive/queued-disk.ts";
 import { Reads } from "../calls/reads.ts";
+import { Eraser } from "../erasure/eraser.ts";
+import type { ErasureSchedule } from "../erasure/schedule.ts";
 import { Members } from "../members/members.ts";
 import type { Memory } from "../members/memory.ts";
 import { type AppMessage, messageCodec } from "../members/messages.ts";
@@ -29,6 +31,7 @@ import { SessionCalls } from "../remote/session-calls.ts";
 import { describeCatalog } from "../replica/catalog-status.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { RetiredMachine } from "../replica/retired-machine.ts";
+import { Corrections } from "../revert/corrections.ts";
 import { Reverts } from "../revert/reverts.ts";
 import { HostedMachine, type HostedMachineParts } from "./hosted-machine.ts";
 
@@ -38,6 +41,7 @@ export interface ApplicationParts
   readonly retired: readonly RetiredMachine[];
   readonly exposed: ExposedNames;
   readonly archive: NodeArchiveOptions | undefined;
+  readonly erasure: ErasureSchedule | undefined;
   readonly archiveDisk: QueuedDisk;
   readonly dataDirectory: DataDirectory;
   /** Why this node may only join a cluster, if it started without data next to an archive. */
@@ -74,6 +78,8 @@ export class Application {
   readonly memory: Memory;
   readonly archives: Archives;
   readonly reverts: Reverts;
+  readonly corrections: Corrections;
+  readonly eraser: Eraser | undefined;
   readonly exposed: Exposed;
   readonly sessionCalls: SessionCalls;
   readonly oracle: OracleClient;
@@ -117,6 +123,9 @@ export class Application {
       }),
     );
     this.reverts = new Reverts(shared);
+    this.corrections = new Corrections(shared);
+    const hosted = [...this.machines.values()];
+    this.eraser = parts.erasure && new Eraser(parts.erasure, { ...shared, hosted });
     this.exposed = new Exposed(parts.exposed, this.machines, logger);
     this.sessionCalls = new SessionCalls({
       ...shared,
@@ -365,6 +374,7 @@ export class Application {
     this.#sendProfile();
     this.memory.runUpkeep();
     this.archives.runUpkeep();
+    this.eraser?.runUpkeep();
     const hosted = [...this.machines.values()];
     this.#members.broadcast({
       type: "report",

@@ -19,6 +19,8 @@ const DEPLOYMENT_OPTIONS = {
   oracle: "TSORACLE_LISTEN and the other server options",
   access: "TSORACLE_ACCESS",
   archive: "TSORACLE_ARCHIVE_DIR",
+  allowRemoteCorrections: "TSORACLE_ALLOW_REMOTE_CORRECTIONS",
+  eraseWithinDays: "TSORACLE_ERASE_WITHIN_DAYS",
   monitoring: "TSORACLE_METRICS_LISTEN",
   electionTimeoutMs: "TSORACLE_ELECTION_TIMEOUT",
   logger: "TSORACLE_LOG",
@@ -41,6 +43,8 @@ export interface ApplicationOptions<M extends Machines = Machines>
     | "oracle"
     | "access"
     | "archive"
+    | "allowRemoteCorrections"
+    | "eraseWithinDays"
     | "monitoring"
     | "electionTimeoutMs"
     | "logger"

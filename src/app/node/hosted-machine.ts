@@ -5,9 +5,10 @@ import { OracleError } from "../../base/errors.ts";
 import { isDropped } from "../../base/failpoints.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { CallLimits } from "../../client/limits.ts";
+import { isRepair } from "../../machine/built-ins/built-ins.ts";
 import { CURSOR_COMMAND, encodeCursorInput } from "../../machine/built-ins/cursors.ts";
 import type { Call, SessionId } from "../../machine/entries.ts";
-import { formatCalled, listNeeded } from "../../machine/features.ts";
+import { commandOf, formatCalled, listNeeded } from "../../machine/features.ts";
 import type { Failure } from "../../machine/sessions/call-sessions.ts";
 import {
   encodeSessionInput,
@@ -42,7 +43,7 @@ import { TableCheck } from "../releases/table-check.ts";
 import type { CallAttributes, CallableMachine } from "../remote/callable-machine.ts";
 import { describeCatalog, describeRetention, measureTables } from "../replica/catalog-status.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
-import type { RevertibleMachine } from "../revert/reverts.ts";
+import type { RepairableMachine } from "../revert/repair.ts";
 
 /** The state of a defined machine on one node. */
 export interface MachineStatus {
@@ -105,7 +106,7 @@ export interface HostedMachineParts
   readonly onFault: (error: unknown) => void;
 }
 
-export class HostedMachine implements CallableMachine, RevertibleMachine {
+export class HostedMachine implements CallableMachine, RepairableMachine {
   readonly machine: DefinedMachine;
   readonly calls: Calls;
   readonly clientBatches: ClientBatches;
@@ -380,6 +381,9 @@ export class HostedMachine implements CallableMachine, RevertibleMachine {
   }
 
   #explainInactive(command: string): string {
+    if (isRepair(commandOf(command))) {
+      return "every member must run a release of tsoracle after 0.3.0";
+    }
     const needed = listNeeded(command);
     const lacking = needed.flatMap((each) =>
       findLacking(this.#versions, this.machine.definition.version, each),

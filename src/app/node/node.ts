@@ -48,6 +48,8 @@ import { openScan, type Scan } from "../feed/scan.ts";
 import type { MemoryStatus } from "../members/memory.ts";
 import { moveToAddress } from "../members/own-address.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
+import type { RowCorrection } from "../revert/corrected-rows.ts";
+import type { CorrectOptions, CorrectResult } from "../revert/corrections.ts";
 import type { RevertOptions, RevertResult } from "../revert/result.ts";
 import type { HostedMachine, MachineStatus } from "./hosted-machine.ts";
 import { checkMayStart } from "./loading.ts";
@@ -336,13 +338,13 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
 
   /**
    * Undoes one command, by putting back the earlier rows from the archive. Later commands stay: a
-   * row is restored only if it still is as the command left it. A large revert runs in batches,
-   * each of which is an ordinary change. If it stops after some of them, it rejects with
-   * TSO_OUTCOME_UNKNOWN, and is safe to repeat.
+   * row that any of them wrote is a conflict, unless that command was reverted too. A large revert
+   * runs in batches, each of which is an ordinary change. If it stops after some of them, it rejects
+   * with TSO_OUTCOME_UNKNOWN. A repeat finishes it, and never restores a row twice.
    *
    * @param cursor the cursor of the command's change
    * @param options `deadlineMs` limits the whole revert, and defaults to ten minutes.
-   * @throws OracleError TSO_COMMAND_REFUSED with the `refusal.code` `conflicts`, `gaps` or
+   * @throws OracleError TSO_COMMAND_REFUSED with the `refusal.code` `conflicts`, `gaps`, `history` or
    * `migrated`, TSO_INVALID_ARGUMENT, TSO_WRONG_FORMAT, TSO_STORAGE, TSO_LIMIT_REACHED,
    * TSO_DEADLINE, or as a call
    */
@@ -357,6 +359,24 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
       cursor,
       options,
     );
+  }
+
+  /**
+   * Sets or deletes up to 100 rows atomically, without a command of the application. If any row
+   * differs from its expected value, nothing is written. The correction keeps the indexes, is a
+   * change with the command `#correct`, and can be reverted.
+   *
+   * @throws OracleError TSO_COMMAND_REFUSED with the `refusal.code` `conflicts`, `shape` or
+   * `migrated`, or that of a unique index, TSO_INVALID_ARGUMENT, TSO_LIMIT_REACHED, or as a call
+   */
+  async correct<Name extends keyof M & string>(
+    machine: Name,
+    rows: M[Name] extends Machine<infer S> ? readonly RowCorrection<S>[] : never,
+    options?: CorrectOptions,
+  ): Promise<CorrectResult> {
+    this.#checkRunning();
+    const { application } = this.parts;
+    return application.corrections.correct(application.findMachine(machine), rows, options);
   }
 
   /** Returns the state of the log and of the defined machines. The call is cheap. */

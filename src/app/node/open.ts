@@ -39,7 +39,7 @@ import { releaseCodec } from "../members/messages.ts";
 import { findCacheLimit } from "../process/heap.ts";
 import { listVersions } from "../releases/activation.ts";
 import { checkExposedPorts } from "../remote/expose.ts";
-import { createRevertHandler } from "../remote/revert-handler.ts";
+import { createRepairHandlers } from "../remote/repair-handlers.ts";
 import { createApplicationService } from "../remote/service.ts";
 import { DefinedMachine } from "../replica/defined-machine.ts";
 import { describeMissingMachine, RetiredMachine } from "../replica/retired-machine.ts";
@@ -161,7 +161,7 @@ export async function openParts(
         logger,
         logStatus,
         readBackup: () => readBackup(log),
-        revert: options.archive && createRevertHandler(() => application),
+        repairs: createRepairHandlers(options, () => application),
       },
       world.timers === realTimers ? undefined : timers,
       "application",
@@ -178,6 +178,7 @@ export async function openParts(
       retired: Object.values(retired),
       exposed,
       archive: options.archive,
+      erasure: options.erasure,
       archiveDisk,
       dataDirectory: { disk: world.storage?.disk ?? nodeDisk, path: options.directory },
       foundingObstacle,
@@ -207,6 +208,7 @@ export function readStatus(log: PaxosNode, application: Application | undefined,
     ...machines.flatMap((each) => each.problems),
     memory.problem ?? [],
     application?.archives.problems ?? [],
+    application?.eraser?.problems ?? [],
   ].flat();
   return {
     ...status,

@@ -22,7 +22,9 @@ import type { ListenOptions } from "../../server/server.ts";
 import type { OracleServerOptions } from "../../server/shared/options.ts";
 import type { OptionNames } from "../../unknown-options.ts";
 import type { NodeArchiveOptions } from "../archive/keeper.ts";
+import { type ErasureSchedule, resolveErasure } from "../erasure/schedule.ts";
 import { type ExposedNames, resolveExposed } from "../remote/expose.ts";
+import { checkRemoteCorrections } from "../remote/repair-handlers.ts";
 
 /** An application's machines, by name. A name has 1 to 32 characters of a-z, 0-9 and -. */
 export type Machines = Readonly<Record<string, Machine | StateMachine>>;
@@ -31,7 +33,7 @@ export type Machines = Readonly<Record<string, Machine | StateMachine>>;
 export interface AppOracleOptions
   extends Omit<
       OracleServerOptions,
-      "access" | "driver" | "logger" | "logStatus" | "readBackup" | "revert"
+      "access" | "driver" | "logger" | "logStatus" | "readBackup" | "repairs"
     >,
     ListenOptions {
   /** The HOST:PORT at which clients reach this node's gRPC port. @defaultValue `listen` */
@@ -116,6 +118,19 @@ export interface NodeOptions<M extends Machines = Machines> {
    * A failure never stops commands: the node reports it in `status()`, and repairs the archive.
    */
   readonly archive?: NodeArchiveOptions | undefined;
+  /**
+   * Lets callers with the right `admin` use `tsoracle tables correct` on this node, which bypasses
+   * the rules of the commands. On an address other than loopback, it needs `access`.
+   * @defaultValue false
+   */
+  readonly allowRemoteCorrections?: boolean | undefined;
+  /**
+   * The number of days (0.001 to 36500) within which an overwritten or deleted value leaves the
+   * feeds, the log, the snapshots and the archive of a running node. Set it on every member. Feeds
+   * and `archive.keepDays` then reach back at most a quarter of that time.
+   * @defaultValue old values can stay indefinitely
+   */
+  readonly eraseWithinDays?: number | undefined;
   /** Opens an HTTP port with metrics, health checks and the status page. */
   readonly monitoring?: PortOptions | undefined;
   /** The time limit of a call or a read, in ms (1 to 3600000). @defaultValue 10000 */
@@ -153,6 +168,7 @@ export interface NodeOptions<M extends Machines = Machines> {
 export interface ResolvedOptions extends NodeOptions {
   readonly access: AccessRules | undefined;
   readonly exposed: ExposedNames;
+  readonly erasure: ErasureSchedule | undefined;
   readonly deadlineMs: number;
   readonly logger: Logger;
   /** The address at which peers reach this node, or undefined if it runs alone. */
@@ -179,6 +195,8 @@ const NAMES: OptionNames<NodeOptions> = {
   allowUnauthenticatedCalls: true,
   access: true,
   archive: true,
+  allowRemoteCorrections: true,
+  eraseWithinDays: true,
   monitoring: true,
   deadlineMs: true,
   electionTimeoutMs: true,
@@ -207,6 +225,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   checkCopies(machines);
   checkRetired(options);
   checkArchive(options);
+  checkRemoteCorrections(options);
   // An environment variable such as INIT=false would otherwise count as true.
   if (init !== undefined && typeof init !== "boolean") {
     throw invalidOption(`init is ${kindOf(init)}, but must be true or false`);
@@ -237,6 +256,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     ...options,
     access: options.access === undefined ? undefined : AccessRules.from(options.access),
     exposed: resolveExposed(options),
+    erasure: resolveErasure(options),
     deadlineMs: integerOption("deadlineMs", deadlineMs, { from: 1, through: HOUR_MS }),
     logger: detachLogger(logger),
     address,

@@ -122,7 +122,7 @@ export class Exposed {
 }
 
 /** Returns the caller's name as commands and queries see it. */
-export function nameUser({ user }: Admitted): string | undefined {
+export function nameUser({ user }: Pick<Admitted, "user">): string | undefined {
   return user === UNRESTRICTED ? undefined : user.name;
 }
 

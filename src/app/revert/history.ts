@@ -1,24 +1,14 @@
-/**
- * Finds a command in an archive, and the rows that it replaced, without loading the archived state.
- */
+/** Finds a command in an archive, and reads every change between it and the present. */
+import { isDeepStrictEqual } from "node:util";
 import { OracleError } from "../../base/errors.ts";
 import type { Disk } from "../../disk/disk.ts";
-import { SnapshotReader } from "../../disk/snapshot-format.ts";
-import { stageSections } from "../../envelope/snapshot.ts";
-import type { RestoreSink } from "../../log.ts";
-import { digestRow, type Undo } from "../../machine/built-ins/revert.ts";
-import { type Cursor, findOldest, formatCursor, hasCursor } from "../../machine/feed.ts";
-import { type Chunk, decodeChunk } from "../../machine/state.ts";
-import { decodeKey, type Position } from "../../machine/tables/keys.ts";
-import { type Rows, toStoredRow } from "../../machine/tables/rows.ts";
-import { decodeWrites, type Write } from "../../machine/tables/writes.ts";
-import { decodeBackupHead } from "../../recovery/backup-file.ts";
+import { type Cursor, findOldest, formatCursor, hasCursor, readFeed } from "../../machine/feed.ts";
+import type { Rows } from "../../machine/tables/rows.ts";
 import type { PeerTimers } from "../../timers.ts";
-import { type Base, listBases, streamBackup, toBasePath } from "../archive/bases.ts";
-import { openBaseChain, readChain, refuseArchive } from "../archive/chain.ts";
-import { type Located, locateChange } from "../archive/points.ts";
+import { type Base, listBases } from "../archive/bases.ts";
+import { type ArchivedChange, type Chain, openBaseChain, readChain } from "../archive/chain.ts";
+import { findChange, type Located, locateChange } from "../archive/points.ts";
 import type { Pace } from "../calls/reads.ts";
-import { findWriteLimit } from "../process/heap.ts";
 
 export interface Source {
   readonly disk: Disk;
@@ -37,27 +27,93 @@ export interface Present {
 
 /** The wait for a recent change to be archived, in ms. */
 const WAIT_MS = { total: 5_000, step: 100 };
-/** The approximate heap that a revert needs for each row, in addition to the row itself. */
-const OVERHEAD_BYTES = 500;
 
-/** @throws OracleError TSO_INVALID_ARGUMENT unless the change is archived and part of `present` */
-export async function findChange(source: Source, present: Present, cursor: Cursor) {
-  const { disk, root, timers, pace } = source;
-  const isRetained = cursor.position >= findOldest(present.feed).position;
-  if (isRetained && !hasCursor(present.feed, cursor)) throw refuseForeign(present, cursor);
+/** @throws OracleError TSO_INVALID_ARGUMENT unless the change is archived */
+export async function findArchived(
+  source: Source,
+  present: Present,
+  cursor: Cursor,
+): Promise<Located> {
+  const { disk, root, pace } = source;
+  checkRetained(present, cursor);
+  return locateChange(disk, root, await waitForBases(source, present, cursor), cursor, pace);
+}
+
+/**
+ * Yields every change after `cursor`: those that the feed has dropped from the archive, and then
+ * those of the feed.
+ * @param isOwn whether the cursor is known to belong to this cluster's history
+ * @throws OracleError TSO_COMMAND_REFUSED if any is missing, or TSO_INVALID_ARGUMENT if the cursor
+ * belongs to another history
+ */
+export async function* readLater(
+  source: Source,
+  present: Present,
+  cursor: Cursor,
+  isOwn: boolean,
+): AsyncGenerator<ArchivedChange> {
+  checkRetained(present, cursor);
+  const { feed } = present;
+  if (hasCursor(feed, cursor)) return yield* readFeed(feed, cursor);
+  const chains = await listChains(source, present, cursor);
+  for (const [at, chain] of chains.entries()) {
+    if (at === 0 && !isOwn && !(await includes(chain, cursor, source.pace))) {
+      throw refuseForeign(present, cursor);
+    }
+    yield* readChain(at === 0 ? { ...chain, from: cursor } : chain);
+  }
+  yield* readFeed(feed, findOldest(feed));
+}
+
+export function refuseUnknownHistory(reason: string): OracleError {
+  return new OracleError(
+    "TSO_COMMAND_REFUSED",
+    `cannot revert, because it is unknown whether later commands have written the rows: ${reason}`,
+    { refusal: { code: "history" } },
+  );
+}
+
+/**
+ * Returns the chains from the position of `cursor` to the start of the feed. They are chosen
+ * backwards, because the history forks at every restore, but each change has one predecessor.
+ */
+async function listChains(source: Source, present: Present, cursor: Cursor): Promise<Chain[]> {
+  const { disk, root, pace } = source;
+  const chains: Chain[] = [];
+  let end = findOldest(present.feed);
+  for (const base of (await waitForBases(source, present, end)).toReversed()) {
+    const [machine] = base.machines;
+    if (machine === undefined || machine.from.position >= end.position) continue;
+    if (machine.through.position < end.position) continue;
+    const chain = openBaseChain(disk, root, machine);
+    if (base.clusterId !== present.clusterId && !(await includes(chain, end, pace))) continue;
+    chains.unshift({ ...chain, through: end });
+    end = machine.from;
+    if (end.position <= cursor.position) return chains;
+  }
+  throw refuseUnknownHistory(
+    `neither the feed nor the archive ${root} has change ${end.position}. Use the archive of another member, or correct the rows`,
+  );
+}
+
+async function includes(chain: Chain, cursor: Cursor, pace: Pace): Promise<boolean> {
+  if (isDeepStrictEqual(chain.from, cursor)) return true;
+  return (await findChange(chain, cursor, pace)) !== undefined;
+}
+
+/** Lists the bases with only this machine, after a short wait for `cursor` to be archived. */
+async function waitForBases(source: Source, present: Present, cursor: Cursor): Promise<Base[]> {
+  const { timers, pace } = source;
   const isArchived = ({ clusterId, machines }: Base) =>
     clusterId === present.clusterId &&
     machines.some(({ through }) => through.position >= cursor.position);
   const endsAt = timers.now() + WAIT_MS.total;
-  let bases = await listOwnBases(source, present);
-  while (!bases.some(isArchived) && timers.now() < endsAt) {
+  for (;;) {
+    const bases = await listOwnBases(source, present);
+    if (bases.some(isArchived) || timers.now() >= endsAt) return bases;
     await new Promise<void>((resolve) => timers.after(WAIT_MS.step, resolve));
     await pace();
-    bases = await listOwnBases(source, present);
   }
-  const located = await locateChange(disk, root, bases, cursor, pace);
-  if (isRetained || (await isInherited(source, present, bases, located))) return located;
-  throw refuseForeign(present, cursor);
 }
 
 async function listOwnBases({ disk, root }: Source, { name, seed }: Present): Promise<Base[]> {
@@ -68,29 +124,10 @@ async function listOwnBases({ disk, root }: Source, { name, seed }: Present): Pr
   }));
 }
 
-/**
- * Whether a change belongs to this cluster's history. A change from before a restore does if this
- * cluster has that cursor, or a later one of the same cluster.
- */
-async function isInherited(
-  { disk, root, pace }: Source,
-  present: Present,
-  bases: readonly Base[],
-  located: Located,
-): Promise<boolean> {
-  if (located.base.clusterId === present.clusterId) return true;
-  const listMachines = (clusterId: string | undefined) =>
-    bases.filter((base) => base.clusterId === clusterId).flatMap(({ machines }) => machines);
-  const known = listMachines(present.clusterId).map(({ from }) => formatCursor(from));
-  for (const machine of listMachines(located.base.clusterId)) {
-    if (machine.through.position < located.cursor.position) continue;
-    for await (const { cursor } of readChain(openBaseChain(disk, root, machine))) {
-      await pace();
-      if (cursor.position < located.cursor.position) continue;
-      if (known.includes(formatCursor(cursor)) || hasCursor(present.feed, cursor)) return true;
-    }
-  }
-  return false;
+/** Refuses a cursor if the feed has another change at its position, or ends before it. */
+function checkRetained(present: Present, cursor: Cursor): void {
+  const isRetained = cursor.position >= findOldest(present.feed).position;
+  if (isRetained && !hasCursor(present.feed, cursor)) throw refuseForeign(present, cursor);
 }
 
 function refuseForeign({ name }: Present, cursor: Cursor): OracleError {
@@ -98,98 +135,4 @@ function refuseForeign({ name }: Present, cursor: Cursor): OracleError {
     "TSO_INVALID_ARGUMENT",
     `change ${formatCursor(cursor)} is not in the history of machine ${name} in this cluster. It belongs to another machine, or a restore has left it out`,
   );
-}
-
-/**
- * Returns the rows that `writes` changed, by `identifyRow`, and the machine's version at the time.
- * @throws OracleError TSO_WRONG_FORMAT, or TSO_LIMIT_REACHED if they do not fit in the heap
- */
-export async function readUndos(source: Source, located: Located, writes: Uint8Array) {
-  const { disk, root, pace } = source;
-  const undos = new Map<string, Undo>();
-  const tables = new Set<string>();
-  const limit = findWriteLimit();
-  let bytes = 0;
-  const keep = (id: string, undo: Undo): void => {
-    const before = undos.get(id);
-    bytes += (undo.row?.length ?? 0) - (before?.row?.length ?? 0);
-    if (before === undefined) bytes += OVERHEAD_BYTES + id.length;
-    undos.set(id, undo);
-    if (bytes <= limit) return;
-    throw new OracleError(
-      "TSO_LIMIT_REACHED",
-      `the earlier rows need more than ${limit} bytes of memory, which is half of this node's free heap. Revert on a node with a larger heap`,
-    );
-  };
-  const noteEarlier = ({ table, key, row }: Write): void => {
-    const id = identifyRow(table, key);
-    const left = undos.get(id)?.left;
-    if (left !== undefined) keep(id, { table, key, row, left });
-  };
-  for (const { table, key, row } of decodeWrites(writes)) {
-    tables.add(table);
-    keep(identifyRow(table, key), { table, key, row: undefined, left: digestRow(row) });
-    await pace();
-  }
-  let version = 0;
-  await streamBase(source, located, (chunk) => {
-    if (chunk.type === "head") version = chunk.active.version;
-    if (chunk.type !== "rows" || !tables.has(chunk.table)) return;
-    const { table } = chunk;
-    for (const { key, row } of chunk.rows) {
-      noteEarlier({ table, key: decodeKey(table, key), row: toStoredRow(row) });
-    }
-  });
-  for await (const { cursor, item } of readChain(openBaseChain(disk, root, located.machine))) {
-    if (cursor.position === located.cursor.position) break;
-    for (const write of item.type === "command" ? decodeWrites(item.writes) : []) {
-      if (tables.has(write.table)) noteEarlier(write);
-      await pace();
-    }
-  }
-  for (const [id, { row, left }] of undos) {
-    if (digestRow(row) === left) undos.delete(id);
-    await pace();
-  }
-  return { version, undos };
-}
-
-/** Returns a string that identifies a row. Equal keys, such as 1 and 1n, get the same string. */
-export function identifyRow(table: string, key: Position): string {
-  if (typeof key === "object") return `${table}[${key.map((part) => identifyRow("", part))}]`;
-  if (typeof key === "string") return table + JSON.stringify(key);
-  return `${table} ${Number.isInteger(key) ? BigInt(key) : key}`;
-}
-
-async function streamBase(
-  { disk, root, pace }: Source,
-  { base, machine }: Located,
-  onChunk: (chunk: Chunk) => void,
-): Promise<void> {
-  const ignore = (): void => undefined;
-  const stage = (): RestoreSink => ({
-    write: (bytes) => onChunk(decodeChunk(bytes)),
-    finish: () => ({ install: ignore, discard: ignore }),
-    discard: ignore,
-  });
-  const sink = stageSections(new Map([[machine.name, { stage }]]), {
-    used: new Set(),
-    isPart: true,
-  });
-  const reader = new SnapshotReader();
-  let isHead = true;
-  for await (const bytes of streamBackup(disk, root, base)) {
-    for (const chunk of reader.push(bytes)) {
-      if (!isHead) {
-        await sink.write(chunk);
-      } else if (decodeBackupHead(chunk).entry !== base.entry) {
-        const path = toBasePath(root, base.serial, "backup");
-        throw refuseArchive(path, "it is another backup than its range file describes");
-      }
-      isHead = false;
-      await pace();
-    }
-  }
-  reader.end();
-  await sink.finish();
 }

@@ -3,20 +3,20 @@
  * batches.
  */
 import { OracleError } from "../../base/errors.ts";
-import type { Group, Undo } from "../../machine/built-ins/revert.ts";
+import type { Group, Replacement } from "../../machine/built-ins/repair.ts";
 import type { IndexSpec } from "../../machine/tables/catalog.ts";
 import { decodeRow, findDuplicate } from "../../machine/tables/indexes.ts";
+import { identifyRow } from "../../machine/tables/keys.ts";
 import type { Scope } from "../../machine/tables/scope.ts";
 import type { Pace } from "../calls/reads.ts";
-import { identifyRow } from "./history.ts";
 
 interface Visit {
-  readonly undo: Undo;
+  readonly undo: Replacement;
   /** The row's position among the rows that have no group yet. */
   readonly at: number;
   /** The lowest such position that the row depends on. */
   lowest: number;
-  readonly blockers: Undo[];
+  readonly blockers: Replacement[];
 }
 
 /**
@@ -25,15 +25,15 @@ interface Visit {
  * be as long as the table, so there is no recursion.
  */
 export async function groupRows(
-  undos: ReadonlyMap<string, Undo>,
-  listBlockers: (undo: Undo) => readonly string[],
+  undos: ReadonlyMap<string, Replacement>,
+  listBlockers: (undo: Replacement) => readonly string[],
   pace: Pace,
 ): Promise<readonly Group[]> {
   const groups: Group[] = [];
-  const positions = new Map<Undo, number>();
-  const ungrouped: Undo[] = [];
+  const positions = new Map<Replacement, number>();
+  const ungrouped: Replacement[] = [];
   const path: Visit[] = [];
-  const enter = (undo: Undo): void => {
+  const enter = (undo: Replacement): void => {
     const at = ungrouped.push(undo) - 1;
     const blockers = listBlockers(undo).flatMap((id) => undos.get(id) ?? []);
     positions.set(undo, at);
@@ -63,7 +63,11 @@ export async function groupRows(
 }
 
 /** Returns the rows that have a unique value of the earlier row, as `identifyRow` names them. */
-export function findBlockers(scope: Scope, indexes: readonly IndexSpec[], undo: Undo): string[] {
+export function findBlockers(
+  scope: Scope,
+  indexes: readonly IndexSpec[],
+  undo: Replacement,
+): string[] {
   const { table, key, row } = undo;
   return indexes.flatMap((index) => {
     if (index.table !== table || !index.isUnique) return [];

@@ -3,7 +3,8 @@ import { inspect } from "node:util";
 import { OracleError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import type { CallOptions } from "../../client/limits.ts";
-import { type Group, isConflict, type Outcome } from "../../machine/built-ins/revert.ts";
+import { counted } from "../../format.ts";
+import { isConflict, type Outcome, type Replacement } from "../../machine/built-ins/repair.ts";
 import type { Definition } from "../../machine/definition.ts";
 import type { CommandItem } from "../../machine/feed.ts";
 import type { Key } from "../../machine/tables/keys.ts";
@@ -33,6 +34,8 @@ export interface RevertOptions extends CallOptions {
    * @defaultValue the directory of this node's option `archive`
    */
   readonly archive?: string | undefined;
+  /** An explanation of up to 500 characters, which is stored with each change of the revert. */
+  readonly reason?: string | undefined;
 }
 
 /** A row that a revert does not put back. */
@@ -42,9 +45,9 @@ export interface RevertConflict {
   /** The row's key. */
   readonly key: Key;
   /**
-   * The cause of the conflict. `changed`: a later command has changed the row. `index`: another row
-   * has a unique value of the earlier row, or an index cannot hold one of its fields. `undeclared`:
-   * the release lacks the table.
+   * The cause of the conflict. `changed`: a later command has written the row, whatever its value,
+   * and was not reverted. `index`: another row has a unique value of the earlier row, or an index
+   * cannot hold one of its fields. `undeclared`: the release lacks the table.
    */
   readonly reason: "changed" | "index" | "undeclared";
 }
@@ -56,7 +59,7 @@ export interface RevertConflict {
 export interface RevertResult extends Pick<Change, "command" | "time" | "numbers"> {
   /** The number of rows that were put back, including those that the command had created. */
   readonly restored: number;
-  /** The number of rows that already were as before the command. */
+  /** The number of rows that an earlier revert of this command has put back. */
   readonly alreadyRestored: number;
   /** The first 100 conflicts. */
   readonly conflicts: readonly RevertConflict[];
@@ -66,41 +69,49 @@ export interface RevertResult extends Pick<Change, "command" | "time" | "numbers
 
 const CONFLICTS_MAX = { listed: 100, inMessage: 5 };
 
-export function createResult({ command, nowMs, numbers }: CommandItem): RevertResult {
-  const counts = { restored: 0, alreadyRestored: 0, conflicts: [], conflictCount: 0 };
-  return { command, time: new Date(nowMs), ...counts, numbers };
-}
+/** Counts the outcomes of a command's rows. */
+export class Tally {
+  readonly #item: CommandItem;
+  readonly #definition: Definition;
+  readonly #counts = { restored: 0, alreadyRestored: 0, conflictCount: 0 };
+  readonly #conflicts: RevertConflict[] = [];
 
-export function addOutcomes(
-  result: RevertResult,
-  groups: readonly Group[],
-  outcomes: readonly (Outcome | undefined)[],
-  definition: Definition,
-): RevertResult {
-  const next = { ...result, conflicts: [...result.conflicts] };
-  for (const [at, { table, key }] of groups.flat().entries()) {
-    const reason = outcomes[at];
+  constructor(item: CommandItem, definition: Definition) {
+    this.#item = item;
+    this.#definition = definition;
+  }
+
+  get result(): RevertResult {
+    const { command, nowMs, numbers } = this.#item;
+    const conflicts = [...this.#conflicts];
+    return { command, time: new Date(nowMs), ...this.#counts, conflicts, numbers };
+  }
+
+  add({ table, key }: Replacement, reason: Outcome | undefined): void {
     invariant(reason !== undefined, "every row of a revert has an outcome");
     if (reason === "restored") {
-      next.restored += 1;
+      this.#counts.restored += 1;
     } else if (!isConflict(reason)) {
-      next.alreadyRestored += 1;
-    } else if (next.conflictCount++ < CONFLICTS_MAX.listed) {
-      next.conflicts.push({ table: definition.findTable(table) ?? table, key, reason });
+      this.#counts.alreadyRestored += 1;
+    } else if (this.#counts.conflictCount++ < CONFLICTS_MAX.listed) {
+      this.#conflicts.push({ table: this.#definition.findTable(table) ?? table, key, reason });
     }
   }
-  return next;
 }
 
 export function refuseConflicts(result: RevertResult): OracleError {
-  const { command, conflicts, conflictCount } = result;
+  const { command, conflicts, conflictCount, alreadyRestored } = result;
+  const earlier =
+    alreadyRestored === 0
+      ? ""
+      : ` The command is partly undone, because an earlier revert has restored ${counted(alreadyRestored, "row")}.`;
   const format = { maxStringLength: 50, breakLength: Number.POSITIVE_INFINITY };
   const first = conflicts
     .slice(0, CONFLICTS_MAX.inMessage)
     .map(({ table, key, reason }) => `${table} ${inspect(key, format).slice(0, 100)} (${reason})`);
   return new OracleError(
     "TSO_COMMAND_REFUSED",
-    `cannot revert ${command}, because ${conflictCount} of its rows cannot be put back: ${first.join(", ")}${conflictCount > first.length ? ", ..." : ""}. To restore only the others, use skipConflicts (--skip-conflicts)`,
+    `cannot revert ${command}, because ${conflictCount} of its rows cannot be put back: ${first.join(", ")}${conflictCount > first.length ? ", ..." : ""}.${earlier} Revert the later commands first, or correct the rows. To restore only the others, use skipConflicts (--skip-conflicts)`,
     { refusal: { code: "conflicts", data: { conflicts, conflictCount } } },
   );
 }

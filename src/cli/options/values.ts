@@ -75,6 +75,11 @@ export function parseWhole(from: number, through: number): (text: string) => num
   };
 }
 
+export function parseDecimal(text: string): number {
+  if (/^\d+(\.\d+)?$/.test(text)) return Number(text);
+  throw new InvalidArgumentError(`"${text}" is not a number without a unit, such as 30 or 0.5.`);
+}
+
 /** Parses an unsigned 64-bit decimal integer. */
 export function parseU64(text: string): bigint {
   const value = /^\d{1,20}$/.test(text) ? BigInt(text) : undefined;

@@ -73,6 +73,8 @@ export async function runApplication(path: string, flags: ServePaxosFlags): Prom
       oracle: { ...toServerOptions(setup), advertise },
       access: access?.rules(),
       archive: archiveDir === undefined ? undefined : { directory: archiveDir, keepDays },
+      allowRemoteCorrections: flags.allowRemoteCorrections,
+      eraseWithinDays: flags.eraseWithinDays,
       logger,
     };
     let peerPort: PeerPort | undefined;

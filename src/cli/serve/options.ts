@@ -58,6 +58,8 @@ export interface ServePaxosFlags extends Omit<ServeFlags, "listen">, PeerTlsFlag
   readonly app?: string;
   readonly archiveDir?: string;
   readonly archiveKeepDays?: number;
+  readonly allowRemoteCorrections?: boolean;
+  readonly eraseWithinDays?: number;
 }
 
 export const LISTEN_DEFAULT = "127.0.0.1:50551";

@@ -9,6 +9,7 @@ import { addPeerTlsOptions } from "../options/tls.ts";
 import {
   formatDuration,
   parseAddress,
+  parseDecimal,
   parseDurationBetween,
   parseWhole,
 } from "../options/values.ts";
@@ -101,6 +102,18 @@ export function addServePaxos(serveCommand: Command): void {
         "--archive-keep-days <n>",
         "how many days the archive reaches back (default: 7)",
       ).argParser(parseWhole(1, 36_500)),
+    )
+    .addOption(
+      option(
+        "--erase-within-days <n>",
+        "days within which an application's overwritten values leave all files (default: no limit)",
+      ).argParser(parseDecimal),
+    )
+    .addOption(
+      option(
+        "--allow-remote-corrections",
+        "let users with the right admin overwrite an application's rows with `tables correct`",
+      ),
     );
   addPeerTlsOptions(
     command,
@@ -147,6 +160,11 @@ export function addServePaxos(serveCommand: Command): void {
     }
     if (flags.archiveDir !== undefined) {
       throw usageError("--archive-dir requires --app: only an application has an archive");
+    }
+    if (flags.eraseWithinDays !== undefined || flags.allowRemoteCorrections === true) {
+      throw usageError(
+        "--erase-within-days and --allow-remote-corrections require --app: only an application has rows",
+      );
     }
     const { runNode } = await import("./cluster-node.ts");
     await runNode(flags);

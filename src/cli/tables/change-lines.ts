@@ -1,4 +1,4 @@
-/** The lines of `tables changes`, as text and as JSON. */
+/** The lines of `tables changes`, as text, JSON and CSV. */
 import type { Base } from "../../app/archive/bases.ts";
 import { unreachable } from "../../base/invariant.ts";
 import { isoTime } from "../../format.ts";
@@ -11,6 +11,7 @@ import { toRowBytes } from "../../machine/tables/rows.ts";
 import { decodeWrites } from "../../machine/tables/writes.ts";
 import type { HistoryEvent } from "../archive/history.ts";
 import { escapeControls, formatJson } from "../io/print.ts";
+import { BYTE_ORDER_MARK, formatSheetLine } from "./formats.ts";
 
 /** A row as a command or a base has it. It is undefined if the command deleted it. */
 export type Version = readonly [key: Position, row: string | undefined];
@@ -22,16 +23,27 @@ export interface Listed {
   readonly versions?: readonly Version[] | undefined;
 }
 
+interface Call {
+  readonly command: string;
+  readonly user: string | undefined;
+  readonly reason: string | undefined;
+  readonly reverts: string | undefined;
+}
+
 interface Description {
   readonly time?: string;
   readonly fields: object;
+  /** The command, and who called it. */
+  readonly call?: Call;
   readonly text: string;
 }
 
 const TIME_LENGTH = isoTime(0).length;
+const COLUMNS = "time cursor machine command user reason reverts effects key row".split(" ");
+export const CSV_HEADER = BYTE_ORDER_MARK + formatSheetLine(COLUMNS);
 
 export function formatChange({ machine, event, versions }: Listed, isJson: boolean): string {
-  const { time, fields, text } = describe(event, versions);
+  const { time, call, fields, text } = describe(event, versions);
   const cursor = formatCursor(event.cursor);
   const lines = isJson
     ? [
@@ -40,15 +52,39 @@ export function formatChange({ machine, event, versions }: Listed, isJson: boole
           machine,
           cursor,
           time,
+          ...call,
           ...fields,
           rows: versions?.map(toJson),
         }),
       ]
     : [
-        `${(time ?? "-").padEnd(TIME_LENGTH)}  ${cursor}  ${formatName(machine)}  ${text}`,
-        ...(versions ?? []).map(formatVersion),
+        `${(time ?? "-").padEnd(TIME_LENGTH)}  ${cursor}  ${formatName(machine)}  ${call ? formatCall(call, text) : text}`,
+        ...(versions ?? []).map((version) => `  ${toCells(version).join("  ")}`),
       ];
   return lines.map((line) => `${escapeControls(line)}\n`).join("");
+}
+
+/** Returns one line, or one for each version of a row. The output may go to a terminal too. */
+export function formatChangeAsCsv({ machine, event, versions }: Listed): string {
+  const { time, call, text } = describe(event, versions);
+  const { command, user, reason, reverts } = call ?? {};
+  const cells = [time, formatCursor(event.cursor), machine, command, user, reason, reverts, text];
+  const rows = versions?.length ? versions.map(toCells) : [[undefined, undefined]];
+  return rows
+    .map((row) => formatSheetLine([...cells, ...row].map((cell) => cell && escapeControls(cell))))
+    .join("");
+}
+
+function formatCall({ command, user, reason, reverts }: Call, effects: string): string {
+  return [
+    formatName(command),
+    effects,
+    reverts && `reverts ${reverts}`,
+    user && `by ${formatName(user)}`,
+    reason && `reason ${JSON.stringify(reason)}`,
+  ]
+    .filter(Boolean)
+    .join("  ");
 }
 
 function describe(event: HistoryEvent, versions: Listed["versions"]): Description {
@@ -79,7 +115,8 @@ function describeBase({ fromMs }: Base, isAbsent: boolean): Description {
   return { time: isoTime(fromMs), fields: {}, text };
 }
 
-function describeCommand({ command, nowMs, numbers, writes }: CommandItem): Description {
+function describeCommand(item: CommandItem): Description {
+  const { command, user, reason, reverts, nowMs, numbers, writes } = item;
   const counts = new Map<string, { table: string; writes: number; deletes: number }>();
   for (const { table, row } of decodeWrites(writes)) {
     if (isHidden(table)) continue;
@@ -101,8 +138,9 @@ function describeCommand({ command, nowMs, numbers, writes }: CommandItem): Desc
   ];
   return {
     time: isoTime(nowMs),
-    fields: { command, numbers, writes: sum("writes"), deletes: sum("deletes"), tables },
-    text: `${formatName(command)}  ${effects.join("; ")}`.trimEnd(),
+    call: { command, user, reason, reverts: reverts && formatCursor(reverts) },
+    fields: { numbers, writes: sum("writes"), deletes: sum("deletes"), tables },
+    text: effects.join("; "),
   };
 }
 
@@ -112,9 +150,9 @@ function toJson([key, row]: Version): unknown {
   );
 }
 
-function formatVersion([key, row]: Version): string {
+function toCells([key, row]: Version): readonly string[] {
   const value = row === undefined ? "deleted" : formatValue(decodeValue(toRowBytes(row)));
-  return `  ${formatValue(key)}  ${value}`;
+  return [formatValue(key), value];
 }
 
 /** Quotes a name that could be mistaken for another part of the line. */

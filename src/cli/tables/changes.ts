@@ -14,7 +14,13 @@ import { ArchiveHistory, type Losses, listMachines, reportLoss } from "../archiv
 import { type Contents, checkArchiveDir, listContents, parsePointFlag } from "../archive/input.ts";
 import { escapeControls, printChunks } from "../io/print.ts";
 import { Progress, stderrReporter } from "../io/progress.ts";
-import { formatChange, type Listed, type Version } from "./change-lines.ts";
+import {
+  CSV_HEADER,
+  formatChange,
+  formatChangeAsCsv,
+  type Listed,
+  type Version,
+} from "./change-lines.ts";
 import { createKeyMatcher } from "./find-row.ts";
 import { loadMachine, selectMachines } from "./source.ts";
 
@@ -23,9 +29,11 @@ export interface ChangesFlags {
   readonly since?: string;
   readonly until?: string;
   readonly command?: string;
+  readonly user?: string;
   readonly table?: string;
   readonly key?: string;
   readonly json?: boolean;
+  readonly csv?: boolean;
 }
 
 /** A time, or a change together with its place among the commands of all machines. */
@@ -65,7 +73,11 @@ class Listing implements Losses {
   readonly #progress = new Progress("reading the archive", "changes");
   readonly #problems = new Set<string>();
   /** The names that were compared with each filter. */
-  readonly #names = { command: new Set<string>(), table: new Set<string>() };
+  readonly #names = {
+    command: new Set<string>(),
+    user: new Set<string>(),
+    table: new Set<string>(),
+  };
   #read = 0;
 
   constructor(flags: ChangesFlags, contents: Contents) {
@@ -166,10 +178,11 @@ class Listing implements Losses {
   }
 
   /** Returns undefined unless the command passes the filters, and otherwise its writes of `--key`. */
-  #match({ command, writes }: CommandItem): readonly Version[] | undefined {
-    const { command: wanted = command, table } = this.#flags;
+  #match({ command, user, writes }: CommandItem): readonly Version[] | undefined {
+    const { command: wanted = command, user: wantedUser = user, table } = this.#flags;
     this.#names.command.add(command);
-    if (command !== wanted) return undefined;
+    if (user !== undefined) this.#names.user.add(user);
+    if (command !== wanted || user !== wantedUser) return undefined;
     if (table === undefined) return [];
     const versions: Version[] = [];
     for (const write of decodeWrites(writes)) {
@@ -183,8 +196,9 @@ class Listing implements Losses {
 
   /** Returns the rows of `--key` in a base, or undefined if there is nothing to show. */
   async #readVersions(machine: string, base: Base): Promise<readonly Version[] | undefined> {
-    const { archive: root, table, command } = this.#flags;
-    if (this.#isKey === undefined || table === undefined || command !== undefined) return undefined;
+    const { archive: root, table, command, user } = this.#flags;
+    if (this.#isKey === undefined || table === undefined) return undefined;
+    if (command !== undefined || user !== undefined) return undefined;
     try {
       const { application } = await readBaseBackup(nodeDisk, root, base);
       const { state } = await loadMachine(application, machine, new HeapGuard("tool"));
@@ -201,11 +215,12 @@ class Listing implements Losses {
   }
 
   async *#format(changes: AsyncIterable<Listed>): AsyncGenerator<string> {
-    let chunk = "";
+    const { json = false, csv = false } = this.#flags;
+    let chunk = csv ? CSV_HEADER : "";
     let isEmpty = true;
     for await (const change of changes) {
       isEmpty &&= change.event.type !== "command";
-      chunk += formatChange(change, this.#flags.json === true);
+      chunk += csv ? formatChangeAsCsv(change) : formatChange(change, json);
       if (!process.stdout.isTTY && chunk.length < CHUNK_LENGTH) continue;
       this.#progress.clear();
       yield chunk;
@@ -218,7 +233,7 @@ class Listing implements Losses {
   /** A name may be misspelt, or be that of a renamed table, which is archived under its old name. */
   #explainEmptyList(): void {
     this.#note("no command in the archive matches");
-    for (const filter of ["command", "table"] as const) {
+    for (const filter of ["command", "user", "table"] as const) {
       const wanted = this.#flags[filter];
       const names = [...this.#names[filter]].sort();
       if (wanted === undefined || names.length === 0 || names.includes(wanted)) continue;

@@ -29,7 +29,7 @@ export function formatJsonLine(key: Position, row: string): string {
 /** The width of a sheet in Excel and LibreOffice. */
 const COLUMNS_MAX = 16_384;
 /** Without it, Excel does not read the file as UTF-8. */
-const BYTE_ORDER_MARK = "\ufeff";
+export const BYTE_ORDER_MARK = "\ufeff";
 /**
  * The position before a sign that could start a formula. A spreadsheet that expects another
  * delimiter ignores the quotes, so a cell can also start after a semicolon, tab or line break.
@@ -49,12 +49,17 @@ export function* formatCsv(
   if (listed !== undefined) warnOfAbsentColumns(rows, listed, reporter);
   const columns = listed ?? findColumns(rows, reporter);
   const formatLine = (values: readonly unknown[]): string =>
-    isPlain ? `${values.map(formatPlainCell).join()}\n` : `${values.map(formatCell).join()}\r\n`;
+    isPlain ? `${values.map(formatPlainCell).join()}\n` : formatSheetLine(values);
   yield (isPlain ? "" : BYTE_ORDER_MARK) + formatLine(columns);
   for (const [key, row] of scan(rows, "exporting", reporter)) {
     const cells = splitIntoCells(key, row);
     yield formatLine(columns.map((name) => cells.get(name)));
   }
+}
+
+/** Formats a line of CSV in which a spreadsheet finds no formula. */
+export function formatSheetLine(values: readonly unknown[]): string {
+  return `${values.map(formatCell).join()}\r\n`;
 }
 
 /** Warns if the same rows in another order could have given another order of fields. */

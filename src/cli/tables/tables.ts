@@ -1,4 +1,4 @@
-/** The `tables` commands, which read an application's rows without its code. */
+/** The `tables` commands, which read and repair an application's rows without its code. */
 import { existsSync } from "node:fs";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { usageError } from "../../base/exit-codes.ts";
@@ -14,6 +14,7 @@ import { refuseFlags } from "../options/location.ts";
 import { addMachinesOption } from "../options/machines.ts";
 import { addConnectionOptions } from "../remote/connection.ts";
 import type { ChangesFlags } from "./changes.ts";
+import { addCorrect } from "./correct.ts";
 import { addRevert } from "./revert.ts";
 import type { SourceFlags } from "./source.ts";
 
@@ -56,7 +57,9 @@ interface ExportFlags extends SourceFlags {
 }
 
 export function addTables(program: Command): void {
-  const tables = program.command("tables").description("read the tables of an application");
+  const tables = program
+    .command("tables")
+    .description("read and repair the tables of an application");
   addSourceOptions(tables.command("list"))
     .description("list the tables that have rows")
     .action(listTables);
@@ -88,6 +91,7 @@ export function addTables(program: Command): void {
     .addHelpText("after", EXPORT_HELP)
     .action(exportTable);
   addRevert(tables);
+  addCorrect(tables);
   tables
     .command("changes")
     .description("list the commands in an archive, or the versions of one row")
@@ -96,9 +100,11 @@ export function addTables(program: Command): void {
     .option("--since <point>", "begin at a time with its zone, or at the change with this cursor")
     .addOption(createUntilOption())
     .option("--command <name>", "only calls of this command")
+    .option("--user <name>", "only calls of this authenticated user")
     .option("--table <name>", "only commands that changed this table")
     .option("--key <key>", "show each version of this row of --table; write a tuple as acme,42")
     .option("--json", "print JSON Lines")
+    .addOption(new Option("--csv", "print CSV for a spreadsheet").conflicts("json"))
     .addHelpText("after", CHANGES_HELP)
     .action(async (machine: string | undefined, flags: ChangesFlags) =>
       (await import("./changes.ts")).listChanges(machine, flags),

@@ -23,6 +23,7 @@ const ADMIN_REPEATS: Readonly<Record<keyof AdminMessages, Repeats>> = {
   listLeases: "read",
   copyState: "read",
   revert: "once",
+  correct: "once",
   initSeq: "once", // a second attempt is refused if the sequence was used after the first
   ensureSeq: "repeatable",
 };

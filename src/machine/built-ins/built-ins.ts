@@ -3,16 +3,16 @@
  * name of a user's command can contain `#`.
  */
 
-import type { Definition, Transaction } from "../definition.ts";
+import type { Transaction } from "../definition.ts";
 import { SESSION_COMMAND } from "../sessions/client-draft.ts";
 import type { Scope } from "../tables/scope.ts";
 import { CURSOR_COMMAND, runCursorCommand } from "./cursors.ts";
-import { REVERT_COMMAND, runRevertCommand } from "./revert.ts";
+import { CORRECT_COMMAND, REVERT_COMMAND, type RepairContext, runRepairCommand } from "./repair.ts";
 
 export interface BuiltIn {
   /** Whether the command's writes are left out of the feed and of the memory limit. */
   readonly isBookkeeping: boolean;
-  run(scope: Scope, input: Uint8Array, tx: Transaction, active: Definition): unknown;
+  run(scope: Scope, input: Uint8Array, tx: Transaction, context: RepairContext): unknown;
 }
 
 /** The format with which a member announces that it can apply the built-in commands. */
@@ -20,7 +20,8 @@ export const BUILT_INS_FORMAT = 8;
 
 export const BUILT_INS: ReadonlyMap<string, BuiltIn> = new Map<string, BuiltIn>([
   [CURSOR_COMMAND, { isBookkeeping: true, run: runCursorCommand }],
-  [REVERT_COMMAND, { isBookkeeping: false, run: runRevertCommand }],
+  [REVERT_COMMAND, { isBookkeeping: false, run: runRepairCommand }],
+  [CORRECT_COMMAND, { isBookkeeping: false, run: runRepairCommand }],
 ]);
 
 /**
@@ -29,6 +30,10 @@ export const BUILT_INS: ReadonlyMap<string, BuiltIn> = new Map<string, BuiltIn>(
  */
 export function isBuiltIn(command: string): boolean {
   return BUILT_INS.has(command) || command === SESSION_COMMAND;
+}
+
+export function isRepair(command: string): boolean {
+  return command === REVERT_COMMAND || command === CORRECT_COMMAND;
 }
 
 export function isBookkeeping(command: string): boolean {

@@ -2,8 +2,9 @@
 
 import type { Transaction } from "../definition.ts";
 import { decodeValue, encodeStored, encodeValue } from "../encoding/values.ts";
+import { type Cursor, hasCursor, parseCursor } from "../feed.ts";
 import { type MachineState, openRows } from "../state.ts";
-import { CONSUMERS_TABLE } from "../tables/catalog.ts";
+import { CONSUMERS_TABLE, FEED_TABLE } from "../tables/catalog.ts";
 import { decodeRow } from "../tables/indexes.ts";
 import type { RowsByTable } from "../tables/rows.ts";
 import type { Scope } from "../tables/scope.ts";
@@ -74,4 +75,16 @@ export function restoreConsumer(state: MachineState, name: string, cursor: strin
 export function listConsumers(tables: RowsByTable): ReadonlyMap<string, StoredConsumer> {
   const rows = [...(tables.get(CONSUMERS_TABLE)?.entries() ?? [])];
   return new Map(rows.map(([name, row]) => [String(name), decodeRow(row) as StoredConsumer]));
+}
+
+/** Lists the consumers' cursors. A lost one is left out, because it may belong to another feed. */
+export function listCursors(
+  tables: RowsByTable,
+): readonly { readonly name: string; readonly cursor: Cursor }[] {
+  const feed = tables.get(FEED_TABLE);
+  if (feed === undefined) return [];
+  return [...listConsumers(tables)].flatMap(([name, stored]) => {
+    const cursor = parseCursor(stored.cursor);
+    return cursor !== undefined && hasCursor(feed, cursor) ? { name, cursor } : [];
+  });
 }

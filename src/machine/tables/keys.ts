@@ -41,6 +41,13 @@ export function compareKeys(a: Position, b: Position): number {
   return a > b ? 1 : 0;
 }
 
+/** Returns a string that identifies a row. Equal keys, such as 1 and 1n, get the same string. */
+export function identifyRow(table: string, key: Position): string {
+  if (typeof key === "object") return `${table}[${key.map((part) => identifyRow("", part))}]`;
+  if (typeof key === "string") return table + JSON.stringify(key);
+  return `${table} ${Number.isInteger(key) ? BigInt(key) : key}`;
+}
+
 function rankOf(key: Position): number {
   if (typeof key === "object") return 2;
   return typeof key === "string" ? 1 : 0;

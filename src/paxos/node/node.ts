@@ -349,6 +349,11 @@ export class PaxosNode implements ReplicatedLog {
     return takeSnapshot({ ...this.#options, turn: runtime.turn, store, isStopping }, limits);
   }
 
+  /** See `LogStorage.endSegment`. @internal */
+  endSegment(): void {
+    this.#options.storage.endSegment?.();
+  }
+
   /** Whether a snapshot before a stop would shorten the next start. @internal */
   get isSnapshotWorthTaking(): boolean {
     return !this.#lifecycle.isStopping && this.#runtime?.turn.isSnapshotWorthTaking === true;

@@ -72,6 +72,11 @@ export interface LogStorage {
    */
   write(batch: PersistBatch): Promise<void>;
   /**
+   * Makes the next write begin a new file, so that a compaction can delete the current one.
+   * @internal
+   */
+  endSegment?(): void;
+  /**
    * Reads consecutive entries.
    * @returns as many entries as fit into `maxBytes`, but at least one unless the range is empty.
    * The result is empty if the first entry has been compacted.

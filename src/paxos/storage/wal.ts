@@ -159,6 +159,7 @@ class Wal extends DiskStorage implements LogStorage {
   readonly #log: string;
   readonly #journal: Journal;
   readonly #extents: Extents;
+  #mustRoll = false;
   #isClosed = false;
 
   constructor(opened: WalParts) {
@@ -184,13 +185,19 @@ class Wal extends DiskStorage implements LogStorage {
     await this.#append({ ...this.state, image }, ops);
   }
 
+  endSegment(): void {
+    this.#mustRoll = true;
+  }
+
   async #append(state: NodeState, ops: PersistBatch["ops"]): Promise<void> {
     const content: FrameContent = { meta: stateCodec.encode(state), ops: ops.map(encodeOp) };
     const { compactedThrough = slot(0) } = state.image ?? {};
     // Compact before the write, so that the journal can delete segments without live entries.
     this.#extents.compactThrough(compactedThrough);
     const firstSegment = this.#extents.oldestSegment ?? this.#journal.segment;
-    await this.#journal.append(content, { firstSegment });
+    const roll = this.#mustRoll;
+    this.#mustRoll = false;
+    await this.#journal.append(content, { firstSegment, roll });
     this.#extents.add(ops, locateOps(content.ops, this.#journal.newest));
     this.#extents.compactThrough(compactedThrough);
     this.state = state;

@@ -216,8 +216,8 @@ export class Serving {
   }
 
   /** @internal */
-  get revert(): ServingOptions["revert"] {
-    return this.#options.revert;
+  get repairs(): ServingOptions["repairs"] {
+    return this.#options.repairs;
   }
 
   /** What is known about the leader while this node is not serving. */

@@ -4,6 +4,8 @@ import { epochParts } from "../../base/epoch.ts";
 import {
   CopyStateRequest,
   CopyStateResponse,
+  CorrectRequest,
+  CorrectResponse,
   CreateSeqRequest,
   CreateSeqResponse,
   InitSeqRequest,
@@ -52,10 +54,13 @@ export const nodeRequests = {
   PeekSeq: strictly(PeekSeqRequest),
   ListSeqs: strictly(ListSeqsRequest),
   CopyState: strictly(CopyStateRequest),
-  Revert: strictly(RevertRequest, undefined, "machine or cursor"),
+  Revert: strictly(RevertRequest, undefined, "machine, cursor or reason"),
+  Correct: strictly(CorrectRequest, undefined, "machine, rows or reason"),
   ...claimRequests,
   ...leaseRequests,
 };
+
+const NOT_OFFERED = { result: undefined, failure: undefined };
 
 export interface NodeInfo {
   readonly version: string;
@@ -145,8 +150,16 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly RuledUna
       rule: ADMIN,
       request: nodeRequests.Revert,
       response: RevertResponse,
-      answer: async (request) =>
-        ok((await serving.revert?.(request)) ?? { result: undefined, failure: undefined }),
+      answer: async (request, { user }) =>
+        ok((await serving.repairs?.revert?.(request, user)) ?? NOT_OFFERED),
+    }),
+    unary(serving, {
+      path: `${SERVICE}/Correct`,
+      rule: ADMIN,
+      request: nodeRequests.Correct,
+      response: CorrectResponse,
+      answer: async (request, { user }) =>
+        ok((await serving.repairs?.correct?.(request, user)) ?? NOT_OFFERED),
     }),
   ];
 }

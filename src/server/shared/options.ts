@@ -4,7 +4,12 @@ import { type Logger, silentLogger } from "../../base/logger.ts";
 import { integerOption, requireMethods } from "../../base/options.ts";
 import { detachLogger } from "../../context.ts";
 import { DAY_MS, HOUR_MS } from "../../format.ts";
-import type { RevertRequest, RevertResponse } from "../../gen/tsoracle/node/v1/node.ts";
+import type {
+  CorrectRequest,
+  CorrectResponse,
+  RevertRequest,
+  RevertResponse,
+} from "../../gen/tsoracle/node/v1/node.ts";
 import { CLAIMS_MAX } from "../../oracle/claim-limit.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import { type Deployment, resolveWantedLimits } from "../../oracle/limit-options.ts";
@@ -19,6 +24,7 @@ import {
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
 import { type OptionNames, warnOfUnknownOptions } from "../../unknown-options.ts";
 import { type AccessFile, AccessRules } from "../access/rules.ts";
+import type { User } from "../access/user.ts";
 import type { LogStatus } from "./log-status.ts";
 
 /** Options for `OracleServer.start`. `ListenOptions` has the options for its port. */
@@ -100,12 +106,15 @@ export interface OracleServerOptions {
   readonly logStatus?: (() => LogStatus | undefined) | undefined;
   /** Yields a backup file of the whole application, which replaces that of the oracle. @internal */
   readonly readBackup?: (() => AsyncIterable<Uint8Array>) | undefined;
-  /** Set on an application's node that keeps an archive. @internal */
-  readonly revert?: RevertHandler | undefined;
+  /** Set on an application's node. @internal */
+  readonly repairs?: RepairHandlers | undefined;
 }
 
-/** @internal */
-export type RevertHandler = (request: RevertRequest) => Promise<RevertResponse>;
+/** The repairs that a node offers on its client port. @internal */
+export interface RepairHandlers {
+  readonly revert: ((request: RevertRequest, user: User) => Promise<RevertResponse>) | undefined;
+  readonly correct: ((request: CorrectRequest, user: User) => Promise<CorrectResponse>) | undefined;
+}
 
 /** The `claims` option of `OracleServer.start`. */
 export interface ServerClaimOptions {
@@ -144,7 +153,7 @@ export interface ServerClaimOptions {
 export type ServingOptions = {
   readonly [Name in keyof Omit<
     OracleServerOptions,
-    "access" | "claims" | "readBackup" | "revert"
+    "access" | "claims" | "readBackup" | "repairs"
   >]-?: Exclude<OracleServerOptions[Name], undefined>;
 } & {
   /** The limits with defaults filled in, for the first take-over. */
@@ -157,7 +166,7 @@ export type ServingOptions = {
   readonly access?: AccessRules | undefined;
   readonly readBackup?: (() => AsyncIterable<Uint8Array>) | undefined;
   /** @internal */
-  readonly revert?: RevertHandler | undefined;
+  readonly repairs?: RepairHandlers | undefined;
 };
 
 export const SERVER_OPTIONS: OptionNames<OracleServerOptions> = {
@@ -178,7 +187,7 @@ export const SERVER_OPTIONS: OptionNames<OracleServerOptions> = {
   logger: true,
   logStatus: true,
   readBackup: true,
-  revert: true,
+  repairs: true,
 };
 
 /** Fills in defaults and validates the options. @throws OracleError TSO_INVALID_OPTION */
@@ -249,7 +258,7 @@ export function resolveServerOptions(
     logger: detachLogger(options.logger ?? silentLogger),
     logStatus: options.logStatus ?? (() => undefined),
     readBackup: options.readBackup,
-    revert: options.revert,
+    repairs: options.repairs,
   };
 }
 

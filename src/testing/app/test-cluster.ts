@@ -52,7 +52,10 @@ export interface TestConnectOptions
 export interface TestClusterOptions<M extends Machines>
   extends SimulatedOptions,
     TestReleaseOptions<NoInfer<M>>,
-    Pick<NodeOptions, "deadlineMs" | "logger" | "maxStateBytes" | "replication"> {
+    Pick<
+      NodeOptions,
+      "deadlineMs" | "eraseWithinDays" | "logger" | "maxStateBytes" | "replication"
+    > {
   readonly machines: TestRelease<M>;
   /** @defaultValue an election timeout of one second, and `snapshotEntries: 200` */
   readonly core?: NodeOptions["core"];
@@ -64,6 +67,8 @@ export interface TestClusterOptions<M extends Machines>
   readonly isDiskLow?: boolean | undefined;
   /** Gives the founders the option `join` too, as the Helm chart does. @internal */
   readonly foundersMayJoin?: boolean | undefined;
+  /** Returns the formats that a node reports to its peers, at each start. @internal */
+  readonly formats?: (id: number) => readonly number[];
   /** Returns the option `archive` and its disk, at each start of a node. @internal */
   readonly archive?: (
     id: number,
@@ -110,11 +115,13 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
       deadlineMs: true,
       logger: true,
       maxStateBytes: true,
+      eraseWithinDays: true,
       replication: true,
       partBytes: true,
       linkDelayMs: true,
       isDiskLow: true,
       foundersMayJoin: true,
+      formats: true,
       archive: true,
     });
     const cluster = await new TestCluster(options).launch();
@@ -225,13 +232,18 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
         access: access && this.#addTokens(access),
         maxStateBytes: this.#options.maxStateBytes,
         archive: archive?.options,
+        eraseWithinDays: this.#options.eraseWithinDays,
         core: { ...CORE, ...core },
         oracle: { ...SHORT_WINDOWS, clock },
       },
       {
         // A killed node never finishes closing, and its transport would keep reconnecting.
-        transport: async (...parameters) => {
-          const opened = await transport(...parameters);
+        transport: async (identity, ...parameters) => {
+          const formats = this.#options.formats?.(id);
+          const opened = await transport(
+            { ...identity, ...(formats && { formats }) },
+            ...parameters,
+          );
           onEnd(() => void opened.close());
           return opened;
         },

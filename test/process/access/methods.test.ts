@@ -53,6 +53,7 @@ const METHODS: Readonly<Record<string, Row>> = {
     request: () => ({ key: "shop/new", first: 7n }),
   },
   CopyState: { rule: "admin", allowed: ["operator"] },
+  Correct: { rule: "admin", allowed: ["operator"] },
   Revert: { rule: "admin", allowed: ["operator"] },
   PeekSeq: { rule: "read", allowed: READERS, request: () => ({ key: KEY }) },
   ListClaims: { rule: "read", allowed: READERS, request: () => ({ key: KEY }) },

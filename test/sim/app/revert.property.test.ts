@@ -58,17 +58,47 @@ async function start(seed: number) {
   return { cluster, findCursor };
 }
 
-/** Restores the largest set of unchanged rows whose earlier values no other row keeps. */
-function revertModel(now: Model, before: Model, after: Model) {
-  const written = KEYS.filter((key) => before.get(key) !== after.get(key));
-  const pending = written.filter((key) => now.get(key) !== before.get(key));
-  let restored = pending.filter((key) => now.get(key) === after.get(key));
+/** The rows, and the number of the step whose write is in effect for each key. */
+interface Books {
+  readonly rows: Model;
+  readonly writers: Model;
+}
+
+interface Change {
+  readonly cursor: string;
+  readonly before: Books;
+  readonly after: Books;
+  /** The keys that a revert has put back. */
+  readonly undone: Set<number>;
+  readonly reverts: Change | undefined;
+}
+
+/** Restores the largest set of rows without a later write whose earlier values no other row keeps. */
+function revertModel(
+  { rows: now, writers }: Books,
+  { before: { rows: before, writers: earlier }, after, undone }: Change,
+) {
+  const written = KEYS.filter((key) => before.get(key) !== after.rows.get(key));
+  const pending = written.filter((key) => !undone.has(key));
+  let restored = pending.filter((key) => writers.get(key) === after.writers.get(key));
   for (const _ of KEYS) {
     const kept = [...now].filter(([key]) => !restored.includes(key)).map(([, place]) => place);
     restored = restored.filter((key) => !kept.includes(before.get(key) ?? -1));
   }
-  const writes = restored.map((key) => [key, before.get(key) ?? null] as const);
-  return { next: apply(now, writes), conflicts: pending.filter((key) => !restored.includes(key)) };
+  const putBack = (model: Model, from: Model) =>
+    apply(
+      model,
+      restored.map((key) => [key, from.get(key) ?? null]),
+    );
+  const next = { rows: putBack(now, before), writers: putBack(writers, earlier) };
+  return { next, restored, conflicts: pending.filter((key) => !restored.includes(key)) };
+}
+
+/** Records that a key was put back. If that undoes a revert, its own target is in effect again. */
+function toggleUndone(change: Change | undefined, key: number): void {
+  if (change === undefined) return;
+  if (!change.undone.delete(key)) change.undone.add(key);
+  toggleUndone(change.reverts, key);
 }
 
 function apply(model: Model, writes: Writes): Model {
@@ -101,24 +131,32 @@ property(
       const started = await start(seed);
       await using cluster = started.cluster;
       const { findCursor } = started;
-      const history: { cursor: string; before: Model; after: Model }[] = [];
-      let model: Model = new Map();
-      for (const each of steps) {
+      const history: Change[] = [];
+      let model: Books = { rows: new Map(), writers: new Map() };
+      for (const [number, each] of steps.entries()) {
+        const target = "back" in each ? history.at(-1 - each.back) : undefined;
         const before = model;
         const head = findCursor();
         if ("keys" in each) {
           const free = each.places.filter((place) =>
-            [...before].every(([key, held]) => held !== place || each.keys.includes(key)),
+            [...before.rows].every(([key, held]) => held !== place || each.keys.includes(key)),
           );
-          const writes = each.keys.map((key, at) => [key, free[at] ?? null] as const);
+          const writes = each.keys
+            .map((key, at) => [key, free[at] ?? null] as const)
+            .filter(([key, place]) => place !== (before.rows.get(key) ?? null));
           await cluster.node(1).machines.shop.write(writes);
-          model = apply(before, writes);
+          model = {
+            rows: apply(before.rows, writes),
+            writers: apply(
+              before.writers,
+              writes.map(([key]) => [key, number]),
+            ),
+          };
         } else {
-          const target = history.at(-1 - each.back);
           if (target === undefined) continue;
           const { skipConflicts, kill } = each;
           const revert = () => cluster.node(1).revert("shop", target.cursor, { skipConflicts });
-          const { next, conflicts } = revertModel(before, target.before, target.after);
+          const { next, restored, conflicts } = revertModel(before, target);
           if (kill !== null) {
             let isSettled = false;
             const settle = () => {
@@ -136,16 +174,17 @@ property(
           } else {
             expect((await revert()).conflicts.map(({ key }) => key).sort()).toEqual(conflicts);
             model = next;
+            for (const key of restored) toggleUndone(target, key);
           }
         }
         for (const id of cluster.ids) {
           const rows = await cluster.node(id).read(({ shop }) => shop.items.entries());
-          expect(new Map(rows.map(([key, { place }]) => [key, place]))).toEqual(model);
+          expect(new Map(rows.map(([key, { place }]) => [key, place]))).toEqual(model.rows);
         }
         // This includes a revert that had one batch.
         const cursor = findCursor();
         if (Number.parseInt(cursor, 10) === Number.parseInt(head, 10) + 1) {
-          history.push({ cursor, before, after: model });
+          history.push({ cursor, before, after: model, undone: new Set(), reverts: target });
         }
       }
     },

@@ -637,6 +637,8 @@ export interface RevertRequest {
   acceptGaps: boolean;
   /** Limits the revert, which continues if the call is cancelled. 0 means ten minutes. */
   deadlineMs: number;
+  /** An optional explanation, which is stored with each change of the revert. */
+  reason: string;
 }
 
 /** Both fields are absent if the node keeps no archive. Try another node in that case. */
@@ -671,9 +673,35 @@ export interface RevertResult {
 }
 
 export interface RevertFailure {
-  /** The code of an OracleError. Rows may have been restored only with TSO_OUTCOME_UNKNOWN. */
+  /** The code of an OracleError. Rows may have been written only with TSO_OUTCOME_UNKNOWN. */
   code: string;
   detail: string;
+}
+
+export interface CorrectRequest {
+  machine: string;
+  /** A JSON array of the rows, as in the file of `tsoracle tables correct`. */
+  rowsJson: string;
+  dryRun: boolean;
+  /** Lets a row lose a field, or a value change its type. */
+  acceptNewShape: boolean;
+  /** An optional explanation, which is stored with the change. */
+  reason: string;
+  /** 0 means the node's own deadline. */
+  deadlineMs: number;
+}
+
+/** Both fields are absent if the node does not allow remote corrections. */
+export interface CorrectResponse {
+  result: CorrectResult | undefined;
+  failure: RevertFailure | undefined;
+}
+
+export interface CorrectResult {
+  /** A JSON array with the table, the key, and the values before and after, for each row. */
+  rowsJson: string;
+  /** The cursor of the change. It is empty in a dry run, or if no feed has the change. */
+  cursor: string;
 }
 
 function createBaseEpoch(): Epoch {
@@ -4684,7 +4712,7 @@ export const Lease: MessageFns<Lease> = {
 };
 
 function createBaseRevertRequest(): RevertRequest {
-  return { machine: "", cursor: "", dryRun: false, skipConflicts: false, acceptGaps: false, deadlineMs: 0 };
+  return { machine: "", cursor: "", dryRun: false, skipConflicts: false, acceptGaps: false, deadlineMs: 0, reason: "" };
 }
 
 export const RevertRequest: MessageFns<RevertRequest> = {
@@ -4706,6 +4734,9 @@ export const RevertRequest: MessageFns<RevertRequest> = {
     }
     if (message.deadlineMs !== 0) {
       writer.uint32(48).uint32(message.deadlineMs);
+    }
+    if (message.reason !== "") {
+      writer.uint32(58).string(message.reason);
     }
     return writer;
   },
@@ -4769,6 +4800,14 @@ export const RevertRequest: MessageFns<RevertRequest> = {
             }
 
             message.deadlineMs = reader.uint32();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.reason = reader.string();
             continue;
           }
         }
@@ -5152,6 +5191,221 @@ export const RevertFailure: MessageFns<RevertFailure> = {
   },
 };
 
+function createBaseCorrectRequest(): CorrectRequest {
+  return { machine: "", rowsJson: "", dryRun: false, acceptNewShape: false, reason: "", deadlineMs: 0 };
+}
+
+export const CorrectRequest: MessageFns<CorrectRequest> = {
+  encode(message: CorrectRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.machine !== "") {
+      writer.uint32(10).string(message.machine);
+    }
+    if (message.rowsJson !== "") {
+      writer.uint32(18).string(message.rowsJson);
+    }
+    if (message.dryRun !== false) {
+      writer.uint32(24).bool(message.dryRun);
+    }
+    if (message.acceptNewShape !== false) {
+      writer.uint32(32).bool(message.acceptNewShape);
+    }
+    if (message.reason !== "") {
+      writer.uint32(42).string(message.reason);
+    }
+    if (message.deadlineMs !== 0) {
+      writer.uint32(48).uint32(message.deadlineMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CorrectRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCorrectRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.machine = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.rowsJson = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.dryRun = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.acceptNewShape = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.reason = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.deadlineMs = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseCorrectResponse(): CorrectResponse {
+  return { result: undefined, failure: undefined };
+}
+
+export const CorrectResponse: MessageFns<CorrectResponse> = {
+  encode(message: CorrectResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.result !== undefined) {
+      CorrectResult.encode(message.result, writer.uint32(10).fork()).join();
+    }
+    if (message.failure !== undefined) {
+      RevertFailure.encode(message.failure, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CorrectResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCorrectResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.result = CorrectResult.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.failure = RevertFailure.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseCorrectResult(): CorrectResult {
+  return { rowsJson: "", cursor: "" };
+}
+
+export const CorrectResult: MessageFns<CorrectResult> = {
+  encode(message: CorrectResult, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.rowsJson !== "") {
+      writer.uint32(10).string(message.rowsJson);
+    }
+    if (message.cursor !== "") {
+      writer.uint32(18).string(message.cursor);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CorrectResult {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCorrectResult();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.rowsJson = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.cursor = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
 export type NodeServiceDefinition = typeof NodeServiceDefinition;
 export const NodeServiceDefinition = {
   name: "NodeService",
@@ -5298,6 +5552,18 @@ export const NodeServiceDefinition = {
       requestType: RevertRequest as typeof RevertRequest,
       requestStream: false,
       responseType: RevertResponse as typeof RevertResponse,
+      responseStream: false,
+      options: {},
+    },
+    /**
+     * Sets or deletes rows of an application atomically, if each has its expected value. The node
+     * need not be the leader, but must allow remote corrections.
+     */
+    correct: {
+      name: "Correct",
+      requestType: CorrectRequest as typeof CorrectRequest,
+      requestStream: false,
+      responseType: CorrectResponse as typeof CorrectResponse,
       responseStream: false,
       options: {},
     },

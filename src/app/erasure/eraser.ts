@@ -1,0 +1,127 @@
+/** Removes old values from the feeds and the log, and reports when that is overdue. */
+import type { Cursor } from "../../machine/feed.ts";
+import { EMPTY_ROUND } from "../../machine/round.ts";
+import type { Serving } from "../../server/requests/serving.ts";
+import type { ArchivedMachine } from "../archive/feed-copier.ts";
+import { Appender, type PartSizes } from "../leader/appender.ts";
+import { Pauses } from "../leader/pauses.ts";
+import type { Proposer } from "../leader/proposer.ts";
+import type { Members } from "../members/members.ts";
+import type { DefinedMachine } from "../replica/defined-machine.ts";
+import { FeedExpiry } from "./feed-expiry.ts";
+import { LogExpiry, type LogExpiryParts } from "./log-expiry.ts";
+import type { ErasureSchedule } from "./schedule.ts";
+
+export interface EraserParts extends LogExpiryParts {
+  readonly hosted: readonly { readonly machine: DefinedMachine; readonly proposer: Proposer }[];
+  readonly retired: readonly ArchivedMachine[];
+  readonly members: Members;
+  readonly serving: Serving;
+  readonly partSizes: PartSizes;
+  /** Returns the wall clock, in ms since 1970. */
+  readonly clock: () => number;
+  readonly onFault: (error: unknown) => void;
+}
+
+interface Feed {
+  readonly machine: ArchivedMachine;
+  readonly expiry: FeedExpiry;
+  readonly append: (through: Cursor | undefined) => void;
+}
+
+const ADVICE = "Check that the cluster has a leader, and that every member has eraseWithinDays";
+
+export class Eraser {
+  readonly #schedule: ErasureSchedule;
+  readonly #parts: EraserParts;
+  readonly #feeds: readonly Feed[];
+  readonly #log: LogExpiry;
+  #checkAt = 0;
+  #hasMore = false;
+  #problems: readonly string[] = [];
+
+  constructor(schedule: ErasureSchedule, parts: EraserParts) {
+    const toFeed = (machine: ArchivedMachine, append: Feed["append"]): Feed => ({
+      machine,
+      append,
+      expiry: new FeedExpiry(machine, schedule),
+    });
+    this.#schedule = schedule;
+    this.#parts = parts;
+    this.#log = new LogExpiry(schedule, parts);
+    this.#feeds = [
+      ...parts.hosted.map(({ machine, proposer }) =>
+        toFeed(machine, (through) => proposer.expire(through)),
+      ),
+      ...parts.retired.map((machine) =>
+        toFeed(machine, (through) => this.#expireRetired(machine, through)),
+      ),
+    ];
+  }
+
+  get problems(): readonly string[] {
+    return this.#problems;
+  }
+
+  runUpkeep(): void {
+    const { timers, serving } = this.#parts;
+    const isDue = timers.now() >= this.#checkAt;
+    if (isDue) this.#check();
+    if ((isDue || this.#hasMore) && serving.state.type === "serving") this.#expireFeeds();
+  }
+
+  #check(): void {
+    const { timers, clock, hosted, logger } = this.#parts;
+    this.#checkAt = timers.now() + this.#schedule.checkMs;
+    for (const { expiry } of this.#feeds) expiry.check(clock());
+    // A snapshot would preserve rows that a replay of inputs may still repair.
+    if (!hosted.some(({ machine }) => machine.hasInputs)) this.#log.check();
+    const problems = this.#listDelays().map((delay) => `erasure is overdue: ${delay}`);
+    for (const problem of problems) {
+      if (!this.#problems.includes(problem)) logger.error({ event: "erasure-overdue" }, problem);
+    }
+    this.#problems = problems;
+  }
+
+  /** Appends a round even if nothing has expired, because each snapshot needs a new entry. */
+  #expireFeeds(): void {
+    const { members, clock } = this.#parts;
+    this.#hasMore = false;
+    for (const { machine, expiry, append } of this.#feeds) {
+      if (machine.state.revision === 0) continue;
+      const isReadable = members.withoutAudit(machine.state).length === 0;
+      const expired = isReadable ? expiry.findExpired(clock()) : undefined;
+      this.#hasMore ||= expired?.hasMore === true;
+      append(expired?.through);
+    }
+  }
+
+  /** Appends directly, because this leader runs no other round of a machine that it has retired. */
+  #expireRetired(machine: ArchivedMachine, expiredThrough: Cursor | undefined): void {
+    const { serving, log, timers, onFault } = this.#parts;
+    if (expiredThrough === undefined || serving.state.type !== "serving") return;
+    const appender = new Appender(machine, { ...this.#parts, pauses: new Pauses(log, timers) });
+    const placement = { base: machine.state.revision, epoch: serving.state.epoch };
+    appender.append({ ...EMPTY_ROUND, expiredThrough }, placement).catch(onFault);
+  }
+
+  #listDelays(): readonly string[] {
+    const delays = this.#feeds
+      .filter(({ expiry }) => expiry.isOverdue)
+      .map(
+        (feed) =>
+          `the feed of machine ${feed.machine.name} has expired changes. ${this.#advise(feed)}`,
+      );
+    if (this.#log.isOverdue) delays.push(`no new snapshot has replaced this node's log. ${ADVICE}`);
+    return delays;
+  }
+
+  #advise({ machine, expiry: { blocker } }: Feed): string {
+    const lacking = this.#parts.members.withoutAudit(machine.state);
+    if (lacking.length > 0) {
+      return `Start node ${lacking.join(", ")} with a release of tsoracle after 0.3.0`;
+    }
+    if (blocker === undefined) return ADVICE;
+    return `Consumer ${blocker} has not handled them: fix it, or call node.removeConsumer`;
+  }
+}

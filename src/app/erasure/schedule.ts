@@ -1,0 +1,66 @@
+/**
+ * Divides the time of `eraseWithinDays` among the places that hold a value one after another. It
+ * stays in the feed for a quarter of that time. The base that has this feed is continued for a
+ * quarter, and kept for a quarter. Meanwhile, three snapshots replace the log. The rest is a margin.
+ */
+import { inspect } from "node:util";
+import { invalidOption } from "../../base/errors.ts";
+import { DAY_MS } from "../../format.ts";
+import { Definition } from "../../machine/definition.ts";
+import { KEEP_DAYS, type NodeArchiveOptions } from "../archive/keeper.ts";
+
+export interface ErasureOptions {
+  readonly eraseWithinDays?: number | undefined;
+  readonly machines: Readonly<Record<string, unknown>>;
+  readonly archive?: NodeArchiveOptions | undefined;
+  readonly storage?: string | undefined;
+  readonly replication?: string | undefined;
+}
+
+export interface ErasureSchedule {
+  /** The age at which a change leaves the feed. */
+  readonly feedMs: number;
+  /** The interval at which a node looks for such changes. */
+  readonly checkMs: number;
+  /** The interval between snapshots. */
+  readonly snapshotMs: number;
+  /** The archive's `keepDays`. */
+  readonly keepDays: number;
+}
+
+/** The range of the option. The margin of the shortest time must cover several upkeeps. */
+const DAYS = { min: 0.001, max: 36_500 };
+const CHECK_MS_MAX = 60_000;
+const NAME = "eraseWithinDays (--erase-within-days)";
+
+/** @throws OracleError TSO_INVALID_OPTION if the node could not meet the time */
+export function resolveErasure(options: ErasureOptions): ErasureSchedule | undefined {
+  const { eraseWithinDays: days, machines, archive, storage, replication } = options;
+  if (days === undefined) return undefined;
+  if (typeof days !== "number" || !(days >= DAYS.min && days <= DAYS.max)) {
+    throw invalidOption(
+      `${NAME} is ${inspect(days)}, but must be a number from ${DAYS.min} to ${DAYS.max}`,
+    );
+  }
+  if (storage === "rocksdb") {
+    throw invalidOption(
+      `${NAME} needs the storage engine wal, because RocksDB keeps deleted entries in its files for an unlimited time`,
+    );
+  }
+  if (
+    replication === "inputs" ||
+    !Object.values(machines).some((each) => each instanceof Definition)
+  ) {
+    throw invalidOption(
+      `${NAME} needs a machine from defineMachine, and the replication of effects`,
+    );
+  }
+  const keepDays = archive?.keepDays ?? Math.min(KEEP_DAYS, days / 4);
+  if (keepDays > days / 4) {
+    throw invalidOption(
+      `${NAME} is ${days}, but must be at least four times the archive's keepDays (--archive-keep-days), which is ${keepDays}`,
+    );
+  }
+  const ms = days * DAY_MS;
+  return { feedMs: ms / 4, checkMs: Math.min(ms / 96, CHECK_MS_MAX), snapshotMs: ms / 8, keepDays };
+}

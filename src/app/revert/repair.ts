@@ -1,0 +1,91 @@
+/** The parts and the checks that reverts and corrections share. */
+import { inspect } from "node:util";
+import { OracleError } from "../../base/errors.ts";
+import type { Logger } from "../../base/logger.ts";
+import { CALL_OPTIONS, type CallLimits } from "../../client/limits.ts";
+import { NotReady } from "../../machine/tables/indexes.ts";
+import { NEEDS_EFFECTS } from "../../machine/tables/scope.ts";
+import type { PeerTimers } from "../../timers.ts";
+import type { Reads } from "../calls/reads.ts";
+import type { Members } from "../members/members.ts";
+import type { Memory } from "../members/memory.ts";
+import type { DefinedMachine } from "../replica/defined-machine.ts";
+
+export interface RepairParts {
+  readonly members: Members;
+  readonly memory: Memory;
+  readonly reads: Reads;
+  readonly timers: PeerTimers;
+  readonly logger: Logger;
+  /** The time limit of one read or call, in ms. */
+  readonly deadlineMs: number;
+}
+
+/** A running machine, as a repair uses it. */
+export interface RepairableMachine {
+  readonly machine: DefinedMachine;
+  callBuiltIn(command: string, input: Uint8Array, limits: CallLimits): Promise<unknown>;
+}
+
+type Verb = "revert" | "correct";
+
+export const REASON_LENGTH_MAX = 500;
+
+/**
+ * Checks that every member can apply a repair. A node that has just started may not have heard from
+ * all of them yet, so a read waits after this error.
+ * @throws OracleError TSO_NOT_ACTIVE
+ */
+export function checkMembers(members: Members, { state, hasInputs }: DefinedMachine): void {
+  if (hasInputs) throw new OracleError("TSO_NOT_ACTIVE", NEEDS_EFFECTS);
+  const lacking = members.withoutAudit(state);
+  if (lacking.length === 0) return;
+  throw new NotReady(
+    `reverts and corrections need a release of tsoracle after 0.3.0: start node ${lacking.join(", ")} with one`,
+  );
+}
+
+/**
+ * Rejects unknown options. A mere warning about a misspelt `dryRun` would come after the rows have
+ * been written.
+ * @throws OracleError TSO_INVALID_ARGUMENT
+ */
+export function checkOptions(
+  verb: Verb,
+  options: { readonly reason?: unknown },
+  switches: readonly string[],
+  others: readonly string[] = [],
+): void {
+  if (typeof options !== "object" || options === null) {
+    throw refuseArgument(verb, "the third argument", options, "options such as { dryRun: true }");
+  }
+  const names = [...switches, ...others, "reason", ...Object.keys(CALL_OPTIONS)];
+  for (const [name, value] of Object.entries(options)) {
+    if (!names.includes(name)) {
+      throw refuseArgument(verb, "an option", name, `one of ${names.join(", ")}`);
+    }
+    if (switches.includes(name) && value !== undefined && typeof value !== "boolean") {
+      throw refuseArgument(verb, name, value, "true or false");
+    }
+  }
+  const { reason = "" } = options;
+  if (typeof reason !== "string" || reason.length > REASON_LENGTH_MAX || !reason.isWellFormed()) {
+    const expected = `valid Unicode of at most ${REASON_LENGTH_MAX} characters`;
+    throw refuseArgument(verb, "reason", reason, expected);
+  }
+}
+
+export function refuseArgument(
+  verb: Verb,
+  name: string,
+  value: unknown,
+  expected: string,
+): OracleError {
+  const detail = `cannot ${verb}: ${name} is ${describeValue(value)}, but must be ${expected}`;
+  return new OracleError("TSO_INVALID_ARGUMENT", detail);
+}
+
+export function describeValue(value: unknown): string {
+  const format = { maxStringLength: 100, breakLength: Number.POSITIVE_INFINITY, compact: true };
+  return inspect(value, format).slice(0, 200).toWellFormed();
+}

@@ -1,0 +1,293 @@
+/** One revert: it reads the history, rehearses on a copy of the tables, and sends batches. */
+import { messageOf, OracleError } from "../../base/errors.ts";
+import { withResolvers } from "../../base/resolvers.ts";
+import type { CallLimits } from "../../client/limits.ts";
+import { guardStorage } from "../../disk/storage-error.ts";
+import { counted } from "../../format.ts";
+import {
+  checkVersion,
+  encodeRepair,
+  OUTCOMES,
+  type Outcome,
+  REVERT_COMMAND,
+  type Replacement,
+  replaceGroup,
+} from "../../machine/built-ins/repair.ts";
+import { formatCalled } from "../../machine/features.ts";
+import { type CommandItem, type Cursor, formatCursor } from "../../machine/feed.ts";
+import { measureGrowth } from "../../machine/tables/quota.ts";
+import { cloneTables } from "../../machine/tables/rows.ts";
+import { Scope } from "../../machine/tables/scope.ts";
+import { openStoredFeed } from "../replica/stored-feed.ts";
+import { type Batch, measureRows, splitBatches } from "./batches.ts";
+import type { ConsumerPace } from "./consumer-pace.ts";
+import { readUndos } from "./earlier-rows.ts";
+import {
+  findArchived,
+  type Present,
+  readLater,
+  refuseUnknownHistory,
+  type Source,
+} from "./history.ts";
+import { LaterWrites } from "./later-writes.ts";
+import { findBlockers, groupRows } from "./order.ts";
+import { checkMembers, type RepairableMachine, type RepairParts } from "./repair.ts";
+import {
+  type RevertOptions,
+  type RevertResult,
+  refuseConflicts,
+  refuseGaps,
+  Tally,
+} from "./result.ts";
+
+export interface RevertRequest extends RevertOptions {
+  readonly hosted: RepairableMachine;
+  readonly cursor: Cursor;
+  readonly user: string | undefined;
+  readonly source: Source;
+  readonly consumers: ConsumerPace;
+  /** The limits of one read or batch. */
+  readonly limits: CallLimits;
+}
+
+/** The command that is reverted. */
+interface Target {
+  readonly item: CommandItem;
+  readonly version: number;
+  readonly undos: ReadonlyMap<string, Replacement>;
+  /** Whether this cluster has archived it, as opposed to the one before a restore. */
+  readonly isOwn: boolean;
+}
+
+type CallResult =
+  | { readonly status: "applied" | "outdated" }
+  | { readonly status: "conflicts"; readonly outcomes: readonly (Outcome | undefined)[] };
+
+/** How often the same rows are sent, if the leader cannot check the changes since the last read. */
+const ATTEMPTS_MAX = 20;
+
+export class RevertRun {
+  readonly #request: RevertRequest;
+  readonly #parts: RepairParts;
+  readonly #target: Target;
+  readonly #later: LaterWrites;
+  /** The last change that `#later` includes. */
+  #readThrough: Cursor;
+
+  private constructor(request: RevertRequest, parts: RepairParts, target: Target) {
+    this.#request = request;
+    this.#parts = parts;
+    this.#target = target;
+    this.#later = new LaterWrites(request.cursor.position, target.undos);
+    this.#readThrough = request.cursor;
+  }
+
+  /** Reads the command, and the rows that it replaced. */
+  static async open(request: RevertRequest, parts: RepairParts): Promise<RevertRun> {
+    const { hosted, cursor, source, limits } = request;
+    const present = await parts.reads.startLoop(() => capturePresent(request, parts), limits);
+    const target = await readInTime(request, async (): Promise<Target> => {
+      const located = await findArchived(source, present, cursor);
+      const { item, base } = located;
+      if (item.type === "migration") throw refuseMigration(cursor, item.version);
+      const isOwn = base.clusterId === present.clusterId;
+      return { item, isOwn, ...(await readUndos(source, located, item.writes)) };
+    });
+    checkVersion(target.version, hosted.machine.activeDefinition);
+    return new RevertRun(request, parts, target);
+  }
+
+  async finish(): Promise<RevertResult> {
+    const { dryRun, acceptGaps } = this.#request;
+    const tally = this.#createTally();
+    if (this.#target.item.numbers.length > 0 && !acceptGaps && !dryRun) {
+      throw refuseGaps(tally.result);
+    }
+    const { batches, expected } = await this.#rehearse();
+    if (dryRun) return expected.result;
+    this.#checkConflicts(expected);
+    try {
+      for (const batch of batches) await this.#send(batch, tally);
+      if (this.#needsRecord) await this.#call([]);
+      return tally.result;
+    } catch (error) {
+      const { restored } = tally.result;
+      if (restored === 0) throw error;
+      // Every other code would promise that nothing has taken effect.
+      const detail = `${error instanceof OracleError ? error.detail : messageOf(error)}. The revert had already restored ${counted(restored, "row")}, so the command may be partly undone. Repeat the revert to finish it`;
+      throw new OracleError("TSO_OUTCOME_UNKNOWN", detail, { cause: error });
+    } finally {
+      this.#log(tally.result);
+    }
+  }
+
+  /**
+   * Whether the command wrote only unchanged values. It blocks the reverts of earlier commands
+   * until an empty batch records that it was reverted.
+   */
+  get #needsRecord(): boolean {
+    const { item, undos } = this.#target;
+    if (undos.size > 0 || item.writes.length === 0) return false;
+    return !this.#later.isReverted(this.#request.cursor.position);
+  }
+
+  /** @throws OracleError TSO_LIMIT_REACHED */
+  async #rehearse(): Promise<{ readonly batches: readonly Batch[]; readonly expected: Tally }> {
+    const { hosted, limits, source, consumers } = this.#request;
+    const { reads, memory } = this.#parts;
+    const { machine } = hosted;
+    const capture = () => ({
+      present: capturePresent(this.#request, this.#parts),
+      tables: cloneTables(machine.state.tables),
+      indexes: machine.state.catalog.indexes,
+      definition: machine.activeDefinition,
+    });
+    const { present, tables, indexes, definition } = await reads.startLoop(capture, limits);
+    await this.#catchUp(present);
+    const scope = new Scope(tables, { write: () => undefined }, indexes);
+    const listBlockers = (undo: Replacement) =>
+      this.#later.findStatus(undo) === "pending" ? findBlockers(scope, indexes, undo) : [];
+    const groups = await groupRows(this.#target.undos, listBlockers, source.pace);
+    const batches: Batch[] = [];
+    const expected = this.#createTally();
+    for (const batch of splitBatches(groups, definition, consumers.batchBytes)) {
+      for (const group of this.#selectPending(batch, expected)) {
+        const outcomes = replaceGroup(scope, group, definition);
+        for (const [at, undo] of group.entries()) expected.add(undo, outcomes[at]);
+      }
+      const full = memory.createQuota()(measureGrowth(tables, scope.changed));
+      if (full !== undefined) throw new OracleError(full.code, `cannot revert: ${full.detail}`);
+      batches.push(batch);
+      await source.pace();
+    }
+    return { batches, expected };
+  }
+
+  /** Sends a batch until each of its rows has an outcome. */
+  async #send(batch: Batch, tally: Tally): Promise<void> {
+    const { consumers, source } = this.#request;
+    let groups = this.#selectPending(batch, tally);
+    let attempts = 0;
+    while (groups.length > 0) {
+      const rows = groups.flat();
+      await consumers.waitForRoom(measureRows(rows), source.pace);
+      await this.#catchUp(capturePresent(this.#request, this.#parts));
+      groups = this.#selectPending(groups, tally);
+      this.#checkConflicts(tally);
+      if (groups.length > 0) groups = settle(groups, await this.#call(groups), tally);
+      attempts = groups.flat().length < rows.length ? 0 : attempts + 1;
+      if (attempts < ATTEMPTS_MAX) continue;
+      throw refuseUnknownHistory(
+        `other commands outran the revert ${ATTEMPTS_MAX} times. Raise the feed's retentionBytes, or pause the callers`,
+      );
+    }
+    this.#checkConflicts(tally);
+  }
+
+  async #call(groups: Batch): Promise<CallResult> {
+    const { hosted, cursor: reverts, reason, user, limits, source } = this.#request;
+    const { version } = this.#target;
+    await source.pace();
+    const readThrough = groups.length > 0 ? this.#readThrough : undefined;
+    const input = encodeRepair({ version, groups, reason, reverts, readThrough });
+    try {
+      await hosted.callBuiltIn(formatCalled(REVERT_COMMAND, [], user), input, limits);
+      return { status: "applied" };
+    } catch (error) {
+      const refusal = error instanceof OracleError ? error.refusal : undefined;
+      if (refusal?.code === "outdated") return { status: "outdated" };
+      if (refusal?.code !== "conflicts") throw error;
+      const outcomes = Array.from(refusal.data as Uint8Array, (code) => OUTCOMES[code]);
+      return { status: "conflicts", outcomes };
+    }
+  }
+
+  #catchUp(present: Present): Promise<void> {
+    const { source, cursor: start } = this.#request;
+    const isOwn = this.#target.isOwn || this.#readThrough.position > start.position;
+    return readInTime(this.#request, async () => {
+      for await (const { cursor, item } of readLater(source, present, this.#readThrough, isOwn)) {
+        if (item.type === "migration") checkVersion(this.#target.version, item);
+        else await this.#later.add(cursor.position, item, source.pace);
+        this.#readThrough = cursor;
+        await source.pace();
+      }
+    });
+  }
+
+  /** Returns the rows that the history allows to put back, and counts the others. */
+  #selectPending(batch: Batch, tally: Tally): Batch {
+    return filterRows(batch, (undo) => {
+      const status = this.#later.findStatus(undo);
+      if (status !== "pending") tally.add(undo, status);
+      return status === "pending";
+    });
+  }
+
+  #checkConflicts({ result }: Tally): void {
+    if (result.conflictCount > 0 && !this.#request.skipConflicts) throw refuseConflicts(result);
+  }
+
+  #createTally(): Tally {
+    return new Tally(this.#target.item, this.#request.hosted.machine.definition);
+  }
+
+  #log({ restored, conflictCount, command }: RevertResult): void {
+    const { hosted, cursor, user } = this.#request;
+    const fields = { machine: hosted.machine.name, cursor: formatCursor(cursor), user };
+    this.#parts.logger.info(
+      { event: "reverted", ...fields, restored, conflictCount },
+      `restored ${restored} of the ${counted(this.#target.undos.size, "row")} that ${command} had changed`,
+    );
+  }
+}
+
+/** Counts the rows to which a call has given an outcome, and returns those to send again. */
+function settle(groups: Batch, result: CallResult, tally: Tally): Batch {
+  if (result.status === "outdated") return groups;
+  let at = 0;
+  return filterRows(groups, (undo) => {
+    const outcome = result.status === "conflicts" ? result.outcomes[at++] : "restored";
+    const isRolledBack = result.status === "conflicts" && outcome === "restored";
+    if (!isRolledBack) tally.add(undo, outcome);
+    return isRolledBack;
+  });
+}
+
+function filterRows(batch: Batch, keeps: (undo: Replacement) => boolean): Batch {
+  return batch.map((group) => group.filter(keeps)).filter((group) => group.length > 0);
+}
+
+function capturePresent({ hosted: { machine } }: RevertRequest, { members }: RepairParts): Present {
+  checkMembers(members, machine);
+  const { rows, seed } = openStoredFeed(machine);
+  const { clusterId } = members.log.status();
+  return { name: machine.name, clusterId, seed, feed: rows.clone() };
+}
+
+/** Reads from the archive. Its volume may hang, so the deadline does not wait for the read. */
+async function readInTime<T>(
+  { source, limits }: RevertRequest,
+  read: () => Promise<T>,
+): Promise<T> {
+  const { signal } = limits;
+  signal?.throwIfAborted();
+  const aborted = withResolvers<never>();
+  signal?.addEventListener("abort", aborted.reject);
+  try {
+    return await Promise.race([guardStorage(source.root, read), aborted.promise]);
+  } catch (error) {
+    signal?.throwIfAborted(); // The caller's reason is not a failure of the storage.
+    throw error;
+  } finally {
+    signal?.removeEventListener("abort", aborted.reject);
+  }
+}
+
+function refuseMigration(cursor: Cursor, version: number): OracleError {
+  return new OracleError(
+    "TSO_COMMAND_REFUSED",
+    `change ${formatCursor(cursor)} is the migration to version ${version}, which cannot be reverted. Restore the archive to that point instead`,
+    { refusal: { code: "migrated" } },
+  );
+}

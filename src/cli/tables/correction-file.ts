@@ -1,0 +1,22 @@
+/** Reads the file of `tables correct`. */
+import { usageError } from "../../base/exit-codes.ts";
+import { formatValue } from "../../machine/json/format.ts";
+import { JSON_BYTES_MAX, parseValue } from "../../machine/json/parse.ts";
+import { decodeText } from "../../recovery/lists/text-encoding.ts";
+import { inputName, readInput } from "../io/input-files.ts";
+
+/**
+ * Returns the rows as a JSON array. The file has an array, a single object, or JSON Lines.
+ * @throws ExitError, or OracleError TSO_INVALID_ARGUMENT with the place of a mistake
+ */
+export async function readCorrections(path: string): Promise<string> {
+  const name = inputName(path);
+  const text = decodeText(name, await readInput(path, JSON_BYTES_MAX));
+  const lines = [...text.split("\n").entries()].filter(([, line]) => line.trim() !== "");
+  if (lines.length === 0) throw usageError(`${name} is empty, but must list the rows to correct`);
+  const isJsonLines = lines.length > 1 && lines.every(([, line]) => /^\s*\{.*\}\s*$/s.test(line));
+  const rows = isJsonLines
+    ? lines.map(([at, line]) => parseValue(`line ${at + 1} of ${name}`, line))
+    : parseValue(name, text);
+  return formatValue(Array.isArray(rows) ? rows : [rows]);
+}

@@ -1,0 +1,72 @@
+/** Sends a revert or a correction to the first endpoint that offers it. */
+import { ERROR_OUTCOMES, type ErrorCode, OracleError } from "../../base/errors.ts";
+import { EXIT, ExitError } from "../../base/exit-codes.ts";
+import type { AdminMessages } from "../../client/connection/transport.ts";
+import { Status } from "../../grpc/core/status.ts";
+import { exitCodeOfStatus } from "../io/exit-codes.ts";
+import { escapeControls } from "../io/print.ts";
+import { type ConnectionFlags, errorOfCall, readCredentials } from "../remote/connection.ts";
+import { callNode, describeFailure, fetchStatus } from "../remote/leader-calls.ts";
+
+/** A node must answer within this time before it is sent the repair, in ms. */
+const PROBE_MS = 5_000;
+/** The node reports how far it has come at its deadline, so the command waits this much longer. */
+const GRACE_MS = 5_000;
+
+const MESSAGES = {
+  revert: {
+    notOffered: "is not an application's node with the option archive",
+    unknown: "The revert may have taken effect, wholly or in part. Repeat it to finish it",
+    failed: "nothing was reverted",
+  },
+  correct: {
+    notOffered:
+      "is not an application's node with allowRemoteCorrections (--allow-remote-corrections)",
+    unknown: "The correction may have taken effect. Read the rows before you repeat it",
+    failed: "nothing was corrected",
+  },
+};
+
+/** Tries the next endpoint only if this one has certainly not begun. */
+export async function sendRepair<Method extends keyof typeof MESSAGES>(
+  method: Method,
+  request: AdminMessages[Method]["request"],
+  flags: ConnectionFlags,
+): Promise<NonNullable<AdminMessages[Method]["response"]["result"]>> {
+  const messages = MESSAGES[method];
+  const credentials = await readCredentials(flags);
+  const timeoutMs = flags.timeout + GRACE_MS;
+  const problems: string[] = [];
+  for (const endpoint of flags.endpoints) {
+    const probe = await fetchStatus(endpoint, credentials, Math.min(flags.timeout, PROBE_MS));
+    if (probe.type === "unreachable") {
+      problems.push(`${endpoint}: ${probe.problem}`);
+      continue;
+    }
+    const reply = await callNode({ endpoint, credentials, timeoutMs }, method, request);
+    if (reply.type === "answer") {
+      const { result, failure } = reply.value;
+      if (result !== undefined) return result;
+      if (failure !== undefined) {
+        const code = isErrorCode(failure.code) ? failure.code : "TSO_OUTCOME_UNKNOWN";
+        throw errorOfCall(new OracleError(code, escapeControls(failure.detail)), [endpoint]);
+      }
+      problems.push(`${endpoint} ${messages.notOffered}`);
+    } else if (reply.type === "status" && reply.code === Status.UNIMPLEMENTED) {
+      problems.push(`${endpoint} runs a release of tsoracle that cannot ${method}`);
+    } else {
+      const problem = `${endpoint}: ${describeFailure(reply, timeoutMs)}`;
+      const mayHaveRun =
+        reply.type === "status" ? exitCodeOfStatus(reply.code, true) === EXIT.unknown : reply.sent;
+      if (mayHaveRun && !request.dryRun) {
+        throw new ExitError(EXIT.unknown, `${problem}. ${messages.unknown}`);
+      }
+      problems.push(problem);
+    }
+  }
+  throw new ExitError(EXIT.notApplied, `${messages.failed}: ${problems.join("; ")}`);
+}
+
+function isErrorCode(code: string): code is ErrorCode {
+  return Object.hasOwn(ERROR_OUTCOMES, code);
+}

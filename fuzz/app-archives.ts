@@ -41,6 +41,7 @@ const application = {
 const items = roundCodec
   .decode(new AppReplica().run(createBatch(100, INPUTS)))
   .batches.flatMap(({ calls }) => calls.filter(({ writes }) => writes.length > 0))
+  .flatMap((call) => [call, { ...call, user: "alice", reason: "é", reverts: after }])
   .map((call) => itemCodec.encode({ type: "command", ...call }));
 
 const files = [{ name: formatSegmentName(1, after), bytes: 512 }];

@@ -35,6 +35,7 @@ test("the page's commands find, revert and restore a mistaken delete", async () 
     directory: join(cwd, "data"),
     init: true,
     archive: { directory: join(cwd, "archive") },
+    allowRemoteCorrections: true,
     oracle: { listen: "127.0.0.1:0" },
   });
   const findArchivedMs = () => node.status().archive?.ranges.at(-1)?.through.getTime() ?? 0;
@@ -68,6 +69,7 @@ test("the page's commands find, revert and restore a mistaken delete", async () 
 
   expect(await follow("--since")).toMatch(/issue.*purge.*issue/s);
   cursor = CURSOR.exec(await follow("--command purge"))?.[0] ?? "";
+  expect(await follow("--user")).toContain('"user","reason"');
   expect(await follow("--key")).toContain(cursor);
   expect(await follow("tables get")).toContain("order-1");
   await follow("tables export");
@@ -77,6 +79,11 @@ test("the page's commands find, revert and restore a mistaken delete", async () 
   expect(await readOrders()).toEqual(["order-2"]);
   await follow("tables revert");
   expect(await readOrders()).toEqual(["order-1", "order-2"]);
+  writeFileSync(join(cwd, "fix.json"), /```text\n(.*?)```/s.exec(page)?.[1] ?? "");
+  expect(await follow("--dry-run")).toContain("would correct 2 rows");
+  const [correction = ""] = CURSOR.exec(await follow("tables correct")) ?? [];
+  expect(await readOrders()).toEqual(["order-1", "order-20"]);
+  await node.revert("ledger", correction);
   const revertedMs = Date.now();
   await expect.poll(findArchivedMs).toBeGreaterThan(revertedMs);
 

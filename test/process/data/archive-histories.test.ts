@@ -215,6 +215,18 @@ test("an archive that release 0.3.0 continued after a restore is restored and co
   expect((await run("tables get shop orders d --archive archive")).stdout).toContain('"6"');
 });
 
+test("a command that release 0.3.0 archived is reverted by its cursor, once", async () => {
+  unpack(locate("test/fixtures/released/0d6f3adb/restored-archive.tgz"), cwd);
+  const listed = await run("tables changes --archive archive --command buy --table orders --key a");
+  const [cursor = ""] = /\d{15}-\w{8}/.exec(listed.stdout) ?? [];
+  await using node = await start("data");
+  for (const restored of [1, 0]) {
+    expect(await node.revert("shop", cursor, { acceptGaps: true })).toMatchObject({ restored });
+  }
+  await node.close();
+  expect(await listOrders("--archive archive")).toBe("b");
+});
+
 test.skipIf(isMissing("rclone"))("the manual's script copies an archive under writes", async () => {
   const [, section = ""] = readFile("docs/operations/application-recovery.md").split("## Copy");
   const script = [...section.matchAll(/```sh\n(.*?)```/gs)].map(([, block]) => block).join("");

@@ -10,15 +10,32 @@ test.each(seeds)("whatever reports success agrees with the model, with seed %i",
 );
 
 test("a base that a slow clock has dated does not hide an earlier history", SEEDED, () =>
-  simulateLife(1937),
+  simulateLife(1937, [
+    "lose all disks",
+    "turn a clock",
+    "add a machine",
+    "revert",
+    "damage a file",
+    "fill a volume",
+  ]),
 );
 
 test("a second clock jump does not withdraw the times of a base", SEEDED, () =>
-  simulateLife(11144),
+  simulateLife(11144, ["turn a clock", "damage a file", "revert", "turn a clock"]),
 );
 
 test("a lagging node takes no base that a short copy would misdate", SEEDED, () =>
-  simulateLife(21933),
+  simulateLife(21933, [
+    "lose all disks",
+    "lose all disks",
+    "lose one disk",
+    "migrate",
+    "copy a live archive",
+  ]),
+);
+
+test("a slow clock does not hide commands that a backup's feed has dropped", SEEDED, () =>
+  simulateLife(31432, ["turn a clock", "copy a live archive"]),
 );
 
 const COMBINATIONS: readonly (readonly [string, readonly Action[]])[] = [
@@ -26,6 +43,7 @@ const COMBINATIONS: readonly (readonly [string, readonly Action[]])[] = [
   ["a restore follows one history, and repairs a copy", ["add a machine", "restore a point"]],
   ["another cluster's archive is refused", ["share a directory", "start a drill"]],
   ["a recovery uses the freshest copy", ["lose two disks", "lose all disks"]],
+  ["reverts keep the books right", ["revert transfers", "restore a point", "revert transfers"]],
   ["a retired machine and a copy are complete", ["retire", "copy a live archive"]],
 ];
 

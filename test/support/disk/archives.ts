@@ -1,6 +1,7 @@
 /** Reads the archives that simulated clusters write to a `FaultyDisk`. */
 import { BASES_FOLDER, listBases } from "../../../src/app/archive/bases.ts";
 import { type ArchivedChange, openBaseChain, readChain } from "../../../src/app/archive/chain.ts";
+import { applyFreshest } from "../../../src/app/archive/freshest.ts";
 import { parsePoint } from "../../../src/app/archive/points.ts";
 import {
   applyArchive,
@@ -10,12 +11,9 @@ import {
 import { listIfExists } from "../../../src/disk/disk.ts";
 import type { MachineState } from "../../../src/machine/state.ts";
 import { decodeRow } from "../../../src/machine/tables/indexes.ts";
-import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
-// The archive imports this on first use, and virtual time would not wait for it.
-import "../../../src/recovery/backup-file.ts";
-import { applyFreshest } from "../../../src/app/archive/freshest.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import { TableReader } from "../../../src/recovery/state/table-reader.ts";
+import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 
 export const ARCHIVE = "/archive";
 const FOLDERS = [BASES_FOLDER, "a", "b", "c"];

@@ -69,10 +69,12 @@ export class Deployment {
   readonly volumes: Map<number, Volume>;
   /** The consumer's copy of the table `log` of machine `a`. */
   readonly copy = new Map<unknown, unknown>();
+  /** The cursors of transfers that earlier actions have booked. */
+  readonly oldTransfers: string[] = [];
   release = FIRST_RELEASE;
   /** Whether a wrong time may have been stored permanently, so that a time may be refused. */
   hasWrongTimes = false;
-  #client: ReturnType<Cluster["connect"]>;
+  client: ReturnType<Cluster["connect"]>;
   readonly #consuming = new WeakSet<Node>();
   readonly #outsiders: Node[] = [];
   #nextId = 0;
@@ -81,7 +83,7 @@ export class Deployment {
     this.cluster = cluster;
     this.volumes = volumes;
     this.prng = prng;
-    this.#client = cluster.connect({ deadlineMs: 60_000 });
+    this.client = cluster.connect({ deadlineMs: 60_000 });
   }
 
   static async start(seed: number): Promise<Deployment> {
@@ -128,7 +130,7 @@ export class Deployment {
     }
   }
 
-  async put(machine: string, caller: { machines: unknown } = this.#client): Promise<void> {
+  async put(machine: string, caller: { machines: unknown } = this.client): Promise<void> {
     const input = { id: this.#nextId++, bytes: this.prng.pick([10, 10, 900, 6_000]) };
     const calledMs = this.nowMs;
     const { number, timestamp, nowMs } = await Object(caller.machines)[machine].put(input);
@@ -144,7 +146,7 @@ export class Deployment {
 
   /** Replaces the client, whose sessions end with its cluster. */
   reconnect(): void {
-    this.#client = this.cluster.connect({ deadlineMs: 60_000 });
+    this.client = this.cluster.connect({ deadlineMs: 60_000 });
   }
 
   /** Kills a pod. Its volume loses unflushed writes, unless another pod is using it. */

@@ -6,6 +6,21 @@ export const SEQUENCE = "shared";
 /** The number of keys in the table `rows`, which commands overwrite and delete. */
 export const KEYS = 4;
 
+export const ACCOUNTS = [0, 1, 2];
+export const OPENING_BALANCE = 100;
+export const AMOUNT = 10;
+
+export interface Account {
+  readonly cents: number;
+  readonly padding: string;
+}
+
+export interface Transfer {
+  readonly from: number;
+  readonly to: number;
+  readonly bytes: number;
+}
+
 export interface Release {
   /** The version of `a`, which is the only machine that migrates or declares a feed. */
   readonly version: number;
@@ -16,6 +31,7 @@ export interface Release {
 const state = {
   log: table<number, bigint>(),
   rows: table<number, number>(),
+  accounts: table<number, Account>(),
   texts: table<number, string>(),
 };
 
@@ -26,7 +42,9 @@ export function toOptions({ version, hasC, isBRetired }: Release) {
     ...(!isBRetired && { b: defineVersion(1) }),
     ...(hasC && { c: defineVersion(1) }),
   };
-  const expose = Object.fromEntries(Object.keys(machines).map((name) => [name, ["put"]]));
+  const expose = Object.fromEntries(
+    Object.keys(machines).map((name) => [name, ["put", "transfer"]]),
+  );
   return { machines, expose, retired: isBRetired ? ["b"] : [] };
 }
 
@@ -47,6 +65,14 @@ function defineVersion(version: number, feed?: { retentionBytes: number }): Mach
         rows.delete((id + 1) % KEYS);
         texts.set(0, "x".repeat(bytes));
         return { number, timestamp: tx.timestamp, nowMs: tx.now.getTime() };
+      },
+      transfer({ accounts }, { from, to, bytes }: Transfer) {
+        const add = (key: number, amount: number) => {
+          const cents = (accounts.get(key)?.cents ?? OPENING_BALANCE) + amount;
+          accounts.set(key, { cents, padding: "x".repeat(bytes) });
+        };
+        add(from, -AMOUNT);
+        add(to, AMOUNT);
       },
       purge({ rows }) {
         for (const key of rows.keys()) rows.delete(key);

@@ -5,6 +5,7 @@ import { checkArchive, checkEnd, checkProduction, waitForArchives } from "./chec
 import { Deployment, PODS } from "./deployment.ts";
 import * as disasters from "./disasters.ts";
 import * as incidents from "./incidents.ts";
+import { revertTransfers } from "./repairs.ts";
 
 const ACTIONS = {
   kill: incidents.kill,
@@ -17,6 +18,7 @@ const ACTIONS = {
   "add a machine": incidents.addMachine,
   retire: incidents.retire,
   revert: incidents.revert,
+  "revert transfers": revertTransfers,
   "share a directory": incidents.shareDirectory,
   "start a drill": incidents.startDrill,
   "copy a live archive": incidents.copyLiveArchive,

@@ -33,7 +33,9 @@ export class Aborts {
     if (signal === undefined) return work;
     return new Promise((resolve, reject) => {
       const forget = this.on(signal, () => resolve(aborted()));
-      work.then(resolve, reject).finally(forget);
+      // An abort after the result must not call `aborted`, whose rejection nobody would handle.
+      work.then(forget, forget);
+      work.then(resolve, reject);
     });
   }
 

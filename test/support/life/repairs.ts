@@ -21,7 +21,7 @@ export async function revertTransfers(life: Deployment, pod: number): Promise<vo
   const booked: Booked[] = [];
   for (let step = 0; step < 8; step++) {
     if (step < 2 || life.prng.chance(0.4)) booked.push(await books.book());
-    else await books.revertUnderFaults(life.pick(booked.slice(-2)));
+    else await books.revertUnderFaults(life.pick(booked.slice(life.prng.pick([-1, -2]))));
   }
   const mistakes = [await books.book(), await books.book()];
   for (const mistake of [...mistakes.toReversed(), ...mistakes]) await books.revert(mistake);
@@ -68,7 +68,7 @@ class Books {
   /** Reverts alongside a transfer, another operator or a crash, and repeats that after a failure. */
   async revertUnderFaults(transfer: Booked): Promise<void> {
     const { cluster, prng } = this.#life;
-    const fault = prng.pick(["none", "transfer", "operator", "abort", "crash"]);
+    const fault = prng.pick(["none", "transfer", "operator", "abort", "abort", "crash"]);
     const aborted = new AbortController();
     const revertOn = (pod: number, signal?: AbortSignal) =>
       cluster
@@ -80,17 +80,21 @@ class Books {
         );
     await cluster.pass(500); // The revert then begins without waiting for the archive.
     const other = this.#life.pick(PODS);
+    const { machine } = this.#node.parts.application.findMachine("a");
+    // The abort falls exactly between two batches.
+    const stopWatching = machine.watchCommands(() => fault === "abort" && aborted.abort());
     const attempts = [revertOn(this.#pod, aborted.signal)];
     if (fault === "operator") attempts.push(revertOn(other));
     if (prng.chance(0.5)) await this.#waitForBatch(attempts);
     else await cluster.pass(prng.pick([0, 2, 10, 30, 90]));
-    if (fault === "abort") aborted.abort();
+    if (fault === "abort") await Promise.all(attempts);
+    stopWatching();
     if (fault === "crash") {
       this.#life.crash(other);
       if (other === this.#pod) attempts.length = 0;
       await this.#life.heal();
     }
-    if (fault === "transfer" || prng.chance(0.3)) await this.#transfer();
+    if (fault === "transfer" || prng.chance(0.5)) await this.#transfer();
     if ((await Promise.all(attempts)).includes(true)) return this.#checkReverted(transfer);
     await this.#finish(transfer);
   }

@@ -243,7 +243,7 @@ export { type Trace, type TraceEvent, TraceRecorder } from "./cluster/trace/trac
 export type { ConformanceTest } from "./conformance/assertions.ts";
 export { type DriverUnderTest, driverConformance } from "./conformance/driver.ts";
 export { type LogConformanceTest, logConformance } from "./conformance/log.ts";
-export type { LogPower, LogsUnderTest, MakeLogs } from "./conformance/log-fixture.ts";
+export type { LogPower, LogsUnderTest, MakeLogs } from "./conformance/log-hooks.ts";
 export { type StoragePlace, storageConformance } from "./conformance/storage.ts";
 export { type TransportConformanceTest, transportConformance } from "./conformance/transport.ts";
 export type { TransportNetwork, TransportProcess } from "./conformance/transport-fixture.ts";

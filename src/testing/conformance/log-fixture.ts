@@ -7,55 +7,16 @@ import { setImmediate as turn } from "node:timers/promises";
 import { decodeUtf8Strict, encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { EPOCH_ZERO, type Epoch } from "../../base/epoch.ts";
 import { messageOf } from "../../base/errors.ts";
-import type { Leadership, ProposalOutcome, ReplicatedLog, StateMachine } from "../../log.ts";
+import type { Leadership, ProposalOutcome, ReplicatedLog } from "../../log.ts";
+import {
+  type LogPower,
+  type LogsUnderTest,
+  type MakeLogs,
+  MissingPower,
+  requireMethod,
+} from "./log-hooks.ts";
 import { RecordingMachine, resultOf } from "./log-machine.ts";
 import { assertOutcomes, type Proposal } from "./log-outcomes.ts";
-
-/**
- * The nodes of one test, with new, empty state. One of them must already be the leader, or become
- * the leader without further calls.
- */
-export interface LogsUnderTest {
-  /** The log of each node. Nodes are numbered 0, 1, 2 in this order. */
-  readonly logs: readonly ReplicatedLog[];
-  /** Closes a node's log, as the host application would. */
-  close(node: number): void | Promise<void>;
-  /**
-   * Ends the current leadership and starts a new one, on another node if there are several. It may
-   * return early, because the suite waits for the new leader.
-   */
-  readonly depose?: (() => void | Promise<void>) | undefined;
-  /**
-   * Silently stops delivering messages between this node and the others, as if its process were
-   * paused or its network hung. All nodes keep running. If this node was the leader, another takes
-   * over.
-   */
-  readonly isolate?: ((node: number) => void | Promise<void>) | undefined;
-  /**
-   * Reverses `isolate`, delivering the held messages before any new ones. Required if `isolate` is
-   * provided.
-   */
-  readonly rejoin?: ((node: number) => void | Promise<void>) | undefined;
-  /**
-   * Stops these nodes abruptly, as in a power loss, and restarts them from their disks, each with a
-   * new state machine. Returns their logs in the same order.
-   */
-  readonly restart?: ((nodes: readonly number[]) => Promise<readonly ReplicatedLog[]>) | undefined;
-  /** Closes everything that is still open. Called at the end of each test, even if it failed. */
-  cleanUp(): void | Promise<void>;
-}
-
-/**
- * Creates the nodes. `machineOf` returns the state machine for a node's number. Call it each time
- * that node starts, and apply every decided entry to the result.
- */
-export type MakeLogs = (machineOf: (node: number) => StateMachine) => Promise<LogsUnderTest>;
-
-/**
- * What a test needs beyond a single node: several nodes (`followers`), or an optional method of
- * `LogsUnderTest`.
- */
-export type LogPower = "followers" | "depose" | "isolate" | "restart";
 
 export type LogTest = readonly [
   name: string,
@@ -134,6 +95,12 @@ export class LogFixture {
   /** The number of nodes. */
   get size(): number {
     return this.#nodes.length;
+  }
+
+  /** @throws MissingPower */
+  require(power: LogPower): void {
+    const isProvided = power === "followers" ? this.size > 1 : this.#underTest[power];
+    if (!isProvided) throw new MissingPower(power);
   }
 
   log(node: number): ReplicatedLog {
@@ -224,6 +191,7 @@ export class LogFixture {
           () => true,
           () => false,
         );
+      this.#assertFaultless();
       if (shown) return;
       await turn();
     }
@@ -246,6 +214,14 @@ export class LogFixture {
 
   async isolate(node: number): Promise<void> {
     await requireMethod(this.#underTest.isolate, "isolate")(node);
+  }
+
+  async compact(node: number): Promise<void> {
+    await requireMethod(this.#underTest.compact, "compact")(node);
+  }
+
+  async loseReply(node: number): Promise<void> {
+    await requireMethod(this.#underTest.loseReply, "loseReply")(node);
   }
 
   async rejoin(node: number): Promise<void> {
@@ -430,12 +406,4 @@ export class LogFixture {
     const [fault] = this.#faults;
     if (fault !== undefined) assert.fail(fault);
   }
-}
-
-function requireMethod<T>(method: T | undefined, name: string): T {
-  assert.ok(
-    method !== undefined,
-    `this test needs \`${name}\`, which the logs under test do not provide: skip the test`,
-  );
-  return method;
 }

@@ -2,6 +2,7 @@
  * The state machine of the log conformance suite. It records every entry and reports any violation
  * of the `StateMachine` contract by the log.
  */
+import { setImmediate as turn } from "node:timers/promises";
 import { decodeUtf8Strict, encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { EPOCH_ZERO, type Epoch, epoch } from "../../base/epoch.ts";
 import { type Slot, slot } from "../../base/ids.ts";
@@ -16,15 +17,23 @@ export interface RecordedEntry {
 /** Commands that make the machine behave as if it had a bug. */
 export const THROWS = "throw";
 export const RETURNS_NO_BYTES = "return no bytes";
+/** The command that the machine `refuses`. */
+export const REFUSED = "refused";
 /** The channel that this machine reports. The suite passes it to `membersWithoutChannel()`. */
 export const CHANNEL = "witness";
 
 const ENTRIES_PER_CHUNK = 8;
+/** The start of each chunk. No conversion to text preserves these bytes. */
+const BINARY = Buffer.of(0xff, 0x00, 0xc3, 0x80, 0x80);
 
 export class RecordingMachine implements StateMachine {
   readonly channels: readonly string[] = [CHANNEL];
   /** The epoch with which its node last reported itself as leader. */
   ledEpoch = EPOCH_ZERO;
+  /** The number of snapshots that were installed. */
+  installs = 0;
+  /** Delays the first chunk of a snapshot. */
+  duringSnapshot: (() => Promise<void>) | undefined;
   readonly #onFault: (fault: string) => void;
   readonly #onApplied: (text: string) => void;
   #entries: RecordedEntry[] = [];
@@ -54,7 +63,7 @@ export class RecordingMachine implements StateMachine {
   }
 
   apply(command: Uint8Array, at: AppliedAt): Uint8Array {
-    const text = decodeUtf8Strict(command) ?? "no text";
+    const text = decodeUtf8Strict(command) ?? Buffer.from(command).toString("hex");
     const last = this.#entries.at(-1);
     if (this.#isBroken) {
       this.#onFault(
@@ -87,6 +96,10 @@ export class RecordingMachine implements StateMachine {
     return encodeUtf8(resultOf(this.#entries.length, text));
   }
 
+  refuses(command: Uint8Array): string | undefined {
+    return decodeUtf8Strict(command) === REFUSED ? "the machine refuses this command" : undefined;
+  }
+
   capture(): SnapshotView {
     if (this.#isCaptured) {
       this.#onFault("capture() was called again before the last snapshot was released");
@@ -98,7 +111,7 @@ export class RecordingMachine implements StateMachine {
       chunks: () => {
         if (isAsked) this.#onFault("chunks() of a snapshot was called twice");
         isAsked = true;
-        return encodeChunks(frozen);
+        return this.#readSlowly(frozen);
       },
       release: () => {
         this.#isCaptured = false;
@@ -126,11 +139,19 @@ export class RecordingMachine implements StateMachine {
     };
   }
 
+  async *#readSlowly(entries: readonly RecordedEntry[]): AsyncGenerator<Uint8Array> {
+    await this.duringSnapshot?.();
+    for (const chunk of encodeChunks(entries)) {
+      await turn();
+      yield new Uint8Array(Buffer.concat([BINARY, chunk]));
+    }
+  }
+
   #prepare(chunks: readonly Uint8Array[]): Prepared {
     const entries = decodeChunks(chunks);
     if (entries === undefined) {
       this.#onFault(
-        "a machine must be restored from the chunks of one snapshot in order, but it was given other chunks",
+        "a machine must be restored from the chunks of one snapshot in order, but it was given other chunks. Store them as bytes, and not as text",
       );
     }
     return {
@@ -139,6 +160,7 @@ export class RecordingMachine implements StateMachine {
           this.#onFault("a snapshot must not take a machine back to an earlier slot, but one did");
         }
         this.#entries = entries ?? [];
+        this.installs += 1;
       },
       discard: () => undefined,
     };
@@ -195,7 +217,8 @@ type Chunk = [
 
 function readChunk(bytes: Uint8Array): Chunk {
   try {
-    return JSON.parse(decodeUtf8Strict(bytes) ?? "");
+    const isIntact = BINARY.equals(bytes.subarray(0, BINARY.length));
+    return JSON.parse((isIntact && decodeUtf8Strict(bytes.subarray(BINARY.length))) || "");
   } catch {
     return [-1, 0]; // not a chunk that this machine wrote
   }

@@ -41,6 +41,10 @@ export function assertOutcomes(
       `propose() reported "${text}" as applied ${asApplied} times, but it was applied ${count} times`,
     );
     assert.ok(
+      count <= proposals.filter((proposal) => proposal.text === text).length,
+      `"${text}" was applied ${count} times, which is more often than it was proposed: skip the copies that a retry appends`,
+    );
+    assert.ok(
       count <= asApplied + asUnknown,
       `propose() reported "${text}" as not applied, but it was applied`,
     );

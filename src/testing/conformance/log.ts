@@ -11,20 +11,27 @@ import { isError } from "../../base/errors.ts";
 import { bindChannelCheck } from "../../base/member-checks.ts";
 import type { Leadership } from "../../log.ts";
 import { assertEqual, assertRejection } from "./assertions.ts";
-import { LogFixture, type LogPower, type LogTest, type MakeLogs } from "./log-fixture.ts";
+import { LogFixture, type LogTest } from "./log-fixture.ts";
+import { type LogPower, type MakeLogs, MissingPower } from "./log-hooks.ts";
 import { LEADER_CHANGE_TESTS } from "./log-leader-changes.ts";
-import { CHANNEL, RETURNS_NO_BYTES, THROWS } from "./log-machine.ts";
+import { CHANNEL, REFUSED, RETURNS_NO_BYTES, THROWS } from "./log-machine.ts";
+import { SNAPSHOT_TESTS } from "./log-snapshots.ts";
 
 export interface LogConformanceTest {
   /** The behaviour that is tested. */
   readonly name: string;
   /**
-   * The capability that the test needs beyond a single node; `followers` means several nodes. Skip
-   * the test if the logs under test lack the capability, because `run` would fail.
+   * The capability that the test needs beyond a single node; `followers` means several nodes.
    */
   readonly needs?: LogPower | undefined;
-  /** Rejects if the log breaks the rule. It may also hang, so set a timeout. */
-  run(): Promise<void>;
+  /**
+   * Rejects if the log breaks the rule. It may also hang, so set a timeout.
+   *
+   * If the logs lack what the test needs, it calls `context.skip`, which Vitest and `node:test` pass.
+   * Without a context, it rejects. The tests that need `compact`, `loseReply` or `refuses` then only
+   * emit a warning, so that a fixture without these hooks keeps passing.
+   */
+  run(context?: { skip(reason: string): unknown }): Promise<void>;
 }
 
 /**
@@ -33,25 +40,40 @@ export interface LogConformanceTest {
  * clock.
  */
 export function logConformance(make: MakeLogs): readonly LogConformanceTest[] {
-  return [...TESTS, ...LEADER_CHANGE_TESTS].map(([name, body, needs]) => ({
-    name,
-    needs,
-    run: async () => {
-      const fixture = await LogFixture.open(make);
-      try {
-        await body(fixture);
-        await fixture.agree();
-      } finally {
-        await fixture.cleanUp();
-      }
-    },
-  }));
+  return [...TESTS, ...LEADER_CHANGE_TESTS, ...SNAPSHOT_TESTS].map((test) => {
+    const [name, , needs] = test;
+    // Jest and Mocha would take a declared parameter for a completion callback.
+    const run: LogConformanceTest["run"] = (...[context]) =>
+      runTest(make, test).catch((error: unknown) => {
+        if (!(error instanceof MissingPower)) throw error;
+        if (typeof context?.skip === "function") return void context.skip(error.message);
+        if (!OPTIONAL_POWERS.includes(needs)) throw error;
+        process.emitWarning(`left out "${name}": ${error.message}`, { code: "TSO_TEST_LEFT_OUT" });
+      });
+    return { name, needs, run };
+  });
 }
+
+async function runTest(make: MakeLogs, [, body, needs]: LogTest): Promise<void> {
+  const fixture = await LogFixture.open(make);
+  try {
+    if (needs !== undefined) fixture.require(needs);
+    await body(fixture);
+    await fixture.agree();
+  } finally {
+    await fixture.cleanUp();
+  }
+}
+
+const OPTIONAL_POWERS: readonly (LogPower | undefined)[] = ["compact", "loseReply", "refuses"];
 
 const TESTS: readonly LogTest[] = [
   ["applies the same entries in the same order on every node", sameOrder],
   ["answers each proposal with its own entry, even if others have the same bytes", ownEntry],
   ["copies the command", copiesCommand],
+  ["keeps every byte of a binary command", keepsBytes],
+  ["rejects a command that the machine refuses", rejectsRefused, "refuses"],
+  ["applies a command once if the reply to its append is lost", lostReply, "loseReply"],
   ["rejects a command that is not a Uint8Array, and continues", rejectsOtherKinds],
   ["does not apply a command whose signal was aborted before propose()", abortedBefore],
   ["reports an aborted command as not applied only if it never will be", abortedInFlight],
@@ -64,7 +86,7 @@ const TESTS: readonly LogTest[] = [
   ["has everything decided before a barrier once that resolves, on every node", barrierShowsAll],
   ["rejects an aborted barrier with the reason of its signal", barrierAborted],
   ["confirms the epoch with which it leads, and no other", confirmsOwnEpoch],
-  ["appends no entry for a barrier or a confirmation", readsWriteNothing],
+  ["applies no entry for a barrier or a confirmation", readsApplyNothing],
   ["reports the current leadership first, to any number of subscribers", currentLeadershipFirst],
   ["ends the subscription whose signal is aborted, and no other", abortedSubscriber],
   ["names this node among those that lack a channel", lacksChannel],
@@ -116,6 +138,47 @@ async function copiesCommand(fixture: LogFixture): Promise<void> {
   }
 }
 
+async function keepsBytes(fixture: LogFixture): Promise<void> {
+  const command = Uint8Array.from({ length: 256 }, (_, byte) => byte);
+  for (;;) {
+    const { node } = await fixture.leader();
+    const outcome = await fixture.log(node).propose(command);
+    if (outcome.type === "applied") {
+      const isIntact =
+        fixture.machine(node).at(outcome.slot)?.text === Buffer.from(command).toString("hex");
+      return assert.ok(
+        isIntact,
+        "apply() must receive the bytes of a command unchanged: do not store it as text",
+      );
+    }
+    await turn();
+  }
+}
+
+/** An envelope skips an entry that is not in its format, and relies on this check to report it. */
+async function rejectsRefused(fixture: LogFixture): Promise<void> {
+  const { node } = await fixture.leader();
+  await assertRejection(
+    fixture.log(node).propose(encodeUtf8(REFUSED)),
+    isInvalidArgument,
+    "propose() of a command for which the machine's refuses() returns a reason must reject with TSO_INVALID_ARGUMENT",
+  );
+}
+
+/** `fixture.agree()` finds an entry that was reported as not applied, or that a retry has repeated. */
+async function lostReply(fixture: LogFixture): Promise<void> {
+  for (let count = 0; count < 5; count++) {
+    await fixture.applied();
+    const { node } = await fixture.leader();
+    await fixture.loseReply(node);
+    await fixture.propose(node).settled;
+  }
+}
+
+function isInvalidArgument(error: unknown): boolean {
+  return isError(error) && "code" in error && error.code === "TSO_INVALID_ARGUMENT";
+}
+
 async function rejectsOtherKinds(fixture: LogFixture): Promise<void> {
   const { node } = await fixture.leader();
   const log = fixture.log(node);
@@ -129,7 +192,7 @@ async function rejectsOtherKinds(fixture: LogFixture): Promise<void> {
     const proposed: Promise<unknown> = Reflect.apply(log.propose, log, [command]);
     await assertRejection(
       proposed,
-      (error) => isError(error) && "code" in error && error.code === "TSO_INVALID_ARGUMENT",
+      isInvalidArgument,
       `propose() of a command that is ${Object.prototype.toString.call(command)} must reject with TSO_INVALID_ARGUMENT`,
     );
   }
@@ -194,10 +257,6 @@ async function exactEpoch(fixture: LogFixture): Promise<void> {
 }
 
 async function followerRefuses(fixture: LogFixture): Promise<void> {
-  assert.ok(
-    fixture.size > 1,
-    `this test needs \`followers\`, but there is only ${fixture.size} node: skip the test`,
-  );
   const { node } = await fixture.leader();
   for (const follower of fixture.others(node)) {
     const leader = await fixture.until(() => {
@@ -267,19 +326,18 @@ async function confirmsOwnEpoch(fixture: LogFixture): Promise<void> {
   }
 }
 
-/** The log may append an occasional internal entry, but not one per call. */
-async function readsWriteNothing(fixture: LogFixture): Promise<void> {
+/** The log may append markers, but must not pass them to the machine. */
+async function readsApplyNothing(fixture: LogFixture): Promise<void> {
   const before = await fixture.applied();
   const { node, epoch: own } = await fixture.leader();
   for (let count = 0; count < 50; count++) {
     await fixture.barrier(node);
     await fixture.log(node).confirm(own);
   }
-  const { slot } = await fixture.applied();
-  const appended = slot - before.slot - 1;
+  const applied = fixture.machine(node).entries.filter(({ slot }) => slot > before.slot).length;
   assert.ok(
-    appended < 49,
-    `barrier() and confirm() must append nothing, but 50 calls of each appended ${appended} entries`,
+    applied < 49,
+    `barrier() and confirm() must apply nothing, but 50 calls of each applied ${applied} entries`,
   );
 }
 

@@ -5,7 +5,7 @@
 import { invariant } from "../../../src/base/invariant.ts";
 import type { ReplicatedLog, StateMachine } from "../../../src/log.ts";
 import type { PaxosNode } from "../../../src/paxos/node/node.ts";
-import type { LogsUnderTest, MakeLogs } from "../../../src/testing/conformance/log-fixture.ts";
+import type { LogsUnderTest, MakeLogs } from "../../../src/testing/conformance/log-hooks.ts";
 import { NodeWorld } from "./node-world.ts";
 
 export interface PaxosLogsOptions {
@@ -51,7 +51,10 @@ export function paxosLogs({
         node,
       );
     };
+    const isolated = new Set<number>();
     const hold = (node: number, held: boolean): void => {
+      if (held) isolated.add(node);
+      else isolated.delete(node);
       for (const id of world.ids) {
         if (id !== node + 1) world.network.hold(`node-${node + 1}:7000`, `node-${id}:7000`, held);
       }
@@ -84,6 +87,14 @@ export function paxosLogs({
         for (const node of all) restarted.push(await start(node));
         return restarted;
       },
+      compact: async (node) => {
+        await world.running(node + 1).node.snapshot({ deadlineMs: 600_000 });
+        // The messages that are held for an isolated node have the compacted entries.
+        for (const other of isolated) {
+          world.network.cut(`node-${node + 1}:7000`, `node-${other + 1}:7000`);
+        }
+      },
+      refuses: true,
       cleanUp: () => world.end(),
     };
   };

@@ -10,7 +10,10 @@ import { ListMachine } from "../../support/paxos/node-world.ts";
 import { paxosLogs } from "../../support/paxos/paxos-logs.ts";
 
 describe("three nodes", () => {
-  for (const { name, run } of logConformance(paxosLogs())) test(name, run);
+  for (const { name, needs, run } of logConformance(paxosLogs())) {
+    // A node appends to its own log, so there is no reply to lose.
+    if (needs !== "loseReply") test(name, run);
+  }
 });
 
 describe("a single node", () => {
@@ -24,5 +27,7 @@ describe("a channel of three nodes, alongside another", () => {
     machineOf: (witness) => envelope({ witness, list: new ListMachine() }),
     logOf: (node) => channel(node, "witness"),
   });
-  for (const { name, run } of logConformance(make)) test(name, run);
+  for (const { name, needs, run } of logConformance(make)) {
+    if (needs !== "loseReply" && needs !== "refuses") test(name, run);
+  }
 });

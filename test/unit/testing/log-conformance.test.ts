@@ -1,6 +1,7 @@
 /**
  * Runs the conformance suite for logs on logs that break one rule each: the right test must fail.
  */
+import { once } from "node:events";
 import { setImmediate as turn } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
 import { decodeUtf8Strict, encodeUtf8, isBytes } from "../../../src/base/encoding/bytes.ts";
@@ -10,8 +11,10 @@ import type { Leadership, ProposalOutcome, ReplicatedLog, StateMachine } from ".
 import { type Ballot, epochOf } from "../../../src/paxos/core/model/ballot.ts";
 import type { PaxosNode } from "../../../src/paxos/node/node.ts";
 import { logConformance } from "../../../src/testing/conformance/log.ts";
-import type { MakeLogs } from "../../../src/testing/conformance/log-fixture.ts";
+import type { MakeLogs } from "../../../src/testing/conformance/log-hooks.ts";
+import { MISTAKES, makeAsInGuide } from "../../support/guide-sample.ts";
 import { type PaxosLogsOptions, paxosLogs } from "../../support/paxos/paxos-logs.ts";
+import type { Mistake } from "../../support/stream-adapter.ts";
 
 interface Violation extends PaxosLogsOptions {
   /** The test of the suite that must fail. */
@@ -170,9 +173,9 @@ const VIOLATIONS: Readonly<Record<string, Violation>> = {
     says: /confirm\(\d+\) while node \d leads with epoch \d+: expected false, got true/,
     logOf: (log) => but(log, { confirm: async () => log.confirm(log.status().epoch ?? epoch(0n)) }),
   },
-  "a barrier appends an entry": {
-    test: "appends no entry for a barrier or a confirmation",
-    says: /50 calls of each appended \d+ entries/,
+  "a barrier applies an entry": {
+    test: "applies no entry for a barrier or a confirmation",
+    says: /50 calls of each applied \d+ entries/,
     logOf: (log) =>
       but(log, { barrier: async () => void (await log.propose(encodeUtf8("a barrier"))) }),
   },
@@ -434,6 +437,20 @@ async function deposed(log: PaxosNode): Promise<ProposalOutcome> {
   return { type: "not-applied", reason: "not-leader" };
 }
 
+function findInGuide(part: string, mistake?: Mistake) {
+  return logConformance(makeAsInGuide(mistake)).find(({ name }) => name.includes(part));
+}
+
+describe("with the guide's sample", () => {
+  describe("an adapter that confirms by a marker", () => {
+    for (const { name, run } of logConformance(makeAsInGuide())) test(name, run);
+  });
+
+  test.each(Object.entries(MISTAKES))("an adapter that %s fails", async (mistake, [part, says]) => {
+    await expect(findInGuide(part, mistake as Mistake)?.run()).rejects.toThrow(says);
+  });
+});
+
 describe("the suite fails if", () => {
   for (const [violation, { test: name, says, ...options }] of Object.entries(VIOLATIONS)) {
     test(violation, async () => {
@@ -444,20 +461,31 @@ describe("the suite fails if", () => {
 
   test("every test of the suite has found a broken log", () => {
     const names = logConformance(paxosLogs()).map(({ name }) => name);
-    expect(new Set(Object.values(VIOLATIONS).map(({ test: name }) => name))).toEqual(
-      new Set(names),
-    );
+    expect(
+      new Set([
+        ...Object.values(VIOLATIONS).map(({ test: name }) => name),
+        ...Object.values(MISTAKES).map(([part]) => findInGuide(part)?.name),
+      ]),
+    ).toEqual(new Set(names));
   });
 });
 
-test("a test fails if the logs do not offer what it needs", async () => {
+test("a test that lacks a hook is skipped, and otherwise fails or warns", async () => {
   const make: MakeLogs = async (machineOf) => {
     const { logs, close, cleanUp } = await paxosLogs({ nodes: 1 })(machineOf);
     return { logs, close, cleanUp };
   };
   for (const { name, needs, run } of logConformance(make)) {
-    if (needs !== undefined) {
-      await expect(run(), name).rejects.toThrow(`this test needs \`${needs}\``);
+    if (needs === undefined) continue;
+    const reason = `this test needs \`${needs}\``;
+    const skipped: string[] = [];
+    await run({ skip: (message) => skipped.push(message) });
+    expect(skipped, name).toEqual([expect.stringContaining(reason)]);
+    if (["compact", "loseReply", "refuses"].includes(needs)) {
+      const [[warning]] = await Promise.all([once(process, "warning"), run()]);
+      expect(warning.message).toContain(name);
+    } else {
+      await expect(run(), name).rejects.toThrow(reason);
     }
   }
 });

@@ -9,7 +9,7 @@ const SLOW = [
   // Simulations of whole clusters.
   "sim/{cluster,stack,machine,first-claim,exclusive-leases,stalled-lanes,silent-leader}",
   "sim/app/{partitions,vanished-clients,*.property}",
-  "sim/{failover.property,replica-commands.property}",
+  "sim/{failover.property,host-log.property,replica-commands.property}",
   "unit/paxos/{recorder,log-conformance,snapshots/node-snapshots}",
   "unit/paxos/storage/{conformance,replaced-directory}",
   "unit/{stores/etcd-chain.property,server/session-eviction}",

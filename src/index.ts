@@ -104,6 +104,8 @@ export type {
 export { nodeDisk } from "./disk/node-disk.ts";
 export { envelope } from "./envelope/envelope.ts";
 export type { Part } from "./envelope/frame.ts";
+export { type HostLog, openHostLog } from "./host-log/host-log.ts";
+export type { HostLogOptions, LogBackend } from "./host-log/options.ts";
 export type {
   AppliedAt,
   Draft,

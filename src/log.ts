@@ -17,6 +17,8 @@ export interface AppliedAt {
    * several state machines.
    */
   readonly earlier: readonly Uint8Array[];
+  /** With `openHostLog`, the position of the entry in the host's log. Commands can share one. */
+  readonly position?: number;
 }
 
 /**
@@ -204,13 +206,13 @@ export interface ReplicatedLog {
   /**
    * Resolves once the local state includes everything that was decided on any node before this
    * call. Rejects if that cannot be confirmed, or with the signal's reason if it is aborted. It
-   * writes nothing to the log and changes nothing.
+   * may append a marker, but applies nothing to the state machine.
    */
   barrier(options?: { readonly signal?: AbortSignal | undefined }): Promise<void>;
   /**
    * Confirms that this node was still the leader of `epoch` at the time of the call, and that no
    * later leadership had begun. It needs one round of messages to a quorum, started after the call
-   * (rule R6), and no write. Resolves to false if this node is no longer the leader of `epoch`, or
+   * (rule R6), or a marker. Resolves to false if this node is no longer the leader of `epoch`, or
    * if no quorum responds in time. To confirm a request, call this method after the request has
    * arrived.
    */

@@ -252,6 +252,19 @@ export const FAILPOINT_SITES = {
     "`node.archive` has written a record, and has not flushed it yet.",
     ASYNC,
   ),
+
+  "host-log/before-save": at(
+    "A node on a host's log has encoded a snapshot, but has not saved it.",
+    ASYNC,
+  ),
+  "host-log/before-trim": at(
+    "That snapshot is saved and verified, but the log is not trimmed.",
+    ASYNC,
+  ),
+  "host-log/before-install": at(
+    "A node on a host's log has staged a snapshot, but has not installed it.",
+    ASYNC,
+  ),
 } as const satisfies Readonly<Record<string, FailpointSite>>;
 
 /** The name of a failpoint, such as `server/after-sequence`. */

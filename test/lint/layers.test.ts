@@ -90,6 +90,7 @@ const LAYERS: LayerRules = {
 
     envelope: { imports: JOINT, purity: "pure" },
     channels: { imports: [...API, "envelope"] },
+    "host-log": { imports: [...API, "disk", "envelope"] },
 
     "oracle/rules": { imports: JOINT, purity: "pure" },
     oracle: { imports: [...API, "disk", "oracle/rules"] },
@@ -234,6 +235,7 @@ const LAYERS: LayerRules = {
         ...PAXOS,
         "envelope",
         "channels",
+        "host-log",
         ...ORACLE,
         "server",
         "client",

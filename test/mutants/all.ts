@@ -5,6 +5,7 @@ import { DISK_MUTANTS } from "./disk.ts";
 import { ENVELOPE_MUTANTS } from "./envelope.ts";
 import { FAILOVER_MUTANTS } from "./failover.ts";
 import { GUARANTEES } from "./guarantees.ts";
+import { HOST_LOG_MUTANTS } from "./host-log.ts";
 import { LEASE_MUTANTS } from "./leases.ts";
 import { MEMBER_MUTANTS } from "./members.ts";
 import type { Mutant } from "./mutant.ts";
@@ -30,6 +31,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   app: APP_MUTANTS,
   archive: ARCHIVE_MUTANTS,
   repairs: REPAIR_MUTANTS,
+  "host-log": HOST_LOG_MUTANTS,
   clients: CLIENT_MUTANTS,
   disk: DISK_MUTANTS,
   stores: STORE_MUTANTS,

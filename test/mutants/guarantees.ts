@@ -45,6 +45,7 @@ export const GUARANTEES = {
   "one-snapshot": "One snapshot covers all state machines",
   "channel-queues": "Each channel has its own queue",
   "new-channel": "A channel can be added in a rolling upgrade",
+  "host-log": "A host's log applies each entry once",
   commands: "A command takes effect exactly once",
   "call-expiry": "A call does not start long after its caller has given up",
   activation: "Only commands that every member has are activated",

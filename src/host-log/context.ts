@@ -1,0 +1,82 @@
+/** The state that the parts of one node share, and their calls of the backend. */
+import { inspect } from "node:util";
+import { Aborts } from "../base/aborts.ts";
+import { invalidOption, messageOf, OracleError } from "../base/errors.ts";
+import type { Timers } from "../timers.ts";
+import type { ResolvedOptions } from "./options.ts";
+import { Replica } from "./replica.ts";
+
+/** The environment of a node, which tests simulate. */
+export interface World {
+  readonly timers: Timers;
+  /** Returns a number in [0, 1). */
+  readonly random: () => number;
+  /** An ID that no other start of any node has. */
+  readonly writer: string;
+}
+
+/** The minimum interval between two warnings about one operation. */
+const WARNING_MS = 10_000;
+
+export class Context {
+  readonly options: ResolvedOptions;
+  readonly world: World;
+  readonly replica: Replica;
+  readonly aborts = new Aborts();
+  /** Aborted when the node stops, with the failure or with TSO_CLOSED. */
+  readonly stopping = new AbortController();
+  /** The last failure of the backend, which explains a timeout. */
+  lastFailure: string | undefined;
+  readonly #warnedAt = new Map<string, number>();
+
+  constructor(options: ResolvedOptions, world: World) {
+    this.options = options;
+    this.world = world;
+    this.replica = new Replica(options);
+  }
+
+  get isStopped(): boolean {
+    return this.stopping.signal.aborted;
+  }
+
+  /** Waits for `work` until `signal` is aborted, even if the backend ignores that. */
+  async until<T>(signal: AbortSignal | undefined, work: () => Promise<T>): Promise<T> {
+    signal?.throwIfAborted();
+    return this.aborts.until(signal, Promise.resolve(work()), () => Promise.reject(signal?.reason));
+  }
+
+  /** Waits for an operation of the backend, until the node stops or `ms` have passed. */
+  async within<T>(ms: number, operation: string, work: () => Promise<T>): Promise<T> {
+    const late = new AbortController();
+    const stopTimer = this.world.timers.afterKeepingAlive(ms, () =>
+      late.abort(
+        new OracleError("TSO_DEADLINE", `the backend's ${operation}() took over ${ms} ms`),
+      ),
+    );
+    return this.until(this.stopping.signal, () => this.until(late.signal, work)).finally(stopTimer);
+  }
+
+  /** Records a failure after which the operation is repeated. */
+  onFailure(operation: string, error: unknown): void {
+    const now = this.world.timers.now();
+    this.lastFailure = `${operation} failed: ${messageOf(error)}`;
+    if (this.isStopped || now < (this.#warnedAt.get(operation) ?? -WARNING_MS) + WARNING_MS) return;
+    this.#warnedAt.set(operation, now);
+    this.options.logger.warn({ event: "host-log-retrying", operation }, this.lastFailure);
+  }
+}
+
+/** @throws OracleError TSO_INVALID_OPTION */
+export function checkPosition(operation: string, position: number): void {
+  if (Number.isSafeInteger(position) && position > 0) return;
+  throw invalidOption(
+    `the backend's ${operation}() returned the position ${inspect(position).slice(0, 100)}, but it must be a number from 1 to 2^53 - 1`,
+  );
+}
+
+export function refuseChangedLog(evidence: string): OracleError {
+  return new OracleError(
+    "TSO_STORAGE",
+    `${evidence}. The log has lost or reordered entries, or is not the one of the snapshot. This node has stopped, because it could repeat numbers`,
+  );
+}

@@ -1,0 +1,83 @@
+/** Derives this node's role from the log, and decides when it claims. Its clock affects only liveness. */
+import { epoch } from "../base/epoch.ts";
+import type { NodeId } from "../base/ids.ts";
+import type { Leadership } from "../log.ts";
+import type { Context } from "./context.ts";
+import type { Body } from "./record.ts";
+
+const HEARTBEATS_PER_TIMEOUT = 3;
+
+export class Election {
+  readonly #context: Context;
+  /** The position of the leader's last record, and when this node read it. */
+  #heard = { position: 0, at: 0 };
+  /** The silence after which this node claims. It is infinite until the node has caught up. */
+  #patienceMs = Number.POSITIVE_INFINITY;
+  /** The epoch that this node has stopped leading, because it could not reach the log. */
+  #resignedFrom: number | undefined;
+  #isRequested = false;
+
+  constructor(context: Context) {
+    this.#context = context;
+  }
+
+  get leadership(): Leadership {
+    const { replica, world, options } = this.#context;
+    const { leader, epoch: position } = replica.progress;
+    if (leader === undefined || position === this.#resignedFrom) return { role: "unknown" };
+    const current = epoch(BigInt(position));
+    if (leader.writer === world.writer) return { role: "leader", epoch: current };
+    // An earlier start of this node must not be named to clients.
+    if (leader.node === options.node) return { role: "unknown" };
+    return { role: "follower", leader: { node: leader.node as NodeId, epoch: current } };
+  }
+
+  get needsHeartbeat(): boolean {
+    return this.#silenceMs >= this.#context.options.electionTimeoutMs / HEARTBEATS_PER_TIMEOUT;
+  }
+
+  /** Begins to take part. A node need not wait if there was no leader, or if it was the leader. */
+  begin(): void {
+    this.#wait();
+    if (this.leadership.role === "unknown" && Number.isFinite(this.#patienceMs)) {
+      this.#patienceMs = 0;
+    }
+  }
+
+  onProgress(): void {
+    const position = this.#context.replica.progress.leader?.position ?? 0;
+    if (position === this.#heard.position) return;
+    this.#heard = { position, at: this.#context.world.timers.now() };
+    if (Number.isFinite(this.#patienceMs)) this.#wait();
+  }
+
+  request(): void {
+    this.#isRequested = true;
+  }
+
+  resign(): void {
+    if (this.leadership.role === "leader") {
+      this.#resignedFrom = this.#context.replica.progress.epoch;
+    }
+  }
+
+  /** Returns a claim if this node should send one now. */
+  takeClaim(): Body | undefined {
+    const { replica, options } = this.#context;
+    const isForced = this.#isRequested || replica.progress.epoch === this.#resignedFrom;
+    this.#isRequested = false;
+    if (this.leadership.role === "leader") return undefined;
+    if (!isForced && this.#silenceMs < this.#patienceMs) return undefined;
+    return { type: "claim", node: options.node, isForced };
+  }
+
+  get #silenceMs(): number {
+    return this.#context.world.timers.now() - this.#heard.at;
+  }
+
+  #wait(): void {
+    const { options, world } = this.#context;
+    this.#heard = { ...this.#heard, at: world.timers.now() };
+    this.#patienceMs = options.electionTimeoutMs * (1 + world.random() / 2);
+  }
+}

@@ -1,0 +1,44 @@
+/** A `ReplicatedLog` on top of an ordered log that the application already runs. */
+import { randomUUID } from "node:crypto";
+import type { ReplicatedLog } from "../log.ts";
+import { realTimers } from "../timers.ts";
+import { HostLogNode } from "./node.ts";
+import type { HostLogOptions } from "./options.ts";
+
+/** One node on a host's log, as returned by {@link openHostLog}. */
+export interface HostLog extends ReplicatedLog, AsyncDisposable {
+  /**
+   * Resolves after `close()`. It rejects if the node has stopped, because the machine has thrown or
+   * the log has lost entries. The process should then exit.
+   */
+  readonly done: Promise<void>;
+  /**
+   * Makes this node the leader, for example before the current one is stopped.
+   * @throws OracleError TSO_NO_LEADER if another node was faster, or as `barrier`. After
+   * TSO_DEADLINE, this node may still become the leader.
+   */
+  lead(): Promise<void>;
+  /**
+   * Saves a snapshot of everything that was decided before the call, and trims the log up to it.
+   * @throws an error of the backend, or as `barrier`
+   */
+  compact(): Promise<void>;
+  /** Stops immediately. Proposals in flight are `unknown`. It is safe to call this twice. */
+  close(): Promise<void>;
+}
+
+/**
+ * Runs a state machine on a log that the application already has, such as a JetStream stream or a
+ * table. It elects a leader, fences former ones, skips duplicates, takes snapshots and trims the log.
+ * The promise resolves once this node has applied every existing entry.
+ *
+ * @throws OracleError TSO_INVALID_OPTION, TSO_STORAGE if entries are missing, TSO_WRONG_FORMAT or
+ * TSO_DEADLINE, or an error of the backend or the machine
+ */
+export function openHostLog(options: HostLogOptions): Promise<HostLog> {
+  return HostLogNode.open(options, {
+    timers: realTimers,
+    random: Math.random,
+    writer: randomUUID(),
+  });
+}

@@ -1,0 +1,259 @@
+/** Connects the parts of a node on a host's log. `HostLog` documents the methods. */
+import { isDeepStrictEqual } from "node:util";
+import { isBytes, kindOf } from "../base/encoding/bytes.ts";
+import type { Epoch } from "../base/epoch.ts";
+import { invalidOption, messageOf, OracleError } from "../base/errors.ts";
+import type { NodeId } from "../base/ids.ts";
+import { withResolvers } from "../base/resolvers.ts";
+import { Watched } from "../base/watched.ts";
+import type { Leadership, ProposalOutcome, ReplicatedLog } from "../log.ts";
+import { Context, type World } from "./context.ts";
+import { Election } from "./election.ts";
+import { type HostLogOptions, resolveOptions } from "./options.ts";
+import { Reader } from "./reader.ts";
+import type { Body } from "./record.ts";
+import { type Barrier, type Proposal, Requests } from "./requests.ts";
+import { Sender, type SendResult } from "./sender.ts";
+import { Snapshots } from "./snapshots.ts";
+
+type WaitOptions = Parameters<ReplicatedLog["barrier"]>[0];
+
+const TICK_MS = 50;
+/**
+ * The newest format that every release with `openHostLog` reads. The log has no list of members, so
+ * a later format must not be added here without a way to learn that all of them read it.
+ */
+const COMMON_FORMAT = 9;
+
+export class HostLogNode implements ReplicatedLog {
+  readonly done: Promise<void>;
+  readonly membersWithoutFormat = (format: number): readonly NodeId[] =>
+    format <= COMMON_FORMAT ? [] : [this.#context.options.node];
+  readonly #context: Context;
+  readonly #snapshots: Snapshots;
+  readonly #reader: Reader;
+  readonly #sender: Sender;
+  readonly #requests: Requests;
+  readonly #election: Election;
+  readonly #leadership = new Watched<Leadership>({ role: "unknown" });
+  readonly #done = withResolvers<void>();
+  readonly #closed = new OracleError("TSO_CLOSED", "the log was closed");
+  #stopTicks: (() => void) | undefined;
+  #isScheduled = false;
+
+  private constructor(context: Context) {
+    this.#context = context;
+    this.#snapshots = new Snapshots(context);
+    this.#reader = new Reader(context, this.#snapshots, {
+      onApplied: (applied) => {
+        if (applied.status !== "record") return;
+        this.#updateRole();
+        this.#sender.onRecord(applied.record, applied.outcomes);
+      },
+      onRestored: () => {
+        this.#updateRole();
+        this.#sender.end({ status: "snapshot" });
+      },
+    });
+    this.#sender = new Sender(context, this.#reader);
+    this.#requests = new Requests(context);
+    this.#election = new Election(context);
+    this.done = this.#done.promise;
+    this.done.catch(() => undefined); // The failure is logged, and later calls report it.
+    context.stopping.signal.addEventListener("abort", () => this.#onStopped());
+  }
+
+  static async open(options: HostLogOptions, world: World): Promise<HostLogNode> {
+    const context = new Context(resolveOptions(options), world);
+    const node = new HostLogNode(context);
+    await node.#start().catch((error) => context.stopping.abort(error));
+    context.stopping.signal.throwIfAborted();
+    return node;
+  }
+
+  async propose(
+    command: Uint8Array,
+    { epoch, signal }: Parameters<ReplicatedLog["propose"]>[1] = {},
+  ): Promise<ProposalOutcome> {
+    const invalid = isBytes(command)
+      ? this.#context.options.machine.refuses?.(command)
+      : `the command is ${kindOf(command)}, but must be a Uint8Array`;
+    if (invalid !== undefined) throw new OracleError("TSO_INVALID_ARGUMENT", invalid);
+    if (this.#context.isStopped) return { type: "not-applied", reason: "closed" };
+    if (signal?.aborted) return { type: "not-applied", reason: "aborted" };
+    const current = this.#leadership.value;
+    if (current.role !== "leader") return refuseOnFollower(current);
+    if (epoch !== undefined && epoch !== current.epoch) {
+      return { type: "not-applied", reason: "epoch-differs" };
+    }
+    this.#schedule();
+    return this.#requests.addProposal(command, signal);
+  }
+
+  barrier({ signal }: WaitOptions = {}): Promise<void> {
+    return this.#context.until(signal, () => {
+      this.#context.stopping.signal.throwIfAborted();
+      this.#schedule();
+      return this.#requests.addBarrier();
+    });
+  }
+
+  async confirm(epoch: Epoch): Promise<boolean> {
+    const leads = () => {
+      const current = this.#leadership.value;
+      return current.role === "leader" && current.epoch === epoch;
+    };
+    return leads() && this.barrier().then(leads, () => false);
+  }
+
+  leadership({ signal }: WaitOptions = {}): AsyncIterable<Leadership> {
+    return this.#leadership.values(signal);
+  }
+
+  /** Lists this node if it lacks a channel, whose entry would stop it at every start. */
+  membersWithoutChannel(channel: string): readonly NodeId[] {
+    const { machine, node } = this.#context.options;
+    return machine.channels?.includes(channel) ? [] : [node];
+  }
+
+  async lead(): Promise<void> {
+    // A claim names the epoch that it replaces, so this node must be current.
+    await this.barrier();
+    this.#election.request();
+    await this.barrier();
+    if (this.#leadership.value.role === "leader") return;
+    throw new OracleError(
+      "TSO_NO_LEADER",
+      "another node has claimed the leadership at the same time",
+    );
+  }
+
+  async compact(): Promise<void> {
+    await this.barrier();
+    await this.#snapshots.take("new");
+  }
+
+  async close(): Promise<void> {
+    this.#context.stopping.abort(this.#closed);
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  async #start(): Promise<void> {
+    const { options, stopping } = this.#context;
+    const snapshot = await this.#snapshots.load();
+    if (snapshot !== undefined) {
+      await this.#snapshots.install(snapshot);
+    } else if (options.initialPosition === undefined) {
+      throw invalidOption(
+        "the backend has no snapshot. If this is the first start on this log, pass init once. Otherwise, check the backend's settings, because a new start would repeat every number",
+      );
+    }
+    this.#reader.run().catch((error) => stopping.abort(error));
+    this.#tick();
+    await this.#catchUp();
+    if (snapshot === undefined) await this.#snapshots.takeFirst();
+    this.#election.begin();
+    this.#schedule();
+  }
+
+  /** Waits for a barrier, for as long as the reader is replaying entries from before it. */
+  async #catchUp(): Promise<void> {
+    const { replica } = this.#context;
+    for (;;) {
+      const { position } = replica.progress;
+      try {
+        return await this.barrier();
+      } catch (error) {
+        const reached = replica.progress.position;
+        const isReplaying = position < reached && reached < this.#sender.appendedAt;
+        if (this.#context.isStopped || !isReplaying) throw error;
+      }
+    }
+  }
+
+  #tick(): void {
+    const { timers } = this.#context.world;
+    this.#stopTicks = timers.afterKeepingAlive(TICK_MS, () => this.#tick());
+    this.#sender.onTick(timers.now());
+    this.#sendNext();
+  }
+
+  /** Sends the requests of one iteration of the event loop together. */
+  #schedule(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    this.#context.world.timers.soon(() => {
+      this.#isScheduled = false;
+      this.#sendNext();
+    });
+  }
+
+  #sendNext(): void {
+    if (this.#context.isStopped || !this.#sender.isIdle) return;
+    const isLeader = this.#leadership.value.role === "leader";
+    const claim = this.#election.takeClaim();
+    const needsHeartbeat = isLeader && this.#election.needsHeartbeat;
+    if (claim !== undefined || needsHeartbeat || !this.#requests.isEmpty) {
+      const proposals = this.#requests.takeProposals();
+      const barrier = this.#requests.takeBarrier();
+      const commands = proposals.map(({ command }) => command);
+      const body: Body = isLeader ? { type: "commands", commands } : (claim ?? { type: "marker" });
+      this.#sender.send(body, (result) => this.#onSent(result, proposals, barrier));
+    }
+    if (isLeader) this.#snapshots.takeIfDue();
+  }
+
+  #onSent(result: SendResult, proposals: readonly Proposal[], barrier: Barrier | undefined): void {
+    for (const [at, { settle }] of proposals.entries()) {
+      if (result.status !== "read") settle({ type: "unknown", reason: result.status });
+      else settle(result.outcomes[at] ?? { type: "not-applied", reason: "superseded" });
+    }
+    if (result.status === "deadline") {
+      const { options, lastFailure = "check that read() returns what append() stores" } =
+        this.#context;
+      const detail = `an entry was not read back within ${options.deadlineMs} ms: ${lastFailure}`;
+      barrier?.reject(new OracleError("TSO_DEADLINE", detail));
+      this.#election.resign();
+      this.#updateRole();
+    } else if (result.status === "read") {
+      barrier?.resolve();
+    } else if (barrier !== undefined) {
+      // A snapshot may be older than the barrier, which then needs another record.
+      this.barrier().then(barrier.resolve, barrier.reject);
+    }
+    this.#schedule();
+  }
+
+  #updateRole(): void {
+    this.#election.onProgress();
+    const { leadership } = this.#election;
+    if (this.#context.isStopped || isDeepStrictEqual(leadership, this.#leadership.value)) return;
+    // The waiting proposals were admitted under the epoch that has just ended.
+    this.#requests.refuseProposals(refuseOnFollower(leadership));
+    this.#leadership.set(leadership);
+    const { options, replica } = this.#context;
+    const fields = { event: "host-log-role", role: leadership.role, epoch: replica.progress.epoch };
+    options.logger.info(fields, "the leader has changed");
+  }
+
+  #onStopped(): void {
+    const { reason } = this.#context.stopping.signal;
+    this.#stopTicks?.();
+    this.#reader.interrupt();
+    this.#sender.end({ status: "closed" });
+    this.#requests.refuseProposals({ type: "not-applied", reason: "closed" });
+    this.#requests.takeBarrier()?.reject(reason);
+    this.#leadership.end();
+    if (reason === this.#closed) return this.#done.resolve();
+    this.#context.options.logger.error({ event: "host-log-failed" }, messageOf(reason));
+    this.#done.reject(reason);
+  }
+}
+
+function refuseOnFollower(current: Leadership): ProposalOutcome {
+  const leader = current.role === "follower" ? current.leader?.node : undefined;
+  return { type: "not-applied", reason: "not-leader", leader };
+}

@@ -1,0 +1,173 @@
+/**
+ * Applies the entries of a host's log. Whether a record takes effect depends only on the entries
+ * before it, so all nodes decide alike, without a clock and without help from the log.
+ */
+import { crc32 } from "node:zlib";
+import { isBytes, kindOf } from "../base/encoding/bytes.ts";
+import { epoch } from "../base/epoch.ts";
+import { OracleError } from "../base/errors.ts";
+import { slot } from "../base/ids.ts";
+import { frameCodec } from "../envelope/frame.ts";
+import type { ProposalOutcome } from "../log.ts";
+import type { ResolvedOptions } from "./options.ts";
+import { decodeRecord, isRecord, type LogRecord, type Seen } from "./record.ts";
+
+export interface Entry {
+  readonly position: number;
+  readonly bytes: Uint8Array;
+}
+
+export interface Leader {
+  readonly node: number;
+  readonly writer: string;
+  /** The serial and the position of its last record that took effect. */
+  readonly serial: number;
+  readonly position: number;
+}
+
+/** The replicated state apart from the machine's. A snapshot has both. */
+export interface Progress extends Seen {
+  /** The CRC-32 of the entry at `position`, unless that precedes the first start. */
+  readonly crc: number | undefined;
+  /** The slot of the last command. An entry can have many, so slots are not positions. */
+  readonly slot: number;
+  readonly leader: Leader | undefined;
+}
+
+export type Applied =
+  /** `outcomes` has one element for each command, if they took effect. */
+  | {
+      readonly status: "record";
+      readonly record: LogRecord;
+      readonly outcomes: readonly ProposalOutcome[];
+    }
+  | { readonly status: "host-entry" }
+  /** The writer had read other entries than this node. Nothing was applied. */
+  | { readonly status: "diverged" };
+
+/** The minimum number of recent entries whose digests are kept. */
+const DIGESTS_KEPT = 16_384;
+
+export class Replica {
+  /** The number and the size of the entries that this process has applied. */
+  readonly totals = { entries: 0, bytes: 0 };
+  readonly #options: ResolvedOptions;
+  #progress: Progress;
+  /** The digests by position, in two generations, of which the older one is dropped whole. */
+  #digests = { older: new Map<number, number>(), newer: new Map<number, number>() };
+  /** The position from which `#digests` has every entry. */
+  #digestsFrom: number;
+
+  constructor(options: ResolvedOptions) {
+    const position = options.initialPosition ?? 0;
+    this.#options = options;
+    this.#progress = { position, crc: undefined, digest: 0, epoch: 0, slot: 0, leader: undefined };
+    this.#digestsFrom = position + 1;
+  }
+
+  get progress(): Progress {
+    return this.#progress;
+  }
+
+  /** Continues after a snapshot, whose state the machine has just installed. */
+  restore(progress: Progress): void {
+    this.#progress = progress;
+    this.#digests = { older: new Map(), newer: new Map([[progress.position, progress.digest]]) };
+    this.#digestsFrom = progress.position;
+  }
+
+  /** Whether an entry that is delivered again can be the one that was applied. */
+  recognises({ position, bytes }: Entry): boolean {
+    const { position: last, crc } = this.#progress;
+    if (position === last) return crc === undefined || crc === crc32(bytes);
+    return position < this.#digestsFrom || this.#findDigest(position) !== undefined;
+  }
+
+  /** @throws OracleError TSO_WRONG_FORMAT, or any exception of the machine */
+  apply(entry: Entry): Applied {
+    const { position, bytes } = entry;
+    const applied = isRecord(bytes)
+      ? this.#applyRecord(decodeRecord(bytes), position)
+      : this.#applyHostEntry(entry);
+    if (applied.status === "diverged") return applied;
+    // Nodes can adopt a log at different positions, so the digest begins with the first claim.
+    const digest = this.#progress.epoch === 0 ? 0 : crc32(bytes, this.#progress.digest);
+    this.#progress = { ...this.#progress, position, digest, crc: crc32(bytes) };
+    this.#keepDigest(position, digest);
+    this.totals.entries += 1;
+    this.totals.bytes += bytes.length;
+    return applied;
+  }
+
+  #applyRecord(record: LogRecord, position: number): Applied {
+    const { writer, serial, seen, body } = record;
+    if (seen.epoch > this.#progress.epoch) return { status: "diverged" };
+    if (!this.#takesEffect(record)) return { status: "record", record, outcomes: [] };
+    if (!this.#hasSeen(seen)) return { status: "diverged" };
+    const { leader } = this.#progress;
+    this.#progress =
+      body.type === "claim"
+        ? {
+            ...this.#progress,
+            epoch: position,
+            leader: { node: body.node, writer, serial, position },
+          }
+        : { ...this.#progress, leader: leader && { ...leader, serial, position } };
+    const commands = body.type === "commands" ? body.commands : [];
+    return {
+      status: "record",
+      record,
+      outcomes: commands.map((each) => this.#run(each, position)),
+    };
+  }
+
+  #takesEffect({ serial, seen, body }: LogRecord): boolean {
+    const { epoch, leader } = this.#progress;
+    if (body.type === "marker" || seen.epoch !== epoch) return false;
+    if (body.type === "claim") return body.isForced || (leader?.position ?? 0) <= seen.position;
+    return leader !== undefined && serial > leader.serial;
+  }
+
+  #hasSeen({ position, digest, epoch }: Seen): boolean {
+    return epoch === 0 || position < this.#digestsFrom || this.#findDigest(position) === digest;
+  }
+
+  #applyHostEntry({ position, bytes: command }: Entry): Applied {
+    const { hostChannel: channel } = this.#options;
+    if (channel === undefined) {
+      throw new OracleError(
+        "TSO_WRONG_FORMAT",
+        `the entry at position ${position} was not written by tsoracle. If the log has other writers, set hostChannel to the machine that applies their entries. Otherwise, check that the backend stores bytes, and not text`,
+      );
+    }
+    this.#run(frameCodec.encode([{ channel, command }]), position);
+    return { status: "host-entry" };
+  }
+
+  #run(command: Uint8Array, position: number): ProposalOutcome {
+    // Counting from 0 would make slots depend on the position at which a node adopted the log.
+    const next = slot(Math.max(this.#progress.slot + 1, position));
+    const current = epoch(BigInt(this.#progress.epoch));
+    this.#progress = { ...this.#progress, slot: next };
+    const result = this.#options.machine.apply(command, {
+      slot: next,
+      epoch: current,
+      position,
+      earlier: [],
+    });
+    if (isBytes(result)) return { type: "applied", slot: next, epoch: current, result };
+    throw new TypeError(`apply() returned ${kindOf(result)} instead of a Uint8Array`);
+  }
+
+  #findDigest(position: number): number | undefined {
+    return this.#digests.newer.get(position) ?? this.#digests.older.get(position);
+  }
+
+  #keepDigest(position: number, digest: number): void {
+    const { newer } = this.#digests;
+    if (newer.set(position, digest).size < DIGESTS_KEPT) return;
+    const [oldest = position] = newer.keys();
+    this.#digests = { older: newer, newer: new Map() };
+    this.#digestsFrom = oldest;
+  }
+}

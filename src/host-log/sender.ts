@@ -1,0 +1,135 @@
+/**
+ * Appends one record at a time, repeatedly, until this node reads it back. Only the log decides what
+ * has happened: the reply to an append never settles a record.
+ */
+import { Backoff } from "../base/backoff.ts";
+import { invariant } from "../base/invariant.ts";
+import type { ProposalOutcome } from "../log.ts";
+import { type Context, checkPosition, refuseChangedLog } from "./context.ts";
+import type { Reader } from "./reader.ts";
+import { type Body, encodeRecord, type LogRecord } from "./record.ts";
+
+export type SendResult =
+  /** `outcomes` is empty if the record had no effect. */
+  | { readonly status: "read"; readonly outcomes: readonly ProposalOutcome[] }
+  /** The record may have taken effect, or may still do so. */
+  | { readonly status: "deadline" | "snapshot" | "closed" };
+
+interface Sending {
+  readonly serial: number;
+  readonly bytes: Uint8Array;
+  /** The last position that this node had read before it created the record. */
+  readonly after: number;
+  readonly endsAt: number;
+  readonly settle: (result: SendResult) => void;
+  /** The time of the next append, or Infinity once one is acknowledged. */
+  appendAt: number;
+  /** The reader's position, and the time by which it must advance. */
+  watch: { readonly position: number; readonly until: number };
+}
+
+/** The pause after a failed append. */
+const RETRY = { baseMs: 50, maxMs: 1_000 };
+/** The wait for an append or a read that is silent. It grows, so that a slow one can finish. */
+const SILENCE = { baseMs: 1_000, maxMs: 8_000 };
+
+export class Sender {
+  /** The position of the last acknowledged append. */
+  appendedAt = 0;
+  readonly #context: Context;
+  readonly #reader: Reader;
+  readonly #retry = new Backoff(RETRY);
+  readonly #silence = new Backoff(SILENCE);
+  #serial = 0;
+  #sending: Sending | undefined;
+
+  constructor(context: Context, reader: Reader) {
+    this.#context = context;
+    this.#reader = reader;
+  }
+
+  get isIdle(): boolean {
+    return this.#sending === undefined;
+  }
+
+  send(body: Body, settle: Sending["settle"]): void {
+    const { replica, world, options } = this.#context;
+    invariant(this.isIdle, "a node has one record in flight");
+    const seen = replica.progress;
+    const serial = ++this.#serial;
+    const bytes = encodeRecord({ writer: world.writer, serial, seen, body });
+    const endsAt = world.timers.now() + options.deadlineMs;
+    this.#sending = {
+      serial,
+      bytes,
+      after: seen.position,
+      endsAt,
+      settle,
+      appendAt: 0,
+      watch: this.#watch(),
+    };
+    this.#append(this.#sending);
+  }
+
+  onRecord({ writer, serial }: LogRecord, outcomes: readonly ProposalOutcome[]): void {
+    if (writer !== this.#context.world.writer || serial !== this.#sending?.serial) return;
+    this.#retry.reset();
+    this.#silence.reset();
+    this.#context.lastFailure = undefined;
+    this.end({ status: "read", outcomes });
+  }
+
+  onTick(now: number): void {
+    const sending = this.#sending;
+    if (sending === undefined) return;
+    if (now >= sending.appendAt) this.#append(sending);
+    const isLate = now >= sending.endsAt;
+    if (!isLate && now < sending.watch.until) return;
+    if (this.#context.replica.progress.position === sending.watch.position) {
+      this.#reader.interrupt();
+      this.#silence.next();
+    }
+    sending.watch = this.#watch();
+    if (isLate) this.end({ status: "deadline" });
+  }
+
+  /** Settles the record in flight, if there is one. */
+  end(result: SendResult): void {
+    const sending = this.#sending;
+    this.#sending = undefined;
+    sending?.settle(result);
+  }
+
+  #watch(): Sending["watch"] {
+    const { replica, world } = this.#context;
+    return {
+      position: replica.progress.position,
+      until: world.timers.now() + this.#silence.delayMs,
+    };
+  }
+
+  #append(sending: Sending): void {
+    const { options, world, stopping } = this.#context;
+    sending.appendAt = world.timers.now() + this.#silence.delayMs;
+    const append = async () => options.backend.append(sending.bytes);
+    const onFailure = (error: unknown): void => {
+      this.#context.onFailure("append()", error);
+      if (sending === this.#sending) sending.appendAt = world.timers.now() + this.#retry.next();
+    };
+    append()
+      .then((position) => this.#onAppended(sending, position), onFailure)
+      .catch((error) => stopping.abort(error));
+  }
+
+  #onAppended(sending: Sending, position: number): void {
+    checkPosition("append", position);
+    if (position <= sending.after) {
+      throw refuseChangedLog(
+        `a new entry received position ${position}, although the log had reached position ${sending.after}`,
+      );
+    }
+    sending.appendAt = Number.POSITIVE_INFINITY;
+    this.appendedAt = position;
+    this.#reader.wake();
+  }
+}

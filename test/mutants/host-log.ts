@@ -1,0 +1,92 @@
+import type { Mutant } from "./mutant.ts";
+
+const property = ["test/sim/host-log.property.test.ts"] as const;
+const examples = ["test/unit/host-log/host-log.test.ts"] as const;
+
+export const HOST_LOG_MUTANTS: readonly Mutant[] = [
+  {
+    name: "a host applies the commands of an earlier epoch",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/replica.ts",
+        find: " || seen.epoch !== epoch) return false",
+        replace: ' || (body.type === "claim" && seen.epoch !== epoch)) return false',
+      },
+    ],
+    tests: property,
+  },
+  {
+    name: "a host applies a repeated append",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/replica.ts",
+        find: "serial > leader.serial",
+        replace: "serial >= leader.serial",
+      },
+    ],
+    tests: property,
+  },
+  {
+    name: "a host reads across a trim",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/reader.ts",
+        find: "return first.position <= position;",
+        replace: "return true;",
+      },
+    ],
+    tests: property,
+  },
+  {
+    name: "a host confirms its epoch from memory",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/node.ts",
+        find: "leads() && this.barrier().then(leads, () => false)",
+        replace: "leads()",
+      },
+    ],
+    tests: property,
+  },
+  {
+    name: "a host takes a timeout for a refusal",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/node.ts",
+        find: 'settle({ type: "unknown", reason: result.status })',
+        replace: 'settle({ type: "not-applied", reason: "superseded" })',
+      },
+    ],
+    tests: property,
+  },
+  {
+    name: "a host trims before its snapshot is saved",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/snapshots.ts",
+        find: 'await failpoint("host-log/before-save");',
+        replace:
+          'await options.backend.trim(progress.position); await failpoint("host-log/before-save");',
+      },
+    ],
+    tests: property,
+  },
+  {
+    name: "a host ignores a writer's digest",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/replica.ts",
+        find: "if (!this.#hasSeen(seen))",
+        replace: "if (false)",
+      },
+    ],
+    tests: examples,
+  },
+];

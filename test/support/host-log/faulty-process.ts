@@ -1,0 +1,99 @@
+/** One process of a host, with its timers and an unreliable connection to the log. */
+import type { LogBackend } from "../../../src/host-log/options.ts";
+import { extendTimers } from "../../../src/testing/failover/idle-timers.ts";
+import type { Timers } from "../../../src/timers.ts";
+import type { Hosts } from "./hosts.ts";
+
+export class FaultyProcess implements LogBackend {
+  readonly timers: Timers;
+  readonly isConsecutive: boolean | undefined;
+  /** Whether requests are delayed, repeated and lost. */
+  isFaulty = false;
+  readonly #hosts: Hosts;
+  #pausedUntil = 0;
+  #cutUntil = 0;
+
+  constructor(hosts: Hosts) {
+    const clockOffMs = hosts.prng.below(300);
+    const after = (ms: number, run: () => void) => {
+      const fire = () => {
+        const leftMs = this.#pausedUntil - hosts.timers.now();
+        if (leftMs <= 0) run();
+        else if (!this.isKilled) cancel = hosts.timers.after(leftMs, fire);
+      };
+      let cancel = hosts.timers.after(ms, fire);
+      return () => cancel();
+    };
+    const timers = extendTimers({
+      now: hosts.timers.now,
+      after,
+      soon: (run) => void after(0, run),
+    });
+    this.timers = { ...timers, wall: () => Math.floor(timers.wall()) - clockOffMs };
+    this.isConsecutive = hosts.backend.isConsecutive;
+    this.#hosts = hosts;
+  }
+
+  get isKilled(): boolean {
+    return this.#pausedUntil === Number.POSITIVE_INFINITY;
+  }
+
+  /** Stops the process, permanently for `Infinity`. Its requests in flight still arrive. */
+  pause(ms: number): void {
+    this.#pausedUntil = Math.max(this.#pausedUntil, this.#hosts.timers.now() + ms);
+  }
+
+  /** Holds its requests, while the process keeps running. */
+  cut(ms: number): void {
+    this.#cutUntil = this.#hosts.timers.now() + ms;
+  }
+
+  append(bytes: Uint8Array): Promise<number> {
+    return this.#send(() => this.#hosts.backend.append(bytes));
+  }
+
+  /** Builds each page from two requests, so that a trim can fall into its middle. */
+  async *read(from: number, signal: AbortSignal): ReturnType<LogBackend["read"]> {
+    const fetch = (position: number, count: number) =>
+      this.#send(async () => {
+        for await (const page of this.#hosts.backend.read(position, signal))
+          return page.slice(0, count);
+        return [];
+      });
+    const head = await fetch(from, 2);
+    const [, last] = head;
+    const page = last === undefined ? head : [...head, ...(await fetch(last.position + 1, 50))];
+    yield page;
+    if (this.#isUnlucky(0.1)) yield page;
+  }
+
+  saveSnapshot(position: number, bytes: Uint8Array): Promise<unknown> {
+    return this.#send(() => this.#hosts.backend.saveSnapshot(position, bytes));
+  }
+
+  loadSnapshot(): Promise<Uint8Array | undefined> {
+    return this.#send(() => this.#hosts.backend.loadSnapshot());
+  }
+
+  trim(before: number): Promise<unknown> {
+    return this.#send(() => this.#hosts.backend.trim(before));
+  }
+
+  async #send<T>(request: () => Promise<T>): Promise<T> {
+    const hosts = this.#hosts;
+    const drawMs = () => hosts.prng.below(this.#isUnlucky(0.01) ? 2_500 : 4);
+    const resume = (ms: number) => new Promise<void>((resolve) => this.timers.after(ms, resolve));
+    await resume(0);
+    await hosts.pass(Math.max(drawMs(), this.#cutUntil - hosts.timers.now()));
+    if (this.#isUnlucky(0.02)) throw new Error("the request was lost");
+    if (this.#isUnlucky(0.1)) void hosts.pass(hosts.prng.pick([0, 20, 3_000])).then(request);
+    const reply = await request();
+    await resume(drawMs());
+    if (this.#isUnlucky(0.03)) throw new Error("the reply was lost");
+    return reply;
+  }
+
+  #isUnlucky(probability: number): boolean {
+    return this.isFaulty && this.#hosts.prng.chance(probability);
+  }
+}

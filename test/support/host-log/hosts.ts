@@ -1,0 +1,112 @@
+/** Hosts of a ledger and the oracle on one in-memory log, in virtual time. */
+import { createMemoryLog } from "../../../examples/bring-your-own-log/memory-log.ts";
+import { createPrng, type Prng } from "../../../src/base/prng.ts";
+import { channel } from "../../../src/channels/channel.ts";
+import { envelope } from "../../../src/envelope/envelope.ts";
+import { HostLogNode } from "../../../src/host-log/node.ts";
+import type { HostLogOptions, LogBackend } from "../../../src/host-log/options.ts";
+import { blockStarts, logDriver, OracleMachine, takeBlocks } from "../../../src/index.ts";
+import type { AppliedAt, RestoreSink, StateMachine } from "../../../src/log.ts";
+import { OracleServer } from "../../../src/server/server.ts";
+import { extendTimers, IdleTimers } from "../../../src/testing/failover/idle-timers.ts";
+import { SHORT_WINDOWS } from "../../../src/testing/failover/node.ts";
+import type { Timers } from "../../../src/timers.ts";
+
+export type Host = Awaited<ReturnType<Hosts["start"]>>;
+
+/** Stores every command that it receives, so that a repeated one shows. */
+export class Journal implements StateMachine {
+  lines: {
+    text: string;
+    slot?: number;
+    position?: number | undefined;
+    number?: number | undefined;
+  }[] = [];
+
+  get texts(): readonly string[] {
+    return this.lines.map(({ text }) => text);
+  }
+
+  check(): undefined {
+    return undefined;
+  }
+
+  apply(command: Uint8Array, { slot, position, earlier }: AppliedAt): Uint8Array {
+    const [number] = blockStarts(earlier[0]).map(Number);
+    this.lines.push({ text: Buffer.from(command).toString(), slot, position, number });
+    return Buffer.from(`${number}`);
+  }
+
+  capture() {
+    const chunk = Buffer.from(JSON.stringify(this.lines));
+    return { chunks: () => [chunk], release: () => undefined };
+  }
+
+  stage(): RestoreSink {
+    let lines: Journal["lines"] = [];
+    const discard = () => undefined;
+    const install = () => {
+      this.lines = lines;
+    };
+    const write = (chunk: Uint8Array) => {
+      lines = JSON.parse(Buffer.from(chunk).toString());
+    };
+    return { write, discard, finish: () => ({ install, discard }) };
+  }
+}
+
+export class Hosts {
+  readonly prng: Prng;
+  readonly backend: LogBackend;
+  readonly #virtual = new IdleTimers();
+  readonly timers = extendTimers(this.#virtual);
+  #starts = 0;
+
+  constructor({ seed = 1, isConsecutive = false } = {}) {
+    this.prng = createPrng(seed);
+    const step = () => (isConsecutive ? 1 : this.prng.pick([1, 2, 1_000]));
+    this.backend = { ...createMemoryLog(step), isConsecutive };
+  }
+
+  async start(
+    options: Partial<HostLogOptions> = {},
+    { journal = new Journal(), timers = this.timers }: { journal?: Journal; timers?: Timers } = {},
+  ) {
+    const oracle = new OracleMachine();
+    const node = ++this.#starts;
+    const log = await HostLogNode.open(
+      {
+        backend: this.backend,
+        node,
+        machine: envelope({ oracle, journal }),
+        hostChannel: "journal",
+        ...options,
+      },
+      { timers, random: () => this.prng.next(), writer: `start-${node}` },
+    );
+    const driver = logDriver({ log: channel(log, "oracle"), machine: oracle });
+    const server = await OracleServer.inWorld(
+      { driver, clock: timers.wall, heartbeatMs: 0, ...SHORT_WINDOWS },
+      timers,
+    );
+    const own = channel(log, "journal");
+    const number = { channel: "oracle", command: takeBlocks({ key: "receipts", count: 1 }) };
+    const issue = (order: string) => own.proposeTogether([number], Buffer.from(order));
+    return { log, oracle, journal, server, issue };
+  }
+
+  /** Appends entries as a writer that does not use tsoracle, and returns the last position. */
+  async write(...texts: readonly string[]): Promise<number> {
+    return Math.max(
+      ...(await Promise.all(texts.map((text) => this.backend.append(Buffer.from(text))))),
+    );
+  }
+
+  pass(ms: number): Promise<void> {
+    return new Promise((resolve) => this.timers.after(ms, resolve));
+  }
+
+  [Symbol.dispose](): void {
+    this.#virtual.freeze();
+  }
+}

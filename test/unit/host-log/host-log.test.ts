@@ -1,0 +1,205 @@
+/** The adoption of a log with history, and the mistakes of a backend or an operator. */
+import { describe, expect, test } from "vitest";
+import { channel } from "../../../src/channels/channel.ts";
+import type { HostLogOptions, LogBackend } from "../../../src/host-log/options.ts";
+import { decodeRecord, encodeRecord } from "../../../src/host-log/record.ts";
+import type { Entry } from "../../../src/host-log/replica.ts";
+import fixture from "../../fixtures/formats/host-log.json" with { type: "json" };
+import { fromHex, toHex } from "../../support/decoding.ts";
+import { Hosts, Journal } from "../../support/host-log/hosts.ts";
+
+const toText = (bytes: Uint8Array) => Buffer.from(Buffer.from(bytes).toString());
+
+function editPages(backend: LogBackend, edit: (page: readonly Entry[]) => unknown): LogBackend {
+  return {
+    ...backend,
+    async *read(from, signal) {
+      for await (const page of backend.read(from, signal)) yield edit(page) as Entry[];
+    },
+  };
+}
+
+async function startLeader(hosts: Hosts, options: Partial<HostLogOptions> = {}) {
+  const host = await hosts.start({ init: true, ...options });
+  await hosts.pass(100);
+  expect(await host.issue("first")).toMatchObject({ type: "applied" });
+  return host;
+}
+
+describe.each([true, false])("with consecutive positions: %s", (isConsecutive) => {
+  test("hosts adopt a log from different old snapshots, while its writers continue", async () => {
+    using hosts = new Hosts({ isConsecutive });
+    const positions = [await hosts.write("a", "b"), await hosts.write("c")];
+    await hosts.backend.trim(Math.min(...positions));
+    const position = await hosts.write("d");
+    const started = await Promise.all(
+      positions.map((position, at) => {
+        const journal = new Journal();
+        journal.lines = [..."abc".slice(0, 2 + at)].map((text) => ({ text }));
+        return hosts.start({ init: { position } }, { journal });
+      }),
+    );
+    await hosts.pass(100);
+    await Promise.all(started.map((host) => host.issue("invoice")));
+    await hosts.write("e");
+    for (const { log, journal } of [...started, await hosts.start()]) {
+      await log.barrier();
+      expect(journal.texts).toEqual([..."abcd", "invoice", "e"]);
+      expect(journal.lines[3]?.position).toBe(position);
+      expect(journal.lines.slice(3)).toEqual(started[0]?.journal.lines.slice(3));
+    }
+  });
+
+  test("a log whose history is trimmed is not adopted without the state of that history", async () => {
+    using hosts = new Hosts({ isConsecutive });
+    const position = await hosts.write("a");
+    await hosts.backend.trim(await hosts.write("b", "c"));
+    for (const init of [true, { position }]) {
+      await expect(hosts.start({ init })).rejects.toThrow(/TSO_STORAGE.*set init.position/);
+    }
+  });
+
+  test("entries that the log's own retention has dropped stop a node", async () => {
+    using hosts = new Hosts({ isConsecutive });
+    await (await startLeader(hosts)).log.close();
+    await hosts.backend.trim(await hosts.write("later"));
+    await expect(hosts.start()).rejects.toThrow("has no snapshot");
+    await expect(hosts.start({ init: true })).rejects.toThrow("may be missing");
+  });
+
+  test("a lost snapshot restarts no sequence, even with init", async () => {
+    using hosts = new Hosts({ isConsecutive });
+    await (await startLeader(hosts)).log.compact();
+    const backend = { ...hosts.backend, loadSnapshot: async () => undefined };
+    await expect(hosts.start({ backend, init: true })).rejects.toThrow("TSO_STORAGE");
+  });
+
+  test("a log that was recreated or replaced is refused", async () => {
+    using hosts = new Hosts({ isConsecutive });
+    await (await startLeader(hosts)).log.compact();
+    const other = new Hosts({ isConsecutive });
+    const backend = { ...other.backend, loadSnapshot: hosts.backend.loadSnapshot };
+    await expect(hosts.start({ backend })).rejects.toThrow("a new entry received position");
+    await other.write(..."abcdefghijklmnopqrstuvwxyz");
+    await expect(hosts.start({ backend })).rejects.toThrow("TSO_STORAGE");
+  });
+
+  test("a node that misses an entry in the middle stops", async () => {
+    using hosts = new Hosts({ isConsecutive });
+    await startLeader(hosts);
+    const isShown = ({ bytes }: Entry) => String(bytes) !== "hidden";
+    const follower = await hosts.start({
+      backend: editPages(hosts.backend, (page) => page.filter(isShown)),
+    });
+    await hosts.write("hidden");
+    await expect(Promise.race([follower.log.done, hosts.pass(10_000)])).rejects.toThrow(
+      "TSO_STORAGE",
+    );
+  });
+});
+
+test.each<[string, (backend: LogBackend) => Partial<LogBackend>, string]>([
+  [
+    "stores entries as text",
+    ({ append }) => ({ append: (bytes) => append(toText(bytes)) }),
+    "not text",
+  ],
+  [
+    "stores snapshots as text",
+    ({ saveSnapshot }) => ({ saveSnapshot: (at, bytes) => saveSnapshot(at, toText(bytes)) }),
+    "the exact bytes",
+  ],
+  [
+    "keeps one snapshot",
+    ({ saveSnapshot }) => ({ saveSnapshot: (_, bytes) => saveSnapshot(1, bytes) }),
+    "under its position",
+  ],
+  [
+    "returns positions as strings",
+    (backend) =>
+      editPages(backend, (page) => page.map((each) => ({ ...each, position: `${each.position}` }))),
+    "must be a number",
+  ],
+  [
+    "yields single entries",
+    (backend) => editPages(backend, ([first]) => first),
+    "must yield arrays",
+  ],
+  ["reads nothing", (backend) => editPages(backend, () => []), "not read back within 10000 ms"],
+  [
+    "cannot append",
+    () => ({ append: () => Promise.reject(new Error("no permission")) }),
+    "append() failed: no permission",
+  ],
+])("a backend that %s fails at every first start", async (_, spoil, message) => {
+  using hosts = new Hosts({ isConsecutive: true });
+  const backend = { ...hosts.backend, ...spoil(hosts.backend) };
+  for (let attempt = 0; attempt < 2; attempt++) {
+    await expect(hosts.start({ backend, init: true, hostChannel: undefined })).rejects.toThrow(
+      message,
+    );
+  }
+});
+
+test.each([
+  [{ init: "false" }, "must be true, false or { position }"],
+  [{ init: { position: undefined } }, "init.position"],
+  [{ hostChannel: "oracle" }, "your own machine"],
+  [{ hostChannel: "ledgr" }, "your own machine"],
+  [{ electionTimeoutMs: 3 }, "from 300"],
+  [{ backend: {} }, "without append()"],
+])("the options %j are refused", async (options, message) => {
+  using hosts = new Hosts();
+  await expect(hosts.start(options as HostLogOptions)).rejects.toThrow(message);
+});
+
+test("a proposal without a channel, or for an unknown one, is not appended", async () => {
+  using hosts = new Hosts();
+  const { log } = await startLeader(hosts);
+  await expect(log.propose(Buffer.from("order"))).rejects.toThrow("propose on a channel");
+  expect(await channel(log, "typo").propose(Buffer.from("order"))).toMatchObject({
+    reason: "channel-unknown",
+  });
+});
+
+test("no entry exceeds maxEntryBytes", async () => {
+  using hosts = new Hosts();
+  const sizes: number[] = [];
+  const append = (bytes: Uint8Array) =>
+    hosts.backend.append(bytes).finally(() => sizes.push(bytes.length));
+  const { issue } = await startLeader(hosts, {
+    backend: { ...hosts.backend, append },
+    maxEntryBytes: 1_024,
+  });
+  const outcomes = await Promise.all(
+    [700, 300, 300, 300, 800].map((length) => issue("x".repeat(length))),
+  );
+  expect(outcomes).toMatchObject([...Array(4).fill({ type: "applied" }), { reason: "too-large" }]);
+  expect(Math.max(...sizes)).toBeLessThanOrEqual(1_024);
+});
+
+test("a follower that cannot read does not depose a healthy leader", async () => {
+  using hosts = new Hosts();
+  const leader = await startLeader(hosts);
+  const { fence } = leader.oracle.state;
+  let isBlind = false;
+  await hosts.start({ backend: editPages(hosts.backend, (page) => (isBlind ? [] : page)) });
+  isBlind = true;
+  await hosts.pass(30_000);
+  expect(await leader.log.confirm(fence)).toBe(true);
+});
+
+test("the frozen entries and snapshot are read, and entries are written identically", async () => {
+  using hosts = new Hosts({ isConsecutive: true });
+  for (const hex of fixture.entries) {
+    expect(toHex(encodeRecord(decodeRecord(fromHex(hex))))).toBe(hex);
+    await hosts.backend.append(fromHex(hex));
+  }
+  await hosts.backend.saveSnapshot(1, fromHex(fixture.snapshot));
+  const { journal, oracle } = await hosts.start();
+  expect(journal.lines).toMatchObject([
+    { text: "a", number: 0 },
+    { text: "b", number: 1 },
+  ]);
+  expect(oracle.state.sequence("receipts")?.next).toBe(2n);
+});

@@ -18,6 +18,7 @@ const SUITES = new Map([
   ["startup", "CPU time of short commands and of importing the client"],
   ["log", "the replicated log, compared with etcd"],
   ["connect", "commands through `connect`, compared with a follower and with PostgreSQL"],
+  ["host-log", "invoices on JetStream, against plain appends to the same stream"],
   ["repairs", "the cost of a revert and of recording callers, compared with another checkout"],
   ["archive", "the cost of an archive and of its tools, compared with another built checkout"],
   ["tenants", "latency while an application on the same log misbehaves"],

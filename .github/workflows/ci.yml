@@ -43,7 +43,6 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           npm install --global npm@11
       - uses: actions/setup-go@v5
-        if: matrix.part == 'nightly'
         with:
           go-version: stable
           cache: false

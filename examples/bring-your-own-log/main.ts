@@ -1,71 +1,107 @@
 /**
- * An oracle on a log that an application already has (log.ts). Each of three nodes applies the log
- * to an `OracleMachine` and serves it. The leader changes twice, and order numbers continue without
- * a gap.
+ * A ledger and the oracle on a log that the application already runs: a stream on three JetStream
+ * servers. The leader is killed with invoices in flight, and returns from a snapshot after the log
+ * was trimmed. The invoice numbers have no gap.
  *
  *     npx tsx examples/bring-your-own-log/main.ts
  */
-import { logDriver, OracleMachine } from "tsoracle";
-import { OracleClient } from "tsoracle/client";
-import { OracleServer } from "tsoracle/server";
-import { LogNode, SharedLog } from "./log.ts";
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { setTimeout as sleep, setImmediate as turn } from "node:timers/promises";
+import { freePorts } from "../free-ports.ts";
+import { type Host, startHost } from "./host.ts";
+import { encode } from "./ledger.ts";
+import { createMemoryLog } from "./memory-log.ts";
 
-const log = new SharedLog();
-const addresses = new Map<number, string>();
-const first = await start(1);
-const second = await start(2);
-const third = await start(3);
-const client = OracleClient.connect([...addresses.values()]);
-let last = 0n;
-let next = 0n;
+const CLIENT = ["@nats-io/transport-node", "@nats-io/jetstream", "@nats-io/obj"];
+/** The time that an append to the log in this process takes. */
+const LATENCY_MS = 10;
 
-await first.lead();
-await order("node 1 leads:");
-await order("             ");
-await second.lead();
-await order("node 2 leads:");
-await third.lead();
-await order("node 3 leads:");
+const { backend, stop } = await startLog();
+const orders = Array.from({ length: 30 }, (_, index) => `order-${index}`);
+for (const id of orders) await backend.append(encode({ type: "order", id, cents: 1_200 }));
+console.log(`an older service has appended ${orders.length} orders, as plain JSON`);
 
-const late = await first.log.propose(new Uint8Array());
-console.log(`a proposal on node 1 is refused: ${late.type}, ${"reason" in late && late.reason}`);
-for (const node of [first, second, third]) {
-  await node.log.barrier();
-  if (node.machine.state.sequence("orders")?.next !== next) {
-    throw new Error("the nodes have different states");
-  }
+const start = (node: number, init = false) => startHost({ backend, node, init });
+const first = await start(1, true);
+const hosts = new Set([first, await start(2), await start(3)]);
+await first.log.lead();
+await issueAll(orders.slice(0, 10));
+
+const inFlight = issueAll(orders.slice(10, 20));
+console.log("killing the leader, with invoices in flight");
+await turn();
+hosts.delete(first);
+await first.log.close(); // It stops like a killed process, without a word to the others.
+await inFlight;
+await first.close();
+
+for (const host of hosts) await host.log.compact();
+console.log("saved one snapshot of the ledger and the oracle, and trimmed the log");
+const restarted = await start(1);
+hosts.add(restarted);
+await restarted.log.lead();
+console.log("host 1 has restarted from that snapshot, and leads again");
+await issueAll(orders.slice(20));
+
+for (const host of hosts) await checkBooks(host);
+console.log(`all ${hosts.size} hosts have ${orders.length} invoices, without a gap or a duplicate`);
+for (const host of hosts) await host.close();
+await stop();
+
+async function issueAll(ids: readonly string[]): Promise<void> {
+  const numbers = await Promise.all(ids.map(issue));
+  console.log(`issued invoices ${Math.min(...numbers)} to ${Math.max(...numbers)}`);
 }
-console.log(`on all three nodes the next order number is ${next}`);
 
-await client.close();
-for (const node of [first, second, third]) await node.close();
-
-/** Takes three order numbers and a timestamp, and checks them against the previous ones. */
-async function order(heading: string): Promise<void> {
-  const { start, count } = await client.getSeq("orders", 3);
-  const timestamp = await client.getTs();
-  console.log(`${heading} orders ${start} to ${start + BigInt(count) - 1n}, at ${timestamp}`);
-  if (start !== next || timestamp <= last) {
-    throw new Error(`expected order ${next}, and a timestamp above ${last}`);
+/** Tries every host until one leads. The ledger makes a retry safe. */
+async function issue(id: string): Promise<number> {
+  for (let attempt = 0; attempt < 1_000; attempt++) {
+    for (const host of hosts) {
+      const number = await host.issue(id);
+      if (number !== undefined) return number;
+    }
+    await sleep(50);
   }
-  next = start + BigInt(count);
-  last = timestamp;
+  throw new Error(`no host has issued the invoice of ${id}`);
 }
 
-async function start(node: number) {
-  const machine = new OracleMachine();
-  const logNode = new LogNode({ node, log, machine });
-  const driver = logDriver({ log: logNode, machine, endpointOf: (id) => addresses.get(id) });
-  const server = await OracleServer.start({ driver, listen: "127.0.0.1:0", heartbeatMs: 0 });
-  addresses.set(node, server.address ?? "");
-  return {
-    log: logNode,
-    machine,
-    lead: () => logNode.lead(),
-    close: async () => {
-      await server.close();
-      await driver.close();
-      logNode.close();
-    },
-  };
+async function checkBooks({ log, ledger, oracle }: Host): Promise<void> {
+  await log.barrier();
+  const stored = orders.map((id) => ledger.orders.get(id));
+  assert.deepEqual(
+    new Set(stored),
+    new Set(orders.map((_, invoice) => ({ cents: 1_200, invoice }))),
+  );
+  assert.equal(oracle.state.sequence("invoices")?.next, BigInt(orders.length));
+}
+
+async function startLog() {
+  const missing = await findMissing();
+  if (missing !== undefined) {
+    console.log(`${missing} is not installed, so the log is in this process`);
+    const log = createMemoryLog();
+    const append = (bytes: Uint8Array) => sleep(LATENCY_MS).then(() => log.append(bytes));
+    return { backend: { ...log, append }, stop: async () => undefined };
+  }
+  const { Brokers, createStream, dial } = await import("./brokers.ts");
+  const { openJetStream } = await import("./log.ts");
+  process.on("SIGINT", () => process.exit(130));
+  process.on("SIGTERM", () => process.exit(143));
+  const brokers = new Brokers(await freePorts(6));
+  const connection = await dial(brokers.servers);
+  await createStream(connection, "billing");
+  console.log("the log is a stream on three JetStream servers");
+  const stop = () => connection.close().finally(() => brokers.stop());
+  return { backend: await openJetStream(connection, "billing"), stop };
+}
+
+async function findMissing(): Promise<string | undefined> {
+  const { stdout } = spawnSync("nats-server", ["--version"], { encoding: "utf8" });
+  // Earlier releases cannot flush every entry.
+  if (!/v(2\.\d\d|[3-9]\.)/.test(stdout ?? "")) return "nats-server 2.10 or later";
+  return Promise.all(CLIENT.map((name) => import(name))).then(
+    () => undefined,
+    () => `the client (npm install ${CLIENT.join(" ")})`,
+  );
 }

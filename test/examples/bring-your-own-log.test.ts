@@ -1,147 +1,79 @@
-/**
- * The log of the example, checked as docs/guides/piggybacking.md says: by the published suites, with
- * nothing but the package.
- */
-import { setImmediate as turn } from "node:timers/promises";
-import { type ConsensusDriver, logDriver, OracleMachine } from "tsoracle";
-import {
-  type DriverUnderTest,
-  driverConformance,
-  type LogsUnderTest,
-  logConformance,
-  type MakeLogs,
-} from "tsoracle/testing";
-import { describe, test } from "vitest";
-import { LogNode, SharedLog } from "../../examples/bring-your-own-log/log.ts";
+/** The example's output, and its backend under both conformance suites on real JetStream. */
+import { jetstreamManager } from "@nats-io/jetstream";
+import { Objm } from "@nats-io/obj";
+import type { NatsConnection } from "@nats-io/transport-node";
+import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from "vitest";
+import { Brokers, createStream, dial } from "../../examples/bring-your-own-log/brokers.ts";
+import { listBackendTests } from "../../examples/bring-your-own-log/conformance.ts";
+import { openJetStream } from "../../examples/bring-your-own-log/log.ts";
+import { freePorts } from "../../examples/free-ports.ts";
+import { exampleOutput } from "../support/processes/examples.ts";
+import { isMissing, TOOLS_ENV } from "../support/tools.ts";
 
-describe("three nodes on one log", () => {
-  for (const { name, run } of logConformance(threeNodes)) test(name, run);
+const STORY = `
+an older service has appended 30 orders, as plain JSON
+issued invoices 0 to 9
+killing the leader, with invoices in flight
+issued invoices 10 to 19
+saved one snapshot of the ledger and the oracle, and trimmed the log
+host 1 has restarted from that snapshot, and leads again
+issued invoices 20 to 29
+all 3 hosts have 30 invoices, without a gap or a duplicate
+`;
+
+afterEach(() => vi.unstubAllEnvs());
+
+test("without nats-server, the example says so and uses a log in its process", async () => {
+  vi.stubEnv("PATH", "/nonexistent");
+  expect(await exampleOutput("bring-your-own-log/main")).toBe(
+    `nats-server 2.10 or later is not installed, so the log is in this process${STORY}`,
+  );
 });
 
-describe("an oracle on one of them", () => {
-  for (const { name, run } of driverConformance(oracle)) test(name, run);
+describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
+  let brokers: Brokers;
+  let connection: NatsConnection;
+  let count = 0;
+
+  beforeAll(async () => {
+    brokers = new Brokers(await freePorts(6), TOOLS_ENV);
+    connection = await dial(brokers.servers);
+    await createStream(connection, "ready");
+  }, 120_000);
+  afterAll(() => connection.close().finally(() => brokers.stop()));
+
+  test("the example issues invoices through a kill and a trim", async () => {
+    vi.stubEnv("PATH", TOOLS_ENV.PATH);
+    expect(await exampleOutput("bring-your-own-log/main")).toBe(
+      `the log is a stream on three JetStream servers${STORY}`,
+    );
+  });
+
+  const create = async () => {
+    const name = `test-${++count}`;
+    await createStream(connection, name);
+    return openJetStream(connection, name);
+  };
+  for (const { name, run } of listBackendTests(create)) test(name, run);
+
+  test("each setting that can lose an entry is refused", async () => {
+    const unsafe = {
+      storage: "memory",
+      num_replicas: 1,
+      retention: "interest",
+      max_age: 3_600e9,
+      allow_msg_ttl: true,
+      max_msgs_per_subject: 9,
+      discard: "old",
+      allow_rollup_hdrs: true,
+      deny_delete: false,
+      max_msg_size: 1_024,
+    } as const;
+    const { streams } = await jetstreamManager(connection);
+    await streams.add({ name: "unsafe", subjects: ["unsafe.>"], max_msgs: 99, ...unsafe });
+    await new Objm(connection).create("unsafe");
+    const message = await openJetStream(connection, "unsafe").catch(String);
+    for (const setting of Object.keys(unsafe)) expect(message).toContain(`${setting} of unsafe is`);
+    expect(message).toContain("num_replicas of OBJ_unsafe is 1, but must be at least 3");
+  });
 });
-
-/** Node 0 leads at first; the test decides who does later. */
-async function threeNodes(machineOf: Parameters<MakeLogs>[0]): Promise<LogsUnderTest> {
-  const log = new SharedLog();
-  const ways = [new Way(log), new Way(log), new Way(log)];
-  const start = (node: number): LogNode =>
-    new LogNode({ node, log: ways[node] ?? log, machine: machineOf(node) });
-  const nodes = [start(0), start(1), start(2)];
-  let primary = 0;
-  const lead = async (node: number): Promise<void> => {
-    primary = node;
-    await nodes[node]?.lead();
-  };
-  await lead(0);
-  return {
-    logs: nodes,
-    close: (node) => nodes[node]?.close(),
-    depose: async () => {
-      const way = ways[primary];
-      way?.lose(true);
-      await lead((primary + 1) % 3);
-      way?.lose(false);
-    },
-    isolate: async (node) => {
-      ways[node]?.cut();
-      if (node === primary) await lead((node + 1) % 3);
-    },
-    rejoin: (node) => ways[node]?.restore(),
-    restart: async (ended) => {
-      for (const node of ended) nodes[node]?.close();
-      const started = ended.map((node) => {
-        nodes[node] = start(node);
-        return nodes[node];
-      });
-      await lead(primary);
-      return started;
-    },
-    cleanUp: () => {
-      for (const node of nodes) node.close();
-    },
-  };
-}
-
-async function oracle(): Promise<DriverUnderTest> {
-  const log = new SharedLog();
-  const other = new LogNode({ node: 2, log, machine: new OracleMachine() });
-  const open = async (): Promise<{ readonly node: LogNode; readonly driver: ConsensusDriver }> => {
-    const machine = new OracleMachine();
-    const node = new LogNode({ node: 1, log, machine });
-    await node.lead();
-    return { node, driver: logDriver({ log: node, machine }) };
-  };
-  let { node, driver } = await open();
-  return {
-    driver,
-    reopen: async () => {
-      await driver.close();
-      node.close();
-      ({ node, driver } = await open());
-      return driver;
-    },
-    depose: () => other.lead(),
-    lead: () => node.lead(),
-    cleanUp: () => {
-      node.close();
-      other.close();
-    },
-  };
-}
-
-/** A node's way to the log. While it is cut, questions wait, and so do answers. */
-class Way extends SharedLog {
-  readonly #log: SharedLog;
-  #open: Promise<void> = Promise.resolve();
-  #loses = false;
-  restore: () => void = () => undefined;
-
-  constructor(log: SharedLog) {
-    super();
-    this.#log = log;
-  }
-
-  cut(): void {
-    this.#open = new Promise((resolve) => {
-      this.restore = resolve;
-    });
-  }
-
-  /** Whether an append is stored without being acknowledged. */
-  lose(loses: boolean): void {
-    this.#loses = loses;
-  }
-
-  override begin(...asked: Parameters<SharedLog["begin"]>): Promise<void> {
-    return this.#through(() => this.#log.begin(...asked));
-  }
-
-  override async append(...asked: Parameters<SharedLog["append"]>): Promise<boolean> {
-    const isTaken = await this.#through(() => this.#log.append(...asked));
-    if (this.#loses) throw new Error("the connection broke");
-    return isTaken;
-  }
-
-  override end(): ReturnType<SharedLog["end"]> {
-    return this.#through(() => this.#log.end());
-  }
-
-  /**
-   * What is followed comes later than what is asked for: a node may lead no more, and not have read
-   * it.
-   */
-  override async read(count: number): ReturnType<SharedLog["read"]> {
-    const lines = await this.#through(() => this.#log.read(count));
-    await turn();
-    return lines;
-  }
-
-  async #through<T>(ask: () => Promise<T>): Promise<T> {
-    await this.#open;
-    const answer = await ask();
-    await this.#open;
-    return answer;
-  }
-}

@@ -94,19 +94,4 @@ describe("each example runs, and prints the expected output", () => {
       ].join("\n"),
     );
   });
-
-  test("bring-your-own-log: order numbers have no gap over two changes of leader, and timestamps increase", async () => {
-    const lines = (await output("bring-your-own-log/main")).split("\n");
-    const timestamps = lines.slice(0, 4).map((line) => BigInt(/at (\d+)$/.exec(line)?.[1] ?? 0));
-    expect(timestamps.toSorted((a, b) => (a < b ? -1 : 1))).toEqual(timestamps);
-    expect(lines.map((line) => line.replace(/, at \d+$/, ""))).toEqual([
-      "node 1 leads: orders 0 to 2",
-      "              orders 3 to 5",
-      "node 2 leads: orders 6 to 8",
-      "node 3 leads: orders 9 to 11",
-      "a proposal on node 1 is refused: not-applied, not-leader",
-      "on all three nodes the next order number is 12",
-      "",
-    ]);
-  });
 });

@@ -11,18 +11,24 @@ export const CHROMIUM = process.env["CHROMIUM"] ?? "/usr/bin/chromium";
 
 /** Where `.ci/run` and `scripts/check-deploy.ts` install helm if the system has none. */
 const HELM_FOLDER = new URL("../../node_modules/.cache/check-deploy/helm/bin", import.meta.url);
+/** Where `.ci/run` installs nats-server. It precedes Debian's, which is too old. */
+const NATS_FOLDER = new URL("../../node_modules/.cache/nats", import.meta.url);
 /** Debian keeps PostgreSQL's server programs out of the `PATH`, in a folder for each release. */
 const POSTGRES_RELEASES = "/usr/lib/postgresql";
 const POSTGRES_FOLDERS = (existsSync(POSTGRES_RELEASES) ? readdirSync(POSTGRES_RELEASES) : [])
   .sort((one, other) => Number(other) - Number(one))
   .map((release) => join(POSTGRES_RELEASES, release, "bin"))
   .filter((folder) => existsSync(join(folder, "postgres")));
-/** An environment in which helm, PostgreSQL and PgBouncer are found. */
+/** An environment in which helm, nats-server, PostgreSQL and PgBouncer are found. */
 export const TOOLS_ENV = {
   ...process.env,
-  PATH: [process.env["PATH"], fileURLToPath(HELM_FOLDER), ...POSTGRES_FOLDERS, "/usr/sbin"].join(
-    delimiter,
-  ),
+  PATH: [
+    fileURLToPath(NATS_FOLDER),
+    process.env["PATH"],
+    fileURLToPath(HELM_FOLDER),
+    ...POSTGRES_FOLDERS,
+    "/usr/sbin",
+  ].join(delimiter),
 };
 /** An environment in which curl uses neither a proxy nor the user's configuration file. */
 export const CURL_ENV = {
@@ -38,6 +44,7 @@ const PROBES = {
   etcd: [ETCD, "--version"],
   etcdctl: ["etcdctl", "--help"],
   helm: ["helm", "version"],
+  "nats-server": ["nats-server", "--version"],
   pgbouncer: ["pgbouncer", "--version"],
   postgres: ["postgres", "--version"],
   prometheus: ["prometheus", "--version"],

@@ -18,6 +18,7 @@ export const CHECKS: ReadonlyMap<string, Check> = new Map<string, Check>([
   ["npm install && npm run demo", checkDemo],
   ["npm test", checkTests],
   ["npx tsx examples/paxos-piggyback.ts", checkPiggyback],
+  ["npx tsx examples/bring-your-own-log/main.ts", checkOwnLog],
   ["npm run cluster", (clone, command) => checkServer(clone, command, /--endpoints (\S+)\n/)],
   ["npm test -- property", checkProperties],
   ["npx tsx ledger.mts --init", checkLedger],
@@ -45,6 +46,10 @@ function checkTests(clone: string, command: string): void {
 
 function checkPiggyback(clone: string, command: string): void {
   assert.match(runInShell(clone, command), /missing or duplicate numbers: 0;/);
+}
+
+function checkOwnLog(clone: string, command: string): void {
+  assert.match(runInShell(clone, command), /30 invoices, without a gap or a duplicate/);
 }
 
 function checkProperties(clone: string, command: string): void {

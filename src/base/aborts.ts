@@ -33,7 +33,7 @@ export class Aborts {
     if (signal === undefined) return work;
     return new Promise((resolve, reject) => {
       const forget = this.on(signal, () => resolve(aborted()));
-      // An abort after the result must not call `aborted`, whose rejection nobody would handle.
+      // An abort after the result must not call `aborted`, whose rejection would be unhandled.
       work.then(forget, forget);
       work.then(resolve, reject);
     });

@@ -18,14 +18,18 @@ import {
 } from "../base/encoding/shape.ts";
 import { OracleError } from "../base/errors.ts";
 import { type Attribution, attributionFields, type Cursor, isAttributed } from "./attribution.ts";
-import { allocatedShape } from "./numbers.ts";
-import type { CallEffects } from "./round.ts";
+import { type Allocated, allocatedShape } from "./numbers.ts";
 import { Rows, toRowBytes, toStoredRow } from "./tables/rows.ts";
 
-export type CommandItem = Pick<
-  CallEffects,
-  "command" | "timestamp" | "nowMs" | "numbers" | "writes" | keyof Attribution
->;
+export interface CommandItem extends Attribution {
+  readonly command: string;
+  readonly timestamp: bigint;
+  /** The leader's wall clock, in ms since 1970. */
+  readonly nowMs: number;
+  /** The numbers that the command received. They remain unused if it failed. */
+  readonly numbers: readonly Allocated[];
+  readonly writes: Uint8Array;
+}
 
 export type FeedItem =
   | ({ readonly type: "command" } & CommandItem)

@@ -22,7 +22,8 @@ import {
 } from "./attribution.ts";
 import { BUILT_INS } from "./built-ins/built-ins.ts";
 import { type Capabilities, capabilitiesShape, type SessionId, sessionIdShape } from "./entries.ts";
-import { type Allocated, allocatedShape } from "./numbers.ts";
+import { type CommandItem } from "./feed.ts";
+import { allocatedShape } from "./numbers.ts";
 import { type CallResult, resultShape } from "./sessions/call-sessions.ts";
 import type { ClientChanges } from "./sessions/client-sessions.ts";
 import { type Catalog, catalogShape } from "./tables/catalog.ts";
@@ -51,18 +52,11 @@ export interface BatchEffects {
   readonly calls: readonly CallEffects[];
 }
 
-export interface CallEffects extends Attribution {
+export interface CallEffects extends CommandItem {
   readonly serial: number;
-  readonly command: string;
-  readonly timestamp: bigint;
-  /** The leader's wall clock, in ms since 1970. */
-  readonly nowMs: number;
   readonly result: CallResult;
   /** Whether the call failed with an exception that its node can reproduce without risk. */
   readonly isRepeatable: boolean;
-  /** The numbers that the command received. They remain unused if it failed. */
-  readonly numbers: readonly Allocated[];
-  readonly writes: Uint8Array;
 }
 
 export interface Activation {

@@ -12,7 +12,7 @@ test("the table has all failpoints of the code, and no others", () => {
   const src = new URL("../../src/", import.meta.url);
   const files = sourceFiles(src).filter((file) => !/^(testing\/|base\/failpoint)/.test(file));
   const named = files.flatMap((file) =>
-    [...readSource(src, file).matchAll(/"([a-z]+\/[a-z-]+)"/g)].map(([, name]) => name),
+    [...readSource(src, file).matchAll(/"([a-z-]+\/[a-z-]+)"/g)].map(([, name]) => name),
   );
   const found = SITES.filter((site) => named.includes(site));
   expect(found).toEqual(SITES);

@@ -1,7 +1,8 @@
 /**
  * Divides the time of `eraseWithinDays` among the places that hold a value one after another. It
  * stays in the feed for a quarter of that time. The base that has this feed is continued for a
- * quarter, and kept for a quarter. Meanwhile, three snapshots replace the log. The rest is a margin.
+ * quarter, and kept for a quarter. Three snapshots replace the log concurrently. The rest is a
+ * margin.
  */
 import { inspect } from "node:util";
 import { invalidOption } from "../../base/errors.ts";

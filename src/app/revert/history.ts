@@ -68,7 +68,7 @@ export async function* readLater(
 export function refuseUnknownHistory(reason: string): OracleError {
   return new OracleError(
     "TSO_COMMAND_REFUSED",
-    `cannot revert, because it is unknown whether later commands have written the rows: ${reason}`,
+    `cannot revert, because it is unknown whether later commands have written the rows: ${reason}. If an earlier revert was interrupted, the command may be partly undone`,
     { refusal: { code: "history" } },
   );
 }

@@ -38,6 +38,10 @@ test("a slow clock does not hide commands that a backup's feed has dropped", SEE
   simulateLife(31432, ["turn a clock", "copy a live archive"]),
 );
 
+test("an interrupted revert that an archive's gap prevents from finishing says so", SEEDED, () =>
+  simulateLife(41173),
+);
+
 const COMBINATIONS: readonly (readonly [string, readonly Action[]])[] = [
   ["a clock jump neither prunes nor prolongs a base", ["migrate", "turn a clock", "age"]],
   ["a restore follows one history, and repairs a copy", ["add a machine", "restore a point"]],

@@ -22,7 +22,7 @@ import {
 } from "./attribution.ts";
 import { BUILT_INS } from "./built-ins/built-ins.ts";
 import { type Capabilities, capabilitiesShape, type SessionId, sessionIdShape } from "./entries.ts";
-import { type CommandItem } from "./feed.ts";
+import type { CommandItem } from "./feed.ts";
 import { allocatedShape } from "./numbers.ts";
 import { type CallResult, resultShape } from "./sessions/call-sessions.ts";
 import type { ClientChanges } from "./sessions/client-sessions.ts";

@@ -94,8 +94,9 @@ async function measureRate(
     calls = 0;
     const endsAt = performance.now() + ms;
     const call = async (): Promise<void> => {
-      while (performance.now() < endsAt)
+      while (performance.now() < endsAt) {
         await client.machines.shop.put({ from: calls++ % 1_000, count: 1 });
+      }
     };
     await Promise.all(Array.from({ length: CALLERS }, call));
   }

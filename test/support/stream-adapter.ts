@@ -171,8 +171,9 @@ class Adapter implements ReplicatedLog {
   async compact(): Promise<void> {
     const snapshot = { ...this.#state, chunks: [] as string[] };
     const view = this.#machine.capture();
-    for await (const chunk of view.chunks())
+    for await (const chunk of view.chunks()) {
       snapshot.chunks.push(Buffer.from(chunk).toString(this.#encodingOf("chunks")));
+    }
     view.release();
     if (this.#mistake === "reads a snapshot's position late") {
       snapshot.position = this.#state.position;

@@ -56,8 +56,9 @@ export class FaultyProcess implements LogBackend {
   async *read(from: number, signal: AbortSignal): ReturnType<LogBackend["read"]> {
     const fetch = (position: number, count: number) =>
       this.#send(async () => {
-        for await (const page of this.#hosts.backend.read(position, signal))
+        for await (const page of this.#hosts.backend.read(position, signal)) {
           return page.slice(0, count);
+        }
         return [];
       });
     const head = await fetch(from, 2);

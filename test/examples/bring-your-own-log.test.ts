@@ -40,7 +40,7 @@ describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
     connection = await dial(brokers.servers);
     await createStream(connection, "ready");
   }, 120_000);
-  afterAll(() => connection.close().finally(() => brokers.stop()));
+  afterAll(() => connection.close().finally(() => brokers.stop()), 120_000);
 
   test("the example issues invoices through a kill and a trim", async () => {
     vi.stubEnv("PATH", TOOLS_ENV.PATH);

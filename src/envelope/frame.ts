@@ -99,3 +99,8 @@ export const entryOutcomeCodec = createCodec(
     malformed: [3, record({ detail: text })],
   }),
 );
+
+/** Whether an encoded outcome, `[1, [tag, ...]]`, is `applied`. This check decodes no results. */
+export function isAppliedOutcome(outcome: Uint8Array): boolean {
+  return outcome[3] === 1;
+}

@@ -161,13 +161,12 @@ export class HostLogNode implements ReplicatedLog {
 
   /** Waits for a barrier, for as long as the reader is replaying entries from before it. */
   async #catchUp(): Promise<void> {
-    const { replica } = this.#context;
     for (;;) {
-      const { position } = replica.progress;
+      const { position } = this.#reader;
       try {
         return await this.barrier();
       } catch (error) {
-        const reached = replica.progress.position;
+        const reached = this.#reader.position;
         const isReplaying = position < reached && reached < this.#sender.appendedAt;
         if (this.#context.isStopped || !isReplaying) throw error;
       }

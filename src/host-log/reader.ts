@@ -7,7 +7,7 @@ import { Backoff } from "../base/backoff.ts";
 import { isBytes } from "../base/encoding/bytes.ts";
 import { invalidOption, OracleError } from "../base/errors.ts";
 import { type Context, checkPosition, refuseChangedLog } from "./context.ts";
-import { isRecord } from "./record.ts";
+import { decodeRecord, isRecord } from "./record.ts";
 import type { Applied, Entry } from "./replica.ts";
 import type { Snapshots } from "./snapshots.ts";
 
@@ -37,6 +37,8 @@ export class Reader {
   readonly #retry = new Backoff(RETRY);
   #reading = new AbortController();
   #pausing = new AbortController();
+  /** The position through which a first start has searched the history that it does not apply. */
+  #searchedThrough = 0;
 
   constructor(context: Context, snapshots: Snapshots, events: ReaderEvents) {
     this.#context = context;
@@ -44,16 +46,22 @@ export class Reader {
     this.#events = events;
   }
 
+  /** The position through which this node has read the log. */
+  get position(): number {
+    return this.#isSearching ? this.#searchedThrough : this.#context.replica.progress.position;
+  }
+
   /** Runs until the node stops. Rejects if the node must stop. */
   async run(): Promise<void> {
-    const { replica, world } = this.#context;
+    const { world } = this.#context;
     while (!this.#context.isStopped) {
-      const { position } = replica.progress;
+      const { position } = this;
       this.#reading = new AbortController();
       this.#pausing = new AbortController();
       let backoff = this.#poll;
       try {
-        const loss = await this.#follow();
+        if (this.#isSearching) await this.#searchHistory();
+        const loss = this.#isSearching ? undefined : await this.#follow();
         if (loss !== undefined) await this.#restore(loss);
       } catch (error) {
         if (!(error instanceof ReadFailure)) throw error;
@@ -62,7 +70,7 @@ export class Reader {
         }
         backoff = this.#retry;
       }
-      if (replica.progress.position > position) backoff.reset();
+      if (this.position > position) backoff.reset();
       await world.timers.wait(backoff.next(), this.#pausing.signal);
     }
   }
@@ -77,6 +85,22 @@ export class Reader {
   interrupt(): void {
     this.#reading.abort();
     this.wake();
+  }
+
+  get #isSearching(): boolean {
+    const { position, crc } = this.#context.replica.progress;
+    return crc === undefined && this.#searchedThrough < position;
+  }
+
+  /** Refuses an `init.position` that would skip the commands of an earlier leader. */
+  async #searchHistory(): Promise<void> {
+    const { position: end } = this.#context.replica.progress;
+    for await (const page of this.#read(Math.max(1, this.#searchedThrough))) {
+      const used = page.find(({ position, bytes }) => position <= end && hasLeader(bytes));
+      if (used !== undefined) throw refuseSecondStart(used.position, end);
+      this.#searchedThrough = page.at(-1)?.position ?? this.#searchedThrough;
+      if (!this.#isSearching) return;
+    }
   }
 
   async #follow(): Promise<Loss | undefined> {
@@ -127,8 +151,7 @@ export class Reader {
       if (this.#context.isStopped) break;
       const applied = this.#context.replica.apply(entry);
       if (applied.status === "diverged") {
-        const evidence = `the writer of position ${entry.position} had read other entries than this node`;
-        return { position: entry.position, error: refuseChangedLog(evidence) };
+        return { position: entry.position, error: refuseDivergence(entry.position) };
       }
       this.#events.onApplied(applied);
     }
@@ -181,11 +204,35 @@ export class Reader {
       this.#context.replica.progress.crc === undefined
         ? "If this is the first start, load the state of all earlier entries into the machine, and set init.position to the position just before the next entry"
         : "Only trim() may delete entries, and read() must include the entry at its first position";
+    const gaps = this.#context.options.backend.isConsecutive
+      ? ". If the positions of this log can have gaps, remove isConsecutive"
+      : "";
     return new OracleError(
       "TSO_STORAGE",
-      `the log continues after position ${last} with position ${next}, and no snapshot has the entries that may be missing. ${advice}`,
+      `the log continues after position ${last} with position ${next}, and no snapshot has the entries that may be missing. ${advice}${gaps}`,
     );
   }
+}
+
+/** Whether an entry shows that a node has claimed the leadership of this log. */
+function hasLeader(entry: Uint8Array): boolean {
+  if (!isRecord(entry)) return false;
+  const { body, seen } = decodeRecord(entry);
+  return body.type === "claim" || seen.epoch > 0;
+}
+
+function refuseSecondStart(position: number, initialPosition: number): OracleError {
+  return new OracleError(
+    "TSO_STORAGE",
+    `the backend has no snapshot, but tsoracle has already run on this log, at position ${position}. A start after init.position ${initialPosition} would repeat every number. Check that all nodes use the same storage for snapshots`,
+  );
+}
+
+function refuseDivergence(position: number): OracleError {
+  return new OracleError(
+    "TSO_STORAGE",
+    `the writer of position ${position} had applied other commands than this node, which has stopped because it could repeat numbers. If this release has changed a check, run the previous one and call compact() first. Otherwise, the log has lost or reordered entries, or is not the one of the snapshot`,
+  );
 }
 
 /** @throws OracleError TSO_INVALID_OPTION */

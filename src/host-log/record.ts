@@ -15,7 +15,7 @@ import { OracleError } from "../base/errors.ts";
 /** What the writer of a record had read when it created it. */
 export interface Seen {
   readonly position: number;
-  /** A running CRC-32 of all entries from the first claim through `position`. */
+  /** A running CRC-32 of all entries and refusals from the first claim through `position`. */
   readonly digest: number;
   /** The position of the claim that was in force, or 0. */
   readonly epoch: number;

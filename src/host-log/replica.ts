@@ -3,11 +3,11 @@
  * before it, so all nodes decide alike, without a clock and without help from the log.
  */
 import { crc32 } from "node:zlib";
-import { isBytes, kindOf } from "../base/encoding/bytes.ts";
+import { encodeUtf8, isBytes, kindOf } from "../base/encoding/bytes.ts";
 import { epoch } from "../base/epoch.ts";
 import { OracleError } from "../base/errors.ts";
 import { slot } from "../base/ids.ts";
-import { frameCodec } from "../envelope/frame.ts";
+import { frameCodec, isAppliedOutcome } from "../envelope/frame.ts";
 import type { ProposalOutcome } from "../log.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { decodeRecord, isRecord, type LogRecord, type Seen } from "./record.ts";
@@ -42,7 +42,7 @@ export type Applied =
       readonly outcomes: readonly ProposalOutcome[];
     }
   | { readonly status: "host-entry" }
-  /** The writer had read other entries than this node. Nothing was applied. */
+  /** The writer had read other entries than this node, or had refused others. Nothing was applied. */
   | { readonly status: "diverged" };
 
 /** The minimum number of recent entries whose digests are kept. */
@@ -149,14 +149,17 @@ export class Replica {
     const next = slot(Math.max(this.#progress.slot + 1, position));
     const current = epoch(BigInt(this.#progress.epoch));
     this.#progress = { ...this.#progress, slot: next };
-    const result = this.#options.machine.apply(command, {
-      slot: next,
-      epoch: current,
-      position,
-      earlier: [],
-    });
-    if (isBytes(result)) return { type: "applied", slot: next, epoch: current, result };
-    throw new TypeError(`apply() returned ${kindOf(result)} instead of a Uint8Array`);
+    const { machine } = this.#options;
+    const result = machine.apply(command, { slot: next, epoch: current, position, earlier: [] });
+    if (!isBytes(result)) {
+      throw new TypeError(`apply() returned ${kindOf(result)} instead of a Uint8Array`);
+    }
+    // A refused command takes no number, so a release that refuses others has other sequences.
+    if (machine.channels !== undefined && !isAppliedOutcome(result)) {
+      const digest = crc32(encodeUtf8(`${next}`), this.#progress.digest);
+      this.#progress = { ...this.#progress, digest };
+    }
+    return { type: "applied", slot: next, epoch: current, result };
   }
 
   #findDigest(position: number): number | undefined {

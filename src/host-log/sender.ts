@@ -85,7 +85,7 @@ export class Sender {
     if (now >= sending.appendAt) this.#append(sending);
     const isLate = now >= sending.endsAt;
     if (!isLate && now < sending.watch.until) return;
-    if (this.#context.replica.progress.position === sending.watch.position) {
+    if (this.#reader.position === sending.watch.position) {
       this.#reader.interrupt();
       this.#silence.next();
     }
@@ -101,10 +101,9 @@ export class Sender {
   }
 
   #watch(): Sending["watch"] {
-    const { replica, world } = this.#context;
     return {
-      position: replica.progress.position,
-      until: world.timers.now() + this.#silence.delayMs,
+      position: this.#reader.position,
+      until: this.#context.world.timers.now() + this.#silence.delayMs,
     };
   }
 

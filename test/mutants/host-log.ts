@@ -89,4 +89,28 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     ],
     tests: examples,
   },
+  {
+    name: "a host's digest omits the refusals",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/replica.ts",
+        find: "!isAppliedOutcome(result)",
+        replace: "false",
+      },
+    ],
+    tests: examples,
+  },
+  {
+    name: "a host adopts a log that already has a leader",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/reader.ts",
+        find: "position <= end && hasLeader(bytes)",
+        replace: "false",
+      },
+    ],
+    tests: examples,
+  },
 ];

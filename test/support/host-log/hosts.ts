@@ -22,13 +22,19 @@ export class Journal implements StateMachine {
     position?: number | undefined;
     number?: number | undefined;
   }[] = [];
+  readonly #refused: string | undefined;
+
+  /** @param refused the command that `check` refuses */
+  constructor(refused?: string) {
+    this.#refused = refused;
+  }
 
   get texts(): readonly string[] {
     return this.lines.map(({ text }) => text);
   }
 
-  check(): undefined {
-    return undefined;
+  check(command: Uint8Array): Uint8Array | undefined {
+    return Buffer.from(command).toString() === this.#refused ? new Uint8Array() : undefined;
   }
 
   apply(command: Uint8Array, { slot, position, earlier }: AppliedAt): Uint8Array {

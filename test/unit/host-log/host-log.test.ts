@@ -74,6 +74,48 @@ describe.each([true, false])("with consecutive positions: %s", (isConsecutive) =
     await expect(hosts.start({ backend, init: true })).rejects.toThrow("TSO_STORAGE");
   });
 
+  test("a lost snapshot restarts no sequence, even with init at the end of the log", async () => {
+    using hosts = new Hosts({ isConsecutive });
+    await (await startLeader(hosts)).log.close();
+    const position = await hosts.write("a", "b", "c");
+    const backend = { ...hosts.backend, loadSnapshot: async () => undefined };
+    await expect(hosts.start({ backend, init: { position } })).rejects.toThrow(
+      /TSO_STORAGE.*has already run on this log/,
+    );
+  });
+
+  test("a history that takes longer to search than a deadline is adopted", async () => {
+    using hosts = new Hosts({ isConsecutive });
+    const position = await hosts.write(..."abcdefghijklmnopqrstuvwxyz");
+    const backend: LogBackend = {
+      ...hosts.backend,
+      async *read(from, signal) {
+        await hosts.pass(200);
+        for await (const page of hosts.backend.read(from, signal)) yield page.slice(0, 2);
+      },
+    };
+    const { journal } = await hosts.start({ backend, init: { position }, deadlineMs: 1_000 });
+    expect(journal.texts).toEqual([]);
+  });
+
+  test.each([
+    ["refuses a command that was accepted", ["none", "b"]],
+    ["accepts a command that was refused", ["b", "none"]],
+    ["refuses another command of one entry", ["a", "b"]],
+  ] as const)("a release that %s starts only after a snapshot", async (_, [before, after]) => {
+    using hosts = new Hosts({ isConsecutive });
+    const old = await hosts.start({ init: true }, { journal: new Journal(before) });
+    await hosts.pass(100);
+    await Promise.all(["a", "b", "c"].map(old.issue));
+    await hosts.pass(1_500);
+    await expect(hosts.start({}, { journal: new Journal(after) })).rejects.toThrow(
+      /TSO_STORAGE.*has changed a check/,
+    );
+    await old.log.compact();
+    const { journal } = await hosts.start({}, { journal: new Journal(after) });
+    expect(journal.lines).toEqual(old.journal.lines);
+  });
+
   test("a log that was recreated or replaced is refused", async () => {
     using hosts = new Hosts({ isConsecutive });
     await (await startLeader(hosts)).log.compact();

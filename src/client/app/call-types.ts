@@ -53,16 +53,24 @@ export function resolveLimits(
   return callLimits(options, defaults);
 }
 
-/**
- * Returns an object that has `create(name)` under every name. `await`, `JSON.stringify` and
- * `console.log` look for optional methods, and must find none.
- */
+/** The methods that `await`, `JSON.stringify` and NestJS call on any object that has them. */
+const OPTIONAL_METHODS: ReadonlySet<string> = new Set([
+  "then",
+  "toJSON",
+  "onModuleInit",
+  "onApplicationBootstrap",
+  "onModuleDestroy",
+  "beforeApplicationShutdown",
+  "onApplicationShutdown",
+]);
+
+/** Returns an object that has `create(name)` under every name but those of optional methods. */
 export function createNamespace(create: (name: string) => unknown): object {
   return new Proxy(
     {},
     {
       get: (target, key) =>
-        typeof key === "symbol" || key in target || key === "then" || key === "toJSON"
+        typeof key === "symbol" || key in target || OPTIONAL_METHODS.has(key)
           ? Reflect.get(target, key)
           : create(key),
     },

@@ -18,6 +18,7 @@ import { timestamp } from "../../oracle/rules/timestamp.ts";
 import { findWriteLimit } from "../process/heap.ts";
 import type { Supervisor } from "../process/supervisor.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
+import { markRaisedIn } from "./concealment.ts";
 
 export interface FailuresParts {
   readonly session: SessionId;
@@ -51,7 +52,7 @@ export class Failures {
       for (const call of calls) {
         if (call.result.type === "returned") continue;
         this.#ranHere.set(call.timestamp, call.result);
-        if (call.result.code === "TSO_COMMAND_FAILED" || call.result.code === "TSO_LIMIT_REACHED") {
+        if (causes.has(call.result) && call.result.code !== "TSO_COMMAND_REFUSED") {
           this.#parts.supervisor.report("command-failed", call, call.result.detail);
         }
       }
@@ -74,10 +75,15 @@ export class Failures {
       ? { cause: causes.get(failure) }
       : this.#repeat(call, failure);
     const { code, detail } = failure;
-    if (code !== "TSO_COMMAND_REFUSED") return new OracleError(code, detail, options);
+    // No command can fail with this code, which refuses a client that has no room.
+    if (code === "TSO_OVERLOADED") return new OracleError(code, detail, options);
+    const command = commandOf(call.command);
+    if (code !== "TSO_COMMAND_REFUSED") {
+      return markRaisedIn(command, new OracleError(code, detail, options));
+    }
     // A log of inputs does not store the options of a refusal, but every node has its exception.
     const refusal = failure.refusal ? decodeValue(failure.refusal) : Object(options.cause).refusal;
-    return new OracleError(code, detail, { ...options, refusal });
+    return markRaisedIn(command, new OracleError(code, detail, { ...options, refusal }));
   }
 
   #onApplied({ result, timestamp, nowMs, numbers, isRepeatable }: CallEffects): void {

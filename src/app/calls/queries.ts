@@ -5,6 +5,7 @@ import type { RunQuery } from "../../machine/definition.ts";
 import { decodeValue, encodeValue } from "../../machine/encoding/values.ts";
 import { checkSynchronous, describeThrown, refuse } from "../../machine/transaction.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
+import { markRaisedIn } from "./concealment.ts";
 import { encodeInput, SchemaPromised } from "./inputs.ts";
 import type { Reads } from "./reads.ts";
 
@@ -68,10 +69,10 @@ export class Queries {
       return result;
     } catch (error) {
       if (!hasReturned && error instanceof OracleError && PASSED_ON.includes(error.code)) {
-        throw error;
+        throw markRaisedIn(name, error);
       }
       const detail = `query ${name} failed: ${describeThrown(error)}`;
-      throw new OracleError("TSO_COMMAND_FAILED", detail, { cause: error });
+      throw markRaisedIn(name, new OracleError("TSO_COMMAND_FAILED", detail, { cause: error }));
     } finally {
       scope.close();
     }

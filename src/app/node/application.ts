@@ -126,7 +126,7 @@ export class Application {
     this.corrections = new Corrections(shared);
     const hosted = [...this.machines.values()];
     this.eraser = parts.erasure && new Eraser(parts.erasure, { ...shared, hosted });
-    this.exposed = new Exposed(parts.exposed, this.machines, logger);
+    this.exposed = new Exposed(parts.exposed, this.machines, parts);
     this.sessionCalls = new SessionCalls({
       ...shared,
       exposed: this.exposed,

@@ -1,10 +1,14 @@
 /** The only way from a port to an application's machines. It checks each name and each right. */
 import { OracleError } from "../../base/errors.ts";
+import { LogLimiter } from "../../base/log-limiter.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { CallLimits } from "../../client/limits.ts";
+import { decodeValue } from "../../machine/encoding/values.ts";
 import { UNRESTRICTED } from "../../server/access/user.ts";
 import type { Admitted } from "../../server/rpc/unary.ts";
+import type { PeerTimers } from "../../timers.ts";
 import type { CommandMeter } from "../calls/command-meter.ts";
+import { conceal } from "../calls/concealment.ts";
 import { hasSchema, SchemaPromised } from "../calls/inputs.ts";
 import type { CallableMachine } from "./callable-machine.ts";
 import type { ExposedNames } from "./expose.ts";
@@ -20,12 +24,26 @@ export interface SingleCall {
   readonly requires: readonly string[];
 }
 
+export interface ExposedParts {
+  readonly logger: Logger;
+  readonly timers: PeerTimers;
+}
+
+const REPORT_EVERY_MS = 1_000;
+
 export class Exposed {
   readonly #names: ExposedNames;
   readonly #machines: ReadonlyMap<string, CallableMachine>;
+  readonly #parts: ExposedParts;
+  readonly #limiter = new LogLimiter(REPORT_EVERY_MS);
   #closing: OracleError | undefined;
 
-  constructor(names: ExposedNames, machines: ReadonlyMap<string, CallableMachine>, logger: Logger) {
+  constructor(
+    names: ExposedNames,
+    machines: ReadonlyMap<string, CallableMachine>,
+    parts: ExposedParts,
+  ) {
+    this.#parts = parts;
     this.#names = names;
     this.#machines = machines;
     for (const [machine, hosted] of machines) {
@@ -33,7 +51,7 @@ export class Exposed {
       for (const name of names.get(machine) ?? []) {
         const run = definition.commands[name] ?? definition.queries[name];
         if ((run?.length ?? 0) < 2 || hasSchema(definition, name)) continue;
-        logger.warn(
+        parts.logger.warn(
           { event: "exposed-without-schema", machine, name },
           `${name} of machine ${machine} is exposed, and will receive any input that a caller sends. Give it a schema with command(schema, run) or query(schema, run)`,
         );
@@ -99,21 +117,61 @@ export class Exposed {
   }
 
   /**
+   * Runs a query whose name has been checked. It logs a failure that its caller will not see in
+   * full, as the leader does for a command.
+   * @throws OracleError as a query on a node, which must pass through `conceal`
+   */
+  async query(
+    hosted: CallableMachine,
+    query: string,
+    input: unknown,
+    admitted: Admitted,
+    limits: CallLimits,
+  ): Promise<Uint8Array> {
+    try {
+      return await hosted.queries.runEncoded(query, input, nameUser(admitted), limits);
+    } catch (error) {
+      if (!(error instanceof OracleError) || conceal(error) === error) throw error;
+      const { logger, timers } = this.#parts;
+      const machine = hosted.machine.name;
+      if (this.#limiter.admit(timers.now(), `${machine} ${query} ${error.code}`)) {
+        logger.warn(
+          { event: "query-failed", machine, query },
+          `machine ${machine}: ${error.detail}`,
+        );
+      }
+      throw error;
+    }
+  }
+
+  /**
    * Runs a query, or a command as one call of this node. A repeated request runs again.
-   * @throws OracleError as a call on a node, or TSO_DENIED
+   * @throws OracleError as a call on a node, but without stored data, or TSO_DENIED
    */
   async call(call: SingleCall, admitted: Admitted, limits: CallLimits): Promise<unknown> {
+    try {
+      return await this.#run(call, admitted, limits);
+    } catch (error) {
+      throw error instanceof OracleError ? conceal(error) : error;
+    }
+  }
+
+  async #run(call: SingleCall, admitted: Admitted, limits: CallLimits): Promise<unknown> {
     const { name, input, requires } = call;
     const hosted = this.findMachine(call.machine, admitted);
-    const user = nameUser(admitted);
     if (this.checkName(hosted, name, admitted) === "query") {
-      if (requires.length === 0) return hosted.queries.run(name, input, user, limits);
-      throw new OracleError("TSO_INVALID_ARGUMENT", `${name} is a query, which takes no requires`);
+      if (requires.length > 0) {
+        throw new OracleError(
+          "TSO_INVALID_ARGUMENT",
+          `${name} is a query, which takes no requires`,
+        );
+      }
+      return decodeValue(await this.query(hosted, name, input, admitted, limits));
     }
     this.checkRunning();
     const meter = hosted.meterOf(name) as CommandMeter;
     try {
-      return hosted.call(meter, input, limits, { requires, user });
+      return hosted.call(meter, input, limits, { requires, user: nameUser(admitted) });
     } catch (error) {
       if (error instanceof SchemaPromised) return error.rejectWithCause();
       throw error;

@@ -2,6 +2,7 @@
 import { messageOf, OracleError } from "../../base/errors.ts";
 import type { Outcome } from "../../gen/tsoracle/app/v1/app.ts";
 import { decodeValue, encodeValue } from "../../machine/encoding/values.ts";
+import { conceal } from "../calls/concealment.ts";
 
 const NONE = Buffer.alloc(0);
 const DETAIL_LENGTH_MAX = 2_000;
@@ -20,7 +21,8 @@ export function toReturnedOutcome(value: Uint8Array): Outcome {
   return { value: value as Buffer, errorCode: "", errorDetail: "", refusal: NONE };
 }
 
-export function toFailedOutcome({ code, detail, refusal }: OracleError): Outcome {
+export function toFailedOutcome(error: OracleError): Outcome {
+  const { code, detail, refusal } = conceal(error);
   return {
     value: NONE,
     errorCode: code,

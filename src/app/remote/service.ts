@@ -23,7 +23,7 @@ import { strictly } from "../../server/rpc/request.ts";
 import { type Admitted, unary } from "../../server/rpc/unary.ts";
 import { type Answer, failed, ok } from "../../server/shared/answer.ts";
 import type { ExposedNames } from "./expose.ts";
-import { type Exposed, nameUser } from "./exposed.ts";
+import type { Exposed } from "./exposed.ts";
 import { createCallMethod } from "./json-call.ts";
 import { decodeInput, toFailedOutcome, toReturnedOutcome } from "./outcomes.ts";
 import type { SessionCalls } from "./session-calls.ts";
@@ -119,8 +119,7 @@ export function applicationMethods(
         const { machine, query, input } = request;
         const hosted = exposed.findMachine(machine, admitted);
         exposed.checkName(hosted, query, admitted, "query");
-        const user = nameUser(admitted);
-        const encoded = hosted.queries.runEncoded(query, decodeInput(query, input), user, limits);
+        const encoded = exposed.query(hosted, query, decodeInput(query, input), admitted, limits);
         return { outcome: await toOutcome(encoded) };
       }),
     }),

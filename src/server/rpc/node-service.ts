@@ -36,6 +36,7 @@ import type { ReadySequence, Serving } from "../requests/serving.ts";
 import { type Answer, failed, ok, refusedBy } from "../shared/answer.ts";
 import { logMessage, storeMessage } from "../shared/log-status.ts";
 import { claimMethods, claimRequests } from "./claim-service.ts";
+import { concealExceptions } from "./concealed-status.ts";
 import { checkCertificate } from "./diagnosis.ts";
 import { leaseMethods, leaseRequests } from "./lease-service.ts";
 import { strictly } from "./request.ts";
@@ -80,7 +81,11 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly RuledUna
       rule: ANY_USER,
       request: nodeRequests.Status,
       response: StatusResponse,
-      answer: async () => ok(buildStatus(serving, info)),
+      answer: async (_, { user }) => {
+        const status = buildStatus(serving, info);
+        if (user.rights.admin || status.log === undefined) return ok(status);
+        return ok({ ...status, log: concealExceptions(status.log) });
+      },
     }),
     unary(serving, {
       path: `${SERVICE}/InitSeq`,

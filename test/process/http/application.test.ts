@@ -22,9 +22,15 @@ const counter = defineMachine({
     },
     decline: (_, size: number, tx) =>
       tx.refuse("é".repeat(size), { code: "closed", data: [1n, "x".repeat(size)] }),
+    crash: ({ totals }) => {
+      throw new Error(`the total is ${totals.get("all")}`);
+    },
     concealed: ({ totals }) => void totals.set("all", -1),
   },
-  queries: { total: ({ totals }) => totals.get("all") ?? 0 },
+  queries: {
+    total: ({ totals }) => totals.get("all") ?? 0,
+    page: ({ totals }) => totals.page({ token: `the total is ${totals.get("all")}` }),
+  },
 });
 
 const writer = createToken();
@@ -167,10 +173,21 @@ describe.skipIf(isMissing("curl"))("curl", () => {
       expect(JSON.stringify(document)).not.toContain("concealed");
       return Object.keys(document.paths).flatMap((path) => path.split("/machines/")[1] ?? []);
     };
-    expect(await list(writer.token)).toEqual(["counter/add", "counter/decline", "counter/total"]);
+    expect(await list(writer.token)).toEqual(
+      ["add", "crash", "decline", "page", "total"].map((name) => `counter/${name}`),
+    );
     expect(await list(reader.token)).toEqual(["counter/total"]);
     expect(await list(createToken().token)).toEqual([]);
   });
+});
+
+test.skipIf(isMissing("curl")).each([
+  ["crash", "TSO_COMMAND_FAILED"],
+  ["page", "TSO_INVALID_ARGUMENT"],
+])("the failure of %s shows no stored value over gRPC or HTTP", async (name, code) => {
+  const message = expect.not.stringContaining("the total is");
+  expect(await grpc({ name })).toMatchObject({ code, details: message });
+  expect((await post(name, ""))[1]).toMatchObject({ code, detail: message });
 });
 
 describe("tsoracle call", () => {
@@ -227,7 +244,7 @@ async function startCluster() {
       logger: silentLogger,
       machines: { counter },
       electionTimeoutMs: 5_000, // a leader without a majority must still accept the last calls
-      expose: { counter: ["add", "decline", "total"] },
+      expose: { counter: ["add", "crash", "decline", "page", "total"] },
       access: {
         writer: { tokens: [writer.hash], call: { counter: true } },
         reader: { tokens: [reader.hash], call: { counter: ["total"] } },

@@ -1,0 +1,62 @@
+/**
+ * Decides what a remote caller learns about an exception of a command or a query. Such code reads
+ * the rows of all users, so any message that arises in it may quote them, even one of the library.
+ */
+import { OracleError } from "../../base/errors.ts";
+import { VALUE_BYTES_MAX } from "../../machine/encoding/limits.ts";
+
+/** The name of the command or query in which each error arose. */
+const origins = new WeakMap<OracleError, string>();
+
+const PREFIX = /^(\S+ was rolled back|query \S+ failed): /;
+const UNIQUE_VIOLATION = /^(unique index [\w$]+ of table [\w$]+) already has /;
+const UNEXPLAINED = "the reason is in the log of the node that ran it";
+
+/**
+ * The reasons that a remote caller may learn. A stored failure has only a code and a message, and a
+ * leader of another release may have written it, so they are recognised by their wording. A group
+ * may capture only a name or a limit.
+ */
+const REASONS: readonly (readonly [pattern: RegExp, reason: string])[] = [
+  [/^it was stopped after running for (\d+) ms/, "it was stopped after running for $1 ms"],
+  [/^the token .* is damaged, or /s, "the page token is damaged, or belongs to another range"],
+  [/^a bound of /, "a bound of a range has another type than the stored values"],
+  [/^a key of table /, "a key or an indexed field has an unsupported type or length"],
+  [/^(index [\w$]+ of table [\w$]+ (?:is not built yet|cannot be built))/, "$1"],
+  [/^(table [\w$]+ of machine [\w-]+) /, "$1 is not migrated to this node's version yet"],
+  [/^[^:]* bytes when encoded, /, `a row or the result is larger than ${VALUE_BYTES_MAX} bytes`],
+  [/^it would grow the state /, "it would grow the state beyond maxStateBytes"],
+  [/^its \d+ writes need /, "its writes need too much memory"],
+  [/^sequence ".*" was refused: /s, "a sequence has refused to allocate a number"],
+];
+
+/** Records that `error` arose while the command or query `name` was running, and returns it. */
+export function markRaisedIn(name: string, error: OracleError): OracleError {
+  origins.set(error, name);
+  return error;
+}
+
+/**
+ * Returns the error that a remote caller receives. It has the same code. It is `error` itself for
+ * the application's own refusal, and for an error that arose outside of commands and queries.
+ */
+export function conceal(error: OracleError): OracleError {
+  const { code, detail, refusal } = error;
+  const name = origins.get(error);
+  if (name === undefined && code !== "TSO_COMMAND_FAILED") return error;
+  if (code !== "TSO_COMMAND_REFUSED") {
+    return new OracleError(code, `${name ?? "the call"} failed: ${findReason(detail)}`);
+  }
+  const index = UNIQUE_VIOLATION.exec(detail)?.[1];
+  if (index === undefined) return error;
+  return new OracleError(code, `${index} already has a row with these values`, { refusal });
+}
+
+function findReason(detail: string): string {
+  const message = detail.replace(PREFIX, "");
+  for (const [pattern, reason] of REASONS) {
+    const found = pattern.exec(message);
+    if (found !== null) return reason.replace("$1", () => found[1] ?? "");
+  }
+  return UNEXPLAINED;
+}

@@ -9,6 +9,7 @@ import { handleSignalsUntilExit } from "./io/signals.ts";
 import { printError, tolerateClosedPipes } from "./io/standard-streams.ts";
 import { suggestEquivalent } from "./migrate/rust-commands.ts";
 import { addDirectoryAlias, serviceHint, suggestion, unknownVariables } from "./options/config.ts";
+import { warnOfRepeats } from "./options/repeats.ts";
 
 const HELP = `
 Most options can also be set with an environment variable (TSORACLE_STATE_DIR
@@ -37,8 +38,10 @@ export async function runCommand(
   report: (line: string) => void,
 ): Promise<number> {
   const program = await createProgram(selectCommands(args));
+  const warn = (message: string): void => report(`warning: ${message}`);
+  for (const each of withSubcommands(program)) warnOfRepeats(each, warn);
   try {
-    for (const each of await checkVariables(program)) report(`warning: ${each}`);
+    for (const each of await checkVariables(program)) warn(each);
     const equivalent = suggestEquivalent(args);
     if (equivalent !== undefined) throw usageError(equivalent);
     checkCommand(args[0]);

@@ -1,5 +1,7 @@
 /** The `archive` commands, and the options with which other commands read an archive. */
+
 import { type Command, InvalidArgumentError, Option } from "commander";
+import { collect } from "../options/repeats.ts";
 import { parseDurationBetween } from "../options/values.ts";
 import type { VerifyFlags } from "./verify.ts";
 
@@ -57,9 +59,7 @@ export function addArchive(program: Command): void {
 
 /** Creates the option `--archive` of a command that takes the archives of several members. */
 export function createArchivesOption(description: string): Option {
-  return new Option("--archive <dir>", description).argParser(
-    (root, earlier: readonly string[] = []) => [...earlier, root],
-  );
+  return new Option("--archive <dir>", description).argParser(collect);
 }
 
 /** Parses the option `--archive` of a command that reads only one. */

@@ -8,6 +8,7 @@ import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { counted, HOUR_MS } from "../../format.ts";
 import { type CommandItem, type Cursor, formatCursor } from "../../machine/feed.ts";
+import { formatValue } from "../../machine/json/format.ts";
 import type { Position } from "../../machine/tables/keys.ts";
 import { decodeWrites } from "../../machine/tables/writes.ts";
 import { ArchiveHistory, type Losses, listMachines, reportLoss } from "../archive/history.ts";
@@ -28,10 +29,10 @@ export interface ChangesFlags {
   readonly archive: string;
   readonly since?: string;
   readonly until?: string;
-  readonly command?: string;
-  readonly user?: string;
-  readonly table?: string;
-  readonly key?: string;
+  readonly command?: readonly string[];
+  readonly user?: readonly string[];
+  readonly table?: readonly string[];
+  readonly key?: readonly string[];
   readonly json?: boolean;
   readonly csv?: boolean;
 }
@@ -50,8 +51,8 @@ export async function listChanges(only: string | undefined, flags: ChangesFlags)
   const { archive: root } = flags;
   const since = parsePointFlag("--since", flags.since);
   const until = parsePointFlag("--until", flags.until);
-  if (flags.key !== undefined && flags.table === undefined) {
-    throw usageError("--key requires --table NAME");
+  if (flags.key !== undefined && new Set(flags.table).size !== 1) {
+    throw usageError("--key requires exactly one --table NAME");
   }
   if (since?.type === "time" && until?.type === "time" && since.ms > until.ms) {
     throw usageError(`--since ${flags.since} is later than --until ${flags.until}`);
@@ -83,7 +84,8 @@ class Listing implements Losses {
   constructor(flags: ChangesFlags, contents: Contents) {
     this.#flags = flags;
     this.#contents = contents;
-    this.#isKey = flags.key === undefined ? undefined : createKeyMatcher([flags.key]);
+    const matchers = flags.key?.map((word) => createKeyMatcher([word]));
+    this.#isKey = matchers && ((key) => matchers.some((isMatch) => isMatch(key)));
   }
 
   async print(machines: readonly string[], from?: Point, to?: Point): Promise<void> {
@@ -167,7 +169,7 @@ class Listing implements Losses {
         const versions = this.#match(event.item);
         const listed = versions && { machine, event, versions: this.#isKey && versions };
         if (since !== undefined && isBefore(event.item, since)) {
-          held = listed?.versions === undefined ? keepLastVersion(held) : [listed];
+          held = keepLastVersions(listed?.versions === undefined ? held : [...held, listed]);
           continue;
         }
         yield* held.splice(0);
@@ -179,15 +181,16 @@ class Listing implements Losses {
 
   /** Returns undefined unless the command passes the filters, and otherwise its writes of `--key`. */
   #match({ command, user, writes }: CommandItem): readonly Version[] | undefined {
-    const { command: wanted = command, user: wantedUser = user, table } = this.#flags;
+    const { command: commands, user: users, table: tables } = this.#flags;
     this.#names.command.add(command);
     if (user !== undefined) this.#names.user.add(user);
-    if (command !== wanted || user !== wantedUser) return undefined;
-    if (table === undefined) return [];
+    if (commands !== undefined && !commands.includes(command)) return undefined;
+    if (users !== undefined && (user === undefined || !users.includes(user))) return undefined;
+    if (tables === undefined) return [];
     const versions: Version[] = [];
     for (const write of decodeWrites(writes)) {
       this.#names.table.add(write.table);
-      if (write.table !== table) continue;
+      if (!tables.includes(write.table)) continue;
       if (this.#isKey === undefined) return [];
       if (this.#isKey(write.key)) versions.push([write.key, write.row]);
     }
@@ -196,7 +199,7 @@ class Listing implements Losses {
 
   /** Returns the rows of `--key` in a base, or undefined if there is nothing to show. */
   async #readVersions(machine: string, base: Base): Promise<readonly Version[] | undefined> {
-    const { archive: root, table, command, user } = this.#flags;
+    const { archive: root, table: [table] = [], command, user } = this.#flags;
     if (this.#isKey === undefined || table === undefined) return undefined;
     if (command !== undefined || user !== undefined) return undefined;
     try {
@@ -234,20 +237,33 @@ class Listing implements Losses {
   #explainEmptyList(): void {
     this.#note("no command in the archive matches");
     for (const filter of ["command", "user", "table"] as const) {
-      const wanted = this.#flags[filter];
       const names = [...this.#names[filter]].sort();
-      if (wanted === undefined || names.length === 0 || names.includes(wanted)) continue;
+      const unknown = this.#flags[filter]?.filter((wanted) => !names.includes(wanted)) ?? [];
+      if (unknown.length === 0 || names.length === 0) continue;
       this.#note(
-        `the searched changes have no ${filter} ${JSON.stringify(wanted)}. Their stored ${filter} names are: ${names.join(", ")}`,
+        `the searched changes have no ${filter} ${unknown.map((each) => JSON.stringify(each)).join(" or ")}. Their stored ${filter} names are: ${names.join(", ")}`,
       );
     }
   }
 }
 
-/** The history of a row begins with its version at `--since`, and what may have changed that. */
-function keepLastVersion(held: readonly Listed[]): Listed[] {
-  const last = held.findLastIndex(({ versions }) => versions !== undefined);
-  return last < 0 ? [] : held.slice(last);
+/** The history of each row begins with its version at `--since`, and what may have changed that. */
+function keepLastVersions(held: readonly Listed[]): Listed[] {
+  const kept: Listed[] = [];
+  const seen = new Set<string>();
+  for (const each of held.toReversed()) {
+    if (each.versions === undefined) {
+      kept.unshift(each);
+      continue;
+    }
+    const versions = each.versions.filter(([key]) => !seen.has(formatValue(key)));
+    if (versions.length > 0 || seen.size === 0) kept.unshift({ ...each, versions });
+    // A base has all rows, so it replaces every earlier version.
+    if (each.event.type === "base") break;
+    for (const [key] of versions) seen.add(formatValue(key));
+  }
+  const first = kept.findIndex(({ versions }) => versions !== undefined);
+  return first < 0 ? [] : kept.slice(first);
 }
 
 function isAt(bound: Bound | undefined, cursor: Cursor): boolean {

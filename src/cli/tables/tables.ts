@@ -12,6 +12,7 @@ import { print } from "../io/print.ts";
 import { stderrReporter } from "../io/progress.ts";
 import { refuseFlags } from "../options/location.ts";
 import { addMachinesOption } from "../options/machines.ts";
+import { collect } from "../options/repeats.ts";
 import { addConnectionOptions } from "../remote/connection.ts";
 import type { ChangesFlags } from "./changes.ts";
 import { addCorrect } from "./correct.ts";
@@ -25,6 +26,8 @@ application at --endpoints. An archive of node.archive needs --backup too. Like
 application, and needs the right \`admin\`.`;
 
 const CHANGES_HELP = `
+Repeat --command, --user, --table or --key to match any of several values.
+
 Examples:
   tsoracle tables changes --archive archive --since 2027-01-31T09:00:00Z
   tsoracle tables changes --archive archive ledger --command cleanUp --json
@@ -86,7 +89,7 @@ export function addTables(program: Command): void {
     .option(
       "--prefix <value>",
       "only rows with this value in the index's first field; repeat it for the next fields",
-      (value: string, earlier: readonly string[] = []) => [...earlier, value],
+      collect,
     )
     .addHelpText("after", EXPORT_HELP)
     .action(exportTable);
@@ -99,10 +102,14 @@ export function addTables(program: Command): void {
     .requiredOption("--archive <dir>", "directory of the archive", parseSingleArchive)
     .option("--since <point>", "begin at a time with its zone, or at the change with this cursor")
     .addOption(createUntilOption())
-    .option("--command <name>", "only calls of this command")
-    .option("--user <name>", "only calls of this authenticated user")
-    .option("--table <name>", "only commands that changed this table")
-    .option("--key <key>", "show each version of this row of --table; write a tuple as acme,42")
+    .option("--command <name>", "only calls of this command", collect)
+    .option("--user <name>", "only calls of this authenticated user", collect)
+    .option("--table <name>", "only commands that changed this table", collect)
+    .option(
+      "--key <key>",
+      "show each version of this row of --table; write a tuple as acme,42",
+      collect,
+    )
     .option("--json", "print JSON Lines")
     .addOption(new Option("--csv", "print CSV for a spreadsheet").conflicts("json"))
     .addHelpText("after", CHANGES_HELP)

@@ -149,6 +149,20 @@ test("a mistake is found, inspected and left out of a restore, which repeats no 
   expect((await verify()).code).toBe(0);
 });
 
+test("a repeated filter matches any of its values", async () => {
+  await recordIncident();
+  expect(await listKinds("--command=cleanUp", "--command=note")).toBe("note cleanUp note");
+  const tables = ["--table=notes", "--table=receipts"];
+  expect(await listKinds(...tables)).toBe(await listKinds());
+  expectUsageError(await read("changes", ...tables, "--key=a"), ["--key", "--table"]);
+  const [last] = (await listChanges("--command=sell")).slice(-1);
+  const keys = ["shop", "--table=receipts", "--key=b", "--key=c", "--since", last.cursor];
+  expect((await listChanges(...keys)).map(({ rows }) => rows)).toMatchObject([
+    [{ key: "b", deleted: true }],
+    [{ key: "c" }],
+  ]);
+});
+
 test("a filter with an unknown name lists the names that the archive has", async () => {
   await recordIncident();
   const explain = async (...filters: string[]) =>

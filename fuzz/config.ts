@@ -9,8 +9,8 @@ import { applyConfigFile } from "../src/cli/options/config.ts";
 import { readNodeList } from "../src/cli/options/node-addresses.ts";
 import {
   parseAddress,
+  parseDate,
   parseDuration,
-  parseTime,
   parseU64,
   parseWait,
   parseWhole,
@@ -94,7 +94,7 @@ await main({
       parseAddress,
       parseDuration,
       parseWait,
-      parseTime,
+      parseDate,
       parseU64,
       parseWhole(0, 10),
       parseWhole(1, Number.MAX_SAFE_INTEGER),

@@ -4,6 +4,7 @@
  */
 import { decodeUtf8Strict } from "../base/encoding/bytes.ts";
 import { U64_MAX } from "../base/encoding/u64.ts";
+import { parseTime } from "../base/time.ts";
 import { DEFAULT_LIMITS, LIMIT_RANGES } from "../oracle/rules/limits.ts";
 import { invalid, quote } from "./problem.ts";
 
@@ -23,7 +24,6 @@ export type Values<F extends Fields> = {
 
 export const U64_DIGITS = 20;
 const DECIMAL = /^(0|[1-9][0-9]*)$/;
-const DATE_TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/i;
 
 export function integer(
   description: string,
@@ -96,16 +96,14 @@ export function time(description: string): Field<string | number> {
     expected:
       'a number of ms since 1970, or a valid time with a zone such as "2026-01-31T12:00:00Z"',
     accepts: (value): value is string | number =>
-      isCount(value) || (typeof value === "string" && parseTime(value) >= 0),
+      isCount(value) || (typeof value === "string" && toUnixMs(value) >= 0),
   };
 }
 
-/** Converts an RFC 3339 time to ms since 1970. Returns NaN if it is invalid. */
-export function parseTime(value: string): number {
-  if (!DATE_TIME.test(value)) return Number.NaN;
-  // Date.parse reads 30 February as a day in March, and rejects leap seconds.
-  if (new Date(value.slice(0, 10)).getUTCDate() !== Number(value.slice(8, 10))) return Number.NaN;
-  return Date.parse(value.toUpperCase().replace(":59:60", ":59:59"));
+/** Converts a time with a zone to ms since 1970. Returns NaN if it is invalid. */
+export function toUnixMs(value: string): number {
+  const parsed = parseTime(value);
+  return parsed.status === "instant" ? parsed.ms : Number.NaN;
 }
 
 export function optional<T>(field: Field<T>): Field<T | undefined> {

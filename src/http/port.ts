@@ -1,4 +1,5 @@
 /** The port of the HTTP API: its connections and their limits, and requests and responses. */
+
 import {
   createServer,
   type IncomingMessage,
@@ -10,6 +11,7 @@ import {
 import { createServer as createHttpsServer, Server as HttpsServer } from "node:https";
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
+import { stringifyJson } from "../base/encoding/json-numbers.ts";
 import type { Logger } from "../base/logger.ts";
 import type { Caller, UnaryMethod } from "../grpc/core/service.ts";
 import { readRemote } from "../grpc/remote.ts";
@@ -238,7 +240,7 @@ export class HttpPort {
     if (this.#onDrained !== undefined && connection.latest === response.req) {
       response.shouldKeepAlive = false;
     }
-    const body = answer === undefined ? "" : `${JSON.stringify(answer)}\n`;
+    const body = answer === undefined ? "" : `${stringifyJson(answer)}\n`;
     const successStatus = answer === undefined ? 204 : 200;
     const status = answer instanceof Problem ? answer.status : successStatus;
     this.#count(status);
@@ -260,7 +262,7 @@ export class HttpPort {
     const problem = explainClientError(code);
     if (problem !== undefined && socket.writable && !isAmbiguous) {
       this.#count(problem.status);
-      const body = `${JSON.stringify(problem)}\n`;
+      const body = `${stringifyJson(problem)}\n`;
       const headers = Object.entries({ ...createHeaders(problem, body), connection: "close" });
       const lines = headers.map(([name, value]) => `${name}: ${value}\r\n`).join("");
       socket.write(

@@ -17,10 +17,10 @@ import {
   integer,
   limitedName,
   optional,
-  parseTime,
   readBody,
   text,
   time,
+  toUnixMs,
   U64_DIGITS,
   u64,
   type Values,
@@ -134,7 +134,7 @@ export const ROUTES: readonly Route[] = [
       const sinceMs =
         since === undefined
           ? undefined
-          : BigInt(typeof since === "string" ? parseTime(since) : since);
+          : BigInt(typeof since === "string" ? toUnixMs(since) : since);
       if (first !== undefined) {
         // An administrator may create the sequence, but a denied request must change nothing.
         oracle.checkTaking(key);

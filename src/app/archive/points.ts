@@ -3,6 +3,7 @@
  */
 import { inspect, isDeepStrictEqual, types } from "node:util";
 import { invalidOption, OracleError } from "../../base/errors.ts";
+import { parseTime } from "../../base/time.ts";
 import type { Disk } from "../../disk/disk.ts";
 import { isoTime } from "../../format.ts";
 import { type Cursor, formatCursor, parseCursor } from "../../machine/feed.ts";
@@ -32,8 +33,6 @@ export interface Located extends ArchivedChange {
   readonly machine: BaseMachine;
 }
 
-const TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?) ?(Z|[+-]\d\d(?::?\d\d)?)$/i;
-
 /**
  * Parses a cursor or a time.
  * @param name the option or flag, for the error
@@ -42,21 +41,15 @@ const TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?) ?(Z|[+-]
 export function parsePoint(name: string, given: unknown): Point {
   const cursor = parseCursor(given);
   if (cursor !== undefined) return { type: "cursor", cursor };
-  const ms = types.isDate(given) ? given.getTime() : parseTime(given);
-  if (!Number.isNaN(ms)) return { type: "time", ms };
+  if (types.isDate(given) && !Number.isNaN(given.getTime())) {
+    return { type: "time", ms: given.getTime() };
+  }
+  const time = typeof given === "string" ? parseTime(given) : undefined;
+  if (time?.status === "instant") return { type: "time", ms: time.ms };
+  const reason = time === undefined ? "" : ` (${time.problem})`;
   throw invalidOption(
-    `${name} is ${inspect(given).slice(0, 200)}, but must be the cursor of a change, or a time with its zone, such as 2026-12-28T14:05:00+01:00 or 2026-12-28T13:05:00Z`,
+    `${name} is ${inspect(given).slice(0, 200)}${reason}, but must be the cursor of a change, or a time with its zone, such as 2026-12-28T14:05:00+01:00 or 2026-12-28T13:05:00Z`,
   );
-}
-
-function parseTime(given: unknown): number {
-  const [, date, time, zone] = (typeof given === "string" && TIME.exec(given)) || [];
-  if (date === undefined || zone === undefined) return Number.NaN;
-  // `Date.parse` takes 30 February for a day in March.
-  const day = Date.parse(date);
-  if (Number.isNaN(day) || !isoTime(day).startsWith(date)) return Number.NaN;
-  const offset = zone.length === 3 ? `${zone}:00` : zone.toUpperCase();
-  return Date.parse(`${date}T${time}${offset}`);
 }
 
 /**

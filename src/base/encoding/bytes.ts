@@ -84,3 +84,8 @@ export function kindOf(value: unknown): string {
 function tagOf(value: unknown): string {
   return Object.prototype.toString.call(value).slice("[object ".length, -1);
 }
+
+/** Removes the mark that Windows programs write at the start of a text. */
+export function removeByteOrderMark(text: string): string {
+  return text.startsWith("\ufeff") ? text.slice(1) : text;
+}

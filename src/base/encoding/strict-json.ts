@@ -2,6 +2,7 @@
  * Reads JSON from an untrusted source. `JSON.parse` is not enough: it has no limit on depth, keeps
  * only the last of two equal names, and its errors quote the text, which may contain a secret.
  */
+import { removeByteOrderMark } from "./bytes.ts";
 
 export interface JsonRules {
   /** How many arrays and objects may enclose a value. */
@@ -19,8 +20,12 @@ export interface JsonRules {
 const SPACE = /[ \t\r\n]*/y;
 const SCALAR = /"[^"\\\n]*(?:\\.[^"\\\n]*)*"|true|false|null|-?\d[\d.eE+-]*/sy;
 
-/** Objects in the result have no prototype. @throws what `rules.createError` returns */
-export function readStrictJson(text: string, rules: JsonRules): unknown {
+/**
+ * Ignores a byte order mark. Objects in the result have no prototype.
+ * @throws what `rules.createError` returns
+ */
+export function readStrictJson(given: string, rules: JsonRules): unknown {
+  const text = removeByteOrderMark(given);
   let at = 0;
 
   function fail(problem: string, place = at): never {

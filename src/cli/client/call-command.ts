@@ -1,9 +1,10 @@
 /** The command that calls an exposed command or query of an application. */
 import type { Command } from "commander";
-import { decodeUtf8Strict } from "../../base/encoding/bytes.ts";
+import { removeByteOrderMark } from "../../base/encoding/bytes.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { JSON_BYTES_MAX, parseValue } from "../../machine/json/parse.ts";
+import { decodeText } from "../../recovery/lists/text-encoding.ts";
 import { printOnce } from "../io/print.ts";
 import { addConnectionOptions, type ConnectionFlags, errorOfCall } from "../remote/connection.ts";
 
@@ -39,15 +40,19 @@ export function addCall(program: Command): void {
 
 /** Returns the text once it is known to be valid, so that a mistake needs no server. */
 async function readJson(argument: string): Promise<string> {
-  let text: string | undefined = argument;
+  // Node replaces the invalid bytes of an argument, which would merge distinct keys.
+  if (argument.includes("\ufffd")) throw usageError("the input is not valid UTF-8");
+  // A node of release 0.3.0 would refuse the mark.
+  let text = removeByteOrderMark(argument);
   if (argument === "-") {
     const { readInput } = await import("../io/input-files.ts");
-    text = decodeUtf8Strict(await readInput("-", JSON_BYTES_MAX));
+    text = decodeText("the input", await readInput("-", JSON_BYTES_MAX));
   }
-  // Node replaces the invalid bytes of an argument, which would merge distinct keys.
-  if (text === undefined || argument.includes("\ufffd")) {
-    throw usageError("the input is not valid UTF-8");
+  try {
+    parseValue("the input", text);
+  } catch (error) {
+    const isWord = /^[a-z][\w.@/-]*$/i.test(text);
+    throw isWord ? usageError(`${messageOf(error)}. A string needs quotes: '"${text}"'`) : error;
   }
-  parseValue("the input", text);
   return text;
 }

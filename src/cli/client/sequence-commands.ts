@@ -22,7 +22,7 @@ import { type LocationFlags, refuseFlags, resolveExistingLocation } from "../opt
 import { addMachinesOption, loadMachines, type MachinesFlags } from "../options/machines.ts";
 import { addPostgresOptions } from "../options/postgres-options.ts";
 import { createValuesOption } from "../options/restore-options.ts";
-import { generateValues, parseTime, parseU64, parseWhole } from "../options/values.ts";
+import { generateValues, parseDate, parseU64, parseWhole } from "../options/values.ts";
 import { addConnectionOptions, type ConnectionFlags, withClient } from "../remote/connection.ts";
 import { checkListedKeys, checkNames } from "../remote/garbled-names.ts";
 import { withLeader } from "../remote/leader-calls.ts";
@@ -70,7 +70,7 @@ export function addSequences(program: Command): void {
       new Option(
         "--since <time>",
         "a time before the claim was first used, such as when the order was created (2026-12-24T12:00Z); needed if the server expires claims (--claim-retention)",
-      ).argParser(parseTime),
+      ).argParser(parseDate),
     )
     .addOption(
       new Option("--first <n>", "first value, if the sequence does not exist yet").argParser(

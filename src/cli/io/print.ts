@@ -1,6 +1,8 @@
 /** Prints command output to stdout, either as plain values, one per line, or as JSON. */
+
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
+import { stringifyJson } from "../../base/encoding/json-numbers.ts";
 import { bigintsAsText } from "../../client/timestamps.ts";
 import { isErrno } from "../../disk/disk.ts";
 
@@ -79,7 +81,7 @@ export async function printList<T>(
     let separator = "";
     for await (const page of pages) {
       if (page.length === 0) continue;
-      yield `${separator}${page.map((item) => JSON.stringify(item, bigintsAsText)).join(",")}`;
+      yield `${separator}${page.map((item) => stringifyJson(item, bigintsAsText)).join(",")}`;
       separator = ",";
     }
     yield "]}\n";
@@ -94,7 +96,7 @@ interface PrintFlags {
 }
 
 export function formatJson(value: object): string {
-  return JSON.stringify(value, bigintsAsText);
+  return stringifyJson(value, bigintsAsText);
 }
 
 type Texts = Iterable<string | Uint8Array> | AsyncIterable<string>;

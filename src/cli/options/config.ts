@@ -7,6 +7,7 @@ import { readFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { closest, distance } from "fastest-levenshtein";
+import { isImprecise } from "../../base/encoding/json-numbers.ts";
 import { messageOf } from "../../base/errors.ts";
 import { ExitError, usageError } from "../../base/exit-codes.ts";
 import { decodeText } from "../../recovery/lists/text-encoding.ts";
@@ -202,6 +203,11 @@ function readValue(path: string, key: string, known: Option, value: unknown): un
   if (typeof value !== "string" && typeof value !== "number") {
     throw usageError(
       `${path}: "${key}" is ${JSON.stringify(value)}, but must be a string or a number, as for --${key}`,
+    );
+  }
+  if (typeof value === "number" && isImprecise(value)) {
+    throw usageError(
+      `${path}: "${key}" is beyond 2^53-1, and would be rounded: write it as a string`,
     );
   }
   const text = String(value);

@@ -4,6 +4,8 @@
  */
 import { InvalidArgumentError } from "commander";
 import { U64_MAX } from "../../base/encoding/u64.ts";
+import { parseTime } from "../../base/time.ts";
+import { DATE_MS_MAX } from "../../format.ts";
 
 const MS_NS = 1_000_000n;
 const SECOND_NS = 1_000n * MS_NS;
@@ -89,12 +91,16 @@ export function parseU64(text: string): bigint {
   return value;
 }
 
-/** Parses an ISO 8601 date, or milliseconds since 1970. */
-export function parseTime(text: string): Date {
-  const time = new Date(/^\d{5,16}$/.test(text) ? Number(text) : text);
-  if (text.trim() !== "" && !Number.isNaN(time.getTime())) return time;
+/** Parses a time, or milliseconds since 1970. A time without a zone is local, and a date is in UTC. */
+export function parseDate(text: string): Date {
+  if (/^\d{5,16}$/.test(text) && Number(text) <= DATE_MS_MAX) return new Date(Number(text));
+  const time = parseTime(text);
+  if (time.status === "instant" || time.status === "date") return new Date(time.ms);
+  // Without its Z, an ISO 8601 time is local.
+  const local = time.status === "local" && new Date(new Date(time.ms).toISOString().slice(0, -1));
+  if (local && !Number.isNaN(local.getTime())) return local;
   throw new InvalidArgumentError(
-    `"${text}" is not a time: use ISO 8601, such as 2026-12-24T12:00Z, or milliseconds since 1970.`,
+    `"${text}" is not a time, because ${time.problem}: use ISO 8601, such as 2026-12-24T12:00Z, or milliseconds since 1970.`,
   );
 }
 

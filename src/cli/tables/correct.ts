@@ -1,5 +1,6 @@
 /** `tsoracle tables correct`, which sets or deletes a few rows of a running application. */
 import type { Command } from "commander";
+import { stringifyJson } from "../../base/encoding/json-numbers.ts";
 import { counted } from "../../format.ts";
 import { escapeControls, print } from "../io/print.ts";
 import { addConnectionOptions, type ConnectionFlags } from "../remote/connection.ts";
@@ -64,9 +65,9 @@ async function correct(machine: string, file: string, flags: CorrectFlags): Prom
 }
 
 function formatDifference({ table, key, before, after }: Difference): readonly string[] {
-  return [
-    `${table} ${JSON.stringify(key)}`,
-    `- ${JSON.stringify(before) ?? "(no row)"}`,
-    `+ ${JSON.stringify(after) ?? "(no row)"}`,
-  ];
+  return [`${table} ${stringifyJson(key)}`, `- ${formatRow(before)}`, `+ ${formatRow(after)}`];
+}
+
+function formatRow(row: unknown): string {
+  return row === undefined ? "(no row)" : stringifyJson(row);
 }

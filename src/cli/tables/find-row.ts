@@ -1,5 +1,6 @@
 /** Finds a row by a key from the command line, where strings and numbers look the same. */
 
+import { isImprecise } from "../../base/encoding/json-numbers.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { formatValue } from "../../machine/json/format.ts";
 import type { Position } from "../../machine/tables/keys.ts";
@@ -51,6 +52,8 @@ function splitTuple(word: string): readonly string[] {
 }
 
 function isSpelled(part: Position, word: string | undefined): boolean {
-  if (word === String(part) || word === formatValue(part)) return true;
-  return word === (typeof part === "string" ? `'${part}'` : `${part}n`);
+  // `String` pads a large number with zeros, which gives the digits of another integer.
+  const text = String(typeof part === "number" && isImprecise(part) ? BigInt(part) : part);
+  if (word === text || word === formatValue(part)) return true;
+  return word === (typeof part === "string" ? `'${part}'` : `${text}n`);
 }

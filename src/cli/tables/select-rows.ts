@@ -1,7 +1,9 @@
 /** Selects rows through an index, by values from the command line, which are always text. */
 import { types } from "node:util";
+import { formatNumber } from "../../base/encoding/json-numbers.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { invariant } from "../../base/invariant.ts";
+import { parseTime } from "../../base/time.ts";
 import { counted } from "../../format.ts";
 import { type MachineState, openRows } from "../../machine/state.ts";
 import { findProblem, type IndexSpec, listSpecs } from "../../machine/tables/catalog.ts";
@@ -17,9 +19,6 @@ export interface IndexQuery {
   /** The values of the index's first fields. */
   readonly prefix: readonly string[];
 }
-
-/** A day alone would select only the rows of its midnight, and a local time depends on the host. */
-const INSTANT = /T.*(Z|[-+]\d\d:\d\d)$/;
 
 /** @throws ExitError if the index is unusable, or no row is selected. */
 export function selectRows(state: MachineState, query: IndexQuery, reporter: Reporter): Selection {
@@ -87,7 +86,11 @@ function findIndex({ catalog: { indexes } }: MachineState, query: IndexQuery): I
 }
 
 function isValueOf(word: string, value: unknown): boolean {
-  if (types.isDate(value)) return INSTANT.test(word) && Date.parse(word) === value.getTime();
+  if (types.isDate(value)) {
+    // A day alone would select only the rows of its midnight, and a local time depends on the host.
+    const time = parseTime(word);
+    return time.status === "instant" && time.isExact && time.ms === value.getTime();
+  }
   if (typeof value !== "number" && typeof value !== "bigint") return word === String(value);
   // Integers are not rounded, so a long one never selects its neighbour.
   const digits = /^(-?\d+)(\.0+)?$/.exec(word)?.[1];
@@ -96,6 +99,10 @@ function isValueOf(word: string, value: unknown): boolean {
 }
 
 function formatPrefix(values: readonly unknown[]): string {
-  const words = values.map((value) => (types.isDate(value) ? value.toISOString() : String(value)));
-  return words.map((word) => `--prefix ${quoteForShell(word)}`).join(" ");
+  return values.map((value) => `--prefix ${quoteForShell(toWord(value))}`).join(" ");
+}
+
+function toWord(value: unknown): string {
+  if (types.isDate(value)) return value.toISOString();
+  return typeof value === "number" ? formatNumber(value) : String(value);
 }

@@ -1,5 +1,6 @@
 /** Validates the application's rows, and converts the values that database drivers return. */
 import { inspect, types } from "node:util";
+import { parseTime } from "../../base/time.ts";
 import { checkBlock, invalid } from "../arguments.ts";
 import { resolveClaim } from "../sequences/options.ts";
 
@@ -53,8 +54,6 @@ export interface Page<Id extends RowId> {
 
 /** As ms, this is a time in 1973. As seconds, it is in the year 5138. */
 const SECONDS_BEFORE = 1e11;
-const TIMESTAMP =
-  /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?) ?(?:Z|([+-]\d\d):?(\d\d)?)?$/;
 
 /** @throws OracleError TSO_INVALID_ARGUMENT if `rows` is not an array. */
 export function readPage<Id extends RowId>(
@@ -129,9 +128,8 @@ function toMs(value: unknown): number {
   if (/^\d+(\.\d+)?$/.test(text)) {
     return Number(text) < SECONDS_BEFORE ? Number(text) * 1000 : Number(text);
   }
-  // Date.parse alone would read a time without an offset in the time zone of this process.
-  const [, day, time, hours = "+00", minutes = "00"] = TIMESTAMP.exec(text) ?? [];
-  return day === undefined ? Number.NaN : Date.parse(`${day}T${time}${hours}:${minutes}`);
+  const time = parseTime(text);
+  return time.status === "instant" || time.status === "local" ? time.ms : Number.NaN;
 }
 
 /** The message has the names of the row's fields, but not their values, which may be private. */

@@ -1,13 +1,14 @@
 /** Writes values as lossless JSON. `parse.ts` reads it. */
 import { types } from "node:util";
 import { isBytes } from "../../base/encoding/bytes.ts";
+import { stringifyJson } from "../../base/encoding/json-numbers.ts";
 
 /** Returns JSON, with a tag such as `{"$bigint":"1"}` for each value that JSON lacks. */
 export function formatValue(value: unknown): string {
-  return JSON.stringify(tag(value));
+  return stringifyJson(tag(value));
 }
 
-/** Replaces each value that JSON lacks by its tag. */
+/** Replaces each value that JSON lacks by its tag. Write the result with `stringifyJson`. */
 export function tag(value: unknown): unknown {
   if (value === undefined) return { $undefined: true };
   if (typeof value === "bigint") return { $bigint: String(value) };

@@ -1,9 +1,11 @@
 /**
  * The inverse of `format.ts`. It refuses any text that it could not read without a loss or a guess.
  */
+import { isImprecise } from "../../base/encoding/json-numbers.ts";
 import { readStrictJson } from "../../base/encoding/strict-json.ts";
 import { DEPTH_MAX } from "../../base/encoding/unpack.ts";
 import { OracleError } from "../../base/errors.ts";
+import { parseTime } from "../../base/time.ts";
 
 export const JSON_BYTES_MAX = 1024 * 1024;
 /** The highest number of digits that `toExponential` can produce. */
@@ -14,6 +16,8 @@ interface Tag {
   readonly example: string;
   /** Returns `undefined` if the content is malformed. */
   readonly read: (content: unknown) => { readonly value: unknown } | undefined;
+  /** Returns why a text is malformed, where the example does not show that. */
+  readonly explain?: (text: string) => string;
 }
 
 const TAGS = new Map<string, Tag>([
@@ -31,7 +35,7 @@ const TAGS = new Map<string, Tag>([
     "$number",
     textTag('"Infinity"', (text) => (SPECIAL_NUMBERS.includes(text) ? Number(text) : undefined)),
   ],
-  ["$date", textTag('"2027-01-31T09:30:00.000Z", in UTC', readDate)],
+  ["$date", { ...textTag('"2027-01-31T09:30:00.000Z"', readDate), explain: explainDate }],
   ["$bytes", textTag('"AQI=", in padded base64', readBytes)],
 ]);
 
@@ -79,8 +83,10 @@ function readTag(what: string, name: string, content: unknown, fieldCount: numbe
   if (fieldCount > 1) throw malformed(what, `the tag ${name} must be the only field of its object`);
   const read = tag.read(content);
   if (read !== undefined) return read.value;
-  const found = typeof content === "string" ? `, but has ${quote(content)}` : "";
-  throw malformed(what, `the tag ${name} needs a value such as ${tag.example}${found}`);
+  const needed = `the tag ${name} needs a value such as ${tag.example}`;
+  if (typeof content !== "string") throw malformed(what, needed);
+  const reason = tag.explain === undefined ? "" : `: ${tag.explain(content)}`;
+  throw malformed(what, `${needed}, but has ${quote(content)}${reason}`);
 }
 
 function textTag(example: string, convert: (text: string) => unknown): Tag {
@@ -91,14 +97,15 @@ function textTag(example: string, convert: (text: string) => unknown): Tag {
   return { example, read };
 }
 
-/**
- * Reads a time in UTC. `Date` alone would accept local times, and read 30 February as a day in
- * March.
- */
 function readDate(text: string): Date | undefined {
-  const full = text.replace(/(?<=:\d\d)Z$/, ".000Z");
-  const date = new Date(full);
-  return !Number.isNaN(date.getTime()) && date.toISOString() === full ? date : undefined;
+  const time = parseTime(text);
+  return time.status === "instant" && time.isExact ? new Date(time.ms) : undefined;
+}
+
+function explainDate(text: string): string {
+  const time = parseTime(text);
+  if (time.status !== "instant") return time.problem;
+  return "a Date has whole milliseconds and no leap seconds, so round the time, or send it as a string";
 }
 
 /** Reads padded base64. `Buffer` alone would skip whatever is not base64. */
@@ -107,8 +114,15 @@ function readBytes(text: string): Uint8Array | undefined {
   return bytes.toString("base64") === text ? new Uint8Array(bytes) : undefined;
 }
 
-/** Accepts a number only if printing it again can give the same digits. */
+/**
+ * Accepts a number only if printing it again can give the same digits. Beyond 2^53-1, it needs an
+ * exponent. A few such integers do survive, but accepting them would let IDs fail at random.
+ */
 function checkNumber(literal: string, value: number): string | undefined {
+  if (isImprecise(value) && !/e/i.test(literal)) {
+    const digits = /^-?\d{1,20}$/.test(literal) ? literal : "42";
+    return `the number ${shorten(literal)} is beyond 2^53-1, where integers would be rounded. Send it as {"$bigint":"${digits}"} or as a string, or with an exponent if it is approximate`;
+  }
   if (literal === String(value)) return undefined;
   const digits = findDigits(literal);
   if (Number.isFinite(value) && digits.length <= DIGITS_MAX) {

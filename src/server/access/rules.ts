@@ -77,7 +77,7 @@ export function parseAccess(text: string | Uint8Array): AccessRules {
   }
   const decoded = typeof text === "string" ? text : decodeUtf8Strict(text);
   if (decoded === undefined) throw invalidOption("access rules must be encoded in UTF-8");
-  return AccessRules.from(parseJson(decoded.replace(/^\ufeff/, "")));
+  return AccessRules.from(parseJson(decoded));
 }
 
 /** Validated access rules, as `parseAccess` returns them. They are immutable. */

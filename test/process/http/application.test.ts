@@ -42,6 +42,7 @@ const BAD_INPUTS = [
   ["{", "not valid JSON"],
   ['{"a":1,"a":2}', "appears twice"],
   ["9007199254740993", "would be rounded"],
+  ["1790000000000000256", '{"$bigint":"1790000000000000256"}'],
   ["[".repeat(8_000), "nested more than 64"],
   [`${"[".repeat(65)}${"]".repeat(65)}`, "nested more than 64"],
 ] as const;
@@ -133,6 +134,14 @@ describe.skipIf(isMissing("curl"))("curl", () => {
     expect(await post("total", "")).toEqual([200, { result: before + 1 }]);
   });
 
+  test("receives a large double with an exponent, and may send a byte order mark", async () => {
+    const url = `http://${target.server.httpAddress}/v1/machines/counter/add`;
+    const args = ["-s", "-H", `Authorization: Bearer ${writer.token}`, url];
+    const body = '\ufeff{"input":1.79e18}';
+    const { stdout } = await run("curl", [...args, "-d", body], { env: CURL_ENV });
+    expect(stdout).toContain('"input":1.79e+18');
+  });
+
   test("receives the whole refusal", async () => {
     const refusal = { code: "closed", data: [{ $bigint: "1" }, "x".repeat(5_000)] };
     expect(await post("decline", '{"input":5000}')).toMatchObject([
@@ -201,7 +210,8 @@ describe("tsoracle call", () => {
   test.each([
     [["decline", "1"], 3, 'TSO_COMMAND_REFUSED: é {"code":"closed"'],
     [["concealed"], 2, "does not expose"],
-    [["add", "order-17"], 2, "not valid JSON"],
+    [["add", "order-17"], 2, `'"order-17"'`],
+    [["decline", "\ufeff1"], 3, "TSO_COMMAND_REFUSED"],
     [["add", ""], 2, "not valid JSON"],
   ])("%j exits with %i", async (args, code, text) => {
     expect(await cli(args)).toEqual({ code, stdout: "", stderr: expect.stringContaining(text) });

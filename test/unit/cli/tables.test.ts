@@ -194,6 +194,12 @@ property(
   }),
 );
 
+test("a long number does not select the double to which it would be rounded", () => {
+  const rows = createRows([[2 ** 60, 0]]);
+  expect(findRow("t", rows, ["1152921504606846976"])[0]).toBe(2 ** 60);
+  expect(() => findRow("t", rows, ["1152921504606847000"])).toThrow("1.152921504606847e+18");
+});
+
 test("keys are found as people type them", () => {
   const keys = ["007", "8", -1.5, 2n ** 53n, ["acme", 42n], ["b", 1], ["b", "1"]];
   const rows = createRows(keys.map((key) => [key, 0]));

@@ -32,19 +32,34 @@ property(
 );
 
 property(
-  "an integer is either refused or comes back with its digits",
-  fc.property(fc.bigInt(2n ** 52n, 2n ** 55n), (integer) => {
-    const rounded = Number(integer);
-    const isKept = BigInt(rounded) === integer || `${rounded}` === `${integer}`;
-    if (isKept) expect(parse(`${integer}`)).toBe(rounded);
-    else expect(() => parse(`${integer}`)).toThrow("would be rounded");
+  "an integer comes back with its digits, or is refused with a form that does",
+  fc.property(fc.bigInt(-(2n ** 63n), 2n ** 63n), fc.bigInt(0n, 12n), (bits, shift) => {
+    const integer = bits >> shift;
+    // The last two are a double's exact digits, and those that JavaScript prints for it.
+    for (const text of [`${integer}`, `${BigInt(Number(integer))}`, `${Number(integer)}`]) {
+      const isSafe = Number.isSafeInteger(Number(text));
+      const accepted = isSafe ? text : `{"$bigint":"${text}"}`;
+      if (!isSafe) expect(() => parse(text)).toThrow(accepted);
+      expect(formatValue(parse(accepted))).toBe(accepted);
+    }
   }),
 );
+
+test("a large double is written with an exponent, and digits in a string are left alone", () => {
+  const text = '\\":1152921504606847000';
+  expect(formatValue([text, -(2 ** 60), 2 ** 53 - 1, 0.1 + 0.2])).toBe(
+    `[${JSON.stringify(text)},-1.152921504606847e+18,9007199254740991,0.30000000000000004]`,
+  );
+});
 
 test.each([
   ["0.10000000000000001", 0.1],
   ["1.50E+2", 150],
   ["0.000", 0],
+  ["1.79e+18", 1.79e18],
+  ["\ufeff[1]\r\n", [1]],
+  ['{"$date":"2027-01-31T10:30:00.120000+01:00"}', new Date("2027-01-31T09:30:00.120Z")],
+  ['{"$date":"2027-01-31T09:30:00.12Z"}', new Date("2027-01-31T09:30:00.120Z")],
   ['{"$date":"2027-01-31T09:30:00Z"}', new Date("2027-01-31T09:30:00Z")],
 ])("%s, as other languages write it, is accepted", (text, expected) => {
   expect(parse(text)).toEqual(expected);
@@ -61,7 +76,9 @@ test.each([
   ["1 2", "expected the end"],
   ['{"a":1,"\\u0061":2}', 'the field "a" appears twice'],
   ['[{"__proto__":{}}]', "__proto__"],
-  ["9007199254740993", "rounded to 9007199254740992"],
+  ["9007199254740992", '{"$bigint":"9007199254740992"}'],
+  ["9.007199254740993e15", "rounded to 9007199254740992"],
+  ["1790000000000000260.0", "rounded"],
   ["9007199254740993.0", "rounded"],
   ["12345678901234567.89", "rounded"],
   ["1e999", "rounded to Infinity"],
@@ -74,7 +91,8 @@ test.each([
   ['{"$number":"1"}', "$number needs"],
   ['{"$undefined":false}', "$undefined needs"],
   ['{"$date":"2027-02-30T00:00:00.000Z"}', "$date needs"],
-  ['{"$date":"2027-01-31T09:30:00"}', "$date needs"],
+  ['{"$date":"2027-01-31T09:30:00"}', "no zone"],
+  ['{"$date":"2027-01-31T09:30:00.123456+00:00"}', "whole milliseconds"],
   ['{"$bytes":"A!QI="}', "$bytes needs"],
 ])("%s is refused", (text, problem) => {
   const message = expect.stringContaining(problem);

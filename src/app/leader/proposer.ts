@@ -109,8 +109,10 @@ export class Proposer {
       if (this.#queue.isEmpty) continue;
       await this.#parts.writer.waitForTurn();
       const offers = this.#queue.select(this.#parts.timers.now());
-      if (offers.length === 0 || this.#epoch !== epoch) continue;
+      const [first] = offers;
+      if (first === undefined || this.#epoch !== epoch) continue;
       this.#onResult(offers, await this.#proposeCalls(offers, epoch));
+      this.#queue.endTurn(first);
     }
     this.#isRunning = false;
   }

@@ -8,11 +8,13 @@ const SLOW = [
   "sim/file-driver-durability",
   // Simulations of whole clusters.
   "sim/{cluster,stack,machine,first-claim,exclusive-leases,stalled-lanes,silent-leader}",
-  "sim/app/{partitions,vanished-clients,*.property}",
+  "sim/app/{partitions,turns,vanished-clients,*.property}",
   "sim/{failover.property,host-log.property,replica-commands.property}",
   "unit/paxos/{recorder,log-conformance,snapshots/node-snapshots}",
   "unit/paxos/storage/{conformance,replaced-directory}",
   "unit/{stores/etcd-chain.property,server/session-eviction}",
+  // These wait for time limits in real time.
+  "unit/app/remote/time-limits",
   // The tests of the test kit.
   "unit/testing/*",
 ].map((name) => `test/${name}.test.ts`);

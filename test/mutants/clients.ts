@@ -100,8 +100,8 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/app/calls/queries.ts",
-        find: "this.#reads.until(evaluate, () => true, limits)",
-        replace: "evaluate()",
+        find: "await reads.until(",
+        replace: "void Array.of(",
       },
     ],
     tests: INVARIANTS,

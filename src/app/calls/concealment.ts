@@ -8,7 +8,7 @@ import { VALUE_BYTES_MAX } from "../../machine/encoding/limits.ts";
 /** The name of the command or query in which each error arose. */
 const origins = new WeakMap<OracleError, string>();
 
-const PREFIX = /^(\S+ was rolled back|query \S+ failed): /;
+const PREFIX = /^(\S+ was rolled back|(?:query )?\S+ failed): /;
 const UNIQUE_VIOLATION = /^(unique index [\w$]+ of table [\w$]+) already has /;
 const UNEXPLAINED = "the reason is in the log of the node that ran it";
 

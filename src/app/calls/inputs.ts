@@ -17,7 +17,7 @@ const MICROTASKS_MAX = 1_000;
  * The error for a schema that returned a promise. Zod returns a rejected promise if a transform
  * throws, so the reason is not known immediately.
  */
-export class SchemaPromised extends OracleError {
+class SchemaPromised extends OracleError {
   #thrown: OracleError | undefined;
 
   constructor(command: string, promise: Promise<unknown>) {
@@ -35,6 +35,11 @@ export class SchemaPromised extends OracleError {
     for (let turn = 0; turn < MICROTASKS_MAX && this.#thrown === undefined; turn++) await undefined;
     throw this.#thrown ?? this;
   }
+}
+
+/** Rejects with `error`, or with what a schema threw if `error` only reports its promise. */
+export function rethrowWithCause(error: unknown): Promise<never> {
+  return error instanceof SchemaPromised ? error.rejectWithCause() : Promise.reject(error);
 }
 
 /** @throws OracleError TSO_INVALID_ARGUMENT */

@@ -3,11 +3,14 @@ import { type ErrorCode, OracleError } from "../../base/errors.ts";
 import type { CallLimits } from "../../client/limits.ts";
 import type { RunQuery } from "../../machine/definition.ts";
 import { decodeValue, encodeValue } from "../../machine/encoding/values.ts";
+import { NotReady } from "../../machine/tables/indexes.ts";
 import { checkSynchronous, describeThrown, refuse } from "../../machine/transaction.ts";
+import type { PeerTimers } from "../../timers.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import { markRaisedIn } from "./concealment.ts";
-import { encodeInput, SchemaPromised } from "./inputs.ts";
+import { encodeInput, rethrowWithCause } from "./inputs.ts";
 import type { Reads } from "./reads.ts";
+import type { RemoteRequest, RequestCode } from "./request-code.ts";
 
 /**
  * The errors of a query that reach its caller unchanged. An invalid argument, such as a damaged
@@ -19,41 +22,79 @@ const PASSED_ON: readonly ErrorCode[] = [
   "TSO_NOT_ACTIVE",
 ];
 
+export interface RemoteQuery {
+  readonly name: string;
+  readonly input: unknown;
+  readonly user: string | undefined;
+}
+
+export interface QueriesParts {
+  readonly reads: Reads;
+  readonly requestCode: RequestCode;
+  readonly timers: PeerTimers;
+}
+
 export class Queries {
   readonly #machine: DefinedMachine;
-  readonly #reads: Reads;
+  readonly #parts: QueriesParts;
 
-  constructor(machine: DefinedMachine, reads: Reads) {
+  constructor(machine: DefinedMachine, parts: QueriesParts) {
     this.#machine = machine;
-    this.#reads = reads;
+    this.#parts = parts;
   }
 
   /**
-   * Runs a query. The result is encoded for a local caller too, so that a query works alike
+   * Runs a query for this process. Like the callback of a read, it sees its caller's async context,
+   * in which it could not be stopped safely. The result is encoded, so that a query works alike
    * everywhere.
-   */
-  async run(...args: Parameters<Queries["runEncoded"]>): Promise<unknown> {
-    return decodeValue(await this.runEncoded(...args));
-  }
-
-  /**
    * @throws OracleError TSO_COMMAND_REFUSED, TSO_COMMAND_FAILED, TSO_INVALID_ARGUMENT, or as a read
    */
-  async runEncoded(
-    name: string,
-    given: unknown,
-    user: string | undefined,
-    limits: CallLimits,
-  ): Promise<Uint8Array> {
-    let input: Uint8Array;
+  async run(name: string, given: unknown, limits: CallLimits): Promise<unknown> {
     try {
-      input = encodeInput(this.#machine.definition, name, given);
+      const input = encodeInput(this.#machine.definition, name, given);
+      const evaluate = () => this.#evaluate(name, input, undefined);
+      return decodeValue(await this.#parts.reads.until(evaluate, () => true, limits));
     } catch (error) {
-      if (error instanceof SchemaPromised) return error.rejectWithCause();
-      throw error;
+      return rethrowWithCause(error);
     }
-    const evaluate = () => this.#evaluate(name, input, user);
-    return this.#reads.until(evaluate, () => true, limits);
+  }
+
+  /**
+   * Runs a query and its schema for another process, with a time limit. Returns the encoded result.
+   * @throws OracleError as `run`
+   */
+  async runRemote({ name, input, user }: RemoteQuery, request: RemoteRequest): Promise<Uint8Array> {
+    const { reads, requestCode } = this.#parts;
+    const { definition } = this.#machine;
+    let triedAt = 0;
+    const run = (): Uint8Array => {
+      triedAt = this.#machine.state.revision;
+      return this.#evaluate(name, encodeInput(definition, name, input), user);
+    };
+    await reads.until(
+      () => undefined,
+      () => true,
+      { deadlineMs: request.waitMs, signal: undefined },
+    );
+    for (;;) {
+      try {
+        return await requestCode.run({ command: name, run }, request);
+      } catch (error) {
+        if (!(error instanceof NotReady)) return rethrowWithCause(error);
+        await this.#waitForRound(triedAt, error, request);
+      }
+    }
+  }
+
+  /** Waits for a round after `revision`, which may complete an index. @throws `notReady` */
+  #waitForRound(revision: number, notReady: NotReady, request: RemoteRequest): Promise<void> {
+    const { reads, timers } = this.#parts;
+    const deadlineMs = Math.ceil(request.expiresAt - timers.now());
+    if (deadlineMs <= 0) throw notReady;
+    const check = (): void => {
+      if (this.#machine.state.revision === revision) throw notReady;
+    };
+    return reads.until(check, () => true, { deadlineMs, signal: undefined });
   }
 
   #evaluate(name: string, input: Uint8Array, user: string | undefined): Uint8Array {

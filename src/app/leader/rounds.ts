@@ -12,6 +12,7 @@ import type { Cursor } from "../../machine/feed.ts";
 import { Fork } from "../../machine/fork.ts";
 import { EMPTY_ROUND, type Migration, type Round } from "../../machine/round.ts";
 import { findClientRoom } from "../../machine/sessions/client-draft.ts";
+import { isClient } from "../../machine/sessions/client-sessions.ts";
 import { findConflict } from "../../machine/stored-machine.ts";
 import { FEED_TABLE, isBookkeepingTable } from "../../machine/tables/catalog.ts";
 import { measureGrowth } from "../../machine/tables/quota.ts";
@@ -49,6 +50,8 @@ export interface RoundsParts {
   readonly supervisor: Supervisor;
   readonly failures: Failures;
   readonly memory: Memory;
+  /** Whether other processes can call one of the machine's commands. */
+  readonly isExposed: boolean;
   /** Returns a number in [0, 1). */
   readonly random: () => number;
   /** Returns the wall clock, in ms since 1970. */
@@ -101,7 +104,9 @@ export class Rounds {
       ({ isResent, batch }) =>
         isResent || batch.calls.some(({ command }) => this.#slowCommands.has(commandOf(command))),
     );
-    const limit = { ms: Math.max(COMMAND_LIMIT_MS, ...deadlines), isRequired: isSuspect };
+    const isRemote = this.#parts.isExposed || offers.some(({ batch }) => isClient(batch.session));
+    const isRequired = isSuspect || isRemote;
+    const limit = { ms: Math.max(COMMAND_LIMIT_MS, ...deadlines), isRequired };
     const isHeld = this.#holdUntil !== undefined && timers.now() < this.#holdUntil;
     // A hold and a pause must last until their round has been applied.
     const isAlone = isHeld || isSuspect;

@@ -76,6 +76,10 @@ export class OracleLink implements Transport {
     return timers.after(0, () => done({ ...NO_LEADER, details: "no leader is known" }));
   }
 
+  disconnect(): void {
+    // The link has no connection.
+  }
+
   close(): void {
     this.#inFlight.clear();
   }

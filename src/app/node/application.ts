@@ -126,12 +126,9 @@ export class Application {
     this.corrections = new Corrections(shared);
     const hosted = [...this.machines.values()];
     this.eraser = parts.erasure && new Eraser(parts.erasure, { ...shared, hosted });
-    this.exposed = new Exposed(parts.exposed, this.machines, parts);
-    this.sessionCalls = new SessionCalls({
-      ...shared,
-      exposed: this.exposed,
-      deadlineMsMax: Math.max(deadlineMs, REMOTE_DEADLINE_MS),
-    });
+    const deadlineMsMax = Math.max(deadlineMs, REMOTE_DEADLINE_MS);
+    this.exposed = new Exposed(parts.exposed, this.machines, { timers, logger, deadlineMsMax });
+    this.sessionCalls = new SessionCalls({ ...shared, exposed: this.exposed, deadlineMsMax });
     const onChange = () => this.#onChange();
     this.archives = new Archives(parts.archive, {
       ...parts,
@@ -217,9 +214,10 @@ export class Application {
     this.#stopUpkeep();
     this.drain(reason);
     this.archives.stop();
-    for (const { calls, clientBatches } of this.machines.values()) {
+    for (const { calls, clientBatches, requestCode } of this.machines.values()) {
       calls.fail(reason);
       clientBatches.stop();
+      requestCode.fail(reason);
     }
     this.reads.fail(reason);
   }

@@ -25,6 +25,7 @@ import { Failures } from "../calls/failures.ts";
 import { encodeInput, findLostSchemas } from "../calls/inputs.ts";
 import type { Offer } from "../calls/offer.ts";
 import { Queries } from "../calls/queries.ts";
+import { RequestCode } from "../calls/request-code.ts";
 import { SessionExpiry } from "../calls/session-expiry.ts";
 import { Consumers, type ConsumersParts } from "../consumers/consumers.ts";
 import { type ConsumerStatus, listProblems } from "../consumers/status.ts";
@@ -41,6 +42,7 @@ import { Supervisor } from "../process/supervisor.ts";
 import { findLacking, type MemberVersions } from "../releases/activation.ts";
 import { TableCheck } from "../releases/table-check.ts";
 import type { CallAttributes, CallableMachine } from "../remote/callable-machine.ts";
+import type { ExposedNames } from "../remote/expose.ts";
 import { describeCatalog, describeRetention, measureTables } from "../replica/catalog-status.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { RepairableMachine } from "../revert/repair.ts";
@@ -93,6 +95,7 @@ export interface HostedMachineParts
   readonly members: Members;
   readonly serving: Serving;
   readonly session: SessionId;
+  readonly exposed: ExposedNames;
   /** Whether calls must wait, as they do until this release has been checked against the state. */
   readonly holdsCalls: () => boolean;
   readonly replication: Replication | undefined;
@@ -111,6 +114,7 @@ export class HostedMachine implements CallableMachine, RepairableMachine {
   readonly calls: Calls;
   readonly clientBatches: ClientBatches;
   readonly queries: Queries;
+  readonly requestCode: RequestCode;
   readonly consumers: Consumers;
   readonly meters: readonly CommandMeter[];
   readonly proposer: Proposer;
@@ -152,7 +156,8 @@ export class HostedMachine implements CallableMachine, RepairableMachine {
       machine,
       send: (offer) => this.#send(offer),
     });
-    this.queries = new Queries(machine, parts.reads);
+    this.requestCode = new RequestCode({ ...parts, supervisor });
+    this.queries = new Queries(machine, { ...parts, requestCode: this.requestCode });
     this.consumers = new Consumers({
       ...parts,
       machine,
@@ -161,7 +166,16 @@ export class HostedMachine implements CallableMachine, RepairableMachine {
     const { switchover } = this;
     const pauses = new Pauses(members.log, parts.timers);
     const appender = new Appender(machine, { ...parts, log: members.log, pauses });
-    const rounds = new Rounds(machine, { ...parts, appender, pauses, supervisor, failures });
+    const exposed = parts.exposed.get(name) ?? [];
+    const isExposed = exposed.some((each) => each in machine.definition.commands);
+    const rounds = new Rounds(machine, {
+      ...parts,
+      appender,
+      pauses,
+      supervisor,
+      failures,
+      isExposed,
+    });
     const writer = new SwitchingWriter(machine, { ...parts, rounds, appender, switchover });
     this.proposer = new Proposer({ ...parts, machine, writer, tableCheck: this.tableCheck });
     for (const command of findLostSchemas(machine.definition)) {

@@ -33,7 +33,7 @@ import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { BACKUP_LIMITS, type BackupResult, writeBackup } from "../archive/backup.ts";
 import type { ArchiveStatus } from "../archive/keeper.ts";
 import type { ArchiveOptions } from "../archive/writer.ts";
-import { SchemaPromised } from "../calls/inputs.ts";
+import { rethrowWithCause } from "../calls/inputs.ts";
 import type { ConsumeOptions, Consumer, ConsumerHandler } from "../consumers/options.ts";
 import {
   type Change,
@@ -470,7 +470,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
           return hosted.call(meter, input, limits, { requires: options?.requires });
         } catch (error) {
           meter.countFailure(0, error);
-          return error instanceof SchemaPromised ? error.rejectWithCause() : Promise.reject(error);
+          return rethrowWithCause(error);
         }
       },
     ]);
@@ -483,7 +483,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
       async (input: unknown, options?: CallOptions) => {
         this.#checkReadable();
         const limits = this.#resolveLimits(name, options);
-        return this.#countRead(queries.run(name, input, undefined, limits));
+        return this.#countRead(queries.run(name, input, limits));
       },
     ]);
     return rejectOtherNames(Object.fromEntries(calls), machine.name, "query");

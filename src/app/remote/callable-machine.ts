@@ -4,27 +4,21 @@ import type { CallLimits } from "../../client/limits.ts";
 import type { Call } from "../../machine/entries.ts";
 import type { Failure } from "../../machine/sessions/call-sessions.ts";
 import type { SessionInput } from "../../machine/sessions/client-draft.ts";
+import type { Calls } from "../calls/calls.ts";
 import type { ClientBatches } from "../calls/client-batches.ts";
 import type { CommandMeter } from "../calls/command-meter.ts";
 import type { Queries } from "../calls/queries.ts";
+import type { RequestCode } from "../calls/request-code.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 
 export interface CallableMachine {
   readonly machine: DefinedMachine;
   readonly queries: Queries;
+  readonly requestCode: RequestCode;
+  readonly calls: Pick<Calls, "call">;
   readonly clientBatches: ClientBatches;
   /** Returns the meter of a command, or undefined if this release does not define the command. */
   meterOf(command: string): CommandMeter | undefined;
-  /**
-   * Calls the command of `meter` in this node's session.
-   * @throws OracleError as `prepare`, or TSO_OVERLOADED
-   */
-  call(
-    meter: CommandMeter,
-    input: unknown,
-    limits: CallLimits,
-    attributes: CallAttributes,
-  ): Promise<unknown>;
   /**
    * Validates and encodes a call.
    * @throws OracleError TSO_INVALID_ARGUMENT, or TSO_NOT_ACTIVE if a member lacks the machine

@@ -7,9 +7,9 @@ import { decodeValue } from "../../machine/encoding/values.ts";
 import { UNRESTRICTED } from "../../server/access/user.ts";
 import type { Admitted } from "../../server/rpc/unary.ts";
 import type { PeerTimers } from "../../timers.ts";
-import type { CommandMeter } from "../calls/command-meter.ts";
 import { conceal } from "../calls/concealment.ts";
-import { hasSchema, SchemaPromised } from "../calls/inputs.ts";
+import { hasSchema, rethrowWithCause } from "../calls/inputs.ts";
+import type { RemoteRequest } from "../calls/request-code.ts";
 import type { CallableMachine } from "./callable-machine.ts";
 import type { ExposedNames } from "./expose.ts";
 
@@ -25,10 +25,22 @@ export interface SingleCall {
 }
 
 export interface ExposedParts {
-  readonly logger: Logger;
   readonly timers: PeerTimers;
+  readonly logger: Logger;
+  /** The longest time for which a caller can make this node run its code, in ms. */
+  readonly deadlineMsMax: number;
 }
 
+/**
+ * The shortest time after which a query or a schema is stopped. With a shorter one, a garbage
+ * collection could fail correct code.
+ */
+const LIMIT_MS_MIN = 1_500;
+/**
+ * The time limit of a `connect` client's code, as a multiple of its wait. The client tries the next
+ * node after twice its wait, and must have received the error by then.
+ */
+const LIMIT_PER_WAIT = 1.5;
 const REPORT_EVERY_MS = 1_000;
 
 export class Exposed {
@@ -116,6 +128,11 @@ export class Exposed {
     );
   }
 
+  /** Describes a request of a `connect` client that has just arrived. */
+  toClientRequest(caller: unknown, waitMs: number): RemoteRequest {
+    return this.#toRequest(caller, waitMs, Math.ceil(LIMIT_PER_WAIT * waitMs));
+  }
+
   /**
    * Runs a query whose name has been checked. It logs a failure that its caller will not see in
    * full, as the leader does for a command.
@@ -126,10 +143,13 @@ export class Exposed {
     query: string,
     input: unknown,
     admitted: Admitted,
-    limits: CallLimits,
+    request: RemoteRequest,
   ): Promise<Uint8Array> {
     try {
-      return await hosted.queries.runEncoded(query, input, nameUser(admitted), limits);
+      return await hosted.queries.runRemote(
+        { name: query, input, user: nameUser(admitted) },
+        request,
+      );
     } catch (error) {
       if (!(error instanceof OracleError) || conceal(error) === error) throw error;
       const { logger, timers } = this.#parts;
@@ -159,6 +179,8 @@ export class Exposed {
   async #run(call: SingleCall, admitted: Admitted, limits: CallLimits): Promise<unknown> {
     const { name, input, requires } = call;
     const hosted = this.findMachine(call.machine, admitted);
+    const user = nameUser(admitted);
+    const request = this.#toRequest(admitted.caller, limits.deadlineMs, limits.deadlineMs);
     if (this.checkName(hosted, name, admitted) === "query") {
       if (requires.length > 0) {
         throw new OracleError(
@@ -166,16 +188,22 @@ export class Exposed {
           `${name} is a query, which takes no requires`,
         );
       }
-      return decodeValue(await this.query(hosted, name, input, admitted, limits));
+      return decodeValue(await this.query(hosted, name, input, admitted, request));
     }
     this.checkRunning();
-    const meter = hosted.meterOf(name) as CommandMeter;
-    try {
-      return hosted.call(meter, input, limits, { requires, user: nameUser(admitted) });
-    } catch (error) {
-      if (error instanceof SchemaPromised) return error.rejectWithCause();
-      throw error;
-    }
+    const run = () => hosted.prepare(name, input, { requires, user });
+    const prepared = await hosted.requestCode
+      .run({ command: name, run }, request)
+      .catch(rethrowWithCause);
+    this.checkRunning();
+    const deadlineMs = Math.max(1, Math.ceil(request.expiresAt - this.#parts.timers.now()));
+    return hosted.calls.call(prepared, { ...limits, deadlineMs }, hosted.meterOf(name));
+  }
+
+  #toRequest(caller: unknown, waitMs: number, wantedMs: number): RemoteRequest {
+    const { timers, deadlineMsMax } = this.#parts;
+    const limitMs = Math.min(Math.max(LIMIT_MS_MIN, wantedMs), deadlineMsMax);
+    return { caller, waitMs, expiresAt: timers.now() + waitMs, limitMs };
   }
 }
 

@@ -119,7 +119,8 @@ export function applicationMethods(
         const { machine, query, input } = request;
         const hosted = exposed.findMachine(machine, admitted);
         exposed.checkName(hosted, query, admitted, "query");
-        const encoded = exposed.query(hosted, query, decodeInput(query, input), admitted, limits);
+        const remote = exposed.toClientRequest(admitted.caller, limits.deadlineMs);
+        const encoded = exposed.query(hosted, query, decodeInput(query, input), admitted, remote);
         return { outcome: await toOutcome(encoded) };
       }),
     }),

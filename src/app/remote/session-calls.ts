@@ -19,31 +19,40 @@ import {
   toClientPrefix,
   toSessionId,
 } from "../../machine/sessions/client-sessions.ts";
+import type { Serving } from "../../server/requests/serving.ts";
 import type { Admitted } from "../../server/rpc/unary.ts";
 import type { PeerTimers } from "../../timers.ts";
+import { hasSchema } from "../calls/inputs.ts";
 import type { Reads } from "../calls/reads.ts";
+import { attempt, type RemoteRequest } from "../calls/request-code.ts";
 import type { Members } from "../members/members.ts";
 import type { CallableMachine } from "./callable-machine.ts";
 import { type Exposed, nameUser, toDenied } from "./exposed.ts";
+import { Openings } from "./openings.ts";
 import { decodeInput, toFailedOutcome, toReturnedOutcome } from "./outcomes.ts";
 
 export interface SessionCallsParts {
   readonly exposed: Exposed;
   readonly members: Members;
   readonly reads: Reads;
+  readonly serving: Serving;
   readonly timers: PeerTimers;
+  /** The node's default deadline of a call, in ms. */
+  readonly deadlineMs: number;
   /** The longest time for which a caller can make the leader wait for a command, in ms. */
   readonly deadlineMsMax: number;
 }
 
-const NO_RESULTS = { results: [], isSessionEnded: false, isConfirmed: false };
+const NO_RESULTS = { results: [], isSessionEnded: false, isConfirmed: false, isQueued: false };
 
 export class SessionCalls {
   readonly #parts: SessionCallsParts;
+  readonly #openings: Openings;
   #clusterId: string | undefined;
 
   constructor(parts: SessionCallsParts) {
     this.#parts = parts;
+    this.#openings = new Openings(parts.timers);
   }
 
   /** Returns the ID of a new session. */
@@ -54,7 +63,10 @@ export class SessionCalls {
     const clusterId = this.#findClusterId();
     if (clusterId === undefined) throw new OracleError("TSO_NO_LEADER", "the cluster is forming");
     const user = nameUser(admitted) ?? "";
-    return hosted.changeSessions({ type: "open", clusterId, user }, limits);
+    const deadlineMs = Math.max(limits.deadlineMs, this.#parts.deadlineMs);
+    return this.#openings.open(`${machine}@${user}`, limits.deadlineMs, () =>
+      hosted.changeSessions({ type: "open", clusterId, user }, { ...limits, deadlineMs }),
+    );
   }
 
   async close(machine: string, id: string, admitted: Admitted, limits: CallLimits): Promise<void> {
@@ -72,9 +84,19 @@ export class SessionCalls {
     admitted: Admitted,
     limits: CallLimits,
   ): Promise<CallInSessionResponse> {
+    const response = await this.#runCalls(request, admitted, limits);
+    return { ...response, isFollower: this.#parts.serving.state.type !== "serving" };
+  }
+
+  async #runCalls(
+    request: CallInSessionRequest,
+    admitted: Admitted,
+    limits: CallLimits,
+  ): Promise<Omit<CallInSessionResponse, "isFollower">> {
     const { exposed, reads, timers, deadlineMsMax } = this.#parts;
     const { session: id, isResent } = request;
     const beganAt = timers.now();
+    const remote = exposed.toClientRequest(id, limits.deadlineMs);
     const hosted = exposed.findMachine(request.machine, admitted);
     checkSerials(request.calls);
     exposed.checkRunning();
@@ -91,10 +113,12 @@ export class SessionCalls {
     }
     if (first === undefined) return { ...NO_RESULTS, isConfirmed: true };
 
-    const { calls, refused } = this.#prepare(hosted, request.calls, admitted);
+    const { calls, refused } = await this.#prepare(hosted, request.calls, admitted, remote);
+    exposed.checkRunning();
     const batch = { session: toSessionId(id), waitingFrom: Number(first.serial), after: 0, calls };
     const deadlineMs = Math.min(Math.max(1, request.deadlineMs), deadlineMsMax);
-    const waitMs = Math.max(1, beganAt + limits.deadlineMs - timers.now());
+    const waitMs = Math.max(1, remote.expiresAt - timers.now());
+    const { revision } = hosted.machine.state;
     await hosted.clientBatches.run({ batch, deadlineMs, isResent }, waitMs);
     const session = this.#find(hosted, id);
     if (session === undefined) return { ...NO_RESULTS, results: refused, isSessionEnded: true };
@@ -103,30 +127,51 @@ export class SessionCalls {
       .map((call) =>
         toResult(hosted, call, session.results.get(call.serial), timers.now() - beganAt),
       );
-    return { ...NO_RESULTS, results: [...refused, ...applied] };
+    const results = [...refused, ...applied];
+    const isQueued = results.length === 0 && hosted.machine.state.revision > revision;
+    return { ...NO_RESULTS, results, isQueued };
   }
 
   /**
-   * Validates and encodes the calls. A schema can enlarge an input, so the calls at the end may
-   * have to wait for the next request.
+   * Validates and encodes the calls. A schema can be slow or enlarge an input, so the calls at the
+   * end may have to wait for the next request.
    */
-  #prepare(hosted: CallableMachine, received: readonly SessionCall[], admitted: Admitted) {
+  async #prepare(
+    hosted: CallableMachine,
+    received: readonly SessionCall[],
+    admitted: Admitted,
+    remote: RemoteRequest,
+  ) {
     const user = nameUser(admitted);
+    const steps = received.map(({ command, input, requires }) => {
+      // A denial is logged, which must not happen in code that can be stopped.
+      const checked = attempt(() =>
+        this.#parts.exposed.checkName(hosted, command, admitted, "command"),
+      );
+      const run = () => {
+        if (checked.status === "threw") throw checked.error;
+        return hosted.prepare(command, decodeInput(command, input), { requires, user });
+      };
+      return { command, run };
+    });
+    const outcomes = received.some(({ command }) => hasSchema(hosted.machine.definition, command))
+      ? await hosted.requestCode.runSome(steps, remote)
+      : steps.map(({ run }) => attempt(run));
     const calls: Call[] = [];
     const refused: SessionResult[] = [];
     let bytes = 0;
-    for (const { serial, command, input, requires } of received) {
-      if (bytes >= BATCH_BYTES) break;
-      try {
-        this.#parts.exposed.checkName(hosted, command, admitted, "command");
-        const call = hosted.prepare(command, decodeInput(command, input), { requires, user });
-        calls.push({ serial: Number(serial), ...call });
-        bytes += call.command.length + call.input.length;
-      } catch (error) {
-        if (!(error instanceof OracleError)) throw error;
-        hosted.meterOf(command)?.countFailure(0, error);
-        refused.push({ serial, outcome: toFailedOutcome(error), isLocal: true });
+    for (const [at, { serial, command }] of received.entries()) {
+      const outcome = outcomes[at];
+      if (outcome === undefined || bytes >= BATCH_BYTES) break;
+      if (outcome.status === "returned") {
+        calls.push({ serial: Number(serial), ...outcome.value });
+        bytes += outcome.value.command.length + outcome.value.input.length;
+        continue;
       }
+      const { error } = outcome;
+      if (!(error instanceof OracleError)) throw error;
+      hosted.meterOf(command)?.countFailure(0, error);
+      refused.push({ serial, outcome: toFailedOutcome(error), isLocal: true });
     }
     return { calls, refused };
   }

@@ -41,7 +41,7 @@ export function guardApplication({ access }: Serving, application: ApplicationSe
         );
       }
       const deny = (what: string) => access.deny({ caller }, "Call", user, what);
-      return application.call(call, { user, deny });
+      return application.call(call, { user, caller, deny });
     },
   };
 }

@@ -1,6 +1,6 @@
 /** Builds a unary method from a decoder, an encoder and a handler. */
 import { BinaryWriter } from "@bufbuild/protobuf/wire";
-import type { UnaryMethod } from "../../grpc/core/service.ts";
+import type { Caller, UnaryMethod } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
 import type { Rule, RuledUnaryMethod } from "../access/method-rules.ts";
 import { User } from "../access/user.ts";
@@ -23,6 +23,8 @@ export interface UnaryOptions<Request, Response> {
 /** The user of a call that has passed its method's rule, for checks that depend on the state. */
 export interface Admitted {
   readonly user: User;
+  /** The same object for the calls of one connection. */
+  readonly caller: Caller;
   /** Counts and logs that the user may not do `what`. */
   deny(what: string): Refused;
 }
@@ -49,7 +51,7 @@ export function unary<Request, Response>(
       const deny = (what: string): Refused => serving.access.deny(call, meter.method, user, what);
       const forbidden = rule.forbids?.(user, received.request);
       if (forbidden !== undefined) return meter.fail(call, deny(forbidden).failure);
-      answer(received.request, { user, deny })
+      answer(received.request, { user, caller: call.caller, deny })
         .then((answered) => {
           if (answered.ok) meter.reply(call, encode(response, answered.value), answered.trailers);
           else meter.fail(call, answered.failure);

@@ -46,7 +46,10 @@ export interface QueryRequest {
   query: string;
   /** MessagePack. */
   input: Buffer;
-  /** How long the node may wait for a leader or an index, in milliseconds. */
+  /**
+   * How long the node may wait for a leader or an index, in milliseconds. The query is stopped
+   * after running for 1.5 times as long, but not before 1,500 ms.
+   */
   waitMs: number;
 }
 
@@ -77,7 +80,7 @@ export interface CallInSessionRequest {
   waitMs: number;
   /** The longest time that any of these calls has left, in milliseconds. */
   deadlineMs: number;
-  /** Whether the previous request brought no result. The leader then guards against endless commands. */
+  /** Whether the previous request failed, so that one of these calls may have blocked a leader. */
   isResent: boolean;
 }
 
@@ -98,6 +101,10 @@ export interface CallInSessionResponse {
   isSessionEnded: boolean;
   /** Whether a request without calls has reached a leader. */
   isConfirmed: boolean;
+  /** Whether there is no result because the leader was running other calls. */
+  isQueued: boolean;
+  /** Whether another node is the leader, where a command takes one round trip less. */
+  isFollower: boolean;
 }
 
 export interface SessionResult {
@@ -746,7 +753,7 @@ export const SessionCall: MessageFns<SessionCall> = {
 };
 
 function createBaseCallInSessionResponse(): CallInSessionResponse {
-  return { results: [], isSessionEnded: false, isConfirmed: false };
+  return { results: [], isSessionEnded: false, isConfirmed: false, isQueued: false, isFollower: false };
 }
 
 export const CallInSessionResponse: MessageFns<CallInSessionResponse> = {
@@ -759,6 +766,12 @@ export const CallInSessionResponse: MessageFns<CallInSessionResponse> = {
     }
     if (message.isConfirmed !== false) {
       writer.uint32(24).bool(message.isConfirmed);
+    }
+    if (message.isQueued !== false) {
+      writer.uint32(32).bool(message.isQueued);
+    }
+    if (message.isFollower !== false) {
+      writer.uint32(40).bool(message.isFollower);
     }
     return writer;
   },
@@ -798,6 +811,22 @@ export const CallInSessionResponse: MessageFns<CallInSessionResponse> = {
             }
 
             message.isConfirmed = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.isQueued = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.isFollower = reader.bool();
             continue;
           }
         }

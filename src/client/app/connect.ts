@@ -29,13 +29,14 @@ export interface ConnectOptions
     "deadlineMs" | "keepaliveMs" | "tls" | "token" | "allowTokensWithoutTls" | "logger"
   > {
   /**
-   * The `oracle.listen` addresses of the nodes, as an array or a comma-separated string. List every
-   * node, because the client uses no others.
+   * The `oracle.listen` addresses of the nodes, as an array or a comma-separated string. The client
+   * uses no others, so list every node or a load balancer.
    */
   readonly endpoints: readonly string[] | string;
   /**
    * Time limit for connecting to a node, and again for its response, before the client tries
-   * another node, in ms (1 to 600000). It does not limit a command.
+   * another node, in ms (1 to 600000). It does not limit a command. A node stops a query or a
+   * schema after three quarters of this time, but not before 1500 ms.
    * @defaultValue 2000
    */
   readonly attemptTimeoutMs?: number | undefined;

@@ -44,8 +44,10 @@ export class MachineSession {
   readonly #waiting: WaitingCalls;
   readonly #copies = new WeakMap<WaitingCall, Copies>();
   #session: OpenClientSession | undefined;
-  /** The consecutive requests that have brought no progress. */
+  /** The consecutive requests that have neither brought a result nor found a working leader. */
   #failures = 0;
+  /** Whether the previous request was answered by a follower. */
+  #isOnFollower = false;
   #isRunning = false;
 
   constructor(parts: MachineSessionParts) {
@@ -130,6 +132,18 @@ export class MachineSession {
 
   async #send(session: OpenClientSession): Promise<boolean> {
     const { machine, nodes, timers } = this.#parts;
+    // Searching only at the next request spares a client with a single call the connections.
+    if (this.#isOnFollower) {
+      const { waitMs } = nodes;
+      nodes.seekLeader({
+        machine,
+        session: session.id,
+        calls: [],
+        waitMs,
+        deadlineMs: 1,
+        isResent: false,
+      });
+    }
     let calls: readonly WaitingCall[] = [];
     const exchanged = await nodes.exchange("callInSession", () => {
       calls = this.#select();
@@ -144,6 +158,7 @@ export class MachineSession {
         isResent: this.#failures > 0,
       };
     });
+    this.#isOnFollower = exchanged.status === "answered" && exchanged.response.isFollower;
     if (exchanged.status === "failed") {
       if (!exchanged.mayBeApplied) this.#countCopies(calls, -1);
       return false;
@@ -162,8 +177,11 @@ export class MachineSession {
     }
     this.#settle(session, response);
     if (response.isConfirmed || response.results.length > 0) return true;
-    nodes.leave(from, `it had no result after ${nodes.waitMs} ms`);
-    return false;
+    // A follower cannot know that the leader has received its offer.
+    if (!response.isQueued || response.isFollower) {
+      nodes.leave(from, `it had no result after ${nodes.waitMs} ms`);
+    }
+    return response.isQueued;
   }
 
   /** After a failure, new calls are held back, so that their outcome stays known during an outage. */

@@ -1,6 +1,6 @@
-/** Sends an application client's requests to one node, and moves to the next one when that fails. */
+/** Sends an application client's requests to one node, and moves to another when that fails. */
 
-import { computeBackoff } from "../../base/backoff.ts";
+import { Backoff, computeBackoff } from "../../base/backoff.ts";
 import { ERROR_OUTCOMES, type ErrorCode, OracleError } from "../../base/errors.ts";
 import type { Outcome } from "../../gen/tsoracle/app/v1/app.ts";
 import { Status, statusName } from "../../grpc/core/status.ts";
@@ -10,11 +10,12 @@ import type { AppMessages, Messages, Reply } from "../connection/transport.ts";
 import type { ResolvedOptions } from "../options.ts";
 import { type Attempt, type AttemptContext, attempt } from "../routing/attempt.ts";
 import type { ClientWorld } from "../routing/retry.ts";
+import { Endpoints, type Visit } from "./endpoints.ts";
 
 type AppMethod = keyof AppMessages;
 
 export type Exchanged<Response> =
-  | { readonly status: "answered"; readonly response: Response; readonly from: Endpoint }
+  | { readonly status: "answered"; readonly response: Response; readonly from: Visit }
   /** The request had no effect, and every node would refuse it. */
   | { readonly status: "refused"; readonly error: OracleError }
   /** Another node may answer. */
@@ -26,6 +27,11 @@ const FINAL_CODES = new Map<number, ErrorCode>([
   [Status.INVALID_ARGUMENT, "TSO_INVALID_ARGUMENT"],
 ]);
 
+/** The interval between searches for the leader, which may not be among the endpoints. */
+const SEARCHES = { baseMs: 1_000, maxMs: 30_000 };
+/** For this many attempt timeouts, any node that answers is tried before one that did not. */
+const SILENT_TIMEOUTS = 2;
+
 export class Nodes {
   /** How long a node may wait before it answers, in ms. */
   readonly waitMs: number;
@@ -35,8 +41,9 @@ export class Nodes {
   readonly #attempts = new Set<Attempt<unknown>>();
   /** The nodes that have said, since the last answer of any, that they expose nothing. */
   readonly #withoutService = new Set<Endpoint>();
-  /** Any node can serve, so clients spread over them. */
-  #current: number;
+  readonly #endpoints: Endpoints;
+  readonly #searches = new Backoff(SEARCHES);
+  #nextSearchAt = Number.NEGATIVE_INFINITY;
   #lastProblem = "no node has answered yet";
 
   constructor(options: ResolvedOptions, world: ClientWorld) {
@@ -45,7 +52,8 @@ export class Nodes {
     this.#world = world;
     this.#context = { ...world, metrics, timeoutMs };
     this.waitMs = Math.ceil(timeoutMs / 2);
-    this.#current = Math.floor(world.random() * endpoints.length);
+    // Any node can serve, so clients spread over them.
+    this.#endpoints = new Endpoints(endpoints, Math.floor(world.random() * endpoints.length));
   }
 
   /** Why the latest request has failed, or that none has since the last answer. */
@@ -61,21 +69,34 @@ export class Nodes {
     method: M,
     createRequest: () => Messages[M]["request"],
   ): Promise<Exchanged<Messages[M]["response"]>> {
-    const endpoint = this.#options.endpoints[this.#current] as Endpoint;
-    const running = attempt(this.#context, endpoint, method, createRequest, Infinity);
-    this.#attempts.add(running);
-    const reply = await running.reply;
-    this.#attempts.delete(running);
-    return this.#classify(reply, endpoint);
+    const visit = this.#endpoints.find(method === "query" ? "queries" : "commands");
+    return this.#classify(await this.#send(visit.endpoint, method, createRequest), visit);
   }
 
-  /** Makes later requests go to the node after `endpoint`, unless they already go elsewhere. */
-  leave(endpoint: Endpoint, problem: string): void {
-    const { endpoints, logger } = this.#options;
-    this.#lastProblem = `${endpoint}: ${problem}`;
-    if (endpoints[this.#current] !== endpoint) return;
-    this.#current = (this.#current + 1) % endpoints.length;
-    logger.debug({ event: "node-left", endpoint }, problem);
+  /**
+   * Moves away from a node that has answered, unless another request has already done so. The next
+   * request to its address uses a new connection, because a load balancer may choose another node.
+   */
+  leave(visit: Visit, problem: string): void {
+    if (this.#moveOn(visit, problem, 0)) this.#world.transport.disconnect(visit.endpoint);
+  }
+
+  /**
+   * Asks the other nodes whether they lead, and sends later commands to the one that does. No call
+   * waits for this, because one of them may be silent.
+   * @param probe a request without calls
+   */
+  seekLeader(probe: Messages["callInSession"]["request"]): void {
+    const now = this.#world.timers.now();
+    if (now < this.#nextSearchAt) return;
+    this.#nextSearchAt = now + this.#searches.next();
+    for (const endpoint of this.#endpoints.listAlternatives(now)) {
+      void this.#send(endpoint, "callInSession", () => probe).then((reply) => {
+        if (reply.type !== "answer" || !reply.value.isConfirmed || reply.value.isFollower) return;
+        this.#endpoints.prefer(endpoint);
+        this.#searches.reset();
+      });
+    }
   }
 
   /** Waits for a random time whenever every node has failed once more. */
@@ -93,14 +114,36 @@ export class Nodes {
     this.#world.transport.close();
   }
 
-  #classify<T>(reply: Reply<T>, endpoint: Endpoint): Exchanged<T> {
+  async #send<M extends AppMethod>(
+    endpoint: Endpoint,
+    method: M,
+    createRequest: () => Messages[M]["request"],
+  ): Promise<Reply<Messages[M]["response"]>> {
+    const running = attempt(this.#context, endpoint, method, createRequest, Infinity);
+    this.#attempts.add(running);
+    const reply = await running.reply;
+    this.#attempts.delete(running);
+    return reply;
+  }
+
+  /** Returns false if another request has already ended the visit. */
+  #moveOn(visit: Visit, problem: string, avoidMs: number): boolean {
+    const { endpoint } = visit;
+    this.#lastProblem = `${endpoint}: ${problem}`;
+    if (!this.#endpoints.leave(visit, this.#world.timers.now() + avoidMs)) return false;
+    this.#options.logger.debug({ event: "node-left", endpoint }, problem);
+    return true;
+  }
+
+  #classify<T>(reply: Reply<T>, visit: Visit): Exchanged<T> {
     if (reply.type === "answer") {
       this.#withoutService.clear();
       this.#lastProblem = "no request has failed since the last answer";
-      return { status: "answered", response: reply.value, from: endpoint };
+      return { status: "answered", response: reply.value, from: visit };
     }
     if (reply.type === "lost") {
-      this.leave(endpoint, reply.details);
+      // A connection that has failed or timed out is already closed.
+      this.#moveOn(visit, reply.details, SILENT_TIMEOUTS * this.#options.attemptTimeoutMs);
       return { status: "failed", mayBeApplied: reply.sent };
     }
     const code = FINAL_CODES.get(reply.code);
@@ -108,11 +151,11 @@ export class Nodes {
       return { status: "refused", error: new OracleError(code, reply.details) };
     }
     if (reply.code !== Status.UNIMPLEMENTED) {
-      this.leave(endpoint, `${statusName(reply.code)}: ${reply.details}`);
+      this.leave(visit, `${statusName(reply.code)}: ${reply.details}`);
       return { status: "failed", mayBeApplied: true };
     }
-    this.leave(endpoint, "it exposes no application");
-    this.#withoutService.add(endpoint);
+    this.leave(visit, "it exposes no application");
+    this.#withoutService.add(visit.endpoint);
     if (this.#options.endpoints.some((each) => !this.#withoutService.has(each))) {
       return { status: "failed", mayBeApplied: false };
     }

@@ -110,6 +110,11 @@ export class GrpcTransport implements Transport {
     };
   }
 
+  disconnect(endpoint: Endpoint): void {
+    const channel = this.#channels.get(endpoint);
+    if (channel !== undefined) this.#drop(endpoint, channel);
+  }
+
   close(): void {
     this.#closed = true;
     for (const channel of this.#channels.values()) channel.close();

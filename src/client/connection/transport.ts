@@ -167,6 +167,8 @@ export interface Transport {
     request: Messages[M]["request"],
     done: (reply: Reply<Messages[M]["response"]>) => void,
   ): Cancel;
+  /** Makes the next request to `endpoint` use a new connection. Requests in flight continue. */
+  disconnect(endpoint: Endpoint): void;
   /**
    * Closes all connections. Nothing is sent afterwards. Callbacks of requests in flight may never
    * be called.

@@ -46,6 +46,7 @@ export function toCaller(token: TokenSource | undefined): Caller {
 export class ClientWire implements Transport {
   readonly #options: ClientWireOptions;
   readonly #connected = new Map<Endpoint, VirtualProcess>();
+  #caller: Caller | undefined;
 
   constructor(options: ClientWireOptions) {
     this.#options = options;
@@ -70,13 +71,13 @@ export class ClientWire implements Transport {
     request: Messages[M]["request"],
     done: (reply: Reply<Messages[M]["response"]>) => void,
   ): Cancel {
-    const { timers, at, delayMs, findCaller } = this.#options;
+    const { timers, at, delayMs } = this.#options;
     const { path, encodeRequest, decodeResponse } = codecOf(method);
     const bytes = encodeRequest(request);
     const isConnected = this.isReady(endpoint);
     // The node's code delivers the response, but the callback must run in the client's context.
     const context = new AsyncResource("tsoracle-call");
-    const call: WireCall = new WireCall(findCaller(), (end, message) =>
+    const call: WireCall = new WireCall(this.#findCaller(), (end, message) =>
       context.runInAsyncScope(() => {
         timers.after(delayMs(), () => {
           if (call.isAwaited) done(replyOf(end, message, decodeResponse));
@@ -105,8 +106,21 @@ export class ClientWire implements Transport {
     };
   }
 
+  disconnect(endpoint: Endpoint): void {
+    this.#connected.delete(endpoint);
+  }
+
   close(): void {
     this.#connected.clear();
+  }
+
+  /** As on a real connection, requests with the same credentials share one object. */
+  #findCaller(): Caller {
+    const caller = this.#options.findCaller();
+    if (this.#caller === undefined || this.#caller.authorization !== caller.authorization) {
+      this.#caller = caller;
+    }
+    return this.#caller;
   }
 }
 

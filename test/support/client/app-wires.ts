@@ -8,6 +8,7 @@ import type {
 } from "../../../src/client/connection/transport.ts";
 import type { ClientWorld } from "../../../src/client/routing/retry.ts";
 import type { Endpoint } from "../../../src/net/endpoint.ts";
+import type { IdleTimers } from "../../../src/testing/failover/idle-timers.ts";
 import type { TestCluster } from "../../../src/testing/index.ts";
 
 export type SessionRequest = Messages["callInSession"]["request"];
@@ -43,10 +44,16 @@ export function replaceSend(world: ClientWorld, send: Transport["send"]): Client
     transport: {
       isReady: (endpoint) => transport.isReady(endpoint),
       connect: (endpoint, done) => transport.connect(endpoint, done),
+      disconnect: (endpoint) => transport.disconnect(endpoint),
       close: () => transport.close(),
       send,
     },
   };
+}
+
+/** Lets virtual time pass within synchronous code, as if all nodes shared one processor. */
+export function spend<M extends Machines>(cluster: TestCluster<M>, ms: number): void {
+  (cluster.timers as IdleTimers).skip(ms);
 }
 
 export function findClients<M extends Machines>(node: AppNode<M>, machine: string) {

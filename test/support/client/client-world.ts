@@ -150,6 +150,7 @@ export class ScriptedWorld implements ClientWorld {
       isReady: (endpoint) => this.#connected.has(endpoint),
       connect: (endpoint, done) => this.#connect(endpoint, done),
       send: (endpoint, method, request, done) => this.#send(endpoint, method, request, done),
+      disconnect: (endpoint) => void this.#connected.delete(endpoint),
       close: () => this.#connected.clear(),
     };
   }

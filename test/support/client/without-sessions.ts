@@ -16,6 +16,7 @@ export function withoutSessions(transport: Transport): Transport {
     isReady: (...args) => transport.isReady(...args),
     connect: (...args) => transport.connect(...args),
     send,
+    disconnect: (endpoint) => transport.disconnect(endpoint),
     close: () => transport.close(),
   };
 }

@@ -46,6 +46,7 @@ function nodesWith(replies: readonly Reply<object>[]): {
       queueMicrotask(() => Reflect.apply(done, undefined, [reply]));
       return () => undefined;
     },
+    disconnect: () => undefined,
     close: () => undefined,
   };
   const options = resolveClientOptions(flags.endpoints, {});

@@ -39,7 +39,7 @@ test("a slow clock does not hide commands that a backup's feed has dropped", SEE
 );
 
 test("an interrupted revert that an archive's gap prevents from finishing says so", SEEDED, () =>
-  simulateLife(41173),
+  simulateLife(41173, ["turn a clock", "damage a file", "kill", "revert transfers"]),
 );
 
 const COMBINATIONS: readonly (readonly [string, readonly Action[]])[] = [
@@ -48,6 +48,7 @@ const COMBINATIONS: readonly (readonly [string, readonly Action[]])[] = [
   ["another cluster's archive is refused", ["share a directory", "start a drill"]],
   ["a recovery uses the freshest copy", ["lose two disks", "lose all disks"]],
   ["reverts keep the books right", ["revert transfers", "restore a point", "revert transfers"]],
+  ["no caller stops the others", ["run a bulk job", "query slowly", "overload"]],
   ["a retired machine and a copy are complete", ["retire", "copy a live archive"]],
 ];
 

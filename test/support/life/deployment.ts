@@ -10,9 +10,10 @@ import { TestCluster } from "../../../src/testing/app/test-cluster.ts";
 import { extendTimers } from "../../../src/testing/failover/idle-timers.ts";
 import { DIRECTORY, SEGMENT_BYTES } from "../../../src/testing/failover/node.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
+import { spend } from "../client/app-wires.ts";
 import { ARCHIVE } from "../disk/archives.ts";
 import { type Event, Model } from "./model.ts";
-import { type Release, toOptions } from "./releases.ts";
+import { processor, type Release, toOptions } from "./releases.ts";
 
 export const PODS = [1, 2, 3];
 export const KEEP_MS = 150_000;
@@ -101,6 +102,7 @@ export class Deployment {
         options: ARCHIVE_OPTION,
       }),
     });
+    processor.spend = (ms) => spend(cluster, ms);
     return new Deployment(cluster, volumes, prng);
   }
 

@@ -28,6 +28,9 @@ export interface Release {
   readonly isBRetired: boolean;
 }
 
+/** The processor that all simulated nodes share. A deployment connects it to its virtual time. */
+export const processor = { spend: (_ms: number): void => undefined };
+
 const state = {
   log: table<number, bigint>(),
   rows: table<number, number>(),
@@ -43,7 +46,7 @@ export function toOptions({ version, hasC, isBRetired }: Release) {
     ...(hasC && { c: defineVersion(1) }),
   };
   const expose = Object.fromEntries(
-    Object.keys(machines).map((name) => [name, ["put", "transfer"]]),
+    Object.keys(machines).map((name) => [name, ["put", "transfer", "work", "report"]]),
   );
   return { machines, expose, retired: isBRetired ? ["b"] : [] };
 }
@@ -77,6 +80,8 @@ function defineVersion(version: number, feed?: { retentionBytes: number }): Mach
       purge({ rows }) {
         for (const key of rows.keys()) rows.delete(key);
       },
+      work: (_, ms: number) => processor.spend(ms),
     },
+    queries: { report: (_, ms: number) => processor.spend(ms) },
   });
 }

@@ -5,6 +5,7 @@ import { checkArchive, checkEnd, checkProduction, waitForArchives } from "./chec
 import { Deployment, PODS } from "./deployment.ts";
 import * as disasters from "./disasters.ts";
 import * as incidents from "./incidents.ts";
+import * as load from "./load.ts";
 import { revertTransfers } from "./repairs.ts";
 
 const ACTIONS = {
@@ -26,6 +27,9 @@ const ACTIONS = {
   "lose two disks": disasters.loseTwoDisks,
   "lose all disks": disasters.loseAllDisks,
   "restore a point": disasters.restorePoint,
+  "run a bulk job": load.runBulkJob,
+  "query slowly": load.querySlowly,
+  overload: load.overload,
 };
 
 export type Action = keyof typeof ACTIONS;

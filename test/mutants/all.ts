@@ -17,6 +17,7 @@ import { REQUEST_MUTANTS } from "./requests.ts";
 import { STACK_MUTANTS } from "./stack.ts";
 import { STORE_MUTANTS } from "./stores.ts";
 import { TEST_KIT_MUTANTS } from "./test-kit.ts";
+import { TURN_MUTANTS } from "./turns.ts";
 
 /** The mutants, by the name of their file. */
 export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
@@ -33,6 +34,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   repairs: REPAIR_MUTANTS,
   "host-log": HOST_LOG_MUTANTS,
   clients: CLIENT_MUTANTS,
+  turns: TURN_MUTANTS,
   disk: DISK_MUTANTS,
   stores: STORE_MUTANTS,
   requests: REQUEST_MUTANTS,

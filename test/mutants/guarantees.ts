@@ -54,6 +54,7 @@ export const GUARANTEES = {
   feed: "A scan and the feed miss no change",
   consumers: "A consumer sees every change, in order",
   "remote-calls": "A remote call takes effect exactly once",
+  turns: "Callers take turns",
   rights: "A caller without the right changes nothing",
   "vanished-clients": "Clients that vanish leave no state",
   "log-conformance": "`logConformance` checks the log contract",

@@ -23,7 +23,10 @@ const REASONS: readonly (readonly [pattern: RegExp, reason: string])[] = [
   [/^a bound of /, "a bound of a range has another type than the stored values"],
   [/^a key of table /, "a key or an indexed field has an unsupported type or length"],
   [/^(index [\w$]+ of table [\w$]+ (?:is not built yet|cannot be built))/, "$1"],
-  [/^(table [\w$]+ of machine [\w-]+) /, "$1 is not migrated to this node's version yet"],
+  [
+    /^(table [\w$]+ of machine [\w-]+) belongs to version /,
+    "$1 is not migrated to this node's version yet",
+  ],
   [/^[^:]* bytes when encoded, /, `a row or the result is larger than ${VALUE_BYTES_MAX} bytes`],
   [/^it would grow the state /, "it would grow the state beyond maxStateBytes"],
   [/^its \d+ writes need /, "its writes need too much memory"],
@@ -45,18 +48,19 @@ export function conceal(error: OracleError): OracleError {
   const name = origins.get(error);
   if (name === undefined && code !== "TSO_COMMAND_FAILED") return error;
   if (code !== "TSO_COMMAND_REFUSED") {
-    return new OracleError(code, `${name ?? "the call"} failed: ${findReason(detail)}`);
+    return new OracleError(code, `${name ?? "the call"} failed: ${findReason(error)}`);
   }
   const index = UNIQUE_VIOLATION.exec(detail)?.[1];
   if (index === undefined) return error;
   return new OracleError(code, `${index} already has a row with these values`, { refusal });
 }
 
-function findReason(detail: string): string {
+function findReason({ detail, cause }: OracleError): string {
   const message = detail.replace(PREFIX, "");
   for (const [pattern, reason] of REASONS) {
     const found = pattern.exec(message);
     if (found !== null) return reason.replace("$1", () => found[1] ?? "");
   }
-  return UNEXPLAINED;
+  const isStopped = cause instanceof OracleError && cause.code === "TSO_DEADLINE";
+  return isStopped ? "it was stopped at its time limit" : UNEXPLAINED;
 }

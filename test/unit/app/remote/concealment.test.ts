@@ -1,7 +1,8 @@
 /** A remote caller learns why its call failed, but sees no stored data in the message. */
 import { expect, test } from "vitest";
+import { conceal } from "../../../../src/app/calls/concealment.ts";
 import { defineMachine, table } from "../../../../src/app/index.ts";
-import type { OracleError } from "../../../../src/base/errors.ts";
+import { OracleError } from "../../../../src/base/errors.ts";
 import { silentLogger } from "../../../../src/base/logger.ts";
 import { TestCluster } from "../../../../src/testing/index.ts";
 
@@ -134,6 +135,46 @@ test("a remote caller learns that the state is full", async () => {
     code: "TSO_LIMIT_REACHED",
     detail: expect.stringContaining("maxStateBytes"),
   });
+});
+
+test("a remote caller learns that an index or a migration is missing", async () => {
+  const first = defineMachine({
+    state: { rows: table<number, { phone: string }>() },
+    commands: { add: ({ rows }) => void rows.set(rows.size, { phone: SECRET }) },
+  });
+  const indexed = defineMachine({
+    state: { rows: first.state.rows.indexed({ byPhone: { fields: ["phone"], unique: true } }) },
+    commands: first.commands,
+    queries: { count: ({ rows }) => [...rows.index("byPhone").values()].length },
+  });
+  const migrated = defineMachine({
+    version: 2,
+    previous: first,
+    state: { rows: table<number, string>() },
+    migrate() {},
+    commands: {},
+    queries: { count: ({ rows }) => rows.size },
+  });
+  await using cluster = await TestCluster.start({ machines: { crm: first } });
+  await Promise.all([1, 2].map(() => cluster.node(1).machines.crm.add()));
+  for (const [crm, reason] of [
+    [indexed, "index byPhone of table rows cannot be built"],
+    [migrated, "table rows of machine crm is not migrated"],
+  ] as const) {
+    await cluster.deploy(1, { crm }, { expose: { crm: ["count"] } });
+    const count = Reflect.get(cluster.connect({}, [1]).queries.crm, "count");
+    const detail = expect.stringContaining(reason);
+    await expect(count()).rejects.toMatchObject({ code: "TSO_NOT_ACTIVE", detail });
+  }
+});
+
+test("a stop at the time limit is recognised by its stored message or by its cause", () => {
+  const stored = "spin was rolled back: it was stopped after running for 10000 ms";
+  expect(conceal(new OracleError("TSO_COMMAND_FAILED", stored)).detail).toContain("10000 ms");
+  const cause = new OracleError("TSO_DEADLINE", SECRET);
+  const { detail } = conceal(new OracleError("TSO_COMMAND_FAILED", SECRET, { cause }));
+  expect(detail).toContain("time limit");
+  expect(detail).not.toContain(SECRET);
 });
 
 test("the application's own refusals pass unchanged, and are not logged", async () => {

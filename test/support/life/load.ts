@@ -7,10 +7,10 @@ const WORK_MS = 25;
 const LIGHT_WAIT_MS = 1_000;
 /** An idle cluster needs up to about 2.5 s, and a pause would last 62 s. */
 const ELECTION_MS = 5_000;
-/** Their calls queue for 1.5 s, which is longer than a node waits before it answers a client. */
-const CROWD = 60;
-/** A new client queues for its session and for its call, each for up to 5 s on the slowest network. */
-const NEW_CLIENT_MS = 15_000;
+/** Its calls queue for 1.5 s, which is longer than a node waits before it answers a client. */
+const CROWD = { clients: 15, workMs: 100 };
+/** A new client queues for its session and for its call, and tries each node in the meantime. */
+const NEW_CLIENT_MS = 10_000;
 
 /** One caller sends three seconds of commands together, through a node or a client. */
 export async function runBulkJob(life: Deployment, pod: number): Promise<void> {
@@ -31,11 +31,11 @@ export async function querySlowly(life: Deployment, pod: number): Promise<void> 
 /** Many clients fill the queue. A new one joins them, and then the leader freezes. */
 export async function overload(life: Deployment): Promise<void> {
   const { cluster, prng } = life;
-  const crowd = Array.from({ length: CROWD }, () => connect(life));
+  const crowd = Array.from({ length: CROWD.clients }, () => connect(life));
   await Promise.all(crowd.map(({ machines }) => Object(machines).a.work(0)));
   let isOver = false;
   const loops = crowd.map(async (client) => {
-    while (!isOver) await Object(client.machines).a.work(WORK_MS);
+    while (!isOver) await Object(client.machines).a.work(CROWD.workMs);
     await client.close();
   });
   await cluster.pass(100);

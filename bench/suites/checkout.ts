@@ -8,7 +8,7 @@
 
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { inProcessSide, startNodes } from "../support/cluster-sides.ts";
+import { connectedSide, inProcessSide, startNodes } from "../support/cluster-sides.ts";
 import {
   servedBy,
   startOracleCluster,
@@ -25,6 +25,7 @@ type Subject =
   | "leader-seq"
   | "postgres-seq"
   | `app-${"leader" | "follower"}${"" | "-invoice" | "-read"}`
+  | `connect-${"invoice" | "balance"}`
   /** Invoices on the leader, with a delay between the nodes. */
   | `app-${1 | 10}ms`;
 type SideName = `${"other" | "this"}-${Subject}`;
@@ -69,6 +70,8 @@ await runBenches(
     ...benches("app-follower", [1, 64, 256]),
     ...benches("app-follower-invoice", [1, 64, 256]),
     ...benches("app-follower-read", [1, 256]),
+    ...benches("connect-invoice", [1, 64]),
+    ...benches("connect-balance", [1, 64]),
     ...(["app-leader-invoice", "app-1ms", "app-10ms"] as const).flatMap(atRates),
   ],
   openSide,
@@ -76,6 +79,15 @@ await runBenches(
 
 async function openSide(side: SideName, place: Place): Promise<Side> {
   const checkout = side.startsWith("other") ? other : undefined;
+  const [, caller] = side.split("connect-");
+  if (caller !== undefined) {
+    return connectedSide(
+      await startNodes("app-node.ts", place, 0, checkout),
+      caller,
+      place,
+      checkout,
+    );
+  }
   if (side.includes("app")) {
     const script =
       checkout === undefined ? "app-node.ts" : join(checkout, "bench/support/app-node.ts");

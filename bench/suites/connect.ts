@@ -1,15 +1,15 @@
 /**
- * Compares commands through `connect` with those on a follower, and with the same transaction in
+ * Compares commands through `connect` with those on a node, and with the same transaction in
  * PostgreSQL. Prints JSON lines; `bench/README.md` explains them.
  *
  *     npm run bench -- connect --rounds 5
  */
-import { inProcessSide, servedByNodes, startNodes } from "../support/cluster-sides.ts";
+import { connectedSide, inProcessSide, startNodes } from "../support/cluster-sides.ts";
 import { postgresSide, startReplicated } from "../support/postgres.ts";
 import { type Bench, type Place, runBenches } from "../support/rounds.ts";
-import { remoteSide, type Side } from "../support/sides.ts";
+import type { Side } from "../support/sides.ts";
 
-type SideName = "follower" | "postgres" | "connect";
+type SideName = "follower" | "postgres" | "connect" | "leader-10ms" | "connect-10ms";
 
 const compareWith = (side: SideName, atLeast: number): Bench<SideName> => ({
   name: `${side}-64`,
@@ -21,19 +21,25 @@ const compareWith = (side: SideName, atLeast: number): Bench<SideName> => ({
   aim: { figure: "perSecond", atLeast },
 });
 
-await runBenches([compareWith("follower", 0.6), compareWith("postgres", 8)], openSide);
+const DELAYED: Bench<SideName> = {
+  name: "leader-10ms",
+  parts: [
+    { side: "leader-10ms", callers: 1, perSecond: 200 },
+    { side: "connect-10ms", callers: 1, perSecond: 200 },
+  ],
+  warmSeconds: 3,
+  aim: { figure: "p50Us", atMost: 1.15 },
+};
+
+await runBenches([compareWith("follower", 0.6), compareWith("postgres", 8), DELAYED], openSide);
 
 async function openSide(side: SideName, place: Place): Promise<Side> {
   if (side === "postgres") {
     const { url, close } = await startReplicated();
     return { ...(await postgresSide("invoice", url, place.directory)), close };
   }
-  const nodes = await startNodes("app-node.ts", place);
-  if (side === "follower") return inProcessSide("commands", nodes, side, { call: "invoice" });
-  const served = {
-    ...servedByNodes(nodes),
-    profile: place.profile,
-    close: async () => void (await Promise.all(nodes.map((node) => node.close()))),
-  };
-  return remoteSide("commands", served, "invoice");
+  const nodes = await startNodes("app-node.ts", place, side.endsWith("10ms") ? 10 : 0);
+  if (side.startsWith("connect")) return connectedSide(nodes, "invoice", place);
+  const role = side === "follower" ? side : "leader";
+  return inProcessSide("commands", nodes, role, { call: "invoice" });
 }

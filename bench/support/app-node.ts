@@ -3,11 +3,13 @@
  * benchmark. Once there is a leader, reports whether this node is the leader, and its address for
  * clients. Replies to each task with its results.
  *
- *     node --import tsx bench/support/app-node.ts NODE PEERS DIRECTORY LISTEN
+ *     node --import tsx bench/support/app-node.ts NODE PEERS DIRECTORY LISTEN [CHECKOUT]
  */
+import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
+import { pathToFileURL } from "node:url";
 import { silentLogger } from "tsoracle";
-import { defineMachine, startNode, table } from "tsoracle/app";
+import type * as App from "tsoracle/app";
 import { readClock } from "./arrivals/alarm.ts";
 import { runArrivals } from "./arrivals/arrivals.ts";
 import { processCpuUs } from "./figures.ts";
@@ -31,6 +33,11 @@ export interface SnapshotFigures {
   readonly duringUs: readonly number[];
   readonly outsideUs: readonly number[];
 }
+
+const [id = "", peers = "", directory = "", peerListen, checkout] = process.argv.slice(2);
+const library = checkout ? pathToFileURL(join(checkout, "dist/app/index.js")).href : "tsoracle/app";
+const app: typeof App = await import(library);
+const { defineMachine, startNode, table } = app;
 
 const ROW = "v".repeat(100);
 /** Calls cycle through this many keys, so that the state does not grow from round to round. */
@@ -71,11 +78,11 @@ const ledger = defineMachine({
       return invoice;
     },
   },
+  queries: { balance: ({ balances }, customer: string) => balances.get(customer) ?? 0 },
 });
 
 export type Ledger = typeof ledger;
 
-const [id = "", peers = "", directory = "", peerListen] = process.argv.slice(2);
 const node = await startNode({
   id: Number(id),
   peers,
@@ -84,7 +91,7 @@ const node = await startNode({
   deadlineMs: 60_000,
   logger: silentLogger,
   oracle: { listen: "127.0.0.1:0" },
-  expose: { ledger: ["issue"] },
+  expose: { ledger: ["issue", "balance"] },
   peerListen,
 });
 let calls = 0;

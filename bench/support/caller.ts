@@ -79,6 +79,14 @@ function callerOf(name: string): Caller {
         () => app.close(),
       );
     }
+    case "balance": {
+      const app = connect<{ ledger: Ledger }>({ endpoints: address, deadlineMs: 60_000 });
+      let answers = 0n;
+      return new AwaitingCaller(
+        () => app.queries.ledger.balance("1").then(() => ++answers),
+        () => app.close(),
+      );
+    }
     case "http":
       return http1Caller(address, "/v1/timestamps", '{"count":1}');
     case "get-ts":

@@ -8,7 +8,14 @@ import { type BenchCluster, clusterCpuUs } from "./clusters.ts";
 import { type Method, RawCaller } from "./raw-caller.ts";
 import type { Place } from "./rounds.ts";
 import { type Child, type Counters, type Served, startChild } from "./served.ts";
-import { type Load, type RunFigures, type Side, servedSide, toWarmUp } from "./sides.ts";
+import {
+  type Load,
+  type RunFigures,
+  remoteSide,
+  type Side,
+  servedSide,
+  toWarmUp,
+} from "./sides.ts";
 
 /** A node that replies to each load with its results. */
 export type LoadedNode = Child<{ readonly leads: boolean; readonly address?: string }>;
@@ -25,13 +32,15 @@ export async function clusterSide(cluster: BenchCluster, method: Method): Promis
 }
 
 /**
- * Starts three processes of `script`, with the arguments NODE PEERS DIRECTORY LISTEN.
+ * Starts three processes of `script`, with the arguments NODE PEERS DIRECTORY LISTEN CHECKOUT.
  * @param delayMs between the nodes, in each direction
+ * @param checkout the built checkout whose library the nodes use; this checkout by default
  */
 export async function startNodes(
   script: string,
   { directory, profile }: Place,
   delayMs = 0,
+  checkout = "",
 ): Promise<readonly LoadedNode[]> {
   const ports = await freePorts(3);
   const links = await startLinks(ports, delayMs);
@@ -40,7 +49,7 @@ export async function startNodes(
   return Promise.all(
     ports.map(async (port, index): Promise<LoadedNode> => {
       const id = String(index + 1);
-      const args = [id, peers, join(directory, id), `127.0.0.1:${port}`];
+      const args = [id, peers, join(directory, id), `127.0.0.1:${port}`, checkout];
       const node: LoadedNode = await startChild({ script, args, profile });
       return { ...node, close: () => node.close().then(() => links.close()) };
     }),
@@ -56,6 +65,25 @@ export function servedByNodes(nodes: readonly LoadedNode[]): Omit<Served, "close
       return { cpuUs: all.reduce((sum, { cpuUs }) => sum + cpuUs, 0), flushes: Number.NaN };
     },
   };
+}
+
+/**
+ * Runs the named caller of `caller.ts` in another process, with a client of all nodes. Closing the
+ * side closes the nodes.
+ */
+export function connectedSide(
+  nodes: readonly LoadedNode[],
+  name: string,
+  { profile }: Place,
+  checkout?: string,
+): Promise<Side> {
+  const served = {
+    ...servedByNodes(nodes),
+    address: nodes.map(({ first }) => first.address).join(","),
+    profile,
+    close: async () => void (await Promise.all(nodes.map((node) => node.close()))),
+  };
+  return remoteSide(name === "balance" ? "rpc" : "commands", served, name, checkout);
 }
 
 /** Runs the callers in the process of the leader or of a follower. Returns once it is warm. */

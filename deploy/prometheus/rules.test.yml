@@ -561,8 +561,8 @@ tests:
               state_consumer: email
             exp_annotations:
               summary: Consumer email in tsoracle is failing or far behind
-              description: "`tsoracle status` shows its error and its lag. Fix it before the feed drops the
-                changes that it has not handled. If no node runs it any more, call
+              description: "`tsoracle status` shows its error, its lag and any rebuild. Fix it before the feed
+                drops the changes that it has not handled. If no node runs it any more, call
                 `node.removeConsumer`."
   - name: a consumer whose lag_seconds stays at 300
     interval: 1m
@@ -584,8 +584,8 @@ tests:
               state_consumer: email
             exp_annotations:
               summary: Consumer email in tsoracle is failing or far behind
-              description: "`tsoracle status` shows its error and its lag. Fix it before the feed drops the
-                changes that it has not handled. If no node runs it any more, call
+              description: "`tsoracle status` shows its error, its lag and any rebuild. Fix it before the feed
+                drops the changes that it has not handled. If no node runs it any more, call
                 `node.removeConsumer`."
   - name: a consumer whose retention_ratio stays at 0.5
     interval: 1m
@@ -607,8 +607,8 @@ tests:
               state_consumer: email
             exp_annotations:
               summary: Consumer email in tsoracle is failing or far behind
-              description: "`tsoracle status` shows its error and its lag. Fix it before the feed drops the
-                changes that it has not handled. If no node runs it any more, call
+              description: "`tsoracle status` shows its error, its lag and any rebuild. Fix it before the feed
+                drops the changes that it has not handled. If no node runs it any more, call
                 `node.removeConsumer`."
   - name: an archive that fails on one of two nodes, and is repaired
     interval: 1m

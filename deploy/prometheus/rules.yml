@@ -191,8 +191,8 @@ groups:
           severity: warning
         annotations:
           summary: Consumer {{ $labels.state_consumer }} in {{ $labels.job }} is failing or far behind
-          description: "`tsoracle status` shows its error and its lag. Fix it before the feed drops the
-            changes that it has not handled. If no node runs it any more, call
+          description: "`tsoracle status` shows its error, its lag and any rebuild. Fix it before the feed
+            drops the changes that it has not handled. If no node runs it any more, call
             `node.removeConsumer`."
       - alert: TsoracleArchiveFails
         expr: tsoracle_archive_failing == 1

@@ -762,6 +762,14 @@ export const APP_MUTANTS: readonly Mutant[] = [
     tests: CONSUMERS,
   },
   {
+    name: "app: consumer: a command returns before the starting point is stored",
+    breaks: ["consumers"],
+    edits: [
+      { file: "src/app/consumers/consumers.ts", find: "return held;", replace: "return result;" },
+    ],
+    tests: ["test/unit/app/consumer-starts.test.ts"],
+  },
+  {
     name: "app: consumer: any acceptLoss skips changes",
     breaks: ["consumers"],
     edits: [

@@ -1,13 +1,9 @@
-/** The consumers of one machine on one node. Each competes with the other nodes for a lease. */
+/** The consumers of one machine on one node. */
 import { Aborts } from "../../base/aborts.ts";
-import { messageOf, OracleError } from "../../base/errors.ts";
-import type { OracleClient } from "../../client/oracle-client.ts";
+import { OracleError } from "../../base/errors.ts";
 import { captureContext, runDetached } from "../../context.ts";
-import { listConsumers, type StoredConsumer } from "../../machine/built-ins/cursors.ts";
-import { findHead, formatCursor } from "../../machine/feed.ts";
-import { FEED_TABLE } from "../../machine/tables/catalog.ts";
-import type { Members } from "../members/members.ts";
-import { Delivery, type DeliveryParts, type Subscription } from "./delivery.ts";
+import { listConsumers } from "../../machine/built-ins/cursors.ts";
+import { CLOSING } from "./delivery.ts";
 import {
   type ConsumeOptions,
   type Consumer,
@@ -15,41 +11,31 @@ import {
   checkArguments,
   checkName,
 } from "./options.ts";
-import { type ConsumerStatus, measureConsumer } from "./status.ts";
+import { Runner, type RunnerParts, toLeaseHolder } from "./runner.ts";
+import { type ConsumerStatus, listProblems, measureConsumer } from "./status.ts";
 
-export interface ConsumersParts extends DeliveryParts {
-  readonly oracle: OracleClient;
-  readonly members: Members;
-  /** Returns the wall clock, in ms since 1970. */
-  readonly clock: () => number;
-}
-
-interface Runner extends Subscription {
-  readonly closing: AbortController;
-  /** The newest cursor that precedes every command called after `consume`, if there was a feed. */
-  head: string | undefined;
-  /** Why this node cannot compete for the consumer. */
-  obstacle: string | undefined;
-}
-
-const RETRY_MS = 500;
-/**
- * The number of failed attempts before a warning. A short wait is normal while the members start.
- */
-const ATTEMPTS_BEFORE_WARNING = 10;
-const CLOSING_MS = 5_000;
+export type ConsumersParts = Omit<RunnerParts, "isRunHere">;
 
 export class Consumers {
-  readonly #parts: ConsumersParts;
+  readonly #parts: RunnerParts;
   readonly #aborts = new Aborts();
   readonly #runners = new Set<Runner>();
+  /** The consumers that were open when the node began to close. */
+  readonly #closedWithNode = new Set<string>();
 
   constructor(parts: ConsumersParts) {
-    this.#parts = parts;
+    const isRunHere = (name: string) =>
+      this.#findOpen(name) !== undefined || this.#closedWithNode.has(name);
+    this.#parts = { ...parts, isRunHere };
   }
 
   get isIdle(): boolean {
     return this.#runners.size === 0;
+  }
+
+  /** Whether a handler or a rebuild is running, and has not been abandoned. */
+  get isHandling(): boolean {
+    return [...this.#runners].some(({ delivery }) => delivery?.isHandling);
   }
 
   /** @throws OracleError TSO_INVALID_ARGUMENT */
@@ -64,34 +50,40 @@ export class Consumers {
         `this node already runs consumer ${name} of machine ${machine.name}: give each consumer its own name`,
       );
     }
-    const closing = new AbortController();
-    const runner: Runner = {
-      name,
-      handler,
-      options: { ...options },
-      runAsCaller: captureContext(),
-      closing,
-      head: this.#findHead(),
-      obstacle: undefined,
+    if (options.signal?.aborted) return { close: async () => undefined };
+    const runAsCaller = captureContext();
+    const runner = new Runner(this.#parts, { name, handler, options: { ...options }, runAsCaller });
+    const close = (): void => {
+      runDetached(() => runner.close(new OracleError("TSO_CLOSED", `consumer ${name} was closed`)));
     };
-    const stop = (): void => {
-      closing.abort(new OracleError("TSO_CLOSED", `consumer ${name} was closed`));
-    };
-    if (options.signal?.aborted) stop();
-    const forgetSignal = options.signal && this.#aborts.on(options.signal, stop);
+    const forgetSignal = options.signal && this.#aborts.on(options.signal, close);
     const finished = new AbortController();
     this.#runners.add(runner);
-    void runDetached(() => this.#keepRunning(runner)).finally(() => {
+    void runDetached(() => runner.run()).finally(() => {
       this.#runners.delete(runner);
       forgetSignal?.();
       finished.abort();
     });
     return {
-      close: () => {
-        stop();
-        return timers.wait(CLOSING_MS, finished.signal);
+      close: async () => {
+        close();
+        if (runner.delivery?.isCalledByHandler) return;
+        await timers.wait(CLOSING.returnMs, finished.signal);
       },
     };
+  }
+
+  /**
+   * Delays the result of a command while a starting point is being stored. The caller may exit as
+   * soon as it has the result, and the next start would then choose a "now" after that command.
+   */
+  holdResult<T>(result: Promise<T>): Promise<T> {
+    let held = result;
+    for (const { startingPoint } of this.#runners) {
+      if (!startingPoint.isPending) continue;
+      held = held.then((value) => startingPoint.waitUntilStored().then(() => value));
+    }
+    return held;
   }
 
   /**
@@ -105,7 +97,7 @@ export class Consumers {
     if (!(await reads.until(isStored, () => true, { deadlineMs, signal: undefined }))) return false;
     try {
       const remove = () => call({ type: "remove", name });
-      await oracle.withLease(this.#toHolder(name), { ifHeld: "fail" }, remove);
+      await oracle.withLease(toLeaseHolder(machine.name, name), { ifHeld: "fail" }, remove);
       return true;
     } catch (cause) {
       if (!(cause instanceof OracleError) || cause.code !== "TSO_LEASE_HELD") throw cause;
@@ -119,11 +111,15 @@ export class Consumers {
    * call is sent.
    */
   onCaughtUp(): void {
-    for (const runner of this.#runners) runner.head = this.#findHead();
+    for (const { startingPoint } of this.#runners) startingPoint.markNow();
   }
 
-  stop(reason: OracleError): void {
-    for (const { closing } of this.#runners) closing.abort(reason);
+  /** Closes every consumer, because the node is closing. */
+  close(reason: OracleError): void {
+    for (const runner of this.#runners) {
+      if (runner.isOpen) this.#closedWithNode.add(runner.subscription.name);
+      runner.close(reason);
+    }
   }
 
   /** Lists the stored consumers, and those that this node is about to create. */
@@ -132,87 +128,21 @@ export class Consumers {
     // A replayed cursor would look as if it were far behind.
     if (machine.replay.isReplaying) return [];
     const stored = listConsumers(machine.state.tables);
-    const names = new Set([...stored.keys(), ...[...this.#runners].map(({ name }) => name)]);
-    return [...names].map((name) => {
-      const { cursor, error = this.#findOpen(name)?.obstacle } = stored.get(name) ?? {};
-      return measureConsumer(name, { cursor, error }, machine.state, clock());
+    const own = [...this.#runners].map(({ subscription }) => subscription.name);
+    return [...new Set([...stored.keys(), ...own])].map((name) => {
+      const { cursor, rebuild, error = this.#findOpen(name)?.obstacle } = stored.get(name) ?? {};
+      return measureConsumer(name, { cursor, rebuild, error }, machine.state, clock());
     });
   }
 
-  async #keepRunning(runner: Runner): Promise<void> {
-    const { machine, timers, logger } = this.#parts;
-    const { name: consumer, closing } = runner;
-    let attempts = 0;
-    while (!closing.signal.aborted) {
-      try {
-        await this.#runOnce(runner);
-      } catch (error) {
-        if (closing.signal.aborted) return;
-        const obstacle = error instanceof OracleError ? error.detail : messageOf(error);
-        attempts = obstacle === runner.obstacle ? attempts + 1 : 1;
-        if (attempts === ATTEMPTS_BEFORE_WARNING) {
-          logger.warn(
-            { event: "consumer-waiting", machine: machine.name, consumer },
-            `consumer ${consumer} of machine ${machine.name} waits: ${obstacle}`,
-          );
-        }
-        runner.obstacle = obstacle;
-      }
-      await timers.wait(RETRY_MS, closing.signal);
-    }
-  }
-
-  async #runOnce(runner: Runner): Promise<void> {
-    const { machine, oracle, reads, call, deadlineMs } = this.#parts;
-    const { name, closing } = runner;
-    const { signal } = closing;
-    const prepare = () => this.#prepare(runner);
-    const initial = await reads.until(prepare, () => true, { deadlineMs, signal });
-    runner.obstacle = undefined;
-    await oracle.withLease(this.#toHolder(name), { ifHeld: "wait", signal }, async (lease) => {
-      const acquired = (await call({ type: "claim", name, initial })) as StoredConsumer;
-      const fields = { event: "consumer-started", machine: machine.name, consumer: name };
-      this.#parts.logger.info(fields, `this node runs consumer ${name} of machine ${machine.name}`);
-      await new Delivery(this.#parts, runner, lease, acquired).run();
+  listProblems(statuses: readonly ConsumerStatus[]): readonly string[] {
+    return statuses.flatMap((status) => {
+      const canRebuild = this.#findOpen(status.name)?.subscription.options.rebuild !== undefined;
+      return listProblems(this.#parts.machine.name, status, { canRebuild });
     });
-  }
-
-  /**
-   * Returns the cursor with which the consumer begins if it is new.
-   * @throws OracleError TSO_NOT_ACTIVE while it must not begin
-   */
-  #prepare({ name, options: { from, alongside }, head }: Runner): string | undefined {
-    const { machine, members } = this.#parts;
-    const { seed } = machine.openFeed();
-    const lacking = members.withoutBuiltIns(machine.state);
-    if (lacking.length > 0) {
-      const detail = `node ${lacking.join(", ")} must first be started with a release of tsoracle that has consumers`;
-      throw new OracleError("TSO_NOT_ACTIVE", detail);
-    }
-    const stored = listConsumers(machine.state.tables);
-    const isForeign = (each: string) => !this.#findOpen(each) && !alongside?.includes(each);
-    const foreign = stored.has(name) ? [] : [...stored.keys()].filter(isForeign);
-    if (foreign.length > 0) {
-      throw new OracleError(
-        "TSO_NOT_ACTIVE",
-        `it is new, and this node does not run ${foreign.join(", ")}, so it may have been renamed, and would repeat or skip changes. If so, restore the name, under which the cursor is stored. If not, pass alongside: ${JSON.stringify(foreign)}`,
-      );
-    }
-    const start = formatCursor({ position: 0, hash: seed });
-    if (from === "now") return head ?? start;
-    return from === "start" ? start : from;
-  }
-
-  #findHead(): string | undefined {
-    const rows = this.#parts.machine.state.tables.get(FEED_TABLE);
-    return rows && formatCursor(findHead(rows));
   }
 
   #findOpen(name: string): Runner | undefined {
-    return [...this.#runners].find((each) => each.name === name && !each.closing.signal.aborted);
-  }
-
-  #toHolder(name: string): string {
-    return `#consumer/${this.#parts.machine.name}/${name}`;
+    return [...this.#runners].find((each) => each.subscription.name === name && each.isOpen);
   }
 }

@@ -9,12 +9,14 @@ import type { RunInContext } from "../../context.ts";
 import type { CursorInput, Progress, StoredConsumer } from "../../machine/built-ins/cursors.ts";
 import { findHead, findOldest, formatCursor, hasCursor, parseCursor } from "../../machine/feed.ts";
 import { isBeforeRestore } from "../../machine/origins.ts";
+import { FEED_TABLE } from "../../machine/tables/catalog.ts";
 import { describeThrown } from "../../machine/transaction.ts";
 import type { Timers } from "../../timers.ts";
 import type { Reads } from "../calls/reads.ts";
 import { followFeed, isMigration, toChange } from "../feed/changes.ts";
 import { openScan } from "../feed/scan.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
+import { CallMarker } from "./call-marker.ts";
 import type { ConsumeOptions, ConsumerContext, ConsumerHandler } from "./options.ts";
 
 export interface DeliveryParts {
@@ -23,6 +25,8 @@ export interface DeliveryParts {
   readonly timers: Timers;
   readonly logger: Logger;
   readonly deadlineMs: number;
+  /** Returns the wall clock, in ms since 1970. */
+  readonly clock: () => number;
   /** A signal that is aborted once the node can make no more calls. */
   readonly stopped: AbortSignal;
   readonly call: (input: CursorInput) => Promise<unknown>;
@@ -35,6 +39,15 @@ export interface Subscription {
   readonly runAsCaller: RunInContext;
 }
 
+/** The steps of closing a consumer whose callback is running, in ms after the call of `close`. */
+export const CLOSING = {
+  /** The callback's signal is aborted. */
+  signalMs: 3_000,
+  /** The callback is no longer awaited, so the cursor is stored and the lease is released. */
+  abandonMs: 4_000,
+  /** `close` returns, even if the cluster is unavailable. */
+  returnMs: 5_000,
+};
 /** The pause between two writes of the cursor, in ms. A crash repeats the changes of that time. */
 const SAVE_MS = 250;
 /** The pause after a failure. */
@@ -46,12 +59,19 @@ export class Delivery {
   readonly #subscription: Subscription;
   readonly #lease: HeldLease;
   readonly #ownerToken: bigint;
+  /** Tells the callbacks to stop. */
   readonly #ended = new AbortController();
+  /** Aborted once no callback is awaited any more. */
+  readonly #finished = new AbortController();
+  readonly #marker = new CallMarker();
   readonly #context: ConsumerContext = Object.freeze({ signal: this.#ended.signal });
   readonly #limits: CallLimits;
   #progress: Progress;
   #saved: Progress;
   #hasRebuilt = false;
+  #isInCallback = false;
+  /** The reason that was passed to `close`. */
+  #closing: OracleError | undefined;
   readonly #backoff = new Backoff(RETRY);
 
   constructor(
@@ -65,31 +85,72 @@ export class Delivery {
     this.#lease = lease;
     this.#ownerToken = acquired.claim;
     this.#limits = { deadlineMs: parts.deadlineMs, signal: this.#ended.signal };
-    this.#progress = acquired;
-    this.#saved = acquired;
+    const { cursor, error, rebuild } = acquired;
+    this.#saved = { cursor, error, rebuild };
+    // An earlier release of the application may have begun a rebuild that this one does not have.
+    const isDropped = rebuild !== undefined && subscription.options.rebuild === undefined;
+    this.#progress = isDropped ? { cursor, error: undefined } : this.#saved;
+  }
+
+  get isHandling(): boolean {
+    return this.#isInCallback && !this.#finished.signal.aborted;
+  }
+
+  /** Whether a callback is waiting for the running code, which therefore must not wait for it. */
+  get isCalledByHandler(): boolean {
+    return this.#isInCallback && this.#marker.isInside;
   }
 
   /**
-   * Delivers changes until the lease ends. The cursor is saved concurrently, so the handler never
-   * waits for it.
+   * Delivers changes until the lease ends or the delivery is closed. The cursor is saved
+   * concurrently, so the handler never waits for it.
    */
   async run(): Promise<void> {
     const { timers, stopped } = this.#parts;
     const { signal } = this.#lease;
     if (signal.aborted) return;
-    signal.addEventListener("abort", () => this.#end(signal.reason), { once: true });
-    const delivered = new AbortController();
-    const delivery = this.#keepDelivering().finally(() => delivered.abort());
+    signal.addEventListener("abort", () => this.#interrupt(signal.reason), { once: true });
+    const finished = this.#finished;
+    void this.#keepDelivering().finally(() => finished.abort());
     for (let isLast = false; !isLast && !stopped.aborted; ) {
-      await timers.wait(SAVE_MS, delivered.signal);
-      isLast = delivered.signal.aborted;
+      await timers.wait(SAVE_MS, finished.signal);
+      isLast = finished.signal.aborted;
       if (this.#progress !== this.#saved && !stopped.aborted) await this.#save();
     }
-    await delivery;
+    finished.abort();
+  }
+
+  /** Begins no further callback, and gives a running one time to finish. */
+  close(reason: OracleError): void {
+    this.#closing = reason;
+    const end = (): void => this.#end(reason);
+    if (this.#isInCallback) {
+      void this.#parts.timers.wait(CLOSING.signalMs, this.#finished.signal).then(end);
+    } else {
+      queueMicrotask(end);
+    }
+    void this.#abandonLater();
+  }
+
+  /** Ends the delivery immediately, because this node no longer owns the cursor. */
+  #interrupt(reason: unknown): void {
+    this.#end(reason);
+    void this.#abandonLater();
   }
 
   #end(reason: unknown): void {
     this.#subscription.runAsCaller(() => this.#ended.abort(reason));
+  }
+
+  /** Stops waiting for a callback that ignores its signal. Its change will be delivered again. */
+  async #abandonLater(): Promise<void> {
+    const { signal } = this.#finished;
+    await this.#parts.timers.wait(CLOSING.abandonMs, signal);
+    if (signal.aborted) return;
+    this.#finished.abort();
+    const callback = this.#progress.rebuild === undefined ? "handler" : "rebuild";
+    const what = `no longer waits for its ${callback}, which has not stopped within ${CLOSING.abandonMs} ms. That work will be repeated, and may overlap. Make the ${callback} stop when its signal is aborted`;
+    this.#log("warn", "consumer-abandoned", what);
   }
 
   async #save(): Promise<void> {
@@ -102,7 +163,7 @@ export class Delivery {
       // Any other failure is retried with the next save.
       if (!(error instanceof OracleError) || error.refusal?.code !== "fenced") return;
       this.#saved = progress;
-      this.#end(new OracleError("TSO_LEASE_LOST", `consumer ${name}: ${error.detail}`));
+      this.#interrupt(new OracleError("TSO_LEASE_LOST", `consumer ${name}: ${error.detail}`));
     }
   }
 
@@ -113,6 +174,7 @@ export class Delivery {
         await this.#deliver();
       } catch (thrown) {
         if (signal.aborted) return;
+        if (this.#isRepairedByRebuild(thrown)) continue;
         const error = describeThrown(thrown).slice(0, ERROR_LENGTH_MAX).toWellFormed();
         if (error !== this.#progress.error) this.#progress = { ...this.#progress, error };
         const delayMs = this.#backoff.next();
@@ -120,6 +182,23 @@ export class Delivery {
         await this.#parts.timers.wait(delayMs, signal);
       }
     }
+  }
+
+  /** Whether a failure only means that the cursor is lost, after which the consumer rebuilds. */
+  #isRepairedByRebuild(thrown: unknown): boolean {
+    const { cursor, rebuild } = this.#progress;
+    if (this.#subscription.options.rebuild === undefined || rebuild !== undefined) return false;
+    return (
+      thrown instanceof OracleError &&
+      thrown.code === "TSO_CURSOR_LOST" &&
+      !this.#canContinue(cursor)
+    );
+  }
+
+  #canContinue(cursor: string | undefined): boolean {
+    const after = parseCursor(cursor);
+    const rows = this.#parts.machine.state.tables.get(FEED_TABLE);
+    return after !== undefined && rows !== undefined && hasCursor(rows, after);
   }
 
   /**
@@ -133,7 +212,7 @@ export class Delivery {
     const after = parseCursor(cursor);
     // This replica has applied the acquisition of the cursor, so it is not behind it.
     const { rows } = machine.openFeed();
-    if (after === undefined || !hasCursor(rows, after)) {
+    if (!this.#canContinue(cursor)) {
       if (options.rebuild !== undefined) return this.#rebuild();
       if (cursor === options.acceptLoss) {
         const oldest = formatCursor(findOldest(rows));
@@ -150,10 +229,9 @@ export class Delivery {
     ) {
       return this.#rebuild();
     }
-    // Without a pending change, no success would clear an earlier error.
-    if (cursor === formatCursor(findHead(rows)) && this.#progress.error !== undefined) {
-      this.#advance(cursor);
-    }
+    // Without a pending change, no success would clear an earlier error or rebuild.
+    const isMarked = this.#progress.error !== undefined || this.#progress.rebuild !== undefined;
+    if (isMarked && cursor === formatCursor(findHead(rows))) this.#advance(cursor);
     for await (const item of followFeed(machine, reads, cursor, this.#limits)) {
       if (isMigration(item)) {
         if (options.rebuild !== undefined) return this.#rebuild();
@@ -166,11 +244,25 @@ export class Delivery {
   }
 
   async #rebuild(): Promise<void> {
-    const { machine, reads } = this.#parts;
+    const { machine, reads, clock } = this.#parts;
     const open = () => openScan(machine, reads.createPace(this.#ended.signal));
     const scan = await reads.until(open, () => true, this.#limits);
-    this.#log("info", "consumer-rebuilding", `rebuilds from a scan at ${scan.cursor}`);
+    const { cursor, error, rebuild } = this.#progress;
+    if (cursor !== undefined && !this.#canContinue(cursor)) {
+      const what = `has lost its cursor ${cursor}, and rebuilds from a scan at ${scan.cursor}. If this recurs, speed up its handler or raise retentionBytes`;
+      this.#log("warn", "consumer-rebuilding", what);
+    } else {
+      this.#log("info", "consumer-rebuilding", `rebuilds from a scan at ${scan.cursor}`);
+    }
+    const sinceMs = rebuild?.sinceMs ?? clock();
+    this.#progress = { cursor, error, rebuild: { cursor: scan.cursor, sinceMs } };
     await this.#invoke(() => this.#subscription.options.rebuild?.(scan, this.#context));
+    if (!this.#canContinue(scan.cursor)) {
+      throw new OracleError(
+        "TSO_CURSOR_LOST",
+        "the feed dropped the changes after the scan before the rebuild had finished. Raise retentionBytes, or speed up the rebuild",
+      );
+    }
     this.#hasRebuilt = true;
     this.#advance(scan.cursor);
   }
@@ -179,10 +271,21 @@ export class Delivery {
    * Runs a callback of the user if the lease is still held. After a pause of the process, the lease
    * may have expired before its signal says so.
    */
-  #invoke(callback: () => unknown): unknown {
+  async #invoke(callback: () => unknown): Promise<void> {
     this.#lease.assertHeld();
+    this.#endIfClosing();
     this.#ended.signal.throwIfAborted();
-    return this.#subscription.runAsCaller(callback);
+    this.#isInCallback = true;
+    try {
+      await this.#marker.run(() => this.#subscription.runAsCaller(callback));
+    } finally {
+      this.#isInCallback = false;
+      this.#endIfClosing();
+    }
+  }
+
+  #endIfClosing(): void {
+    if (this.#closing !== undefined) this.#end(this.#closing);
   }
 
   #advance(cursor: string | undefined): void {
@@ -191,9 +294,17 @@ export class Delivery {
   }
 
   #log(level: "info" | "warn", event: string, what: string): void {
-    const { name: machine } = this.#parts.machine;
-    const { name: consumer } = this.#subscription;
-    const message = `consumer ${consumer} of machine ${machine} ${what}`;
-    this.#parts.logger[level]({ event, machine, consumer }, message);
+    logConsumer(this.#parts, this.#subscription.name, level, event, what);
   }
+}
+
+/** Logs a sentence whose subject is the consumer. */
+export function logConsumer(
+  { machine: { name: machine }, logger }: DeliveryParts,
+  consumer: string,
+  level: "info" | "warn",
+  event: string,
+  what: string,
+): void {
+  logger[level]({ event, machine, consumer }, `consumer ${consumer} of machine ${machine} ${what}`);
 }

@@ -10,7 +10,8 @@ import type { Scan } from "../feed/scan.ts";
 /** The second argument of a consumer's callbacks. */
 export interface ConsumerContext {
   /**
-   * A signal that is aborted when this node must stop running the consumer. Throw if the work is
+   * A signal that is aborted when this node must stop running the consumer: immediately if it loses
+   * the lease, and 3 seconds after `close()` if the callback is still running. Throw if the work is
    * unfinished.
    */
   readonly signal: AbortSignal;
@@ -53,8 +54,10 @@ export interface ConsumeOptions<S extends StateDeclaration = StateDeclaration> {
 /** A consumer on one node. Its failures are retried, and reported in the node's status. */
 export interface Consumer {
   /**
-   * Stops the consumer on this node, and waits up to 5 seconds for its handler to end and for its
-   * cursor to be stored. It never rejects. Closing the node does the same.
+   * Stops the consumer on this node, stores its cursor and releases its lease, within 5 seconds. A
+   * running handler can finish. It is signalled after 3 seconds, and no longer awaited after 4. If
+   * the handler itself calls this method, it resolves immediately. It never rejects. Closing the
+   * node closes its consumers.
    */
   close(): Promise<void>;
 }

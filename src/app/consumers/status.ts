@@ -17,44 +17,83 @@ import type { LogConsumerStatus } from "../../server/shared/log-status.ts";
 /** The state of a consumer, according to its stored cursor. */
 export interface ConsumerStatus extends LogConsumerStatus {}
 
+type Lag = Pick<ConsumerStatus, "lag" | "lagMs" | "retentionUsed" | "isLost">;
+
+const NO_LAG: Lag = { lag: 0, lagMs: 0, retentionUsed: 0, isLost: false };
+
 export function measureConsumer(
   name: string,
-  { cursor, error }: Progress,
-  { tables, catalog }: Readonly<MachineState>,
+  { cursor, error, rebuild }: Progress,
+  state: Readonly<MachineState>,
   nowMs: number,
 ): ConsumerStatus {
-  const idle = { name, cursor, error, lag: 0, lagMs: 0, retentionUsed: 0, isLost: false };
+  const afterCursor = measureLag(cursor, state, nowMs);
+  if (rebuild === undefined) return { name, cursor, error, ...afterCursor };
+  // The copy is as old as the cursor, but the feed needs to retain only what follows the scan.
+  const afterScan = measureLag(rebuild.cursor, state, nowMs);
+  const rebuildMs = Math.max(0, Math.floor(nowMs - rebuild.sinceMs));
+  const lag = Math.max(afterCursor.lag, afterScan.lag);
+  const lagMs = Math.max(afterCursor.lagMs, afterScan.lagMs, rebuildMs);
+  return { name, cursor, error, ...afterScan, lag, lagMs, rebuildMs };
+}
+
+/** @param canRebuild whether this node runs the consumer with the option `rebuild` */
+export function listProblems(
+  machine: string,
+  status: ConsumerStatus,
+  { canRebuild }: { readonly canRebuild: boolean },
+): readonly string[] {
+  const { name, error, rebuildMs } = status;
+  const subject = `consumer ${name} of machine ${machine}`;
+  const removal = `If no node runs it any more, call node.removeConsumer("${machine}", "${name}")`;
+  const failure = rebuildMs === undefined ? "cannot continue" : "is rebuilding after a failure";
+  const delay = describeDelay(status, canRebuild);
+  return [
+    ...(error === undefined ? [] : [`${subject} ${failure}: ${error}`]),
+    ...(delay === undefined ? [] : [`${subject} ${delay}. ${removal}`]),
+  ];
+}
+
+function measureLag(
+  cursor: string | undefined,
+  { tables, catalog }: Readonly<MachineState>,
+  nowMs: number,
+): Lag {
   const after = parseCursor(cursor);
   const rows = tables.get(FEED_TABLE);
-  if (after === undefined) return idle;
-  if (rows === undefined || catalog.feed === undefined) return { ...idle, isLost: true };
+  if (after === undefined) return NO_LAG;
+  if (rows === undefined || catalog.feed === undefined) return { ...NO_LAG, isLost: true };
   const lag = Math.max(0, findHead(rows).position - after.position);
-  if (!hasCursor(rows, after)) return { ...idle, lag, retentionUsed: 1, isLost: true };
+  if (!hasCursor(rows, after)) return { ...NO_LAG, lag, retentionUsed: 1, isLost: true };
   let next = readItem(rows, after);
-  if (next === undefined) return idle;
+  if (next === undefined) return NO_LAG;
   // Adding up the sizes of the pending changes would take too long for a status.
   const retentionUsed = (lag / (rows.size - 1)) * (measureFeed(rows) / catalog.feed.retentionBytes);
   for (; next !== undefined; next = readItem(rows, next.cursor)) {
     const item = itemCodec.decode(next.bytes);
     if (item.type === "migration") continue;
-    return { ...idle, lag, retentionUsed, lagMs: Math.max(0, Math.floor(nowMs - item.nowMs)) };
+    return { ...NO_LAG, lag, retentionUsed, lagMs: Math.max(0, Math.floor(nowMs - item.nowMs)) };
   }
-  return { ...idle, lag, retentionUsed };
+  return { ...NO_LAG, lag, retentionUsed };
 }
 
-export function listProblems(machine: string, status: ConsumerStatus): readonly string[] {
-  const { name, cursor, error, lag, lagMs, retentionUsed, isLost } = status;
-  const subject = `consumer ${name} of machine ${machine}`;
-  const removal = `If no node runs it any more, call node.removeConsumer("${machine}", "${name}")`;
-  const problems = error === undefined ? [] : [`${subject} cannot continue: ${error}`];
-  if (isLost) {
-    problems.push(
-      `${subject} has stopped, because the feed no longer has the changes after its cursor. Give it a rebuild option, or skip those changes with acceptLoss: "${cursor}". ${removal}`,
-    );
-  } else if (lagMs >= CONSUMER_LIMITS.lagMs || retentionUsed >= CONSUMER_LIMITS.retentionUsed) {
-    problems.push(
-      `${subject} is ${counted(lag, "change")} and ${formatElapsed(lagMs)} behind, which is about ${Math.floor(100 * retentionUsed)} % of the feed's retention. At 100 %, it loses its cursor. Check its handler, or raise retentionBytes. ${removal}`,
-    );
+/** Describes a loss or a large lag, with the remedy. */
+function describeDelay(status: ConsumerStatus, canRebuild: boolean): string | undefined {
+  const { cursor, lag, lagMs, retentionUsed, isLost, rebuildMs } = status;
+  const isLate = lagMs >= CONSUMER_LIMITS.lagMs || retentionUsed >= CONSUMER_LIMITS.retentionUsed;
+  if (!isLost && !isLate) return undefined;
+  const share = `about ${Math.floor(100 * retentionUsed)} % of the feed's retention`;
+  if (rebuildMs !== undefined) {
+    const risk = isLost
+      ? "the feed has dropped the changes after its scan, so it will have to begin again"
+      : `the changes after its scan take ${share}. At 100 %, it has to begin again`;
+    return `has been rebuilding for ${formatElapsed(rebuildMs)}, and ${risk}. Check its rebuild, or raise retentionBytes`;
   }
-  return problems;
+  if (!isLost) {
+    return `is ${counted(lag, "change")} and ${formatElapsed(lagMs)} behind, which is ${share}. At 100 %, it loses its cursor. Check its handler, or raise retentionBytes`;
+  }
+  const loss = "the feed no longer has the changes after its cursor";
+  return canRebuild
+    ? `must rebuild, because ${loss}. Check whether its handler or its rebuild is stuck or slow, or raise retentionBytes`
+    : `has stopped, because ${loss}. Give it a rebuild option if it has none, or skip those changes with acceptLoss: "${cursor}"`;
 }

@@ -164,6 +164,11 @@ export class Application {
     return this.#members.listBehind();
   }
 
+  /** Whether a consumer's handler or rebuild is running. */
+  get isHandling(): boolean {
+    return [...this.machines.values()].some(({ consumers }) => consumers.isHandling);
+  }
+
   /**
    * Prepares a shutdown. Returns true once no call or consumer is left and, on a single node, the
    * next start either replays no inputs or can verify all of them.
@@ -202,10 +207,10 @@ export class Application {
     this.#deliver(from, message);
   }
 
-  /** Stops the consumers, and refuses the commands of other processes. */
+  /** Closes the consumers, and refuses the commands of other processes. */
   drain(reason: OracleError): void {
     this.exposed.drain(reason);
-    for (const { consumers } of this.machines.values()) consumers.stop(reason);
+    for (const { consumers } of this.machines.values()) consumers.close(reason);
   }
 
   /** Rejects all calls and reads, and stops the background work. */

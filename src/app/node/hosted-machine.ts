@@ -28,7 +28,7 @@ import { Queries } from "../calls/queries.ts";
 import { RequestCode } from "../calls/request-code.ts";
 import { SessionExpiry } from "../calls/session-expiry.ts";
 import { Consumers, type ConsumersParts } from "../consumers/consumers.ts";
-import { type ConsumerStatus, listProblems } from "../consumers/status.ts";
+import type { ConsumerStatus } from "../consumers/status.ts";
 import { Appender, type PartSizes } from "../leader/appender.ts";
 import { Pauses } from "../leader/pauses.ts";
 import { Proposer } from "../leader/proposer.ts";
@@ -209,7 +209,8 @@ export class HostedMachine implements CallableMachine, RepairableMachine {
     limits: CallLimits,
     attributes: CallAttributes,
   ): Promise<unknown> {
-    return this.calls.call(this.prepare(meter.command, input, attributes), limits, meter);
+    const call = this.prepare(meter.command, input, attributes);
+    return this.consumers.holdResult(this.calls.call(call, limits, meter));
   }
 
   prepare(command: string, given: unknown, attributes: CallAttributes): Omit<Call, "serial"> {
@@ -357,7 +358,7 @@ export class HostedMachine implements CallableMachine, RepairableMachine {
     const consumers = this.consumers.status();
     const problems = [
       ...catalog.problems,
-      ...consumers.flatMap((each) => listProblems(name, each)),
+      ...this.consumers.listProblems(consumers),
       describeRetention(this.machine, this.#parts.memory.createQuota()),
       this.proposer.problem,
       this.switchover.problem,

@@ -88,6 +88,8 @@ export interface AppNodeStatus extends NodeStatus {
 /** The life cycle of a node, in order. The node refuses work with `error`. */
 type Phase =
   | { readonly status: "running" }
+  /** The node is closing, but accepts calls until the handlers of its consumers have finished. */
+  | { readonly status: "finishing"; readonly error: OracleError }
   /**
    * The node is closing. Reads still work, because a caller whose read fails might repeat its
    * command.
@@ -264,7 +266,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     handler: M[Name] extends Machine<infer S> ? ConsumerHandler<S> : never,
     options: M[Name] extends Machine<infer S> ? ConsumeOptions<S> : never,
   ): Consumer {
-    this.#checkRunning();
+    if (this.#phase.status !== "running") throw this.#phase.error;
     const { consumers } = this.parts.application.findMachine(machine);
     return consumers.start(name, handler as ConsumerHandler, options as ConsumeOptions);
   }
@@ -385,15 +387,19 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   /**
-   * Rejects new calls, signals consumers and lease holders, waits briefly for the work in flight,
-   * and hands the leadership over. It takes a snapshot if that shortens the next start. Until then,
-   * `read` and `readStale` keep working. It then closes the ports and the storage. The waits add up
-   * to 25 seconds at most. It is safe to call this method more than once.
+   * Closes the consumers, and accepts calls for up to 4 more seconds while a handler is running. It
+   * then rejects new calls, signals lease holders, waits briefly for the work in flight, and hands
+   * the leadership over. It takes a snapshot if that shortens the next start. Until then, `read` and
+   * `readStale` keep working. It then closes the ports and the storage. The waits add up to 25
+   * seconds at most. It is safe to call this method more than once.
    */
   close(): Promise<void> {
     if (this.#phase.status === "running") {
       const detail = "the node was closed, which does not undo commands that have already returned";
-      this.#phase = { status: "draining", error: new OracleError("TSO_CLOSED", detail) };
+      const error = new OracleError("TSO_CLOSED", detail);
+      const { application } = this.parts;
+      this.#phase = { status: application.isHandling ? "finishing" : "draining", error };
+      runDetached(() => application.drain(error));
       // Draining calls the abort listeners of lease holders, which must not run inside this call.
       Promise.resolve()
         .then(() => runDetached(() => this.#drain()))
@@ -499,7 +505,8 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   #checkRunning(): void {
-    if (this.#phase.status !== "running") throw this.#phase.error;
+    if (this.#phase.status === "running" || this.#phase.status === "finishing") return;
+    throw this.#phase.error;
   }
 
   #checkReadable(): void {
@@ -529,7 +536,6 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   }
 
   async #drain(): Promise<void> {
-    if (this.#phase.status === "draining") this.parts.application.drain(this.#phase.error);
     await this.#finishWork();
     if (this.#phase.status === "draining") this.#stop("closed", this.#phase.error);
     await this.#closeParts();
@@ -551,6 +557,11 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
         await wait(POLL_MS);
       }
     };
+    // The consumers abandon their handlers in time, which bounds this wait.
+    while (this.#phase.status === "finishing") {
+      if (this.parts.application.isHandling) await wait(POLL_MS);
+      else this.#phase = { status: "draining", error: this.#phase.error };
+    }
     await Promise.all([
       Promise.race([this.oracle.close(), this.done.catch(() => undefined)]),
       poll(() => this.parts.application.settle(), CLOSING_MS),

@@ -14,6 +14,15 @@ export interface Progress {
   readonly cursor: string | undefined;
   /** Why the consumer could not advance from there. */
   readonly error: string | undefined;
+  /** A rebuild that has begun, and has not succeeded yet. Release 0.3.0 drops this field. */
+  readonly rebuild?: Rebuild | undefined;
+}
+
+export interface Rebuild {
+  /** The cursor of the latest attempt's scan, after which the handler will continue. */
+  readonly cursor: string | undefined;
+  /** The time of the first attempt, in ms since 1970. */
+  readonly sinceMs: number;
 }
 
 export interface StoredConsumer extends Progress {
@@ -22,15 +31,18 @@ export interface StoredConsumer extends Progress {
    * another token is refused. The field's name is stored, and is unrelated to the oracle's claims.
    */
   readonly claim: bigint;
+  /** The cursor with which the consumer was created. Release 0.3.0 drops this field. */
+  readonly start?: string | undefined;
 }
 
 /**
- * The input of `CURSOR_COMMAND`. The type `claim` acquires the cursor for the calling node. That
- * type and `save` return the consumer as it is stored afterwards.
+ * The input of `CURSOR_COMMAND`. The type `create` stores a new consumer without an owner, and
+ * `claim` also acquires the cursor for the calling node. Release 0.3.0 takes the first for the
+ * second. All types but `remove` return the consumer as it is stored afterwards.
  */
 export type CursorInput = { readonly name: string } & (
-  | { readonly type: "claim"; readonly initial: string | undefined }
-  | ({ readonly type: "save" } & StoredConsumer)
+  | { readonly type: "create" | "claim"; readonly initial: string | undefined }
+  | ({ readonly type: "save" } & Omit<StoredConsumer, "start">)
   | { readonly type: "remove" }
 );
 
@@ -55,15 +67,19 @@ export function runCursorCommand(
   };
   if (input.type === "remove") return store(undefined);
   if (input.type === "save") {
-    const { cursor, error, claim } = input;
+    const { cursor, error, rebuild, claim } = input;
     if (stored?.claim !== claim) throw tx.refuse("another node has taken over", { code: "fenced" });
-    return store({ cursor, error, claim });
+    return store({ cursor, error, rebuild, claim, start: stored.start });
   }
   if (stored === undefined && rows.size >= CONSUMERS_MAX) {
     throw tx.refuse(`the machine has ${CONSUMERS_MAX} consumers, which is the limit`);
   }
-  const cursor = stored?.cursor ?? input.initial;
-  return store({ cursor, error: stored?.error, claim: tx.timestamp });
+  const { initial } = input;
+  const found = stored ?? { cursor: initial, error: undefined, claim: 0n, start: initial };
+  if (input.type === "create") return stored ?? store(found);
+  // A starting point replaces a first rebuild that has not finished.
+  const rebuild = found.cursor === undefined && initial !== undefined ? undefined : found.rebuild;
+  return store({ ...found, cursor: found.cursor ?? initial, rebuild, claim: tx.timestamp });
 }
 
 /** Sets a cursor in a state that is being restored. No node owns the cursor afterwards. */

@@ -74,12 +74,12 @@ export const MACHINE_SERIES: readonly Series[] = [
   },
   consumerGauge(
     "tsoracle_machine_consumer_lag_changes",
-    "Number of changes after the stored cursor of a consumer.",
+    "Number of changes after the stored cursor of a consumer, or after the scan of its first rebuild.",
     ({ lag }) => lag,
   ),
   consumerGauge(
     "tsoracle_machine_consumer_lag_seconds",
-    "Age of the oldest change that a consumer has not handled, in seconds.",
+    "Age of the oldest change that a consumer has not handled, or of its unfinished rebuild, in seconds.",
     ({ lagMs }) => lagMs / 1_000,
   ),
   consumerGauge(
@@ -88,8 +88,13 @@ export const MACHINE_SERIES: readonly Series[] = [
     ({ retentionUsed }) => retentionUsed,
   ),
   consumerGauge(
+    "tsoracle_machine_consumer_rebuild_seconds",
+    "Time since a consumer first attempted its unfinished rebuild, in seconds, or 0 if it has none.",
+    ({ rebuildMs = 0 }) => rebuildMs / 1_000,
+  ),
+  consumerGauge(
     "tsoracle_machine_consumer_failing",
-    "1 if a consumer's last attempt failed, it cannot start, or its cursor is lost, otherwise 0.",
+    "1 if a consumer's last attempt failed, it cannot start, or the feed has dropped changes that it needs, otherwise 0.",
     ({ error, isLost }) => Number(error !== undefined || isLost),
   ),
   {

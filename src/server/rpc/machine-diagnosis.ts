@@ -1,4 +1,5 @@
 /** Describes an application's machines, for the command and the status page. This module is pure. */
+import { formatElapsed } from "../../format.ts";
 import type { LogConsumerStatus, LogMachineStatus } from "../shared/log-status.ts";
 import { list } from "./diagnosis.ts";
 
@@ -30,7 +31,12 @@ export function describeMachine(machine: MachineState): string {
   return [...(parts.length === 0 ? ["active"] : parts), ...consumers].join("; ");
 }
 
-function describeConsumer({ name, cursor, lag, isLost, error }: LogConsumerStatus): string {
+function describeConsumer(consumer: LogConsumerStatus): string {
+  const { name, cursor, lag, isLost, error, rebuildMs } = consumer;
+  if (rebuildMs !== undefined) {
+    const failing = isLost || error !== undefined ? " and failing" : "";
+    return `consumer ${name} has been rebuilding for ${formatElapsed(rebuildMs)}, and is ${lag} behind${failing}`;
+  }
   if (isLost) return `consumer ${name} has lost its cursor`;
   const state = cursor === undefined ? "has not begun" : `is ${lag} behind`;
   return `consumer ${name} ${state}${error === undefined ? "" : " and failing"}`;

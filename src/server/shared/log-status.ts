@@ -114,13 +114,19 @@ export interface LogConsumerStatus {
   readonly name: string;
   /** The last change that it has handled. It is undefined until the consumer has begun. */
   readonly cursor?: string | undefined;
-  /** The number of changes after the cursor. */
+  /** The number of changes after the cursor, or after the scan of a first rebuild. */
   readonly lag: number;
-  /** The age of the oldest of these changes, or 0 if the cursor is lost. */
+  /** The age of the oldest of these changes, or 0 if they are lost. It is at least `rebuildMs`. */
   readonly lagMs: number;
-  /** An estimate of their share of the feed's retention. The cursor is lost at 1. */
+  /**
+   * An estimate of the share of the feed's retention that the consumer still needs. A rebuild needs
+   * the changes after its scan. They are lost at 1.
+   */
   readonly retentionUsed: number;
+  /** Whether the feed has dropped changes that the consumer still needs. */
   readonly isLost: boolean;
+  /** The time since an unfinished rebuild was first attempted, or undefined if there is none. */
+  readonly rebuildMs?: number | undefined;
   /** The last error, until the consumer advances again, or the reason why this node cannot run it. */
   readonly error?: string | undefined;
 }

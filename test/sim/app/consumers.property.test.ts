@@ -1,13 +1,16 @@
-/** A consumer runs on every node, while nodes are killed, closed and cut off, and a version changes. */
+/**
+ * A consumer runs on every node, while nodes are killed, closed and cut off, handlers hang, and a
+ * version changes.
+ */
 import fc from "fast-check";
 import { expect } from "vitest";
-import type { AppNode } from "../../../src/app/index.ts";
+import type { AppNode, Consumer } from "../../../src/app/index.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { property } from "../../support/property.ts";
 import { type Till, till, tillWithMigration } from "../../support/till.ts";
 
 const step = fc.record({
-  fault: fc.constantFrom("kill", "kill", "close", "partition", "throw"),
+  fault: fc.constantFrom("kill", "kill", "close", "partition", "throw", "hang"),
   target: fc.constantFrom("leader", "runner"),
   sales: fc.integer({ min: 1, max: 12 }),
   afterMs: fc.nat(600),
@@ -26,7 +29,9 @@ property(
       });
       const violations: string[] = [];
       const subscribed = new Map<number, AppNode<{ till: Till }>>();
+      const consumers = new Map<number, Consumer>();
       let handled = 0;
+      let isHanging = false;
       let failures = 0;
       let runner = 1;
       let busy: AbortSignal | undefined;
@@ -39,7 +44,7 @@ property(
         if (subscribed.get(id) === node) return;
         subscribed.set(id, node);
         const previous = new WeakMap<AbortSignal, number>();
-        node.consume(
+        const consumer = node.consume(
           "till",
           "email",
           async ({ numbers }, { signal }) => {
@@ -52,14 +57,15 @@ property(
             runner = id;
             if (failures > 0 && failures-- > 0) throw new Error("the mail server is down");
             busy = signal;
-            await cluster.pass(40);
+            await (isHanging ? new Promise(() => undefined) : cluster.pass(40));
             if (busy === signal) busy = undefined;
             signal.throwIfAborted();
             previous.set(signal, number);
             handled = Math.max(handled, number);
           },
-          { from: "start" },
+          { from: "now" },
         );
+        consumers.set(id, consumer);
       };
 
       for (const id of cluster.ids) await subscribe(id);
@@ -71,6 +77,14 @@ property(
         const id = target === "leader" ? leader : runner;
         if (fault === "throw") {
           failures = 2;
+        } else if (fault === "hang") {
+          isHanging = true;
+          await cluster.pass(100);
+          isHanging = false;
+          const stuck = runner;
+          await consumers.get(stuck)?.close();
+          subscribed.delete(stuck);
+          await subscribe(stuck);
         } else if (fault === "partition") {
           cluster.partition(id, 15_000);
         } else {

@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { expect, test } from "vitest";
-import type { AppNode, ConsumeOptions, ConsumerContext } from "../../../src/app/index.ts";
+import type { ConsumerContext } from "../../../src/app/index.ts";
 import { CURSOR_COMMAND, listConsumers } from "../../../src/machine/built-ins/cursors.ts";
 import { encodeValue } from "../../../src/machine/encoding/values.ts";
 import { type Round, roundCodec } from "../../../src/machine/round.ts";
@@ -8,30 +8,16 @@ import { createState, encodeState, restoreChunk } from "../../../src/machine/sta
 import { describeMachine } from "../../../src/server/rpc/machine-diagnosis.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import fixture from "../../fixtures/formats/consumers.json" with { type: "json" };
-import { type Till, till, tillWithMigration } from "../../support/till.ts";
-
-type Node = AppNode<{ till: Till }>;
-
-const start = (nodes = 1, maxStateBytes?: number) =>
-  TestCluster.start({ machines: { till }, nodes, maxStateBytes });
-const hosted = (node: Node) => node.parts.application.machines.get("till") ?? expect.unreachable();
-const statusOf = (node: Node) => hosted(node).status().consumers[0];
-const problemsOf = (node: Node) => node.status().problems.join("\n");
-
-function record(node: Node, options: Omit<ConsumeOptions, "rebuild">, name = "email") {
-  const seen: number[] = [];
-  const consumer = node.consume(
-    "till",
-    name,
-    ({ numbers }) => seen.push(Number(numbers[0]?.start)),
-    options,
-  );
-  return { seen, consumer };
-}
-
-function sell(node: Node, count: number, note = "") {
-  return Promise.all(Array.from({ length: count }, () => node.machines.till.sell(note)));
-}
+import {
+  hosted,
+  type Node,
+  problemsOf,
+  record,
+  sell,
+  start,
+  statusOf,
+} from "../../support/consumers.ts";
+import { till, tillWithMigration } from "../../support/till.ts";
 
 test("a clean stop repeats nothing, and cursors are few and are not changes", async () => {
   await using cluster = await start();
@@ -184,7 +170,11 @@ test("a handler that hangs is signalled, and delays close() by five seconds at m
 });
 
 test("a consumer starts on a full state", async () => {
-  await using cluster = await start(1, 140_000);
+  await using cluster = await TestCluster.start({
+    machines: { till },
+    nodes: 1,
+    maxStateBytes: 140_000,
+  });
   const node = cluster.node(1);
   await sell(node, 1);
   for (const length of [10_000, 500, 0]) {

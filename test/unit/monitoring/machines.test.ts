@@ -91,12 +91,15 @@ test("the metrics describe each consumer", () => {
     { name: "slow", lag: 12, lagMs: 4_500, retentionUsed: 0.25, isLost: false },
     { ...current, name: "failing", error: "no route to host" },
     { ...current, name: "lost", isLost: true },
+    { ...current, name: "copy", rebuildMs: 2_500 },
   ];
   expect(samplesOf(logStatus({ machines: [{ ...LEDGER, consumers }] }))).toEqual(
     expect.arrayContaining([
       "tsoracle_machine_consumer_lag_changes ledger,slow 12",
       "tsoracle_machine_consumer_lag_seconds ledger,slow 4.5",
       "tsoracle_machine_consumer_retention_ratio ledger,slow 0.25",
+      "tsoracle_machine_consumer_rebuild_seconds ledger,slow 0",
+      "tsoracle_machine_consumer_rebuild_seconds ledger,copy 2.5",
       "tsoracle_machine_consumer_failing ledger,slow 0",
       "tsoracle_machine_consumer_failing ledger,failing 1",
       "tsoracle_machine_consumer_failing ledger,lost 1",

@@ -328,7 +328,14 @@ export interface MachineConsumer {
   retentionUsed: number;
   isLost: boolean;
   /** The last error, until the consumer advances again. */
-  error?: string | undefined;
+  error?:
+    | string
+    | undefined;
+  /**
+   * The time since an unfinished rebuild was first attempted. During a rebuild, retention_used and
+   * is_lost describe the changes after its scan.
+   */
+  rebuildMs?: number | undefined;
 }
 
 export interface MachineTable {
@@ -2214,7 +2221,16 @@ export const MachineStatus: MessageFns<MachineStatus> = {
 };
 
 function createBaseMachineConsumer(): MachineConsumer {
-  return { name: "", cursor: undefined, lag: 0, lagMs: 0, retentionUsed: 0, isLost: false, error: undefined };
+  return {
+    name: "",
+    cursor: undefined,
+    lag: 0,
+    lagMs: 0,
+    retentionUsed: 0,
+    isLost: false,
+    error: undefined,
+    rebuildMs: undefined,
+  };
 }
 
 export const MachineConsumer: MessageFns<MachineConsumer> = {
@@ -2239,6 +2255,9 @@ export const MachineConsumer: MessageFns<MachineConsumer> = {
     }
     if (message.error !== undefined) {
       writer.uint32(58).string(message.error);
+    }
+    if (message.rebuildMs !== undefined) {
+      writer.uint32(65).double(message.rebuildMs);
     }
     return writer;
   },
@@ -2310,6 +2329,14 @@ export const MachineConsumer: MessageFns<MachineConsumer> = {
             }
 
             message.error = reader.string();
+            continue;
+          }
+          case 8: {
+            if (tag !== 65) {
+              break;
+            }
+
+            message.rebuildMs = reader.double();
             continue;
           }
         }

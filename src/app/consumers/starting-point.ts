@@ -1,0 +1,110 @@
+/**
+ * Chooses the cursor at which a new consumer begins. The meaning of `from: "now"` is known only to
+ * this process, so that cursor is stored before the lease is requested.
+ */
+import { OracleError } from "../../base/errors.ts";
+import type { CallLimits } from "../../client/limits.ts";
+import { listConsumers, type StoredConsumer } from "../../machine/built-ins/cursors.ts";
+import { findHead, formatCursor } from "../../machine/feed.ts";
+import { FEED_TABLE } from "../../machine/tables/catalog.ts";
+import type { Members } from "../members/members.ts";
+import { type DeliveryParts, logConsumer, type Subscription } from "./delivery.ts";
+
+export interface StartingPointParts extends DeliveryParts {
+  readonly members: Members;
+  /** Whether this node runs the consumer with that name. */
+  readonly isRunHere: (name: string) => boolean;
+}
+
+/** The longest time for which results wait until the starting point is stored, in ms. */
+const HOLD_MS = 1_000;
+
+export class StartingPoint {
+  readonly #parts: StartingPointParts;
+  readonly #subscription: Subscription;
+  /** The newest cursor that precedes every command called after `consume`, if there was a feed. */
+  #head: string | undefined;
+  #isPending = false;
+  readonly #released = new AbortController();
+  #hold: Promise<void> | undefined;
+
+  constructor(parts: StartingPointParts, subscription: Subscription) {
+    this.#parts = parts;
+    this.#subscription = subscription;
+    this.markNow();
+  }
+
+  /** Whether a restart would forget the starting point. */
+  get isPending(): boolean {
+    return this.#isPending;
+  }
+
+  /** How the user can keep a pending starting point, if this node has found it yet. */
+  get advice(): string | undefined {
+    if (!this.#isPending || this.#parts.machine.replay.isReplaying) return undefined;
+    return `Its starting point is not stored, so after a restart it skips the changes until then, unless you pass from: "${this.#head ?? "start"}"`;
+  }
+
+  /** Takes the end of this node's feed as the meaning of `"now"`. */
+  markNow(): void {
+    const { tables } = this.#parts.machine.state;
+    const { name, options } = this.#subscription;
+    const rows = tables.get(FEED_TABLE);
+    this.#head = rows && formatCursor(findHead(rows));
+    this.#isPending = options.from === "now" && !listConsumers(tables).has(name);
+  }
+
+  /** Resolves once the starting point is stored, or `HOLD_MS` after the first call. */
+  async waitUntilStored(): Promise<void> {
+    if (!this.#isPending) return;
+    this.#hold ??= this.#parts.timers.wait(HOLD_MS, this.#released.signal);
+    await this.#hold;
+  }
+
+  /**
+   * Returns the cursor with which the consumer begins if it is new, and stores it if it is pending.
+   * @throws OracleError TSO_NOT_ACTIVE while the consumer must not begin, or as a call
+   */
+  async establish(limits: CallLimits): Promise<string | undefined> {
+    const { reads, call } = this.#parts;
+    const { name } = this.#subscription;
+    const choose = () => this.#choose();
+    const initial = await reads.until(choose, () => true, limits);
+    if (!this.#isPending || initial === undefined) return initial;
+    // A leader of release 0.3.0 takes this call for an acquisition, which would stop a delivery.
+    const { start = initial } =
+      listConsumers(this.#parts.machine.state.tables).get(name) ??
+      ((await call({ type: "create", name, initial })) as StoredConsumer);
+    this.#isPending = false;
+    this.#released.abort();
+    if (start > initial) {
+      const what = `skips the changes from ${initial} to ${start}, because another node stored its later starting point first. Read them with node.changes`;
+      logConsumer(this.#parts, name, "warn", "consumer-skipped", what);
+    }
+    return initial;
+  }
+
+  #choose(): string | undefined {
+    const { machine, members, isRunHere } = this.#parts;
+    const { name, options } = this.#subscription;
+    const { from, alongside } = options;
+    const { seed } = machine.openFeed();
+    const lacking = members.withoutBuiltIns(machine.state);
+    if (lacking.length > 0) {
+      const detail = `node ${lacking.join(", ")} must first be started with a release of tsoracle that has consumers`;
+      throw new OracleError("TSO_NOT_ACTIVE", detail);
+    }
+    const stored = listConsumers(machine.state.tables);
+    const isForeign = (each: string) => !isRunHere(each) && !alongside?.includes(each);
+    const foreign = stored.has(name) ? [] : [...stored.keys()].filter(isForeign);
+    if (foreign.length > 0) {
+      throw new OracleError(
+        "TSO_NOT_ACTIVE",
+        `it is new, and this node does not run ${foreign.join(", ")}, so it may have been renamed, and would repeat or skip changes. If so, restore the name, under which the cursor is stored. If not, pass alongside: ${JSON.stringify(foreign)}`,
+      );
+    }
+    const start = formatCursor({ position: 0, hash: seed });
+    if (from === "now") return this.#head ?? start;
+    return from === "start" ? start : from;
+  }
+}

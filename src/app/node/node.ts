@@ -346,9 +346,9 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
    *
    * @param cursor the cursor of the command's change
    * @param options `deadlineMs` limits the whole revert, and defaults to ten minutes.
-   * @throws OracleError TSO_COMMAND_REFUSED with the `refusal.code` `conflicts`, `gaps`, `history` or
-   * `migrated`, TSO_INVALID_ARGUMENT, TSO_WRONG_FORMAT, TSO_STORAGE, TSO_LIMIT_REACHED,
-   * TSO_DEADLINE, or as a call
+   * @throws OracleError TSO_COMMAND_REFUSED with the `refusal.code` `batch`, `conflicts`, `gaps`,
+   * `history` or `migrated`, TSO_INVALID_ARGUMENT, TSO_WRONG_FORMAT, TSO_STORAGE,
+   * TSO_LIMIT_REACHED, TSO_DEADLINE, or as a call
    */
   async revert(
     machine: keyof M & string,

@@ -66,7 +66,12 @@ export class LaterWrites {
 
   /** Whether a change has a revert that was not reverted in turn. */
   isReverted(position: number): boolean {
-    return this.#reverts.get(position)?.some((revert) => !this.isReverted(revert)) === true;
+    return this.listReverts(position).length > 0;
+  }
+
+  /** Returns the positions of a change's reverts, except those that were reverted in turn. */
+  listReverts(position: number): readonly number[] {
+    return this.#reverts.get(position)?.filter((revert) => !this.isReverted(revert)) ?? [];
   }
 
   #addWrite(id: string, row: string | undefined, position: number, reverts?: number): void {

@@ -20,7 +20,8 @@ export interface RevertOptions extends CallOptions {
    */
   readonly dryRun?: boolean | undefined;
   /**
-   * Leaves the rows that are in conflict as they are, and restores the others.
+   * Leaves the rows that are in conflict as they are, and restores the others. It also allows
+   * reverting one batch of a larger revert.
    * @defaultValue false
    */
   readonly skipConflicts?: boolean | undefined;

@@ -104,6 +104,7 @@ export class RevertRun {
       throw refuseGaps(tally.result);
     }
     const { batches, expected } = await this.#rehearse();
+    if (expected.result.restored > 0) await this.#checkWhole();
     if (dryRun) return expected.result;
     this.#checkConflicts(expected);
     try {
@@ -129,6 +130,24 @@ export class RevertRun {
     const { item, undos } = this.#target;
     if (undos.size > 0 || item.writes.length === 0) return false;
     return !this.#later.isReverted(this.#request.cursor.position);
+  }
+
+  /** Refuses to undo one batch of a larger revert, which could redo half of a transfer. */
+  async #checkWhole(): Promise<void> {
+    const { cursor, source, skipConflicts } = this.#request;
+    const { reverts: original } = this.#target.item;
+    if (original === undefined || skipConflicts) return;
+    const later = new LaterWrites(original.position, new Map());
+    const present = capturePresent(this.#request, this.#parts);
+    await readInTime(this.#request, async () => {
+      for await (const { cursor: at, item } of readLater(source, present, original, true)) {
+        if (item.type !== "migration") await later.add(at.position, item, source.pace);
+        await source.pace();
+      }
+    });
+    const batches = later.listReverts(original.position);
+    if (batches.every((position) => position === cursor.position)) return;
+    throw refuseBatch(cursor, original, batches.length);
   }
 
   /** @throws OracleError TSO_LIMIT_REACHED */
@@ -282,6 +301,14 @@ async function readInTime<T>(
   } finally {
     signal?.removeEventListener("abort", aborted.reject);
   }
+}
+
+function refuseBatch(cursor: Cursor, original: Cursor, batches: number): OracleError {
+  return new OracleError(
+    "TSO_COMMAND_REFUSED",
+    `change ${formatCursor(cursor)} is one of ${batches} batches that reverted change ${formatCursor(original)}, so reverting it would redo only a part of that command. Call the command again, or revert every batch, newest first, with skipConflicts (--skip-conflicts)`,
+    { refusal: { code: "batch" } },
+  );
 }
 
 function refuseMigration(cursor: Cursor, version: number): OracleError {

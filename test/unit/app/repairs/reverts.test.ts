@@ -47,6 +47,26 @@ test("a repeat changes nothing, even if the mistaken value has returned", async 
   expect(await run.findCursor()).toBe(genuine);
 });
 
+test("a revert can be reverted, but one of its batches only with skipConflicts", async () => {
+  await using run = await startBank({ nodes: 1 });
+  const node = run.cluster.node(1);
+  const fill = (accounts: number, cents: number) =>
+    Object.fromEntries(Array.from({ length: accounts }, (_, at) => [`account ${at}`, cents]));
+  await run.set(fill(600, 100));
+  await node.revert("a", await run.set(fill(2, 90)));
+  expect(await node.revert("a", await run.findCursor())).toMatchObject({ restored: 2 });
+
+  await node.revert("a", await run.set(fill(600, 80)));
+  const before = await run.readBalances();
+  const batch = await run.findCursor();
+  for (const dryRun of [true, false]) {
+    const refused = { refusal: { code: "batch" }, detail: expect.stringContaining("2 batches") };
+    await expect(node.revert("a", batch, { dryRun })).rejects.toMatchObject(refused);
+  }
+  expect(await run.readBalances()).toEqual(before);
+  expect(await node.revert("a", batch, { skipConflicts: true })).toMatchObject({ restored: 100 });
+});
+
 test("a revert is refused if its archive has a gap after the command", async () => {
   await using run = await startBank();
   const { cluster } = run;

@@ -132,6 +132,8 @@ property(
       await using cluster = started.cluster;
       const { findCursor } = started;
       const history: Change[] = [];
+      /** The change that each batch of a revert has undone. */
+      const batches: Change[] = [];
       let model: Books = { rows: new Map(), writers: new Map() };
       for (const [number, each] of steps.entries()) {
         const target = "back" in each ? history.at(-1 - each.back) : undefined;
@@ -154,7 +156,10 @@ property(
           };
         } else {
           if (target === undefined) continue;
-          const { skipConflicts, kill } = each;
+          const { kill } = each;
+          // One of several batches can be reverted only with this option.
+          const isPart = batches.filter((original) => original === target.reverts).length > 1;
+          const skipConflicts = each.skipConflicts || isPart;
           const revert = () => cluster.node(1).revert("shop", target.cursor, { skipConflicts });
           const { next, restored, conflicts } = revertModel(before, target);
           if (kill !== null) {
@@ -183,7 +188,9 @@ property(
         }
         // This includes a revert that had one batch.
         const cursor = findCursor();
-        if (Number.parseInt(cursor, 10) === Number.parseInt(head, 10) + 1) {
+        const added = Number.parseInt(cursor, 10) - Number.parseInt(head, 10);
+        if (target !== undefined) batches.push(...Array.from({ length: added }, () => target));
+        if (added === 1) {
           history.push({ cursor, before, after: model, undone: new Set(), reverts: target });
         }
       }

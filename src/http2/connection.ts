@@ -451,11 +451,11 @@ export class Connection<Meaning, Call> {
     const stream = this.streams.get(id);
     if (stream === undefined || !this.#close(stream)) return;
     this.resets += 1;
-    // Once a response has begun, the request has been processed regardless of the code.
-    const isUnprocessed = code === ErrorCode.REFUSED_STREAM && !stream.hasHead;
+    // Despite RFC 9113, 8.7, REFUSED_STREAM does not prove that a request was not processed. HAProxy
+    // also sends it when a server fails after it has received the request.
     this.#events.onLoss(stream, {
       code,
-      isUnprocessed,
+      isUnprocessed: false,
       reason: `RST_STREAM with ${errorName(code)}`,
     });
   }

@@ -35,7 +35,7 @@ export interface ConnectionOptions<Meaning> extends Allowance {
 export interface Loss {
   /** An `ErrorCode`. */
   readonly code: number;
-  /** Whether the peer reports the request as unprocessed, and so safe to retry (RFC 9113, 8.7). */
+  /** Whether the request was not sent, or a GOAWAY excludes it. It is then safe to retry. */
   readonly isUnprocessed: boolean;
   readonly reason: string;
 }

@@ -389,7 +389,7 @@ describe("a sequence's outcome, where the connection fails", () => {
     expect(asked).toBe(1);
   });
 
-  test("a refused stream was not processed, and is retried", async () => {
+  test("a refused stream is not retried, because HAProxy may have forwarded it", async () => {
     let asked = 0;
     const server = createHttp2Server();
     onRequest(server, (stream) => {
@@ -399,8 +399,8 @@ describe("a sequence's outcome, where the connection fails", () => {
       else reply(stream, answer(granted), { "grpc-status": "0" });
     });
     const client = connect(await listening(server));
-    expect(await client.getSeq("a")).toMatchObject({ start: 0n });
-    expect(asked).toBe(2);
+    await expect(client.getSeq("a")).rejects.toMatchObject({ code: "TSO_OUTCOME_UNKNOWN" });
+    expect(asked).toBe(1);
   });
 
   test("a call to a closed port has no effect, and reports the cause", async () => {

@@ -95,11 +95,11 @@ describe("RST_STREAM", () => {
     expect(await caller.unary(pattern(1))).toMatchObject({ end: isOk, message: pattern(5) });
   });
 
-  test("with REFUSED_STREAM: the call was not processed", async () => {
+  test("with REFUSED_STREAM: the call may have been processed", async () => {
     const caller = await calling((stream) => stream.close(constants.NGHTTP2_REFUSED_STREAM));
     expect((await caller.unary(pattern(1))).end).toMatchObject({
       type: "lost",
-      isUnprocessed: true,
+      isUnprocessed: false,
     });
   });
 });

@@ -146,12 +146,7 @@ test.each<
   ],
   ["RST_STREAM", [rst(1, ErrorCode.INTERNAL_ERROR)], /INTERNAL_ERROR/, false],
   ["RST_STREAM before the trailers", [head(1), rst(1, ErrorCode.NO_ERROR)], /NO_ERROR/, false],
-  [
-    "REFUSED_STREAM after a response",
-    [head(1), rst(1, ErrorCode.REFUSED_STREAM)],
-    /REFUSED_STREAM/,
-    false,
-  ],
+  ["REFUSED_STREAM", [rst(1, ErrorCode.REFUSED_STREAM)], /REFUSED_STREAM/, false],
   ["a limit", [rst(1, ErrorCode.ENHANCE_YOUR_CALM)], /Bandwidth exhausted/, false],
 ])(
   "a call that is answered with %s is lost, and may have been executed",
@@ -162,11 +157,9 @@ test.each<
   },
 );
 
-test.each<readonly [what: string, octets: Uint8Array]>([
-  ["REFUSED_STREAM", rst(1, ErrorCode.REFUSED_STREAM)],
-  ["a GOAWAY for fewer calls", goaway(0, ErrorCode.NO_ERROR)],
-])("a call that is answered with %s was not executed", (_, octets) => {
-  expect(answered(octets).end).toMatchObject({ type: "lost", isUnprocessed: true });
+test("a call that is answered with a GOAWAY for fewer calls was not executed", () => {
+  const { end } = answered(goaway(0, ErrorCode.NO_ERROR));
+  expect(end).toMatchObject({ type: "lost", isUnprocessed: true });
 });
 
 test("a reset after a complete response does not discard it", () => {

@@ -63,6 +63,7 @@ export function describeMachines(machines: Machines, caller: Caller): readonly O
     description: `A repeated request runs again. After status ${UNKNOWN_OUTCOME_STATUS} or a broken connection, a command may have taken effect.`,
     body: BODY,
     answer: { result: anyValue("The result.") },
+    typeName: "Call",
   }));
 }
 

@@ -14,6 +14,11 @@ export interface Operation {
   readonly body: Fields;
   /** `undefined` if the answer is 204, without a body. */
   readonly answer: Fields | undefined;
+  /**
+   * The prefix of the names of its schemas, for operations that share them. A generator would
+   * otherwise name a shared type after any one of those operations.
+   */
+  readonly typeName?: string;
 }
 
 const PATH_PARAMETERS = {
@@ -59,9 +64,10 @@ const PROBLEM = {
 };
 
 export function describeApi(operations: readonly Operation[]) {
+  const schemas: Record<string, object> = { Problem: PROBLEM };
   const paths = operations.map((each) => [
     each.path,
-    { [each.method.toLowerCase()]: describeOperation(each) },
+    { [each.method.toLowerCase()]: describeOperation(each, schemas) },
   ]);
   return {
     openapi: "3.1.0",
@@ -74,26 +80,32 @@ export function describeApi(operations: readonly Operation[]) {
     security: [{}, { token: [] }],
     paths: Object.fromEntries(paths),
     components: {
-      schemas: { Problem: PROBLEM },
+      schemas,
       // OpenAPI Generator reports the type mutualTLS as an error.
       securitySchemes: { token: { type: "http", scheme: "bearer" } },
     },
   };
 }
 
-function describeOperation({ id, path, summary, description, body, answer }: Operation): object {
+/** Adds the operation's named schemas to `schemas`. */
+function describeOperation(operation: Operation, schemas: Record<string, object>): object {
+  const { id, path, summary, description, body, answer, typeName } = operation;
   const inPath = Object.entries(PATH_PARAMETERS)
     .filter(([name]) => path.includes(`{${name}}`))
     .map(([name, { schema }]) => ({ name, in: "path", required: true, schema }));
   const request = { ...describeObject(body), additionalProperties: false };
-  const json = (schema: object) => ({ "application/json": { schema } });
+  const json = (kind: "Request" | "Response", schema: object) => {
+    if (typeName === undefined) return { "application/json": { schema } };
+    schemas[typeName + kind] = schema;
+    return { "application/json": { schema: { $ref: `#/components/schemas/${typeName}${kind}` } } };
+  };
   return {
     operationId: id,
     summary,
     description,
     parameters: "claim" in body ? [...inPath, CLAIM_HEADER] : inPath,
     ...(Object.keys(body).length > 0 && {
-      requestBody: { required: request.required.length > 0, content: json(request) },
+      requestBody: { required: request.required.length > 0, content: json("Request", request) },
     }),
     responses: {
       ...(answer === undefined
@@ -101,7 +113,7 @@ function describeOperation({ id, path, summary, description, body, answer }: Ope
         : {
             200: {
               description: "Success.",
-              content: json({ ...describeObject(answer), ...EXTENSIBLE }),
+              content: json("Response", { ...describeObject(answer), ...EXTENSIBLE }),
             },
           }),
       default: {

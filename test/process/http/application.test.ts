@@ -4,6 +4,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { Client, credentials, Metadata, type ServiceError, status } from "@grpc/grpc-js";
 import { loadSync, type MethodDefinition } from "@grpc/proto-loader";
+import { Validator } from "@seriousme/openapi-schema-validator";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { defineMachine, startNode, table } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
@@ -187,6 +188,15 @@ describe.skipIf(isMissing("curl"))("curl", () => {
     );
     expect(await list(reader.token)).toEqual(["counter/total"]);
     expect(await list(createToken().token)).toEqual([]);
+  });
+
+  test("finds the same named types in the OpenAPI document, whatever it may call", async () => {
+    for (const { token } of [writer, reader]) {
+      const [, document] = await curl("openapi.json", [], token);
+      expect(await new Validator().validate(document)).toEqual({ valid: true });
+      const operation = JSON.stringify(document.paths["/v1/machines/counter/total"]);
+      expect(operation).toMatch(/schemas\/CallRequest.*schemas\/CallResponse/);
+    }
   });
 });
 

@@ -6,103 +6,29 @@ import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { afterEach, expect, onTestFinished, test } from "vitest";
-import { type AppClient, type ConnectOptions, connect } from "../../../src/client/index.ts";
 import { createToken } from "../../../src/server/access/rules.ts";
-import { reservePorts } from "../../support/processes/ports.ts";
-import type { Ledger } from "../../support/processes/programs/exposing-node.ts";
+import {
+  checkEffects,
+  createExposingCluster,
+  listRefused,
+  PRESENT,
+  readNumbers,
+  startCalls,
+} from "../../support/processes/exposing-cluster.ts";
 import { unpackReleasedBuild } from "../../support/processes/released-build.ts";
-import { logLines, Processes, type Running } from "../../support/processes/server-process.ts";
+import { logLines, Processes } from "../../support/processes/server-process.ts";
 import { until } from "../../support/until.ts";
 
-type Client = AppClient<{ ledger: Ledger }>;
-
 const locate = (path: string) => fileURLToPath(new URL(`../../${path}`, import.meta.url));
-const NODE = locate("support/processes/programs/exposing-node.ts");
 const CALLER = locate("support/processes/programs/remote-caller.ts");
-const PRESENT = {
-  library: pathToFileURL(locate("../dist/app/index.js")).href,
-  expose: { ledger: ["issue", "identify", "list", "findUser"] },
-};
 
 const processes = new Processes();
 afterEach(() => processes.end());
 
-async function createCluster(
-  size: number,
-  { oracle = {}, ...options }: Record<string, object> = {},
-) {
-  const root = processes.directory();
-  const addresses = (await reservePorts(2 * size)).map((port) => `127.0.0.1:${port}`);
-  const endpoints = addresses.splice(size);
-  const peers = addresses.map((address, index) => `${index + 1}=${address}`).join();
-  const nodes: Running[] = [];
-  const start = async (
-    index: number,
-    { library, ...exposure }: { library: string } = PRESENT,
-    ...firstOrder: string[]
-  ) => {
-    const json = JSON.stringify({
-      directory: join(root, `${index}`),
-      ...(size === 1 ? { init: true } : { id: index + 1, peers }),
-      oracle: { listen: endpoints[index], ...oracle },
-      ...exposure,
-      ...options,
-    });
-    const node = processes.start([library, json, ...firstOrder], { script: NODE });
-    nodes[index] = node;
-    await node.serving();
-  };
-  const open = (given: Partial<ConnectOptions> = {}): Client => {
-    const client: Client = connect({ endpoints, deadlineMs: 60_000, ...given });
-    onTestFinished(() => client.close());
-    return client;
-  };
-  return { endpoints, nodes, start, open };
-}
-
-/** Keeps four calls in flight, each with a new order. */
-function startCalls(client: Client, name: string) {
-  const resolved = new Map<string, number>();
-  const failed = new Map<string, string>();
-  let orders = 0;
-  let isOver = false;
-  const callers = Array.from({ length: 4 }, async () => {
-    while (!isOver) {
-      const order = `${name}-${orders++}`;
-      await client.machines.ledger.issue(order).then(
-        (number) => resolved.set(order, number),
-        (error) => failed.set(order, error.code),
-      );
-    }
-  });
-  onTestFinished(() => {
-    isOver = true;
-  });
-  return {
-    resolved,
-    failed,
-    async progress() {
-      const goal = resolved.size + 40;
-      await until(`the calls of ${name} resolve`, () => resolved.size >= goal || undefined);
-    },
-    async stop() {
-      isOver = true;
-      await Promise.all(callers);
-    },
-  };
-}
-
-/** Returns the number of each order, after checking that none has two and that there is no gap. */
-async function readNumbers(client: Client): Promise<Map<string, number>> {
-  const numbers = new Map<string, number>();
-  for (;;) {
-    const page = await client.queries.ledger.list(numbers.size + 1);
-    if (page.length === 0) return numbers;
-    for (const [number, order] of page) {
-      numbers.set(order, number);
-      expect(numbers.size, `${order} has the number ${number}`).toBe(number);
-    }
-  }
+async function createCluster(size: number, options?: Record<string, object>) {
+  const cluster = await createExposingCluster(processes, size, options);
+  onTestFinished(cluster.close);
+  return cluster;
 }
 
 test("each resolved call is applied once, and no refused call is, while nodes are killed", async () => {
@@ -111,25 +37,21 @@ test("each resolved call is applied once, and no refused call is, while nodes ar
   await Promise.all([0, 1, 2].map((index) => start(index)));
   const patient = startCalls(open(), "patient");
   const hasty = startCalls(open({ deadlineMs: 500 }), "hasty");
-  const listRefused = () => [...hasty.failed].filter(([, code]) => code !== "TSO_OUTCOME_UNKNOWN");
   const first = randomInt(3);
   for (const victims of [[0], [1], [2], [randomInt(3)], [0, 1]]) {
     await Promise.all([patient.progress(), hasty.progress()]);
     const indexes = victims.map((each) => (first + each) % 3);
-    const refused = listRefused().length;
+    const refused = listRefused(hasty).length;
     await Promise.all(indexes.map((index) => nodes[index]?.kill()));
     if (indexes.length === 1) await patient.progress();
-    else await until("a call is refused", () => listRefused()[refused]);
+    else await until("a call is refused", () => listRefused(hasty)[refused]);
     await Promise.all(indexes.map((index) => start(index)));
   }
   await Promise.all([patient.progress(), hasty.progress()]);
   await Promise.all([patient.stop(), hasty.stop()]);
 
-  const numbers = await readNumbers(open());
   expect([...patient.failed]).toEqual([]);
-  expect(listRefused().filter(([order]) => numbers.has(order))).toEqual([]);
-  for (const order of hasty.failed.keys()) numbers.delete(order);
-  expect(numbers).toEqual(new Map([...patient.resolved, ...hasty.resolved]));
+  await checkEffects(open(), [patient, hasty]);
 });
 
 test("a graceful rolling restart fails no call", async () => {

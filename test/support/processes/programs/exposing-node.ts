@@ -17,12 +17,18 @@ const define: typeof defineMachine = (definition) => {
 };
 
 const ledger = define({
-  state: { orders: table<number, string>() },
+  state: { orders: table<number, string>(), runs: table<string, number>() },
   commands: {
     issue({ orders }, order: string, tx) {
       const number = Number(tx.nextNumber("invoices", { first: 1n }));
       orders.set(number, order);
       return number;
+    },
+    /** Returns how often it has run with this key. */
+    count({ runs }, key: string) {
+      const count = (runs.get(key) ?? 0) + 1;
+      runs.set(key, count);
+      return count;
     },
     identify: (_state, _input, tx) => tx.user,
   },

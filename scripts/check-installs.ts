@@ -1,15 +1,19 @@
 /**
  * Installs the package with npm, pnpm and yarn from an archive, a checkout and a git URL (the last
  * commit), and runs a test program and the README's. Then runs the former and an application's tests in
- * Jest. This takes minutes, because a package manager that builds from a git URL first installs all
- * development dependencies.
+ * Jest, and a caller of `connect` as a bundle of esbuild. This takes minutes, because a package
+ * manager that builds from a git URL first installs all development dependencies.
  *
  *     npx tsx scripts/check-installs.ts [NAME]    # only the cases whose name contains NAME
  */
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { copyFileSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { promisify } from "node:util";
+import { createExposingCluster } from "../test/support/processes/exposing-cluster.ts";
+import { Processes } from "../test/support/processes/server-process.ts";
 import { manifest, pack, root, run, TOOLS, writeFiles, writeProgram } from "./package/user.ts";
 
 interface Way {
@@ -29,6 +33,10 @@ const MANAGERS = {
   "yarn 1": "yarn@1.22.22",
   "yarn 4": "@yarnpkg/cli-dist@4.18.1",
 };
+
+/** The output formats of esbuild, with the extensions of their files. */
+const FORMATS = { esm: "mjs", cjs: "cjs" };
+const BUNDLE_MS = 120_000;
 
 const folder = mkdtempSync(join(tmpdir(), "tsoracle-installs-"));
 const tools = join(folder, "tools");
@@ -50,10 +58,14 @@ try {
   run(folder, "git", ["clone", "--quiet", root, checkout]);
   symlinkSync(join(root, "node_modules"), join(checkout, "node_modules"));
   const chosen = [...ways(tarball), ...jest(tarball)].filter(({ name }) => name.includes(wanted));
-  if (chosen.length === 0) throw new Error(`no case has "${wanted}" in its name`);
+  const formats = Object.entries(FORMATS).filter(([each]) => `esbuild, ${each}`.includes(wanted));
+  if (chosen.length + formats.length === 0) throw new Error(`no case has "${wanted}" in its name`);
   prepareTools(chosen);
   if (chosen.some(({ name }) => name.endsWith("checkout"))) run(checkout, "npm", ["run", "build"]);
-  for (const way of chosen) attempt(way);
+  for (const way of chosen) await attempt(way.name, (user) => checkWay(user, way));
+  for (const [format, extension] of formats) {
+    await attempt(`esbuild, ${format}`, (user) => checkBundle(user, tarball, format, extension));
+  }
 } finally {
   rmSync(folder, { recursive: true });
 }
@@ -65,10 +77,7 @@ function prepareTools(chosen: readonly Way[]): void {
   writeFiles(tools, { "package.json": "{}" });
   run(tools, "npm", ["install", "--ignore-scripts", "--prefer-offline", ...TOOLS, ...managers]);
   writeProgram(tools);
-  for (const [format, extension] of [
-    ["esm", "mjs"],
-    ["cjs", "cjs"],
-  ]) {
+  for (const [format, extension] of Object.entries(FORMATS)) {
     run(tools, "node_modules/.bin/esbuild", [
       ...["program.ts", "--platform=node", "--log-level=warning"],
       ...[`--format=${format}`, `--outfile=program.${extension}`],
@@ -169,33 +178,58 @@ test("runs", () => done);`,
   ];
 }
 
-function attempt(way: Way): void {
+/** Runs a case in a new project. */
+async function attempt(name: string, check: (user: string) => void | Promise<void>): Promise<void> {
   const started = performance.now();
   const user = join(folder, "user");
   try {
-    writeFiles(user, {
-      "package.json": JSON.stringify({ name: "user", private: true }),
-      ...way.files,
-    });
-    for (const program of ["program.mjs", "program.cjs", "ledger.mjs"]) {
-      copyFileSync(join(tools, program), join(user, program));
-    }
-    const [installer = "", ...options] = way.install;
-    run(user, installer, options, ENVIRONMENT);
-    const [node = "", ...before] = way.node ?? [process.execPath];
-    // A linked checkout finds pg among its own development dependencies.
-    const environment = { ...ENVIRONMENT, HAS_PG: `${way.name.endsWith("checkout")}` };
-    for (const program of way.programs ?? ["program.mjs", "program.cjs"]) {
-      run(user, node, [...before, program], environment);
-    }
-    const issued = run(user, node, [...before, "ledger.mjs", "--init"], environment);
-    assert.match(issued, /^order-2 \{ number: 2n,/m);
-    // After a restart, the invoices have the same numbers and dates.
-    assert.equal(run(user, node, [...before, "ledger.mjs"], environment), issued);
-    console.log(`${way.name}: ok, ${((performance.now() - started) / 1000).toFixed(1)} s`);
+    writeFiles(user, { "package.json": JSON.stringify({ name: "user", private: true }) });
+    await check(user);
+    console.log(`${name}: ok, ${((performance.now() - started) / 1000).toFixed(1)} s`);
   } catch (error) {
-    console.log(`${way.name}: FAILED\n${error instanceof Error ? error.message : error}`);
+    console.log(`${name}: FAILED\n${error instanceof Error ? error.message : error}`);
     process.exitCode = 1;
   }
   rmSync(user, { recursive: true });
+}
+
+function checkWay(user: string, way: Way): void {
+  writeFiles(user, way.files ?? {});
+  for (const program of ["program.mjs", "program.cjs", "ledger.mjs"]) {
+    copyFileSync(join(tools, program), join(user, program));
+  }
+  const [installer = "", ...options] = way.install;
+  run(user, installer, options, ENVIRONMENT);
+  const [node = "", ...before] = way.node ?? [process.execPath];
+  // A linked checkout finds pg among its own development dependencies.
+  const environment = { ...ENVIRONMENT, HAS_PG: `${way.name.endsWith("checkout")}` };
+  for (const program of way.programs ?? ["program.mjs", "program.cjs"]) {
+    run(user, node, [...before, program], environment);
+  }
+  const issued = run(user, node, [...before, "ledger.mjs", "--init"], environment);
+  assert.match(issued, /^order-2 \{ number: 2n,/m);
+  // After a restart, the invoices have the same numbers and dates.
+  assert.equal(run(user, node, [...before, "ledger.mjs"], environment), issued);
+}
+
+/** The bundle runs without `node_modules`, as a serverless function does. */
+async function checkBundle(user: string, tarball: string, format: string, extension: string) {
+  run(user, "npm", ["install", "--ignore-scripts", "--prefer-offline", tarball]);
+  copyFileSync(join(root, "scripts/package/connect-program.ts"), join(user, "job.ts"));
+  const bundle = join(user, `job.${extension}`);
+  run(user, join(tools, "node_modules/.bin/esbuild"), [
+    ...["job.ts", "--bundle", "--minify", "--platform=node"],
+    ...[`--format=${format}`, `--outfile=${bundle}`],
+  ]);
+  rmSync(join(user, "node_modules"), { recursive: true });
+  const processes = new Processes();
+  try {
+    const { endpoints, start } = await createExposingCluster(processes, 1);
+    await start(0);
+    const args = [bundle, endpoints.join()];
+    const { stdout } = await promisify(execFile)(process.execPath, args, { timeout: BUNDLE_MS });
+    assert.equal(stdout, "done\n");
+  } finally {
+    await processes.end();
+  }
 }

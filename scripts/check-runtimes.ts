@@ -48,8 +48,11 @@ function prepare(): void {
     ...RUNTIMES.map(({ name, source }) => `${name}@npm:${source}`),
   ]);
   run(folder, process.execPath, [
-    ...["node_modules/esbuild/bin/esbuild", join(root, "scripts/package/runtime-cases.ts")],
-    ...["--bundle", "--platform=node", "--format=esm", "--external:tsoracle", "--outfile=cases.js"],
+    "node_modules/esbuild/bin/esbuild",
+    `cases=${join(root, "scripts/package/runtime-cases.ts")}`,
+    `job=${join(root, "scripts/package/connect-program.ts")}`,
+    `exposing-node=${join(root, "test/support/processes/programs/exposing-node.ts")}`,
+    ...["--bundle", "--platform=node", "--format=esm", "--external:tsoracle", "--outdir=."],
   ]);
 }
 

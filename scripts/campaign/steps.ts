@@ -132,8 +132,9 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
       lines: 6,
     },
     { name: "h2spec", args: ["scripts/h2spec.ts"], lines: 4 },
-    { name: "http clients", args: ["scripts/check-http-clients.ts"], lines: 4 },
+    { name: "http clients", args: ["scripts/check-http-clients.ts"], lines: 10 },
     { name: "installs", args: ["scripts/check-installs.ts"], lines: 40 },
+    { name: "runtimes", args: ["scripts/check-runtimes.ts"], lines: 60 },
     { name: "windows", args: ["scripts/check-windows.ts"], lines: 20 },
     ...fuzzTargets.map((target) => ({
       name: `fuzz ${target.replace(".ts", "")}`,

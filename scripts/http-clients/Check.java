@@ -1,4 +1,5 @@
 import java.time.OffsetDateTime;
+import java.util.Map;
 import org.openapitools.client.ApiClient;
 import org.openapitools.client.ApiException;
 import org.openapitools.client.api.DefaultApi;
@@ -36,6 +37,23 @@ public class Check {
       assert Problem.fromJson(error.getResponseBody()).getCode().equals("TSO_LEASE_LOST") : error;
     }
     api.acquireLease(new AcquireLeaseRequest().holder("java-2").holderEpoch("1").ttlMs(60000L));
+
+    // The application's command and queries.
+    var order = Map.of("order", "java \u00e9", "cents", Map.of("$bigint", "9007199254740993"));
+    var invoice = (Map<?, ?>) api.callLedgerIssue(new CallRequest().input(order)).getResult();
+    assert invoice.get("cents").equals(order.get("cents")) : invoice;
+    var found = api.callLedgerFind(new CallRequest().input("java \u00e9"));
+    assert found.getResult().equals(invoice) : found;
+    var missing = api.callLedgerFind(new CallRequest().input(""));
+    assert missing.getResult() == null : missing;
+    var count = api.callLedgerCount(null);
+    assert ((Number) count.getResult()).intValue() >= 1 : count;
+    try {
+      throw new AssertionError(api.callLedgerIssue(new CallRequest().input(order)));
+    } catch (ApiException error) {
+      var refusal = Problem.fromJson(error.getResponseBody()).getRefusal();
+      assert refusal.getCode().equals("issued") && refusal.getData().equals(invoice) : refusal;
+    }
 
     // This response has fields that the client does not know.
     api.describeApi();

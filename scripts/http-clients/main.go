@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"reflect"
 	"time"
 
 	tso "github.com/GIT_USER_ID/GIT_REPO_ID"
@@ -44,6 +45,21 @@ func main() {
 	check(err.(*tso.GenericOpenAPIError).Model().(tso.Problem).Code == "TSO_LEASE_LOST", err)
 	takeover := tso.AcquireLeaseRequest{Holder: "go-2", HolderEpoch: "1", TtlMs: 60000}
 	must(api.AcquireLease(ctx).AcquireLeaseRequest(takeover).Execute())
+
+	// The application's command and queries.
+	order := map[string]any{"order": "go é", "cents": map[string]any{"$bigint": "9007199254740993"}}
+	issue := api.CallLedgerIssue(ctx).CallRequest(tso.CallRequest{Input: order})
+	invoice := must(issue.Execute()).Result
+	check(reflect.DeepEqual(invoice.(map[string]any)["cents"], order["cents"]), invoice)
+	found := must(api.CallLedgerFind(ctx).CallRequest(tso.CallRequest{Input: "go é"}).Execute())
+	check(reflect.DeepEqual(found.Result, invoice), found)
+	missing := must(api.CallLedgerFind(ctx).CallRequest(tso.CallRequest{Input: ""}).Execute())
+	check(missing.Result == nil, missing)
+	count := must(api.CallLedgerCount(ctx).Execute())
+	check(count.Result.(float64) >= 1, count)
+	_, _, err = issue.Execute()
+	refusal := err.(*tso.GenericOpenAPIError).Model().(tso.Problem).Refusal
+	check(refusal.GetCode() == "issued" && reflect.DeepEqual(refusal.Data, invoice), refusal)
 
 	// This response has fields that the client does not know.
 	must(api.DescribeApi(ctx).Execute())

@@ -8,9 +8,10 @@ import { once } from "node:events";
 import { mkdtempSync, writeFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout as wait } from "node:timers/promises";
-import { type ClientTls, OracleClient } from "tsoracle/client";
+import { type ClientTls, connect, OracleClient } from "tsoracle/client";
 import type { TlsOptions } from "tsoracle/server";
 import { freePorts } from "../../examples/free-ports.ts";
+import type { Ledger } from "../../test/support/processes/programs/exposing-node.ts";
 import { issue, pair } from "../../test/support/wire/certificates.ts";
 
 const COMMAND = "node_modules/tsoracle/bin/tsoracle.js";
@@ -47,6 +48,38 @@ const CASES: Readonly<Record<string, () => Promise<void>>> = {
   },
 
   "client failover": () => failOver([NODE]),
+
+  async "connect in a job"() {
+    const { address } = await expose({ directory: folder(), init: true }, "127.0.0.1:0");
+    const { status, stdout, stderr } = runProgram("job.js", address);
+    assert.deepEqual({ status, stdout }, { status: 0, stdout: "done\n" }, stderr);
+  },
+
+  /** Kills and restarts each of three nodes during calls of a command that is not idempotent. */
+  async "connect failover"() {
+    const addresses = (await freePorts(6)).map((port) => `127.0.0.1:${port}`);
+    const endpoints = addresses.splice(3);
+    const peers = addresses.map((address, index) => `${index + 1}=${address}`).join();
+    const starts = endpoints.map((listen, index) => {
+      const options = { id: index + 1, peers, directory: folder() };
+      return () => expose(options, listen);
+    });
+    const nodes = await Promise.all(starts.map((start) => start()));
+    const app = connect<{ ledger: Ledger }>({ endpoints, deadlineMs: 60_000 });
+    let next = 1;
+    const take = async (): Promise<void> => {
+      for (let left = 20; left > 0; left--) {
+        assert.equal(await app.machines.ledger.issue("a"), next);
+        assert.deepEqual(await app.queries.ledger.list(next), [[next++, "a"]]);
+      }
+    };
+    await take();
+    for (const [index, { child }] of nodes.entries()) {
+      await Promise.all([take(), stop(child, "SIGKILL")]);
+      await starts[index]?.();
+    }
+    await app.close();
+  },
 
   async "command line"() {
     const { address } = await serve([NODE], "file", "--state-dir", folder());
@@ -186,9 +219,19 @@ async function failOver(runtime: readonly string[]): Promise<void> {
 }
 
 /** Starts `tsoracle serve`, and waits until it listens. */
-async function serve([runtime = "", ...before]: readonly string[], ...args: readonly string[]) {
+function serve(runtime: readonly string[], ...args: readonly string[]) {
   const listen = args.includes("--listen") ? [] : ["--listen", "127.0.0.1:0"];
-  const child = spawn(runtime, [...before, COMMAND, "serve", ...args, ...listen, "--no-metrics"]);
+  return startServer([...runtime, COMMAND, "serve", ...args, ...listen, "--no-metrics"]);
+}
+
+/** Starts an application's node on Node, and waits until it listens. */
+function expose(options: object, listen: string) {
+  const all = { ...options, oracle: { listen }, expose: { ledger: ["issue", "list"] } };
+  return startServer([NODE, "exposing-node.js", "tsoracle/app", JSON.stringify(all)]);
+}
+
+async function startServer([runtime = "", ...args]: readonly string[]) {
+  const child = spawn(runtime, args);
   children.push(child);
   let log = "";
   child.stderr.on("data", (chunk) => {
@@ -233,7 +276,11 @@ async function isServed(address: string, tls: ClientTls): Promise<boolean> {
 }
 
 function command(...args: readonly string[]) {
-  return spawnSync(RUNTIME, [...BEFORE, COMMAND, ...args], { encoding: "utf8", timeout: 60_000 });
+  return runProgram(COMMAND, ...args);
+}
+
+function runProgram(...args: readonly string[]) {
+  return spawnSync(RUNTIME, [...BEFORE, ...args], { encoding: "utf8", timeout: 60_000 });
 }
 
 async function stop(child: ChildProcess, signal: NodeJS.Signals): Promise<unknown> {

@@ -34,6 +34,9 @@ const CHUNKS = [
   { name: "connect", usedBy: ["client/app/connect"] },
 ];
 
+/** Its message is a comment on an unused import, which the bundler would remove. */
+const VERSION_CHECK = "base/requires-newer-node";
+
 /** @param {string} name */
 const toSource = (name) => resolve("src", `${name}.ts`);
 /** @type {Map<string, string>} */
@@ -78,6 +81,19 @@ const { output } = await build({
       },
       renderChunk: (code, { fileName }) =>
         code.replaceAll("<dist>", posix.relative(posix.dirname(fileName), ".") || "."),
+    },
+    {
+      name: "keep-version-check",
+      buildStart() {
+        const source = readFileSync(toSource(VERSION_CHECK), "utf8");
+        this.emitFile({ type: "asset", fileName: `${VERSION_CHECK}.js`, source });
+      },
+      renderChunk(code, { isEntry, facadeModuleId, fileName }) {
+        const entry = isEntry && facadeModuleId ? this.getModuleInfo(facadeModuleId) : undefined;
+        if (!entry?.importedIds.includes(toSource(VERSION_CHECK))) return undefined;
+        const path = posix.relative(posix.dirname(fileName), VERSION_CHECK);
+        return `import "./${path}.js";\n${code}`;
+      },
     },
   ],
   output: {

@@ -49,8 +49,11 @@ interface Job extends Omit<RemoteRequest, "waitMs"> {
 const JOBS_MAX = 16_384;
 /** The target duration of a slice, which ends after the step that reaches it. */
 const SLICE_MS = 10;
-/** The break after a full slice, as a share of that slice's duration. */
-const BREAK_SHARE = 1 / 8;
+/**
+ * The break after a full slice, as a share of that slice's duration. It has a bound, because that
+ * duration includes a suspension of the process.
+ */
+const BREAK = { share: 1 / 8, maxMs: 250 };
 
 export class RequestCode {
   readonly #parts: RequestCodeParts;
@@ -107,7 +110,8 @@ export class RequestCode {
       await this.#runSlice(began);
       const tookMs = timers.now() - began;
       if (tookMs < SLICE_MS) continue;
-      await new Promise<void>((resolve) => timers.after(BREAK_SHARE * tookMs, resolve));
+      const breakMs = Math.min(BREAK.share * tookMs, BREAK.maxMs);
+      await new Promise<void>((resolve) => timers.after(breakMs, resolve));
     }
     this.#isRunning = false;
   }

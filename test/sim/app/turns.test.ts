@@ -18,9 +18,13 @@ async function start(nodes = 3) {
   const shop = defineMachine({
     state: { rows: table<number, number>() },
     commands: { work, checked: command(slowly, (_, input) => input) },
-    queries: { report: work, count: query(z.undefined(), ({ rows }) => rows.size) },
+    queries: {
+      report: work,
+      count: query(z.undefined(), ({ rows }) => rows.size),
+      freeze: () => spend(cluster, 60_000),
+    },
   });
-  const expose = { shop: ["work", "checked", "report", "count"] };
+  const expose = { shop: ["work", "checked", "report", "count", "freeze"] };
   const cluster: TestCluster<{ shop: typeof shop }> = await TestCluster.start({
     machines: { shop },
     expose,
@@ -156,3 +160,14 @@ test.each(["queries", "schemas"])(
     expect(cluster.leader).toBe(leader);
   },
 );
+
+test("a node that was suspended during a query soon serves the next one", async () => {
+  await using started = await start(1);
+  const { cluster, connect } = started;
+  await connect()
+    .queries.shop.freeze(undefined)
+    .catch(() => undefined);
+  const began = cluster.now;
+  await connect().queries.shop.count(undefined);
+  expect(cluster.now - began).toBeLessThan(500);
+});

@@ -110,11 +110,11 @@ test.each([
   const stop = await startCrowd(started, adapt);
   await cluster.pass(3_000);
   const frozen = await cluster.serves();
-  const frozenAt = cluster.now;
-  cluster.sleep(frozen, 20_000);
-  await cluster.until("another node leads", () => (cluster.leader ?? frozen) !== frozen);
-  expect(cluster.now - frozenAt).toBeLessThan(3_000);
+  cluster.sleep(frozen, 5_000);
+  await cluster.pass(3_000);
+  const { leader = frozen } = cluster;
   await stop();
+  expect(leader).not.toBe(frozen);
 });
 
 test("a client whose call is queued keeps its connection to the leader", async () => {

@@ -21,7 +21,7 @@ async function start(nodes = 3) {
     queries: {
       report: work,
       count: query(z.undefined(), ({ rows }) => rows.size),
-      freeze: () => spend(cluster, 60_000),
+      freeze: (): void => spend(cluster, 60_000),
     },
   });
   const expose = { shop: ["work", "checked", "report", "count", "freeze"] };

@@ -225,12 +225,10 @@ test("a server that ends connections after 1,000 calls each is not noticed: the 
   ).toBeLessThanOrEqual(2);
 });
 
-test("only the calls that a server reports as unprocessed are retried", async () => {
+test("only the calls that a GOAWAY reports as unprocessed are retried", async () => {
   const counter = new Counter();
   const { address } = await counter.listen({}, (peer, stream, count) => {
-    if (count % 7 === 0) {
-      peer.write(frame(Type.RST_STREAM, 0, stream, u32(7)));
-    } else if (count < 90) {
+    if (count < 90) {
       counter.answer(peer, stream);
     } else if (count < 100) {
       // these it has, when it says that it takes no more

@@ -16,6 +16,7 @@ import {
   type BaseMachine,
   decodeBase,
   encodeBase,
+  findLostFile,
   listSerials,
   toBasePath,
 } from "./bases.ts";
@@ -79,7 +80,7 @@ export class BaseStore {
   async save(base: Base): Promise<void> {
     const { disk } = this.#parts;
     const path = toBasePath(this.#root, base.serial, "range");
-    await this.#checkReplaceable(path, base);
+    await this.#checkSavable(path, base);
     await removeIfExists(disk, `${path}.tmp`);
     await this.#write(`${path}.tmp`, encodeBase(base));
     await disk.rename(`${path}.tmp`, path);
@@ -163,14 +164,24 @@ export class BaseStore {
     }
   }
 
-  /** Refuses to overwrite another base, as after a volume was mounted over the directory. */
-  async #checkReplaceable(path: string, { clusterId, entry }: Base): Promise<void> {
-    const stored = await this.#parts.disk
+  /**
+   * Refuses to overwrite another base, as after a volume was mounted over the directory. It also
+   * checks the files of a new base, which the periodic checks have not covered so far.
+   */
+  async #checkSavable(path: string, base: Base): Promise<void> {
+    const { disk } = this.#parts;
+    const stored = await disk
       .read(path)
       .then(decodeBase)
       .catch(() => undefined);
-    if (stored === undefined || (stored.clusterId === clusterId && stored.entry === entry)) return;
-    throw new OracleError("TSO_STORAGE", `${path} was replaced by another base`);
+    if (stored === undefined) {
+      const lost = await findLostFile(disk, this.#root, base);
+      if (lost !== undefined) {
+        throw new OracleError("TSO_STORAGE", `${lost} is missing or truncated`);
+      }
+    } else if (stored.clusterId !== base.clusterId || stored.entry !== base.entry) {
+      throw new OracleError("TSO_STORAGE", `${path} was replaced by another base`);
+    }
   }
 
   /**

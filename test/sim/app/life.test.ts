@@ -42,6 +42,10 @@ test("an interrupted revert that an archive's gap prevents from finishing says s
   simulateLife(41173, ["turn a clock", "damage a file", "kill", "revert transfers"]),
 );
 
+test("a backup that is damaged before its range is saved does not become a base", SEEDED, () =>
+  simulateLife(71828, ["retire", "lose one disk", "migrate", "age", "damage a file"]),
+);
+
 const COMBINATIONS: readonly (readonly [string, readonly Action[]])[] = [
   ["a clock jump neither prunes nor prolongs a base", ["migrate", "turn a clock", "age"]],
   ["a restore follows one history, and repairs a copy", ["add a machine", "restore a point"]],

@@ -1,5 +1,5 @@
 /**
- * Other languages read a JSON number without an exponent as exact. Beyond 2^53-1, a double stands
+ * Other languages read a JSON number without an exponent as exact. Beyond 2^53, a double stands
  * for many integers, so it is always written with an exponent.
  */
 
@@ -12,7 +12,7 @@ export function isImprecise(value: number): boolean {
 }
 
 export function formatNumber(value: number): string {
-  return isImprecise(value) ? value.toExponential() : String(value);
+  return Math.abs(value) > 2 ** 53 ? value.toExponential() : String(value);
 }
 
 /** Like `JSON.stringify`, but writes numbers with `formatNumber`. */

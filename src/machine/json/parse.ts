@@ -1,7 +1,7 @@
 /**
  * The inverse of `format.ts`. It refuses any text that it could not read without a loss or a guess.
  */
-import { isImprecise } from "../../base/encoding/json-numbers.ts";
+import { formatNumber, isImprecise } from "../../base/encoding/json-numbers.ts";
 import { readStrictJson } from "../../base/encoding/strict-json.ts";
 import { DEPTH_MAX } from "../../base/encoding/unpack.ts";
 import { OracleError } from "../../base/errors.ts";
@@ -115,15 +115,15 @@ function readBytes(text: string): Uint8Array | undefined {
 }
 
 /**
- * Accepts a number only if printing it again can give the same digits. Beyond 2^53-1, it needs an
+ * Accepts a number only if printing it again can give the same digits. Beyond 2^53, it needs an
  * exponent. A few such integers do survive, but accepting them would let IDs fail at random.
  */
 function checkNumber(literal: string, value: number): string | undefined {
+  if (literal === formatNumber(value)) return undefined;
   if (isImprecise(value) && !/e/i.test(literal)) {
     const digits = /^-?\d{1,20}$/.test(literal) ? literal : "42";
-    return `the number ${shorten(literal)} is beyond 2^53-1, where integers would be rounded. Send it as {"$bigint":"${digits}"} or as a string, or with an exponent if it is approximate`;
+    return `the number ${shorten(literal)} is beyond 2^53, where integers would be rounded. Send it as {"$bigint":"${digits}"} or as a string, or with an exponent if it is approximate`;
   }
-  if (literal === String(value)) return undefined;
   const digits = findDigits(literal);
   if (Number.isFinite(value) && digits.length <= DIGITS_MAX) {
     if (digits === findDigits(String(value))) return undefined;

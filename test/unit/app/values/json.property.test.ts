@@ -37,13 +37,18 @@ property(
     const integer = bits >> shift;
     // The last two are a double's exact digits, and those that JavaScript prints for it.
     for (const text of [`${integer}`, `${BigInt(Number(integer))}`, `${Number(integer)}`]) {
-      const isSafe = Number.isSafeInteger(Number(text));
+      const isSafe = BigInt(text) >= -(2n ** 53n) && BigInt(text) <= 2n ** 53n;
       const accepted = isSafe ? text : `{"$bigint":"${text}"}`;
       if (!isSafe) expect(() => parse(text)).toThrow(accepted);
       expect(formatValue(parse(accepted))).toBe(accepted);
     }
   }),
 );
+
+test("2^53 keeps the digits that exports of earlier releases have", () => {
+  const text = "[9007199254740992,-9007199254740992]";
+  expect(formatValue(parse(text))).toBe(text);
+});
 
 test("a large double is written with an exponent, and digits in a string are left alone", () => {
   const text = '\\":1152921504606847000';
@@ -76,7 +81,7 @@ test.each([
   ["1 2", "expected the end"],
   ['{"a":1,"\\u0061":2}', 'the field "a" appears twice'],
   ['[{"__proto__":{}}]', "__proto__"],
-  ["9007199254740992", '{"$bigint":"9007199254740992"}'],
+  ["9007199254740993", '{"$bigint":"9007199254740993"}'],
   ["9.007199254740993e15", "rounded to 9007199254740992"],
   ["1790000000000000260.0", "rounded"],
   ["9007199254740993.0", "rounded"],

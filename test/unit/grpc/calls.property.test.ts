@@ -246,14 +246,15 @@ class World {
         { ...call },
       );
       if (end?.type !== "lost") continue;
+      // The client does not trust a refusal, because a proxy also sends one after the fact.
+      const isRefused = end.isUnprocessed || end.reason.includes("REFUSED_STREAM");
+      invariant(isRefused || this.#hasFailed, "only a connection that ends loses a call", {
+        number,
+        reason: end.reason,
+      });
       invariant(
-        end.isUnprocessed || this.#hasFailed,
-        "only a connection that ends leaves a doubt",
-        { number, reason: end.reason },
-      );
-      invariant(
-        !(end.isUnprocessed && this.#seen.has(number)),
-        "a retryable call never reached a method",
+        !(isRefused && this.#seen.has(number)),
+        "a refused call never reached a method",
         { number },
       );
     }

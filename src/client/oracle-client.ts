@@ -264,8 +264,8 @@ export class OracleClient implements AsyncDisposable {
 
   /**
    * Sets the first value of a sequence that has not allocated any values, and returns the sequence.
-   * This replaces an earlier first value, including one that a restore has set, so it is meant for
-   * migrations and repairs. To start new sequences at 1, pass `first` to `getSeq` instead.
+   * This replaces an earlier first value, so it is meant for migrations and repairs. To start new
+   * sequences at 1, pass `first` to `getSeq` instead.
    *
    * @param first 0 to 2^64-1.
    * @throws OracleError TSO_SEQUENCE_IN_USE if the sequence has allocated values, or

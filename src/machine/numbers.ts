@@ -71,7 +71,7 @@ export class Numbers {
     if (limits === undefined) return { reason: "no-limits" };
     this.#draft ??= new OracleDraft(this.#oracle);
     const earlier = this.#allocated.get(key);
-    // `initSequence` would also reset a restored sequence that has not granted anything yet.
+    // `initSequence` would also reset a migrated sequence that has not granted anything yet.
     if (first !== undefined && earlier === undefined && this.#oracle.sequence(key) === undefined) {
       const refusal = initSequence(this.#draft, limits, { key, first });
       if (refusal !== undefined) return refusal;

@@ -153,8 +153,9 @@ function planSequences(
     const skipped = skipFrom(key, original.get(key), skip);
     const next = [line ?? 0n, skipped ?? 0n].reduce((a, b) => (a > b ? a : b), from);
     // A sequence that has not issued any values may start at any value.
-    const beginsAtLine = next === line && from === first && uncertain?.has(key) !== true;
-    const planned = { key, first: beginsAtLine ? next : first, next };
+    const beginsAtLine =
+      next === line && next > from && from === first && uncertain?.has(key) !== true;
+    const planned = beginsAtLine ? beginInUse(key, next) : { key, first, next };
     if (next > from) raised.push({ ...planned, from });
     // Skipping 0 values protects nothing, so it must not silence the check for unlisted keys.
     const isSkipped = skipped !== undefined && skip !== 0;
@@ -164,8 +165,16 @@ function planSequences(
   }
   const created = [...listed]
     .filter(([key]) => !sequences.has(key))
-    .map(([key, next]) => ({ key, first: next, next }));
+    .map(([key, next]) => beginInUse(key, next));
   return { raised, created, unlisted };
+}
+
+/**
+ * Plans a sequence whose first value is lost. It begins at the highest value in use, so that it
+ * counts as used, and an `initSeq` at the start of a program cannot lower it.
+ */
+function beginInUse(key: string, next: bigint): PlannedSequence {
+  return { key, first: next > 0n ? next - 1n : 0n, next };
 }
 
 function skipFrom(

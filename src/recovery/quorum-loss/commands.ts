@@ -12,7 +12,7 @@ import { DEFAULT_LIMITS, differingLimit } from "../../oracle/rules/limits.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
 import type { OracleTables } from "../../oracle/rules/state.ts";
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
-import type { Restored, RestorePlan } from "../plan.ts";
+import type { PlannedSequence, Restored, RestorePlan } from "../plan.ts";
 
 /**
  * The maximum number of blocks, of at most `maxCount` values each, that a recovery allocates. More
@@ -55,10 +55,9 @@ export class RecoveryCommands {
 }
 
 function buildCommands(tables: OracleTables, plan: RestorePlan, epoch: Epoch): OracleCommand[] {
-  const { limits, highWater, raised, created } = plan;
+  const { limits, highWater } = plan;
   const now = tables.clock; // Leases expire by this clock, so it must not advance.
   const known = tables.limits ?? DEFAULT_LIMITS;
-  const unused = [...raised, ...created].filter(({ first, next }) => first === next);
   return [
     {
       type: "take-over",
@@ -73,7 +72,7 @@ function buildCommands(tables: OracleTables, plan: RestorePlan, epoch: Epoch): O
     ...(differingLimit(known, limits) === undefined
       ? []
       : [{ type: "raise-limits", epoch, limits } as const]),
-    ...unused.map(({ key, first }) => ({ type: "sequence-init", key, first }) as const),
+    ...listBegun(plan).map(({ key, first }) => ({ type: "sequence-init", key, first }) as const),
     ...batchIntoCommands(buildBlocks(plan)),
   ];
 }
@@ -129,11 +128,18 @@ export function sequencesIn(command: Uint8Array): readonly string[] {
   }
 }
 
+/** Returns the sequences that get a new first value. */
+function listBegun({ raised, created }: RestorePlan): readonly PlannedSequence[] {
+  return [...raised.filter(({ first, from }) => first > from), ...created];
+}
+
 /** Returns the blocks that consume the values that the lost nodes may have issued. */
-function buildBlocks({ raised, limits: { maxCount } }: RestorePlan): readonly BlockRequest[] {
+function buildBlocks(plan: RestorePlan): readonly BlockRequest[] {
+  const { maxCount } = plan.limits;
   const blocks: BlockRequest[] = [];
-  for (const { key, from, first, next } of raised) {
-    if (first === next) continue;
+  const continued = plan.raised.filter(({ first, from }) => first <= from);
+  const begun = listBegun(plan).map(({ key, first, next }) => ({ key, from: first, next }));
+  for (const { key, from, next } of [...continued, ...begun]) {
     const count = next - from;
     if (BigInt(blocks.length) + count / BigInt(maxCount) >= BLOCKS_MAX) {
       throw usageError(

@@ -412,13 +412,21 @@ export class Serving {
 
   /** Sets the first value of a sequence that has granted nothing, even if the key exists. */
   initSequence(key: string, first: bigint): Promise<Answer<ReadySequence>> {
-    return this.#commands.inTurn(`sequence ${key}`, (leadership) =>
-      this.#initSequence(leadership, key, first),
-    );
+    return this.#commands.inTurn(`sequence ${key}`, async (leadership) => {
+      const before = this.#driver.view().sequence(key)?.first;
+      const answer = await this.#initSequence(leadership, key, first);
+      if (answer.ok && before !== undefined && first < before) {
+        this.#options.logger.warn(
+          { event: "sequence-lowered", key, from: String(before), to: String(first) },
+          "the first value of a sequence was lowered. If your records have the numbers in between, raise it again before they are granted twice",
+        );
+      }
+      return answer;
+    });
   }
 
   /**
-   * Creates a sequence unless the key exists. A restored sequence may have granted nothing yet, and
+   * Creates a sequence unless the key exists. A migrated sequence may have granted nothing yet, and
    * `sequence-init` would lower it.
    */
   createSequence(key: string, first: bigint): Promise<Answer<ReadySequence>> {

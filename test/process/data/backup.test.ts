@@ -77,7 +77,7 @@ test("a single server is restored from a backup, above what it granted later", a
   );
   expect(restored.stdout).toMatch(/^warning: claims that were made after the backup are lost/m);
   expect(restored.stdout).toMatch(/^warning: if you use leases, wait until 20\S+Z/m);
-  expect(restored.stdout).toMatch(/\ninvoices\t0\t12\norders\t0\t3\nnew\t4\t4\n$/);
+  expect(restored.stdout).toMatch(/\ninvoices\t0\t12\norders\t0\t3\nnew\t3\t4\n$/);
   // the same again, and further
   expect((await restore("--sequences", records, "--skip", "10")).stdout).toMatch(
     /\ninvoices\t0\t17\norders\t0\t13\n$/,

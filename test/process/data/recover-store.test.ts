@@ -201,7 +201,7 @@ for (const [kind, start] of [
         code: 1,
         stderr: expect.stringContaining(`the server at ${waiting.address}`),
       });
-      expect(await list()).toBe("invoices\t0\t13\norders\t0\t3\nrefunds\t3\t4\n");
+      expect(await list()).toBe("invoices\t0\t13\norders\t0\t3\nrefunds\t2\t4\n");
     });
 
     test("a missing state needs a list, which later runs can only raise", async () => {
@@ -226,10 +226,10 @@ for (const [kind, start] of [
       await recover("--sequences", writeList("a\t42\n"), "--allow-unlisted-keys");
       await recover("--sequences", writeList("a\t1\nb\t1\n"));
       expect(await recover("--nothing-is-missing")).not.toContain("warning");
-      expect(await list()).toBe("a\t42\t42\nb\t7\t7\n");
+      expect(await list()).toBe("a\t39\t42\nb\t6\t7\n");
       expect(await recover("--skip", "10")).toContain("another run skips 10 more");
       await recover("--skip", "10", "--sequences", writeList("a\t100\n"));
-      expect(await list()).toBe("a\t42\t100\nb\t7\t27\n");
+      expect(await list()).toBe("a\t39\t100\nb\t6\t27\n");
 
       expect((await run("doctor")).code).toBe(0);
       const server = await serve("--require-data");

@@ -27,7 +27,7 @@ test("raised, new and unlisted sequences are told apart, also with a distance", 
       { key: "low", from: 10n, next: 15n },
       { key: "absent", from: 10n, next: 15n },
     ],
-    created: [{ key: "fresh", first: 3n, next: 3n }],
+    created: [{ key: "fresh", first: 2n, next: 3n }],
     unlisted: [{ key: "absent", next: 15n, isSkipped: true }],
   });
 });

@@ -11,6 +11,7 @@ import { type OracleChange, OracleTables } from "../../../src/oracle/rules/state
 import { type GrantedSince, planRestore } from "../../../src/recovery/plan.ts";
 import { RecoveryCommands } from "../../../src/recovery/quorum-loss/commands.ts";
 import { grantedSince } from "../../support/granted-since.ts";
+import { initSeq } from "../../support/oracle/init-seq.ts";
 import { property } from "../../support/property.ts";
 
 const EPOCH = (1_000_007n << 64n) as Epoch;
@@ -84,6 +85,7 @@ describe("sequences", () => {
           const line = lines[key];
           const isRaised = line !== undefined && line > (next ?? -1n);
           expect(state.sequence(key)?.next).toBe(isRaised ? line : next);
+          if (isRaised && line > 0n) expect(initSeq(state, key, 0n)).toBe("refused");
         }
       },
     ),
@@ -96,7 +98,7 @@ describe("sequences", () => {
       listed({ "longer key": 3n, b: 4n }),
     );
     expect(state.limits).toEqual({ ...limits, maxKeys: 3, maxKeyBytes: 10 });
-    expect(state.sequence("longer key")).toEqual({ first: 3n, next: 3n });
+    expect(state.sequence("longer key")).toEqual({ first: 2n, next: 3n });
   });
 
   test("a value that cannot be right is refused, with the sequence", () => {

@@ -10,6 +10,7 @@ import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import type { GrantedSince } from "../../../src/recovery/plan.ts";
 import { raiseBackup } from "../../../src/recovery/raise-backup.ts";
 import { grantedSince } from "../../support/granted-since.ts";
+import { initSeq } from "../../support/oracle/init-seq.ts";
 import { property } from "../../support/property.ts";
 
 const NOW = Date.UTC(2026, 0, 1);
@@ -84,6 +85,13 @@ property(
     },
   ),
 );
+
+test("a program that calls initSeq at each start cannot lower a restored sequence", () => {
+  const backup = backupOf({ used: [1n, 5n], unused: [1n, 1n] });
+  const list = { used: 42n, unused: 42n, later: 42n };
+  const restored = restore(backup, grantedSince({ list }));
+  for (const key of Object.keys(list)) expect(initSeq(restored, key, 1n), key).toBe("refused");
+});
 
 test("a key is compared with those that only an earlier import has created", () => {
   const target = restore(backupOf(), grantedSince({ list: { fresh: 4n } }));

@@ -443,3 +443,11 @@ test("an unexpected error is reported to the client, and logged in full", async 
     fields: { event: "request-bug", error: bug.stack },
   });
 });
+
+test("a first value that is lowered is logged, because its numbers may be in use", async () => {
+  const { serving, log } = await startServing();
+  for (const first of [4_000n, 4_712n, 4_712n, 1n]) value(await serving.initSequence("k", first));
+  expect(log.filter(({ level }) => level === "warn").map(({ fields }) => fields)).toEqual([
+    { event: "sequence-lowered", key: "k", from: "4712", to: "1" },
+  ]);
+});

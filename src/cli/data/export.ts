@@ -31,11 +31,10 @@ import { addConnectionOptions, type ConnectionFlags } from "../remote/connection
 import { type LeaderCalls, withLeader } from "../remote/leader-calls.ts";
 
 const EXPORT_HELP = `
-For a cluster node, the export contains the state after the last log entry that
-the node knows to be decided. The cluster may have issued more values. For a
-complete export, stop all nodes and run \`tsoracle doctor\` on each. Choose the
-node with the highest \`accepted\` ballot (on a tie, the longest log), and export
-it with --with-undecided.
+For a cluster node, the export contains the state after the node's last log
+entry, even if the node does not know that it was decided. Other nodes may have
+later entries. For a complete export, stop all nodes, run \`tsoracle doctor\` on
+each, and choose the highest \`accepted\` ballot (on a tie, the longest log).
 
 An export contains only the oracle's state, and not that of an application that
 shares its log. Use \`tsoracle backup\` to copy both.
@@ -81,7 +80,6 @@ Timestamps resume above the current time plus the longest lease TTL. Restore a
 backup only if the old server, or its entire cluster, is permanently lost.`;
 
 interface ExportFlags extends LocationFlags, MachinesFlags {
-  readonly withUndecided?: boolean;
   readonly json?: boolean;
 }
 
@@ -94,7 +92,7 @@ export function addExport(program: Command): void {
     .addHelpText("after", EXPORT_HELP);
   addMachinesOption(addLocationOptions(command, "data directory of the stopped node"))
     .argument("<file>", "file to create, or - for standard output")
-    .option("--with-undecided", "include the last log entries, which may be undecided")
+    .option("--with-undecided", "has no effect, because an export always includes these entries")
     .option("--json", "print JSON")
     .action(async (file: string, flags: ExportFlags) => {
       const location = await resolveExistingLocation(command);
@@ -105,7 +103,8 @@ export function addExport(program: Command): void {
         "../../recovery/state/stopped-node.ts"
       );
       const { tables, stopped, loss } = await readStopped(location, {
-        ...flags,
+        // Clients may have received the numbers of entries that this node has not seen decided.
+        withUndecided: true,
         instances: await loadMachines(flags),
         reporter: stderrReporter,
       });

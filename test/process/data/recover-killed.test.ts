@@ -92,3 +92,11 @@ test("recovery converts RocksDB files to the wal engine, and reports it", async 
   expect(readFileSync(join(directory, "ENGINE"), "utf8")).toContain("engine wal");
   expect(await sequences(directory)).toBe("orders\t0\t15\n");
 });
+
+test("an export of the survivor has the numbers of its undecided entry", async () => {
+  const file = join(root, "oracle.export");
+  const imported = join(root, "imported");
+  await processes.run(["export", "--data-dir", join(root, "wal"), file]);
+  await processes.run(["import", file, "--data-dir", imported]);
+  expect(await sequences(imported)).toBe("orders\t0\t5\n");
+});

@@ -1,6 +1,7 @@
 /**
- * Warnings about options and values that the library ignores. JavaScript callers have no compiler to
- * report a misspelled name, and an error would break programs that pass larger objects on purpose.
+ * Warnings about options, values and entries that the library ignores. JavaScript callers have no
+ * compiler to report a misspelled name, and an error would break programs that pass larger objects
+ * on purpose.
  */
 
 /** An object whose keys are all options of `T`. The compiler rejects one that is incomplete. */
@@ -11,7 +12,8 @@ type WarningCode =
   | "TSO_UNDEFINED_CLAIM"
   | "TSO_UNDEFINED_PREFIX"
   | "TSO_STRING_PREFIX"
-  | "TSO_DATE_SUBCLASS";
+  | "TSO_DATE_SUBCLASS"
+  | "TSO_ENTRY_SKIPPED";
 
 /** Bounds memory use and output if a program keeps passing objects with new keys. */
 const WARNINGS_MAX = 100;

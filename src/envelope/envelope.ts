@@ -17,6 +17,7 @@ import type {
   StateMachine,
   WorkEstimate,
 } from "../log.ts";
+import { warnOnce } from "../unknown-options.ts";
 import {
   checkChannelName,
   type EntryOutcome,
@@ -199,9 +200,12 @@ class Envelope implements StateMachine {
         undefined,
     );
     if (unable !== undefined) {
-      return malformed(
-        `${unable.channel} ${unable === last ? "has no check, so it cannot be the last part" : "has no draft, so it can only be the last part"}`,
+      const detail = `${unable.channel} ${unable === last ? "has no check, so it cannot be the last part" : "has no draft, so it can only be the last part"}`;
+      warnOnce(
+        "TSO_ENTRY_SKIPPED",
+        `this node skips compound entries, because ${detail}. If another member applies them, this node can repeat their numbers: replace it with an empty one that has that member's release`,
       );
+      return malformed(detail);
     }
 
     const drafts = new Map<string, Draft>();

@@ -235,6 +235,21 @@ describe("a new version", () => {
     },
   );
 
+  test.each([
+    [{ sales: "sales", accounts: "accounts" }, [], ["receipts"]],
+    [{ sales: "receipts", accounts: "accounts" }, [], []],
+    [{ accounts: "accounts" }, ["receipts"], []],
+  ])(
+    "with the tables %j and dropped %j warns that it deletes %j",
+    async (tables, dropped, lost) => {
+      await using cluster = await startShop(3, { machines: { shop: v1 } });
+      const shop = createShop(tables, { version: 2, previous: v1, dropped, migrate: () => {} });
+      await cluster.deploy(3, { shop });
+      const warned = cluster.warnings.filter(({ event }) => event === "table-deleted");
+      expect(warned.map((each) => each["table"])).toEqual(lost);
+    },
+  );
+
   test("does not make a table readable that a version in between changes", async () => {
     await using cluster = await startShop(3, { machines: { shop: v1 } });
     const v2 = createShop(names, { version: 2, previous: v1, changedTables: ["receipts"] });

@@ -4,6 +4,7 @@ import { isBytes, kindOf } from "../base/encoding/bytes.ts";
 import type { Epoch } from "../base/epoch.ts";
 import { invalidOption, messageOf, OracleError } from "../base/errors.ts";
 import type { NodeId } from "../base/ids.ts";
+import { describeLeftoverInit } from "../base/option-names.ts";
 import { withResolvers } from "../base/resolvers.ts";
 import { Watched } from "../base/watched.ts";
 import type { Leadership, ProposalOutcome, ReplicatedLog } from "../log.ts";
@@ -146,6 +147,9 @@ export class HostLogNode implements ReplicatedLog {
     const snapshot = await this.#snapshots.load();
     if (snapshot !== undefined) {
       await this.#snapshots.install(snapshot);
+      if (options.initialPosition !== undefined) {
+        options.logger.warn({ event: "init-left-on" }, describeLeftoverInit("init"));
+      }
     } else if (options.initialPosition === undefined) {
       throw invalidOption(
         "the backend has no snapshot. If this is the first start on this log, pass init once. Otherwise, check the backend's settings, because a new start would repeat every number",

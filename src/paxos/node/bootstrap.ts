@@ -4,6 +4,8 @@
  */
 import { invalidOption } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
+import { describeLeftoverInit, nameOption } from "../../base/option-names.ts";
+import { realTimers } from "../../timers.ts";
 import type { Configuration } from "../core/model/configuration.ts";
 import type { Charter } from "../forming/charter.ts";
 import type { FormingMessage } from "../forming/messages.ts";
@@ -62,6 +64,7 @@ export class Bootstrap {
   start(transport: PeerTransport): void {
     const { storage, join, logger } = this.#options;
     const { founding } = storage;
+    if (founding.type === "formed") this.#warnOfLeftoverInit();
     // A disk that has joined but does not yet have the entry that added it must request the
     // configuration again.
     const isWaiting = join !== undefined && !isInOwnConfiguration(storage);
@@ -145,6 +148,13 @@ export class Bootstrap {
       );
     }
     this.#events.onEntered(charter, configuration);
+  }
+
+  #warnOfLeftoverInit(): void {
+    const { init, peers, timers, logger } = this.#options;
+    // A longer list forms a cluster with or without `init`, and simulated clusters always set it.
+    if (init !== true || peers.length !== 1 || timers !== realTimers) return;
+    logger.warn({ event: "init-left-on" }, describeLeftoverInit(nameOption("--init")));
   }
 }
 

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
 import { defineMachine, restoreBackup, startNode, table } from "../../../src/app/index.ts";
-import { silentLogger } from "../../../src/base/logger.ts";
+import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
 import { unpack } from "../../support/disk/unpack.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { machines } from "../../support/ledger-machines.ts";
@@ -33,6 +33,20 @@ async function listSequences(directory: string): Promise<string> {
   const { stdout, stderr } = await runInProcess(["seq", "list", "--data-dir", directory]);
   return stdout || stderr;
 }
+
+test("a single node reports init only if it already has data", async () => {
+  const directory = join(createRoot(), "data");
+  const listWarnings = async (init: boolean) => {
+    const events: unknown[] = [];
+    const logger = { ...silentLogger, warn: ({ event }: LogFields) => void events.push(event) };
+    await using node = await startNode({ machines, logger, directory, init });
+    await node.machines.ledger.issue({ order: "a" });
+    return events;
+  };
+  expect(await listWarnings(true)).not.toContain("init-left-on");
+  expect(await listWarnings(false)).not.toContain("init-left-on");
+  expect(await listWarnings(true)).toContain("init-left-on");
+});
 
 test("offline commands read effects without any code, and an earlier release refuses them", async () => {
   const root = createRoot();

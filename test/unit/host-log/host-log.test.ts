@@ -1,5 +1,6 @@
 /** The adoption of a log with history, and the mistakes of a backend or an operator. */
 import { describe, expect, test } from "vitest";
+import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
 import { channel } from "../../../src/channels/channel.ts";
 import type { HostLogOptions, LogBackend } from "../../../src/host-log/options.ts";
 import { decodeRecord, encodeRecord } from "../../../src/host-log/record.ts";
@@ -65,6 +66,17 @@ describe.each([true, false])("with consecutive positions: %s", (isConsecutive) =
     await hosts.backend.trim(await hosts.write("later"));
     await expect(hosts.start()).rejects.toThrow("has no snapshot");
     await expect(hosts.start({ init: true })).rejects.toThrow("may be missing");
+  });
+
+  test("init is reported once the log has a snapshot", async () => {
+    using hosts = new Hosts({ isConsecutive });
+    const events: unknown[] = [];
+    const logger = { ...silentLogger, warn: ({ event }: LogFields) => void events.push(event) };
+    await startLeader(hosts, { logger });
+    await hosts.start({ logger });
+    expect(events).toEqual([]);
+    await hosts.start({ logger, init: true });
+    expect(events).toEqual(["init-left-on"]);
   });
 
   test("a lost snapshot restarts no sequence, even with init", async () => {

@@ -73,21 +73,29 @@ export async function startCluster(reportsUrl = "") {
 
   /** Reads all pages of a customer's invoices, from any node or just from the node `only`. */
   async function list(tenant: string, customer: string, only?: number): Promise<Invoice[]> {
-    await using reader = connectTo(only === undefined ? endpoints : [endpointOf(only)]);
+    const reader = connectTo(only === undefined ? endpoints : [endpointOf(only)]);
     const invoices: Invoice[] = [];
     let token: string | undefined;
-    do {
-      const page = await reader.queries.ledger.invoicesOf({ tenant, customer, token });
-      invoices.push(...page.invoices);
-      token = page.next;
-    } while (token !== undefined);
+    try {
+      do {
+        const page = await reader.queries.ledger.invoicesOf({ tenant, customer, token });
+        invoices.push(...page.invoices);
+        token = page.next;
+      } while (token !== undefined);
+    } finally {
+      await reader.close();
+    }
     return invoices;
   }
 
   async function findLeader(): Promise<number> {
-    await using oracle = OracleClient.connect(endpoints, { deadlineMs: WAIT_MS });
-    await oracle.getTs();
-    return endpoints.indexOf(`${oracle.cachedLeader?.endpoint}`) + 1;
+    const oracle = OracleClient.connect(endpoints, { deadlineMs: WAIT_MS });
+    try {
+      await oracle.getTs();
+      return endpoints.indexOf(`${oracle.cachedLeader?.endpoint}`) + 1;
+    } finally {
+      await oracle.close();
+    }
   }
 
   for (const id of ids) start(id);

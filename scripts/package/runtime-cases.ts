@@ -137,6 +137,9 @@ const CASES: Readonly<Record<string, () => Promise<void>>> = {
 
   cluster: () => failOver([RUNTIME, ...BEFORE]),
 
+  "cluster on RocksDB and grpc-js": () =>
+    failOver([RUNTIME, ...BEFORE], ["--storage", "rocksdb", "--peer-transport", "grpc-js"]),
+
   async "tsoracle/app"() {
     const { defineMachine, startNode, table } = await import("tsoracle/app");
     const ledger = defineMachine({
@@ -195,11 +198,11 @@ async function use(address: string): Promise<bigint> {
 }
 
 /** Kills and restarts each of three nodes, and so the leader, while a client takes numbers. */
-async function failOver(runtime: readonly string[]): Promise<void> {
+async function failOver(runtime: readonly string[], flags: readonly string[] = []): Promise<void> {
   const addresses = (await freePorts(6)).map((port) => `127.0.0.1:${port}`);
   const peers = [1, 2, 3].map((id) => `${id}=${addresses[id + 2]}`).join();
   const starts = [1, 2, 3].map((id) => {
-    const args = ["--node-id", `${id}`, "--peers", peers, "--data-dir", folder()];
+    const args = ["--node-id", `${id}`, "--peers", peers, "--data-dir", folder(), ...flags];
     args.push("--tso-peers", [1, 2, 3].map((id) => `${id}=${addresses[id - 1]}`).join());
     return () => serve(runtime, "paxos", ...args, "--listen", addresses[id - 1] ?? "");
   });

@@ -47,7 +47,7 @@ async function start(id: number) {
 }
 
 const nodes = await Promise.all([1, 2, 3].map(start));
-const client = OracleClient.connect([...endpoints.values()]);
+const client = OracleClient.connect([...endpoints.values()], { deadlineMs: 60_000 });
 let timestamp = 0n;
 let order = -1n;
 

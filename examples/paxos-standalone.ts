@@ -50,7 +50,9 @@ process.on("exit", () => {
   rmSync(directory, { recursive: true, maxRetries: 10 });
 });
 
-const client = OracleClient.connect(endpoints);
+// Some calls wait for a process to start, which can take long on a busy machine.
+const deadlineMs = 60_000;
+const client = OracleClient.connect(endpoints, { deadlineMs });
 const orders: number[] = [];
 let timestamps = 0;
 let unknown = 0;
@@ -101,7 +103,7 @@ console.log(`node ${first} is killed with SIGKILL:`);
 const second = await observe();
 
 start(first);
-const restarted = OracleClient.connect([endpoints[first - 1] ?? ""]);
+const restarted = OracleClient.connect([endpoints[first - 1] ?? ""], { deadlineMs });
 await restarted.getTs(); // waits until the restarted node knows the leader
 await restarted.close();
 nodes.get(second)?.kill("SIGTERM");

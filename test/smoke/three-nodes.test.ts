@@ -1,6 +1,9 @@
 /** The two examples that kill the leader of three processes. */
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { exampleOutput } from "../support/processes/examples.ts";
+
+// Each example starts five processes, which takes ten times as long at a load average of 20.
+vi.setConfig({ testTimeout: 300_000 });
 
 test("paxos-standalone: callers continue while a leader is killed, and while the next one is stopped", async () => {
   const text = await exampleOutput("paxos-standalone");

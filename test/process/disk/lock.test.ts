@@ -47,12 +47,13 @@ afterAll(async () => {
 });
 
 describe("of two processes that lock one directory concurrently", () => {
-  test.each<{ how: How; pairs: number }>([
-    { how: "lock", pairs: isNightly ? 200 : 40 },
-    { how: "driver", pairs: 20 },
-  ])(
-    "exactly one wins each time, though the one before it was killed ($pairs pairs, $how)",
-    async ({ how, pairs }) => {
+  // Each pair starts a process, so a test has few enough to end in time on a busy machine.
+  const pairs = 10;
+  const rounds = (how: How, count: number) =>
+    Array.from({ length: count }, (_, round) => ({ how, round: round + 1 }));
+  test.each([...rounds("lock", isNightly ? 20 : 4), ...rounds("driver", 2)])(
+    "exactly one wins each time, though the one before it was killed ($how, round $round)",
+    async ({ how }) => {
       const directory = await newDirectory();
       let rivals = [await contender(how, directory), await contender(how, directory)];
       for (let pair = 1; pair <= pairs; pair++) {

@@ -198,7 +198,7 @@ function missingNumbersError(file: string, { exportedAtMs }: ExportHead): ExitEr
 async function refuseClusterNode(directory: string): Promise<void> {
   if (!(await isLogDirectory(nodeDisk, directory))) return;
   throw usageError(
-    `${directory} belongs to a cluster node (it contains ${join(directory, "ENGINE")}), but an import requires the directory of a single server. Import into a new directory, then create a cluster from it with \`tsoracle serve paxos --move-from\`. An application's backup also needs a new directory`,
+    `${directory} belongs to a cluster node (it contains ${join(directory, "ENGINE")}), but an import requires a new directory, or that of a single server. Stop the node and move its directory aside, or choose another. An application then starts on the new directory, and a cluster without one needs \`tsoracle serve paxos --move-from\``,
   );
 }
 

@@ -251,7 +251,7 @@ describe.concurrent("the directory of a node of the log", () => {
     refusedWith(
       await processes.run(["import", "--data-dir", directory, exported]),
       2,
-      /an import requires the directory of a single server/,
+      /an import requires a new directory/,
     );
   });
 });

@@ -119,7 +119,7 @@ export class Eraser {
   #advise({ machine, expiry: { blocker } }: Feed): string {
     const lacking = this.#parts.members.withoutAudit(machine.state);
     if (lacking.length > 0) {
-      return `Start node ${lacking.join(", ")} with a release of tsoracle after 0.3.0`;
+      return `Start node ${lacking.join(", ")} with tsoracle 0.4.0 or later`;
     }
     if (blocker === undefined) return ADVICE;
     return `Consumer ${blocker} has not handled them: fix it, or call node.removeConsumer`;

@@ -398,7 +398,7 @@ export class HostedMachine implements CallableMachine, RepairableMachine {
 
   #explainInactive(command: string): string {
     if (isRepair(commandOf(command))) {
-      return "every member must run a release of tsoracle after 0.3.0";
+      return "every member must run tsoracle 0.4.0 or later";
     }
     const needed = listNeeded(command);
     const lacking = needed.flatMap((each) =>

@@ -41,7 +41,7 @@ export function checkMembers(members: Members, { state, hasInputs }: DefinedMach
   const lacking = members.withoutAudit(state);
   if (lacking.length === 0) return;
   throw new NotReady(
-    `reverts and corrections need a release of tsoracle after 0.3.0: start node ${lacking.join(", ")} with one`,
+    `reverts and corrections need tsoracle 0.4.0 or later: start node ${lacking.join(", ")} with it`,
   );
 }
 

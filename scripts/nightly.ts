@@ -66,7 +66,8 @@ const results = new Results(resultsFolder);
 let failure: string | undefined;
 if (isWanted("seeds")) await simulateSeeds();
 const finished = new Set(results.steps().map(({ name }) => name));
-const seed = String(Math.floor(Date.now() / 1000));
+// Some steps accept seeds of at most nine digits.
+const seed = String(Math.floor(Date.now() / 1000) % 1e9);
 for (const step of campaignSteps(minutes, seed, values.executions)) {
   if (failure === undefined && isWanted(step.name) && !finished.has(step.name)) await run(step);
 }

@@ -121,7 +121,7 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
       name: "stress on rocksdb and grpc-js",
       args: [
         ...["scripts/stress.ts", "--storage", "rocksdb", "--peer-transport", "grpc-js"],
-        ...["--seed", seed.slice(-9), "--seconds", perMinute(3, 45, 1_800)],
+        ...["--seed", seed, "--seconds", perMinute(3, 45, 1_800)],
       ],
       lines: 40,
     },

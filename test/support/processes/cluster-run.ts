@@ -128,19 +128,27 @@ export class ClusterRun<Nodes extends ServedNodes = OracleCluster> {
   /**
    * Finds out what became of the calls that were given up before: all nodes run. Each has read
    * whatever was sent to it before it answers what is asked of it now. What it made of that stands
-   * in the log below the next command of a leader, or is nowhere. That command takes a value of
-   * each sequence, so they are known as far as that.
+   * in the log below the next command of a leader, or is nowhere.
    */
-  async settle(keys: readonly string[] = KEYS): Promise<void> {
+  async settle(): Promise<void> {
     const from = process.hrtime.bigint();
     await this.cluster.allAnswer();
     await this.cluster.allAnswer(); // a node reads a request and acts on it in two turns
+    await this.#takeOfAll(KEYS);
+    this.#settlements.push({ from, through: process.hrtime.bigint() });
+    // These values bound the settled calls. Without them, a caller that lost an answer in each of
+    // two faults would join their gaps into one search, which is too large.
+    const { processes, callers } = this.#load;
+    const ownKeys = Array.from({ length: processes * callers }, (_, number) => ownKey(number));
+    await this.#takeOfAll([...KEYS, ...ownKeys]);
+  }
+
+  async #takeOfAll(keys: readonly string[]): Promise<void> {
     for (let at = 0; at < keys.length; at += BATCH_KEYS) {
       await until("a value of each sequence is taken", () =>
         this.#takeOfEach(keys.slice(at, at + BATCH_KEYS)),
       );
     }
-    this.#settlements.push({ from, through: process.hrtime.bigint() });
   }
 
   async #takeOfEach(keys: readonly string[]): Promise<true | undefined> {
@@ -172,12 +180,7 @@ export class ClusterRun<Nodes extends ServedNodes = OracleCluster> {
    */
   async check(): Promise<readonly unknown[]> {
     const codes = await this.#clients.stop();
-    const { processes, callers } = this.#load;
     await this.settle();
-    await this.settle([
-      ...KEYS,
-      ...Array.from({ length: processes * callers }, (_, number) => ownKey(number)),
-    ]); // what is known reaches beyond the last calls
     return [
       ...codes
         .filter((code) => code !== 0)

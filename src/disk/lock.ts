@@ -38,11 +38,17 @@ export async function lockDirectory(directory: string, enqueue?: Enqueue): Promi
 
 async function lockBySocket(directory: string, enqueue?: Enqueue): Promise<DirectoryLock> {
   const { dev, ino } = await stat(directory, { bigint: true });
+  const prefix = `\0tsoracle/lock/${dev}/${ino}`;
   // Some Node versions pad the name to the full address length and others do not. A name that
   // already has the full length is the same in all versions.
-  const name = `\0tsoracle/lock/${dev}/${ino}`.padEnd(SOCKET_NAME_BYTES, "\0");
-  const releaseName = "bun" in process.versions ? bindOnBun(name) : await listenOn(name);
-  if (releaseName === undefined) throw createLockedError(directory, await findSocketHolder(name));
+  const releaseName = await takeName(directory, prefix.padEnd(SOCKET_NAME_BYTES, "\0")).catch(
+    (error: unknown) => {
+      if (!isErrno(error, "EINVAL")) throw error;
+      // libuv 1.49 and 1.50, as in Node 22.12 to 22.16 and 24.0, refuse zeros in a name. Only the
+      // lock inside the directory then excludes processes on other versions.
+      return takeName(directory, prefix);
+    },
+  );
   try {
     const inside = await lockInside(directory, enqueue);
     return {
@@ -60,6 +66,16 @@ async function lockBySocket(directory: string, enqueue?: Enqueue): Promise<Direc
     await releaseName();
     throw error;
   }
+}
+
+/**
+ * Binds an abstract socket, and returns a function that releases it.
+ * @throws OracleError TSO_LOCKED if another socket has the name.
+ */
+async function takeName(directory: string, name: string): Promise<() => Promise<void>> {
+  const release = "bun" in process.versions ? bindOnBun(name) : await listenOn(name);
+  if (release === undefined) throw createLockedError(directory, await findSocketHolder(name));
+  return release;
 }
 
 /** Returns a function that releases the name, or `undefined` if another socket has it. */

@@ -7,8 +7,8 @@ import {
 } from "../support/paxos/election-world.ts";
 import { isQuick, SEEDED } from "../support/seeds.ts";
 
-/** The last four failed once. `scripts/elections.ts` runs 2,000 seeds. */
-const seeds = isQuick ? [1] : [1, 29, 33, 40, 173];
+/** The last five failed once. `scripts/elections.ts` runs 2,000 seeds. */
+const seeds = isQuick ? [1] : [1, 29, 33, 40, 50, 173];
 
 const kinds: readonly (readonly [
   name: string,

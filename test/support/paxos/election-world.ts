@@ -198,14 +198,18 @@ class ElectionWorld {
     if (node !== undefined && prng.chance(0.002)) node.turn = this.#start(node);
   }
 
-  /** Sometimes reports that the leader's process has ended, although it runs. */
-  #reportFalseLoss({ turn }: Node): void {
+  /**
+   * Sometimes reports that the leader's process has ended, although it runs. A cut link has no
+   * connection that could be lost again.
+   */
+  #reportFalseLoss({ index, turn }: Node): void {
     const { falseHints = 0 } = this.#run;
     const leader = this.#nodes[(followed(turn.replica.state)?.node ?? 0) - 1];
     if (
       leader === undefined ||
       this.#now <= CHAOS + SETTLE ||
-      !this.#prng.chance(falseHints / this.#options.heartbeatTicks)
+      !this.#prng.chance(falseHints / this.#options.heartbeatTicks) ||
+      !this.#reached(index).includes(leader.index)
     ) {
       return;
     }

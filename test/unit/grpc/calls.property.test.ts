@@ -252,11 +252,9 @@ class World {
         number,
         reason: end.reason,
       });
-      invariant(
-        !(isRefused && this.#seen.has(number)),
-        "a refused call never reached a method",
-        { number },
-      );
+      invariant(!(isRefused && this.#seen.has(number)), "a refused call never reached a method", {
+        number,
+      });
     }
     const left = {
       calls,

@@ -81,6 +81,8 @@ export interface StateMachine {
    * absent, the state machine has no channels.
    */
   readonly channels?: readonly string[] | undefined;
+  /** A reason why this node's state may differ from that of the others, for its status. @internal */
+  readonly problem?: string | undefined;
   /** Lets snapshots follow the work of a replay. It is called in every turn. @internal */
   estimateWork?(): WorkEstimate;
 }

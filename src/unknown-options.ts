@@ -1,7 +1,6 @@
 /**
- * Warnings about options, values and entries that the library ignores. JavaScript callers have no
- * compiler to report a misspelled name, and an error would break programs that pass larger objects
- * on purpose.
+ * Warnings about options and values that the library ignores. JavaScript callers have no compiler to
+ * report a misspelled name, and an error would break programs that pass larger objects on purpose.
  */
 
 /** An object whose keys are all options of `T`. The compiler rejects one that is incomplete. */
@@ -12,8 +11,7 @@ type WarningCode =
   | "TSO_UNDEFINED_CLAIM"
   | "TSO_UNDEFINED_PREFIX"
   | "TSO_STRING_PREFIX"
-  | "TSO_DATE_SUBCLASS"
-  | "TSO_ENTRY_SKIPPED";
+  | "TSO_DATE_SUBCLASS";
 
 /** Bounds memory use and output if a program keeps passing objects with new keys. */
 const WARNINGS_MAX = 100;

@@ -26,6 +26,5 @@ export const INIT_WARNING =
   "Never do that if this node had data or its cluster exists, because a new cluster restarts every sequence";
 
 /** The log line of a node that is allowed to start empty, although it has data. */
-export function describeLeftoverInit(option: string): string {
-  return `this node has data, but ${option} is still set. Remove it, because the node would restart every sequence if its data were ever missing`;
-}
+export const LEFTOVER_INIT =
+  "this node has data, but the option init is still set. Remove it, because the node would restart every sequence if its data were ever missing";

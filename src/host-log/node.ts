@@ -4,7 +4,7 @@ import { isBytes, kindOf } from "../base/encoding/bytes.ts";
 import type { Epoch } from "../base/epoch.ts";
 import { invalidOption, messageOf, OracleError } from "../base/errors.ts";
 import type { NodeId } from "../base/ids.ts";
-import { describeLeftoverInit } from "../base/option-names.ts";
+import { LEFTOVER_INIT } from "../base/option-names.ts";
 import { withResolvers } from "../base/resolvers.ts";
 import { Watched } from "../base/watched.ts";
 import type { Leadership, ProposalOutcome, ReplicatedLog } from "../log.ts";
@@ -148,7 +148,7 @@ export class HostLogNode implements ReplicatedLog {
     if (snapshot !== undefined) {
       await this.#snapshots.install(snapshot);
       if (options.initialPosition !== undefined) {
-        options.logger.warn({ event: "init-left-on" }, describeLeftoverInit("init"));
+        options.logger.warn({ event: "init-left-on" }, LEFTOVER_INIT);
       }
     } else if (options.initialPosition === undefined) {
       throw invalidOption(

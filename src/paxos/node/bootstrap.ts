@@ -4,7 +4,7 @@
  */
 import { invalidOption } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
-import { describeLeftoverInit, nameOption } from "../../base/option-names.ts";
+import { LEFTOVER_INIT } from "../../base/option-names.ts";
 import { realTimers } from "../../timers.ts";
 import type { Configuration } from "../core/model/configuration.ts";
 import type { Charter } from "../forming/charter.ts";
@@ -154,7 +154,7 @@ export class Bootstrap {
     const { init, peers, timers, logger } = this.#options;
     // A longer list forms a cluster with or without `init`, and simulated clusters always set it.
     if (init !== true || peers.length !== 1 || timers !== realTimers) return;
-    logger.warn({ event: "init-left-on" }, describeLeftoverInit(nameOption("--init")));
+    logger.warn({ event: "init-left-on" }, LEFTOVER_INIT);
   }
 }
 

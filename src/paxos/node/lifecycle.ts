@@ -127,13 +127,14 @@ export class Lifecycle {
   }
 
   status(): NodeStatus {
+    const { problem } = this.#options.machine;
     return buildStatus({
       storage: this.#options.storage,
       links: this.#transport?.links() ?? [],
       runtime: this.#runtime,
       snapshots: this.#snapshots,
       channels: this.channels,
-      problems: this.#bootstrap?.problems ?? [],
+      problems: this.#bootstrap?.problems ?? (problem === undefined ? [] : [problem]),
       leadership: this.leadership.value,
       isStopping: this.isStopping,
       fault: this.#fault,

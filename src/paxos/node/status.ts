@@ -60,8 +60,8 @@ export interface NodeStatus {
   /** The other nodes, as this node sees them. */
   readonly peers: readonly PeerStatus[];
   /**
-   * Messages that explain why the cluster cannot be formed, or why this node cannot take, store or
-   * serve snapshots.
+   * Messages that explain why the cluster cannot be formed, why this node has skipped an entry, or
+   * why it cannot take, store or serve snapshots.
    */
   readonly problems: readonly string[];
   /** The number of messages that this node has ignored, by reason. */

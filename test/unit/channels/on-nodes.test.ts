@@ -129,6 +129,23 @@ test("a mistyped channel name is refused without effect", async () => {
   expect(await app.propose(encodeUtf8("a1"))).toMatchObject({ type: "applied" });
 });
 
+test("a member whose machine has no check reports the compound entry that it skips", async () => {
+  for (const id of world.ids) await start(id);
+  const app = await lead();
+  const older = world.ids.find((id) => id !== leaderId()) ?? 0;
+  world.crash(older);
+  const unchecked = Object.assign(new TallyMachine(), { check: undefined });
+  await world.start(older, { machine: envelope({ oracle: new OracleMachine(), app: unchecked }) });
+  const number = { channel: "oracle", command: takeBlocks({ key: "record", count: 1 }) };
+  expect(await app.proposeTogether([number], encodeUtf8("a1"))).toMatchObject({ type: "applied" });
+  for (const id of world.ids) {
+    const { node } = world.running(id);
+    await node.barrier();
+    const reported = id === older ? [expect.stringContaining("app has no check")] : [];
+    expect(node.status().problems).toEqual(reported);
+  }
+});
+
 function leaderId(): number {
   return (
     world.ids.find(

@@ -8,7 +8,6 @@ import { type EntryOutcome, entryOutcomeCodec, frameCodec } from "../../../src/e
 import type { StateMachine } from "../../../src/log.ts";
 import { fromHex } from "../../support/decoding.ts";
 import { TallyMachine } from "../../support/paxos/tally-machine.ts";
-import { captureWarnings } from "../../support/warnings.ts";
 
 const AT = { slot: slot(7), epoch: epoch(3n), earlier: [] };
 
@@ -40,17 +39,11 @@ describe("an invalid compound entry is refused in the same way everywhere, and c
     ["an earlier part's machine has no draft", ["plain a1", "last a1"], /plain has no draft/],
     ["the last part's machine has no check", ["first a1", "plain a1"], /plain has no check/],
   ])("%s", (_, parts, detail) => {
-    const warnings = captureWarnings();
     const world = newWorld();
     expect(world.apply(...parts)).toEqual({
       type: "malformed",
       detail: expect.stringMatching(detail),
     });
-    // Another release of the plain machine could apply the entry.
-    const isReported = parts.includes("plain a1");
-    expect(warnings()).toEqual(
-      isReported ? [["TSO_ENTRY_SKIPPED", expect.stringMatching(detail)]] : [],
-    );
     expect(world.tallies()).toEqual([{}, {}, {}]);
   });
 });

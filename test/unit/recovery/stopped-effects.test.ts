@@ -13,7 +13,6 @@ import { withStoppedWal } from "../../../src/paxos/storage/offline/stopped-wal.t
 import { readSurvivor } from "../../../src/recovery/quorum-loss/survivor.ts";
 import { DEFINITION, toParts } from "../../support/app-replica.ts";
 import { ListMachine, NodeWorld } from "../../support/paxos/node-world.ts";
-import { captureWarnings } from "../../support/warnings.ts";
 
 let world: NodeWorld;
 afterEach(() => world.end());
@@ -93,7 +92,6 @@ test.each<Case>([
   ["a malformed compound entry", [...round(0, 0n), [{ ...order, channel: "ledger" }, order]], 10n],
   ["hand-written commands that resemble a round", [[order], ...round(0, 0n, "orders")], undefined],
 ])("a log with %s needs no machines", async (_, steps, next) => {
-  captureWarnings(); // The envelope reports the malformed entry.
   const read = await writeLog(steps, next);
   expect(await read()).toBe(next);
 });

@@ -198,7 +198,8 @@ describe.runIf(hasNamespaces)("of two servers in network namespaces of their own
         stderr: expect.stringContaining("by another process, possibly in another container"),
       });
       await first.kill();
-      const next = processes.start(args, { wrapper: ELSEWHERE });
+      const restart = args.filter((arg) => arg !== "--init");
+      const next = processes.start(restart, { wrapper: ELSEWHERE });
       await next.leading();
       expect(next.stderr).not.toContain('"level":"warn"');
       expect(await next.stop()).toMatchObject({ code: 0 });

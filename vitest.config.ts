@@ -77,7 +77,7 @@ export default defineConfig(({ mode }) => {
     // These tests wait for a third of their time, so they get one worker more than there are cores.
     project("process", { ...withPrograms, exclude: ALONE, maxWorkers: 3 }),
     // Examples restart nodes on their ports, so they run apart from the process tests.
-    project("examples", { testTimeout: 120_000, sequence: { groupOrder: 1 } }),
+    project("examples", { ...processes, sequence: { groupOrder: 1 } }),
     project("process-alone", {
       ...withPrograms,
       include: ALONE,

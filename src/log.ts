@@ -81,8 +81,8 @@ export interface StateMachine {
    * absent, the state machine has no channels.
    */
   readonly channels?: readonly string[] | undefined;
-  /** A reason why this node's state may differ from that of the others, for its status. @internal */
-  readonly problem?: string | undefined;
+  /** Set by an envelope whose state may differ from other nodes', for the status. @internal */
+  readonly skippedEntryWarning?: string | undefined;
   /** Lets snapshots follow the work of a replay. It is called in every turn. @internal */
   estimateWork?(): WorkEstimate;
 }

@@ -74,7 +74,7 @@ export interface AbsentMachines {
 
 class Envelope implements StateMachine {
   readonly channels: readonly string[];
-  problem: string | undefined;
+  skippedEntryWarning: string | undefined;
   readonly #machines: ReadonlyMap<string, StateMachine>;
   /**
    * The channels to which an entry has been applied. A release can read a snapshot even if it lacks
@@ -201,7 +201,7 @@ class Envelope implements StateMachine {
     );
     if (unable !== undefined) {
       const detail = `${unable.channel} ${unable === last ? "has no check, so it cannot be the last part" : "has no draft, so it can only be the last part"}`;
-      this.problem ??= `this node has skipped entry ${at.slot}, because ${detail}. If another member has applied it, this node can repeat its numbers: replace it with an empty one that has that member's release`;
+      this.skippedEntryWarning ??= `this node has skipped entry ${at.slot}, because ${detail}. If another member has applied it, this node can repeat its numbers: replace it with an empty one that has that member's release`;
       return malformed(detail);
     }
 

@@ -127,7 +127,7 @@ export class Lifecycle {
   }
 
   status(): NodeStatus {
-    const { problem } = this.#options.machine;
+    const problem = this.#options.machine.skippedEntryWarning;
     return buildStatus({
       storage: this.#options.storage,
       links: this.#transport?.links() ?? [],

@@ -47,6 +47,17 @@ test("reporting the failure that stopped the only node to a caller is not a viol
   expect(violations).toEqual([]);
 });
 
+test("reporting the disk error that stopped the only node to a caller is not a violation", async () => {
+  const steps =
+    "ask timestamp; pass 2; kill leader; ask timestamp; ask block; pass 2500; ask timestamp; " +
+    "pass 5; clock leader 72000000; release; restart; ask timestamp; ask batch; pass 1; " +
+    "kill leader; ask timestamp; pass 300; ask timestamp; ask batch; ask bounds; pass 2500; " +
+    "clock leader 72000000; leader journal/after-write=error@1; leader journal/before-roll=kill@1; " +
+    "ask timestamp; pass 2; kill leader; ask timestamp; pass 300; ask timestamp; pass 5";
+  const { violations } = await simulateFailover(steps, { seed: 37, keeps: "file" });
+  expect(violations).toEqual([]);
+});
+
 afterAll(() => {
   process.stdout.write(
     `failures that happened: ${[...happened]

@@ -4,6 +4,7 @@ import type { Answered } from "../../checkers/oracle.ts";
 import type { SequenceRequest } from "../../checkers/sequences.ts";
 import type { OracleClient } from "../../client/oracle-client.ts";
 import type { LeaseGrant as ClientLease, SequenceBlock } from "../../client/results.ts";
+import { quotesInjectedFailure } from "../failpoints/arm.ts";
 import { OracleHistory } from "../oracle-history.ts";
 
 export const CALL_KINDS = [
@@ -24,8 +25,6 @@ const KEYS = ["invoices", "orders"] as const;
 export const TTL_MS = 10_000;
 
 const ABORTED = new Error("aborted by the simulation");
-/** Matches the injected error, which callers receive if no other node can respond. */
-const PLANNED = "planned failure";
 /** Error codes that any call may fail with while there is no leader. The call had no effect. */
 const EXPECTED_CODES: ReadonlySet<string> = new Set(["TSO_DEADLINE", "TSO_NO_LEADER"]);
 
@@ -141,8 +140,9 @@ export class ClientCallers {
         isUnknown ||
         isLeaseLost ||
         error === ABORTED ||
-        (error instanceof OracleError &&
-          (EXPECTED_CODES.has(error.code) || error.detail.includes(PLANNED)));
+        (error instanceof OracleError && EXPECTED_CODES.has(error.code)) ||
+        // Callers receive the injected error if no other node can respond.
+        (error instanceof OracleError && quotesInjectedFailure(error.detail));
       if (!isExpected) this.#unexpectedErrors.push(String(error));
       return { isUnknown, isLeaseLost, invokedAt, respondedAt: this.#nextMoment() };
     }

@@ -107,6 +107,11 @@ export function createFailureError({ site, action, code = "EIO" }: ScheduledFail
     : systemError(code, `failpoint ${site}`);
 }
 
+/** Whether a message quotes an error of `createFailureError`. */
+export function quotesInjectedFailure(message: string): boolean {
+  return /(planned failure at|: failpoint) [\w-]+\//.test(message);
+}
+
 /** Whether the code at this site can wait. If it cannot, a delay blocks the entire process. */
 export function canWait(site: FailpointName): boolean {
   const { actions }: FailpointSite = FAILPOINT_SITES[site];

@@ -22,8 +22,8 @@ const scratch = mkdtempSync(join(tmpdir(), "tsoracle-verify-"));
 /** The JSON report of each test run, and which of its tests count. */
 const reports: { readonly path: string; readonly counts: (test: Test) => boolean }[] = [];
 
-/** A commit simulates the same seeds each time, and another commit other ones. */
-const firstSeed = seedOfCommit();
+/** The same source gets the same seeds on every machine, and a change to it gets other ones. */
+const firstSeed = seedOfSource();
 
 const step = (name: string, command: string, ...args: readonly string[]): Step => ({
   name,
@@ -123,8 +123,8 @@ function tests(
 }
 
 /** Outside a git checkout, a fixed one. No test of test/sim begins as high as either. */
-function seedOfCommit(): number {
-  const { stdout } = spawnSync("git", ["rev-parse", "HEAD"], { cwd: root, encoding: "utf8" });
+function seedOfSource(): number {
+  const { stdout } = spawnSync("git", ["rev-parse", "HEAD:src"], { cwd: root, encoding: "utf8" });
   return 1_000_000 + (Number.parseInt((stdout ?? "").slice(0, 7), 16) || 0);
 }
 
@@ -139,6 +139,7 @@ function passes({ name, command, args: listArgs }: Step): boolean {
       PATH: [join(root, "node_modules/.bin"), process.env["PATH"]].join(delimiter),
       NO_COLOR: "1",
       QUICK_TEST_REPORT: quickReport,
+      SEED: String(firstSeed),
     },
     encoding: "utf8",
     stdio: ["ignore", "pipe", "pipe"],

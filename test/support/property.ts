@@ -3,14 +3,15 @@ import { test } from "vitest";
 import { isQuick, SEEDED } from "./seeds.ts";
 
 const [only = "", seed = "", path = ""] = (process.env["REPLAY"] ?? "").split("|");
+const FIRST_SEED = isQuick ? 1 : process.env["SEED"];
 /** The time that an interrupted property has to finish its current case and report, in ms. */
 const REPORT_MS = 30_000;
 
 /**
  * A test named `name` that checks a property on 100 random cases, or on `runs` where each takes
  * long, or on as many as `RUNS` says. `npm test` checks a quarter of them, at most 25, from a fixed
- * seed. A failure prints how to see it again: `REPLAY='name|seed|path'` runs that one failing case
- * and skips the other properties.
+ * seed. Other runs use `SEED`, or a random seed. A failure prints how to see it again:
+ * `REPLAY='name|seed|path'` runs that one failing case and skips the other properties.
  */
 export function property<Ts>(
   name: string,
@@ -30,7 +31,7 @@ export function property<Ts>(
     const r = await fc.check(check, {
       numRuns,
       plugins,
-      ...(isQuick ? { seed: 1 } : {}),
+      ...(FIRST_SEED === undefined ? {} : { seed: Number(FIRST_SEED) }),
       ...replay,
     });
     if (r.failed) {

@@ -80,15 +80,13 @@ export function runCommand(
   const tx: Transaction = {
     timestamp,
     timeMs: physicalMsOf(timestamp),
-    get now() {
-      return new Date(nowMs);
-    },
+    now: new Date(nowMs),
     user: userOf(called),
     nextNumber: (key, options) => numbers.allocate(key, options),
     refuse,
   };
   // A replayed command can depend on its own changes to `tx.now`.
-  if (caller.isReplay) Object.defineProperty(tx, "now", { value: tx.now, writable: true });
+  if (!caller.isReplay) protectNow(tx, nowMs);
   let result: CallResult;
   let attribution: Attribution | undefined;
   const attribute = (given: Attribution): void => {
@@ -117,6 +115,14 @@ export function runCommand(
     attribution,
     tables: scope.changed,
   };
+}
+
+/**
+ * Makes each read of `tx.now` return a new Date. V8 keeps a getter's closure until the next full
+ * garbage collection, so one written in `runCommand` would also keep the round's tables.
+ */
+function protectNow(tx: Transaction, nowMs: number): void {
+  Object.defineProperty(tx, "now", { get: () => new Date(nowMs) });
 }
 
 /**

@@ -8,6 +8,8 @@ import { OracleClient } from "../../../src/client/index.ts";
 import { readFileDirectory } from "../../../src/oracle/drivers/file.ts";
 import { ExportReader } from "../../../src/oracle/portable.ts";
 import { backUpState } from "../../../src/recovery/backup.ts";
+import { runInProcess } from "../../support/in-process.ts";
+import { findCommands, readFile } from "../../support/manual.ts";
 import { runInstead, unpackReleasedBuild } from "../../support/processes/released-build.ts";
 import { type Ended, Processes, type Server } from "../../support/processes/server-process.ts";
 import { StatusCluster } from "../../support/status-cluster.ts";
@@ -89,6 +91,29 @@ test("a single server is restored from a backup, above what it granted later", a
   const { stdout: first } = await run("ts", "--endpoints", fresh.address);
   // above the longest lease, too, that the old server can have granted
   expect((BigInt(first) - BigInt(latest)) >> 18n).toBeGreaterThan(300_000n);
+});
+
+test("a state that is rebuilt as the manual says continues above the records, despite seq init", async () => {
+  const [, section = ""] = readFile("docs/operations/recovery.md").split("## Rebuild without");
+  const commands = findCommands(section.split("\n## ")[0] ?? "");
+  const cwd = processes.directory();
+  writeFileSync(join(cwd, "next.csv"), "key,next\ninvoices,1042\n");
+  const startedMs = Date.now();
+  for (const command of [
+    ...commands,
+    "tsoracle import oracle.backup --data-dir restored --sequences next.csv",
+  ]) {
+    const ended = await runInProcess(command.split(" ").slice(1), { cwd });
+    expect(ended, command).toMatchObject({ code: 0 });
+  }
+
+  const server = await processes.serve(join(cwd, "restored"), ["--require-data"]);
+  const endpoints = ["--endpoints", server.address];
+  const lowered = await run("seq", "init", "invoices", "--first", "1", ...endpoints);
+  expect(lowered.code).toBe(3);
+  expect(await next(server, "invoices")).toBe("1042");
+  const { stdout: first } = await run("ts", ...endpoints);
+  expect(Number(BigInt(first) >> 18n)).toBeGreaterThan(startedMs + 300_000);
 });
 
 test("a backup goes through pipes completely, or the command fails", async () => {

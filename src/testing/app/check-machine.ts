@@ -1,20 +1,17 @@
 /** A property test that a state machine is deterministic and survives a snapshot. */
-import { isDeepStrictEqual } from "node:util";
 import type { Arbitrary as Generator } from "fast-check";
 import { invalidOption, messageOf } from "../../base/errors.ts";
 import { runDetached } from "../../context.ts";
-import type { SnapshotView, StateMachine } from "../../log.ts";
+import type { StateMachine } from "../../log.ts";
 import {
   Definition,
   type InputOf,
   type Machine,
   type ReadonlyState,
   type StateDeclaration,
-  type Tables,
 } from "../../machine/definition.ts";
-import { checkSynchronous } from "../../machine/transaction.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
-import { type Environment, FIRST, runIn, SECOND } from "./environment.ts";
+import { BrokenInvariant, type Case, checkCase, Difference, type Invariant } from "./check-case.ts";
 import {
   createDefined,
   createHandWritten,
@@ -57,27 +54,6 @@ export interface CheckMachineOptions<Commands, State = never> {
   readonly seed?: number | undefined;
   /** With `seed`, repeats only the failure whose message gave these two values. */
   readonly path?: string | undefined;
-}
-
-/** A snapshot is captured after `captureAt` steps, and read after all of them. */
-interface Case {
-  readonly steps: readonly Step[];
-  readonly captureAt: number;
-}
-
-type Invariant = (tables: Tables) => unknown;
-
-/** Two runs of the same commands had different effects. */
-class Difference extends Error {}
-
-class BrokenInvariant extends Error {
-  /** The number of commands that had run. */
-  readonly count: number;
-
-  constructor(count: number, reason: string, options?: ErrorOptions) {
-    super(`The invariant failed after command ${count}: ${reason}`, options);
-    this.count = count;
-  }
 }
 
 /**
@@ -194,17 +170,6 @@ function resolveInvariant(machine: unknown, invariant: unknown): Invariant | und
   throw invalidOption("invariant must be a function, and needs a definition from defineMachine");
 }
 
-function checkInvariant(replica: Replica, invariant: Invariant, index: number): void {
-  let returned: unknown;
-  try {
-    returned = replica.read?.(invariant);
-  } catch (cause) {
-    throw new BrokenInvariant(index + 1, messageOf(cause), { cause });
-  }
-  checkSynchronous("the invariant", returned);
-  if (returned === false) throw new BrokenInvariant(index + 1, "it returned false.");
-}
-
 function resolveMachine(
   machine: unknown,
   commands: unknown,
@@ -232,93 +197,4 @@ function resolveMachine(
     inputs,
     create: () => (isDefined ? createDefined(machine) : createHandWritten(machine())),
   };
-}
-
-async function checkCase(
-  create: () => Replica,
-  { steps, captureAt }: Case,
-  onEffect: (step: Step, effect: Effect) => void,
-  isDeterministic: boolean,
-  invariant: Invariant | undefined,
-): Promise<void> {
-  const split = captureAt % (steps.length + 1);
-  const run = (replica: Replica, environment: Environment, from: number, to: number): Effect[] =>
-    runIn(environment, () =>
-      steps.slice(from, to).map((step, offset) => {
-        let effect: Effect;
-        try {
-          effect = replica.apply(step, from + offset);
-        } catch (cause) {
-          const what = `Command ${from + offset + 1} threw, which would stop every node`;
-          throw new Error(`${what}: ${messageOf(cause)}`, { cause });
-        }
-        if (invariant !== undefined) checkInvariant(replica, invariant, from + offset);
-        return effect;
-      }),
-    );
-  const first = runIn(FIRST, create);
-  const second = runIn(SECOND, create);
-  const expected = run(first, FIRST, 0, split);
-  const view = first.machine.capture();
-  expected.push(...run(first, FIRST, split, steps.length));
-  const snapshot = await readView(view);
-  for (const [index, effect] of expected.entries()) onEffect(steps[index] as Step, effect);
-  if (!isDeterministic) return;
-
-  const found = run(second, SECOND, 0, split);
-  const prompt = await readView(second.machine.capture());
-  found.push(...run(second, SECOND, split, steps.length));
-  const other = "on a replica with another clock, time zone and random numbers";
-  compare(expected, found, 0, other);
-  const end = await readView(first.machine.capture());
-  const otherEnd = await readView(second.machine.capture());
-  if (!isDeepStrictEqual(end, otherEnd)) {
-    throw new Difference(`The final state was different ${other}.`);
-  }
-  if (!isDeepStrictEqual(snapshot, prompt)) {
-    throw new Error(
-      `A snapshot that was captured after ${split} commands was changed by the later ones.`,
-    );
-  }
-
-  const restored = runIn(FIRST, create);
-  const sink = restored.machine.stage();
-  for (const chunk of snapshot) await sink.write(chunk);
-  (await sink.finish()).install();
-  const replayed = run(restored, FIRST, split, steps.length);
-  compare(
-    expected,
-    replayed,
-    split,
-    `on a replica that was restored from a snapshot after ${split} commands`,
-  );
-}
-
-function compare(
-  expected: readonly Effect[],
-  found: readonly Effect[],
-  from: number,
-  where: string,
-): void {
-  for (const [offset, { result, writes }] of found.entries()) {
-    const wanted = expected[from + offset];
-    const command = `Command ${from + offset + 1}`;
-    if (result !== wanted?.result) {
-      throw new Difference(
-        `${command} returned ${result.slice(0, 200)} instead of ${wanted?.result.slice(0, 200)} ${where}.`,
-      );
-    }
-    if (writes !== wanted.writes) {
-      throw new Difference(
-        `${command} wrote different rows or allocated different numbers ${where}.`,
-      );
-    }
-  }
-}
-
-async function readView(view: SnapshotView): Promise<Uint8Array[]> {
-  const chunks: Uint8Array[] = [];
-  for await (const chunk of view.chunks()) chunks.push(new Uint8Array(chunk));
-  view.release();
-  return chunks;
 }

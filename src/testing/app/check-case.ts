@@ -1,0 +1,130 @@
+/** Checks one generated sequence of commands, for `checkMachine`. */
+import { isDeepStrictEqual } from "node:util";
+import { messageOf } from "../../base/errors.ts";
+import type { SnapshotView } from "../../log.ts";
+import type { Tables } from "../../machine/definition.ts";
+import { checkSynchronous } from "../../machine/transaction.ts";
+import { type Environment, FIRST, runIn, SECOND } from "./environment.ts";
+import type { Effect, Replica, Step } from "./replicas.ts";
+
+/** A snapshot is captured after `captureAt` steps, and read after all of them. */
+export interface Case {
+  readonly steps: readonly Step[];
+  readonly captureAt: number;
+}
+
+export type Invariant = (tables: Tables) => unknown;
+
+/** Two runs of the same commands had different effects. */
+export class Difference extends Error {}
+
+export class BrokenInvariant extends Error {
+  /** The number of commands that had run. */
+  readonly count: number;
+
+  constructor(count: number, reason: string, options?: ErrorOptions) {
+    super(`The invariant failed after command ${count}: ${reason}`, options);
+    this.count = count;
+  }
+}
+
+/** Compares the effects of the steps on two replicas, and on one restored from a snapshot. */
+export async function checkCase(
+  create: () => Replica,
+  { steps, captureAt }: Case,
+  onEffect: (step: Step, effect: Effect) => void,
+  isDeterministic: boolean,
+  invariant: Invariant | undefined,
+): Promise<void> {
+  const split = captureAt % (steps.length + 1);
+  const run = (replica: Replica, environment: Environment, from: number, to: number): Effect[] =>
+    runIn(environment, () =>
+      steps.slice(from, to).map((step, offset) => {
+        let effect: Effect;
+        try {
+          effect = replica.apply(step, from + offset);
+        } catch (cause) {
+          const what = `Command ${from + offset + 1} threw, which would stop every node`;
+          throw new Error(`${what}: ${messageOf(cause)}`, { cause });
+        }
+        if (invariant !== undefined) checkInvariant(replica, invariant, from + offset);
+        return effect;
+      }),
+    );
+  const first = runIn(FIRST, create);
+  const second = runIn(SECOND, create);
+  const expected = run(first, FIRST, 0, split);
+  const view = first.machine.capture();
+  expected.push(...run(first, FIRST, split, steps.length));
+  const snapshot = await readView(view);
+  for (const [index, effect] of expected.entries()) onEffect(steps[index] as Step, effect);
+  if (!isDeterministic) return;
+
+  const found = run(second, SECOND, 0, split);
+  const prompt = await readView(second.machine.capture());
+  found.push(...run(second, SECOND, split, steps.length));
+  const other = "on a replica with another clock, time zone and random numbers";
+  compare(expected, found, 0, other);
+  const end = await readView(first.machine.capture());
+  const otherEnd = await readView(second.machine.capture());
+  if (!isDeepStrictEqual(end, otherEnd)) {
+    throw new Difference(`The final state was different ${other}.`);
+  }
+  if (!isDeepStrictEqual(snapshot, prompt)) {
+    throw new Error(
+      `A snapshot that was captured after ${split} commands was changed by the later ones.`,
+    );
+  }
+
+  const restored = runIn(FIRST, create);
+  const sink = restored.machine.stage();
+  for (const chunk of snapshot) await sink.write(chunk);
+  (await sink.finish()).install();
+  const replayed = run(restored, FIRST, split, steps.length);
+  compare(
+    expected,
+    replayed,
+    split,
+    `on a replica that was restored from a snapshot after ${split} commands`,
+  );
+}
+
+function checkInvariant(replica: Replica, invariant: Invariant, index: number): void {
+  let returned: unknown;
+  try {
+    returned = replica.read?.(invariant);
+  } catch (cause) {
+    throw new BrokenInvariant(index + 1, messageOf(cause), { cause });
+  }
+  checkSynchronous("the invariant", returned);
+  if (returned === false) throw new BrokenInvariant(index + 1, "it returned false.");
+}
+
+function compare(
+  expected: readonly Effect[],
+  found: readonly Effect[],
+  from: number,
+  where: string,
+): void {
+  for (const [offset, { result, writes }] of found.entries()) {
+    const wanted = expected[from + offset];
+    const command = `Command ${from + offset + 1}`;
+    if (result !== wanted?.result) {
+      throw new Difference(
+        `${command} returned ${result.slice(0, 200)} instead of ${wanted?.result.slice(0, 200)} ${where}.`,
+      );
+    }
+    if (writes !== wanted.writes) {
+      throw new Difference(
+        `${command} wrote different rows or allocated different numbers ${where}.`,
+      );
+    }
+  }
+}
+
+async function readView(view: SnapshotView): Promise<Uint8Array[]> {
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of view.chunks()) chunks.push(new Uint8Array(chunk));
+  view.release();
+  return chunks;
+}

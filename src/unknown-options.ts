@@ -11,7 +11,8 @@ type WarningCode =
   | "TSO_UNDEFINED_CLAIM"
   | "TSO_UNDEFINED_PREFIX"
   | "TSO_STRING_PREFIX"
-  | "TSO_DATE_SUBCLASS";
+  | "TSO_DATE_SUBCLASS"
+  | "TSO_MACHINE_CHECK";
 
 /** Bounds memory use and output if a program keeps passing objects with new keys. */
 const WARNINGS_MAX = 100;

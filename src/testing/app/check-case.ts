@@ -3,7 +3,8 @@ import { isDeepStrictEqual } from "node:util";
 import { messageOf } from "../../base/errors.ts";
 import type { SnapshotView } from "../../log.ts";
 import type { Tables } from "../../machine/definition.ts";
-import { checkSynchronous } from "../../machine/transaction.ts";
+import { checkSynchronous, describeThrown } from "../../machine/transaction.ts";
+import type { DatedStep } from "./dated-steps.ts";
 import { type Environment, FIRST, runIn, SECOND } from "./environment.ts";
 import type { Effect, Replica, Step } from "./replicas.ts";
 
@@ -15,26 +16,38 @@ export interface Case {
 
 export type Invariant = (tables: Tables) => unknown;
 
+/** The machine under test, and the checks that apply to each of its steps. */
+export interface Subject {
+  readonly create: () => Replica;
+  readonly onEffect: (step: Step, effect: Effect) => void;
+  readonly invariant: Invariant | undefined;
+}
+
 /** Two runs of the same commands had different effects. */
 export class Difference extends Error {}
 
-export class BrokenInvariant extends Error {
+/** A failure that ends a case, so that its remaining commands never run. */
+export class StepFailure extends Error {
   /** The number of commands that had run. */
   readonly count: number;
 
-  constructor(count: number, reason: string, options?: ErrorOptions) {
-    super(`The invariant failed after command ${count}: ${reason}`, options);
+  constructor(count: number, message: string, options?: ErrorOptions) {
+    super(message, options);
     this.count = count;
+  }
+}
+
+class BrokenInvariant extends StepFailure {
+  constructor(count: number, reason: string, options?: ErrorOptions) {
+    super(count, `The invariant failed after command ${count}: ${reason}`, options);
   }
 }
 
 /** Compares the effects of the steps on two replicas, and on one restored from a snapshot. */
 export async function checkCase(
-  create: () => Replica,
+  { create, onEffect, invariant }: Subject,
   { steps, captureAt }: Case,
-  onEffect: (step: Step, effect: Effect) => void,
   isDeterministic: boolean,
-  invariant: Invariant | undefined,
 ): Promise<void> {
   const split = captureAt % (steps.length + 1);
   const run = (replica: Replica, environment: Environment, from: number, to: number): Effect[] =>
@@ -87,6 +100,34 @@ export async function checkCase(
     split,
     `on a replica that was restored from a snapshot after ${split} commands`,
   );
+}
+
+/**
+ * Runs the steps at their dates, and fails on an exception other than a refusal. It uses only one
+ * replica, because `checkCase` has compared replicas.
+ */
+export function checkDatedCase(
+  { create, onEffect, invariant }: Subject,
+  steps: readonly DatedStep[],
+): void {
+  runIn(FIRST, (setClock) => {
+    const replica = create();
+    for (const [index, step] of steps.entries()) {
+      // A command or an invariant may compare `Date.now()` with `tx.now`.
+      setClock(step.nowMs);
+      const effect = replica.apply(step, index);
+      onEffect(step, effect);
+      if (effect.thrown !== undefined) {
+        const { error } = effect.thrown;
+        const lines = [
+          `Command ${index + 1} threw an exception: ${describeThrown(error)}`,
+          "If the command is meant to reject this call, use tx.refuse.",
+        ];
+        throw new StepFailure(index + 1, lines.join("\n"), { cause: error });
+      }
+      if (invariant !== undefined) checkInvariant(replica, invariant, index);
+    }
+  });
 }
 
 function checkInvariant(replica: Replica, invariant: Invariant, index: number): void {

@@ -1,5 +1,5 @@
-/** A property test that a state machine is deterministic and survives a snapshot. */
-import type { Arbitrary as Generator } from "fast-check";
+/** A property test that a state machine is deterministic and keeps its invariant. */
+import type { Arbitrary as Generator, RunDetails } from "fast-check";
 import { invalidOption, messageOf } from "../../base/errors.ts";
 import { runDetached } from "../../context.ts";
 import type { StateMachine } from "../../log.ts";
@@ -10,8 +10,16 @@ import {
   type ReadonlyState,
   type StateDeclaration,
 } from "../../machine/definition.ts";
-import { warnOfUnknownOptions } from "../../unknown-options.ts";
-import { BrokenInvariant, type Case, checkCase, Difference, type Invariant } from "./check-case.ts";
+import { warnOfUnknownOptions, warnOnce } from "../../unknown-options.ts";
+import {
+  type Case,
+  checkCase,
+  checkDatedCase,
+  Difference,
+  type Invariant,
+  StepFailure,
+} from "./check-case.ts";
+import { type DatedStep, generateDatedSteps } from "./dated-steps.ts";
 import {
   createDefined,
   createHandWritten,
@@ -48,7 +56,14 @@ export interface CheckMachineOptions<Commands, State = never> {
    * @defaultValue true
    */
   readonly deterministic?: boolean | undefined;
-  /** The number of random command sequences. @defaultValue 100 */
+  /**
+   * Whether the check fails if a command throws anything but a refusal, or if the invariant breaks
+   * when the date changes. Otherwise, these cause the process warning `TSO_MACHINE_CHECK`. It has no
+   * effect on a hand-written machine, which has no clock and must never throw.
+   * @defaultValue false
+   */
+  readonly strict?: boolean | undefined;
+  /** The number of random command sequences in each pass. @defaultValue 100 */
   readonly runs?: number | undefined;
   /** The seed of the generators. @defaultValue a random seed */
   readonly seed?: number | undefined;
@@ -56,10 +71,26 @@ export interface CheckMachineOptions<Commands, State = never> {
   readonly path?: string | undefined;
 }
 
+const OPTION_NAMES = {
+  commands: true,
+  user: true,
+  invariant: true,
+  deterministic: true,
+  strict: true,
+  runs: true,
+  seed: true,
+  path: true,
+} as const;
+
+const LENGTH = { minLength: 1, maxLength: 40, size: "max" } as const;
+/** The prefix of a `path` that belongs to the second pass. */
+const DATED = "dated:";
+
 /**
  * Runs random commands on two replicas that have different clocks, time zones and random numbers.
- * It also captures a snapshot while commands continue, restores it, and replays the rest. It needs
- * the package `fast-check`.
+ * It also captures a snapshot while commands continue, restores it, and replays the rest. For a
+ * definition, a second pass moves time across midnight and New Year, and looks for exceptions other
+ * than refusals: see `strict`. The check needs the package `fast-check`.
  *
  * @param machine a definition, or a function that creates a hand-written state machine
  * @throws Error that says what differed, with the shortest sequence of commands and a way to repeat
@@ -78,17 +109,8 @@ export async function checkMachine(
   machine: Machine | (() => StateMachine),
   options: CheckMachineOptions<unknown>,
 ): Promise<void> {
-  const names = {
-    commands: true,
-    user: true,
-    invariant: true,
-    deterministic: true,
-    runs: true,
-    seed: true,
-    path: true,
-  } as const;
-  warnOfUnknownOptions("checkMachine", options, names);
-  const { commands, deterministic = true, runs = 100, seed, path } = options;
+  warnOfUnknownOptions("checkMachine", options, OPTION_NAMES);
+  const { commands, deterministic = true, strict = false, runs = 100, seed, path } = options;
   if (!deterministic && !(machine instanceof Definition)) {
     throw invalidOption("deterministic is false, but every node runs a hand-written machine");
   }
@@ -107,59 +129,102 @@ export async function checkMachine(
   const step = fc.oneof(
     ...inputs.map(([command, input]) => fc.record({ command: fc.constant(command), input, user })),
   );
-  const cases = fc.record({
-    steps: fc.array(step, { minLength: 1, maxLength: 40, size: "max" }),
-    captureAt: fc.nat(40),
-  });
-  /** The last failure of each command that has not succeeded yet. */
-  const unproven = new Map(inputs.map(([command]) => [command, ""]));
-  const onEffect = ({ command }: Step, { failure, hasStartedPromise }: Effect): void => {
-    if (hasStartedPromise) {
-      throw new Error(
-        `Command ${command} started a promise, but must be synchronous. Look for an async callback or helper.`,
-      );
-    }
-    if (failure === undefined) unproven.delete(command);
-    else if (failure !== "" && unproven.has(command)) unproven.set(command, failure);
+  // A repeated failure need not contain every command.
+  const unproven: Unproven = new Map(path === undefined ? inputs.map(([name]) => [name, ""]) : []);
+  const onEffect = (each: Step, effect: Effect): void => recordEffect(unproven, each, effect);
+  const subject = { create, onEffect, invariant };
+  const parameters = {
+    numRuns: runs,
+    ...(seed !== undefined && { seed }),
+    ...(path !== undefined && { path: path.replace(DATED, ""), endOnFailure: true }),
   };
-  const report = await fc.check(
-    fc.asyncProperty(cases, (each: Case) =>
-      runDetached(() => checkCase(create, each, onEffect, deterministic, invariant)),
-    ),
-    {
-      numRuns: runs,
-      ...(seed !== undefined && { seed }),
-      ...(path !== undefined && { path, endOnFailure: true }),
-    },
-  );
-  if (report.failed) {
-    // Shrinking can leave commands that never ran.
-    const count =
-      report.errorInstance instanceof BrokenInvariant ? report.errorInstance.count : undefined;
-    const steps = report.counterexample?.[0].steps.slice(0, count) ?? [];
-    const lines = [
-      messageOf(report.errorInstance),
-      "",
-      ...steps.map((each, index) => `  ${index + 1}. ${formatStep(each)}`),
-      "",
-      `To repeat this, pass { seed: ${report.seed}, path: "${report.counterexamplePath}" } to checkMachine.`,
-    ];
-    if (machine instanceof Definition && report.errorInstance instanceof Difference) {
-      lines.push(
-        "If the command is meant to use the clock or random values, pass { deterministic: false }.",
-      );
-    }
-    throw new Error(lines.join("\n"), { cause: Object(report.errorInstance).cause });
+
+  if (!path?.startsWith(DATED)) {
+    // Users keep seeds and paths in their tests, so this generator must not change.
+    const cases = fc.record({ steps: fc.array(step, LENGTH), captureAt: fc.nat(LENGTH.maxLength) });
+    const report = await fc.check(
+      fc.asyncProperty(cases, (each: Case) =>
+        runDetached(() => checkCase(subject, each, deterministic)),
+      ),
+      parameters,
+    );
+    if (report.failed) throw createFailure(report, machine instanceof Definition);
+    if (path !== undefined) return;
   }
-  for (const [command, failure] of path === undefined ? unproven : []) {
+  // Without `strict`, the first pass alone decides the outcome.
+  if (!strict) checkProven(unproven);
+  if (machine instanceof Definition) {
+    const report = await fc.check(
+      fc.asyncProperty(generateDatedSteps(fc, step, LENGTH), async (steps) =>
+        runDetached(() => checkDatedCase(subject, steps)),
+      ),
+      parameters,
+    );
+    if (report.failed) reportDatedFailure(report, strict);
+  }
+  checkProven(unproven);
+}
+
+/** The last failure of each command that has not succeeded yet. */
+type Unproven = Map<string, string>;
+
+function recordEffect(
+  unproven: Unproven,
+  { command }: Step,
+  { failure, hasStartedPromise }: Effect,
+): void {
+  if (hasStartedPromise) {
+    throw new Error(
+      `Command ${command} started a promise, but must be synchronous. Look for an async callback or helper.`,
+    );
+  }
+  if (failure === undefined) unproven.delete(command);
+  else if (failure !== "" && unproven.has(command)) unproven.set(command, failure);
+}
+
+function checkProven(unproven: Unproven): void {
+  for (const [command, failure] of unproven) {
     throw new Error(
       `Command ${command} never succeeded, so it was not checked: ${failure || "it refused every generated input"}.`,
     );
   }
 }
 
-function formatStep({ command, input, user }: Step): string {
-  return `${command}(${show(input)})${user === undefined ? "" : ` as ${user}`}`;
+function createFailure(report: RunDetails<[Case]>, isDefined: boolean): Error {
+  const { errorInstance: error, counterexample, seed, counterexamplePath } = report;
+  const options = `seed: ${seed}, path: "${counterexamplePath}"`;
+  let message = formatFailure(error, counterexample?.[0].steps ?? [], options);
+  if (isDefined && error instanceof Difference) {
+    message +=
+      "\nIf the command is meant to use the clock or random values, pass { deterministic: false }.";
+  }
+  return new Error(message, { cause: Object(error).cause });
+}
+
+function reportDatedFailure(report: RunDetails<[readonly DatedStep[]]>, isStrict: boolean): void {
+  const { errorInstance: error, counterexample, seed, counterexamplePath } = report;
+  const options = `seed: ${seed}, path: "${DATED}${counterexamplePath}", strict: true`;
+  const message = formatFailure(error, counterexample?.[0] ?? [], options);
+  if (isStrict) throw new Error(message, { cause: Object(error).cause });
+  warnOnce("TSO_MACHINE_CHECK", `checkMachine would fail with { strict: true }. ${message}`);
+}
+
+function formatFailure(error: unknown, steps: readonly Step[], options: string): string {
+  // Shrinking can leave commands that never ran.
+  const count = error instanceof StepFailure ? error.count : undefined;
+  return [
+    messageOf(error),
+    "",
+    ...steps.slice(0, count).map((each, index) => `  ${index + 1}. ${formatStep(each)}`),
+    "",
+    `To repeat this, pass { ${options} } to checkMachine.`,
+  ].join("\n");
+}
+
+function formatStep({ command, input, user, nowMs }: Step): string {
+  const caller = user === undefined ? "" : ` as ${user}`;
+  const date = nowMs === undefined ? "" : ` at ${new Date(nowMs).toISOString()}`;
+  return `${command}(${show(input)})${caller}${date}`;
 }
 
 function resolveInvariant(machine: unknown, invariant: unknown): Invariant | undefined {

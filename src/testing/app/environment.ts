@@ -9,6 +9,8 @@ export interface Environment {
 
 /** New Year's Eve in UTC, when it is already the next year in the other environment. */
 export const START_MS = Date.UTC(2030, 11, 31, 22, 45);
+/** The time between two commands, unless the clock jumps. */
+export const STEP_MS = 1_000;
 
 export const FIRST: Environment = { nowMs: START_MS, timeZone: "UTC", seed: 1 };
 export const SECOND: Environment = {
@@ -18,7 +20,12 @@ export const SECOND: Environment = {
 };
 
 /** `run` must be synchronous, so that no other code sees the replacements. */
-export function runIn<T>({ nowMs, timeZone, seed }: Environment, run: () => T): T {
+export function runIn<T>(
+  environment: Environment,
+  run: (setClock: (nowMs: number) => void) => T,
+): T {
+  const { timeZone, seed } = environment;
+  let { nowMs } = environment;
   const real = { Date, random: Math.random, timeZone: process.env["TZ"] };
   const prng = createPrng(seed);
   globalThis.Date = new Proxy(Date, {
@@ -29,7 +36,9 @@ export function runIn<T>({ nowMs, timeZone, seed }: Environment, run: () => T): 
   Math.random = () => prng.next();
   process.env["TZ"] = timeZone;
   try {
-    return run();
+    return run((ms) => {
+      nowMs = ms;
+    });
   } finally {
     globalThis.Date = real.Date;
     Math.random = real.random;

@@ -18,16 +18,19 @@ import { entryCodec } from "../../machine/entries.ts";
 import { formatCalled } from "../../machine/features.ts";
 import { Fork } from "../../machine/fork.ts";
 import { EMPTY_ROUND, type Round, roundCodec } from "../../machine/round.ts";
+import { causes, type Thrown } from "../../machine/transaction.ts";
 import { DEFAULT_LIMITS, LIMIT_RANGES } from "../../oracle/rules/limits.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
 import { packTimestamp, physicalMsOf } from "../../oracle/rules/timestamp.ts";
-import { START_MS } from "./environment.ts";
+import { START_MS, STEP_MS } from "./environment.ts";
 
 /** A call of a defined machine, or a command of a hand-written one under the name `apply`. */
 export interface Step {
   readonly command: string;
   readonly input: unknown;
   readonly user?: string | undefined;
+  /** The value of `tx.now`. By default, the steps are `STEP_MS` apart. */
+  readonly nowMs?: number;
 }
 
 /** What one step did. Two replicas must agree on `result` and `writes`. */
@@ -36,6 +39,8 @@ export interface Effect {
   readonly writes?: number | undefined;
   /** Set if the step did not succeed. It is empty for a deliberate refusal. */
   readonly failure?: string | undefined;
+  /** Set if the command ran, and threw anything but a refusal. */
+  readonly thrown?: Thrown;
   readonly hasStartedPromise?: boolean;
 }
 
@@ -102,7 +107,7 @@ export function createDefined(definition: Definition): Replica {
         scope.close();
       }
     },
-    apply: ({ command, input, user }, index) => {
+    apply: ({ command, input, user, nowMs }, index) => {
       const serial = index + 1;
       let encoded: Uint8Array;
       try {
@@ -113,7 +118,10 @@ export function createDefined(definition: Definition): Replica {
       }
       const calls = [{ serial, command: formatCalled(command, [], user), input: encoded }];
       const batch = { session: SESSION, waitingFrom: serial, after: 0, calls };
-      const timestamp = packTimestamp({ physicalMs: START_MS + 1_000 * serial, logical: 0 });
+      const timestamp = packTimestamp({
+        physicalMs: nowMs ?? START_MS + STEP_MS * serial,
+        logical: 0,
+      });
       const fork = new Fork({
         name: machine.name,
         definition,
@@ -141,8 +149,6 @@ function describeCall({ batches }: Round): Effect {
   if (result.type === "returned") {
     return { result: show(decodeValue(result.value)), writes: crc32(show(numbers), crc32(writes)) };
   }
-  return {
-    result: result.code,
-    failure: result.code === "TSO_COMMAND_REFUSED" ? "" : result.detail,
-  };
+  if (result.code === "TSO_COMMAND_REFUSED") return { result: result.code, failure: "" };
+  return { result: result.code, failure: result.detail, thrown: { error: causes.get(result) } };
 }

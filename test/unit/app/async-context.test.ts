@@ -175,7 +175,7 @@ test("checkMachine runs commands without a store, as a node does", async () => {
   const { seen, see } = createWitness();
   const { v1 } = createReleases(see);
   const commands = { put: fc.constant("key") };
-  await request.run("test", () => kit.checkMachine(v1, { commands, runs: 2 }));
+  await request.run("test", () => kit.checkMachine(v1, { commands, seed: 1, runs: 2 }));
   expect(seen).toEqual({ command: [NONE] });
 });
 

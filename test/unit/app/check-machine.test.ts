@@ -51,11 +51,11 @@ test("a command that never succeeds, or has no generator, fails the check", asyn
   await expect(
     checkMachine(
       storing(() => new Map()),
-      { commands: { put: fc.constant(9) }, runs: 3 },
+      { commands: { put: fc.constant(9) }, seed: 1, runs: 3 },
     ),
   ).rejects.toThrow(/put never succeeded.*Map/);
   // @ts-expect-error every command needs a generator
-  await expect(checkMachine(v2, { commands: { issue: order } })).rejects.toThrow(
+  await expect(checkMachine(v2, { commands: { issue: order }, seed: 1 })).rejects.toThrow(
     /commands.reissue/,
   );
 });
@@ -66,7 +66,11 @@ test("`deterministic: false` accepts random values, but only in a definition", a
   await expect(checkMachine(machine, options)).rejects.toThrow("{ deterministic: false }");
   await checkMachine(machine, { ...options, deterministic: false });
   await expect(
-    checkMachine(() => createSum("none"), { commands: fc.uint8Array(), deterministic: false }),
+    checkMachine(() => createSum("none"), {
+      commands: fc.uint8Array(),
+      deterministic: false,
+      seed: 1,
+    }),
   ).rejects.toMatchObject({ code: "TSO_INVALID_OPTION" });
 });
 

@@ -230,11 +230,17 @@ test("checkMachine maintains and enforces indexes", async () => {
         invoices.set(`i${number}`, { ...ROW, number });
       },
       // The check fails unless each command succeeds at least once.
-      find({ invoices }, number: number) {
+      find({ invoices }, number: number, tx) {
+        if (!invoices.has(`i${number}`)) tx.refuse("no such invoice");
         expect(invoices.index("byNumber").keys({ prefix: [number] })).toEqual([`i${number}`]);
         expect(() => invoices.set("again", { ...ROW, number })).toThrow("byNumber");
       },
     },
   });
-  await checkMachine(machine, { commands: { put: fc.nat(1), find: fc.nat(1) }, seed: 1, runs: 10 });
+  await checkMachine(machine, {
+    commands: { put: fc.nat(1), find: fc.nat(1) },
+    strict: true,
+    seed: 1,
+    runs: 10,
+  });
 });

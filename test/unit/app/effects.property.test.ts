@@ -1,6 +1,6 @@
 /** Rounds from the leader's fork to the replicas, without a log, compared with a model. */
 import fc from "fast-check";
-import { expect } from "vitest";
+import { expect, test } from "vitest";
 import { DefinedMachine } from "../../../src/app/replica/defined-machine.ts";
 import { epoch } from "../../../src/base/epoch.ts";
 import { Definition, type RunCommand, table } from "../../../src/machine/definition.ts";
@@ -96,6 +96,21 @@ function createMachine(release: Definition): DefinedMachine {
   return new DefinedMachine("m", release, oracle);
 }
 
+function createFork(leader: DefinedMachine, timestamp: bigint): Fork {
+  return new Fork({
+    quota: () => undefined,
+    nowMs: 1_798_000_000_000,
+    name: "m",
+    definition,
+    state: leader.state,
+    oracle: leader.oracle.state,
+    timestamp,
+    enter: () => undefined,
+    isLate: () => false,
+    findWriteLimit: () => 0,
+  });
+}
+
 function createBatch(after: number, orders: readonly Order[]): Batch {
   const calls = orders.map((each, index) => ({
     serial: after + index + 1,
@@ -121,6 +136,25 @@ async function restore(machine: DefinedMachine): Promise<void> {
 const formatState = (machine: DefinedMachine) =>
   Buffer.concat(chunksOf(machine.capture())).toString("hex");
 
+test("a command reads the earlier writes of its round after another command has failed", () => {
+  const leader = createMachine(definition);
+  const commit = (round: Round) => {
+    for (const index of [0, 1, 2, 3]) {
+      leader.apply(entryCodec.encode(cutPart(round, leader.state.revision, index)), at(epoch(1n)));
+    }
+  };
+  commit({ ...EMPTY_ROUND, activation: { to: { version: 1, commands: ["put"] } } });
+  const set: Order = { key: "a", row: 0, action: "set" };
+  const fork = createFork(leader, 1n);
+  fork.run(createBatch(0, [set, { ...set, action: "refuse" }, set]));
+  commit(fork.finish());
+  expect(observe(leader).results).toEqual([
+    [5n, 1n, undefined],
+    "TSO_COMMAND_REFUSED",
+    [6n, 3n, 1n],
+  ]);
+});
+
 property(
   "a round applies entirely on the state that it read, or is void, on every replica",
   fc.asyncProperty(fc.noBias(fc.array(step, { minLength: 1, maxLength: 6 })), async (steps) => {
@@ -142,18 +176,7 @@ property(
     for (const [position, { orders, delivery, rival, parts, restoresAt }] of steps.entries()) {
       const base = leader.state.revision;
       const timestamp = BigInt(100 * position + 1);
-      const fork = new Fork({
-        quota: () => undefined,
-        nowMs: 1_798_000_000_000,
-        name: "m",
-        definition,
-        state: leader.state,
-        oracle: leader.oracle.state,
-        timestamp,
-        enter: () => undefined,
-        isLate: () => false,
-        findWriteLimit: () => 0,
-      });
+      const fork = createFork(leader, timestamp);
       const batch = createBatch(model.applied, orders);
       if (delivery === "overtaken") fork.run(createBatch(model.applied + orders.length, orders));
       fork.run(batch);

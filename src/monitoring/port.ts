@@ -2,6 +2,7 @@
 
 import { Registry } from "prom-client";
 import { messageOf } from "../base/errors.ts";
+import { unreachable } from "../base/invariant.ts";
 import { runDetached } from "../context.ts";
 import type { OracleServer } from "../server/server.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
@@ -9,6 +10,7 @@ import { type Health, liveness, type NodeState, readiness } from "./health.ts";
 import { type HttpAnswer, HttpPort, type HttpRequest, SharedAnswer, textAnswer } from "./http.ts";
 import { registerMetrics } from "./metrics/prometheus.ts";
 import { STATUS_PAGE } from "./page/page.ts";
+import { findResource } from "./routes.ts";
 import { StatusWatch } from "./status-watch.ts";
 
 /** Options for the monitoring port. */
@@ -127,24 +129,24 @@ export class MonitoringPort {
   }
 
   #answer({ path, query, accept }: HttpRequest): HttpAnswer | Promise<HttpAnswer> {
-    switch (path) {
-      case "/health":
+    const resource = findResource(path);
+    switch (resource) {
+      case "ok":
         return textAnswer(200, "OK");
-      case "/livez":
-      case "/healthz":
+      case "liveness":
         return healthAnswer(liveness(this.#state));
-      case "/readyz":
-      case "/readyz/":
-      case "/ready":
+      case "readiness":
         return healthAnswer(
           readiness(this.#state, { mustLead: new URLSearchParams(query).has("leader") }),
         );
-      case "/status.json":
+      case "status":
         return this.#status.get();
-      case "/":
+      case "page":
         return accept.includes("text/html") ? PAGE : this.#metrics.get();
-      default: // like Rust tsoracle, serve metrics on any other path
+      case "metrics":
         return this.#metrics.get();
+      default:
+        return unreachable(resource);
     }
   }
 

@@ -9,7 +9,8 @@ import { spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
-import { findUnexportedTypes, listExportedNames } from "./package/exported-types.ts";
+import { findUnexportedTypes } from "./package/exported-types.ts";
+import { listPublicNames } from "./package/public-names.ts";
 import { manifest, pack, root, run, TOOLS, writeFiles, writeProgram } from "./package/user.ts";
 
 /**
@@ -65,7 +66,7 @@ try {
   );
 
   checkExportedTypes();
-  checkExportedNames();
+  await checkPublicNames();
 
   writeFiles(folder, {
     "package.json": JSON.stringify({ name: "user", private: true, type: "module" }),
@@ -109,21 +110,18 @@ function checkExportedTypes(): void {
   );
 }
 
-/** Every exported name is permanent, so adding one must be a visible decision. */
-function checkExportedNames(): void {
-  const file = "scripts/package/exported-names.txt";
+/** Every public name is permanent, so adding one must be a visible decision. */
+async function checkPublicNames(): Promise<void> {
+  const file = "scripts/package/public-names.txt";
   const listed = readFileSync(join(root, file), "utf8").trimEnd().split("\n");
-  const entries = Object.entries({ "": ["dist/index.d.ts"], ...manifest.typesVersions["*"] });
-  const exported = entries.flatMap(([subpath, [path = ""]]) =>
-    listExportedNames(join(root, path)).map((name) => `${join(manifest.name, subpath)} ${name}`),
+  const found = await listPublicNames();
+  expectNone(
+    listed.filter((name) => !found.includes(name)),
+    "no longer exists, but a released name must stay",
   );
   expectNone(
-    exported.filter((name) => !listed.includes(name)),
-    `is a new export: if users need it permanently, add it to ${file}`,
-  );
-  expectNone(
-    listed.filter((name) => !exported.includes(name)),
-    "is no longer exported, but a released name must stay",
+    found.filter((name) => !listed.includes(name)),
+    `is new: if users need it permanently, add it to ${file}`,
   );
 }
 

@@ -55,7 +55,11 @@ export function isMachinePath(path: string): boolean {
 }
 
 export function describeMachines(machines: Machines, caller: Caller): readonly Operation[] {
-  return machines.list(caller).map(({ machine, name }) => ({
+  return machines.list(caller).map(({ machine, name }) => describeCall(machine, name));
+}
+
+export function describeCall(machine: string, name: string): Operation {
+  return {
     id: `call.${machine}.${name}`,
     method: "POST",
     path: `/v1/machines/${machine}/${name}`,
@@ -64,7 +68,7 @@ export function describeMachines(machines: Machines, caller: Caller): readonly O
     body: BODY,
     answer: { result: anyValue("The result.") },
     typeName: "Call",
-  }));
+  };
 }
 
 export interface MachineRequest {

@@ -31,6 +31,8 @@ export const FAILPOINTS_SEED = "TSORACLE_FAILPOINTS_SEED";
 /** The bearer token of the client commands. */
 export const TOKEN = "TSORACLE_TOKEN";
 
+export const VARIABLES_WITHOUT_FLAG: readonly string[] = [FAILPOINTS, FAILPOINTS_SEED, TOKEN];
+
 /** Flags that a configuration file cannot set. */
 const NOT_IN_FILE: readonly (string | undefined)[] = [
   "--config",
@@ -131,9 +133,7 @@ export function addDirectoryAlias(command: Command): void {
 export function unknownVariables(program: Command, names: readonly string[]): readonly string[] {
   const options = collectOptions(program);
   const known = new Set([
-    FAILPOINTS,
-    FAILPOINTS_SEED,
-    TOKEN,
+    ...VARIABLES_WITHOUT_FLAG,
     ...options.flatMap((each) => each.envVar ?? []),
   ]);
   return names

@@ -155,7 +155,8 @@ export class Run {
       case "hand-over":
         return cluster.handOver();
       case "arm":
-        return cluster.arm(id, step.failure);
+        cluster.arm(id, step.failure);
+        return;
       case "upgrade": {
         const by = this.maybeRemoved.has(id) ? 2 : step.by;
         const release = Math.min(2, (this.releases.get(id) ?? 0) + by);

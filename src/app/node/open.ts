@@ -30,7 +30,7 @@ import { MemoryNetwork } from "../../paxos/transport/memory.ts";
 import { type OpenTransport, RELEASE_BYTES_MAX } from "../../paxos/transport/transport.ts";
 import { OracleServer } from "../../server/server.ts";
 import type { LogStatus } from "../../server/shared/log-status.ts";
-import { realTimers, type Timers } from "../../timers.ts";
+import type { ServerTimers, Timers } from "../../timers.ts";
 import { readBackup } from "../archive/backup.ts";
 import { findFoundingObstacle } from "../archive/founding.ts";
 import { createQueuedDisk } from "../archive/queued-disk.ts";
@@ -49,6 +49,8 @@ import { checkPeerPort, type Machines, type ResolvedOptions } from "./options.ts
 /** The environment of a node, which the test cluster simulates, and the command partly provides. */
 export interface World {
   readonly timers: Timers;
+  /** @defaultValue real timers, whose time follows the option `oracle.clock` if that is set */
+  readonly serverTimers?: ServerTimers;
   readonly random?: Prng;
   readonly storage?: Pick<WalOptions, "disk" | "segmentBytes">;
   readonly archiveDisk?: ReplacingDisk;
@@ -163,7 +165,7 @@ export async function openParts(
         readBackup: () => readBackup(log),
         repairs: createRepairHandlers(options, () => application),
       },
-      world.timers === realTimers ? undefined : timers,
+      world.serverTimers,
       "application",
       exposed.size === 0 ? undefined : createApplicationService(exposed, () => application),
     );

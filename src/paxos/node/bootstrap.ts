@@ -5,7 +5,6 @@
 import { invalidOption } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { LEFTOVER_INIT } from "../../base/option-names.ts";
-import { realTimers } from "../../timers.ts";
 import type { Configuration } from "../core/model/configuration.ts";
 import type { Charter } from "../forming/charter.ts";
 import type { FormingMessage } from "../forming/messages.ts";
@@ -151,9 +150,9 @@ export class Bootstrap {
   }
 
   #warnOfLeftoverInit(): void {
-    const { init, peers, timers, logger } = this.#options;
-    // A longer list forms a cluster with or without `init`, and simulated clusters always set it.
-    if (init !== true || peers.length !== 1 || timers !== realTimers) return;
+    const { init, peers, logger } = this.#options;
+    // A longer list forms a cluster with or without `init`.
+    if (init !== true || peers.length !== 1) return;
     logger.warn({ event: "init-left-on" }, LEFTOVER_INIT);
   }
 }

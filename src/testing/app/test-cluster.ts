@@ -218,7 +218,7 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
     const join = { through: founders.map(peerAddress), address: peerAddress(id) };
     const founding = this.#options.foundersMayJoin
       ? { id, peers, join }
-      : { id, peers, init: true };
+      : { id, peers, init: surroundings.isFirstStart };
     const node = await AppNode.inWorld(
       {
         ...(founders.includes(id) ? founding : { join }),
@@ -248,6 +248,7 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
           return opened;
         },
         timers: extendTimers(timers),
+        serverTimers: extendTimers(timers),
         random: createRandom(),
         storage: { disk, segmentBytes: SEGMENT_BYTES.log },
         archiveDisk: archive?.disk ?? disk,

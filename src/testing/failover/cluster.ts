@@ -133,6 +133,7 @@ export class FailoverCluster<
       timers,
       core: this.#options.core,
       peers: founders,
+      init: surroundings.isFirstStart,
       machines: this.#options.machines?.() ?? ({} as Machines),
       random: createRandom(),
     });

@@ -31,7 +31,7 @@ export interface OpenNode<Machines> extends Omit<FailoverNode<Machines>, "id"> {
 }
 
 interface LogNodeOptions<Machines>
-  extends Pick<PaxosNodeOptions, "core" | "transport" | "timers" | "random"> {
+  extends Pick<PaxosNodeOptions, "core" | "init" | "transport" | "timers" | "random"> {
   readonly id: number;
   readonly disk: FaultyDisk;
   /** All nodes of the cluster. */
@@ -81,7 +81,6 @@ export async function openLog<Machines extends Readonly<Record<string, StateMach
     }),
     machine: envelope({ oracle, ...machines }),
     peers: peers.map((peer) => ({ id: peer, address: peerAddress(peer) })),
-    init: peers.length === 1,
     core: { ...CORE, ...core },
     diskRoom: { lowBytes: 0, noneBytes: 0 },
   });

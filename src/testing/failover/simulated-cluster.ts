@@ -22,6 +22,7 @@ import { claimMethods } from "../../server/rpc/claim-service.ts";
 import { leaseMethods } from "../../server/rpc/lease-service.ts";
 import { tsoMethods } from "../../server/rpc/tso-service.ts";
 import type { PeerTimers } from "../../timers.ts";
+import type { ArmedFailures } from "../failpoints/arm.ts";
 import { FailurePlan, parseFailures, type ScheduledFailure } from "../failpoints/schedule.ts";
 import { FaultyDisk } from "../faulty-disk.ts";
 import { ClientWire, type ListeningNode, toCaller } from "./client-wire.ts";
@@ -46,6 +47,7 @@ export interface SimulatedOptions {
 export interface Surroundings {
   readonly disk: FaultyDisk;
   readonly founders: readonly number[];
+  readonly isFirstStart: boolean;
   readonly transport: OpenTransport;
   readonly timers: PeerTimers;
   readonly createRandom: () => Prng;
@@ -250,12 +252,18 @@ export abstract class SimulatedCluster<Node> {
   /**
    * Arms failures, given as a list or as a string in the syntax of `parseFailures`. At a site whose
    * code cannot wait, a delay suspends the entire node.
+   * @returns live counts for this call and place only. Assert on `happened`, because a site that is
+   * never reached causes no error.
    * @throws OracleError TSO_INVALID_ARGUMENT
    */
-  arm(place: FailurePlace, failures: readonly ScheduledFailure[] | string): void {
+  arm(
+    place: FailurePlace,
+    failures: readonly ScheduledFailure[] | string,
+  ): Pick<ArmedFailures, "reached" | "happened"> {
     const listed = typeof failures === "string" ? parseFailures(failures) : failures;
     const plan = new FailurePlan(listed, this.#prng.below(2 ** 32));
     for (const process of this.#processesAt(place)) this.#failures.arm(process, plan);
+    return { reached: plan.reached, happened: plan.happened };
   }
 
   /** Releases all stalls. */
@@ -516,6 +524,7 @@ export abstract class SimulatedCluster<Node> {
   }
 
   async #open(id: number, process: VirtualProcess): Promise<void> {
+    const isFirstStart = !this.#disks.has(id);
     const disk = this.#disks.get(id) ?? new FaultyDisk();
     this.#disks.set(id, disk);
     disk.before = ({ name }) =>
@@ -523,6 +532,7 @@ export abstract class SimulatedCluster<Node> {
     const started = await this.open(id, {
       disk,
       founders: this.#founders,
+      isFirstStart,
       transport: this.#network.transport(peerAddress(id)),
       timers: process.timers(this.#timers),
       createRandom: () => createPrng(this.#prng.below(2 ** 32)),

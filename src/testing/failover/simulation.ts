@@ -158,7 +158,8 @@ async function carryOut(step: FailoverStep, { cluster, callers, shop }: Actors):
     case "ask":
       return step.what === "invoice" ? shop?.order() : callers.call(step.what);
     case "fail":
-      return cluster.arm(step.on, [step.failure]);
+      cluster.arm(step.on, [step.failure]);
+      return;
     case "kill":
       return cluster.kill(nodeWithRole(step.on, cluster));
     case "sleep":

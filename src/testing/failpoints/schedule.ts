@@ -121,7 +121,7 @@ export function formatFailures(failures: readonly ScheduledFailure[]): string {
  * produce the same failures.
  */
 export class FailurePlan {
-  /** The number of times that each site was reached. */
+  /** The number of times that each site of the plan was reached. */
   readonly reached = new Map<FailpointName, number>();
   /** The number of failures injected at each site. */
   readonly happened = new Map<FailpointName, number>();
@@ -142,14 +142,14 @@ export class FailurePlan {
 
   /** Counts a visit. @returns the first scheduled failure that is due, if any */
   reach(site: FailpointName): ScheduledFailure | undefined {
+    const failures = this.#bySite.get(site);
+    if (failures === undefined) return undefined;
     const count = (this.reached.get(site) ?? 0) + 1;
     this.reached.set(site, count);
-    const failure = this.#bySite
-      .get(site)
-      ?.find(
-        ({ nth = count, chance }) =>
-          nth === count && (chance === undefined || this.#prng.chance(chance)),
-      );
+    const failure = failures.find(
+      ({ nth = count, chance }) =>
+        nth === count && (chance === undefined || this.#prng.chance(chance)),
+    );
     if (failure !== undefined) this.happened.set(site, (this.happened.get(site) ?? 0) + 1);
     return failure;
   }

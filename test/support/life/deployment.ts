@@ -191,6 +191,7 @@ export class Deployment {
       },
       {
         timers: extendTimers(this.cluster.timers),
+        serverTimers: extendTimers(this.cluster.timers),
         random: createPrng(this.prng.below(2 ** 32)),
         storage: { disk, segmentBytes: SEGMENT_BYTES.log },
         archiveDisk: volume.disk,

@@ -1,5 +1,6 @@
 import { expect, onTestFinished, test } from "vitest";
 import { defineMachine, table } from "../../../src/app/index.ts";
+import { silentLogger } from "../../../src/base/logger.ts";
 import { DAY_MS } from "../../../src/format.ts";
 import { TestCluster } from "../../../src/testing/app/test-cluster.ts";
 import type { SimulatedOptions } from "../../../src/testing/failover/simulated-cluster.ts";
@@ -104,4 +105,27 @@ test("a test that outlives its cluster cannot restart nodes or disarm the next c
   cluster.reached.clear();
   await write();
   expect(cluster.reached.has("app/before-propose")).toBe(true);
+});
+
+test("`arm` reports whether its own failures were reached and injected", async () => {
+  const { cluster, write } = await start();
+  const site = "app/before-propose";
+  const onFollowers = cluster.arm("others", `${site}=delay:5ms`);
+  const onLeader = cluster.arm("leader", `${site}=delay:5ms@2`);
+  for (let count = 0; count < 3; count++) await write();
+  expect(onLeader.reached.get(site)).toBeGreaterThanOrEqual(3);
+  expect(onLeader.happened.get(site)).toBe(1);
+  expect(onFollowers).toEqual({ reached: new Map(), happened: new Map() });
+});
+
+test("a single node restarts without `init`, as it should in production", async () => {
+  const events: unknown[] = [];
+  const logger = {
+    ...silentLogger,
+    warn: (fields: object) => void events.push(Object(fields).event),
+  };
+  await using cluster = await TestCluster.start({ machines: { diary }, nodes: 1, logger });
+  cluster.kill(1);
+  await cluster.heal();
+  expect(events).not.toContain("init-left-on");
 });

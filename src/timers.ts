@@ -15,6 +15,11 @@ export interface PeerTimers {
   after(ms: number, run: () => void): () => void;
   /** Calls `run` after the event loop has processed the I/O of its current turn. */
   soon(run: () => void): void;
+  /**
+   * Keeps the process alive until the returned function is called. Without this method, a running
+   * node does not prevent the process from exiting.
+   */
+  keepAlive?(): () => void;
 }
 
 /** The server's timers, which do not keep the process alive. Wall time comes from `clock`. */
@@ -47,6 +52,10 @@ export const realTimers: Timers = {
   afterKeepingAlive: (ms, run) => {
     const timer = setTimeout(run, Math.max(1, ms));
     return () => clearTimeout(timer);
+  },
+  keepAlive: () => {
+    const timer = setInterval(() => undefined, 2 ** 30);
+    return () => clearInterval(timer);
   },
   every: (ms, run) => {
     const timer = setInterval(run, ms).unref();

@@ -113,7 +113,8 @@ export class FaultyDisk implements ReplacingDisk {
     const directories = new Map<string, Directory>();
     for (const [path, { current, durable }] of this.#directories) {
       const names = new Map<string, Inode>();
-      for (const name of [...new Set([...current.keys(), ...durable.keys()])].sort()) {
+      // The order of creation is the same in every run, but some names are random.
+      for (const name of new Set([...durable.keys(), ...current.keys()])) {
         const now = current.get(name);
         const then = durable.get(name);
         const inode = now === then || survives(cut) ? now : then;

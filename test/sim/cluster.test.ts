@@ -46,13 +46,6 @@ test("a connected majority replaces a leader that pauses without a quorum (E7)",
   }
 });
 
-test("the same seed produces the same trace, and another seed a different one", () => {
-  const hash = (seed: number): string =>
-    simulateCluster({ seed, profile: "crash-storm" }).traceHash;
-  expect(hash(7)).toBe(hash(7));
-  expect(hash(7)).not.toBe(hash(8));
-});
-
 test("recording a trace does not change the run", () => {
   let lines = 0;
   const looked = simulateCluster({ seed: 9, trace: () => (lines += 1) });

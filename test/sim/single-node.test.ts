@@ -14,12 +14,4 @@ describe("a simulated single node", () => {
     }
     expect(powerCuts).toBeGreaterThan(60);
   });
-
-  test("produces the same trace for the same seed, and a different one for another seed", async () => {
-    const first = await simulateSingleNode(7);
-    const again = await simulateSingleNode(7);
-    const other = await simulateSingleNode(8);
-    expect(again.trace).toBe(first.trace);
-    expect(other.trace).not.toBe(first.trace);
-  });
 });

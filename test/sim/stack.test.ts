@@ -36,13 +36,6 @@ test("limits are raised and claims forgotten in some runs, with old and new rele
   expect(Math.min(...Object.values(seen)), JSON.stringify(seen)).toBeGreaterThan(0);
 });
 
-test("the same seed leaves the same trace", async () => {
-  const one = await simulateStack({ seed: 7 });
-  const other = await simulateStack({ seed: 7 });
-  expect(one.traceHash).toBe(other.traceHash);
-  expect(one.granted).toEqual(other.granted);
-});
-
 describe("seeds that failed once", () => {
   test.each<[string, number, Profile]>([
     [

@@ -10,7 +10,6 @@ import { InvariantViolation } from "../../base/invariant.ts";
 import { withResolvers } from "../../base/resolvers.ts";
 import { Watched } from "../../base/watched.ts";
 import type { Leadership } from "../../log.ts";
-import { realTimers } from "../../timers.ts";
 import type { Configuration } from "../core/model/configuration.ts";
 import type { PaxosMessage } from "../core/model/messages.ts";
 import type { Charter } from "../forming/charter.ts";
@@ -59,7 +58,7 @@ export class Lifecycle {
    * Keeps the process alive, as a server socket does. Otherwise a program that awaits this node
    * would exit whenever the node has no connection to a peer.
    */
-  #keepAlive: NodeJS.Timeout | undefined;
+  #allowExit: (() => void) | undefined;
 
   /** @param onNotLeading called before any role other than leader is published. */
   constructor(options: ResolvedNodeOptions, onNotLeading: () => void) {
@@ -103,10 +102,7 @@ export class Lifecycle {
     });
     const defaults = this.#options.transportDefaults;
     this.#transport = await this.#options.transport(this.#claim, receiver, defaults);
-    // A simulated node may never be closed, and must not keep a test runner from exiting.
-    if (this.#options.timers === realTimers) {
-      this.#keepAlive = setInterval(() => undefined, 2 ** 30);
-    }
+    this.#allowExit = this.#options.timers.keepAlive?.();
     this.#bootstrap.start(this.#transport);
   }
 
@@ -152,9 +148,7 @@ export class Lifecycle {
 
   async #run(charter: Charter): Promise<void> {
     const { storage, machine, timers, logger, random, diskRoom, core } = this.#options;
-    const now = () => timers.now();
-    const isSimulated = this.#options.timers !== realTimers;
-    const snapshots = new SnapshotStore({ storage, machine, diskRoom, logger, now, isSimulated });
+    const snapshots = new SnapshotStore({ storage, machine, diskRoom, logger, timers });
     this.#snapshots = snapshots;
     this.#reportProgress();
     const stored = storage.recovered();
@@ -266,7 +260,7 @@ export class Lifecycle {
       await entered;
       await this.#beginning;
       await this.lineage.written;
-      await this.#options.storage.close().finally(() => clearInterval(this.#keepAlive));
+      await this.#options.storage.close().finally(() => this.#allowExit?.());
     }
   }
 }

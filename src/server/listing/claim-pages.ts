@@ -25,29 +25,29 @@ const NEW_CLAIMS_MAX = 10_000;
 export const KEPT_MS = 10_000;
 
 export class ClaimPages {
-  readonly #timers: Pick<ServerTimers, "every">;
+  readonly #timers: ServerTimers;
   /** The index of the most recently listed sequence. */
   #order: ClaimIndex | undefined;
   #forgetLater: (() => void) | undefined;
 
-  constructor(timers: Pick<ServerTimers, "every">) {
+  constructor(timers: ServerTimers) {
     this.#timers = timers;
   }
 
   /** Calls must not overlap. */
   async read(claims: ClaimView, wanted: WantedClaims): Promise<readonly StoredClaim[]> {
     const { key, number, after } = wanted;
-    if (number !== undefined) return findOwner(claims, key, number);
+    if (number !== undefined) return findOwner(claims, key, number, this.#timers);
     const known = this.#order?.isOf(claims, key) === true ? this.#order : undefined;
     // Most listings need only one page, and a small set of claims is cheap to scan.
     if (known === undefined && (after === "" || claims.count <= NEW_CLAIMS_MAX)) {
-      return scanForPage(claims, wanted);
+      return scanForPage(claims, wanted, this.#timers);
     }
-    const order = known ?? new ClaimIndex(claims, key);
+    const order = known ?? new ClaimIndex(claims, key, this.#timers);
     this.#order = order;
     this.#forgetLater?.();
     try {
-      return await readPage(order, claims, wanted);
+      return await readPage(order, claims, wanted, this.#timers);
     } finally {
       this.#forgetLater = this.#forget(order);
     }
@@ -68,10 +68,11 @@ async function readPage(
   order: ClaimIndex,
   claims: ClaimView,
   wanted: WantedClaims,
+  timers: ServerTimers,
 ): Promise<readonly StoredClaim[]> {
   const isFarBehind = order.missing > NEW_CLAIMS_MAX;
   const updated = order.update();
-  if (isFarBehind) return scanForPage(claims, wanted);
+  if (isFarBehind) return scanForPage(claims, wanted, timers);
   await updated;
   return order.above(wanted);
 }
@@ -80,14 +81,16 @@ async function readPage(
 class ClaimIndex {
   readonly #claims: ClaimView;
   readonly #key: string;
+  readonly #timers: ServerTimers;
   readonly #names = new SortedStrings();
   /** The ordinal of the first claim that has not been indexed. */
   #next = 0;
   #updating: Promise<void> | undefined;
 
-  constructor(claims: ClaimView, key: string) {
+  constructor(claims: ClaimView, key: string, timers: ServerTimers) {
     this.#claims = claims;
     this.#key = key;
+    this.#timers = timers;
   }
 
   isOf(claims: ClaimView, key: string): boolean {
@@ -111,7 +114,7 @@ class ClaimIndex {
   }
 
   async above({ after, count }: WantedClaims): Promise<readonly StoredClaim[]> {
-    const { pause } = new TimeSlice();
+    const { pause } = new TimeSlice(this.#timers);
     const found: StoredClaim[] = [];
     let last = after;
     while (found.length < count) {
@@ -129,7 +132,7 @@ class ClaimIndex {
   }
 
   async #addNew(): Promise<void> {
-    const { pause } = new TimeSlice();
+    const { pause } = new TimeSlice(this.#timers);
     let scanned = 0;
     for (const { key, name } of this.#claims.claims(this.#next)) {
       if (key === this.#key) this.#names.add(name);
@@ -144,8 +147,9 @@ async function findOwner(
   claims: ClaimView,
   key: string,
   number: bigint,
+  timers: ServerTimers,
 ): Promise<readonly StoredClaim[]> {
-  const { pause } = new TimeSlice();
+  const { pause } = new TimeSlice(timers);
   let scanned = 0;
   for (const claim of claims.claims()) {
     scanned += 1;
@@ -160,8 +164,9 @@ async function findOwner(
 async function scanForPage(
   claims: ClaimView,
   { key, after, count }: WantedClaims,
+  timers: ServerTimers,
 ): Promise<readonly StoredClaim[]> {
-  const { pause } = new TimeSlice();
+  const { pause } = new TimeSlice(timers);
   const found = new Smallest<StoredClaim>(after, count);
   let scanned = 0;
   for (const claim of claims.claims()) {

@@ -7,6 +7,7 @@ import { compareUtf8 } from "../../base/encoding/bytes.ts";
 import { type Epoch, epochParts } from "../../base/epoch.ts";
 import { ListSeqsResponse, type Sequence } from "../../gen/tsoracle/node/v1/node.ts";
 import type { OracleView } from "../../oracle/driver.ts";
+import type { ServerTimers } from "../../timers.ts";
 import { hasPrefix } from "../access/user.ts";
 import { encode } from "../rpc/unary.ts";
 import { TimeSlice } from "../shared/time-slice.ts";
@@ -32,6 +33,11 @@ const NEW_KEYS_MAX = 10_000;
 export class SequencePages {
   /** Keyed by view, so that an index is discarded when installing a snapshot replaces the view. */
   readonly #orders = new WeakMap<OracleView, SequenceIndex>();
+  readonly #timers: ServerTimers;
+
+  constructor(timers: ServerTimers) {
+    this.#timers = timers;
+  }
 
   /**
    * Returns a page as an encoded message. It is encoded in parts, because concatenated protobuf
@@ -43,8 +49,8 @@ export class SequencePages {
   ): Promise<Uint8Array> {
     const order = this.#orders.get(view) ?? new SequenceIndex();
     this.#orders.set(view, order);
-    const { pause } = new TimeSlice();
-    const update = (): Promise<void> => order.update(view, new TimeSlice().pause);
+    const { pause } = new TimeSlice(this.#timers);
+    const update = (): Promise<void> => order.update(view, new TimeSlice(this.#timers).pause);
     // Sorting a million keys takes seconds. Until the index is ready, pages are found by scanning.
     if (view.sequenceCount - order.size > NEW_KEYS_MAX) {
       const keys = await scanForPage(view, { after, size: size + 1, prefixes }, pause);

@@ -43,12 +43,12 @@ interface Copy {
 }
 
 export class StateCopies {
-  readonly #timers: Pick<ServerTimers, "every">;
+  readonly #timers: ServerTimers;
   readonly #capture: () => Promise<Answer<Captured>>;
   #copy: Copy | undefined;
   #forgetLater: (() => void) | undefined;
 
-  constructor(timers: Pick<ServerTimers, "every">, capture: () => Promise<Answer<Captured>>) {
+  constructor(timers: ServerTimers, capture: () => Promise<Answer<Captured>>) {
     this.#timers = timers;
     this.#capture = capture;
   }
@@ -81,7 +81,7 @@ export class StateCopies {
     // part.
     this.#forgetLater?.();
     try {
-      found.answer = await nextPart(found);
+      found.answer = await nextPart(found, this.#timers);
     } finally {
       this.#keep();
     }
@@ -103,7 +103,7 @@ export class StateCopies {
       "file" in value
         ? { facts: NO_FACTS, chunks: splitFile(value.file) }
         : { ...value, chunks: snapshotChunks(value.state, CHUNK_CHANGES)[Symbol.iterator]() };
-    const answer = await nextPart(source);
+    const answer = await nextPart(source, this.#timers);
     this.#copy = { ...source, id, part: 0, answer };
     this.#keep();
     return ok(answer);
@@ -130,11 +130,11 @@ async function* splitFile(file: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8
   }
 }
 
-async function nextPart({
-  facts,
-  chunks,
-}: Pick<Copy, "facts" | "chunks">): Promise<CopyStateResponse> {
-  const { pause } = new TimeSlice();
+async function nextPart(
+  { facts, chunks }: Pick<Copy, "facts" | "chunks">,
+  timers: ServerTimers,
+): Promise<CopyStateResponse> {
+  const { pause } = new TimeSlice(timers);
   const part: Buffer[] = [];
   while (part.length < PART_CHUNKS) {
     const next = await chunks.next();

@@ -70,7 +70,7 @@ export function startClaimUpkeep(parts: ClaimUpkeepParts): () => void {
 }
 
 async function tidy(
-  { gate, driver, claims }: ClaimUpkeepParts,
+  { gate, driver, claims, timers }: ClaimUpkeepParts,
   onKept: (kept: number, times: Times) => void,
 ): Promise<void> {
   for (;;) {
@@ -89,7 +89,7 @@ async function tidy(
     }
     const { epoch, leaseClock } = leadership;
     const times = { clock: leaseClock.now(), wallMs, retentionMs };
-    const { isAll, kept, ...part } = await findDue(view, times);
+    const { isAll, kept, ...part } = await findDue(view, times, timers);
     if (kept > 0) onKept(kept, times);
     const submitted = await driver.submit({
       type: "claims-tidy",
@@ -102,8 +102,8 @@ async function tidy(
   }
 }
 
-async function findDue(claims: ClaimView, times: Times): Promise<Due> {
-  const { pause } = new TimeSlice();
+async function findDue(claims: ClaimView, times: Times, timers: ServerTimers): Promise<Due> {
+  const { pause } = new TimeSlice(timers);
   const sessions: number[] = [];
   const due: { readonly key: string; readonly name: string }[] = [];
   let scanned = 0;

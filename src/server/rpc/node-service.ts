@@ -73,7 +73,7 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly RuledUna
   // Pages need no interval, because they are built in time slices between other requests.
   const throttle = new Throttle({ everyMs: 0, max: PAGES_WAITING_MAX, timers });
   const copyThrottle = new Throttle({ everyMs: PART_EVERY_MS, max: PAGES_WAITING_MAX, timers });
-  const pages = new SequencePages();
+  const pages = new SequencePages(timers);
   const copies = new StateCopies(timers, () => captureState(serving));
   return [
     unary(serving, {

@@ -1,16 +1,27 @@
-import { setImmediate as nextTurn } from "node:timers/promises";
+import type { ServerTimers } from "../../timers.ts";
 
 /** Longest slice of work, in ms. */
 const SLICE_MS = 0.05;
+/** Ends a slice even if the clock stands still, as a custom one can. */
+const CHECKS_MAX = 32;
 
 /** Splits long work into short slices, so that the event loop can serve requests in between. */
 export class TimeSlice {
-  #endsAt = performance.now() + SLICE_MS;
+  readonly #timers: ServerTimers;
+  #endsAt: number;
+  #checks = 0;
+
+  constructor(timers: ServerTimers) {
+    this.#timers = timers;
+    this.#endsAt = timers.now() + SLICE_MS;
+  }
 
   /** Yields to the event loop if the current slice is used up, and then starts a new slice. */
   readonly pause = async (): Promise<void> => {
-    if (performance.now() < this.#endsAt) return;
-    await nextTurn();
-    this.#endsAt = performance.now() + SLICE_MS;
+    this.#checks += 1;
+    if (this.#timers.now() < this.#endsAt && this.#checks < CHECKS_MAX) return;
+    await new Promise<void>((resolve) => this.#timers.soon(resolve));
+    this.#endsAt = this.#timers.now() + SLICE_MS;
+    this.#checks = 0;
   };
 }

@@ -8,6 +8,7 @@ import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import { epochOf } from "../../../src/paxos/core/model/ballot.ts";
 import { SnapshotStore } from "../../../src/paxos/node/snapshots/snapshot-store.ts";
 import { openWal } from "../../../src/paxos/storage/wal.ts";
+import { realTimers } from "../../../src/timers.ts";
 import { printView } from "../oracle/oracle-runs.ts";
 import { until } from "../until.ts";
 import { NODES, type OracleCluster } from "./oracle-cluster.ts";
@@ -68,6 +69,7 @@ async function stateOf(directory: string, node: number, through: number): Promis
   const storage = await openWal({ directory, node });
   try {
     const snapshots = new SnapshotStore({
+      timers: realTimers,
       storage,
       machine,
       diskRoom: { lowBytes: 0, noneBytes: 0 },

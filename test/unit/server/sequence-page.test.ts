@@ -4,6 +4,7 @@ import { epoch } from "../../../src/base/epoch.ts";
 import { ListSeqsResponse } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { SequencePages } from "../../../src/server/listing/sequence-page.ts";
+import { ManualTimers } from "../../support/oracle/serving.ts";
 import { property } from "../../support/property.ts";
 
 function add(tables: OracleTables, keys: Iterable<string>): void {
@@ -45,7 +46,7 @@ property(
     fc.integer({ min: 1, max: 400 }),
     async (first, later, size) => {
       const tables = new OracleTables();
-      const pages = new SequencePages();
+      const pages = new SequencePages(new ManualTimers());
       add(tables, first);
       expect(await listed(pages, tables, size)).toEqual(byBytes(first));
       const rest = [...later];
@@ -68,9 +69,9 @@ property(
     async (keys, prefixes, size) => {
       const tables = new OracleTables();
       add(tables, keys);
-      expect(await listed(new SequencePages(), tables, size, undefined, prefixes)).toEqual(
-        byBytes(keys.filter((key) => prefixes.some((prefix) => key.startsWith(prefix)))),
-      );
+      expect(
+        await listed(new SequencePages(new ManualTimers()), tables, size, undefined, prefixes),
+      ).toEqual(byBytes(keys.filter((key) => prefixes.some((prefix) => key.startsWith(prefix)))));
     },
   ),
   { runs: 50 },
@@ -82,13 +83,13 @@ test("prefixes also apply before the keys are sorted", async () => {
     tables,
     Array.from({ length: 10_100 }, (_, index) => `${index}`),
   );
-  expect(await listed(new SequencePages(), tables, 5, undefined, ["777"])).toEqual(
-    Array.from({ length: 11 }, (_, index) => `777${index === 0 ? "" : index - 1}`),
-  );
+  expect(
+    await listed(new SequencePages(new ManualTimers()), tables, 5, undefined, ["777"]),
+  ).toEqual(Array.from({ length: 11 }, (_, index) => `777${index === 0 ? "" : index - 1}`));
 });
 
 test("a view that was replaced is listed anew", async () => {
-  const pages = new SequencePages();
+  const pages = new SequencePages(new ManualTimers());
   for (const keys of [
     ["b", "a"],
     ["c", "d"],
@@ -101,7 +102,7 @@ test("a view that was replaced is listed anew", async () => {
 
 test("pages are right before all keys are sorted, and afterwards", async () => {
   const tables = new OracleTables();
-  const pages = new SequencePages();
+  const pages = new SequencePages(new ManualTimers());
   const keys = Array.from({ length: 25_000 }, (_, index) => `key ${(index * 7_919) % 25_000}`);
   add(tables, keys);
   const sorted = byBytes(keys);
@@ -124,7 +125,9 @@ test.each([
   const keys = Array.from({ length: 256 }, (_, index) => `key ${index}`);
   const later = ["x", "y", "z"];
   add(tables, keys);
-  const seen = await listed(new SequencePages(), tables, 50, () => add(tables, later.splice(0, 1)));
+  const seen = await listed(new SequencePages(new ManualTimers()), tables, 50, () =>
+    add(tables, later.splice(0, 1)),
+  );
   expect(seen).toEqual([...byBytes(keys), "x", "y", "z"]);
   expect(passes).toBe(each.passes);
 });

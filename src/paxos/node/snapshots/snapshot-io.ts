@@ -1,17 +1,16 @@
 /** Helpers shared by the code that takes, receives and loads snapshots. */
-import { setImmediate as nextTurn, setTimeout as pause } from "node:timers/promises";
 import { isError, messageOf } from "../../../base/errors.ts";
 import type { Slot } from "../../../base/ids.ts";
 import type { Logger } from "../../../base/logger.ts";
 import { isErrno } from "../../../disk/disk.ts";
 import type { StateMachine } from "../../../log.ts";
+import type { PeerTimers } from "../../../timers.ts";
 import type { LogStorage } from "../../storage/log-storage.ts";
 import { type DiskRoomLimits, roomOf } from "../disk-room.ts";
 import type { SnapshotFailures } from "./snapshot-failures.ts";
 
 export interface SnapshotStoreParts {
-  /** A real sleep would let any amount of simulated time pass, so such a node only yields. */
-  readonly isSimulated?: boolean;
+  readonly timers: PeerTimers;
   readonly storage: LogStorage;
   readonly machine: StateMachine;
   readonly diskRoom: DiskRoomLimits;
@@ -34,6 +33,8 @@ export interface SnapshotTask {
 export const IO_BYTES = 1024 * 1024;
 /** Snapshot work pauses after running for this many milliseconds. */
 const WORK_MS = 5;
+/** Bounds a pause, because the measured work includes any time for which the node was suspended. */
+const PAUSE_MS_MAX = 1_000;
 
 /**
  * The disk failed, or did not return what was written to it. `cause` holds the original error. This
@@ -104,21 +105,27 @@ export function concatenate(buffers: readonly Uint8Array[]): Uint8Array {
 /** Interrupts long-running work, so that it does not delay the node's turns. */
 export class WorkPacer {
   readonly #isBackground: boolean;
-  #workingSince = performance.now();
+  readonly #timers: PeerTimers;
+  #workingSince: number;
 
   /**
    * @param isBackground if true, each pause lasts as long as the work before it, which leaves CPU
    * time for other processes. Use it for work that nothing is waiting for.
    */
-  constructor({ isBackground }: { readonly isBackground: boolean }) {
+  constructor(timers: PeerTimers, { isBackground }: { readonly isBackground: boolean }) {
+    this.#timers = timers;
+    this.#workingSince = timers.now();
     this.#isBackground = isBackground;
   }
 
   /** Returns immediately unless the work has run for `WORK_MS`. */
   async pauseIfDue(): Promise<void> {
-    const workedMs = performance.now() - this.#workingSince;
+    const workedMs = this.#timers.now() - this.#workingSince;
     if (workedMs < WORK_MS) return;
-    await (this.#isBackground ? pause(workedMs) : nextTurn());
-    this.#workingSince = performance.now();
+    await new Promise<void>((resolve) => {
+      if (this.#isBackground) this.#timers.after(Math.min(workedMs, PAUSE_MS_MAX), resolve);
+      else this.#timers.soon(resolve);
+    });
+    this.#workingSince = this.#timers.now();
   }
 }

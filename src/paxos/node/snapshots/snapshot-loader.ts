@@ -84,7 +84,9 @@ export class SnapshotLoader {
   async #restoreFirst(candidates: readonly SnapshotMeta[]): Promise<SnapshotMeta | undefined> {
     for (const meta of candidates) {
       try {
-        (await this.prepare(meta, new WorkPacer({ isBackground: false }))).install();
+        (
+          await this.prepare(meta, new WorkPacer(this.#parts.timers, { isBackground: false }))
+        ).install();
         return meta;
       } catch (error) {
         if (error instanceof LoaderStopped) return undefined;

@@ -69,7 +69,7 @@ export class SnapshotSource {
     const { id, slot, bytes } = meta;
     const isIntact = await this.#loader.isIntact(
       meta,
-      new WorkPacer({ isBackground: !this.#parts.isSimulated }),
+      new WorkPacer(this.#parts.timers, { isBackground: true }),
     );
     if (isIntact === undefined) return;
     if (isIntact) {

@@ -69,11 +69,8 @@ export class SnapshotStore {
   /** How many snapshots of the state machine were taken or failed since the node started. */
   readonly #counts = { taken: 0, failed: 0 };
 
-  /** @param now a monotonic clock, in milliseconds */
-  constructor({
-    now = () => performance.now(),
-    ...parts
-  }: Omit<SnapshotStoreParts, "failures"> & { readonly now?: (() => number) | undefined }) {
+  constructor(parts: Omit<SnapshotStoreParts, "failures">) {
+    const now = () => parts.timers.now();
     this.#parts = { ...parts, failures: new SnapshotFailures(parts.logger, now) };
     this.#writer = new SnapshotWriter(this.#parts, this.#tasks);
     this.#loader = new SnapshotLoader(this.#parts, this.#tasks);
@@ -130,7 +127,7 @@ export class SnapshotStore {
 
   async #capture(capture: Capture): Promise<void> {
     const { logger, failures } = this.#parts;
-    const began = performance.now();
+    const began = this.#parts.timers.now();
     try {
       const meta = await this.#writer.write(capture);
       if (meta === undefined) {
@@ -139,7 +136,7 @@ export class SnapshotStore {
       }
       this.#counts.taken += 1;
       failures.end("snapshot-not-written", "snapshot-damaged");
-      const ms = Math.round(performance.now() - began);
+      const ms = Math.round(this.#parts.timers.now() - began);
       logger.info(
         { event: "snapshot-taken", slot: meta.slot, bytes: meta.bytes, ms },
         "a snapshot was taken",
@@ -250,7 +247,7 @@ export class SnapshotStore {
     this.#received = {
       meta,
       sink: await onDisk(() => storage.stageSnapshot(meta.id)),
-      began: performance.now(),
+      began: this.#parts.timers.now(),
       bytes: 0,
     };
   }
@@ -275,7 +272,7 @@ export class SnapshotStore {
       throw isDamaged ? new DamagedSnapshot(message, { cause }) : error;
     });
     if (failpointsArmed()) await failpoint("snapshot/whole");
-    const ms = Math.round(performance.now() - received.began);
+    const ms = Math.round(this.#parts.timers.now() - received.began);
     this.#parts.logger.info(
       { event: "snapshot-received", slot: meta.slot, bytes: meta.bytes, ms },
       "stored a snapshot from a peer",
@@ -283,7 +280,7 @@ export class SnapshotStore {
     try {
       const prepared = await this.#loader.prepare(
         meta,
-        new WorkPacer({ isBackground: !this.#parts.isSimulated }),
+        new WorkPacer(this.#parts.timers, { isBackground: true }),
       );
       if (failpointsArmed()) await failpoint("snapshot/staged");
       if (this.#isStopped) return prepared.discard();

@@ -46,7 +46,7 @@ export class SnapshotWriter {
     );
     try {
       const buffer = new WriteBuffer((data) => onDisk(() => sink.write(data)));
-      const pacer = new WorkPacer({ isBackground: !this.#parts.isSimulated });
+      const pacer = new WorkPacer(this.#parts.timers, { isBackground: true });
       await buffer.add(snapshotHead());
       let chunks = 0;
       for await (const chunk of this.#chunksOf(view)) {

@@ -6,6 +6,7 @@ import { SnapshotStore } from "../../../../src/paxos/node/snapshots/snapshot-sto
 import { openWal } from "../../../../src/paxos/storage/wal.ts";
 import type { TurnInput } from "../../../../src/paxos/turn/actions.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
+import { realTimers } from "../../../../src/timers.ts";
 import { ListMachine } from "../../../support/paxos/node-world.ts";
 
 test("a snapshot that is deleted while it is checked is not reported as damaged (S5)", async () => {
@@ -20,6 +21,7 @@ test("a snapshot that is deleted while it is checked is not reported as damaged 
   const lines: unknown[] = [];
   const at = (fields: LogFields): void => void lines.push(fields);
   const store = new SnapshotStore({
+    timers: realTimers,
     storage,
     machine: new ListMachine(),
     diskRoom: { lowBytes: 0, noneBytes: 0 },

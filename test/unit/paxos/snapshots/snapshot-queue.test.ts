@@ -6,6 +6,7 @@ import { SnapshotStore } from "../../../../src/paxos/node/snapshots/snapshot-sto
 import { openWal } from "../../../../src/paxos/storage/wal.ts";
 import type { TurnInput } from "../../../../src/paxos/turn/actions.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
+import { realTimers } from "../../../../src/timers.ts";
 import { ListMachine } from "../../../support/paxos/node-world.ts";
 
 const X = "a".repeat(32);
@@ -31,6 +32,7 @@ test("snapshots that are abandoned while the disk hangs write nothing more, and 
   });
   const storage = await openWal({ directory: "/data", node: 1, disk, segmentBytes: 65_536 });
   const store = new SnapshotStore({
+    timers: realTimers,
     storage,
     machine: new ListMachine(),
     diskRoom: { lowBytes: 0, noneBytes: 0 },

@@ -1,0 +1,167 @@
+/** `openHostLog` on a log that delays, repeats, trims and loses replies, with hosts that fail. */
+import fc from "fast-check";
+import { expect } from "vitest";
+import { armFailpoint } from "../../../src/base/failpoints.ts";
+import type { CompoundOutcome } from "../../../src/channels/channel.ts";
+import { type Call, OracleCallers, sampleState } from "../../../src/testing/oracle-callers.ts";
+import { FaultyProcess } from "./faulty-process.ts";
+import { type Host, Hosts } from "./hosts.ts";
+
+const NODES = [1, 2, 3];
+const OPTIONS = { electionTimeoutMs: 400, deadlineMs: 1_500, snapshotEntries: 12 };
+const SITES = ["before-save", "before-trim", "before-install"] as const;
+
+export const anyStep = fc.record({
+  fault: fc.constantFrom("kill", "pause", "cut", "lead", "compact", ...SITES),
+  target: fc.constantFrom("leader" as const, "leader" as const, ...NODES),
+  atSite: fc.constantFrom("throw", "stall", "kill"),
+  ms: fc.constantFrom(50, 700, 2_500),
+});
+type Step = typeof anyStep extends fc.Arbitrary<infer T> ? T : never;
+
+/** Injects the faults of `steps` under load, lets the hosts recover, and checks their books. */
+export async function simulateHostLog(
+  seed: number,
+  isConsecutive: boolean,
+  steps: readonly Step[],
+): Promise<void> {
+  using hosts = new Hosts({ seed, isConsecutive });
+  const run = new Run(hosts);
+  await Promise.all(NODES.map((node) => run.restart(node, true)));
+  run.setFaulty(true);
+  for (const each of steps) await run.inject(each);
+  run.setFaulty(false);
+  await hosts.pass(6_000);
+  const before = run.outcomes.size;
+  await run.work(100);
+  await hosts.pass(3_000);
+
+  expect(run.failures).toEqual([]);
+  expect([...run.outcomes.values()].slice(before).map(({ type }) => type)).toEqual(
+    Array(5).fill("applied"),
+  );
+  const all = [...run.running.values()].map(
+    ({ host }) => host ?? expect.fail("a host has not started"),
+  );
+  for (const host of all) {
+    const invokedAt = run.stamp();
+    await host.log.barrier();
+    run.callers.recordState(sampleState(host.oracle.state), {
+      invokedAt,
+      respondedAt: run.stamp(),
+    });
+    checkBooks(run, host);
+    expect(host.journal.lines).toEqual(all[0]?.journal.lines);
+  }
+  expect(run.callers.check().violations).toEqual([]);
+}
+
+class Run {
+  readonly hosts: Hosts;
+  readonly callers: OracleCallers;
+  readonly running = new Map<number, { process: FaultyProcess; host?: Host }>();
+  readonly outcomes = new Map<string, CompoundOutcome>();
+  readonly written: string[] = [];
+  readonly failures: unknown[] = [];
+  #isFaulty = false;
+  #events = 0n;
+
+  constructor(hosts: Hosts) {
+    this.hosts = hosts;
+    this.callers = new OracleCallers({
+      prng: hosts.prng,
+      clockMs: hosts.timers.wall,
+      note: () => undefined,
+    });
+  }
+
+  stamp(): bigint {
+    return ++this.#events;
+  }
+
+  setFaulty(isFaulty: boolean): void {
+    this.#isFaulty = isFaulty;
+    for (const { process } of this.running.values()) process.isFaulty = isFaulty;
+  }
+
+  /** Kills a node if it runs, and starts it. A start can fail only because of an injected fault. */
+  async restart(node: number, init = false): Promise<void> {
+    this.running.get(node)?.process.pause(Number.POSITIVE_INFINITY);
+    const process = new FaultyProcess(this.hosts);
+    process.isFaulty = this.#isFaulty;
+    this.running.set(node, { process });
+    const onExit = (error: unknown) => {
+      if (!/was lost|injected|TSO_DEADLINE/.test(String(error))) this.failures.push(error);
+      else if (!process.isKilled) void this.restart(node);
+    };
+    await this.hosts.start({ ...OPTIONS, node, init, backend: process }, process).then((host) => {
+      if (!process.isKilled) this.running.set(node, { process, host });
+      host.log.done.catch(onExit);
+    }, onExit);
+  }
+
+  async inject({ fault, target, atSite, ms }: Step): Promise<void> {
+    const node = target === "leader" ? this.#pickLeader() : target;
+    const { process, host } = this.running.get(node) ?? expect.fail();
+    if (fault === "kill") void this.restart(node);
+    if (fault === "pause" || fault === "cut") process[fault](ms);
+    if (fault === "lead" || fault === "compact") host?.log[fault]().catch(() => undefined);
+    if (fault === "before-install") process.pause(300);
+    let hits = 0;
+    const disarm = armFailpoint(`host-log/${fault}`, async () => {
+      if (hits++ > 0) return;
+      if (atSite === "throw") throw new Error("injected");
+      if (atSite === "kill") for (const each of NODES) void this.restart(each);
+      await this.hosts.pass(ms);
+    });
+    await this.work(1_200).finally(disarm);
+  }
+
+  async work(ms: number): Promise<void> {
+    for (let passed = 0; passed < ms; passed += 20) {
+      const name = `${this.stamp()}`;
+      void this.callers.callAny(this.#call);
+      void this.#pickHost()
+        ?.issue(name)
+        .then((outcome) => this.outcomes.set(name, outcome));
+      if (this.hosts.prng.chance(0.2)) {
+        this.written.push(`direct ${name}`);
+        await this.hosts.write(`direct ${name}`);
+      }
+      await this.hosts.pass(20);
+    }
+  }
+
+  readonly #call: Call = async (request) => {
+    const invokedAt = this.stamp();
+    const host = this.#pickHost();
+    const late = this.hosts.pass(3_000).then(() => undefined);
+    const answer = host && (await Promise.race([request(host.server.serving), late]));
+    return { answer, fate: host ? "open" : "not-received", invokedAt, respondedAt: this.stamp() };
+  };
+
+  /** Picks among the nodes that believe that they lead, which includes deposed ones. */
+  #pickLeader(): number {
+    const leaders = NODES.filter(
+      (node) => this.running.get(node)?.host?.server.serving.state.type === "serving",
+    );
+    return leaders[this.hosts.prng.below(Math.max(1, leaders.length))] ?? 1;
+  }
+
+  #pickHost(): Host | undefined {
+    return this.running.get(this.#pickLeader())?.host;
+  }
+}
+
+function checkBooks(run: Run, { journal, oracle }: Host): void {
+  const invoices = journal.lines.filter(({ number }) => number !== undefined);
+  const numbers = new Map(invoices.map(({ text, number }) => [text, number]));
+  expect([...numbers.values()]).toEqual([...invoices.keys()]);
+  expect(oracle.state.sequence("receipts")?.next).toBe(BigInt(invoices.length));
+  for (const [order, outcome] of run.outcomes) {
+    if (outcome.type === "unknown") continue;
+    const reported = outcome.type === "applied" ? Number(Buffer.from(outcome.result)) : undefined;
+    expect(numbers.get(order), `order ${order} was ${outcome.type}`).toBe(reported);
+  }
+  expect(journal.texts.filter((text) => text.startsWith("direct"))).toEqual(run.written);
+}

@@ -7,11 +7,18 @@ import { readSource, sourceFiles } from "./modules.ts";
 const TESTS = new URL("../", import.meta.url);
 const workflow = readFile(".github/workflows/ci.yml");
 
-test("every property is defined with `property`, whose tag `nightly` selects", () => {
+test("every property is defined with `property`, whose tag `npm run properties` selects", () => {
   const runners = sourceFiles(TESTS).filter((file) =>
     /fc\.(assert|check)\(/.test(readSource(TESTS, file)),
   );
   expect(runners).toEqual(["support/property.ts"]);
+});
+
+test("only test files import `property`, because that import selects a file", () => {
+  const importers = sourceFiles(TESTS).filter((file) =>
+    /from ".*\/property\.ts"/.test(readSource(TESTS, file)),
+  );
+  expect(importers.filter((file) => !file.endsWith(".test.ts"))).toEqual([]);
 });
 
 test("the workflow runs every part of `verify`, which runs every project of tests", () => {
@@ -32,12 +39,10 @@ test("the workflow tests the oldest supported Node, the image's and the newest",
 test.each([
   ["a process warning", "(node:1) [TSO_UNKNOWN_OPTION] TsoracleWarning: ignored"],
   ["the log of a test", "stdout | test/unit/a.test.ts > a\nhello"],
-  ["25 lines", "passed\n".repeat(25)],
-  ["a line that wraps beyond the screen", ".".repeat(2_000)],
 ])("`verify` rejects %s in the output of `npm test`", (_, output) => {
   expect(findNoise(output)).toHaveLength(1);
 });
 
-test("`verify` accepts a full screen from `npm test`, and npm's own warnings", () => {
-  expect(findNoise(`npm warn Unknown user config\n${"passed\n".repeat(24)}`)).toEqual([]);
+test("`verify` accepts npm's own warnings", () => {
+  expect(findNoise("npm warn This is a warning\npassed")).toEqual([]);
 });

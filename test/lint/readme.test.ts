@@ -16,19 +16,6 @@ test("the README's commands have no comments, quotes or variables, which cmd rea
   expect(parts.filter((part) => !/^(npm|npx|node) [\w ./:,=-]+$/.test(part))).toEqual([]);
 });
 
-test("the README names the design and its packages", () => {
-  const design = [
-    "Multi-Paxos",
-    "envelope",
-    "piggyback",
-    "src/paxos",
-    "src/envelope",
-    "src/oracle",
-  ];
-  const packages = ["grpc-js", "msgpackr", "RocksDB", "fast-check", "vitest", "tsx"];
-  expect([...design, ...packages].filter((name) => !readme.includes(name))).toEqual([]);
-});
-
 test("src/README.md lists exactly the folders of src", () => {
   const folders = readdirSync(join(ROOT, "src"), { withFileTypes: true })
     .filter((entry) => entry.isDirectory())

@@ -1,22 +1,23 @@
+import { availableParallelism } from "node:os";
 import { defineConfig } from "vitest/config";
 import { DefaultReporter, JsonReporter, type TestModule } from "vitest/node";
+import { listTestsThatImport } from "./test/support/test-files.ts";
 
-/** In-process tests that take too long for `npm test`. `verify` reports the time of each file. */
-const SLOW = [
-  // Searches of every state, crash point or damage.
-  "sim/{scopes,forming-scopes,journal-crashes,journal-damage,move-from,wal-crashes}",
-  "sim/file-driver-durability",
-  // Simulations of whole clusters.
-  "sim/{cluster,stack,machine,first-claim,exclusive-leases,stalled-lanes,silent-leader}",
-  "sim/app/{partitions,turns,vanished-clients,*.property}",
-  "sim/{failover.property,host-log.property,replica-commands.property}",
-  "unit/paxos/{recorder,log-conformance,snapshots/node-snapshots}",
-  "unit/paxos/storage/{conformance,replaced-directory}",
-  "unit/{stores/etcd-chain.property,server/session-eviction}",
-  // These wait for time limits in real time.
-  "unit/app/remote/time-limits",
-  // The tests of the test kit.
-  "unit/testing/*",
+/** The files of `npm test`, which is a short check of each part of the design. */
+const CORE = [
+  // Paxos: its rules, and the agreement of replicas.
+  "sim/{scenarios,replica-commands.property}",
+  "unit/paxos/core/!(codec.property)",
+  // The oracle.
+  "unit/oracle/{machine.property,transaction.property,claim-model.property,lease}",
+  "unit/server/{monotonic.property,window}",
+  // The envelope and its snapshot.
+  "unit/{envelope,channels}/*",
+  // Failovers with failpoints, on Paxos and on a host's log.
+  "sim/{failover,host-log}.property",
+  // An application, and a cluster of real processes.
+  "unit/app/calls",
+  "smoke/three-nodes",
 ].map((name) => `test/${name}.test.ts`);
 
 /** Process tests that run one at a time. A test that only needs its port kept uses `reservePorts`. */
@@ -31,8 +32,8 @@ const ALONE = [
 ].map((name) => `test/process/${name}.test.ts`);
 
 /**
- * The timeouts here and below catch only hangs: two files share two cores of a machine that may be
- * busy. Files share a process, because loading the sources for each took a third of the time.
+ * The timeouts here and below catch only hangs: the files share a machine that may be busy. They
+ * also share a process, because loading the sources for each took a third of the time.
  */
 const inProcess = { testTimeout: 60_000, isolate: false, sequence: { groupOrder: 1 } };
 
@@ -53,29 +54,26 @@ class QuietReporter extends DefaultReporter {
   }
 }
 
-/** `npm test` passes `--mode quick`. CONTRIBUTING.md describes the tiers. */
+/** By default, vitest would keep one core for itself. */
+const maxWorkers = availableParallelism();
+const tags = [{ name: "property", description: "checks a rule on generated cases" }];
+
+/** The scripts of package.json pass the modes. CONTRIBUTING.md describes what each command runs. */
 export default defineConfig(({ mode }) => {
-  const isQuick = mode === "quick";
+  if (mode === "quick") return configureShortRun(CORE);
+  if (mode === "properties") return configureShortRun(listTestsThatImport("property.ts"));
+
   const project = (name: string, options: object) => ({
-    test: {
-      name,
-      include: [`test/${name}/**/*.test.ts`],
-      env: { TEST_TIER: isQuick ? "quick" : "full" },
-      tags: [{ name: "seeded", description: "shorter, and with a fixed seed, in `npm test`" }],
-      ...options,
-    },
+    test: { name, include: [`test/${name}/**/*.test.ts`], tags, ...options },
   });
-  const quick = [
-    project("unit", { ...inProcess, exclude: SLOW }),
-    project("sim", { ...inProcess, exclude: SLOW }),
-    project("smoke", { ...processes, sequence: { groupOrder: 1 } }),
-  ];
   // scripts/verify.ts names each project.
-  const others = [
+  const projects = [
+    project("unit", inProcess),
+    project("sim", inProcess),
+    project("smoke", { ...processes, sequence: { groupOrder: 1 } }),
     project("lint", inProcess),
-    project("slow", { ...inProcess, include: SLOW }),
     // These tests wait for a third of their time, so they get one worker more than there are cores.
-    project("process", { ...withPrograms, exclude: ALONE, maxWorkers: 3 }),
+    project("process", { ...withPrograms, exclude: ALONE, maxWorkers: maxWorkers + 1 }),
     // Examples restart nodes on their ports, so they run apart from the process tests.
     project("examples", { ...processes, sequence: { groupOrder: 1 } }),
     project("process-alone", {
@@ -85,12 +83,16 @@ export default defineConfig(({ mode }) => {
       sequence: { groupOrder: 2 },
     }),
   ];
-  // One worker for each core of the smallest machine: by default, vitest keeps a core for itself.
-  const maxWorkers = 2;
-  if (!isQuick) return { test: { maxWorkers, projects: [...quick, ...others] } };
-
-  // `verify` cannot add arguments to the README's command.
-  const outputFile = process.env["QUICK_TEST_REPORT"];
-  const json = outputFile === undefined ? [] : [new JsonReporter({ outputFile })];
-  return { test: { maxWorkers, projects: quick, reporters: [new QuietReporter(), ...json] } };
+  return { test: { maxWorkers, projects } };
 });
+
+function configureShortRun(include: string[]) {
+  // `verify` cannot add arguments to the README's commands.
+  const outputFile = process.env["TEST_REPORT"];
+  const reporters = [
+    new QuietReporter(),
+    ...(outputFile ? [new JsonReporter({ outputFile })] : []),
+  ];
+  const env = { TEST_TIER: "quick" };
+  return { test: { ...processes, isolate: false, include, env, tags, maxWorkers, reporters } };
+}

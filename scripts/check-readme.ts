@@ -1,6 +1,6 @@
 /**
  * Runs every command of the README exactly as written, in the README's order, in a fresh copy of
- * the repository. This is how `verify` runs `npm test`.
+ * the repository. This is how `verify` runs `npm test` and the properties.
  */
 import assert from "node:assert/strict";
 import { cpSync, existsSync, mkdtempSync, rmSync } from "node:fs";

@@ -21,7 +21,7 @@ import { messageOf } from "../src/base/errors.ts";
 import { selectMutants } from "../test/mutants/all.ts";
 import type { Mutant } from "../test/mutants/mutant.ts";
 import { Copy } from "./mutants/copy.ts";
-import { killByTests, SCENARIOS } from "./mutants/tests.ts";
+import { killByScript, killByTests, SCENARIOS } from "./mutants/tests.ts";
 import { STALE_MUTANT, type Verdict } from "./mutants/verdict.ts";
 
 const { values } = parseArgs({
@@ -70,6 +70,9 @@ function checkMutant(mutant: Mutant, intact: Copy, silenced: Copy): boolean {
   // If no silenced assertion failed, a run with assertions would take exactly the same steps.
   const mayDiffer = needsAssertions || silenced.hasFailedAssertion();
   if (mayDiffer && !report("with assertions", () => kill(mutant, intact))) return false;
+  for (const script of mutant.isFundamental ? ["test", "properties"] : []) {
+    if (!report(`npm run ${script}`, () => killByScript(mutant, script, intact))) return false;
+  }
   if (failures === undefined) return true;
   return report("on real nodes", () => killByFailpoints(mutant, failures, intact));
 }

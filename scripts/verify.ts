@@ -19,8 +19,9 @@ interface Step {
 
 const root = fileURLToPath(new URL("../", import.meta.url));
 const scratch = mkdtempSync(join(tmpdir(), "tsoracle-verify-"));
-/** The JSON report of each test run, and which of its tests count. */
-const reports: { readonly path: string; readonly counts: (test: Test) => boolean }[] = [];
+const propertyReport = join(scratch, "properties.json");
+/** The JSON report of each test run. */
+const reports = [propertyReport];
 
 /** The same source gets the same seeds on every machine, and a change to it gets other ones. */
 const firstSeed = seedOfSource();
@@ -32,20 +33,13 @@ const step = (name: string, command: string, ...args: readonly string[]): Step =
 });
 /** Runs a script of package.json without the build that stands before it. */
 const BUILT = "--ignore-scripts";
+/** Omits the properties, which one of the README's commands runs. */
 const vitest = (...projects: readonly string[]): readonly string[] => [
   "vitest",
   "run",
+  "--tagsFilter=!property",
   ...projects.map((name) => `--project=${name}`),
 ];
-/** Such a test runs briefly in `npm test`, then in full, and counts only then. */
-const isSeeded = ({ tags }: Test): boolean => tags.includes("seeded");
-const quickReport = join(scratch, "quick.json");
-reports.push({ path: quickReport, counts: (test) => !isSeeded(test) });
-const allSeeds = tests(
-  "all seeds",
-  [...vitest("unit", "sim", "smoke"), "--tagsFilter=seeded"],
-  isSeeded,
-);
 /** The types of the examples and the benchmarks need it too. */
 const build = step("build", "npm", "run", "build");
 
@@ -67,11 +61,10 @@ const PARTS = new Map<string, readonly Step[]>(
     ],
     unit: [
       build,
-      step("the README's commands", "tsx", "scripts/check-readme.ts"),
-      { ...allSeeds, args: () => [...allSeeds.args(), ...listSeededFiles()] },
+      step("the README, with the properties", "tsx", "scripts/check-readme.ts"),
       simulation("simulation", "scripts/sim.ts", 40),
       simulation("whole stack", "scripts/stack.ts", 20),
-      tests("slow tests", vitest("slow")),
+      tests("unit, simulation and smoke tests", vitest("unit", "sim", "smoke")),
     ],
     process: [build, tests("process tests", vitest("process"))],
     alone: [
@@ -89,7 +82,8 @@ try {
   const names = process.argv.length > 2 ? process.argv.slice(2) : [...PARTS.keys()];
   const steps = new Set(names.flatMap((name) => PARTS.get(name) ?? refuse(name)));
   process.exitCode = [...steps].every(passes) ? 0 : 1;
-  if (process.exitCode === 0) console.log(`\n${recordTimes()}\n\n${countTests()}`);
+  const times = recordTimes();
+  if (process.exitCode === 0) console.log(`\n${times}\n\n${countTests()}`);
 } finally {
   if (process.exitCode === 0) rmSync(scratch, { recursive: true });
 }
@@ -100,24 +94,14 @@ function refuse(part: string): never {
   process.exit(2);
 }
 
-/** Loading the other files only to skip their tests would take longer than running these. */
-function listSeededFiles(): readonly string[] {
-  const files = readReport(quickReport).filter((file) => file.assertionResults.some(isSeeded));
-  return files.map(({ name }) => name);
-}
-
 function simulation(name: string, script: string, seconds: number): Step {
   const args = [script, "--from", String(firstSeed), "--seconds", String(seconds)];
   return step(`${name}, from seed ${firstSeed}`, "tsx", ...args);
 }
 
-function tests(
-  name: string,
-  [command = "", ...args]: readonly string[],
-  counts: (test: Test) => boolean = () => true,
-): Step {
+function tests(name: string, [command = "", ...args]: readonly string[]): Step {
   const path = join(scratch, `report-${reports.length}.json`);
-  reports.push({ path, counts });
+  reports.push(path);
   const reporters = ["--reporter=default", "--reporter=json", `--outputFile.json=${path}`];
   return step(name, command, ...args, ...reporters);
 }
@@ -138,7 +122,7 @@ function passes({ name, command, args: listArgs }: Step): boolean {
       ...process.env,
       PATH: [join(root, "node_modules/.bin"), process.env["PATH"]].join(delimiter),
       NO_COLOR: "1",
-      QUICK_TEST_REPORT: quickReport,
+      TEST_REPORT: propertyReport,
       SEED: String(firstSeed),
     },
     encoding: "utf8",
@@ -187,7 +171,7 @@ interface Test {
 /** Said last: the end of the output may be about what followed from the failure. */
 function failedTests(): string[] {
   return reports
-    .flatMap(({ path }) => readReport(path))
+    .flatMap(readReport)
     .flatMap(({ name, message, assertionResults }) => [
       ...(message === "" ? [] : [`FAILED ${name}\n${message}`]),
       ...assertionResults
@@ -199,10 +183,10 @@ function failedTests(): string[] {
     ]);
 }
 
-/** The time of a file that ran twice is the sum. */
+/** A file's properties and its other tests run in separate steps, whose times are added. */
 function recordTimes(): string {
   const times = new Map<string, number>();
-  for (const { name, startTime, endTime } of reports.flatMap(({ path }) => readReport(path))) {
+  for (const { name, startTime, endTime } of reports.flatMap(readReport)) {
     times.set(name, (times.get(name) ?? 0) + endTime - startTime);
   }
   const lines = [...times]
@@ -214,8 +198,11 @@ function recordTimes(): string {
 
 /** The closing line, in a form that other tools read too. */
 function countTests(): string {
-  const all = reports.flatMap(({ path, counts }) =>
-    readReport(path).flatMap(({ assertionResults }) => assertionResults.filter(counts)),
+  // Each report lists the tests that it has left to the others as skipped.
+  const all = reports.flatMap((path) =>
+    readReport(path)
+      .flatMap(({ assertionResults }) => assertionResults)
+      .filter(({ tags }) => tags.includes("property") === (path === propertyReport)),
   );
   const count = (wanted: string): number => all.filter(({ status }) => status === wanted).length;
   const passed = count("passed");

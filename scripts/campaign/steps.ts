@@ -1,5 +1,6 @@
 /** The steps that a campaign runs in addition to the cluster simulations. */
-import { readdirSync, readFileSync } from "node:fs";
+import { readdirSync } from "node:fs";
+import { listTestsThatImport } from "../../test/support/test-files.ts";
 
 export interface Step {
   readonly name: string;
@@ -127,7 +128,7 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
     },
     {
       name: "repetitions",
-      args: vitest(...listRepeatedTests()),
+      args: vitest(...listTestsThatImport("seeds.ts")),
       env: { ALL_REPETITIONS: "true" },
       lines: 6,
     },
@@ -143,18 +144,9 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
     })),
     {
       name: "properties",
-      args: vitest("--tagsFilter=seeded"),
-      env: { RUNS: perMinute(50, 100, Number.POSITIVE_INFINITY) },
+      args: vitest("--mode=properties", "--tagsFilter=property"),
+      env: { RUNS: perMinute(50, 100, Number.POSITIVE_INFINITY), SEED: seed },
       lines: 6,
     },
   ];
-}
-
-/** Lists the test files that leave some of their repetitions out of `verify`. */
-function listRepeatedTests(): readonly string[] {
-  const folder = new URL("../../test/", import.meta.url);
-  return readdirSync(folder, { recursive: true, encoding: "utf8" })
-    .filter((file) => file.endsWith(".test.ts"))
-    .filter((file) => readFileSync(new URL(file, folder), "utf8").includes("isNightly"))
-    .map((file) => `test/${file}`);
 }

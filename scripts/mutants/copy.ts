@@ -80,6 +80,7 @@ export class Copy {
   runNode(args: readonly string[], timeoutMs = TIMEOUT_MS): SpawnSyncReturns<string> {
     return spawnSync(process.execPath, args, {
       cwd: this.folder,
+      env: { ...process.env, ALL_REPETITIONS: "true" },
       encoding: "utf8",
       timeout: timeoutMs,
       killSignal: "SIGKILL",

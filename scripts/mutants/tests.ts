@@ -1,6 +1,6 @@
 /** Searches test files for a test that fails with a mutant and passes without it. */
 import { existsSync, readFileSync, rmSync } from "node:fs";
-import { join } from "node:path";
+import { join, relative } from "node:path";
 import type { JsonAssertionResult, JsonTestResults } from "vitest/node";
 import { isErrno } from "../../src/disk/disk.ts";
 import type { Mutant } from "../../test/mutants/mutant.ts";
@@ -44,6 +44,24 @@ export function killByTests(mutant: Mutant, files: readonly string[], copy: Copy
   return { isKilled: false, detail: `not killed by ${files.join(", ")}${notes.join("")}` };
 }
 
+/** Runs a test script of package.json until its first failure, which counts by the same rules. */
+export function killByScript(mutant: Mutant, script: string, copy: Copy): Verdict {
+  const { scripts } = JSON.parse(readFileSync(join(copy.folder, "package.json"), "utf8"));
+  const [, ...args] = scripts[script].split(" ");
+  const files = copy.withMutant(mutant, () => {
+    copy.build();
+    return runVitest(args, copy);
+  });
+  for (const { name, assertionResults } of files ?? []) {
+    const failed = assertionResults.find(({ status }) => status === "failed");
+    if (failed === undefined || REAL_TIMEOUT.test(failed.failureMessages?.join() ?? "")) continue;
+    if (passesUnmutated(relative(copy.folder, name), failed.fullName, copy)) {
+      return { isKilled: true, detail: `killed by "${failed.title}"` };
+    }
+  }
+  return { isKilled: false, detail: "no test failed because of the mutant" };
+}
+
 function passesUnmutated(file: string, name: string, copy: Copy): boolean {
   const key = [copy.folder, file, name].join("\n");
   const known = baselines.get(key);
@@ -56,35 +74,48 @@ function passesUnmutated(file: string, name: string, copy: Copy): boolean {
 
 /** Returns no results if the run had to be stopped. */
 function runTests(file: string, pattern: string, copy: Copy): readonly JsonAssertionResult[] {
-  const startsProcesses = file.startsWith("test/process/");
+  const startsProcesses = /^test\/(process|smoke)\//.test(file);
   if (startsProcesses) copy.build();
+  const args = [
+    "run",
+    file,
+    `--testNamePattern=${pattern}`,
+    "--maxWorkers=1",
+    // A thread in an endless loop ends with its process, but a fork would remain.
+    `--pool=${startsProcesses ? "forks" : "threads"}`,
+  ];
+  const testResults = runVitest(args, copy, file === SCENARIOS ? SCENARIOS_MS : undefined);
+  if (testResults === undefined) return [];
+  const results = testResults.flatMap(({ assertionResults }) => assertionResults);
+  if (results.length === 0) throw new Error(`${file} did not load: ${testResults[0]?.message}`);
+  return results;
+}
+
+/** Runs until the first failure. Returns undefined if the run had to be stopped. */
+function runVitest(
+  args: readonly string[],
+  copy: Copy,
+  timeoutMs?: number,
+): JsonTestResults["testResults"] | undefined {
   const reportFile = join(copy.folder, "report.json");
   rmSync(reportFile, { force: true });
   const { stderr, error } = copy.runNode(
     [
       "node_modules/vitest/vitest.mjs",
-      "run",
-      file,
-      `--testNamePattern=${pattern}`,
+      ...args,
       "--bail=1",
-      "--maxWorkers=1",
-      // A thread in an endless loop ends with its process, but a fork would remain.
-      `--pool=${startsProcesses ? "forks" : "threads"}`,
       "--reporter=json",
       `--outputFile=${reportFile}`,
       // The cache is keyed by the content of each file.
       "--experimental.fsModuleCache",
       `--experimental.fsModuleCachePath=${join(copy.folder, "transformed")}`,
     ],
-    file === SCENARIOS ? SCENARIOS_MS : undefined,
+    timeoutMs,
   );
-  if (isErrno(error, "ETIMEDOUT")) return [];
+  if (isErrno(error, "ETIMEDOUT")) return undefined;
   if (error !== undefined) throw error;
-  if (!existsSync(reportFile)) throw new Error(`${file} did not run: ${stderr}`);
-  const { testResults }: JsonTestResults = JSON.parse(readFileSync(reportFile, "utf8"));
-  const results = testResults.flatMap(({ assertionResults }) => assertionResults);
-  if (results.length === 0) throw new Error(`${file} did not load: ${testResults[0]?.message}`);
-  return results;
+  if (!existsSync(reportFile)) throw new Error(`vitest ${args.join(" ")} did not run: ${stderr}`);
+  return JSON.parse(readFileSync(reportFile, "utf8")).testResults;
 }
 
 /** Returns a regular expression that matches exactly these test names. */

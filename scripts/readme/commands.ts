@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { readFileSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { findSamples, readFile } from "../../test/support/manual.ts";
 import { run } from "../package/user.ts";
@@ -20,7 +20,7 @@ export const CHECKS: ReadonlyMap<string, Check> = new Map<string, Check>([
   ["npx tsx examples/paxos-piggyback.ts", checkPiggyback],
   ["npx tsx examples/bring-your-own-log/main.ts", checkOwnLog],
   ["npm run cluster", (clone, command) => checkServer(clone, command, /--endpoints (\S+)\n/)],
-  ["npm test -- property", checkProperties],
+  ["npm run properties", checkProperties],
   ["npx tsx ledger.mts --init", checkLedger],
   ["npx tsx ledger.mts", checkLedger],
   ["npm start", (clone, command) => checkServer(clone, command, /serving on (\S+)\n/)],
@@ -35,13 +35,20 @@ function checkDemo(clone: string, command: string): void {
   assert(mask(output).includes(mask(shown)), `the demo printed:\n${output}`);
 }
 
+/** Runs the tests as a user does, without the seed and the report of `verify`. */
 function checkTests(clone: string, command: string): void {
-  const output = runInShell(clone, `${command} 2>&1`, { NO_COLOR: "1" });
-  assert.deepEqual(
-    findNoise(output),
-    [],
-    `${command} must print one screen, without warnings or logs:\n${output}`,
-  );
+  runTests(clone, command, { SEED: "", TEST_REPORT: "" });
+}
+
+/** This is the only step of `verify` that runs all properties, so it asks for all their cases. */
+function checkProperties(clone: string, command: string): void {
+  runTests(clone, command, { RUNS: "full" });
+}
+
+function runTests(clone: string, command: string, env: Record<string, string>): void {
+  const output = runInShell(clone, `${command} 2>&1`, { ...env, NO_COLOR: "1" });
+  assert.match(output, /Tests +[1-9]\d* passed/);
+  assert.deepEqual(findNoise(output), [], `${command} must print no warnings or logs:\n${output}`);
 }
 
 function checkPiggyback(clone: string, command: string): void {
@@ -50,13 +57,6 @@ function checkPiggyback(clone: string, command: string): void {
 
 function checkOwnLog(clone: string, command: string): void {
   assert.match(runInShell(clone, command), /30 invoices, without a gap or a duplicate/);
-}
-
-function checkProperties(clone: string, command: string): void {
-  // `verify` reads the report of `npm test`, which this run must not overwrite.
-  const report = join(clone, "properties.json");
-  runInShell(clone, command, { QUICK_TEST_REPORT: report });
-  assert(JSON.parse(readFileSync(report, "utf8")).numPassedTests > 0, "property tests have run");
 }
 
 function checkLedger(clone: string, command: string): void {

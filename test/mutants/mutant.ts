@@ -21,6 +21,8 @@ export interface Mutant {
   readonly simulation?: "cluster" | "stack" | undefined;
   /** Test files that must find it. Without any, simulated clusters or the scenarios must. */
   readonly tests?: readonly [string, ...string[]] | undefined;
+  /** It removes a part of the design, so `npm test` and `npm run properties` must each fail too. */
+  readonly isFundamental?: boolean | undefined;
   /** Failures of `npm run failpoints` that must find it as well, on real nodes. */
   readonly failures?: string | undefined;
   /** Further edits for `failures`, harmless alone, that make real nodes reach the bug. */

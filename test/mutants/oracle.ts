@@ -416,6 +416,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "fence: a takeover does not raise it",
+    isFundamental: true,
     breaks: ["failover"],
     edits: [
       {

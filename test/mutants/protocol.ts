@@ -142,6 +142,18 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: "10: a leader decides with a quorum of one",
+    isFundamental: true,
+    breaks: ["agreement"],
+    edits: [
+      {
+        file: `${CORE}leader.ts`,
+        find: "findReached(matches, replica.quorum)",
+        replace: "findReached(matches, 1)",
+      },
+    ],
+  },
+  {
     name: "15: a read is confirmed by one voter too few",
     breaks: ["barrier"],
     edits: [

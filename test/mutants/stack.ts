@@ -129,6 +129,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "stack: a snapshot omits a machine",
+    isFundamental: true,
     breaks: ["one-snapshot"],
     edits: [
       {

@@ -1,12 +1,12 @@
 import { describe, expect, test } from "vitest";
 import { drawSettings, PROFILES } from "../../src/testing/cluster/settings.ts";
 import { SimulationFailure, simulateCluster } from "../../src/testing/cluster/simulation.ts";
-import { SEEDED, seedsUpTo } from "../support/seeds.ts";
+import { seedsUpTo } from "../support/seeds.ts";
 
 describe.each(PROFILES)("profile %s", (profile) => {
   test.each(seedsUpTo(6))(
     "seed %i keeps every guarantee, and the cluster recovers",
-    SEEDED,
+
     (seed) => {
       const report = simulateCluster({ seed, profile });
       expect(report.events).toBeGreaterThanOrEqual(5_000);

@@ -5,10 +5,10 @@ import {
   runElection,
   shapedLinks,
 } from "../support/paxos/election-world.ts";
-import { isQuick, SEEDED } from "../support/seeds.ts";
+import { nightlyOnly } from "../support/seeds.ts";
 
 /** The last five failed once. `scripts/elections.ts` runs 2,000 seeds. */
-const seeds = isQuick ? [1] : [1, 29, 33, 40, 50, 173];
+const seeds = [1, 29, ...nightlyOnly(33, 40, 50, 173)];
 
 const kinds: readonly (readonly [
   name: string,
@@ -25,7 +25,7 @@ const kinds: readonly (readonly [
 for (const [name, linksOf, falseHints] of kinds) {
   test.each(seeds)(
     `on ${name}, a stable leader emerges if a node reaches a quorum, and otherwise no node campaigns (seed %i)`,
-    SEEDED,
+
     (seed) => {
       const report = runElection({ seed, links: linksOf(seed), falseHints });
       expect(report).toMatchObject({

@@ -3,12 +3,10 @@
  * of leader, a correct oracle could have given all answers.
  */
 import fc from "fast-check";
-import { afterAll, expect, test } from "vitest";
+import { expect, test } from "vitest";
 import { failoverCommand, simulateFailover } from "../../src/testing/failover/simulation.ts";
 import { failovers } from "../support/failover-steps.ts";
 import { property } from "../support/property.ts";
-
-const happened = new Map<string, number>();
 
 for (const keeps of ["log", "file"] as const) {
   property(
@@ -24,9 +22,6 @@ for (const keeps of ["log", "file"] as const) {
             cause: error,
           });
         });
-        for (const [site, count] of report.happened) {
-          happened.set(site, (happened.get(site) ?? 0) + count);
-        }
         expect(
           report.violations,
           `run it again: ${failoverCommand(steps, { seed, keeps })}`,
@@ -56,13 +51,4 @@ test("reporting the disk error that stopped the only node to a caller is not a v
     "ask timestamp; pass 2; kill leader; ask timestamp; pass 300; ask timestamp; pass 5";
   const { violations } = await simulateFailover(steps, { seed: 37, keeps: "file" });
   expect(violations).toEqual([]);
-});
-
-afterAll(() => {
-  process.stdout.write(
-    `failures that happened: ${[...happened]
-      .sort()
-      .map(([site, count]) => `${site} ${count}`)
-      .join(", ")}\n`,
-  );
 });

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { simulateLeases, simulateTurns } from "../support/client/lease-simulation.ts";
-import { SEEDED, seedsUpTo } from "../support/seeds.ts";
+import { seedsUpTo } from "../support/seeds.ts";
 
 describe.each([
   ["log", 5],
@@ -8,7 +8,7 @@ describe.each([
 ] as const)("with a %s", (keeps, seeds) => {
   test.for(seedsUpTo(seeds))(
     "exclusive holders never overlap, and tokens rise: seed %i",
-    SEEDED,
+
     async (seed) => {
       const { violations, outcomes } = await simulateLeases(seed, keeps);
       expect(violations).toEqual([]);
@@ -18,7 +18,7 @@ describe.each([
 
   test.for(seedsUpTo(5))(
     "no worker has two turns while another waits: seed %i",
-    SEEDED,
+
     async (seed) => {
       expect(await simulateTurns(seed, keeps)).toBe(1);
     },

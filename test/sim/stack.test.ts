@@ -6,19 +6,17 @@
 import { describe, expect, test } from "vitest";
 import { PROFILES, type Profile } from "../../src/testing/cluster/settings.ts";
 import { simulateStack } from "../../src/testing/stack/simulation.ts";
-import { isQuick, SEEDED, seedsUpTo } from "../support/seeds.ts";
 
-test.each(PROFILES)("keeps every guarantee in spite of faults: %s", SEEDED, async (profile) => {
+test.each(PROFILES)("keeps every guarantee in spite of faults: %s", async (profile) => {
   let sequences = 0;
   let timestamps = 0;
   let invoices = 0;
-  for (const seed of seedsUpTo(4)) {
+  for (const seed of [1, 2, 3, 4]) {
     const { granted, invoices: asked } = await simulateStack({ seed, profile });
     sequences += granted.sequences;
     timestamps += granted.timestamps;
     invoices += asked.written;
   }
-  if (isQuick) return; // the faults of a single seed may starve one kind of client
   expect(
     Math.min(sequences, timestamps, invoices),
     "clients received something, all seeds together",

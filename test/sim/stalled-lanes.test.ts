@@ -4,7 +4,7 @@ import { resolveCoreOptions } from "../../src/paxos/core/model/options.ts";
 import type { ClusterObserver } from "../../src/testing/cluster/observed.ts";
 import { drawSettings } from "../../src/testing/cluster/settings.ts";
 import { simulateCluster } from "../../src/testing/cluster/simulation.ts";
-import { SEEDED, seedsUpTo } from "../support/seeds.ts";
+import { seedsUpTo } from "../support/seeds.ts";
 
 const nothing = (): void => undefined;
 
@@ -13,7 +13,7 @@ const nothing = (): void => undefined;
  */
 test.each(seedsUpTo(4))(
   "seed %i: a node whose entries reach no peer does not remain the leader",
-  SEEDED,
+
   (seed) => {
     const calm = drawSettings(seed, "calm");
     const core = resolveCoreOptions(calm.core);

@@ -6,11 +6,11 @@
 import { expect, test } from "vitest";
 import { PROFILES } from "../../src/testing/cluster/settings.ts";
 import { playRun } from "../support/disk/wal-tape.ts";
-import { SEEDED, seedsUpTo } from "../support/seeds.ts";
+import { seedsUpTo } from "../support/seeds.ts";
 
 test.each(PROFILES.filter((profile) => profile !== "calm"))(
   "at every start, the WAL recovers the same state as the simulated disk: %s",
-  SEEDED,
+
   async (profile) => {
     for (const seed of seedsUpTo(3)) {
       const { starts, writes } = await playRun(seed, profile);

@@ -7,12 +7,11 @@ import { OracleClient } from "../../src/client/index.ts";
 import { Claimants } from "../support/client/claimants.ts";
 import { serve } from "../support/oracle/served.ts";
 import { type Ended, Processes, type Server } from "../support/processes/server-process.ts";
-import { isQuick, SEEDED } from "../support/seeds.ts";
 import { until } from "../support/until.ts";
 import { cutAtRandom, FaultProxy } from "../support/wire/fault-proxy.ts";
 
 /** `npm run nightly` has more. */
-const KILLS = Number(process.env["KILLS"] ?? (isQuick ? 3 : 12));
+const KILLS = Number(process.env["KILLS"] ?? 3);
 const CUTS = Number(process.env["CUTS"] ?? 9 * KILLS);
 
 const processes = new Processes();
@@ -98,10 +97,9 @@ describe("the client", () => {
 });
 
 test(`${KILLS} kills and ${CUTS} cut connections: every number belongs to exactly one claim`, {
-  ...SEEDED,
   timeout: 120_000 + 5_000 * KILLS,
 }, async () => {
-  const seed = Number(process.env["SEED"] ?? (isQuick ? 1 : Date.now() % 1_000_000));
+  const seed = Number(process.env["SEED"] ?? Date.now() % 1_000_000);
   const random = createPrng(seed);
   const directory = processes.directory();
   let server = await processes.serve(directory);

@@ -1,18 +1,17 @@
-/**
- * Tests that depend on seeds run in two strengths: briefly and with a fixed seed in `npm test`, and
- * in full everywhere else.
- */
+/** How much work a test does, which depends on the command that runs it. */
 
-/** Set by `vitest.config.ts` for `npm test`. */
+/** Set by `vitest.config.ts` for `npm test` and `npm run properties`. */
 export const isQuick = process.env["TEST_TIER"] === "quick";
 
-/** Set by `npm run nightly`, which runs every test file that reads it with all repetitions. */
+/** Set by `npm run nightly`, which runs every test file that imports this module. */
 export const isNightly = process.env["ALL_REPETITIONS"] === "true";
 
-/** Options of every test whose work depends on `isQuick`: `npm run verify` repeats only those. */
-export const SEEDED = { tags: ["seeded"] };
+/** Returns the variations of a test in `nightly`, and none in other runs. */
+export function nightlyOnly<const T>(...variations: readonly T[]): readonly T[] {
+  return isNightly ? variations : [];
+}
 
-/** The seeds 1 to `count`, or only the first in `npm test`. */
+/** Returns the seeds 1 to `count` in `nightly`, and the first third of them in other runs. */
 export function seedsUpTo(count: number): readonly number[] {
-  return Array.from({ length: isQuick ? 1 : count }, (_, index) => index + 1);
+  return Array.from({ length: isNightly ? count : Math.ceil(count / 3) }, (_, index) => index + 1);
 }

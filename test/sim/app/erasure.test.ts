@@ -8,7 +8,7 @@ import { DIRECTORY } from "../../../src/testing/failover/node.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { bank, startBank } from "../../support/bank.ts";
 import { ARCHIVE, copyArchive, listPaths, restore } from "../../support/disk/archives.ts";
-import { isQuick, SEEDED } from "../../support/seeds.ts";
+import { nightlyOnly } from "../../support/seeds.ts";
 
 type Run = Awaited<ReturnType<typeof startBank>>;
 
@@ -47,9 +47,9 @@ async function overwrite({ cluster }: Run): Promise<void> {
   }
 }
 
-test.each(isQuick ? [0] : [0, 7_000, 14_000, 20_000])(
+test.each([0, ...nightlyOnly(7_000, 14_000, 20_000)])(
   "a value that is overwritten after %i ms leaves an idle cluster, and its consumer continues",
-  SEEDED,
+
   async (afterMs) => {
     await using run = await startBank({ eraseWithinDays });
     const { cluster } = run;
@@ -73,24 +73,20 @@ test.each(isQuick ? [0] : [0, 7_000, 14_000, 20_000])(
   },
 );
 
-test.skipIf(isQuick)(
-  "frequent deploys and a retired machine do not delay an erasure",
-  SEEDED,
-  async () => {
-    await using run = await startBank({ eraseWithinDays });
-    const { cluster } = run;
-    await overwrite(run);
-    const endsAt = cluster.now + WITHIN_MS;
-    for (let step = 0; cluster.now < endsAt - 3_000; step++) {
-      await cluster.deploy(1 + (step % 3), { a: bank }, { retired: ["b"] });
-      await run.set({ x: step });
-      await cluster.pass(2_000);
-    }
-    await expectErased(run);
-  },
-);
+test("frequent deploys and a retired machine do not delay an erasure", async () => {
+  await using run = await startBank({ eraseWithinDays });
+  const { cluster } = run;
+  await overwrite(run);
+  const endsAt = cluster.now + WITHIN_MS;
+  for (let step = 0; cluster.now < endsAt - 3_000; step++) {
+    await cluster.deploy(1 + (step % 3), { a: bank }, { retired: ["b"] });
+    await run.set({ x: step });
+    await cluster.pass(2_000);
+  }
+  await expectErased(run);
+});
 
-test("the files of a damaged base are erased too", SEEDED, async () => {
+test("the files of a damaged base are erased too", async () => {
   await using run = await startBank({ eraseWithinDays, nodes: 1 });
   await overwrite(run);
   await run.cluster.pass(1_000);
@@ -102,26 +98,22 @@ test("the files of a damaged base are erased too", SEEDED, async () => {
   await expectErased(run);
 });
 
-test(
-  "a failing consumer loses nothing, and is named when it delays an erasure",
-  SEEDED,
-  async () => {
-    await using run = await startBank({ eraseWithinDays, nodes: 1 });
-    const node = run.cluster.node(1);
-    let handled: string[] | undefined;
-    node.consume("a", "mail", ({ command }) => (handled ?? expect.fail("down")).push(command), {
-      from: "start",
-    });
-    await overwrite(run);
-    await run.cluster.pass(WITHIN_MS / 2);
-    expect(node.status().problems.join()).toMatch(/erasure is overdue.*machine a.*Consumer mail/);
-    handled = [];
-    await run.cluster.until("the problem has ended", () => node.status().problems.length === 0);
-    expect(handled).toEqual(["note", "note"]);
-  },
-);
+test("a failing consumer loses nothing, and is named when it delays an erasure", async () => {
+  await using run = await startBank({ eraseWithinDays, nodes: 1 });
+  const node = run.cluster.node(1);
+  let handled: string[] | undefined;
+  node.consume("a", "mail", ({ command }) => (handled ?? expect.fail("down")).push(command), {
+    from: "start",
+  });
+  await overwrite(run);
+  await run.cluster.pass(WITHIN_MS / 2);
+  expect(node.status().problems.join()).toMatch(/erasure is overdue.*machine a.*Consumer mail/);
+  handled = [];
+  await run.cluster.until("the problem has ended", () => node.status().problems.length === 0);
+  expect(handled).toEqual(["note", "note"]);
+});
 
-test("a node without a leader reports that its log is overdue", SEEDED, async () => {
+test("a node without a leader reports that its log is overdue", async () => {
   await using run = await startBank({ eraseWithinDays });
   for (const id of [2, 3]) run.cluster.kill(id);
   await run.cluster.pass(WITHIN_MS / 2);

@@ -1,15 +1,13 @@
 /** The whole life of an application. `npm run life` runs more seeds. */
 import { test } from "vitest";
 import { type Action, simulateLife } from "../../support/life/simulation.ts";
-import { isQuick, SEEDED } from "../../support/seeds.ts";
+import { nightlyOnly, seedsUpTo } from "../../support/seeds.ts";
 
-const seeds = Array.from({ length: isQuick ? 3 : 12 }, (_, index) => index + 1);
-
-test.each(seeds)("whatever reports success agrees with the model, with seed %i", SEEDED, (seed) =>
+test.each(seedsUpTo(12))("whatever reports success agrees with the model, with seed %i", (seed) =>
   simulateLife(seed),
 );
 
-test("a base that a slow clock has dated does not hide an earlier history", SEEDED, () =>
+test("a base that a slow clock has dated does not hide an earlier history", () =>
   simulateLife(1937, [
     "lose all disks",
     "turn a clock",
@@ -17,34 +15,28 @@ test("a base that a slow clock has dated does not hide an earlier history", SEED
     "revert",
     "damage a file",
     "fill a volume",
-  ]),
-);
+  ]));
 
-test("a second clock jump does not withdraw the times of a base", SEEDED, () =>
-  simulateLife(11144, ["turn a clock", "damage a file", "revert", "turn a clock"]),
-);
+test("a second clock jump does not withdraw the times of a base", () =>
+  simulateLife(11144, ["turn a clock", "damage a file", "revert", "turn a clock"]));
 
-test("a lagging node takes no base that a short copy would misdate", SEEDED, () =>
+test("a lagging node takes no base that a short copy would misdate", () =>
   simulateLife(21933, [
     "lose all disks",
     "lose all disks",
     "lose one disk",
     "migrate",
     "copy a live archive",
-  ]),
-);
+  ]));
 
-test("a slow clock does not hide commands that a backup's feed has dropped", SEEDED, () =>
-  simulateLife(31432, ["turn a clock", "copy a live archive"]),
-);
+test("a slow clock does not hide commands that a backup's feed has dropped", () =>
+  simulateLife(31432, ["turn a clock", "copy a live archive"]));
 
-test("an interrupted revert that an archive's gap prevents from finishing says so", SEEDED, () =>
-  simulateLife(41173, ["turn a clock", "damage a file", "kill", "revert transfers"]),
-);
+test("an interrupted revert that an archive's gap prevents from finishing says so", () =>
+  simulateLife(41173, ["turn a clock", "damage a file", "kill", "revert transfers"]));
 
-test("a backup that is damaged before its range is saved does not become a base", SEEDED, () =>
-  simulateLife(71828, ["retire", "lose one disk", "migrate", "age", "damage a file"]),
-);
+test("a backup that is damaged before its range is saved does not become a base", () =>
+  simulateLife(71828, ["retire", "lose one disk", "migrate", "age", "damage a file"]));
 
 const COMBINATIONS: readonly (readonly [string, readonly Action[]])[] = [
   ["a clock jump neither prunes nor prolongs a base", ["migrate", "turn a clock", "age"]],
@@ -56,6 +48,6 @@ const COMBINATIONS: readonly (readonly [string, readonly Action[]])[] = [
   ["a retired machine and a copy are complete", ["retire", "copy a live archive"]],
 ];
 
-test.each(isQuick ? [] : COMBINATIONS)("%s", SEEDED, async (_, actions) => {
-  for (const seed of seeds.slice(0, 4)) await simulateLife(seed, actions);
+test.each(COMBINATIONS)("%s", async (_, actions) => {
+  for (const seed of [1, ...nightlyOnly(2, 3, 4)]) await simulateLife(seed, actions);
 });

@@ -18,7 +18,8 @@ import { Members } from "../../../src/stores/etcd/members.ts";
 import { StoreOnEtcd } from "../../../src/stores/etcd/store.ts";
 import type { Version } from "../../../src/stores/etcd/versions.ts";
 import { FakeEtcd, type FaultRates, type Restore } from "../../support/etcd/fake-etcd.ts";
-import { isNightly, SEEDED } from "../../support/seeds.ts";
+import { PROPERTY } from "../../support/property.ts";
+import { isNightly } from "../../support/seeds.ts";
 
 /** The grants of one seed vary from none to hundreds, so their minimum needs several seeds. */
 const SEEDS = Number(process.env["SEEDS"] ?? (isNightly ? 8 : 4));
@@ -227,7 +228,7 @@ const VERSIONS: readonly (readonly [string, Version, FaultRates])[] = [
 
 test.each(VERSIONS)(
   `no number twice and none left out, %s`,
-  { ...SEEDED, timeout: 300_000 },
+  { ...PROPERTY, timeout: 300_000 },
   async (_, version, faultRates) => {
     let granted = 0;
     let repeated = 0;
@@ -258,7 +259,7 @@ const ROLLBACKS: readonly ((etcd: FakeEtcd, restore: (how: Restore) => void) => 
 ];
 
 test("after a rollback, every server stops and no number is granted twice", {
-  ...SEEDED,
+  ...PROPERTY,
   timeout: 300_000,
 }, async () => {
   for (let seed = FIRST; seed < FIRST + SEEDS / 2; seed++) {

@@ -137,6 +137,28 @@ tests:
     alert_rule_test:
       - eval_time: 15m
         alertname: TsoraclePeerNotConnected
+  - name: learners that are not promoted raise one alert, and other findings do not
+    interval: 1m
+    input_series:
+      - series: tsoracle_finding{job="tsoracle",instance="a:9551",finding_code="disk-low"}
+        values: 1+0x30
+      - series: tsoracle_finding{job="tsoracle",instance="a:9551",finding_code="too-few-voters"}
+        values: _x5 1+0x25
+      - series: tsoracle_finding{job="tsoracle",instance="b:9551",finding_code="too-few-voters"}
+        values: _x5 1+0x25
+    alert_rule_test:
+      - eval_time: 19m
+        alertname: TsoracleTooFewVoters
+      - eval_time: 21m
+        alertname: TsoracleTooFewVoters
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: tsoracle
+            exp_annotations:
+              summary: tsoracle has learners, but too few voters to survive a failure
+              description: Learners do not count towards a majority, so the service stops if one voter fails.
+                `tsoracle status` prints the commands that promote them.
   - name: TsoraclePeerLags
     interval: 1m
     input_series:
@@ -431,6 +453,8 @@ tests:
       - eval_time: 14m
         alertname: TsoraclePeerLags
       - eval_time: 14m
+        alertname: TsoracleTooFewVoters
+      - eval_time: 14m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 14m
         alertname: TsoracleCallsFail
@@ -629,6 +653,8 @@ tests:
       - eval_time: 8m
         alertname: TsoraclePeerLags
       - eval_time: 8m
+        alertname: TsoracleTooFewVoters
+      - eval_time: 8m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 8m
         alertname: TsoracleCallsFail
@@ -692,6 +718,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 17m
         alertname: TsoraclePeerLags
+      - eval_time: 17m
+        alertname: TsoracleTooFewVoters
       - eval_time: 17m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 17m
@@ -776,6 +804,8 @@ tests:
       - eval_time: 7m
         alertname: TsoraclePeerLags
       - eval_time: 7m
+        alertname: TsoracleTooFewVoters
+      - eval_time: 7m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 7m
         alertname: TsoracleCallsFail
@@ -840,6 +870,8 @@ tests:
       - eval_time: 9m
         alertname: TsoraclePeerLags
       - eval_time: 9m
+        alertname: TsoracleTooFewVoters
+      - eval_time: 9m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 9m
         alertname: TsoracleCallsFail
@@ -903,6 +935,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 12m
         alertname: TsoraclePeerLags
+      - eval_time: 12m
+        alertname: TsoracleTooFewVoters
       - eval_time: 12m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 12m
@@ -977,6 +1011,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 18m
         alertname: TsoraclePeerLags
+      - eval_time: 18m
+        alertname: TsoracleTooFewVoters
       - eval_time: 18m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 18m
@@ -1060,6 +1096,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 5m
         alertname: TsoraclePeerLags
+      - eval_time: 5m
+        alertname: TsoracleTooFewVoters
       - eval_time: 5m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 5m
@@ -1299,6 +1337,8 @@ tests:
       - eval_time: 30m
         alertname: TsoraclePeerLags
       - eval_time: 30m
+        alertname: TsoracleTooFewVoters
+      - eval_time: 30m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 30m
         alertname: TsoracleCallsFail
@@ -1414,6 +1454,8 @@ tests:
       - eval_time: 10m
         alertname: TsoraclePeerLags
       - eval_time: 10m
+        alertname: TsoracleTooFewVoters
+      - eval_time: 10m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 10m
         alertname: TsoracleCallsFail
@@ -1478,6 +1520,8 @@ tests:
       - eval_time: 39m
         alertname: TsoraclePeerLags
       - eval_time: 39m
+        alertname: TsoracleTooFewVoters
+      - eval_time: 39m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 39m
         alertname: TsoracleCallsFail
@@ -1541,6 +1585,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 70m
         alertname: TsoraclePeerLags
+      - eval_time: 70m
+        alertname: TsoracleTooFewVoters
       - eval_time: 70m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 70m
@@ -1800,6 +1846,8 @@ tests:
       - eval_time: 1m
         alertname: TsoraclePeerLags
       - eval_time: 1m
+        alertname: TsoracleTooFewVoters
+      - eval_time: 1m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 1m
         alertname: TsoracleCallsFail
@@ -1864,6 +1912,8 @@ tests:
       - eval_time: 3m
         alertname: TsoraclePeerLags
       - eval_time: 3m
+        alertname: TsoracleTooFewVoters
+      - eval_time: 3m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 3m
         alertname: TsoracleCallsFail
@@ -1928,6 +1978,8 @@ tests:
       - eval_time: 10m
         alertname: TsoraclePeerLags
       - eval_time: 10m
+        alertname: TsoracleTooFewVoters
+      - eval_time: 10m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 10m
         alertname: TsoracleCallsFail
@@ -1992,6 +2044,8 @@ tests:
       - eval_time: 16m
         alertname: TsoraclePeerLags
       - eval_time: 16m
+        alertname: TsoracleTooFewVoters
+      - eval_time: 16m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 16m
         alertname: TsoracleCallsFail
@@ -2056,6 +2110,8 @@ tests:
       - eval_time: 17m
         alertname: TsoraclePeerLags
       - eval_time: 17m
+        alertname: TsoracleTooFewVoters
+      - eval_time: 17m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 17m
         alertname: TsoracleCallsFail
@@ -2119,6 +2175,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 21m
         alertname: TsoraclePeerLags
+      - eval_time: 21m
+        alertname: TsoracleTooFewVoters
       - eval_time: 21m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 21m
@@ -2183,6 +2241,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 22m
         alertname: TsoraclePeerLags
+      - eval_time: 22m
+        alertname: TsoracleTooFewVoters
       - eval_time: 22m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 22m
@@ -2247,6 +2307,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 26m
         alertname: TsoraclePeerLags
+      - eval_time: 26m
+        alertname: TsoracleTooFewVoters
       - eval_time: 26m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 26m
@@ -2311,6 +2373,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 27m
         alertname: TsoraclePeerLags
+      - eval_time: 27m
+        alertname: TsoracleTooFewVoters
       - eval_time: 27m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 27m
@@ -2375,6 +2439,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 30m
         alertname: TsoraclePeerLags
+      - eval_time: 30m
+        alertname: TsoracleTooFewVoters
       - eval_time: 30m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 30m
@@ -2439,6 +2505,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 40m
         alertname: TsoraclePeerLags
+      - eval_time: 40m
+        alertname: TsoracleTooFewVoters
       - eval_time: 40m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 40m

@@ -91,6 +91,16 @@ export const ALERT_CASES: readonly AlertCase[] = [
     },
     quiet: { at: ["15m"], alerts: ["TsoraclePeerNotConnected"] },
   },
+  {
+    title: "learners that are not promoted raise one alert, and other findings do not",
+    series: {
+      [`tsoracle_finding{${A},finding_code="disk-low"}`]: "1+0x30",
+      [`tsoracle_finding{${A},finding_code="too-few-voters"}`]: "_x5 1+0x25",
+      [`tsoracle_finding{${B},finding_code="too-few-voters"}`]: "_x5 1+0x25",
+    },
+    quiet: { at: ["19m"], alerts: ["TsoracleTooFewVoters"] },
+    fires: { alert: "TsoracleTooFewVoters", at: "21m", labels: CLUSTER },
+  },
   fires(
     "TsoraclePeerLags",
     {

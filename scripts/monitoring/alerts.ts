@@ -6,8 +6,11 @@
  * exists for all targets, so the rules select it by a job name that contains "tsoracle".
  */
 
+import { DESCRIPTORS_SHARE, SLOW_FLUSH_MS } from "../../src/monitoring/measured-findings.ts";
+import { EXPIRY_WARNING } from "../../src/server/findings/certificates.ts";
+import { FREE_BYTES_MIN } from "../../src/server/findings/disk.ts";
+import { HANGING_WRITE_MS } from "../../src/server/findings/readiness.ts";
 import { ARCHIVE_ADVICE } from "../../src/server/rpc/archive-diagnosis.ts";
-import { EXPIRY_WARNING } from "../../src/server/rpc/diagnosis.ts";
 import {
   CONSUMER_LIMITS,
   MEMORY_ADVICE,
@@ -27,7 +30,7 @@ export interface Alert {
 }
 
 const UP = 'up{job=~".*tsoracle.*"}';
-const HUNG = "tsoracle_write_in_progress_seconds > 10";
+const HUNG = `tsoracle_write_in_progress_seconds > ${HANGING_WRITE_MS / 1_000}`;
 const CERTIFICATE_LEFT = "tsoracle_certificate_expiry_timestamp_seconds - time()";
 const CLUSTER = "cluster, namespace, job";
 /** Statuses that indicate a server failure or overload. Redirects to the leader are excluded. */
@@ -93,6 +96,16 @@ export const ALERTS: readonly Alert[] = [
       "for a slow disk, high CPU load or a slow network.",
   },
   {
+    name: "TsoracleTooFewVoters",
+    severity: "warning",
+    for: "15m",
+    query: `max by (${CLUSTER}) (tsoracle_finding{finding_code="too-few-voters"}) > 0`,
+    summary: "{{ $labels.job }} has learners, but too few voters to survive a failure",
+    description:
+      "Learners do not count towards a majority, so the service stops if one voter fails. " +
+      "`tsoracle status` prints the commands that promote them.",
+  },
+  {
     name: "TsoracleLeaderChangesOften",
     severity: "warning",
     for: "1m",
@@ -132,7 +145,7 @@ export const ALERTS: readonly Alert[] = [
     for: "10m",
     query:
       "histogram_quantile(0.99, sum by (cluster, namespace, job, instance, le)" +
-      " (rate(tsoracle_flush_duration_seconds_bucket[5m]))) > 0.25",
+      ` (rate(tsoracle_flush_duration_seconds_bucket[5m]))) > ${SLOW_FLUSH_MS / 1_000}`,
     summary: "The p99 flush latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}",
     description:
       "Every sequence request waits for a flush, which should take less than 10 ms on a local " +
@@ -167,7 +180,7 @@ export const ALERTS: readonly Alert[] = [
     name: "TsoracleDiskNearlyFull",
     severity: "critical",
     for: "5m",
-    query: "tsoracle_disk_free_bytes < 256 * 1024 * 1024",
+    query: `tsoracle_disk_free_bytes < ${FREE_BYTES_MIN / 2 ** 20} * 1024 * 1024`,
     summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space",
     description:
       "Free up space or enlarge the volume. A cluster node stops accepting entries below 96 " +
@@ -321,7 +334,7 @@ export const ALERTS: readonly Alert[] = [
     name: "TsoracleFileDescriptorsNearLimit",
     severity: "warning",
     for: "10m",
-    query: "process_open_fds / process_max_fds > 0.8 and on (job, instance) tsoracle_build_info",
+    query: `process_open_fds / process_max_fds > ${DESCRIPTORS_SHARE} and on (job, instance) tsoracle_build_info`,
     summary:
       "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of its open file limit",
     description:

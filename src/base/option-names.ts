@@ -5,6 +5,7 @@ const APPLICATION_OPTIONS = {
   "--allow-tokens-without-tls": "oracle.allowTokensWithoutTls",
   "--claim-retention": "oracle.claims.retentionMs",
   "--claims-max": "oracle.claims.max",
+  "--election-timeout": "electionTimeoutMs",
   "--init": "init: true",
   "--join": "join",
   "--peer-tls-ca": "peerTls.ca",

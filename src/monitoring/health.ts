@@ -1,12 +1,17 @@
 /** Liveness and readiness checks, for supervisors and load balancers. */
 
-import { formatUnreachable, NOT_FORMED } from "../server/rpc/diagnosis.ts";
-import { readinessOf } from "../server/rpc/readiness.ts";
+import { type Finding, OUT_OF_SYNC, urgent, warning } from "../server/findings/finding.ts";
+import { formatUnreachable } from "../server/findings/members.ts";
+import { NOT_FORMED } from "../server/findings/outage.ts";
+import { readinessOf } from "../server/findings/readiness.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
 
-export interface NodeState {
+export interface NodeState extends Phase {
   /** Absent while the node is opening its data. */
   readonly readings: ServerReadings | undefined;
+}
+
+export interface Phase {
   /** The failure that stopped the node, if any. */
   readonly fault: string | undefined;
   /** Whether the node has been asked to shut down. */
@@ -20,6 +25,9 @@ export interface Health {
   /** A human-readable explanation for operators. */
   readonly text: string;
 }
+
+const STARTING = "the application's start has not finished";
+const STOPPING = "this node is shutting down";
 
 /**
  * Reports unhealthy only if a restart would help. A response also proves that the event loop is
@@ -38,12 +46,33 @@ export function readiness(
   { mustLead }: { readonly mustLead: boolean },
 ): Health {
   if (fault !== undefined) return liveness({ fault });
-  if (isStopping) return { isHealthy: false, text: "this node is shutting down" };
+  if (isStopping) return { isHealthy: false, text: STOPPING };
   if (readings === undefined) return { isHealthy: false, text: "this node is opening its data" };
   const { isReady, reason } = readinessOf(readings);
   if (!isReady) return { isHealthy: false, text: [reason, ...causes(readings)].join("; ") };
-  if (isStarting) return { isHealthy: false, text: "the application's start has not finished" };
+  if (isStarting) return { isHealthy: false, text: STARTING };
   return { isHealthy: readings.serving || !mustLead, text: reason };
+}
+
+/** Returns the findings for the phases in which a node is not ready, whatever its readings are. */
+export function checkPhase({ fault, isStopping, isStarting }: Phase): readonly Finding[] {
+  if (fault !== undefined) {
+    return [
+      urgent(
+        "stopped",
+        "this node has stopped",
+        "Check its log for the cause, fix it, and restart the node.",
+        OUT_OF_SYNC,
+      ),
+    ];
+  }
+  if (isStopping) {
+    return [warning("stopped", STOPPING, "Restart it before you stop another node.", OUT_OF_SYNC)];
+  }
+  if (isStarting) {
+    return [warning("starting", STARTING, "If this persists, check its log.", OUT_OF_SYNC)];
+  }
+  return [];
 }
 
 /** Lists the likely reasons why a node knows of no leader. */

@@ -5,8 +5,8 @@
 
 import { DURATION_BOUNDS_S, type Histogram } from "../base/measures.ts";
 import { HOUR_MS } from "../format.ts";
+import { epochNumber, knownLeader } from "../server/findings/leader.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
-import { epochNumber, knownLeader } from "./leader.ts";
 import type { Readings } from "./metrics/series-types.ts";
 
 /** A period during which this node knew of one leader. */

@@ -6,7 +6,14 @@ import { unreachable } from "../base/invariant.ts";
 import { runDetached } from "../context.ts";
 import type { OracleServer } from "../server/server.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
-import { type Health, liveness, type NodeState, readiness } from "./health.ts";
+import {
+  checkPhase,
+  type Health,
+  liveness,
+  type NodeState,
+  type Phase,
+  readiness,
+} from "./health.ts";
 import { type HttpAnswer, HttpPort, type HttpRequest, SharedAnswer, textAnswer } from "./http.ts";
 import { registerMetrics } from "./metrics/prometheus.ts";
 import { STATUS_PAGE } from "./page/page.ts";
@@ -74,6 +81,7 @@ export class MonitoringPort {
   readonly #status = new SharedAnswer(() => this.#readStatus());
   #server: OracleServer | undefined;
   #statusWatch: StatusWatch | undefined;
+  #removeFindings: (() => void) | undefined;
   #fault: string | undefined;
   #isStarting = false;
   #isStopping = false;
@@ -105,7 +113,13 @@ export class MonitoringPort {
       this.#fault = messageOf(error);
     });
     const { registry, logLinesDropped } = this.#options;
-    this.#statusWatch = new StatusWatch({ server, logLinesDropped });
+    const statusWatch = new StatusWatch({ server, logLinesDropped });
+    this.#statusWatch = statusWatch;
+    // The server may come from an older copy of the package, which has no findings.
+    this.#removeFindings = server.serving?.watch?.addSource(() => [
+      ...checkPhase(this.#phase),
+      ...statusWatch.listFindings(),
+    ]);
     if (registry === undefined) {
       this.#unregister = registerMetrics({ server, registry: this.#ownRegistry, logLinesDropped });
     }
@@ -124,6 +138,7 @@ export class MonitoringPort {
   /** Closes the port immediately, dropping unread responses. It is safe to call twice. */
   close(): void {
     this.#unregister();
+    this.#removeFindings?.();
     this.#statusWatch?.close();
     this.#http.close();
   }
@@ -150,13 +165,12 @@ export class MonitoringPort {
     }
   }
 
+  get #phase(): Phase {
+    return { fault: this.#fault, isStarting: this.#isStarting, isStopping: this.#isStopping };
+  }
+
   get #state(): NodeState {
-    return {
-      readings: this.#server?.readings(),
-      fault: this.#fault,
-      isStarting: this.#isStarting,
-      isStopping: this.#isStopping,
-    };
+    return { ...this.#phase, readings: this.#server?.readings() };
   }
 
   #readStatus(): HttpAnswer {

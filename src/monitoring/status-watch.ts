@@ -1,6 +1,10 @@
 /** Samples a server every few seconds, so that the status page can show the last hour. */
+
+import { DURATION_BOUNDS_S } from "../base/measures.ts";
+import type { Finding } from "../server/findings/finding.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
 import { StatusHistory } from "./history.ts";
+import { checkMeasurements } from "./measured-findings.ts";
 import { ProcessWatch } from "./process-readings.ts";
 import { type Status, statusOf } from "./status.ts";
 
@@ -23,6 +27,7 @@ export class StatusWatch {
   readonly #history = new StatusHistory();
   readonly #closed = new AbortController();
   readonly #timer: NodeJS.Timeout;
+  #claims: ServerReadings["claims"];
   #process: ReturnType<ProcessWatch["read"]>;
 
   constructor({ server, logLinesDropped }: StatusWatchOptions) {
@@ -45,6 +50,20 @@ export class StatusWatch {
     });
   }
 
+  /** Returns the findings that follow from the samples. */
+  listFindings(): readonly Finding[] {
+    const history = this.#history;
+    return checkMeasurements({
+      claims: this.#claims,
+      process: this.#process,
+      flushes: history.latency("flushes", { bounds: DURATION_BOUNDS_S }),
+      lateMs: history.lateMs,
+      connectionsRefused: history.lost("connectionsRefused"),
+      logLinesDropped: history.lost("logLinesDropped"),
+      sessionsEvicted: history.lost("sessionsEvicted"),
+    });
+  }
+
   /** Safe to call twice. */
   close(): void {
     clearInterval(this.#timer);
@@ -56,6 +75,7 @@ export class StatusWatch {
     const process = this.#processWatch.read();
     const server = this.#readings();
     if (server !== undefined) this.#history.record({ server, process }, now());
+    this.#claims = server?.claims;
     return process;
   }
 

@@ -3,8 +3,12 @@
 import { DURATION_BOUNDS_S } from "../base/measures.ts";
 import { formatCount, formatSize, formatSmallSize } from "../format.ts";
 import type { StoreMember } from "../oracle/store-status.ts";
+import { type Finding, type FindingCode, isDegrading } from "../server/findings/finding.ts";
+import { epochNumber, knownLeader } from "../server/findings/leader.ts";
+import { listFindings } from "../server/findings/list.ts";
+import { findOutage } from "../server/findings/outage.ts";
+import { countMayFail, describeMayFail, describeSync } from "../server/findings/verdict.ts";
 import { describeArchive, describeRanges } from "../server/rpc/archive-diagnosis.ts";
-import { IN_SYNC_ENTRIES, inSync, type Warning } from "../server/rpc/diagnosis.ts";
 import { describeMachine, qualifySummary } from "../server/rpc/machine-diagnosis.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
 import {
@@ -20,9 +24,7 @@ import type {
   StatusHistory,
   TrafficPoint,
 } from "./history.ts";
-import { epochNumber, knownLeader } from "./leader.ts";
 import type { ProcessReadings } from "./process-readings.ts";
-import { findOutage, findWarnings } from "./warnings.ts";
 
 /** Times are in ms since the Unix epoch, by this node's clock. Inapplicable fields are absent. */
 export interface Status {
@@ -43,7 +45,7 @@ export interface Status {
   readonly leader:
     | { readonly name: string; readonly endpoint: string | undefined; readonly epoch?: string }
     | undefined;
-  readonly warnings: readonly Warning[];
+  readonly warnings: readonly Finding[];
   /** All members of the cluster, this node included. */
   readonly nodes: readonly NodeStatus[];
   /** The application's machines on this node, if it has any. */
@@ -125,21 +127,11 @@ export function statusOf({ server, process, history, nowMs }: StatusParts): Stat
   const { log, serving } = server;
   const leader = knownLeader(server);
   const flush = history.latency("flushes", server.disk?.flushes ?? { bounds: DURATION_BOUNDS_S });
-  const warnings = findWarnings({
-    server,
-    process,
-    nowMs,
-    flushes: flush,
-    lateMs: history.lateMs,
-    connectionsRefused: history.lost("connectionsRefused"),
-    logLinesDropped: history.lost("logLinesDropped"),
-    sessionsEvicted: history.lost("sessionsEvicted"),
-  });
+  const warnings = server.findings ?? listFindings(server, nowMs);
   const outage = findOutage(server);
   const archive = log?.application?.archive;
-  const isFine = warnings.every(({ severity }) => severity === "note");
-  const servingHealth = isFine ? "ok" : "degraded";
-  const nodes = log === undefined ? [] : describeNodes(log, leader?.node, serving);
+  const servingHealth = warnings.some(isDegrading) ? "degraded" : "ok";
+  const nodes = log === undefined ? [] : describeNodes(log, leader?.node, serving, warnings);
   return {
     version: server.version,
     nowMs,
@@ -189,20 +181,28 @@ export function statusOf({ server, process, history, nowMs }: StatusParts): Stat
 
 /** Returns the summary for a cluster or server that is serving clients. */
 function summarize(readings: ServerReadings, nodes: readonly NodeStatus[]): string {
-  const name = knownLeader(readings)?.name ?? "no node";
-  if (!readings.serving) {
-    return readings.log === undefined
-      ? `${name} leads`
-      : `${name} leads, according to node ${readings.log.node}`;
+  const { log, serving } = readings;
+  const name = knownLeader(readings)?.name ?? "another node";
+  if (log === undefined || nodes.length === 0) {
+    return serving ? `${name} is serving clients` : `${name} leads`;
   }
-  if (nodes.length === 0) return `${name} is serving clients`;
-  return inSync(name, nodes.filter(({ isFine }) => isFine).length, nodes.length);
+  const members = nodes.map(({ node, role, isFine }) => ({
+    node,
+    isVoter: role !== "learner",
+    isInSync: isFine,
+  }));
+  const service = serving
+    ? describeSync(name, members)
+    : `${name} leads, according to node ${log.node}`;
+  const mayFail = countMayFail(members, [log]);
+  return mayFail === undefined ? service : `${service}, ${describeMayFail(mayFail)}`;
 }
 
 function describeNodes(
   log: LogStatus,
   leader: number | undefined,
   serving: boolean,
+  findings: readonly Finding[],
 ): readonly NodeStatus[] {
   return log.members.map(({ id, role, address, endpoint }) => {
     const peerLag = serving ? findPeer(log, id)?.lag : undefined;
@@ -214,37 +214,37 @@ function describeNodes(
       isThisNode: id === log.node,
       address: endpoint ?? address,
       lag,
-      ...describeState(log, id, lag),
+      ...describeState(
+        findings.filter(({ node = log.node }) => node === id),
+        lag,
+      ),
     };
   });
 }
 
+/** The short forms of findings, for the table of nodes. */
+const STATES: Partial<Record<FindingCode, string>> = {
+  "catching-up": "catching up",
+  "disk-full": "disk full",
+  "loading-snapshot": "loading a snapshot",
+  "no-leader": "without a leader",
+  "not-storing": "not storing entries",
+  "peer-unreachable": "not connected",
+  stopped: "stopped",
+  "write-stalled": "disk stalled",
+};
+
+/** @param findings those that concern the node */
 function describeState(
-  log: LogStatus,
-  id: number,
+  findings: readonly Finding[],
   lag: number | undefined,
 ): Pick<NodeStatus, "state" | "isFine"> {
-  if (id === log.node && log.role === "stopped") return { state: "stopped", isFine: false };
-  if (id !== log.node && findPeer(log, id)?.connected !== true) {
-    return { state: "not connected", isFine: false };
+  const code = findings.find((each) => each.isOutOfSync || each.code === "peer-unreachable")?.code;
+  if (code === undefined) {
+    return { state: lag === undefined ? "connected" : "in sync", isFine: true };
   }
-  const work = log.work.find(({ type, peer }) =>
-    id === log.node
-      ? type === "receiving" || type === "restoring"
-      : type === "sending" && peer === id,
-  );
-  if (work !== undefined) {
-    const share = work.of ? `, ${Math.floor((100 * work.bytes) / work.of)} %` : "";
-    return { state: `loading a snapshot${share}`, isFine: false };
-  }
-  const { isReady = true, behind = [] } = log.application ?? {};
-  if (id === log.node ? !isReady : behind.includes(id)) {
-    return { state: "catching up", isFine: false };
-  }
-  if (lag === undefined) return { state: "connected", isFine: true };
-  return lag > IN_SYNC_ENTRIES
-    ? { state: `${formatCount(lag)} entries behind`, isFine: false }
-    : { state: "in sync", isFine: true };
+  if (code === "behind") return { state: `${formatCount(lag ?? 0)} entries behind`, isFine: false };
+  return { state: STATES[code] ?? "not in sync", isFine: false };
 }
 
 function describeMachines(log: LogStatus): readonly MachineRow[] | undefined {

@@ -141,7 +141,11 @@ export class OracleServer {
     if (options.heartbeatMs > 0) {
       this.#heartbeat = setInterval(() => this.#logHeartbeat(options), options.heartbeatMs).unref();
     }
-    this.done = serving.run().finally(() => clearInterval(this.#heartbeat));
+    const stopWatching = serving.watch.start(serving.timers, () => this.readings());
+    this.done = serving.run().finally(() => {
+      clearInterval(this.#heartbeat);
+      stopWatching();
+    });
     // Avoid an unhandled rejection if the application does not await `done`.
     this.done.catch(() => undefined);
   }

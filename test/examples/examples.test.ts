@@ -1,4 +1,4 @@
-/** `test/smoke/three-nodes.test.ts` runs paxos-standalone and paxos-piggyback. */
+/** `test/smoke/three-nodes.test.ts` runs paxos-piggyback, and paxos-standalone has its own file. */
 import { describe, expect, test } from "vitest";
 import { exampleOutput as output } from "../support/processes/examples.ts";
 

@@ -1,6 +1,8 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { ERROR_OUTCOMES } from "../../src/base/errors.ts";
+import { FINDING_CODES } from "../../src/server/findings/finding.ts";
+import { readFile } from "../support/manual.ts";
 
 const page = readFileSync(new URL("../../docs/reference/errors.md", import.meta.url), "utf8");
 const SECTION = /^`(TSO_\w+)`\n(?:\nOutcome: `([\w-]+)`\.\n)?(.*)\n\*\*Action:\*\*(.*)$/s;
@@ -22,4 +24,9 @@ test("every code in docs/reference/errors.md is parsed, and has a cause and advi
   for (const { code, cause, advice } of sections) {
     expect([cause.trim(), advice.trim()], code).not.toContain("");
   }
+});
+
+test("docs/reference/status.md has one row for each code of a finding", () => {
+  const [, tables = ""] = readFile("docs/reference/status.md").split("## Codes");
+  expect(tables.match(/(?<=^\| `)[a-z-]+/gm)?.toSorted()).toEqual(FINDING_CODES);
 });

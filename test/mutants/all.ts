@@ -15,6 +15,7 @@ import { PROTOCOL_MUTANTS } from "./protocol.ts";
 import { REPAIR_MUTANTS } from "./repairs.ts";
 import { REQUEST_MUTANTS } from "./requests.ts";
 import { STACK_MUTANTS } from "./stack.ts";
+import { STATUS_MUTANTS } from "./status.ts";
 import { STORE_MUTANTS } from "./stores.ts";
 import { TEST_KIT_MUTANTS } from "./test-kit.ts";
 import { TURN_MUTANTS } from "./turns.ts";
@@ -38,6 +39,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   disk: DISK_MUTANTS,
   stores: STORE_MUTANTS,
   requests: REQUEST_MUTANTS,
+  status: STATUS_MUTANTS,
   "test-kit": TEST_KIT_MUTANTS,
 };
 

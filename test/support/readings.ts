@@ -1,6 +1,7 @@
 /** What a node of a cluster of three, or a single server, reads of itself, to be varied. */
 import { epoch } from "../../src/base/epoch.ts";
 import type { ProcessReadings } from "../../src/monitoring/process-readings.ts";
+import { listFindings } from "../../src/server/findings/list.ts";
 import { readingsOf, type ServerReadings } from "../../src/server/rpc/readings.ts";
 import type { LogStatus } from "../../src/server/shared/log-status.ts";
 import { runServing } from "./oracle/serving.ts";
@@ -12,7 +13,7 @@ const IDLE = readingsOf({ serving, version: "1.0.0", startedAtMs: START_MS });
 
 /** Of a single server that serves. */
 export function serverReadings(changes: Partial<ServerReadings> = {}): ServerReadings {
-  return {
+  const readings: ServerReadings = {
     ...IDLE,
     serving: true,
     role: "leader",
@@ -23,6 +24,7 @@ export function serverReadings(changes: Partial<ServerReadings> = {}): ServerRea
     maxSequences: 10_000,
     ...changes,
   };
+  return { ...readings, findings: listFindings(readings, START_MS) };
 }
 
 /** Of node 1, which leads nodes 2 and 3. */

@@ -17,6 +17,7 @@ import {
 } from "../../machine/sessions/client-draft.ts";
 import { isInactive } from "../../machine/transaction.ts";
 import type { Serving } from "../../server/requests/serving.ts";
+import { type CodedProblem, withCode } from "../../server/shared/log-status.ts";
 import type { Timers } from "../../timers.ts";
 import { Calls } from "../calls/calls.ts";
 import { ClientBatches } from "../calls/client-batches.ts";
@@ -355,18 +356,6 @@ export class HostedMachine implements CallableMachine, RepairableMachine {
     const lacking = (isCurrent ? inactiveCommands : [undefined]).flatMap((command) =>
       findLacking(this.#versions, definition.version, command),
     );
-    const catalog = describeCatalog(this.machine);
-    const consumers = this.consumers.status();
-    const problems = [
-      ...catalog.problems,
-      ...this.consumers.listProblems(consumers),
-      describeRetention(this.machine, this.#parts.memory.createQuota()),
-      this.proposer.problem,
-      this.switchover.problem,
-      this.tableCheck.problem,
-      this.#supervisor.problem,
-      this.#divergence && this.#describeDivergence(this.#divergence),
-    ];
     return {
       name,
       version,
@@ -384,12 +373,32 @@ export class HostedMachine implements CallableMachine, RepairableMachine {
           state.tables.get(definition.toStoredName(table))?.size ?? 0,
         ]),
       ),
-      building: catalog.building,
+      building: describeCatalog(this.machine).building,
       bytes: measureTables(this.machine),
       differsFrom: this.#divergence?.members ?? [],
-      consumers,
-      problems: problems.filter((problem) => problem !== undefined),
+      consumers: this.consumers.status(),
+      problems: this.listProblems().map(({ problem }) => problem),
     };
+  }
+
+  listProblems(): readonly CodedProblem[] {
+    const retention = describeRetention(this.machine, this.#parts.memory.createQuota());
+    return [
+      ...withCode("machine-problem", ...describeCatalog(this.machine).problems),
+      ...withCode("consumer-stalled", ...this.consumers.listProblems(this.consumers.status())),
+      ...withCode("machine-problem", retention),
+      ...withCode("migration-failed", this.proposer.problem),
+      ...withCode(
+        "machine-problem",
+        this.switchover.problem,
+        this.tableCheck.problem,
+        this.#supervisor.problem,
+      ),
+      ...withCode(
+        "replicas-differ",
+        this.#divergence && this.#describeDivergence(this.#divergence),
+      ),
+    ];
   }
 
   get #versions(): readonly MemberVersions[] {

@@ -29,7 +29,7 @@ import { grpcTransport } from "../../paxos/transport/grpc.ts";
 import { MemoryNetwork } from "../../paxos/transport/memory.ts";
 import { type OpenTransport, RELEASE_BYTES_MAX } from "../../paxos/transport/transport.ts";
 import { OracleServer } from "../../server/server.ts";
-import type { LogStatus } from "../../server/shared/log-status.ts";
+import { type CodedProblem, type LogStatus, withCode } from "../../server/shared/log-status.ts";
 import type { ServerTimers, Timers } from "../../timers.ts";
 import { readBackup } from "../archive/backup.ts";
 import { findFoundingObstacle } from "../archive/founding.ts";
@@ -148,9 +148,8 @@ export async function openParts(
         behind: application?.behind ?? [],
         isReady: application?.isReady ?? false,
         memory: memory.status(),
-        memoryProblem: memory.problem,
+        problems: listProblems(log.status(), application, memory),
         archive: application?.archives.readState(),
-        archiveProblems: application?.archives.problems,
         commands: [...(application?.machines.values() ?? [])].flatMap(({ meters }) => meters),
       },
     });
@@ -204,14 +203,7 @@ export async function openParts(
 export function readStatus(log: PaxosNode, application: Application | undefined, memory: Memory) {
   const status = log.status();
   const machines = [...(application?.machines.values() ?? [])].map((each) => each.status());
-  const problems = [
-    application?.foundingObstacle ?? [],
-    ...status.problems,
-    ...machines.flatMap((each) => each.problems),
-    memory.problem ?? [],
-    application?.archives.problems ?? [],
-    application?.eraser?.problems ?? [],
-  ].flat();
+  const problems = listProblems(status, application, memory).map(({ problem }) => problem);
   return {
     ...status,
     problems,
@@ -219,6 +211,20 @@ export function readStatus(log: PaxosNode, application: Application | undefined,
     memory: memory.status(),
     archive: application?.archives.status(),
   };
+}
+
+function listProblems(
+  log: LogStatus,
+  application: Application | undefined,
+  memory: Memory,
+): readonly CodedProblem[] {
+  return [
+    ...withCode("log-problem", application?.foundingObstacle, ...log.problems),
+    ...[...(application?.machines.values() ?? [])].flatMap((each) => each.listProblems()),
+    ...withCode("state-large", memory.problem),
+    ...withCode("archive-failing", ...(application?.archives.problems ?? [])),
+    ...withCode("erasure-overdue", ...(application?.eraser?.problems ?? [])),
+  ];
 }
 
 async function openMonitoring({

@@ -1,35 +1,38 @@
 /**
- * Derives the health of a cluster from the responses of its nodes: which node is the leader, which
- * followers are in sync, and what is wrong. This module does no I/O and reads no clock.
+ * Derives the health of a cluster from the findings of its nodes, and adds what needs several of
+ * them: which node leads, and how many may fail. This module does no I/O and reads no clock.
  */
 
 import { type Epoch, epochFromParts } from "../../base/epoch.ts";
 import {
   type LogMember,
   type LogStatus,
-  LogStatus_DiskRoom,
   LogStatus_Role,
   type StatusResponse,
   StatusResponse_Role,
   type StoreStatus,
-  StoreWarning_Severity,
 } from "../../gen/tsoracle/node/v1/node.ts";
-import { findDeployment } from "../../oracle/limit-options.ts";
 import {
-  checkClaims,
-  checkDiskRoom,
-  checkPeer,
-  diagnoseOutage,
-  IN_SYNC_ENTRIES,
-  inSync,
+  type Finding,
+  type FindingCode,
+  isDegrading,
   list,
-  reaches,
-  stoppedWarning,
-  storeWarning,
-} from "../../server/rpc/diagnosis.ts";
+  warning,
+} from "../../server/findings/finding.ts";
+import { reaches } from "../../server/findings/leader.ts";
+import { checkLag, reportNotStoring } from "../../server/findings/members.ts";
+import { diagnoseOutage } from "../../server/findings/outage.ts";
+import { reportStoreError } from "../../server/findings/readiness.ts";
+import {
+  countMayFail,
+  describeMayFail,
+  describeSync,
+  type MemberState,
+} from "../../server/findings/verdict.ts";
 import { qualifySummary } from "../../server/rpc/machine-diagnosis.ts";
-import { CATCHING_UP, describeBehind } from "../../server/rpc/sync-diagnosis.ts";
 import type { NodeResponse } from "../remote/leader-calls.ts";
+import { mergeFindings, type ReportedFinding } from "./merge-findings.ts";
+import { readFindings } from "./node-findings.ts";
 
 type Responded = Extract<NodeResponse, { type: "responded" }>;
 type Unreachable = Extract<NodeResponse, { type: "unreachable" }>;
@@ -41,8 +44,14 @@ export interface ClusterReport {
    */
   readonly health: "ok" | "degraded" | "down";
   readonly summary: string;
-  /** One sentence for each problem that neither the summary nor the table of nodes shows. */
-  readonly findings: readonly string[];
+  /**
+   * How many nodes may stop without stopping the service. It is `undefined` for servers without a
+   * log, and if it depends on nodes that were not queried.
+   */
+  readonly mayFail: number | undefined;
+  /** The problems that neither the summary nor the table of nodes shows. */
+  readonly findings: readonly Finding<string>[];
+  readonly notes: readonly Finding<string>[];
   /** The nodes, in the order in which their endpoints were given. */
   readonly nodes: readonly NodeReport[];
   /** Present if the servers keep their state in an external store, such as etcd or PostgreSQL. */
@@ -59,6 +68,7 @@ export interface NodeReport {
   /** The node's ID in the cluster. `undefined` if it is unknown, or if the server has no log. */
   readonly node: number | undefined;
   readonly leads: boolean;
+  readonly isLearner: boolean;
   /** The number of entries that the leader knew to be decided but this node had not applied. */
   readonly lag: bigint | undefined;
 }
@@ -81,8 +91,21 @@ interface Cluster {
   readonly members: readonly LogMember[];
 }
 
-/** Diagnoses the cluster from one response per queried node. */
-export function readCluster(responses: readonly NodeResponse[]): ClusterReport {
+/** While the cluster is down, the summary replaces each node's own view of the leadership. */
+const LEADERLESS: readonly string[] = [
+  "no-leader",
+  "not-formed",
+  "taking-over",
+] satisfies FindingCode[];
+
+/**
+ * Diagnoses the cluster from one response per queried node.
+ * @param stalled the result of `findStalledNodes`
+ */
+export function readCluster(
+  responses: readonly NodeResponse[],
+  stalled: readonly number[] = [],
+): ClusterReport {
   const responded = responses.filter((response) => response.type === "responded");
   const unreachable = responses.filter((response) => response.type === "unreachable");
   const clusters = describeClusters(responded);
@@ -92,15 +115,49 @@ export function readCluster(responses: readonly NodeResponse[]): ClusterReport {
       response,
       node: nodeIdOf(response),
       leads: false,
+      isLearner: false,
       lag: undefined,
     }));
     return {
       health: "down",
       summary: `down: these nodes do not form one cluster: ${clusters.join("; ")}`,
+      mayFail: 0,
       findings: [],
+      notes: [],
       nodes,
     };
   }
+  const cluster = combine(responded, unreachable);
+  const outage = findOutage(cluster);
+  const store = selectStore(cluster);
+  const reported = responded.flatMap((response) => listReported(cluster, response, stalled));
+  const shown = reported
+    .filter(({ code }) => outage === undefined || !LEADERLESS.includes(code))
+    .filter(({ code, by }) => code !== "store-problem" || by === store?.seenBy);
+  const findings = mergeFindings(shown.filter(isDegrading)).filter(
+    ({ problem }) => problem !== outage,
+  );
+  const notes = mergeFindings(shown.filter((each) => !isDegrading(each)));
+  const nodes = responses.map((response) => describeNode(cluster, response));
+  if (outage !== undefined) {
+    return {
+      health: "down",
+      summary: `down: ${outage}`,
+      mayFail: 0,
+      findings,
+      notes,
+      nodes,
+      store,
+    };
+  }
+  const health = unreachable.length > 0 || findings.length > 0 ? "degraded" : "ok";
+  const { verdict, mayFail } = reachVerdict(cluster, reported);
+  const machines = cluster.logs.flatMap((log) => log.machines);
+  const summary = `${health}: ${qualifySummary(verdict, machines)}`;
+  return { health, summary, mayFail, findings, notes, nodes, store };
+}
+
+function combine(responded: readonly Responded[], unreachable: readonly Unreachable[]): Cluster {
   const logs = responded.flatMap(({ status }) => status.log ?? []);
   const reported = findNewestLeader(responded);
   const leaderResponse =
@@ -115,35 +172,83 @@ export function readCluster(responses: readonly NodeResponse[]): ClusterReport {
   const members =
     (leaderResponse ?? responded.find(({ status }) => status.log?.members.length))?.status.log
       ?.members ?? [];
-  const cluster: Cluster = { responded, unreachable, leader, leaderResponse, logs, members };
+  return { responded, unreachable, leader, leaderResponse, logs, members };
+}
 
-  const outage = findOutage(cluster);
-  const store = selectStore(cluster);
-  const findings = [
-    ...describeStoreErrors(responded).filter((problem) => problem !== outage),
-    ...collectFindings(cluster),
-    ...(store?.warnings ?? [])
-      .filter(({ severity }) => severity !== StoreWarning_Severity.SEVERITY_NOTE)
-      .map(({ problem, advice }) => `${problem}. ${advice}`),
-  ];
-  const servingHealth = unreachable.length > 0 || findings.length > 0 ? "degraded" : "ok";
-  const health = outage === undefined ? servingHealth : "down";
-  const nodes = responses.map((response): NodeReport => {
-    const node =
-      nodeIdOf(response) ?? members.find(({ endpoint }) => endpoint === response.endpoint)?.node;
-    return {
-      response,
+function describeNode(cluster: Cluster, response: NodeResponse): NodeReport {
+  const { members, leader, leaderResponse } = cluster;
+  const node =
+    nodeIdOf(response) ?? members.find(({ endpoint }) => endpoint === response.endpoint)?.node;
+  return {
+    response,
+    node,
+    leads:
+      leader !== undefined &&
+      leaderResponse?.status.storeError === undefined &&
+      isLeader(leader, response.endpoint, node),
+    isLearner: members.some((member) => member.node === node && !member.voter),
+    lag: node === undefined ? undefined : lagOf(cluster, node),
+  };
+}
+
+/** Returns what the other responses reveal about a node, followed by its own findings. */
+function listReported(
+  cluster: Cluster,
+  response: Responded,
+  stalled: readonly number[],
+): readonly ReportedFinding[] {
+  const { status } = response;
+  const { leader } = cluster;
+  const by = nameOf(response);
+  const node = status.log?.node;
+  const epoch = epochOf(status);
+  const added: Finding[] = [];
+  if (claimsToLead(status) && leader !== undefined && epoch !== undefined && epoch < leader.epoch) {
+    added.push(
+      warning(
+        "deposed",
+        `${node === undefined ? "it" : by} has been replaced as leader, but has not noticed yet`,
+        "It grants nothing more. If this persists, check its connections.",
+        { node, isOutOfSync: true },
+      ),
+    );
+  }
+  if (node !== undefined) {
+    added.push(...checkLag(node, lagOf(cluster, node) ?? 0));
+    if (stalled.includes(node)) added.push(reportNotStoring(node));
+  }
+  return [...added, ...readFindings(status)].map((finding) => ({ ...finding, by, status }));
+}
+
+/** Summarises a cluster that is serving. */
+function reachVerdict(
+  cluster: Cluster,
+  reported: readonly ReportedFinding[],
+): { readonly verdict: string; readonly mayFail: number | undefined } {
+  const { leaderResponse, logs } = cluster;
+  if (cluster.members.length === 0) return { verdict: describeLeader(cluster), mayFail: undefined };
+  const outOfSync = reported
+    .filter(({ isOutOfSync }) => isOutOfSync)
+    .map(({ node, status }) => node ?? status.log?.node);
+  const members = cluster.members.map(
+    ({ node, voter }): MemberState => ({
       node,
-      leads:
-        leader !== undefined &&
-        leaderResponse?.status.storeError === undefined &&
-        isLeader(leader, response.endpoint, node),
-      lag: node === undefined ? undefined : lagOf(cluster, node),
-    };
-  });
-  const machines = logs.flatMap((log) => log.machines);
-  const summary = `${health}: ${outage ?? qualifySummary(describeService(cluster), machines)}`;
-  return { health, summary, findings, nodes, store };
+      isVoter: voter,
+      isInSync: !outOfSync.includes(node) && !mayBeUnreachable(cluster, node),
+    }),
+  );
+  const count = countMayFail(members, logs);
+  // Only the leader knows whether the others store what it sends.
+  const mayFail = leaderResponse === undefined && count !== 0 ? undefined : count;
+  const service =
+    leaderResponse === undefined
+      ? describeLeader(cluster)
+      : describeSync(nameOf(leaderResponse), members);
+  const verdict =
+    mayFail === undefined
+      ? `${service}; query all voters before you stop one`
+      : `${service}, ${describeMayFail(mayFail)}`;
+  return { verdict, mayFail };
 }
 
 /** Returns the store status that the leader reports, or else the most recent one. */
@@ -212,7 +317,7 @@ function findOutage(cluster: Cluster): string | undefined {
     leader !== undefined &&
     leaderResponse === undefined &&
     unreachable.some(({ endpoint }) => endpoint === endpointOf(cluster, leader));
-  if (isSilent) return `${describeService(cluster)}, but does not answer`;
+  if (isSilent) return `${describeLeader(cluster)}, but does not answer`;
   // Standbys keep naming a leader that holds its lease but cannot write.
   const storeError =
     leader === undefined
@@ -226,19 +331,12 @@ function findOutage(cluster: Cluster): string | undefined {
     },
     logs,
     voters: members.filter(({ voter }) => voter).map(({ node }) => node),
-    problems: [], // Problems are listed separately, as findings for each node.
   })?.problem;
-}
-
-/** Returns one sentence for each distinct error of the store. */
-function describeStoreErrors(responded: readonly Responded[]): readonly string[] {
-  const errors = new Set(responded.flatMap(({ status }) => status.storeError ?? []));
-  return [...errors].map((error) => describeStoreError(responded, error));
 }
 
 function describeStoreError(responded: readonly Responded[], error: string): string {
   const names = responded.filter(({ status }) => status.storeError === error).map(nameOf);
-  return storeWarning(list(names), error).problem;
+  return reportStoreError(list(names), error).problem;
 }
 
 /**
@@ -258,20 +356,14 @@ function describeClusters(responded: readonly Responded[]): readonly string[] {
   ];
 }
 
-/** Summarises a cluster that is serving. */
-function describeService(cluster: Cluster): string {
-  const { leader, leaderResponse, members, responded } = cluster;
+function describeLeader({ leader, leaderResponse, responded }: Cluster): string {
   if (leaderResponse === undefined) {
     const informed = responded.filter(({ status }) => status.storeError === undefined);
     return `${nameOfLeader(leader)} leads, according to ${list(informed.map(nameOf))}`;
   }
-  if (members.length === 0) {
-    const waiting = responded.filter(({ status }) => isWaiting(status)).length;
-    const others = waiting === 0 ? "" : `, ${waiting} ${waiting === 1 ? "waits" : "wait"}`;
-    return `${nameOf(leaderResponse)} serves${others}`;
-  }
-  const synced = members.filter(({ node }) => isInSync(cluster, node));
-  return inSync(nameOf(leaderResponse), synced.length, members.length);
+  const waiting = responded.filter(({ status }) => isWaiting(status)).length;
+  const others = waiting === 0 ? "" : `, ${waiting} ${waiting === 1 ? "waits" : "wait"}`;
+  return `${nameOf(leaderResponse)} serves${others}`;
 }
 
 /** Whether the server is a standby, which takes over if the leader on the same store fails. */
@@ -279,24 +371,9 @@ export function isWaiting({ store, serving, leaderEndpoint }: StatusResponse): b
   return store !== undefined && !serving && leaderEndpoint !== undefined;
 }
 
-function isInSync(cluster: Cluster, node: number): boolean {
-  const isDisconnected = cluster.leaderResponse?.status.log?.peers.some(
-    (peer) => peer.node === node && !peer.connected,
-  );
-  const lag = lagOf(cluster, node);
-  const isCatchingUp = cluster.logs.some(
-    (log) =>
-      log.problems.includes(describeBehind(node)) ||
-      (log.node === node && log.problems.includes(CATCHING_UP)),
-  );
-  return !isDisconnected && !isCatchingUp && lag !== undefined && lag <= IN_SYNC_ENTRIES;
-}
-
 /** Returns the lag of `node` from its own response, or from the leader's if it was not queried. */
-function lagOf(
-  { responded, unreachable, leaderResponse, members }: Cluster,
-  node: number,
-): bigint | undefined {
+function lagOf(cluster: Cluster, node: number): bigint | undefined {
+  const { responded, leaderResponse } = cluster;
   const own = responded.find(({ status }) => status.log?.node === node)?.status.log;
   if (own !== undefined) {
     if (own.role === LogStatus_Role.ROLE_STOPPED) return undefined;
@@ -305,87 +382,15 @@ function lagOf(
       highest(responded.map(({ status }) => status.log?.decidedThrough ?? 0n));
     return decided > own.appliedThrough ? decided - own.appliedThrough : 0n;
   }
-  const endpoint = members.find((member) => member.node === node)?.endpoint;
-  // If the member's endpoint is unknown, any endpoint that did not respond could be this node.
-  const mayBeUnreachable = unreachable.some(
-    (each) => endpoint === undefined || each.endpoint === endpoint,
-  );
   const peer = leaderResponse?.status.log?.peers.find((each) => each.node === node);
-  return mayBeUnreachable || !peer?.connected ? undefined : peer.lag;
+  return mayBeUnreachable(cluster, node) || !peer?.connected ? undefined : peer.lag;
 }
 
-function collectFindings(cluster: Cluster): readonly string[] {
-  const { logs, leaderResponse, responded } = cluster;
-  // All nodes have the same claims, so one finding is enough.
-  const { claims, maxClaims } = (leaderResponse ?? responded[0])?.status ?? {};
-  const full =
-    claims === undefined || maxClaims === undefined
-      ? []
-      : checkClaims(claims, maxClaims, findDeployment(logs[0]));
-  const nodes = new Set(
-    [...cluster.members, ...logs, ...logs.flatMap(({ peers }) => peers)].map(({ node }) => node),
-  );
-  return [
-    ...responded.flatMap((response) => selfReportedProblems(cluster, response)),
-    ...[...nodes].sort((a, b) => a - b).flatMap((node) => problemsSeenByPeers(cluster, node)),
-    ...describeCertificates(responded),
-    ...full.map(({ problem, advice }) => `${problem}. ${advice}`),
-  ];
-}
-
-/** Nodes often share a certificate, so each problem is reported once. */
-function describeCertificates(responded: readonly Responded[]): readonly string[] {
-  const names = new Map<string, readonly string[]>();
-  for (const response of responded) {
-    for (const { problem } of response.status.certificates) {
-      if (problem !== undefined) {
-        names.set(problem, [...(names.get(problem) ?? []), nameOf(response)]);
-      }
-    }
-  }
-  return [...names].map(([problem, nodes]) => `${list(nodes)}: ${problem}`);
-}
-
-/** Returns the problems that a node reports about itself. */
-function selfReportedProblems({ leader }: Cluster, response: Responded): readonly string[] {
-  const name = nameOf(response);
-  const { log } = response.status;
-  const epoch = epochOf(response.status);
-  const isDeposed =
-    claimsToLead(response.status) &&
-    leader !== undefined &&
-    epoch !== undefined &&
-    epoch < leader.epoch;
-  const deposed = isDeposed ? [`${name} has been replaced as leader, but has not noticed yet`] : [];
-  if (log === undefined) return deposed;
-  return [
-    ...deposed,
-    ...(log.role === LogStatus_Role.ROLE_STOPPED ? [stoppedWarning(log.node).problem] : []),
-    ...log.problems.map((problem) => `${name}: ${problem}`),
-    ...checkDiskRoom(log.node, DISK_ROOMS[log.diskRoom] ?? "enough").map(({ problem }) => problem),
-  ];
-}
-
-const DISK_ROOMS: Readonly<Record<number, "low" | "none">> = {
-  [LogStatus_DiskRoom.DISK_ROOM_LOW]: "low",
-  [LogStatus_DiskRoom.DISK_ROOM_NONE]: "none",
-};
-
-/** Returns the problems with `node` that its peers report. */
-function problemsSeenByPeers(cluster: Cluster, node: number): readonly string[] {
-  const links = cluster.logs.flatMap((log) =>
-    log.peers
-      .filter((peer) => peer.node === node)
-      .map((peer) => ({ ...peer, from: `node ${log.node}` })),
-  );
-  const cut = links.filter(({ connected }) => !connected);
-  return checkPeer({
-    node,
-    unreachableFrom: cut.map(({ from }) => from),
-    problem: cut.find(({ problem }) => problem !== undefined)?.problem,
-    lag: lagOf(cluster, node),
-    lacking: [...new Set(links.flatMap((link) => link.lacking))],
-  }).map(({ problem }) => problem);
+/** If a member's endpoint is unknown, any endpoint that did not respond could be this node. */
+function mayBeUnreachable({ logs, members, unreachable }: Cluster, node: number): boolean {
+  if (logs.some((log) => log.node === node)) return false;
+  const endpoint = members.find((member) => member.node === node)?.endpoint;
+  return unreachable.some((each) => endpoint === undefined || each.endpoint === endpoint);
 }
 
 function endpointOf({ members }: Cluster, { node, endpoint }: Leader): string | undefined {

@@ -11,19 +11,45 @@ import {
   type StoreStatus,
   StoreWarning_Severity,
 } from "../../gen/tsoracle/node/v1/node.ts";
+import type { Finding, FindingCode } from "../../server/findings/finding.ts";
 import { formatColumns } from "../io/columns.ts";
 import { type ClusterReport, isWaiting, type NodeReport, type SeenStore } from "./health.ts";
 import { formatArchives, formatMachines, formatMemory, selectMachines } from "./machines.ts";
+import { readFindings } from "./node-findings.ts";
+
+/** The report shows these notes in other places. */
+const SHOWN_ELSEWHERE: readonly string[] = [
+  "last-fault",
+  "limits-waiting",
+  "store-problem",
+] satisfies FindingCode[];
 
 /** Returns the full report for JSON output, with the field names of the protocol. */
-export function reportDocument({ health, summary, findings, nodes }: ClusterReport): object {
-  return { health, summary, findings, nodes: nodes.map(nodeDocument) };
+export function reportDocument({
+  health,
+  summary,
+  mayFail,
+  findings,
+  nodes,
+}: ClusterReport): object {
+  return {
+    health,
+    summary,
+    mayFail,
+    findings: findings.map(formatFinding),
+    nodes: nodes.map(nodeDocument),
+  };
+}
+
+function formatFinding({ problem, advice }: Finding<string>): string {
+  return advice === "" ? problem : `${problem}. ${advice}`;
 }
 
 function nodeDocument({ response, node, leads, lag }: NodeReport): object {
   const { endpoint } = response;
   if (response.type === "unreachable") return { endpoint, node, problem: response.problem };
   const { role, log, store, certificates, ...status } = response.status;
+  const findings = readFindings(response.status);
   return {
     endpoint,
     node,
@@ -31,6 +57,7 @@ function nodeDocument({ response, node, leads, lag }: NodeReport): object {
     leads,
     lag,
     ...status,
+    findings: findings.length === 0 ? undefined : findings,
     certificates: certificates.length === 0 ? undefined : certificates,
     log: log && logDocument(log),
     store: store && storeDocument(store),
@@ -65,11 +92,16 @@ function enumName(names: Readonly<Record<string, number>>, value: number): strin
 }
 
 /**
- * Returns the summary, the findings, the tables of nodes and machines, and remarks: each node's last
- * fault and any limits that are not in force yet. Remarks are not findings, because during a
- * rolling upgrade the operator waits after each node until there are no findings.
+ * Returns the summary, the findings, the tables of nodes and machines, and remarks. Remarks leave
+ * the health `ok`, because during a rolling upgrade the operator waits for that after each node.
  */
-export function reportLines({ summary, findings, nodes, store }: ClusterReport): readonly string[] {
+export function reportLines({
+  summary,
+  findings,
+  notes,
+  nodes,
+  store,
+}: ClusterReport): readonly string[] {
   const namesByVersion = new Map<string, readonly string[]>();
   const remarks = nodes.flatMap(({ response, node }) => {
     if (response.type === "unreachable") return [];
@@ -81,6 +113,7 @@ export function reportLines({ summary, findings, nodes, store }: ClusterReport):
       ...(waitingLimits === undefined ? [] : [`limits of ${name}: ${waitingLimits}`]),
     ];
   });
+  remarks.push(...notes.filter(({ code }) => !SHOWN_ELSEWHERE.includes(code)).map(formatFinding));
   const versions = [...namesByVersion].map(([each, names]) => `${each} on ${names.join(", ")}`);
   if (versions.length > 1) remarks.push(`mixed versions: ${versions.join("; ")}`);
   const logs = nodes.flatMap(({ response }) =>
@@ -88,7 +121,10 @@ export function reportLines({ summary, findings, nodes, store }: ClusterReport):
   );
   return [
     summary,
-    ...findings.map((each) => `  ${each}`),
+    ...findings.flatMap(({ problem, advice }) => [
+      `  ${problem}`,
+      ...(advice === "" ? [] : [`    ${advice}`]),
+    ]),
     "",
     ...formatTable(nodes),
     ...formatMemory(logs),
@@ -106,8 +142,12 @@ const COLUMNS: readonly (readonly [
 ])[] = [
   [
     "ROLE",
-    (_, { role, log }) =>
-      log === undefined ? enumName(StatusResponse_Role, role) : enumName(LogStatus_Role, log.role),
+    ({ isLearner }, { role, log }) => {
+      if (log === undefined) return enumName(StatusResponse_Role, role);
+      return isLearner && log.role === LogStatus_Role.ROLE_FOLLOWER
+        ? "learner"
+        : enumName(LogStatus_Role, log.role);
+    },
   ],
   [
     "SERVES",

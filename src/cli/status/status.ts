@@ -11,11 +11,14 @@ import {
 import { fetchStatus } from "../remote/leader-calls.ts";
 import { type ClusterReport, readCluster } from "./health.ts";
 import { reportDocument, reportLines } from "./report.ts";
+import { findStalledNodes } from "./stalled-nodes.ts";
 
 const HELP = `
 Exit codes:
   0  all queried nodes responded, and their clients are being served
   1  otherwise; the reason is on stderr
+
+Before you stop a node, query all of them: the first line says how many may fail.
 
 A health probe can query a single node: a follower that can reach the leader
 counts as healthy. With --watch, the exit code after SIGINT is 0.`;
@@ -85,7 +88,7 @@ async function* watch(
 async function readStatus(flags: ConnectionFlags, timeoutMs: number): Promise<ClusterReport> {
   const credentials = await readCredentials(flags);
   const endpoints = [...new Set(flags.endpoints)];
-  return readCluster(
-    await Promise.all(endpoints.map((endpoint) => fetchStatus(endpoint, credentials, timeoutMs))),
-  );
+  const fetch = (endpoint: string) => fetchStatus(endpoint, credentials, timeoutMs);
+  const responses = await Promise.all(endpoints.map(fetch));
+  return readCluster(responses, await findStalledNodes(responses, { fetch, wait: delay }));
 }

@@ -8,8 +8,8 @@ export const ARCHIVE_SERIES: readonly Series[] = [
     type: "gauge",
     help: "1 if any archive that this node writes is failing, lagging or has stopped, otherwise 0.",
     read: ({ server: { log } }) => {
-      const problems = log?.application?.archiveProblems;
-      return problems && Number(problems.length > 0);
+      const problems = log?.application?.problems;
+      return problems && Number(problems.some(({ code }) => code === "archive-failing"));
     },
   },
   gauge(

@@ -1,6 +1,8 @@
 /** Metrics that every server reports, regardless of its driver. */
-import { epochNumber, knownLeader } from "../leader.ts";
+import { epochNumber, knownLeader } from "../../server/findings/leader.ts";
 import type { Series } from "./series-types.ts";
+
+const SEVERITY_VALUES = { note: 0, warning: 1, urgent: 2 };
 
 export const SERVER_SERIES: readonly Series[] = [
   {
@@ -15,6 +17,22 @@ export const SERVER_SERIES: readonly Series[] = [
     type: "gauge",
     help: "1 if this node is serving requests as the leader, otherwise 0.",
     read: ({ server }) => (server.serving ? 1 : 0),
+  },
+  {
+    name: "tsoracle_finding",
+    type: "gauge",
+    help: "This node's current findings by code: 0 for a note, 1 for a warning, 2 if it is urgent.",
+    labels: ["finding_code"],
+    read: ({ server: { findings = [] } }) => {
+      // The most urgent finding of a code comes first, and must be the one that remains.
+      const severities = new Map(
+        findings.toReversed().map(({ code, severity }) => [code, severity]),
+      );
+      return [...severities].map(([code, severity]) => ({
+        labels: { finding_code: code },
+        value: SEVERITY_VALUES[severity],
+      }));
+    },
   },
   {
     name: "tsoracle_leader_node",

@@ -86,7 +86,9 @@ export class View {
     if (serving && nodes.length === 0) return `${since}${epoch}`;
     const reach = leader.endpoint === undefined ? "" : ` Clients reach it at ${leader.endpoint}.`;
     const there = serving ? "" : " Its own status page has the rates and the lag of each node.";
-    return `${since}${epoch}${reach}${there}`.trim();
+    const check =
+      nodes.length < 3 ? "" : " Before you stop a node, run tsoracle status with all endpoints.";
+    return `${since}${epoch}${reach}${there}${check}`.trim();
   }
 
   /** Shows the warnings, except the one that is already the summary. */

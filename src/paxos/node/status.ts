@@ -68,6 +68,8 @@ export interface NodeStatus {
   readonly dropped: Readonly<Record<string, number>>;
   /** The error that stopped the node, if any. */
   readonly lastFault: string | undefined;
+  /** The time within which an election must finish, in ms. @internal */
+  readonly campaignMs?: number | undefined;
   /** The entry formats that this node can read. */
   readonly formats?: readonly number[] | undefined;
   /** The channels of this node's state machine. Empty unless it is an envelope. */
@@ -108,6 +110,8 @@ export interface PeerStatus {
    * reply.
    */
   readonly lag: number | undefined;
+  /** On the leader, the last slot that the peer has acknowledged as durable. @internal */
+  readonly durableThrough?: number | undefined;
   /** The number of bytes queued for the peer. */
   readonly queuedBytes: number;
   /**
@@ -183,6 +187,7 @@ export function buildStatus({
   const view = runtime?.turn.replica.inspect();
   const newest = runtime?.turn.replica.state.snapshots.newest;
   const replies = runtime?.turn.replica.state.election.replies;
+  const { role, options } = runtime?.turn.replica.state ?? {};
   const decidedThrough = view?.image.decidedThrough;
   const members =
     view === undefined ? [] : membersOf(view.image.configuration, storage.newAddresses);
@@ -206,6 +211,7 @@ export function buildStatus({
       address,
       connected: open.includes("control"),
       lag,
+      durableThrough: role?.type === "leader" ? role.peers.get(id)?.match : undefined,
       queuedBytes,
       dropped,
       lacking,
@@ -242,6 +248,7 @@ export function buildStatus({
     problems: [...problems, ...(snapshots?.problems ?? [])],
     dropped: Object.fromEntries(runtime?.dropped ?? []),
     lastFault: fault === undefined ? undefined : messageOf(fault),
+    campaignMs: options && options.campaignTicks * options.tickMs,
     formats: FORMATS,
     channels: channels.own,
     readings: runtime &&

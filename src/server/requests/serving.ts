@@ -20,6 +20,7 @@ import type { StoreStatus } from "../../oracle/store-status.ts";
 import { realTimers, type ServerTimers } from "../../timers.ts";
 import { AccessControl } from "../access/control.ts";
 import { SessionOwners } from "../access/session-owners.ts";
+import { FindingWatch } from "../findings/watch.ts";
 import { type ActiveLeadership, Gate, type ServingState } from "../leader/gate.ts";
 import { LimitRaiser } from "../leader/limit-raiser.ts";
 import {
@@ -96,6 +97,7 @@ export class Serving {
   /** Handles requests with a claim or a session. */
   readonly claims: Claims;
   readonly access: AccessControl;
+  readonly watch: FindingWatch;
   /** Used only if there are access rules. */
   readonly sessionOwners: SessionOwners = new SessionOwners(this);
 
@@ -105,6 +107,7 @@ export class Serving {
     this.#driver = driver;
     this.timers = timers;
     this.access = new AccessControl(options, timers);
+    this.watch = new FindingWatch(options.logger);
     this.#gate = new Gate({ ...options, driver }, timers, this.measures);
     this.#pending = new PendingRequests(options.pendingMax);
     this.#timestamps = new TimestampBatcher({

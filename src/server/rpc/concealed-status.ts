@@ -2,12 +2,14 @@
  * Every user may read the status. The exception of a migration or a consumer may quote any row, so
  * only a user who may read all tables sees it.
  */
-import type { LogStatus } from "../../gen/tsoracle/node/v1/node.ts";
+import type { StatusResponse } from "../../gen/tsoracle/node/v1/node.ts";
 
 const CONCEALED = "(the reason is shown only to a user with the right admin)";
 const FAILED_MIGRATION = /(?<=because the migration to version \d+ failed: ).*/s;
 
-export function concealExceptions(log: LogStatus): LogStatus {
+export function concealExceptions(status: StatusResponse): StatusResponse {
+  const { log, findings } = status;
+  if (log === undefined) return status;
   // A short message can be the beginning of a longer one.
   const errors = log.machines
     .flatMap(({ consumers }) => consumers.flatMap(({ error }) => error || []))
@@ -16,13 +18,21 @@ export function concealExceptions(log: LogStatus): LogStatus {
     errors
       .reduce((text, error) => text.replaceAll(`: ${error}`, `: ${CONCEALED}`), problem)
       .replace(FAILED_MIGRATION, CONCEALED);
+  const items = (findings?.items ?? []).map((each) => ({
+    ...each,
+    problem: concealProblem(each.problem),
+  }));
   return {
-    ...log,
-    problems: log.problems.map(concealProblem),
-    machines: log.machines.map((machine) => ({
-      ...machine,
-      problems: machine.problems.map(concealProblem),
-      consumers: machine.consumers.map((each) => ({ ...each, error: each.error && CONCEALED })),
-    })),
+    ...status,
+    findings: { items },
+    log: {
+      ...log,
+      problems: log.problems.map(concealProblem),
+      machines: log.machines.map((machine) => ({
+        ...machine,
+        problems: machine.problems.map(concealProblem),
+        consumers: machine.consumers.map((each) => ({ ...each, error: each.error && CONCEALED })),
+      })),
+    },
   };
 }

@@ -1,7 +1,7 @@
 /** Describes an application's machines, for the command and the status page. This module is pure. */
 import { formatElapsed } from "../../format.ts";
+import { list } from "../findings/finding.ts";
 import type { LogConsumerStatus, LogMachineStatus } from "../shared/log-status.ts";
-import { list } from "./diagnosis.ts";
 
 /** The share of `maxStateBytes` from which the size of the state is urgent. */
 export const STATE_FULL_SHARE = 0.95;
@@ -50,18 +50,6 @@ export function qualifySummary(summary: string, machines: readonly MachineState[
   const names = machines.flatMap(({ name, differsFrom }) => (differsFrom.length > 0 ? name : []));
   if (names.length === 0) return summary;
   return `${summary}, but the replicas of ${list([...new Set(names)])} differ`;
-}
-
-export function adviseOnMachine(machine: MachineState): string {
-  if (machine.differsFrom.length > 0) {
-    return "The nodes may return different results. Copy their data directories. If the log still has inputs, find the command with checkMachine.";
-  }
-  if (machine.problems.every((problem) => problem.startsWith("consumer "))) {
-    return "Commands and reads are not affected. Act before the feed drops the changes that the consumer has not handled.";
-  }
-  return hasFailedMigration(machine)
-    ? "No data has changed, and the active version is still served. Fix migrate, and deploy the fix to every node."
-    : "Take a backup, and then follow the advice in the message.";
 }
 
 function describeUpgrade(machine: MachineState): string | undefined {

@@ -17,10 +17,8 @@ import {
   RevertResponse,
   StatusRequest,
   StatusResponse,
-  StatusResponse_Role,
 } from "../../gen/tsoracle/node/v1/node.ts";
 import { Status } from "../../grpc/core/status.ts";
-import { listExpiries } from "../../net/expiry.ts";
 import {
   ADMIN,
   ANY_USER,
@@ -34,12 +32,11 @@ import { type Captured, StateCopies } from "../listing/state-copies.ts";
 import { Throttle } from "../listing/throttle.ts";
 import type { ReadySequence, Serving } from "../requests/serving.ts";
 import { type Answer, failed, ok, refusedBy } from "../shared/answer.ts";
-import { logMessage, storeMessage } from "../shared/log-status.ts";
 import { claimMethods, claimRequests } from "./claim-service.ts";
 import { concealExceptions } from "./concealed-status.ts";
-import { checkCertificate } from "./diagnosis.ts";
 import { leaseMethods, leaseRequests } from "./lease-service.ts";
 import { strictly } from "./request.ts";
+import { buildStatus, type NodeInfo } from "./status.ts";
 import { unary } from "./unary.ts";
 
 const SERVICE = "/tsoracle.node.v1.NodeService";
@@ -63,11 +60,6 @@ export const nodeRequests = {
 
 const NOT_OFFERED = { result: undefined, failure: undefined };
 
-export interface NodeInfo {
-  readonly version: string;
-  readonly startedAtMs: number;
-}
-
 export function nodeMethods(serving: Serving, info: NodeInfo): readonly RuledUnaryMethod[] {
   const { timers } = serving;
   // Pages need no interval, because they are built in time slices between other requests.
@@ -83,8 +75,7 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly RuledUna
       response: StatusResponse,
       answer: async (_, { user }) => {
         const status = buildStatus(serving, info);
-        if (user.rights.admin || status.log === undefined) return ok(status);
-        return ok({ ...status, log: concealExceptions(status.log) });
+        return ok(user.rights.admin ? status : concealExceptions(status));
       },
     }),
     unary(serving, {
@@ -199,45 +190,3 @@ async function captureState(serving: Serving): Promise<Answer<Captured>> {
 const alreadyEncoded = {
   encode: (message: Uint8Array, writer: BinaryWriter): BinaryWriter => writer.raw(message),
 };
-
-function buildStatus(serving: Serving, { version, startedAtMs }: NodeInfo): StatusResponse {
-  const { state, view, log, store } = serving;
-  const { claims } = view;
-  const leads = state.type === "serving";
-  // A leader that is still taking over has no hint, but the log knows its epoch.
-  const epoch = leads ? state.epoch : (state.hint.epoch ?? log?.epoch);
-  return {
-    version,
-    role: leads || state.role === "leader" ? StatusResponse_Role.ROLE_LEADER : ROLES[state.role],
-    serving: leads,
-    epoch: epoch === undefined ? undefined : epochParts(epoch),
-    leaderEndpoint: leads ? undefined : state.hint.endpoint,
-    highWaterMs: BigInt(view.highWater),
-    clockMs: BigInt(view.clock),
-    frontierMs: BigInt(view.frontier),
-    safePointMs: BigInt(serving.unconfirmedSafePoint()),
-    sequences: view.sequenceCount,
-    leases: view.leaseCount,
-    uptimeSeconds: (Date.now() - startedAtMs) / 1000,
-    lastFault: log?.lastFault ?? serving.lastFault ?? "",
-    log: log && logMessage(log),
-    maxSequences: view.limits?.maxKeys,
-    waitingLimits: serving.waitingLimits,
-    store: store && storeMessage(store),
-    storeError: serving.storeError,
-    certificates: listExpiries().map((each) => ({
-      use: each.use,
-      subject: each.subject,
-      expiresAtMs: BigInt(each.expiresAtMs),
-      problem: checkCertificate(each, Date.now()).map(
-        ({ problem, advice }) => `${problem}. ${advice}`,
-      )[0],
-    })),
-    ...(claims?.settings && { claims: claims.count, maxClaims: claims.settings.maxClaims }),
-  };
-}
-
-const ROLES = {
-  follower: StatusResponse_Role.ROLE_FOLLOWER,
-  unknown: StatusResponse_Role.ROLE_UNKNOWN,
-} as const;

@@ -7,6 +7,8 @@ import { type CertificateExpiry, listExpiries } from "../../net/expiry.ts";
 import { ANSWERS_MAX } from "../../oracle/rules/claims/rules.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
 import type { AccessRefusals } from "../access/control.ts";
+import type { Finding } from "../findings/finding.ts";
+import { listFindings } from "../findings/list.ts";
 import type { Serving } from "../requests/serving.ts";
 import type { LogStatus } from "../shared/log-status.ts";
 import type { CallCount, Counters, ExtensionsIgnored, Measures } from "../shared/measures.ts";
@@ -74,6 +76,8 @@ export interface ServerReadings {
   readonly accessRefusals?: readonly AccessRefusals[] | undefined;
   /** The certificates that this process uses, the earliest expiry first. */
   readonly certificates?: readonly CertificateExpiry[] | undefined;
+  /** Everything that is wrong, the most urgent first. @internal */
+  readonly findings?: readonly Finding[] | undefined;
 }
 
 /** The usage and limits of the tables of claims, sessions and stored session answers. */
@@ -120,7 +124,7 @@ export function readingsOf({
 }: ReadingsParts): ServerReadings {
   const { state, view, log, measures } = serving;
   const leads = state.type === "serving";
-  return {
+  const readings: ServerReadings = {
     version,
     startedAtMs,
     serving: leads,
@@ -165,6 +169,7 @@ export function readingsOf({
     accessRefusals: serving.access.refusals,
     certificates: listExpiries(),
   };
+  return { ...readings, findings: listFindings(readings, Date.now(), serving.watch.observations) };
 }
 
 function countRequests(measures: Measures): RequestCounts {

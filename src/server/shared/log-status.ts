@@ -16,7 +16,6 @@ import {
   StoreWarning_Severity,
 } from "../../gen/tsoracle/node/v1/node.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
-import { CATCHING_UP, describeBehind } from "../rpc/sync-diagnosis.ts";
 
 /** The status of the replicated log behind a server, as `PaxosNode.status()` returns it. */
 export interface LogStatus {
@@ -45,6 +44,8 @@ export interface LogStatus {
   /** Number of messages that this node ignored, by reason. */
   readonly dropped?: Readonly<Record<string, number>> | undefined;
   readonly readings?: LogReadings | undefined;
+  /** The time within which an election must finish, in ms. @internal */
+  readonly campaignMs?: number | undefined;
   /** The entry formats that this node can read. */
   readonly formats?: readonly number[] | undefined;
   /** The channels of this node's state machine, including the oracle's. */
@@ -61,13 +62,39 @@ export interface ApplicationReadings {
   /** On the leader, the members that are seconds behind in applying the log. */
   readonly behind?: readonly number[] | undefined;
   readonly memory: Readonly<StateMemory>;
-  /** The entry of `LogStatus.problems` that concerns the memory. */
-  readonly memoryProblem: string | undefined;
+  /** The entries of `LogStatus.problems`, with the codes of their findings. */
+  readonly problems?: readonly CodedProblem[] | undefined;
   readonly commands: readonly CommandReadings[];
   /** Undefined without the option `archive`. */
   readonly archive?: ArchiveReadings | undefined;
-  /** The entries of `LogStatus.problems` that concern that archive or a call of `node.archive`. */
-  readonly archiveProblems?: readonly string[] | undefined;
+}
+
+export interface CodedProblem {
+  readonly code:
+    | "archive-failing"
+    | "consumer-stalled"
+    | "erasure-overdue"
+    | "log-problem"
+    | "machine-problem"
+    | "migration-failed"
+    | "replicas-differ"
+    | "state-large";
+  readonly problem: string;
+}
+
+/** Gives a code to those of the problems that are present. */
+export function withCode(
+  code: CodedProblem["code"],
+  ...problems: readonly (string | undefined)[]
+): readonly CodedProblem[] {
+  return problems.filter((problem) => problem !== undefined).map((problem) => ({ code, problem }));
+}
+
+/** Releases up to 0.4.0 recognise this problem and the next by their wording, which must stay. */
+export const CATCHING_UP = "the application on this node is still catching up";
+
+export function describeBehind(node: number): string {
+  return `node ${node} is several seconds behind in applying the log`;
 }
 
 export type ArchiveReadings = Readonly<ArchiveState>;
@@ -146,6 +173,8 @@ export interface LogPeerStatus {
   readonly connected: boolean;
   readonly problem: string | undefined;
   readonly lag: number | undefined;
+  /** On the leader, the last slot that the peer has acknowledged as durable. @internal */
+  readonly durableThrough?: number | undefined;
   readonly lacking: readonly string[];
   /** The entry formats that the peer can read, if known. */
   readonly formats?: readonly number[] | undefined;
@@ -164,7 +193,7 @@ export interface LogWorkStatus {
   readonly of: number | undefined;
 }
 
-const ROLES = {
+export const ROLES = {
   forming: LogStatus_Role.ROLE_FORMING,
   follower: LogStatus_Role.ROLE_FOLLOWER,
   candidate: LogStatus_Role.ROLE_CANDIDATE,
@@ -172,7 +201,7 @@ const ROLES = {
   stopped: LogStatus_Role.ROLE_STOPPED,
 } as const;
 
-const DISK_ROOMS = {
+export const DISK_ROOMS = {
   enough: LogStatus_DiskRoom.DISK_ROOM_ENOUGH,
   low: LogStatus_DiskRoom.DISK_ROOM_LOW,
   none: LogStatus_DiskRoom.DISK_ROOM_NONE,
@@ -259,7 +288,7 @@ function optional(value: number | undefined): bigint | undefined {
   return value === undefined ? undefined : BigInt(value);
 }
 
-const SEVERITIES = {
+export const SEVERITIES = {
   note: StoreWarning_Severity.SEVERITY_NOTE,
   warning: StoreWarning_Severity.SEVERITY_WARNING,
   urgent: StoreWarning_Severity.SEVERITY_URGENT,

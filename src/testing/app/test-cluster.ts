@@ -1,6 +1,7 @@
 /** A simulated cluster of the nodes that `startNode` runs. */
 import type { NodeArchiveOptions } from "../../app/archive/keeper.ts";
 import { AppNode } from "../../app/node/node.ts";
+import type { World } from "../../app/node/open.ts";
 import type { Machines, NodeOptions } from "../../app/node/options.ts";
 import { applicationMethods } from "../../app/remote/service.ts";
 import { invalidOption } from "../../base/errors.ts";
@@ -65,6 +66,8 @@ export interface TestClusterOptions<M extends Machines>
   readonly linkDelayMs?: number | undefined;
   /** Makes every disk count as nearly full. @internal */
   readonly isDiskLow?: boolean | undefined;
+  /** The free space below which a disk counts as nearly full, and as full. @internal */
+  readonly diskRoom?: World["diskRoom"];
   /** Gives the founders the option `join` too, as the Helm chart does. @internal */
   readonly foundersMayJoin?: boolean | undefined;
   /** Returns the formats that a node reports to its peers, at each start. @internal */
@@ -120,6 +123,7 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
       partBytes: true,
       linkDelayMs: true,
       isDiskLow: true,
+      diskRoom: true,
       foundersMayJoin: true,
       formats: true,
       archive: true,
@@ -253,7 +257,10 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
         storage: { disk, segmentBytes: SEGMENT_BYTES.log },
         archiveDisk: archive?.disk ?? disk,
         partBytes,
-        diskRoom: { lowBytes: isDiskLow ? 2 * LOW_DISK_BYTES : 0, noneBytes: 0 },
+        diskRoom: this.#options.diskRoom ?? {
+          lowBytes: isDiskLow ? 2 * LOW_DISK_BYTES : 0,
+          noneBytes: 0,
+        },
       },
     );
     node.done.catch(onFault);

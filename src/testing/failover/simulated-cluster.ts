@@ -309,9 +309,16 @@ export abstract class SimulatedCluster<Node> {
     this.#timers.after(ms, () => this.#restoreLinks(id));
   }
 
-  /** Silently drops all traffic between two nodes, until the cluster ends. @internal */
-  cutLink(id: number, other: number): void {
+  /** Holds all traffic between two nodes, until the returned function is called. @internal */
+  cutLink(id: number, other: number): () => void {
     this.#network.hold(peerAddress(id), peerAddress(other), true);
+    return () => this.#network.hold(peerAddress(id), peerAddress(other), false);
+  }
+
+  /** Sets the size of a node's disk, until the node ends. @internal */
+  resizeDisk(id: number, bytes: number): void {
+    const disk = this.#disks.get(id);
+    if (disk !== undefined) disk.capacityBytes = bytes;
   }
 
   /**

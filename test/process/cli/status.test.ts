@@ -117,7 +117,7 @@ describe("a cluster's status", () => {
     const { report, code, stderr } = await until(({ health }) => health === "ok");
     const leader = leaderIn(report);
     expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
-    expect(report.summary).toBe(`ok: node ${leader + 1} leads, 3 of 3 in sync`);
+    expect(report.summary).toBe(`ok: node ${leader + 1} leads, 3 of 3 in sync, 1 node may fail`);
     expect(report.nodes.map(({ endpoint, node }) => ({ endpoint, node }))).toEqual(
       endpoints.map((endpoint, at) => ({ endpoint, node: at + 1 })),
     );
@@ -149,7 +149,9 @@ describe("a cluster's status", () => {
     for (const [at, endpoint] of endpoints.entries()) {
       const alone = await until(({ health }) => health === "ok", [endpoint]);
       expect(alone.report.summary).toMatch(
-        new RegExp(`^ok: node \\d leads, (3 of 3 in sync|according to node ${at + 1})$`),
+        new RegExp(
+          `^ok: node \\d leads, (3 of 3 in sync|according to node ${at + 1}); query all voters`,
+        ),
       );
       expect(alone.code).toBe(0);
     }
@@ -170,7 +172,7 @@ describe("a cluster's status", () => {
     nodes[paused]?.signal("SIGSTOP");
     const { report, code } = await until(({ health }) => health === "degraded");
     nodes[paused]?.signal("SIGCONT");
-    expect(report.summary).toMatch(/^degraded: node \d leads, 2 of 3 in sync$/);
+    expect(report.summary).toMatch(/^degraded: node \d leads, 2 of 3 in sync, no node may fail$/);
     expect(report.nodes[paused]).toEqual({
       endpoint: endpoints[paused],
       node: paused + 1,

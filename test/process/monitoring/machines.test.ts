@@ -56,6 +56,7 @@ test("a random number in a log of inputs is reported within 10 s", async () => {
     machines: [{ name: "ledger", tables: ["rows: 2 (0 KiB)"], isFine: false }],
   });
   expect(page.warnings).toContainEqual({
+    code: "replicas-differ",
     severity: "warning",
     problem: expect.stringMatching(/ledger.*differs from node 2, 3/),
     advice: expect.stringContaining("checkMachine"),

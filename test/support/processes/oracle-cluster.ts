@@ -136,7 +136,7 @@ export class OracleCluster extends NodeGroup<NodeNumber> {
     const hasCaughtUp = async (): Promise<true | undefined> => {
       this.checkNodes();
       const { health, summary, findings } = await this.report();
-      last = [summary, ...findings].join("\n");
+      last = [summary, ...findings.map(({ problem }) => problem)].join("\n");
       return health === "ok" || undefined;
     };
     try {

@@ -11,9 +11,8 @@ import {
   type StatusResponse,
   StatusResponse_Role,
 } from "../../../src/gen/tsoracle/node/v1/node.ts";
-import { adviseOnClaimLimit } from "../../../src/oracle/claim-limit.ts";
 import { epochOf } from "../../../src/paxos/core/model/ballot.ts";
-import { CATCHING_UP, describeBehind } from "../../../src/server/rpc/sync-diagnosis.ts";
+import { CATCHING_UP, describeBehind } from "../../../src/server/shared/log-status.ts";
 
 const NODES = [1, 2, 3];
 const endpointOf = (node: number): string => `10.0.0.${node}:50551`;
@@ -123,26 +122,30 @@ const readings: readonly (readonly [
   [
     "all is well",
     [node(1, { leader: 2 }), node(2, { leader: 2 }), node(3, { leader: 2 })],
-    "ok: node 2 leads, 3 of 3 in sync",
+    "ok: node 2 leads, 3 of 3 in sync, 1 node may fail",
   ],
   [
     "the leader alone was asked, and tells of the others",
     [node(2, { leader: 2 })],
-    "ok: node 2 leads, 3 of 3 in sync",
+    "ok: node 2 leads, 3 of 3 in sync; query all voters before you stop one",
   ],
   [
     "an application is not ready, although it is no entry behind",
     [node(1, { leader: 2, log: { problems: [CATCHING_UP] } }), node(2, { leader: 2 })],
-    "degraded: node 2 leads, 2 of 3 in sync",
+    "degraded: node 2 leads, 2 of 3 in sync, no node may fail",
     [`node 1: ${CATCHING_UP}`],
   ],
   [
     "the leader knows that a member is seconds behind",
     [node(2, { leader: 2, log: { problems: [describeBehind(3)] } })],
-    "degraded: node 2 leads, 2 of 3 in sync",
-    [`node 2: ${describeBehind(3)}`],
+    "degraded: node 2 leads, 2 of 3 in sync, no node may fail",
+    [describeBehind(3)],
   ],
-  ["a follower alone was asked", [node(1, { leader: 2 })], "ok: node 2 leads, according to node 1"],
+  [
+    "a follower alone was asked",
+    [node(1, { leader: 2 })],
+    "ok: node 2 leads, according to node 1; query all voters before you stop one",
+  ],
   [
     "a node is dead",
     [
@@ -150,13 +153,13 @@ const readings: readonly (readonly [
       node(2, { leader: 2, cut: { 3: REFUSED } }),
       silent(3),
     ],
-    "degraded: node 2 leads, 2 of 3 in sync",
+    "degraded: node 2 leads, 2 of 3 in sync, no node may fail",
     ["node 1 and node 2 cannot reach node 3: connect ECONNREFUSED 10.0.0.3:50552"],
   ],
   [
     "a node stands still, and its peers have not noticed",
     [node(1, { leader: 2 }), node(2, { leader: 2 }), silent(3)],
-    "degraded: node 2 leads, 2 of 3 in sync",
+    "degraded: node 2 leads, 2 of 3 in sync, no node may fail",
   ],
   [
     "a follower is behind",
@@ -165,7 +168,7 @@ const readings: readonly (readonly [
       node(2, { leader: 2 }),
       node(3, { leader: 2, log: { decidedThrough: 8_000n, appliedThrough: 8_000n } }),
     ],
-    "degraded: node 2 leads, 2 of 3 in sync",
+    "degraded: node 2 leads, 2 of 3 in sync, no node may fail",
     ["node 3 is 12,000 entries behind"],
   ],
   [
@@ -175,7 +178,7 @@ const readings: readonly (readonly [
       node(2, { leader: 2 }),
       node(3, { leader: 2, log: { appliedThrough: 19_000n } }),
     ],
-    "ok: node 2 leads, 3 of 3 in sync",
+    "ok: node 2 leads, 3 of 3 in sync, 1 node may fail",
   ],
   [
     "a follower that was not asked is behind",
@@ -193,7 +196,7 @@ const readings: readonly (readonly [
         },
       }),
     ],
-    "degraded: node 2 leads, 2 of 3 in sync",
+    "degraded: node 2 leads, 2 of 3 in sync, no node may fail",
     ["node 3 is 5,000 entries behind"],
   ],
   [
@@ -203,7 +206,7 @@ const readings: readonly (readonly [
       node(2, { leader: 2 }),
       node(3, { leader: 2, log: { decidedThrough: 25_000n, appliedThrough: 25_000n } }),
     ],
-    "ok: node 2 leads, 3 of 3 in sync",
+    "ok: node 2 leads, 3 of 3 in sync, 1 node may fail",
   ],
   [
     "a follower can be asked, but the leader does not reach it",
@@ -212,7 +215,7 @@ const readings: readonly (readonly [
       node(2, { leader: 2, cut: { 3: "no answer within 2000 ms" } }),
       node(3, { leader: 2 }),
     ],
-    "degraded: node 2 leads, 2 of 3 in sync",
+    "degraded: node 2 leads, 2 of 3 in sync, no node may fail",
     ["node 2 cannot reach node 3: no answer within 2000 ms"],
   ],
   [
@@ -222,7 +225,7 @@ const readings: readonly (readonly [
       node(2, { leader: 2 }),
       node(3, { log: { role: LogStatus_Role.ROLE_STOPPED } }),
     ],
-    "degraded: node 2 leads, 2 of 3 in sync",
+    "degraded: node 2 leads, 2 of 3 in sync, no node may fail",
     ["node 3 has stopped"],
   ],
   [
@@ -258,19 +261,19 @@ const readings: readonly (readonly [
       node(2, { leader: 2, round: 2 }),
       node(3, { leader: 2, round: 2 }),
     ],
-    "degraded: node 2 leads, 3 of 3 in sync",
+    "degraded: node 2 leads, 2 of 3 in sync, no node may fail",
     ["node 1 has been replaced as leader, but has not noticed yet"],
   ],
   [
     "followers know a newer leader than the old one, and the new one was not asked",
     [node(1, { leader: 1, round: 1 }), node(3, { leader: 2, round: 2 })],
-    "degraded: node 2 leads, according to node 1 and node 3",
+    "degraded: node 2 leads, according to node 1 and node 3, no node may fail",
     ["node 1 has been replaced as leader, but has not noticed yet"],
   ],
   [
     "a leader is reached by two names",
     [node(2, { leader: 2 }), { ...node(2, { leader: 2 }), endpoint: "localhost:50551" }],
-    "ok: node 2 leads, 3 of 3 in sync",
+    "ok: node 2 leads, 3 of 3 in sync; query all voters before you stop one",
   ],
   [
     "nodes of two clusters",
@@ -304,7 +307,7 @@ const readings: readonly (readonly [
       node(2, { leader: 2, log: { diskRoom: LogStatus_DiskRoom.DISK_ROOM_LOW } }),
       node(3, { leader: 2 }),
     ],
-    "degraded: node 2 leads, 3 of 3 in sync",
+    "degraded: node 2 leads, 2 of 3 in sync, no node may fail",
     [
       "node 1: its disk is full, and it accepts no log entries",
       "node 2: its disk is nearly full, and it accepts only small proposals",
@@ -313,10 +316,8 @@ const readings: readonly (readonly [
   [
     "claims that fill up",
     [1, 2, 3].map((id) => node(id, { leader: 2, claims: 800_000, maxClaims: 1_000_000 })),
-    "degraded: node 2 leads, 3 of 3 in sync",
-    [
-      `800,000 of at most 1,000,000 claims exist, and new ones are refused at the limit. ${adviseOnClaimLimit(1_000_000)}`,
-    ],
+    "degraded: node 2 leads, 3 of 3 in sync, 1 node may fail",
+    ["800,000 of at most 1,000,000 claims exist, and new ones are refused at the limit"],
   ],
   [
     "claims with room",
@@ -339,7 +340,7 @@ const readings: readonly (readonly [
         },
       }),
     ],
-    "degraded: node 2 leads, 3 of 3 in sync",
+    "degraded: node 2 leads, 3 of 3 in sync; query all voters before you stop one",
     ["node 3 lacks channel audit, so proposals to it are refused"],
   ],
   ["a single server", [server("a:1", {})], "ok: a:1 serves"],
@@ -374,7 +375,10 @@ describe("the cluster's health, derived from the responses of all nodes", () => 
   for (const [what, answers, summary, findings = []] of readings) {
     test(what, () => {
       const report = readCluster(answers);
-      expect({ summary: report.summary, findings: report.findings }).toEqual({ summary, findings });
+      expect({
+        summary: report.summary,
+        findings: report.findings.map(({ problem }) => problem),
+      }).toEqual({ summary, findings });
     });
   }
 });
@@ -401,8 +405,9 @@ test("the table shows the leader, lagging nodes and why a node is silent, within
   ];
   const lines = reportLines(readCluster(answers));
   expect(lines).toEqual([
-    "degraded: node 2 leads, 1 of 3 in sync",
+    "degraded: node 2 leads, 1 of 3 in sync, no node may fail",
     "  node 1 is 123,456 entries behind",
+    expect.stringMatching(/^ {4}The node catches up/),
     "",
     "   NODE  ENDPOINT        ROLE      SERVES  EPOCH    DECIDED      APPLIED      LAG      HIGH WATER                UP",
     "   1     10.0.0.1:50551  follower  -       100.0.2  123,456,789  123,333,333  123,456  2026-12-17T18:15:23.107Z  2h",
@@ -411,7 +416,7 @@ test("the table shows the leader, lagging nodes and why a node is silent, within
     "",
     "last fault of node 1: the window could not be extended",
   ]);
-  expect(Math.max(...lines.map(({ length }) => length))).toBeLessThanOrEqual(120);
+  expect(Math.max(...lines.slice(3).map(({ length }) => length))).toBeLessThanOrEqual(120);
 });
 
 test("a pending limit is reported, and the cluster stays healthy", () => {

@@ -105,7 +105,10 @@ etcd, as 10.0.0.1:50551 sees it:
       members: [],
     }));
     const report = readCluster([server("a:1", { ...SERVES, store: { ...ETCD, warnings } })]);
-    expect(report).toMatchObject({ health: "degraded", findings: ["a SEVERITY_URGENT. Do it."] });
+    expect(report).toMatchObject({
+      health: "degraded",
+      findings: [{ problem: "a SEVERITY_URGENT", advice: "Do it." }],
+    });
     expect(reportLines(report).at(-1)).toBe("a SEVERITY_NOTE. Do it.");
     expect(reportDocument(report)).toMatchObject({
       nodes: [
@@ -140,7 +143,7 @@ describe("servers that cannot use their store", () => {
     ]);
     expect(report).toMatchObject({
       summary: "down: a:1 and b:1 cannot use the store: refused",
-      findings: ["c:1 cannot use the store: wrong password"],
+      findings: [{ problem: "c:1 cannot use the store: wrong password" }],
     });
   });
 
@@ -161,7 +164,7 @@ describe("servers that cannot use their store", () => {
   test("one that is cut off only degrades the service", () => {
     expect(readCluster([server("a:1", failing("refused")), server("b:1", SERVES)])).toMatchObject({
       summary: "degraded: b:1 serves",
-      findings: ["a:1 cannot use the store: refused"],
+      findings: [{ problem: "a:1 cannot use the store: refused" }],
     });
     expect(readCluster([server("a:1", failing("refused")), server("b:1")]).summary).toBe(
       "degraded: oracle-1:50551 leads, according to b:1",

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { epochFromParts } from "../../../src/base/epoch.ts";
 import type { NodeId } from "../../../src/base/ids.ts";
-import { epochNumber } from "../../../src/monitoring/leader.ts";
 import { epochOf } from "../../../src/paxos/core/model/ballot.ts";
+import { epochNumber } from "../../../src/server/findings/leader.ts";
 
 test("the number of an epoch is a cluster's round, and grows with each start of a restored server", () => {
   expect(epochNumber(epochOf({ round: 7, prio: 3, node: 2 as NodeId }))).toBe("7");

@@ -15,6 +15,7 @@ import {
   type LogMachineStatus,
   type LogStatus,
   logMessage,
+  withCode,
 } from "../../../src/server/shared/log-status.ts";
 import { logStatus, processReadings, serverReadings } from "../../support/readings.ts";
 
@@ -152,7 +153,7 @@ test.each([[undefined], [["oracle"]], [["custom-oracle"]]])(
 test("the page's figures of a command cover the last minute", () => {
   const meter = new CommandMeter("ledger", "issue");
   const memory = { stateBytes: 0, warningBytes: 1, maxStateBytes: 2 };
-  const application = { isReady: true, memory, memoryProblem: undefined, commands: [meter] };
+  const application = { isReady: true, memory, commands: [meter] };
   const server = serverReadings({ log: logStatus({ application }) });
   const history = new StatusHistory();
   for (let second = 0; second <= 120; second += 2) {
@@ -175,10 +176,9 @@ function withArchive(changes: Partial<ArchiveState>): LogStatus {
   const application = {
     isReady: true,
     memory: { stateBytes: 0, warningBytes: 1, maxStateBytes: 2 },
-    memoryProblem: undefined,
     commands: [],
     archive: { directory: "/a", isStandby: false, ranges: [], lagMs: 250, ...changes },
-    archiveProblems: changes.problem === undefined ? [] : [changes.problem],
+    problems: withCode("archive-failing", changes.problem),
   };
   return logStatus({ application });
 }

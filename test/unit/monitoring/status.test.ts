@@ -26,7 +26,7 @@ test("a leader shows the progress of each node", () => {
   const shown = status(serverReadings({ log: logStatus({ peers }) }));
   expect(shown).toMatchObject({
     health: "degraded",
-    summary: "node 1 leads, 1 of 3 in sync",
+    summary: "node 1 leads, 1 of 3 in sync, no node may fail",
     leader: { name: "node 1", endpoint: "10.0.0.1:50551", epoch: "7" },
   });
   expect(rowsOf(shown)).toEqual([
@@ -38,9 +38,9 @@ test("a leader shows the progress of each node", () => {
 
 test("a node that loads a snapshot shows its progress", () => {
   const work = [{ type: "sending", peer: 3, slot: 9, bytes: 30, of: 120 }] as const;
-  expect(rowsOf(status(serverReadings({ log: logStatus({ work }) })))).toContain(
-    "3 follower: loading a snapshot, 25 %",
-  );
+  const shown = status(serverReadings({ log: logStatus({ work }) }));
+  expect(rowsOf(shown)).toContain("3 follower: loading a snapshot");
+  expect(shown.warnings).toMatchObject([{ node: 3, problem: expect.stringContaining("25 %") }]);
 });
 
 test("an application that is not ready or seconds behind is not in sync", () => {
@@ -49,7 +49,6 @@ test("an application that is not ready or seconds behind is not in sync", () => 
     isReady: false,
     behind: [2],
     memory,
-    memoryProblem: undefined,
     commands: [],
   };
   const rows = rowsOf(status(serverReadings({ log: logStatus({ application }) })));

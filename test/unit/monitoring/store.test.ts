@@ -5,7 +5,7 @@ import { StatusHistory } from "../../../src/monitoring/history.ts";
 import { STORE_SERIES } from "../../../src/monitoring/metrics/store-series.ts";
 import { type Status, statusOf } from "../../../src/monitoring/status.ts";
 import type { StoreMember, StoreStatus } from "../../../src/oracle/store-status.ts";
-import { readinessOf } from "../../../src/server/rpc/readiness.ts";
+import { readinessOf } from "../../../src/server/findings/readiness.ts";
 import type { ServerReadings } from "../../../src/server/rpc/readings.ts";
 import { processReadings, START_MS, serverReadings } from "../../support/readings.ts";
 

@@ -9,7 +9,7 @@ import {
   type TlsUse,
 } from "../../../src/net/certificates.ts";
 import { createHandshakeLog } from "../../../src/net/tls-listener.ts";
-import { checkCertificate } from "../../../src/server/rpc/diagnosis.ts";
+import { checkCertificate } from "../../../src/server/findings/certificates.ts";
 import { bundle, issue, pair } from "../../support/wire/certificates.ts";
 
 const DAY_MS = 86_400_000;

@@ -76,6 +76,8 @@ export interface StatusResponse {
     | undefined;
   /** For each use, the certificate in this process that expires first. The earliest comes first. */
   certificates: CertificateExpiry[];
+  /** Absent in releases up to 0.4.0. */
+  findings?: Findings | undefined;
 }
 
 export const StatusResponse_Role = {
@@ -94,6 +96,28 @@ export namespace StatusResponse_Role {
   export type ROLE_FOLLOWER = typeof StatusResponse_Role.ROLE_FOLLOWER;
   export type ROLE_UNKNOWN = typeof StatusResponse_Role.ROLE_UNKNOWN;
   export type UNRECOGNIZED = typeof StatusResponse_Role.UNRECOGNIZED;
+}
+
+/** Everything that a node finds wrong with itself or its peers. */
+export interface Findings {
+  /** Most urgent first. */
+  items: Finding[];
+}
+
+export interface Finding {
+  /** A stable identifier for the kind of problem, such as "write-stalled". Later releases add codes. */
+  code: string;
+  /** A note leaves the node healthy. An urgent finding stops the service, or soon will. */
+  severity: StoreWarning_Severity;
+  /** The wording of the problem and of the advice can change between releases. */
+  problem: string;
+  advice: string;
+  /** The member that the problem names. If absent, the finding concerns the reporting node. */
+  node?:
+    | number
+    | undefined;
+  /** Whether the cluster cannot rely on that node for a majority. */
+  isOutOfSync: boolean;
 }
 
 export interface CertificateExpiry {
@@ -832,6 +856,7 @@ function createBaseStatusResponse(): StatusResponse {
     maxClaims: undefined,
     storeError: undefined,
     certificates: [],
+    findings: undefined,
   };
 }
 
@@ -911,6 +936,9 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     }
     for (const v of message.certificates) {
       CertificateExpiry.encode(v!, writer.uint32(170).fork()).join();
+    }
+    if (message.findings !== undefined) {
+      Findings.encode(message.findings, writer.uint32(178).fork()).join();
     }
     return writer;
   },
@@ -1094,6 +1122,161 @@ export const StatusResponse: MessageFns<StatusResponse> = {
             }
 
             message.certificates.push(CertificateExpiry.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 22: {
+            if (tag !== 178) {
+              break;
+            }
+
+            message.findings = Findings.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseFindings(): Findings {
+  return { items: [] };
+}
+
+export const Findings: MessageFns<Findings> = {
+  encode(message: Findings, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.items) {
+      Finding.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Findings {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFindings();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.items.push(Finding.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+};
+
+function createBaseFinding(): Finding {
+  return { code: "", severity: 0, problem: "", advice: "", node: undefined, isOutOfSync: false };
+}
+
+export const Finding: MessageFns<Finding> = {
+  encode(message: Finding, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.code !== "") {
+      writer.uint32(10).string(message.code);
+    }
+    if (message.severity !== 0) {
+      writer.uint32(16).int32(message.severity);
+    }
+    if (message.problem !== "") {
+      writer.uint32(26).string(message.problem);
+    }
+    if (message.advice !== "") {
+      writer.uint32(34).string(message.advice);
+    }
+    if (message.node !== undefined) {
+      writer.uint32(40).uint32(message.node);
+    }
+    if (message.isOutOfSync !== false) {
+      writer.uint32(48).bool(message.isOutOfSync);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Finding {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseFinding();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.code = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.severity = reader.int32() as any;
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.problem = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.advice = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.node = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.isOutOfSync = reader.bool();
             continue;
           }
         }

@@ -1,7 +1,12 @@
 /** The current leader, as one node sees it. */
-import { type Epoch, epochParts } from "../base/epoch.ts";
-import { reaches } from "../server/rpc/diagnosis.ts";
-import type { ServerReadings } from "../server/rpc/readings.ts";
+import { type Epoch, epochParts } from "../../base/epoch.ts";
+import type { ReadinessFacts } from "./facts.ts";
+
+/** The connections of one node. */
+export interface Links {
+  readonly node: number;
+  readonly peers: readonly { readonly node: number; readonly connected: boolean }[];
+}
 
 export interface KnownLeader {
   /** A name such as `node 2`, or the leader's address if nodes have no IDs. */
@@ -14,7 +19,7 @@ export interface KnownLeader {
 }
 
 /** Returns the leader, or `undefined` if none is known or this node cannot reach it. */
-export function knownLeader(readings: ServerReadings): KnownLeader | undefined {
+export function knownLeader(readings: ReadinessFacts): KnownLeader | undefined {
   const { serving, role, epoch, leaderEndpoint, log } = readings;
   if (log === undefined) {
     if (serving || role === "leader") {
@@ -34,6 +39,15 @@ export function knownLeader(readings: ServerReadings): KnownLeader | undefined {
   if (node === undefined || !reaches(log, node)) return undefined;
   const endpoint = log.members.find(({ id }) => id === node)?.endpoint ?? leaderEndpoint;
   return { name: `node ${node}`, node, isThisNode: node === log.node, endpoint, epoch };
+}
+
+/**
+ * Whether `from` is `node` or is connected to it. A reported leader counts only while it is
+ * reachable, because without a quorum no new leader is elected and followers keep reporting the old
+ * one.
+ */
+export function reaches(from: Links, node: number | undefined): boolean {
+  return from.node === node || from.peers.some((peer) => peer.node === node && peer.connected);
 }
 
 /**

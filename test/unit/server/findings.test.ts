@@ -1,9 +1,14 @@
+import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { DURATION_BOUNDS_S, Histogram } from "../../../src/base/measures.ts";
-import { findWarnings, type WarningInputs } from "../../../src/monitoring/warnings.ts";
-import type { Warning } from "../../../src/server/rpc/diagnosis.ts";
-import { readingsOf } from "../../../src/server/rpc/readings.ts";
+import { checkPhase, readiness } from "../../../src/monitoring/health.ts";
+import { checkMeasurements, type Measurements } from "../../../src/monitoring/measured-findings.ts";
+import { SERVER_SERIES } from "../../../src/monitoring/metrics/server-series.ts";
+import { type Finding, isDegrading } from "../../../src/server/findings/finding.ts";
+import { listFindings } from "../../../src/server/findings/list.ts";
+import { readingsOf, type ServerReadings } from "../../../src/server/rpc/readings.ts";
 import { DAY_MS, LEASE, settle, startServing, value } from "../../support/oracle/serving.ts";
+import { property } from "../../support/property.ts";
 import {
   followerReadings,
   logStatus,
@@ -13,11 +18,16 @@ import {
   serverReadings,
 } from "../../support/readings.ts";
 
-function warnings(signs: Partial<WarningInputs> = {}): readonly Warning[] {
-  return findWarnings({
-    server: serverReadings({ log: logStatus() }),
+type Signs = Partial<Measurements & { server: ServerReadings; nowMs: number }>;
+
+function warnings({
+  server = serverReadings({ log: logStatus() }),
+  nowMs = START_MS,
+  ...signs
+}: Signs = {}): readonly Finding[] {
+  const added = checkMeasurements({
+    claims: server.claims,
     process: processReadings(),
-    nowMs: START_MS,
     flushes: { count: 50, median: 1, p99: 900 },
     lateMs: 10,
     connectionsRefused: 0,
@@ -25,6 +35,7 @@ function warnings(signs: Partial<WarningInputs> = {}): readonly Warning[] {
     sessionsEvicted: 0,
     ...signs,
   });
+  return listFindings(server, nowMs, { added });
 }
 
 const CLAIMS = {
@@ -46,9 +57,7 @@ test("a healthy leader, follower or single server has no warnings", () => {
 
 describe("each warning gives its figures and a remedy", () => {
   const cut = { connected: false, problem: "connect ECONNREFUSED 10.0.0.1:50552" };
-  test.each<
-    readonly [severity: Warning["severity"], problem: string, signs: Partial<WarningInputs>]
-  >([
+  test.each<readonly [severity: Finding["severity"], problem: string, signs: Signs]>([
     [
       "urgent",
       "no leader: 1 of 3 voters can be reached, but 2 are needed",
@@ -61,7 +70,7 @@ describe("each warning gives its figures and a remedy", () => {
     ],
     [
       "urgent",
-      "the cluster has not formed yet: node 3 cannot be reached",
+      "the cluster has not formed yet",
       {
         server: followerReadings({
           leader: undefined,
@@ -148,12 +157,12 @@ describe("each warning gives its figures and a remedy", () => {
       { server: serverReadings({ sequences: 8_000 }) },
     ],
     [
-      "warning",
+      "note",
       "timestamps are 3 hours ahead of this machine's clock",
       { server: serverReadings({ highWaterMs: START_MS + 3 * 3_600_000 }) },
     ],
     [
-      "warning",
+      "note",
       "17 client connections were refused in the last hour because too many were open",
       { connectionsRefused: 17 },
     ],
@@ -182,14 +191,14 @@ describe("each warning gives its figures and a remedy", () => {
     ].map(
       ([sessions = 0, answers = 0, sessionsEvicted = 0]) =>
         [
-          "warning",
+          "note",
           `${sessions} of at most 10 sessions hold ${answers} of at most 1,000 answers, and ${sessionsEvicted} were evicted in the last hour`,
           { server: serverReadings({ claims: { ...CLAIMS, sessions, answers } }), sessionsEvicted },
         ] as const,
     ),
-    ["warning", "2,000 log lines were dropped in the last hour", { logLinesDropped: 2_000 }],
+    ["note", "2,000 log lines were dropped in the last hour", { logLinesDropped: 2_000 }],
     [
-      "warning",
+      "note",
       "the event loop stalled for 400 ms in the last minute, which delayed every call",
       { lateMs: 400 },
     ],
@@ -205,7 +214,9 @@ describe("each warning gives its figures and a remedy", () => {
     ],
   ])("%s: %s", (severity, problem, signs) => {
     const found = warnings(signs);
-    expect(found).toContainEqual({ severity, problem, advice: expect.stringMatching(/\w+.*\.$/) });
+    expect(found).toContainEqual(
+      expect.objectContaining({ severity, problem, advice: expect.stringMatching(/\w+.*\.$/) }),
+    );
     expect(warnings(), "and not otherwise").not.toContainEqual(
       expect.objectContaining({ problem }),
     );
@@ -228,6 +239,62 @@ test("a lease of a day is no sign of a wrong clock, until a new leader begins ab
 
 test("the most urgent warning comes first", () => {
   const log = logStatus({ diskRoom: "none", lastFault: "disk" });
-  const found = warnings({ server: serverReadings({ log }), lateMs: 400 });
+  const found = warnings({ server: serverReadings({ log, sequences: 9_000 }) });
   expect(found.map(({ severity }) => severity)).toEqual(["urgent", "warning", "note"]);
 });
+
+test("the metric has the highest severity of each code", () => {
+  const certificate = { use: "server", subject: "a", validFromMs: 0, expiresAtMs: START_MS + 1 };
+  const certificates = [certificate, { ...certificate, expiresAtMs: 1 }];
+  const server = serverReadings({ certificates, sequences: 9_000, lastFault: "x" });
+  const metric = SERVER_SERIES.find(({ name }) => name === "tsoracle_finding");
+  expect(metric?.read({ server, process: processReadings() })).toEqual([
+    { labels: { finding_code: "last-fault" }, value: 0 },
+    { labels: { finding_code: "certificate-expiry" }, value: 2 },
+    { labels: { finding_code: "sequences-limit" }, value: 1 },
+  ]);
+});
+
+/** Chooses the first value, which is healthy, in most cases. */
+const mostly = <const T>(usual: T, ...others: T[]) =>
+  fc.oneof({ arbitrary: fc.constant(usual), weight: 5 }, fc.constantFrom(...others));
+
+const { members } = logStatus();
+const memory = { stateBytes: 0, warningBytes: 1, maxStateBytes: 2 };
+const anyLog = fc.record({
+  node: mostly(2, 4),
+  leader: mostly(1, undefined),
+  peers: mostly([peerStatus(1)], []),
+  members: mostly(members, [], [...members, { id: 4, role: "learner", address: "10.0.0.2:50552" }]),
+  application: mostly(undefined, { isReady: false, memory, commands: [] }),
+});
+
+property(
+  "a node that is not ready has a finding",
+  fc.property(
+    fc.record({
+      serving: mostly(false, true),
+      role: mostly("follower", "leader", "unknown"),
+      epoch: mostly(serverReadings().epoch, undefined),
+      leaderEndpoint: fc.constantFrom("a:1", undefined),
+      oldestCommitMs: mostly(0, 11_000),
+      disk: mostly(disk, { ...disk, writingForMs: 11_000 }),
+      storeError: mostly(undefined, "refused"),
+      log: fc.option(anyLog.map(logStatus), { nil: undefined }),
+    }),
+    fc.record({
+      fault: mostly(undefined, "x"),
+      isStopping: mostly(false, true),
+      isStarting: mostly(false, true),
+    }),
+    (facts, phase) => {
+      const readings = serverReadings(facts);
+      const { isHealthy } = readiness({ readings, ...phase }, { mustLead: false });
+      return (
+        isHealthy ||
+        listFindings(readings, START_MS, { added: checkPhase(phase) }).some(isDegrading)
+      );
+    },
+  ),
+  { runs: 2_000 },
+);

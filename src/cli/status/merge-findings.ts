@@ -1,0 +1,60 @@
+/** Combines the findings of several nodes, so that each problem is reported once. */
+import type { StatusResponse } from "../../gen/tsoracle/node/v1/node.ts";
+import { type Finding, type FindingCode, list } from "../../server/findings/finding.ts";
+import { formatUnreachable } from "../../server/findings/members.ts";
+import { reportStoreError } from "../../server/findings/readiness.ts";
+
+export interface ReportedFinding extends Finding<string> {
+  /** The name of the node that reported it, and its response. */
+  readonly by: string;
+  readonly status: StatusResponse;
+}
+
+/** These concern the replicated state or the store, which all nodes share. */
+const SHARED: readonly string[] = [
+  "claims-limit",
+  "sequences-limit",
+  "store-problem",
+  "too-few-voters",
+] satisfies FindingCode[];
+
+/** Each `problem` of the result names the nodes that it concerns. The first report's figures are used. */
+export function mergeFindings(reported: readonly ReportedFinding[]): readonly Finding<string>[] {
+  const groups = new Map<
+    string,
+    { readonly first: ReportedFinding; readonly names: Set<string> }
+  >();
+  for (const finding of reported) {
+    const key = `${finding.code} ${identifySubject(finding)}`;
+    const group = groups.get(key) ?? { first: finding, names: new Set() };
+    group.names.add(finding.by);
+    groups.set(key, group);
+  }
+  return [...groups.values()].map(({ first, names }) => {
+    const { code, severity, advice } = first;
+    return { code, severity, problem: describe(first, [...names]), advice };
+  });
+}
+
+/** Nodes respond at different moments, so their figures for one subject can differ. */
+function identifySubject({ code, node, problem }: ReportedFinding): string {
+  if (node !== undefined) return `node ${node}`;
+  return SHARED.includes(code) && code !== "store-problem" ? "cluster" : problem;
+}
+
+function describe(
+  { code, node, problem, status }: ReportedFinding,
+  names: readonly string[],
+): string {
+  if (code === "peer-unreachable" && node !== undefined) {
+    return formatUnreachable(
+      names,
+      node,
+      status.log?.peers.find((peer) => peer.node === node)?.problem,
+    );
+  }
+  if (code === "store-unavailable" && status.storeError !== undefined) {
+    return reportStoreError(list(names), status.storeError).problem;
+  }
+  return node !== undefined || SHARED.includes(code) ? problem : `${list(names)}: ${problem}`;
+}

@@ -1,0 +1,32 @@
+/** Adds advice to the problems that a log or an application reports as sentences. */
+import { ARCHIVE_ADVICE } from "../rpc/archive-diagnosis.ts";
+import { STATE_FULL_SHARE } from "../rpc/machine-diagnosis.ts";
+import type { CodedProblem, LogStatus } from "../shared/log-status.ts";
+import { type Finding, urgent, warning } from "./finding.ts";
+
+const ADVICE: Readonly<Record<CodedProblem["code"], string>> = {
+  "archive-failing": ARCHIVE_ADVICE,
+  "consumer-stalled":
+    "Commands and reads are not affected. Act before the feed drops the changes that the consumer has not handled.",
+  "erasure-overdue":
+    "Commands are not affected, but old values stay in the files until the cause is fixed.",
+  "log-problem": "See the node's log for details.",
+  "machine-problem": "Take a backup, and then follow the advice in the message.",
+  "migration-failed":
+    "No data has changed, and the active version is still served. Fix migrate, and deploy the fix to every node.",
+  "replicas-differ":
+    "The nodes may return different results. Copy their data directories. If the log still has inputs, find the command with checkMachine.",
+  "state-large":
+    "To add memory, restart the nodes one at a time. The smallest member sets the limit.",
+};
+
+export function checkProblems({ problems, application }: LogStatus): readonly Finding[] {
+  if (application?.problems === undefined) {
+    return problems.map((problem) => warning("log-problem", problem, ADVICE["log-problem"]));
+  }
+  const { stateBytes, maxStateBytes } = application.memory;
+  const isFull = stateBytes >= STATE_FULL_SHARE * maxStateBytes;
+  return application.problems.map(({ code, problem }) =>
+    (code === "state-large" && isFull ? urgent : warning)(code, problem, ADVICE[code]),
+  );
+}

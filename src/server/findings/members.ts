@@ -1,0 +1,165 @@
+/** The rules about the members of a cluster: their roles, their links and their progress. */
+import { counted, formatCount } from "../../format.ts";
+import {
+  CATCHING_UP,
+  describeBehind,
+  type LogPeerStatus,
+  type LogStatus,
+} from "../shared/log-status.ts";
+import { type Finding, list, OUT_OF_SYNC, warning } from "./finding.ts";
+
+/**
+ * A follower with at most this lag is in sync. The limit is not 0, because nodes respond at
+ * different moments, and a busy leader decides entries all the time.
+ */
+const IN_SYNC_ENTRIES = 1_000;
+/** With fewer voters than this, a majority needs all of them. */
+const REDUNDANT_VOTERS = 3;
+const BEHIND_ADVICE =
+  "The node catches up automatically. If the lag grows, its disk, processor or network is too slow; check its status page.";
+
+/** @param dueThrough the last slot that was decided several seconds ago */
+export function checkMembers(
+  log: LogStatus,
+  isServing: boolean,
+  dueThrough: number,
+): readonly Finding[] {
+  const { node, decidedThrough = 0, appliedThrough = 0, application } = log;
+  // Only the leader receives regular progress reports from its peers.
+  const followers = isServing ? log.peers.filter(({ connected }) => connected) : [];
+  return [
+    ...log.peers.flatMap((peer) => checkLink(log, peer, isServing)),
+    ...checkSnapshots(log),
+    ...followers.flatMap((peer) => checkProgress(log, peer, dueThrough)),
+    ...checkLag(node, decidedThrough - appliedThrough),
+    ...(application?.isReady === false ? [reportCatchingUp()] : []),
+    ...checkVoters(log),
+  ];
+}
+
+function checkLink(
+  log: LogStatus,
+  { node, connected, problem, lacking }: LogPeerStatus,
+  isServing: boolean,
+): readonly Finding[] {
+  const found: Finding[] = [];
+  if (!connected) {
+    const address = log.members.find(({ id }) => id === node)?.address;
+    found.push(
+      warning(
+        "peer-unreachable",
+        formatUnreachable([`node ${log.node}`], node, problem),
+        `Check that node ${node} is running and that the other nodes can reach ${address ?? "its peer address"}.`,
+        { node, isOutOfSync: isServing },
+      ),
+    );
+  }
+  if (lacking.length > 0) {
+    found.push(
+      warning(
+        "channel-missing",
+        `node ${node} lacks channel ${list(lacking)}, so proposals to it are refused`,
+        `Start node ${node} with the same program as the others.`,
+        { node },
+      ),
+    );
+  }
+  return found;
+}
+
+/** The lag in entries is not enough: a quiet cluster needs many minutes to reach its limit. */
+function checkProgress(
+  { application }: LogStatus,
+  { node, lag = 0, durableThrough }: LogPeerStatus,
+  dueThrough: number,
+): readonly Finding[] {
+  const lagging = checkLag(node, lag);
+  if (lagging.length > 0) return lagging;
+  if (durableThrough !== undefined && durableThrough < dueThrough) return [reportNotStoring(node)];
+  return application?.behind?.includes(node) ? [reportSecondsBehind(node)] : [];
+}
+
+export function checkLag(node: number, lag: number | bigint): readonly Finding[] {
+  if (lag <= IN_SYNC_ENTRIES) return [];
+  return [
+    warning("behind", `node ${node} is ${formatCount(lag)} entries behind`, BEHIND_ADVICE, {
+      node,
+      isOutOfSync: true,
+    }),
+  ];
+}
+
+export function reportNotStoring(node: number): Finding {
+  return warning(
+    "not-storing",
+    `node ${node} has not stored entries that were decided seconds ago`,
+    "Unless the node has just started, check its disk and its connection to the leader.",
+    { node, isOutOfSync: true },
+  );
+}
+
+export function reportSecondsBehind(node: number): Finding {
+  return warning("catching-up", describeBehind(node), BEHIND_ADVICE, { node, isOutOfSync: true });
+}
+
+export function reportCatchingUp(): Finding {
+  return warning("catching-up", CATCHING_UP, BEHIND_ADVICE, OUT_OF_SYNC);
+}
+
+function checkSnapshots(log: LogStatus): readonly Finding[] {
+  return log.work
+    .filter(({ type }) => type !== "taking")
+    .map(({ type, peer, bytes, of }) => {
+      const node = type === "sending" ? peer : log.node;
+      const share = of ? `, and has ${Math.floor((100 * bytes) / of)} %` : "";
+      return warning(
+        "loading-snapshot",
+        `node ${node} is loading a snapshot${share}`,
+        "Wait until it has finished.",
+        { node, isOutOfSync: true },
+      );
+    });
+}
+
+/** One or two voters can be a choice, but learners beside them suggest a forgotten promotion. */
+function checkVoters({ members }: LogStatus): readonly Finding[] {
+  const learners = members.filter(({ role }) => role === "learner");
+  const voters = members.length - learners.length;
+  const missing = REDUNDANT_VOTERS - voters;
+  if (learners.length === 0 || missing <= 0) return [];
+  const commands = list(
+    learners.slice(0, missing).map(({ id }) => `\`tsoracle admin promote ${id}\``),
+  );
+  const advice =
+    learners.length < missing
+      ? `Two voters cannot survive a failure either, so add a third node. Then run ${commands}, and promote the new node too.`
+      : `Run ${commands}.`;
+  return [
+    warning(
+      "too-few-voters",
+      `the cluster has ${counted(learners.length, "learner")} but only ${counted(voters, "voter")}, so it stops if a voter fails`,
+      advice,
+    ),
+  ];
+}
+
+/** @param problem The transport's description of why there is no connection. */
+export function formatUnreachable(
+  from: readonly string[],
+  node: number,
+  problem: string | undefined,
+): string {
+  const why = problem === undefined ? "" : `: ${shortReason(problem)}`;
+  return `${list(from)} cannot reach node ${node}${why}`;
+}
+
+/** Extracts the cause of a failed connection, such as `connect ECONNREFUSED 10.0.0.3:50552`. */
+function shortReason(details: string): string {
+  return details
+    .replace(
+      /^(?:node \d+ dialled [^()]*\(\w+\): )?(?:No connection established\. Last error: (?:Error: )?)?/,
+      "",
+    )
+    .replace(/\.? Resolution note:\s*$/, "")
+    .replaceAll(/\s+/g, " ");
+}

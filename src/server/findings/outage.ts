@@ -1,0 +1,82 @@
+/** Explains why clients are not being served, from the view of one node or of several. */
+import { nameOption } from "../../base/option-names.ts";
+import type { ReadinessFacts } from "./facts.ts";
+import { type Finding, urgent } from "./finding.ts";
+import { knownLeader, type Links, reaches } from "./leader.ts";
+import { checkLeader, reportStoreError } from "./readiness.ts";
+import { countMajority } from "./verdict.ts";
+
+export const NOT_FORMED = "the cluster has not formed yet";
+
+/** Returns why the clients of this node are not served, or `undefined` if they are. */
+export function findOutage(facts: ReadinessFacts): Finding | undefined {
+  const { serving, role, log, storeError } = facts;
+  if (storeError !== undefined) return reportStoreError("this server", storeError);
+  if (serving) return undefined;
+  if (log?.role === "stopped") {
+    return urgent(
+      "stopped",
+      `node ${log.node} has stopped`,
+      "Check its last fault and its log for the cause, fix it, and restart the node.",
+      { node: log.node },
+    );
+  }
+  const leader = knownLeader(facts);
+  const isTakingOver = role === "leader";
+  const isFollowing = checkLeader(facts).isReady && (log === undefined || leader !== undefined);
+  if (isFollowing && !isTakingOver) return undefined;
+  return diagnoseOutage({
+    leader: isTakingOver ? { name: leader?.name ?? "this node", isTakingOver } : undefined,
+    logs: log === undefined ? [] : [log],
+    voters: log?.members.filter((member) => member.role === "voter").map(({ id }) => id) ?? [],
+  });
+}
+
+/** What one or more nodes know about the leadership. */
+interface LeadershipView {
+  /** `isTakingOver` means that the node is the leader but is not serving yet. */
+  readonly leader: { readonly name: string; readonly isTakingOver: boolean } | undefined;
+  /** The connections of each reporting node. Empty for servers without a log. */
+  readonly logs: readonly Links[];
+  /** Empty until the cluster has formed. */
+  readonly voters: readonly number[];
+}
+
+/** Returns why no leader is available to clients, or `undefined` if one is. */
+export function diagnoseOutage({ leader, logs, voters }: LeadershipView): Finding | undefined {
+  if (leader?.isTakingOver === true) {
+    return urgent(
+      "taking-over",
+      `${leader.name} is the leader but is not serving yet`,
+      "It is taking over, which requires one durable write. If this persists, check for a slow disk or an incorrect clock.",
+    );
+  }
+  if (leader !== undefined) return undefined;
+  if (logs.length === 0) {
+    return urgent(
+      "no-leader",
+      "no leader is known",
+      "The store behind this server reports no leader. Check that the store is reachable.",
+    );
+  }
+  if (voters.length === 0) {
+    return urgent(
+      "not-formed",
+      NOT_FORMED,
+      `The cluster forms once all of its nodes are running and can reach each other. Start each node with the same ${nameOption("--peers")}.`,
+    );
+  }
+  const present = voters.filter((voter) => logs.some((log) => reaches(log, voter))).length;
+  const needed = countMajority(voters.length);
+  return present >= needed
+    ? urgent(
+        "no-leader",
+        "no leader yet: an election is in progress",
+        "An election takes a few seconds. If there is no leader after that, compare the logs of the nodes.",
+      )
+    : urgent(
+        "no-leader",
+        `no leader: ${present} of ${voters.length} voters can be reached, but ${needed} are needed`,
+        "Start the nodes that are down, or repair the network between them. Serving resumes automatically, and nothing is lost.",
+      );
+}

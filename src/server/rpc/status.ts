@@ -1,0 +1,85 @@
+/** Builds the response to `Status`. */
+import { epochParts } from "../../base/epoch.ts";
+import {
+  type LogStatus as LogMessage,
+  type StatusResponse,
+  StatusResponse_Role,
+} from "../../gen/tsoracle/node/v1/node.ts";
+import { checkCertificate } from "../findings/certificates.ts";
+import type { Finding, FindingCode } from "../findings/finding.ts";
+import type { Serving } from "../requests/serving.ts";
+import { logMessage, SEVERITIES, storeMessage } from "../shared/log-status.ts";
+import { readingsOf } from "./readings.ts";
+
+export interface NodeInfo {
+  readonly version: string;
+  readonly startedAtMs: number;
+}
+
+/**
+ * The command of 0.4.0 has no rule for these findings. It would print `ok` during a rolling upgrade,
+ * unless they were also among the log's problems.
+ */
+const REPEATED_AS_PROBLEMS: readonly FindingCode[] = [
+  "commit-waiting",
+  "disk-too-slow",
+  "not-storing",
+  "too-few-voters",
+  "write-stalled",
+];
+
+export function buildStatus(serving: Serving, { version, startedAtMs }: NodeInfo): StatusResponse {
+  const { view } = serving;
+  const { claims } = view;
+  const readings = readingsOf({ serving, version, startedAtMs });
+  const { epoch, log, store, certificates = [], findings = [] } = readings;
+  return {
+    version,
+    role: ROLES[readings.role],
+    serving: readings.serving,
+    epoch: epoch === undefined ? undefined : epochParts(epoch),
+    leaderEndpoint: readings.leaderEndpoint,
+    highWaterMs: BigInt(view.highWater),
+    clockMs: BigInt(view.clock),
+    frontierMs: BigInt(view.frontier),
+    safePointMs: BigInt(serving.unconfirmedSafePoint()),
+    sequences: view.sequenceCount,
+    leases: view.leaseCount,
+    uptimeSeconds: (Date.now() - startedAtMs) / 1000,
+    lastFault: readings.lastFault ?? "",
+    log: log && addProblems(logMessage(log), findings),
+    maxSequences: view.limits?.maxKeys,
+    waitingLimits: serving.waitingLimits,
+    store: store && storeMessage(store),
+    storeError: serving.storeError,
+    certificates: certificates.map((each) => ({
+      use: each.use,
+      subject: each.subject,
+      expiresAtMs: BigInt(each.expiresAtMs),
+      problem: checkCertificate(each, Date.now()).map(
+        ({ problem, advice }) => `${problem}. ${advice}`,
+      )[0],
+    })),
+    findings: {
+      items: findings.map((each) => ({
+        ...each,
+        severity: SEVERITIES[each.severity],
+        isOutOfSync: each.isOutOfSync === true,
+      })),
+    },
+    ...(claims?.settings && { claims: claims.count, maxClaims: claims.settings.maxClaims }),
+  };
+}
+
+const ROLES = {
+  leader: StatusResponse_Role.ROLE_LEADER,
+  follower: StatusResponse_Role.ROLE_FOLLOWER,
+  unknown: StatusResponse_Role.ROLE_UNKNOWN,
+} as const;
+
+function addProblems(log: LogMessage, findings: readonly Finding[]): LogMessage {
+  const added = findings
+    .filter(({ code }) => REPEATED_AS_PROBLEMS.includes(code))
+    .map(({ problem, advice }) => `${problem}. ${advice}`);
+  return { ...log, problems: [...log.problems, ...added] };
+}

@@ -6,6 +6,7 @@ import { parseAddress, parseWhole } from "../options/values.ts";
 import { addConnectionOptions } from "../remote/connection.ts";
 import type { ChangeReport } from "./changes.ts";
 import type { AdminCluster, AdminFlags } from "./cluster.ts";
+import type { ForceOption } from "./voter-check.ts";
 
 const HELP = `
 Membership changes are sent to the peer port, which the nodes use to reach each
@@ -14,6 +15,11 @@ Every change is safe to retry, even after an interruption.
 
 To add a machine, start it with \`tsoracle serve paxos --join HOST:PORT,...\`. It
 joins as a learner, which has no vote until you promote it.`;
+
+const FORCE = [
+  "--force",
+  "take the vote from a healthy node although another voter is down",
+] as const;
 
 export function addAdmin(program: Command): void {
   const admin = program
@@ -44,21 +50,23 @@ export function addAdmin(program: Command): void {
     ["demote", "demote a voter to a learner, which still receives the log"],
     ["remove", "remove a member permanently; its ID is never reused"],
   ] as const) {
-    addChangeOptions(admin.command(type))
+    const command = addChangeOptions(admin.command(type))
       .description(description)
       .argument(...id)
-      .action(async (node: number, flags: AdminFlags) => {
+      .action(async (node: number, flags: AdminFlags & ForceOption) => {
         const { changeMember } = await import("./changes.ts");
-        await run(flags, (cluster) => changeMember(cluster, type, node));
+        await run(flags, (cluster) => changeMember(cluster, type, node, flags));
       });
+    if (type !== "promote") command.option(...FORCE);
   }
   addChangeOptions(admin.command("replace"))
     .description("replace a member with a node that has joined, once that node has caught up")
     .argument("<old>", "ID of the member to remove", parseWhole(1, 0xffff_ffff))
     .argument("<new>", "ID of the member that replaces it", parseWhole(1, 0xffff_ffff))
-    .action(async (old: number, fresh: number, flags: AdminFlags) => {
+    .option(...FORCE)
+    .action(async (old: number, fresh: number, flags: AdminFlags & ForceOption) => {
       const { replaceMember } = await import("./replace.ts");
-      await run(flags, (cluster) => replaceMember(cluster, { old, fresh }));
+      await run(flags, (cluster) => replaceMember(cluster, { old, fresh, force: flags.force }));
     });
   addChangeOptions(admin.command("set-address"))
     .description("change the peer address of a member that is down or has moved")

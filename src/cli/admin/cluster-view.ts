@@ -30,6 +30,8 @@ export interface ClusterView {
   readonly clusterId: string | undefined;
   /** The node that reported this view. It is the leader if the leader could be reached. */
   readonly seenBy: number;
+  /** The last slot that this node knows to be decided, from which each `lag` is measured. */
+  readonly decidedThrough: number;
   readonly members: readonly MemberView[];
   /** The application's machines on that node, if it has any. */
   readonly application?: NodeMachines | undefined;
@@ -162,6 +164,7 @@ function buildView(log: LogStatus): ClusterView {
   return {
     clusterId,
     seenBy,
+    decidedThrough: Number(log.decidedThrough),
     application: selectMachines(log),
     members: members.map(({ node: id, voter, address, endpoint }) => {
       const peer = peers.find(({ node }) => node === id);

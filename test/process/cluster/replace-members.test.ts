@@ -158,9 +158,12 @@ async function replace(
         ? await changes.machines.waitForLeader()
         : { command, old, new: fresh }[victim];
     await changes.kill(killed);
-    if (killed !== old && killed !== command) (killed as Machine).start();
+    const restarted =
+      killed !== old && killed !== command ? (killed as Machine).start() : undefined;
     const { code, stderr } = await command.ended;
     process.stdout.write(`the command ended with ${code}: ${stderr.trim().split("\n").at(-1)}\n`);
+    // The command refuses to remove a healthy voter while another one is down.
+    await restarted?.serving();
     await changes.admin("replace", ...ids);
   });
   if (old.isOn) await old.stop();

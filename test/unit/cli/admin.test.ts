@@ -257,3 +257,81 @@ test("set-address says that a node which is down must be started at its new addr
   await setAddress(admin, moved, "new:7000");
   expect(said).toEqual([expect.stringContaining("start it with --peer-listen new:7000")]);
 });
+
+/** Returns two followers, with the lower ID first. */
+async function findFollowers(): Promise<readonly [number, number]> {
+  const { node } = await world.leader();
+  const [first = 0, second = 0] = world.ids.filter((id) => id !== node.node);
+  return [first, second];
+}
+
+async function listVoters(): Promise<readonly number[]> {
+  return (await admin.view()).members.filter(({ isVoter }) => isVoter).map(({ id }) => id);
+}
+
+const FAULTS: Readonly<Record<string, (id: number) => void>> = {
+  "is down": crash,
+  "has a disk that hangs": (id) => {
+    world.disk(id).before = () => new Promise(ignore);
+  },
+  "has a full disk": (id) => {
+    world.disk(id).capacityBytes = 0;
+  },
+};
+
+test.each(Object.entries(FAULTS))("while a voter %s, no other is replaced", async (_, strike) => {
+  await found();
+  await withLearner();
+  const [failed, healthy] = await findFollowers();
+  strike(failed);
+  await world.pass(15_000);
+  await world.apply("missed");
+  try {
+    await expect(replaceMember(admin, { old: healthy, fresh: 4 })).rejects.toMatchObject(
+      failure(3, new RegExp(`tsoracle admin replace ${failed} 4.*--force`)),
+    );
+    expect(await listVoters()).toEqual([1, 2, 3]);
+    await replaceMember(admin, { old: failed, fresh: 4 });
+    expect(await listVoters()).toEqual([1, 2, 3, 4].filter((id) => id !== failed));
+  } finally {
+    crash(failed);
+  }
+});
+
+test.each(["remove", "demote"] as const)("%s spares healthy voters unless forced", async (type) => {
+  await found(4);
+  const [failed, healthy] = await findFollowers();
+  crash(failed);
+  await world.pass(1_000);
+  await expect(changeMember(admin, type, healthy)).rejects.toMatchObject(
+    failure(3, new RegExp(`tsoracle admin ${type} ${failed}`)),
+  );
+  await changeMember(admin, type, healthy, { force: true });
+  await changeMember(admin, type, healthy);
+  expect(await listVoters()).not.toContain(healthy);
+});
+
+test("a replacement stops if another voter fails between its steps, unless forced", async () => {
+  await found();
+  await withLearner();
+  const [failed, old] = await findFollowers();
+  onAnswer = async (_, answer) => {
+    if (answer.type !== "changed") return;
+    crash(failed);
+    await world.pass(1_000);
+  };
+  await expect(replaceMember(admin, { old, fresh: 4 })).rejects.toMatchObject(
+    failure(4, new RegExp(`node 4 is a voter.*replace ${failed} 4`)),
+  );
+  await replaceMember(admin, { old, fresh: 4, force: true });
+  expect(await listVoters()).not.toContain(old);
+});
+
+test("voters that always lag under load count as healthy", async () => {
+  await found();
+  await withLearner();
+  const view = () => world.apply("load").then(() => admin.view());
+  const old = (await world.leader()).node.node;
+  await replaceMember({ ...admin, view }, { old, fresh: 4 });
+  expect(await listVoters()).not.toContain(old);
+});

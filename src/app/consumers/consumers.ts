@@ -1,8 +1,9 @@
 /** The consumers of one machine on one node. */
 import { Aborts } from "../../base/aborts.ts";
 import { OracleError } from "../../base/errors.ts";
+import type { CallLimits } from "../../client/limits.ts";
 import { captureContext, runDetached } from "../../context.ts";
-import { listConsumers } from "../../machine/built-ins/cursors.ts";
+import { type CursorInput, listConsumers } from "../../machine/built-ins/cursors.ts";
 import { CLOSING } from "./delivery.ts";
 import {
   type ConsumeOptions,
@@ -14,7 +15,9 @@ import {
 import { Runner, type RunnerParts, toLeaseHolder } from "./runner.ts";
 import { type ConsumerStatus, listProblems, measureConsumer } from "./status.ts";
 
-export type ConsumersParts = Omit<RunnerParts, "isRunHere">;
+export interface ConsumersParts extends Omit<RunnerParts, "isRunHere" | "call"> {
+  readonly call: (input: CursorInput, limits: CallLimits) => Promise<unknown>;
+}
 
 export class Consumers {
   readonly #parts: RunnerParts;
@@ -22,11 +25,18 @@ export class Consumers {
   readonly #runners = new Set<Runner>();
   /** The consumers that were open when the node began to close. */
   readonly #closedWithNode = new Set<string>();
+  /** Ends the calls of a removed member, which would hold their leases until the deadline. */
+  readonly #removed = new AbortController();
 
   constructor(parts: ConsumersParts) {
     const isRunHere = (name: string) =>
       this.#findOpen(name) !== undefined || this.#closedWithNode.has(name);
-    this.#parts = { ...parts, isRunHere };
+    const { signal } = this.#removed;
+    const call = async (input: CursorInput) => {
+      signal.throwIfAborted();
+      return parts.call(input, { deadlineMs: parts.deadlineMs, signal });
+    };
+    this.#parts = { ...parts, isRunHere, call };
   }
 
   get isIdle(): boolean {
@@ -50,7 +60,9 @@ export class Consumers {
         `this node already runs consumer ${name} of machine ${machine.name}: give each consumer its own name`,
       );
     }
-    if (options.signal?.aborted) return { close: async () => undefined };
+    if (options.signal?.aborted || this.#removed.signal.aborted) {
+      return { close: async () => undefined };
+    }
     const runAsCaller = captureContext();
     const runner = new Runner(this.#parts, { name, handler, options: { ...options }, runAsCaller });
     const close = (): void => {
@@ -114,7 +126,15 @@ export class Consumers {
     for (const { startingPoint } of this.#runners) startingPoint.markNow();
   }
 
-  /** Closes every consumer, because the node is closing. */
+  /** Gives up the consumers. A removed member can renew their leases, but receives no changes. */
+  onRemoval(): void {
+    if (this.#removed.signal.aborted) return;
+    const reason = new OracleError("TSO_CLOSED", "this node was removed from the cluster");
+    this.close(reason);
+    this.#removed.abort(reason);
+  }
+
+  /** Closes every consumer, because the node is closing or was removed. */
   close(reason: OracleError): void {
     for (const runner of this.#runners) {
       if (runner.isOpen) this.#closedWithNode.add(runner.subscription.name);

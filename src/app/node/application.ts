@@ -372,7 +372,10 @@ export class Application {
   }
 
   #runUpkeep(): void {
-    if (this.#parts.log.isRemoved) this.reads.onRemoval();
+    if (this.#parts.log.isRemoved) {
+      for (const { consumers } of this.machines.values()) consumers.onRemoval();
+      this.reads.onRemoval();
+    }
     this.#members.onUpkeep();
     this.#sendProfile();
     this.memory.runUpkeep();

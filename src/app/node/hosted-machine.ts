@@ -163,7 +163,7 @@ export class HostedMachine implements CallableMachine, RepairableMachine {
     this.consumers = new Consumers({
       ...parts,
       machine,
-      call: (input) => this.callBuiltIn(CURSOR_COMMAND, encodeCursorInput(input)),
+      call: (input, limits) => this.callBuiltIn(CURSOR_COMMAND, encodeCursorInput(input), limits),
     });
     const { switchover } = this;
     const pauses = new Pauses(members.log, parts.timers);

@@ -257,7 +257,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
    * Passes each change of a machine's feed to `handler`, in order and at least once. Call it on
    * every node: one of them runs the consumer at a time, and the cluster stores its cursor under
    * `name`. A failing handler is retried with the same change. The consumer stops instead of
-   * skipping a change, and `status()` reports why.
+   * skipping a change, and `status()` reports why. A removed member runs no consumers.
    * @throws OracleError TSO_INVALID_ARGUMENT or TSO_CLOSED
    */
   consume<Name extends keyof M & string>(

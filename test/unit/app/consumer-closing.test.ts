@@ -1,7 +1,7 @@
 /** Closing a consumer or its node lets the handler finish, but does not depend on it. */
 import { expect, test } from "vitest";
 import type { Consumer, ConsumerContext } from "../../../src/app/index.ts";
-import { record, sell, start, statusOf } from "../../support/consumers.ts";
+import { hosted, record, sell, start, statusOf } from "../../support/consumers.ts";
 import { till } from "../../support/till.ts";
 
 const hang = () => new Promise(() => undefined);
@@ -94,4 +94,42 @@ test("a handler can await the closing of its own consumer, and only that does no
   expect(events).toEqual(["the other has finished", "closed the other", "closed itself"]);
   expect(statusOf(node)).toMatchObject({ name: "email", lag: 1 });
   expect(await node.removeConsumer("till", "email")).toBe(true);
+});
+
+test.each([
+  ["follower", "idle"],
+  ["follower", "busy"],
+  ["follower", "stuck"],
+  ["follower", "cut off"],
+  ["leader", "idle"],
+  ["leader", "busy"],
+])("a %s that is removed while %s gives up its consumer", async (role, state) => {
+  await using cluster = await start(3);
+  await sell(cluster.node(1), 50);
+  const leader = cluster.node(cluster.node(1).log.status().leader ?? expect.unreachable());
+  const follower = cluster.node((leader.log.node % 3) + 1);
+  const old = role === "leader" ? leader : follower;
+  const kept = role === "leader" ? follower : leader;
+  let calls = 0;
+  const handler = async () => {
+    calls += 1;
+    if (state === "busy") await cluster.pass(100);
+    if (state === "stuck") await hang();
+  };
+  old.consume("till", "email", handler, { from: "start" });
+  await cluster.until("the handler runs", () => calls > 0);
+  const { seen } = record(kept, { from: "start" });
+  if (role === "leader") await old.log.transferLeadership({ to: kept.log.node });
+  await cluster.pass(1_000);
+  if (state === "cut off") cluster.partition(old.log.node, 1_000);
+  await kept.log.changeMembers({ type: "remove", id: old.log.node });
+  await cluster.until("it knows of its removal", () => old.log.isRemoved);
+  await sell(kept, 1);
+  // A lease that is released is available sooner than one that expires.
+  await cluster.pass(state === "stuck" ? 6_500 : 3_000);
+  expect(seen.at(-1)).toBe(51);
+  expect(seen[0]).toBeLessThanOrEqual(calls + 1);
+  expect(statusOf(kept)).toMatchObject({ lag: 0, error: undefined });
+  record(old, { from: "start" });
+  expect(hosted(old).consumers.isIdle).toBe(true);
 });

@@ -17,10 +17,10 @@ import {
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { packChart } from "./package/chart.ts";
 
 const root = fileURLToPath(new URL("../", import.meta.url));
 const cache = join(root, "node_modules/.cache/check-deploy");
-const CHART = "deploy/helm/tsoracle";
 const VALUES = "deploy/helm/values";
 const UNIT = "deploy/systemd/tsoracle.service";
 
@@ -135,7 +135,7 @@ function checkUnit(): void {
   );
 }
 
-function checkChart(): void {
+function checkChart(chart: string): void {
   const conda = ["create", "-y", "-p", join(cache, "helm"), "-c", "conda-forge", "kubernetes-helm"];
   if (!install("helm", ["micromamba", ...conda])) return missing("the chart", "helm is missing");
   process.env["GOBIN"] = join(cache, "bin");
@@ -147,8 +147,8 @@ function checkChart(): void {
   const files = readdirSync(join(root, VALUES)).map((name) => join(VALUES, name));
   for (const file of [...files, "examples/invoicing/values.yaml"]) {
     const values = ["-f", file];
-    report(`helm lint, ${file}`, run("helm", ["lint", "--strict", "--quiet", CHART, ...values]));
-    const rendered = run("helm", ["template", "tsoracle", CHART, "-n", "prod", ...values]);
+    report(`helm lint, ${file}`, run("helm", ["lint", "--strict", "--quiet", chart, ...values]));
+    const rendered = run("helm", ["template", "tsoracle", chart, "-n", "prod", ...values]);
     if (!rendered.ok || folder === undefined) report(`helm template, ${file}`, rendered);
     else report(`kubeconform, ${file}`, validate(rendered.stdout, folder));
   }
@@ -165,5 +165,10 @@ function validate(manifests: string, folder: string): Result {
 mkdirSync(cache, { recursive: true });
 checkScripts();
 checkUnit();
-checkChart();
+const packed = mkdtempSync(join(tmpdir(), "tsoracle-chart-"));
+try {
+  checkChart(packChart(packed));
+} finally {
+  rmSync(packed, { recursive: true });
+}
 process.exitCode = failures === 0 ? 0 : 1;

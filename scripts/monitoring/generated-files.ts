@@ -8,6 +8,9 @@ export function generatedFiles(): Readonly<Record<string, string>> {
     "deploy/grafana/tsoracle.json": dashboard(),
     "deploy/prometheus/rules.yml": rules(),
     "deploy/prometheus/rules.test.yml": ruleTests(),
+    // Helm reads only files inside the chart, and npm does not pack symbolic links.
+    "deploy/helm/tsoracle/files/dashboard.json": dashboard(),
+    "deploy/helm/tsoracle/files/rules.yml": rules(),
     "docs/reference/metrics.md": metricsPage(),
   };
 }

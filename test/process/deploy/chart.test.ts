@@ -2,6 +2,7 @@
 
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
+import { parse } from "yaml";
 import { render, renderUpgrade } from "../../support/processes/helm.ts";
 import { isMissing } from "../../support/tools.ts";
 
@@ -192,6 +193,19 @@ describe.skipIf(isMissing("helm"))("the chart", () => {
     expect(error).toContain("upgrade with replicas=1 first, and then with replicas=3");
     expect((await renderUpgrade(single, ...tls, "--set", "replicas=1")).text).toContain(
       "replicas: 1",
+    );
+  });
+
+  test("contains the alerts and the dashboard", () => {
+    const enabled = ["--set", "prometheusRule.enabled=true,dashboard.enabled=true"];
+    const show = (name: string) => {
+      const { text, error } = render(...tls, ...enabled, "--show-only", `templates/${name}.yaml`);
+      expect(error).toBe("");
+      return parse(text);
+    };
+    expect(show("prometheusrule").spec).toEqual(parse(contentOf("deploy/prometheus/rules.yml")));
+    expect(JSON.parse(show("dashboard").data["tsoracle.json"])).toEqual(
+      JSON.parse(contentOf("deploy/grafana/tsoracle.json")),
     );
   });
 

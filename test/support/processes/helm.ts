@@ -1,4 +1,4 @@
-/** Renders the Helm chart, also as an upgrade of a release that runs. */
+/** Renders the packed Helm chart, also as an upgrade of a release that runs. */
 
 import { execFile, spawnSync } from "node:child_process";
 import { once } from "node:events";
@@ -8,11 +8,26 @@ import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { afterAll } from "vitest";
+import { packChart } from "../../../scripts/package/chart.ts";
 import { TOOLS_ENV as env } from "../tools.ts";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
-const CHART = "deploy/helm/tsoracle";
-const COMMAND = ["template", "oracle", CHART, "--namespace", "prod"];
+
+/** The chart is packed once for each test file that renders it. */
+let packed: { readonly folder: string; readonly chart: string } | undefined;
+afterAll(() => {
+  if (packed !== undefined) rmSync(packed.folder, { recursive: true });
+  packed = undefined;
+});
+
+function prepareCommand(): readonly string[] {
+  if (packed === undefined) {
+    const folder = mkdtempSync(join(tmpdir(), "tsoracle-chart-"));
+    packed = { folder, chart: packChart(folder) };
+  }
+  return ["template", "oracle", packed.chart, "--namespace", "prod"];
+}
 
 interface Rendered {
   readonly text: string;
@@ -21,7 +36,7 @@ interface Rendered {
 
 export function render(...args: readonly string[]): Rendered {
   const options = { cwd: root, env, encoding: "utf8" } as const;
-  const { stdout, stderr } = spawnSync("helm", [...COMMAND, ...args], options);
+  const { stdout, stderr } = spawnSync("helm", [...prepareCommand(), ...args], options);
   return { text: stdout, error: stderr };
 }
 
@@ -145,7 +160,7 @@ export async function renderUpgrade(
     const KUBECONFIG = join(directory, "config");
     writeFileSync(KUBECONFIG, JSON.stringify(config));
     const options = { cwd: root, env: { ...env, KUBECONFIG, HOME: directory } };
-    const all = [...COMMAND, "--dry-run=server", "--disable-openapi-validation", ...args];
+    const all = [...prepareCommand(), "--dry-run=server", "--disable-openapi-validation", ...args];
     return await new Promise((resolve) => {
       execFile("helm", all, options, (_, text, error) => resolve({ text, error }));
     });

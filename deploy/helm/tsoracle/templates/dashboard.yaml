@@ -8,5 +8,5 @@ metadata:
     {{- toYaml .Values.dashboard.labels | nindent 4 }}
 data:
   tsoracle.json: |
-    {{- .Files.Get "files/dashboard.json" | nindent 4 }}
+    {{- .Files.Get "files/dashboard.json" | required "this copy of the chart lacks files/dashboard.json: download the chart again" | nindent 4 }}
 {{- end }}

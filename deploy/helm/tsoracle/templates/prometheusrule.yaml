@@ -10,7 +10,7 @@ metadata:
     {{- end }}
 spec:
   groups:
-    {{- (.Files.Get "files/rules.yml" | fromYaml).groups | toYaml | nindent 4 }}
+    {{- (.Files.Get "files/rules.yml" | required "this copy of the chart lacks files/rules.yml: download the chart again" | fromYaml).groups | toYaml | nindent 4 }}
     {{- if .Values.serviceMonitor.enabled }}
     # TsoracleTargetsGone knows only the jobs that had a target in the last day.
     - name: tsoracle-release

@@ -21,7 +21,7 @@ import { createToken } from "../src/server/access/rules.ts";
 import { ROOT } from "../test/support/manual.ts";
 import { reservePort } from "../test/support/processes/ports.ts";
 import { Processes } from "../test/support/processes/server-process.ts";
-import { checkProxiedCalls } from "./http-clients/proxied-calls.ts";
+import { checkFrozenNodes, checkProxiedCalls } from "./http-clients/proxied-calls.ts";
 import { readConfiguration, startProxy } from "./http-clients/proxies.ts";
 
 const GENERATOR_VERSION = "7.27.0";
@@ -33,11 +33,14 @@ const KEYS = ["a/b", "INV/2026/", "/a", "a//b", "t/x/../y", "./a", "a/next", "é
 /** Each case returns a summary. Its processes are ended afterwards. */
 const CASES: Readonly<Record<string, (processes: Processes) => Promise<string>>> = {
   "nginx, paths": checkPaths,
-  "nginx, connect without retries": (all) => checkProxiedCalls(all, "nginx", { hasRetries: false }),
-  "nginx, connect with retries": (all) => checkProxiedCalls(all, "nginx", { hasRetries: true }),
-  "haproxy, connect without retries": (all) =>
-    checkProxiedCalls(all, "haproxy", { hasRetries: false }),
-  "haproxy, connect with retries": (all) => checkProxiedCalls(all, "haproxy", { hasRetries: true }),
+  "nginx, frozen nodes": (all) => checkFrozenNodes(all, "nginx"),
+  "nginx, killed nodes": (all) => checkProxiedCalls(all, "nginx", "manual"),
+  "nginx, balanced requests": (all) => checkProxiedCalls(all, "nginx", "requests"),
+  "nginx, retried requests": (all) => checkProxiedCalls(all, "nginx", "retries"),
+  "haproxy, frozen nodes": (all) => checkFrozenNodes(all, "haproxy"),
+  "haproxy, killed nodes": (all) => checkProxiedCalls(all, "haproxy", "manual"),
+  "haproxy, balanced requests": (all) => checkProxiedCalls(all, "haproxy", "requests"),
+  "haproxy, retried requests": (all) => checkProxiedCalls(all, "haproxy", "retries"),
   "python, grpc": checkPython,
   "go, openapi": checkGo,
   "java, openapi": checkJava,

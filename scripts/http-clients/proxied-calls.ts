@@ -1,5 +1,5 @@
-/** Calls an application through a gRPC proxy, while its nodes are killed. */
-import { deepStrictEqual, strictEqual } from "node:assert";
+/** Calls an application through a gRPC proxy, while its nodes are killed or frozen. */
+import { deepStrictEqual, ok, strictEqual } from "node:assert";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import {
@@ -16,6 +16,13 @@ import { until } from "../../test/support/until.ts";
 import { FaultProxy } from "../../test/support/wire/fault-proxy.ts";
 import { PlainCalls } from "./plain-calls.ts";
 import { type ProxyName, readConfiguration, startProxy } from "./proxies.ts";
+
+const TIMED_CALLS = 20;
+/** One call finds the frozen node. The rest is a margin for a busy machine. */
+const SLOW_CALLS_MAX = 3;
+
+/** The manual's configuration, one that balances requests, or one that also retries them. */
+type Variant = "manual" | "requests" | "retries";
 
 /** The network between the proxy and one node. While it is muted, it drops the node's responses. */
 interface Link {
@@ -43,7 +50,7 @@ interface Setup {
 export async function checkProxiedCalls(
   processes: Processes,
   name: ProxyName,
-  { hasRetries }: { readonly hasRetries: boolean },
+  variant: Variant,
 ): Promise<string> {
   const cluster = await createExposingCluster(processes, 3);
   const links = await Promise.all(cluster.endpoints.map(startLink));
@@ -59,7 +66,7 @@ export async function checkProxiedCalls(
   };
   try {
     await Promise.all([0, 1, 2].map((index) => cluster.start(index)));
-    const countResent = await startGrpcProxy(processes, name, { port, links, hasRetries });
+    const countResent = await startGrpcProxy(processes, name, { port, links, variant });
     await checkBurst(callers.patient);
     const results: Results[] = [];
     for (const offsets of [[0], [1], [0, 1]]) {
@@ -70,6 +77,7 @@ export async function checkProxiedCalls(
     const refused = results.flatMap(listRefused).length;
     const resent = countResent();
     const summary = `${resolved} calls applied once, ${refused} refused and not applied, ${resent} requests resent by the proxy, ${plain.doubled} of Call run twice`;
+    const hasRetries = variant === "retries";
     deepStrictEqual([resent > 0, plain.doubled > 0], [hasRetries, hasRetries], summary);
     return summary;
   } finally {
@@ -77,6 +85,43 @@ export async function checkProxiedCalls(
     await cluster.close();
     for (const { proxy } of links) proxy.close();
   }
+}
+
+/** Freezes each node in turn, so that the client's node is among them. Returns a summary. */
+export async function checkFrozenNodes(processes: Processes, name: ProxyName): Promise<string> {
+  const cluster = await createExposingCluster(processes, 3);
+  const port = await reservePort();
+  const attemptTimeoutMs = 2_000;
+  const proxied = cluster.open({ endpoints: `127.0.0.1:${port}`, attemptTimeoutMs });
+  const direct = cluster.open();
+  const counts: number[] = [];
+  try {
+    await Promise.all([0, 1, 2].map((index) => cluster.start(index)));
+    await startProxy(processes, name, fillConfiguration(name, port, cluster.endpoints), port);
+    await proxied.machines.ledger.identify();
+    for (const node of cluster.nodes) {
+      node.signal("SIGSTOP");
+      // This call waits for the election, if the node was the leader.
+      await direct.machines.ledger.identify();
+      counts.push(await countSlowCalls(proxied, attemptTimeoutMs / 2));
+      node.signal("SIGCONT");
+    }
+  } finally {
+    await cluster.close();
+  }
+  const summary = `${counts.join(", ")} of ${TIMED_CALLS} calls waited for a timeout`;
+  ok(Math.max(...counts) <= SLOW_CALLS_MAX, summary);
+  return summary;
+}
+
+async function countSlowCalls({ machines }: LedgerClient, slowMs: number): Promise<number> {
+  let slow = 0;
+  for (let call = 0; call < TIMED_CALLS; call++) {
+    const started = performance.now();
+    await machines.ledger.identify();
+    if (performance.now() - started >= slowMs) slow += 1;
+  }
+  return slow;
 }
 
 /** @param offsets the positions of the victims after the leader */
@@ -133,20 +178,16 @@ async function checkBurst({ machines, queries }: LedgerClient): Promise<void> {
 async function startGrpcProxy(
   processes: Processes,
   name: ProxyName,
-  { port, links, hasRetries }: { port: number; links: readonly Link[]; hasRetries: boolean },
+  { port, links, variant }: { port: number; links: readonly Link[]; variant: Variant },
 ): Promise<() => number> {
-  const shown = readConfiguration("docs/reference/grpc.md", name)
-    .replace(":50550", `:${port}`)
-    .replace(/app-(\d):50551/g, (_, id) => links[id - 1]?.proxy.address ?? "");
+  const endpoints = links.map(({ proxy }) => proxy.address);
+  const shown = fillConfiguration(name, port, endpoints);
+  const base = variant === "manual" ? shown : balanceRequests(name, shown);
+  const hasRetries = variant === "retries";
   if (name === "nginx") {
     const log = join(processes.directory(), "requests.log");
     const logging = `log_format sent '$uri $upstream_bytes_sent'; access_log ${log} sent;`;
-    await startProxy(
-      processes,
-      name,
-      (hasRetries ? addNginxRetries(shown) : shown) + logging,
-      port,
-    );
+    await startProxy(processes, name, (hasRetries ? addNginxRetries(base) : base) + logging, port);
     // The log has the bytes that each attempt has sent, which are 0 if it could not connect.
     const resent = /CallInSession .*\b[1-9]\d*, .*[1-9]/g;
     return () => readFileSync(log, "utf8").match(resent)?.length ?? 0;
@@ -155,8 +196,20 @@ async function startGrpcProxy(
   const retries = `retry-on empty-response junk-response response-timeout 500 502 503 504
     log stdout format raw local0
     log-format "%HP %rc"\n`;
-  const proxy = await startProxy(processes, name, hasRetries ? shown + retries : shown, port);
+  const proxy = await startProxy(processes, name, hasRetries ? base + retries : base, port);
   return () => proxy.stdout.match(/CallInSession \+?[1-9]/g)?.length ?? 0;
+}
+
+function fillConfiguration(name: ProxyName, port: number, endpoints: readonly string[]): string {
+  return readConfiguration("docs/reference/grpc.md", name)
+    .replace(":50550", `:${port}`)
+    .replace(/app-(\d):50551/g, (_, id) => endpoints[id - 1] ?? "");
+}
+
+/** Makes every client reach every node, so that each loses requests when a node is killed. */
+function balanceRequests(name: ProxyName, shown: string): string {
+  if (name === "nginx") return shown.replace("hash $connection;", "");
+  return shown.replace("mode tcp", "mode http").replace(/bind \S+|default-server/g, "$& proto h2");
 }
 
 /**

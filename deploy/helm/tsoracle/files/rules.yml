@@ -53,6 +53,15 @@ groups:
           summary: Node {{ $labels.peer }} is {{ $value | humanize }} entries behind
           description: The node is connected but is not catching up, so it cannot take over quickly. Check it
             for a slow disk, high CPU load or a slow network.
+      - alert: TsoracleTooFewVoters
+        expr: max by (cluster, namespace, job) (tsoracle_finding{finding_code="too-few-voters"}) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} has learners, but too few voters to survive a failure"
+          description: Learners do not count towards a majority, so the service stops if one voter fails.
+            `tsoracle status` prints the commands that promote them.
       - alert: TsoracleLeaderChangesOften
         expr: max by (cluster, namespace, job) (changes((tsoracle_epoch > 0)[30m:])) > 5
         for: 1m

@@ -91,7 +91,8 @@ export function unitOf(file: string, layers: LayerRules): string | undefined {
 export function readModule(source: string): Module {
   const { program, errors } = parseSync("module.ts", source, { sourceType: "module" });
   if (errors.length > 0) throw new SyntaxError(errors.map(({ message }) => message).join("\n"));
-  const lineOf = ({ start }: Span): number => source.slice(0, start).split("\n").length;
+  const lineStarts = [...source.matchAll(/^/gm)].map(({ index }) => index);
+  const lineOf = ({ start }: Span): number => lineStarts.findLastIndex((at) => at <= start) + 1;
   const imports: ImportTarget[] = [];
   const unnamedExports: number[] = [];
   /** By position: a shorthand such as `{ a }` is visited as key and as value. */

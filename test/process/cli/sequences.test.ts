@@ -7,6 +7,7 @@ import { OracleClient } from "../../../src/client/index.ts";
 import { addressOf, granted, serve as serveHere } from "../../support/oracle/served.ts";
 import { OracleCluster } from "../../support/processes/oracle-cluster.ts";
 import { type Ended, Processes, type Server } from "../../support/processes/server-process.ts";
+import { isNightly } from "../../support/seeds.ts";
 import { until } from "../../support/until.ts";
 import { RawClient } from "../../support/wire/raw-client.ts";
 
@@ -156,25 +157,28 @@ describe("a file of sequences", () => {
     }
   });
 
-  test("is carried out by the next leader if the first one is killed in the middle", async () => {
-    const cluster = await OracleCluster.start();
-    ends.push(() => cluster.end());
-    await cluster.waitForCatchUp();
-    const text = Array.from({ length: MANY }, (_, index) => `key ${index}\t5\n`).join("");
-    const moving = seq(["init", "--from", fileOf(text), "--timeout", "30s"], cluster.endpoints);
-    const leader = await until("a node leads", () => cluster.leader());
-    await until("the first sequence is set", async () =>
-      ((await cluster.node(leader).status())?.sequences ?? 0) > 0 ? true : undefined,
-    );
-    cluster.signal(leader, "SIGKILL");
-    expect(await moving).toMatchObject({
-      code: 0,
-      stdout: `${MANY.toLocaleString("en-US")} sequences: ${MANY} set, 0 already set\n`,
-    });
-    const lines = (await listOf(cluster.endpoints)).trimEnd().split("\n");
-    expect(lines).toHaveLength(MANY);
-    expect(lines.every((line) => line.endsWith("\t5\t5"))).toBe(true);
-  });
+  test.runIf(isNightly)(
+    "is carried out by the next leader if the first one is killed in the middle",
+    async () => {
+      const cluster = await OracleCluster.start();
+      ends.push(() => cluster.end());
+      await cluster.waitForCatchUp();
+      const text = Array.from({ length: MANY }, (_, index) => `key ${index}\t5\n`).join("");
+      const moving = seq(["init", "--from", fileOf(text), "--timeout", "30s"], cluster.endpoints);
+      const leader = await until("a node leads", () => cluster.leader());
+      await until("the first sequence is set", async () =>
+        ((await cluster.node(leader).status())?.sequences ?? 0) > 0 ? true : undefined,
+      );
+      cluster.signal(leader, "SIGKILL");
+      expect(await moving).toMatchObject({
+        code: 0,
+        stdout: `${MANY.toLocaleString("en-US")} sequences: ${MANY} set, 0 already set\n`,
+      });
+      const lines = (await listOf(cluster.endpoints)).trimEnd().split("\n");
+      expect(lines).toHaveLength(MANY);
+      expect(lines.every((line) => line.endsWith("\t5\t5"))).toBe(true);
+    },
+  );
 });
 
 test("a list that could not be read to its end says so, and is refused", async () => {

@@ -9,6 +9,7 @@ import { OracleClient } from "../../../src/client/index.ts";
 import { Machines } from "../../support/processes/machines.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { Processes, type Running } from "../../support/processes/server-process.ts";
+import { isNightly } from "../../support/seeds.ts";
 import { isRocksdbMissing } from "../../support/tools.ts";
 import { until } from "../../support/until.ts";
 
@@ -93,42 +94,45 @@ describe.skipIf(await isRocksdbMissing())("on RocksDB with grpc-js peers", () =>
     expectRocksdb(join(root, `${id}`));
   });
 
-  test("a standalone cluster with TLS stays dense, and a new node gets a snapshot", async () => {
-    const machines = await Machines.of(4, FLAGS);
-    onTestFinished(() => machines.end());
-    const numbers = await createCompactedLogs(machines);
-    machines.found(3);
-    const client = OracleClient.connect(machines.endpoints.slice(0, 3), { deadlineMs: 60_000 });
-    onTestFinished(() => client.close());
-    let claims = 0;
-    const allocate = async (): Promise<void> => {
-      const { start } = await client.getSeq("invoices", 1, { claim: `order-${claims++}` });
-      numbers.push(Number(start));
-    };
+  test.runIf(isNightly)(
+    "a standalone cluster with TLS stays dense, and a new node gets a snapshot",
+    async () => {
+      const machines = await Machines.of(4, FLAGS);
+      onTestFinished(() => machines.end());
+      const numbers = await createCompactedLogs(machines);
+      machines.found(3);
+      const client = OracleClient.connect(machines.endpoints.slice(0, 3), { deadlineMs: 60_000 });
+      onTestFinished(() => client.close());
+      let claims = 0;
+      const allocate = async (): Promise<void> => {
+        const { start } = await client.getSeq("invoices", 1, { claim: `order-${claims++}` });
+        numbers.push(Number(start));
+      };
 
-    const leader = await machines.waitForLeader();
-    await killUnderLoad(leader.process, allocate);
-    leader.start();
-    const added = machines.node(4);
-    await added.join(machines.addresses(3)).logged("snapshot-installed");
-    await allocate();
-    const appliedThrough = (await (await machines.waitForLeader()).status())?.log?.appliedThrough;
-    for (const machine of [leader, added]) {
-      await expect
-        .poll(async () => (await machine.status())?.log?.appliedThrough)
-        .toBeGreaterThanOrEqual(appliedThrough ?? Number.NaN);
-    }
+      const leader = await machines.waitForLeader();
+      await killUnderLoad(leader.process, allocate);
+      leader.start();
+      const added = machines.node(4);
+      await added.join(machines.addresses(3)).logged("snapshot-installed");
+      await allocate();
+      const appliedThrough = (await (await machines.waitForLeader()).status())?.log?.appliedThrough;
+      for (const machine of [leader, added]) {
+        await expect
+          .poll(async () => (await machine.status())?.log?.appliedThrough)
+          .toBeGreaterThanOrEqual(appliedThrough ?? Number.NaN);
+      }
 
-    expectDense(numbers);
-    for (const machine of [leader, added]) {
-      await machine.stop();
-      // A node may stop before it has stored that its last entry is decided (rule W5).
-      const source = ["--data-dir", machine.directory, "--with-undecided"];
-      const { stdout } = await machines.processes.run(["seq", "list", ...source]);
-      expect(stdout).toBe(`invoices\t0\t${numbers.length}\n`);
-      expectRocksdb(machine.directory);
-    }
-  });
+      expectDense(numbers);
+      for (const machine of [leader, added]) {
+        await machine.stop();
+        // A node may stop before it has stored that its last entry is decided (rule W5).
+        const source = ["--data-dir", machine.directory, "--with-undecided"];
+        const { stdout } = await machines.processes.run(["seq", "list", ...source]);
+        expect(stdout).toBe(`invoices\t0\t${numbers.length}\n`);
+        expectRocksdb(machine.directory);
+      }
+    },
+  );
 });
 
 /**

@@ -8,6 +8,7 @@ import { silentLogger } from "../../../src/base/logger.ts";
 import { contentsOf } from "../../support/disk/contents.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { Processes } from "../../support/processes/server-process.ts";
+import { isNightly } from "../../support/seeds.ts";
 import { isRocksdbMissing } from "../../support/tools.ts";
 
 const processes = new Processes();
@@ -146,7 +147,7 @@ describe.skipIf(await isRocksdbMissing())("with RocksDB installed", () => {
       expect(contentsOf(directory)).toEqual(before);
     });
 
-    test("in cluster, even with new ports", async () => {
+    test.runIf(isNightly)("in cluster, even with new ports", async () => {
       const directory = createPath();
       const run = async (storage: string) =>
         processes.start([

@@ -10,6 +10,7 @@ import { silentLogger } from "../../../src/base/logger.ts";
 import { expectUsageError, runInProcess } from "../../support/in-process.ts";
 import { PostgresServer } from "../../support/postgres/postgres-server.ts";
 import { COMMAND } from "../../support/processes/server-process.ts";
+import { isNightly } from "../../support/seeds.ts";
 import { isMissing } from "../../support/tools.ts";
 
 type Row = Record<string, unknown>;
@@ -105,7 +106,7 @@ test("a drill skips nothing, skip can be a bigint, and gzip is named", async () 
   await expect(restoreBackup({ file, directory: path("d"), skip: 0 })).rejects.toThrow("gzip");
 });
 
-test("a heap that is too small is an error that names the remedy", async () => {
+test.runIf(isNightly)("a heap that is too small is an error that names the remedy", async () => {
   const { node, path } = await start([{}]);
   const rows = Array.from({ length: 50 }, () => ({ text: "x".repeat(5_000) }));
   const archive = { directory: path("archive"), signal: AbortSignal.abort() };

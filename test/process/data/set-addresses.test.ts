@@ -8,6 +8,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { copyDirectory } from "../../support/disk/copy-directory.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { type Ended, Processes, type Running } from "../../support/processes/server-process.ts";
+import { isNightly } from "../../support/seeds.ts";
 
 const processes = new Processes();
 afterAll(() => processes.end());
@@ -200,33 +201,36 @@ test("with TLS between the nodes, a copy of a node is recognised with a certific
   await running.stop();
 });
 
-test("a node on RocksDB also moves, and damage from a bad sector is detected and rewritten", async () => {
-  const nodes = await Nodes.of(1);
-  const rocks = ["--storage", "rocksdb", "--init"];
-  const first = nodes.start(1, nodes.peers, rocks);
-  expect(await nodes.next()).toBe("0");
-  await first.stop();
-  const dataDir = nodes.dataDir(1);
-  const [port] = await reservePorts(1);
-  const moved = `1=127.0.0.1:${port}`;
-  expect(await nodes.setAddresses(1, moved)).toMatchObject({ code: 0, stderr: "" });
+test.runIf(isNightly)(
+  "a node on RocksDB also moves, and damage from a bad sector is detected and rewritten",
+  async () => {
+    const nodes = await Nodes.of(1);
+    const rocks = ["--storage", "rocksdb", "--init"];
+    const first = nodes.start(1, nodes.peers, rocks);
+    expect(await nodes.next()).toBe("0");
+    await first.stop();
+    const dataDir = nodes.dataDir(1);
+    const [port] = await reservePorts(1);
+    const moved = `1=127.0.0.1:${port}`;
+    expect(await nodes.setAddresses(1, moved)).toMatchObject({ code: 0, stderr: "" });
 
-  const file = join(dataDir, "ADDRESSES");
-  writeFileSync(file, readFileSync(file, "utf8").replace("127", "128"));
-  const damaged = { code: 1, stderr: expect.stringContaining(`${file} is damaged`) };
-  expect(await nodes.start(1, moved, rocks).ended).toMatchObject(damaged);
-  expect(await processes.run(["doctor", "--data-dir", dataDir])).toMatchObject({
-    ...damaged,
-    stdout: expect.stringMatching(
-      /^state {8}1 sequence, 0 leases, high water \d+ ms, after entry/m,
-    ),
-  });
-  expect(await nodes.setAddresses(1, moved)).toMatchObject({ code: 0 });
-  expect(await processes.run(["snapshot", "inspect", dataDir])).toMatchObject({
-    code: 0,
-    stdout: "node 1: 0 snapshots, the log begins after entry 0\n",
-  });
-  const second = nodes.start(1, moved, rocks);
-  expect(await nodes.next()).toBe("1");
-  await second.stop();
-});
+    const file = join(dataDir, "ADDRESSES");
+    writeFileSync(file, readFileSync(file, "utf8").replace("127", "128"));
+    const damaged = { code: 1, stderr: expect.stringContaining(`${file} is damaged`) };
+    expect(await nodes.start(1, moved, rocks).ended).toMatchObject(damaged);
+    expect(await processes.run(["doctor", "--data-dir", dataDir])).toMatchObject({
+      ...damaged,
+      stdout: expect.stringMatching(
+        /^state {8}1 sequence, 0 leases, high water \d+ ms, after entry/m,
+      ),
+    });
+    expect(await nodes.setAddresses(1, moved)).toMatchObject({ code: 0 });
+    expect(await processes.run(["snapshot", "inspect", dataDir])).toMatchObject({
+      code: 0,
+      stdout: "node 1: 0 snapshots, the log begins after entry 0\n",
+    });
+    const second = nodes.start(1, moved, rocks);
+    expect(await nodes.next()).toBe("1");
+    await second.stop();
+  },
+);

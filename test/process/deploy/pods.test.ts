@@ -6,6 +6,7 @@ import { connect } from "../../../src/client/index.ts";
 import { pathsOf } from "../../support/member-certificates.ts";
 import { Pods } from "../../support/processes/pods.ts";
 import { logLines, type Running } from "../../support/processes/server-process.ts";
+import { isNightly } from "../../support/seeds.ts";
 import { isMissing } from "../../support/tools.ts";
 import { until } from "../../support/until.ts";
 
@@ -70,50 +71,59 @@ describe.skipIf(isMissing("helm"))("pods of the chart", () => {
     expect(await run(3, "seq", "next", "orders")).toBe("1\n");
   });
 
-  test("those of an application form a cluster, replace a lost volume, and restart in turn", {
-    timeout: 300_000,
-  }, async () => {
-    const issue = async (pod: number, order: string): Promise<unknown> => {
-      await using app = connect<{ ledger: typeof ledger }>(pods.clientOptionsOf(pod));
-      return await app.machines.ledger.issue({ tenant: "acme", order, customer: "ada", cents: 1 });
-    };
-    pods.runExample();
-    const containers = FOUNDERS.map((pod) => pods.start(pod, 3));
-    await Promise.all(FOUNDERS.map(ready));
-    for (const pod of FOUNDERS) {
-      expect(await issue(pod, `order-${pod}`)).toMatchObject({ number: pod + 1 });
-    }
+  test.runIf(isNightly)(
+    "those of an application form a cluster, replace a lost volume, and restart in turn",
+    {
+      timeout: 300_000,
+    },
+    async () => {
+      const issue = async (pod: number, order: string): Promise<unknown> => {
+        await using app = connect<{ ledger: typeof ledger }>(pods.clientOptionsOf(pod));
+        return await app.machines.ledger.issue({
+          tenant: "acme",
+          order,
+          customer: "ada",
+          cents: 1,
+        });
+      };
+      pods.runExample();
+      const containers = FOUNDERS.map((pod) => pods.start(pod, 3));
+      await Promise.all(FOUNDERS.map(ready));
+      for (const pod of FOUNDERS) {
+        expect(await issue(pod, `order-${pod}`)).toMatchObject({ number: pod + 1 });
+      }
 
-    await pods.loseVolume(1);
-    containers[1] = pods.start(1, 3);
-    const command = await advice(containers[1]);
-    expect(command).toEqual(["admin", "replace", "2", "4"]);
-    expect(await pods.readiness(1)).toMatch(/^503/);
-    await run(3, ...command);
-    expect(await members(3)).toEqual(["1 votes", "3 votes", "4 votes"]);
-    await ready(1);
-    expect(await issue(1, "order-0")).toMatchObject({ number: 1 });
+      await pods.loseVolume(1);
+      containers[1] = pods.start(1, 3);
+      const command = await advice(containers[1]);
+      expect(command).toEqual(["admin", "replace", "2", "4"]);
+      expect(await pods.readiness(1)).toMatch(/^503/);
+      await run(3, ...command);
+      expect(await members(3)).toEqual(["1 votes", "3 votes", "4 votes"]);
+      await ready(1);
+      expect(await issue(1, "order-0")).toMatchObject({ number: 1 });
 
-    for (const [pod, container] of containers.entries()) {
-      expect(await container.stop()).toMatchObject({ code: 0 });
-      containers[pod] = pods.start(pod, 3);
-      await ready(pod);
-      expect(await issue(pod, `later-${pod}`)).toMatchObject({ number: pod + 4 });
-    }
-    // A node archives what it has applied, which this repeated order makes everything.
-    expect(await issue(1, "later-2")).toMatchObject({ number: 6 });
-    await containers[1]?.stop();
-    const archived = await run(
-      3,
-      "tables",
-      "export",
-      "ledger",
-      "invoices",
-      "--archive",
-      pods.archiveOf(1),
-    );
-    expect(archived.trim().split("\n")).toHaveLength(6);
-  });
+      for (const [pod, container] of containers.entries()) {
+        expect(await container.stop()).toMatchObject({ code: 0 });
+        containers[pod] = pods.start(pod, 3);
+        await ready(pod);
+        expect(await issue(pod, `later-${pod}`)).toMatchObject({ number: pod + 4 });
+      }
+      // A node archives what it has applied, which this repeated order makes everything.
+      expect(await issue(1, "later-2")).toMatchObject({ number: 6 });
+      await containers[1]?.stop();
+      const archived = await run(
+        3,
+        "tables",
+        "export",
+        "ledger",
+        "invoices",
+        "--archive",
+        pods.archiveOf(1),
+      );
+      expect(archived.trim().split("\n")).toHaveLength(6);
+    },
+  );
 
   test("with a separate CA for clients and access rules, probes and commands in a pod work", async () => {
     const { cert, key, ca } = pathsOf("shop");

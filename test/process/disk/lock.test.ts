@@ -51,7 +51,7 @@ describe("of two processes that lock one directory concurrently", () => {
   const pairs = 10;
   const rounds = (how: How, count: number) =>
     Array.from({ length: count }, (_, round) => ({ how, round: round + 1 }));
-  test.each([...rounds("lock", isNightly ? 20 : 4), ...rounds("driver", 2)])(
+  test.each([...rounds("lock", isNightly ? 20 : 1), ...rounds("driver", isNightly ? 2 : 1)])(
     "exactly one wins each time, though the one before it was killed ($how, round $round)",
     async ({ how }) => {
       const directory = await newDirectory();
@@ -71,7 +71,7 @@ describe("of two processes that lock one directory concurrently", () => {
 
   test("exactly one wins, also where the directory is still to be made", async () => {
     const directory = await newDirectory();
-    for (let pair = 1; pair <= 10; pair++) {
+    for (let pair = 1; pair <= (isNightly ? 10 : 3); pair++) {
       const missing = join(directory, `${pair}`, "to", "be", "made");
       const started = await Promise.all([start("driver", missing), start("driver", missing)]);
       expect(started.map(({ met }) => met).sort(), `pair ${pair}`).toEqual(["TSO_LOCKED", "holds"]);

@@ -23,9 +23,10 @@ import {
   formAlone,
   type LogHistory,
 } from "../../../src/testing/conformance/storage-batches.ts";
+import { isNightly } from "../../support/seeds.ts";
 
 const NODE = 1 as NodeId;
-const FLIPS = 400;
+const FLIPS = isNightly ? 400 : 100;
 
 let root: string;
 let history: LogHistory;

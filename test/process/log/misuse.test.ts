@@ -10,6 +10,7 @@ import { contentsOf } from "../../support/disk/contents.ts";
 import { copyDirectory } from "../../support/disk/copy-directory.ts";
 import { type LogProcess, LogProcesses } from "../../support/processes/log-processes.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
+import { isNightly } from "../../support/seeds.ts";
 
 /** Someone leads within a second. */
 const SOON = { electionTicks: 50 };
@@ -101,7 +102,7 @@ describe("a node of a cluster that is formed", () => {
     await expectProgressWith([one, two, start(3)]);
   });
 
-  test("a second process on its directory ends immediately", async () => {
+  test.runIf(isNightly)("a second process on its directory ends immediately", async () => {
     const nodes = await startThree();
     const second = start(3);
     expect(await second.ended).toMatchObject({ code: 1 });
@@ -109,14 +110,17 @@ describe("a node of a cluster that is formed", () => {
     await expectProgress(nodes);
   });
 
-  test("a second process on a copy of its directory, at the same address, ends immediately", async () => {
-    const nodes = await startThree();
-    copyDirectory(processes.directory(3), processes.directory("copy"));
-    const second = start(3, { directory: processes.directory("copy") });
-    expect(await second.ended).toMatchObject({ code: 1 });
-    expect(second.stderr).toMatch(/^TSO_INVALID_OPTION: .*127\.0\.0\.1:\d+.*EADDRINUSE/);
-    await expectProgress(nodes);
-  });
+  test.runIf(isNightly)(
+    "a second process on a copy of its directory, at the same address, ends immediately",
+    async () => {
+      const nodes = await startThree();
+      copyDirectory(processes.directory(3), processes.directory("copy"));
+      const second = start(3, { directory: processes.directory("copy") });
+      expect(await second.ended).toMatchObject({ code: 1 });
+      expect(second.stderr).toMatch(/^TSO_INVALID_OPTION: .*127\.0\.0\.1:\d+.*EADDRINUSE/);
+      await expectProgress(nodes);
+    },
+  );
 
   test("a second process on a copy of its directory, at another address: both are refused, and named, and the others continue", async () => {
     const [one, two, three] = await startThree();

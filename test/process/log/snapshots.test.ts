@@ -5,6 +5,7 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { type LogProcess, LogProcesses } from "../../support/processes/log-processes.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
+import { isNightly } from "../../support/seeds.ts";
 
 /**
  * Someone leads within a second, a snapshot every 200 entries, and hardly anything in memory for
@@ -153,30 +154,33 @@ async function aFollower(): Promise<{ readonly away: LogProcess; readonly index:
   return { away, index };
 }
 
-test("a source that is killed in the middle of a transfer is replaced by another, or by itself", async () => {
-  load = new Load();
-  await processes.apply(nodes, "fill 2");
-  const { away, index } = await aFollower();
-  await away.kill();
-  await compactions(await leader(), 2, load);
-  let killed = 0;
-  const restarts = nodes.map(async (node, at) => {
-    if (at === index) return;
-    await node.arm({ site: "snapshot/serving", nth: 10 });
-    void node.ended.then(() => {
-      killed += 1;
-      nodes[at] = start(at + 1);
+test.runIf(isNightly)(
+  "a source that is killed in the middle of a transfer is replaced by another, or by itself",
+  async () => {
+    load = new Load();
+    await processes.apply(nodes, "fill 2");
+    const { away, index } = await aFollower();
+    await away.kill();
+    await compactions(await leader(), 2, load);
+    let killed = 0;
+    const restarts = nodes.map(async (node, at) => {
+      if (at === index) return;
+      await node.arm({ site: "snapshot/serving", nth: 10 });
+      void node.ended.then(() => {
+        killed += 1;
+        nodes[at] = start(at + 1);
+      });
     });
-  });
-  await Promise.all(restarts);
-  nodes[index] = start(index + 1);
-  await processes.until("a source is killed", () => killed > 0);
-  await processes.until("it gets a snapshot", () =>
-    nodes[index]?.findLine(/^a snapshot was installed$/),
-  );
-  await load.more(100);
-  await load.check();
-});
+    await Promise.all(restarts);
+    nodes[index] = start(index + 1);
+    await processes.until("a source is killed", () => killed > 0);
+    await processes.until("it gets a snapshot", () =>
+      nodes[index]?.findLine(/^a snapshot was installed$/),
+    );
+    await load.more(100);
+    await load.check();
+  },
+);
 
 test("a receiver that is killed at each stage begins again, and catches up", async () => {
   load = new Load();
@@ -202,16 +206,19 @@ test("a receiver that is killed at each stage begins again, and catches up", asy
   await load.check();
 });
 
-test("a leader that is killed while it takes a snapshot, and when it has just taken one, loses nothing", async () => {
-  load = new Load();
-  await load.more(50);
-  for (const site of ["snapshot/captured", "snapshot/written"] as const) {
-    const first = await leader();
-    const index = nodes.indexOf(first);
-    await first.arm({ site, nth: 1 });
-    await first.ended;
-    nodes[index] = start(index + 1);
-    await load.more(300);
-  }
-  await load.check();
-});
+test.runIf(isNightly)(
+  "a leader that is killed while it takes a snapshot, and when it has just taken one, loses nothing",
+  async () => {
+    load = new Load();
+    await load.more(50);
+    for (const site of ["snapshot/captured", "snapshot/written"] as const) {
+      const first = await leader();
+      const index = nodes.indexOf(first);
+      await first.arm({ site, nth: 1 });
+      await first.ended;
+      nodes[index] = start(index + 1);
+      await load.more(300);
+    }
+    await load.check();
+  },
+);

@@ -17,6 +17,7 @@ import {
 } from "../../support/processes/exposing-cluster.ts";
 import { unpackReleasedBuild } from "../../support/processes/released-build.ts";
 import { logLines, Processes } from "../../support/processes/server-process.ts";
+import { nightlyOnly } from "../../support/seeds.ts";
 import { until } from "../../support/until.ts";
 
 const locate = (path: string) => fileURLToPath(new URL(`../../${path}`, import.meta.url));
@@ -38,7 +39,7 @@ test("each resolved call is applied once, and no refused call is, while nodes ar
   const patient = startCalls(open(), "patient");
   const hasty = startCalls(open({ deadlineMs: 500 }), "hasty");
   const first = randomInt(3);
-  for (const victims of [[0], [1], [2], [randomInt(3)], [0, 1]]) {
+  for (const victims of [...nightlyOnly([0], [1], [randomInt(3)]), [2], [0, 1]]) {
     await Promise.all([patient.progress(), hasty.progress()]);
     const indexes = victims.map((each) => (first + each) % 3);
     const refused = listRefused(hasty).length;

@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { Processes, type Running } from "../../support/processes/server-process.ts";
+import { isNightly } from "../../support/seeds.ts";
 
 const processes = new Processes();
 afterAll(() => processes.end());
@@ -110,21 +111,24 @@ test.each([
   },
 );
 
-test("cluster refuses a clock 11 years ahead, until it is told once to accept it", async () => {
-  const place = await cluster();
-  const first = await serves(place.start(0));
-  await first.stop();
-  const days = 11 * 365;
-  const refused = await place.start(days).ended;
-  expect(refused.code).toBe(1);
-  expect(refused.stderr).toMatch(/more than 3650 days beyond .*--accept-clock-jump/);
-  const accepting = await serves(place.start(days, ["--accept-clock-jump"]));
-  expect(await physicalMs(place)).toBeGreaterThan(Date.now() + (days - 1) * DAY_MS);
-  await accepting.stop();
-  const wider = await serves(place.start(2 * days, ["--max-clock-jump", "5000d"]));
-  expect(await physicalMs(place)).toBeGreaterThan(Date.now() + (2 * days - 1) * DAY_MS);
-  await wider.stop();
-});
+test.runIf(isNightly)(
+  "cluster refuses a clock 11 years ahead, until it is told once to accept it",
+  async () => {
+    const place = await cluster();
+    const first = await serves(place.start(0));
+    await first.stop();
+    const days = 11 * 365;
+    const refused = await place.start(days).ended;
+    expect(refused.code).toBe(1);
+    expect(refused.stderr).toMatch(/more than 3650 days beyond .*--accept-clock-jump/);
+    const accepting = await serves(place.start(days, ["--accept-clock-jump"]));
+    expect(await physicalMs(place)).toBeGreaterThan(Date.now() + (days - 1) * DAY_MS);
+    await accepting.stop();
+    const wider = await serves(place.start(2 * days, ["--max-clock-jump", "5000d"]));
+    expect(await physicalMs(place)).toBeGreaterThan(Date.now() + (2 * days - 1) * DAY_MS);
+    await wider.stop();
+  },
+);
 
 /** The command, and the nodes that `cluster` has started. */
 function pidsOf(running: Running): readonly number[] {

@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, expect, test } from "vitest";
+import { isNightly } from "../../support/seeds.ts";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 const out = mkdtempSync(join(tmpdir(), "tsoracle-nightly-"));
@@ -36,16 +37,19 @@ function report(): string {
   return readFileSync(join(out, "campaigns", name), "utf8");
 }
 
-test("a campaign skips finished seeds, replaces shorter runs by longer ones, and fails for marks that were not reached", () => {
-  const first = nightly("--seeds", "1");
-  expect(first.stdout).toContain("aimed: seeds 1 to 1\n");
-  expect(first.stdout).toMatch(/FAILED: marks that were not reached: .*adopt-tail-mismatch/);
-  expect(first.status).toBe(1);
-  expect(report()).toMatch(/\n\| partitions \| 1 to 1 \| 1 \| [\d,]+ \|/);
+test.runIf(isNightly)(
+  "a campaign skips finished seeds, replaces shorter runs by longer ones, and fails for marks that were not reached",
+  () => {
+    const first = nightly("--seeds", "1");
+    expect(first.stdout).toContain("aimed: seeds 1 to 1\n");
+    expect(first.stdout).toMatch(/FAILED: marks that were not reached: .*adopt-tail-mismatch/);
+    expect(first.status).toBe(1);
+    expect(report()).toMatch(/\n\| partitions \| 1 to 1 \| 1 \| [\d,]+ \|/);
 
-  expect(nightly("--seeds", "1").stdout).not.toContain("seeds 1 to");
+    expect(nightly("--seeds", "1").stdout).not.toContain("seeds 1 to");
 
-  expect(nightly("--seeds", "2").stdout).toContain("aimed: seeds 1 to 2\n");
-  expect(report()).toMatch(/\n\| partitions \| 1 to 2 \| 2 \| [\d,]+ \|/);
-  expect(report()).toMatch(/14 runs of clusters/);
-});
+    expect(nightly("--seeds", "2").stdout).toContain("aimed: seeds 1 to 2\n");
+    expect(report()).toMatch(/\n\| partitions \| 1 to 2 \| 2 \| [\d,]+ \|/);
+    expect(report()).toMatch(/14 runs of clusters/);
+  },
+);

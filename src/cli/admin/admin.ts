@@ -6,7 +6,6 @@ import { parseAddress, parseWhole } from "../options/values.ts";
 import { addConnectionOptions } from "../remote/connection.ts";
 import type { ChangeReport } from "./changes.ts";
 import type { AdminCluster, AdminFlags } from "./cluster.ts";
-import type { ForceOption } from "./voter-check.ts";
 
 const HELP = `
 Membership changes are sent to the peer port, which the nodes use to reach each
@@ -15,11 +14,6 @@ Every change is safe to retry, even after an interruption.
 
 To add a machine, start it with \`tsoracle serve paxos --join HOST:PORT,...\`. It
 joins as a learner, which has no vote until you promote it.`;
-
-const FORCE = [
-  "--force",
-  "take the vote from a healthy node although another voter is down",
-] as const;
 
 export function addAdmin(program: Command): void {
   const admin = program
@@ -50,21 +44,20 @@ export function addAdmin(program: Command): void {
     ["demote", "demote a voter to a learner, which still receives the log"],
     ["remove", "remove a member permanently; its ID is never reused"],
   ] as const) {
-    const command = addChangeOptions(admin.command(type))
+    addChangeOptions(admin.command(type))
       .description(description)
       .argument(...id)
-      .action(async (node: number, flags: AdminFlags & ForceOption) => {
+      .action(async (node: number, flags: AdminFlags) => {
         const { changeMember } = await import("./changes.ts");
-        await run(flags, (cluster) => changeMember(cluster, type, node, flags));
+        await run(flags, (cluster) => changeMember(cluster, type, node));
       });
-    if (type !== "promote") command.option(...FORCE);
   }
   addChangeOptions(admin.command("replace"))
     .description("replace a member with a node that has joined, once that node has caught up")
     .argument("<old>", "ID of the member to remove", parseWhole(1, 0xffff_ffff))
     .argument("<new>", "ID of the member that replaces it", parseWhole(1, 0xffff_ffff))
-    .option(...FORCE)
-    .action(async (old: number, fresh: number, flags: AdminFlags & ForceOption) => {
+    .option("--force", "replace a healthy voter although another voter is down")
+    .action(async (old: number, fresh: number, flags: AdminFlags & { force?: boolean }) => {
       const { replaceMember } = await import("./replace.ts");
       await run(flags, (cluster) => replaceMember(cluster, { old, fresh, force: flags.force }));
     });

@@ -6,11 +6,9 @@ import { messageOf, OracleError } from "../../base/errors.ts";
 import { EXIT, ExitError } from "../../base/exit-codes.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { MemberChange } from "../../paxos/core/model/configuration.ts";
-import type { Answer } from "../../paxos/joining/messages.ts";
+import type { Answer, RefusalKind } from "../../paxos/joining/messages.ts";
 import { type AdminCluster, awaitView, RETRY_DELAY_MS } from "./cluster.ts";
 import { type ClusterView, isLeadersView, type MemberView } from "./cluster-view.ts";
-import { FailedChange, RefusedChange } from "./failures.ts";
-import { checkOtherVoters, type ForceOption } from "./voter-check.ts";
 
 /** The output of a command: `value` with `--json`, otherwise `line`. */
 export interface ChangeReport {
@@ -25,11 +23,8 @@ export async function changeMember(
   cluster: AdminCluster,
   type: "promote" | "demote" | "remove",
   node: number,
-  { force }: ForceOption = {},
 ): Promise<ChangeReport> {
-  const view = await awaitView(cluster);
-  if (type !== "promote" && !force) await checkOtherVoters(cluster, { type, old: node }, view);
-  await requestChange(cluster, { type, id: node as NodeId }, view);
+  await requestChange(cluster, { type, id: node as NodeId }, await awaitView(cluster));
   const done = { promote: "is a voter", demote: "is a learner", remove: "has been removed" };
   return { value: { node, done: type }, line: `node ${node} ${done[type]}` };
 }
@@ -186,6 +181,36 @@ export async function requestChange(
     await cluster.pause(RETRY_DELAY_MS);
   }
   throw new FailedChange(`${problem}. It is safe to retry the command`, mayHaveChanged);
+}
+
+const MAY_HAVE_CHANGED = "the membership may have changed, or may still change";
+
+/** Thrown when a change is not known to have completed. */
+export class FailedChange extends ExitError {
+  /** The message without the prefix that states whether the membership has changed. */
+  readonly reason: string;
+
+  constructor(reason: string, mayHaveChanged: boolean) {
+    super(
+      mayHaveChanged ? EXIT.unknown : EXIT.notApplied,
+      `${mayHaveChanged ? MAY_HAVE_CHANGED : "nothing was changed"}: ${reason}`,
+    );
+    this.reason = reason;
+  }
+}
+
+/** Thrown when the leader refuses a change. */
+export class RefusedChange extends ExitError {
+  readonly kind: RefusalKind;
+
+  /** @param mayHaveChanged whether the outcome of an earlier attempt is unknown */
+  constructor({ kind, detail }: Extract<Answer, { type: "refused" }>, mayHaveChanged: boolean) {
+    super(
+      mayHaveChanged ? EXIT.unknown : EXIT.notApplied,
+      mayHaveChanged ? `${MAY_HAVE_CHANGED}; the retry was refused: ${detail}` : detail,
+    );
+    this.kind = kind;
+  }
 }
 
 /**

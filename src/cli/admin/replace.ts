@@ -11,16 +11,10 @@ import { LogLimiter } from "../../base/log-limiter.ts";
 import { counted } from "../../format.ts";
 import { VOTERS_MAX } from "../../paxos/core/model/configuration.ts";
 import { exitCodeOf } from "../io/exit-codes.ts";
-import { type ChangeReport, requestChange } from "./changes.ts";
+import { type ChangeReport, FailedChange, RefusedChange, requestChange } from "./changes.ts";
 import { type AdminCluster, awaitView } from "./cluster.ts";
 import { type ClusterView, isLeadersView, type MemberView } from "./cluster-view.ts";
-import { FailedChange, RefusedChange } from "./failures.ts";
-import { checkOtherVoters, type ForceOption } from "./voter-check.ts";
-
-interface Replacement extends ForceOption {
-  readonly old: number;
-  readonly fresh: number;
-}
+import { checkOtherVoters, type Replacement } from "./voter-check.ts";
 
 type Step =
   | { readonly type: "done" }
@@ -91,7 +85,7 @@ async function runSteps(
     const step = planNextStep(view, wanted);
     if (step.type === "done") return;
     // Every step is checked, because a voter can fail while the new member catches up.
-    if (!wanted.force) await checkOtherVoters(cluster, { ...wanted, type: "replace" }, view);
+    if (!wanted.force) await checkOtherVoters(cluster, wanted, view);
     if (step.type === "wait") {
       await wait(step.reason);
       continue;

@@ -1,17 +1,15 @@
 /**
- * Refuses to take the vote from a healthy member while another voter has failed, which usually
+ * Refuses to replace a healthy voter while another voter has failed, which usually
  * means that an ID was mistyped. The leader refuses only a change that would stop the cluster.
  */
+
+import { FailedChange } from "./changes.ts";
 import { type AdminCluster, awaitView, RETRY_DELAY_MS } from "./cluster.ts";
 import type { ClusterView, MemberView } from "./cluster-view.ts";
-import { FailedChange } from "./failures.ts";
 
-/** A command after which the member `old` has no vote. */
-export type Departure =
-  | { readonly type: "remove" | "demote"; readonly old: number }
-  | { readonly type: "replace"; readonly old: number; readonly fresh: number };
-
-export interface ForceOption {
+export interface Replacement {
+  readonly old: number;
+  readonly fresh: number;
   /** Skips `checkOtherVoters`. */
   readonly force?: boolean | undefined;
 }
@@ -27,13 +25,13 @@ const CATCH_UP_MS = 5_000;
  */
 export async function checkOtherVoters(
   cluster: AdminCluster,
-  departure: Departure,
+  wanted: Replacement,
   first: ClusterView,
 ): Promise<void> {
   const deadline = cluster.now() + Math.min(CATCH_UP_MS, cluster.timeoutMs);
   for (let view = first; ; view = await awaitView(cluster)) {
     const voters = view.members.filter(({ isVoter }) => isVoter);
-    const leaving = voters.find(({ id }) => id === departure.old);
+    const leaving = voters.find(({ id }) => id === wanted.old);
     if (leaving === undefined || !leaving.isConnected) return;
     const lagMax = view.decidedThrough - first.decidedThrough;
     const failed = voters.filter(
@@ -42,14 +40,14 @@ export async function checkOtherVoters(
     if (failed.every((voter) => voter === leaving)) return;
     if (cluster.now() >= deadline) {
       if (failed.includes(leaving)) return;
-      throw new FailedChange(explainRefusal(departure, failed, view), false);
+      throw new FailedChange(explainRefusal(wanted, failed, view), false);
     }
     await cluster.pause(RETRY_DELAY_MS);
   }
 }
 
 function explainRefusal(
-  departure: Departure,
+  wanted: Replacement,
   failed: readonly MemberView[],
   view: ClusterView,
 ): string {
@@ -58,19 +56,17 @@ function explainRefusal(
       ? `voter ${id} is not keeping up with the log (check its process and its disk)`
       : `voter ${id} is not connected`,
   );
-  const commands = suggestCommands(departure, failed, view).map(
+  const commands = suggestCommands(wanted, failed, view).map(
     (command) => `\`tsoracle admin ${command}\``,
   );
-  return `node ${departure.old} is a healthy voter, but ${states.join(" and ")}. Retry when all voters are healthy or, if the failure is permanent, run ${commands.join(" or ")}. To skip this check, add --force`;
+  return `node ${wanted.old} is a healthy voter, but ${states.join(" and ")}. Retry when all voters are healthy or, if the failure is permanent, run ${commands.join(" or ")}. To skip this check, add --force`;
 }
 
 function suggestCommands(
-  departure: Departure,
+  { fresh }: Replacement,
   failed: readonly MemberView[],
   { members }: ClusterView,
 ): readonly string[] {
-  if (departure.type !== "replace") return failed.map(({ id }) => `${departure.type} ${id}`);
-  const { fresh } = departure;
   const joining = members.find(({ id }) => id === fresh);
   const predecessors = failed.filter(({ address }) => address === joining?.address);
   return (predecessors.length > 0 ? predecessors : failed).map(({ id }) =>

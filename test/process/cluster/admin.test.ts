@@ -180,7 +180,7 @@ describe("the members of a cluster with three founders", () => {
     await lost.kill();
     lost.loseDisk();
     for (const command of ["remove", "demote"]) {
-      expect(summary(await admin(command, `${other.number}`, "--force").ended)).toEqual({
+      expect(summary(await admin(command, `${other.number}`).ended)).toEqual({
         code: 3,
         stdout: "",
         stderr: expect.stringContaining("the cluster would stop. Start those that are down first"),

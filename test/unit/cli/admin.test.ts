@@ -298,19 +298,6 @@ test.each(Object.entries(FAULTS))("while a voter %s, no other is replaced", asyn
   }
 });
 
-test.each(["remove", "demote"] as const)("%s spares healthy voters unless forced", async (type) => {
-  await found(4);
-  const [failed, healthy] = await findFollowers();
-  crash(failed);
-  await world.pass(1_000);
-  await expect(changeMember(admin, type, healthy)).rejects.toMatchObject(
-    failure(3, new RegExp(`tsoracle admin ${type} ${failed}`)),
-  );
-  await changeMember(admin, type, healthy, { force: true });
-  await changeMember(admin, type, healthy);
-  expect(await listVoters()).not.toContain(healthy);
-});
-
 test("a replacement stops if another voter fails between its steps, unless forced", async () => {
   await found();
   await withLearner();

@@ -44,7 +44,7 @@ describe("on one server", () => {
   }
 
   /** Loses the response to a new client's first lease request, which follows its `getTs`. */
-  const loseGrant = () => cluster.arm("client", "client/before-delivery=drop@2");
+  const loseGrant = (): void => cluster.arm("client", "client/before-delivery=drop@2");
 
   test("a waiter starts within 100 ms of a release, and its TTL starts then", async () => {
     const first = await hold(a);

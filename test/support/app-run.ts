@@ -155,8 +155,7 @@ export class Run {
       case "hand-over":
         return cluster.handOver();
       case "arm":
-        cluster.arm(id, step.failure);
-        return;
+        return cluster.arm(id, step.failure);
       case "upgrade": {
         const by = this.maybeRemoved.has(id) ? 2 : step.by;
         const release = Math.min(2, (this.releases.get(id) ?? 0) + by);

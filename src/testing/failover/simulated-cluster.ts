@@ -259,7 +259,9 @@ export abstract class SimulatedCluster<Node> {
   arm(
     place: FailurePlace,
     failures: readonly ScheduledFailure[] | string,
-  ): Pick<ArmedFailures, "reached" | "happened"> {
+  ): Pick<ArmedFailures, "reached" | "happened"> & void;
+  // The result is also a `void`, so that a caller's `(): void => cluster.arm(...)` compiles.
+  arm(place: FailurePlace, failures: readonly ScheduledFailure[] | string): object {
     const listed = typeof failures === "string" ? parseFailures(failures) : failures;
     const plan = new FailurePlan(listed, this.#prng.below(2 ** 32));
     for (const process of this.#processesAt(place)) this.#failures.arm(process, plan);

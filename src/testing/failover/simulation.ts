@@ -158,8 +158,7 @@ async function carryOut(step: FailoverStep, { cluster, callers, shop }: Actors):
     case "ask":
       return step.what === "invoice" ? shop?.order() : callers.call(step.what);
     case "fail":
-      cluster.arm(step.on, [step.failure]);
-      return;
+      return cluster.arm(step.on, [step.failure]);
     case "kill":
       return cluster.kill(nodeWithRole(step.on, cluster));
     case "sleep":

@@ -1,5 +1,6 @@
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
+import { parse } from "yaml";
 
 type Versions = Readonly<Record<string, string>>;
 
@@ -38,11 +39,15 @@ describe.each([
   });
 });
 
-test("the setting for pnpm names every runtime dependency that has an install script", () => {
+test("the setting for pnpm names every runtime or peer dependency that has an install script", () => {
   const { packages } = JSON.parse(read("package-lock.json"));
   const names = Object.keys(packages)
-    .filter((path) => packages[path].hasInstallScript && !packages[path].dev)
-    .map((path) => path.replace(/.*node_modules\//, ""));
-  const setting = ["allowBuilds:", ...names.map((name) => `  ${name}: false`), "```"].join("\n");
-  expect(read("docs/getting-started/install.md")).toContain(setting);
+    .filter((path) => packages[path].hasInstallScript)
+    .map((path) => ({ name: path.replace(/.*node_modules\//, ""), isDev: packages[path].dev }))
+    .filter(({ name, isDev }) => !isDev || name in packages[""].peerDependencies)
+    .map(({ name }) => name);
+  const [setting = ""] = /^allowBuilds:[^`]*/m.exec(read("docs/getting-started/install.md")) ?? [];
+  expect(parse(setting).allowBuilds).toEqual(
+    Object.fromEntries(names.map((name) => [name, false])),
+  );
 });

@@ -15,7 +15,7 @@ import { checkMembers } from "./members.ts";
 import { findOutage } from "./outage.ts";
 import { checkMembership } from "./readiness.ts";
 
-/** What cannot be read from the node at one moment. */
+/** The inputs of the rules that need several samples over time. */
 export interface Observations {
   /** The last slot that was decided several seconds ago, which every member should have stored. */
   readonly dueThrough?: number;

@@ -32,7 +32,7 @@ export function findOutage(facts: ReadinessFacts): Finding | undefined {
   });
 }
 
-/** What one or more nodes know about the leadership. */
+/** The leader, links and voters, as reported by one or more nodes. */
 interface LeadershipView {
   /** `isTakingOver` means that the node is the leader but is not serving yet. */
   readonly leader: { readonly name: string; readonly isTakingOver: boolean } | undefined;

@@ -1,6 +1,6 @@
 /** Adds advice to the problems that a log or an application reports as sentences. */
 import { ARCHIVE_ADVICE } from "../rpc/archive-diagnosis.ts";
-import { STATE_FULL_SHARE } from "../rpc/machine-diagnosis.ts";
+import { MEMORY_ADVICE, STATE_FULL_SHARE } from "../rpc/machine-diagnosis.ts";
 import type { CodedProblem, LogStatus } from "../shared/log-status.ts";
 import { type Finding, urgent, warning } from "./finding.ts";
 
@@ -16,8 +16,7 @@ const ADVICE: Readonly<Record<CodedProblem["code"], string>> = {
     "No data has changed, and the active version is still served. Fix migrate, and deploy the fix to every node.",
   "replicas-differ":
     "The nodes may return different results. Copy their data directories. If the log still has inputs, find the command with checkMachine.",
-  "state-large":
-    "To add memory, restart the nodes one at a time. The smallest member sets the limit.",
+  "state-large": MEMORY_ADVICE,
 };
 
 export function checkProblems({ problems, application }: LogStatus): readonly Finding[] {

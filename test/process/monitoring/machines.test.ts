@@ -96,6 +96,7 @@ test("an upgrade that waits for a node is healthy, and a failed migration is not
     { name: "ledger", version: 1, releaseVersion: 2 },
   ]);
   expect((await readPage(leader)).warnings).toContainEqual({
+    code: "migration-failed",
     severity: "warning",
     problem: expect.stringContaining("no currency"),
     advice: expect.stringContaining("migrate"),

@@ -8,6 +8,7 @@ import { Scope } from "../../../src/machine/tables/scope.ts";
 import { TableView } from "../../../src/machine/tables/table.ts";
 import { decodeWrites, WriteSet } from "../../../src/machine/tables/writes.ts";
 import { property } from "../../support/property.ts";
+import { captureWarnings } from "../../support/warnings.ts";
 
 const { value } = fc.letrec((tie) => ({
   value: fc.oneof(
@@ -84,6 +85,8 @@ function hasPrefix(each: Key, prefix: string | readonly unknown[]): boolean {
 property(
   "a scan returns what a sorted list does, also after a rollback and from the logged writes",
   fc.property(writes, writes, fc.array(range), (kept, undone, ranges) => {
+    // Some cases scan a table of tuples by a string prefix, which causes a warning.
+    captureWarnings();
     const write = (base: RowsByTable, list: typeof kept) => {
       const recorder = new WriteSet(() => 0);
       const writing = new Scope(base, recorder);

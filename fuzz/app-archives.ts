@@ -9,9 +9,9 @@ import {
   decodeBase,
   encodeBase,
   formatRanges,
-} from "../src/app/archive/bases.ts";
-import { applyArchive } from "../src/app/archive/replay.ts";
-import { encodeRecord, formatSegmentName } from "../src/app/archive/segments.ts";
+} from "../src/app/archive/files/bases.ts";
+import { encodeRecord, formatSegmentName } from "../src/app/archive/files/segments.ts";
+import { applyArchive } from "../src/app/archive/reading/replay.ts";
 import { toChange } from "../src/app/feed/changes.ts";
 import { OracleError } from "../src/base/errors.ts";
 import { applyCatalog } from "../src/machine/apply.ts";

@@ -84,9 +84,9 @@ export type { ListenOptions, OracleServer } from "../server/server.ts";
 export type { LogConsumerStatus } from "../server/shared/log-status.ts";
 export type { OracleServerOptions } from "../server/shared/options.ts";
 export type { BackupResult } from "./archive/backup.ts";
-export type { ArchiveStatus, NodeArchiveOptions } from "./archive/keeper.ts";
 export { type RestoreOptions, type RestoreResult, restoreBackup } from "./archive/restore.ts";
-export type { ArchiveOptions } from "./archive/writer.ts";
+export type { ArchiveStatus, NodeArchiveOptions } from "./archive/writing/keeper.ts";
+export type { ArchiveOptions } from "./archive/writing/writer.ts";
 export { command, query } from "./calls/command.ts";
 export type {
   ConsumeOptions,

@@ -10,7 +10,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     breaks: ["archive"],
     edits: [
       {
-        file: "src/app/archive/segment-writer.ts",
+        file: "src/app/archive/writing/segment-writer.ts",
         find: "await file.datasync().finally(() => file.close());",
         replace: "await file.close();",
       },
@@ -22,7 +22,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     breaks: ["archive"],
     edits: [
       {
-        file: "src/app/archive/numbers.ts",
+        file: "src/app/archive/reading/numbers.ts",
         find: "if (next > taken.next) taken.next = next;",
         replace: "taken.next = next;",
       },
@@ -34,7 +34,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     breaks: ["archive"],
     edits: [
       {
-        file: "src/app/archive/replay.ts",
+        file: "src/app/archive/reading/replay.ts",
         find: "await this.#numbers.reserveRest(tables, { archives, names, base }, notes);",
         replace: "",
       },
@@ -46,7 +46,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     breaks: ["archive"],
     edits: [
       {
-        file: "src/app/archive/points.ts",
+        file: "src/app/archive/planning/points.ts",
         find: 'let cut = wanted?.item.type === "command" ? wanted.item.timestamp : undefined;',
         replace: "let cut: bigint | undefined;",
       },
@@ -58,7 +58,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     breaks: ["archive"],
     edits: [
       {
-        file: "src/app/archive/inventory.ts",
+        file: "src/app/archive/writing/inventory.ts",
         find: "this.runningMs - keepMs",
         replace: "this.runningMs",
       },
@@ -70,7 +70,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     breaks: ["archive"],
     edits: [
       {
-        file: "src/app/archive/segment-writer.ts",
+        file: "src/app/archive/writing/segment-writer.ts",
         find: "await segment.file.datasync();",
         replace: "",
       },
@@ -82,7 +82,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     breaks: ["archive"],
     edits: [
       {
-        file: "src/app/archive/inventory.ts",
+        file: "src/app/archive/writing/inventory.ts",
         find: "if (replaced === undefined) return base;",
         replace: "if (replaced === undefined || base.serial > 0) return base;",
       },
@@ -94,7 +94,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     breaks: ["archive"],
     edits: [
       {
-        file: "src/app/archive/inventory.ts",
+        file: "src/app/archive/writing/inventory.ts",
         find: "endedMs >= keptFromMs",
         replace: "base.throughMs >= this.#parts.clock() - keepMs",
       },
@@ -106,7 +106,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     breaks: ["archive"],
     edits: [
       {
-        file: "src/app/archive/histories.ts",
+        file: "src/app/archive/planning/histories.ts",
         find: 'return { ...refusal, reason: "unrelated" };',
         replace: "return granted;",
       },
@@ -118,7 +118,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     breaks: ["archive"],
     edits: [
       {
-        file: "src/app/archive/file-chain.ts",
+        file: "src/app/archive/reading/file-chain.ts",
         find: "target === undefined || target.clusterId === clusterId",
         replace: "true",
       },
@@ -148,7 +148,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     breaks: ["archive"],
     edits: [
       {
-        file: "src/app/archive/histories.ts",
+        file: "src/app/archive/planning/histories.ts",
         find: "compareEnds(b.newest, a.newest)",
         replace: "compareEnds(a.newest, b.newest)",
       },
@@ -172,7 +172,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     breaks: ["archive"],
     edits: [
       {
-        file: "src/app/archive/histories.ts",
+        file: "src/app/archive/planning/histories.ts",
         find: "hasOrigin && known.length > 0",
         replace: "false",
       },
@@ -184,7 +184,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     breaks: ["archive"],
     edits: [
       {
-        file: "src/app/archive/queued-disk.ts",
+        file: "src/app/archive/files/queued-disk.ts",
         find: "last = result.then(ignore, ignore);",
         replace: "",
       },
@@ -196,7 +196,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     breaks: ["archive"],
     edits: [
       {
-        file: "src/app/archive/backlog.ts",
+        file: "src/app/archive/writing/backlog.ts",
         find: "Math.min(BYTES_MAX, this.#findSpareBytes())",
         replace: "BYTES_MAX",
       },

@@ -131,7 +131,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     breaks: ["erasure"],
     edits: [
       {
-        file: "src/app/archive/inventory.ts",
+        file: "src/app/archive/writing/inventory.ts",
         find: "await this.#store.removeBefore(this.bases);",
         replace: "",
       },

@@ -15,7 +15,7 @@ import type { GrantedSince } from "../../recovery/plan.ts";
 import type { ApplicationBackup } from "../../recovery/restore-application.ts";
 import type { OptionNames } from "../../unknown-options.ts";
 import { rethrowForApi } from "./backup.ts";
-import { parsePoint } from "./points.ts";
+import { parsePoint } from "./planning/points.ts";
 
 /** The options of {@link restoreBackup}. At least one of `sequences` and `skip` is required. */
 export interface RestoreOptions {
@@ -103,7 +103,7 @@ async function readLatest({ file, archive, until }: RestoreOptions): Promise<App
   const point = until === undefined ? undefined : parsePoint("until", until);
   const backup = file === undefined ? undefined : await readBackupFile(file);
   if (archive !== undefined) {
-    const { applyFreshest } = await import("./freshest.ts");
+    const { applyFreshest } = await import("./reading/freshest.ts");
     const places = [archive].flat().map((root) => ({ disk: nodeDisk, root }));
     return applyFreshest(places, { backup, until: point });
   }

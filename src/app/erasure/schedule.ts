@@ -8,7 +8,7 @@ import { inspect } from "node:util";
 import { invalidOption } from "../../base/errors.ts";
 import { DAY_MS } from "../../format.ts";
 import { Definition } from "../../machine/definition.ts";
-import { KEEP_DAYS, type NodeArchiveOptions } from "../archive/keeper.ts";
+import { KEEP_DAYS, type NodeArchiveOptions } from "../archive/writing/keeper.ts";
 
 export interface ErasureOptions {
   readonly eraseWithinDays?: number | undefined;

@@ -31,8 +31,8 @@ import type { OracleServer } from "../../server/server.ts";
 import { realTimers } from "../../timers.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { BACKUP_LIMITS, type BackupResult, writeBackup } from "../archive/backup.ts";
-import type { ArchiveStatus } from "../archive/keeper.ts";
-import type { ArchiveOptions } from "../archive/writer.ts";
+import type { ArchiveStatus } from "../archive/writing/keeper.ts";
+import type { ArchiveOptions } from "../archive/writing/writer.ts";
 import { rethrowWithCause } from "../calls/inputs.ts";
 import type { ConsumeOptions, Consumer, ConsumerHandler } from "../consumers/options.ts";
 import {

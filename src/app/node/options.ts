@@ -21,7 +21,7 @@ import { type AccessFile, AccessRules } from "../../server/access/rules.ts";
 import type { ListenOptions } from "../../server/server.ts";
 import type { OracleServerOptions } from "../../server/shared/options.ts";
 import type { OptionNames } from "../../unknown-options.ts";
-import type { NodeArchiveOptions } from "../archive/keeper.ts";
+import type { NodeArchiveOptions } from "../archive/writing/keeper.ts";
 import { type ErasureSchedule, resolveErasure } from "../erasure/schedule.ts";
 import { type ExposedNames, resolveExposed } from "../remote/expose.ts";
 import { checkRemoteCorrections } from "../remote/repair-handlers.ts";

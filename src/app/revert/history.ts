@@ -5,9 +5,14 @@ import type { Disk } from "../../disk/disk.ts";
 import { type Cursor, findOldest, formatCursor, hasCursor, readFeed } from "../../machine/feed.ts";
 import type { Rows } from "../../machine/tables/rows.ts";
 import type { PeerTimers } from "../../timers.ts";
-import { type Base, listBases } from "../archive/bases.ts";
-import { type ArchivedChange, type Chain, openBaseChain, readChain } from "../archive/chain.ts";
-import { findChange, type Located, locateChange } from "../archive/points.ts";
+import { type Base, listBases } from "../archive/files/bases.ts";
+import { findChange, type Located, locateChange } from "../archive/planning/points.ts";
+import {
+  type ArchivedChange,
+  type Chain,
+  openBaseChain,
+  readChain,
+} from "../archive/reading/chain.ts";
 import type { Pace } from "../calls/reads.ts";
 
 export interface Source {

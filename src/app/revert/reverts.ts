@@ -2,7 +2,7 @@
 import { OracleError } from "../../base/errors.ts";
 import { type CallLimits, callLimits } from "../../client/limits.ts";
 import { parseCursor } from "../../machine/feed.ts";
-import { describeHang, type QueuedDisk } from "../archive/queued-disk.ts";
+import { describeHang, type QueuedDisk } from "../archive/files/queued-disk.ts";
 import { ConsumerPace } from "./consumer-pace.ts";
 import {
   checkOptions,

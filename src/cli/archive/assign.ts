@@ -1,5 +1,5 @@
 /** `tsoracle archive assign`. */
-import { assignArchive } from "../../app/archive/assign.ts";
+import { assignArchive } from "../../app/archive/writing/assign.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { guardStorage } from "../../disk/storage-error.ts";
 import { print } from "../io/print.ts";

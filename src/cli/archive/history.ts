@@ -1,8 +1,8 @@
 /** Joins the chains of an archive into the history of each machine, with its gaps and restores. */
 import { join } from "node:path";
-import type { Base } from "../../app/archive/bases.ts";
-import { type Chain, openBaseChain, readChain } from "../../app/archive/chain.ts";
-import { decodeSegment, type Segment } from "../../app/archive/segments.ts";
+import type { Base } from "../../app/archive/files/bases.ts";
+import { decodeSegment, type Segment } from "../../app/archive/files/segments.ts";
+import { type Chain, openBaseChain, readChain } from "../../app/archive/reading/chain.ts";
 import { isError, OracleError } from "../../base/errors.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { storageError } from "../../disk/storage-error.ts";

@@ -7,10 +7,10 @@ import {
   type Base,
   listBases,
   toBasePath,
-} from "../../app/archive/bases.ts";
-import { listDirectory } from "../../app/archive/chain.ts";
-import { type Point, parsePoint } from "../../app/archive/points.ts";
-import type { Segment } from "../../app/archive/segments.ts";
+} from "../../app/archive/files/bases.ts";
+import type { Segment } from "../../app/archive/files/segments.ts";
+import { type Point, parsePoint } from "../../app/archive/planning/points.ts";
+import { listDirectory } from "../../app/archive/reading/chain.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import { listIfExists } from "../../disk/disk.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";

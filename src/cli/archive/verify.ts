@@ -1,8 +1,8 @@
 /** Verifies an archive by restoring each of its bases in memory. */
-import { type Base, listRanges, type TimeRange } from "../../app/archive/bases.ts";
-import { omitDetours } from "../../app/archive/histories.ts";
-import { findVanished } from "../../app/archive/markers.ts";
-import { applyArchive } from "../../app/archive/replay.ts";
+import { type Base, listRanges, type TimeRange } from "../../app/archive/files/bases.ts";
+import { findVanished } from "../../app/archive/files/markers.ts";
+import { omitDetours } from "../../app/archive/planning/histories.ts";
+import { applyArchive } from "../../app/archive/reading/replay.ts";
 import { OracleError } from "../../base/errors.ts";
 import { EXIT, ExitError } from "../../base/exit-codes.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";

@@ -1,6 +1,6 @@
 /** The `export`, `import` and `backup` commands. */
 import type { Command } from "commander";
-import type { ReplayOptions } from "../../app/archive/replay.ts";
+import type { ReplayOptions } from "../../app/archive/reading/replay.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import { invariant } from "../../base/invariant.ts";
 import { counted } from "../../format.ts";
@@ -218,7 +218,7 @@ async function importStopped(
 /** Checks the flags, and returns a function that applies the archive. */
 async function openArchive(roots: readonly string[], flags: ImportFlags) {
   const { locateArchives, parsePointFlag } = await import("../archive/input.ts");
-  const { applyFreshest } = await import("../../app/archive/freshest.ts");
+  const { applyFreshest } = await import("../../app/archive/reading/freshest.ts");
   const until = parsePointFlag("--until", flags.until);
   const places = await locateArchives(roots);
   return (backup?: ReplayOptions["backup"]) => applyFreshest(places, { backup, until });

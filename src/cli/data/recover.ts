@@ -121,7 +121,7 @@ export function addRecover(program: Command): void {
 
 async function openArchives(roots: readonly string[]): Promise<CompareArchives> {
   const { locateArchives } = await import("../archive/input.ts");
-  const { compareWithDisk } = await import("../../app/archive/freshest.ts");
+  const { compareWithDisk } = await import("../../app/archive/reading/freshest.ts");
   const places = await locateArchives(roots);
   return (inheritance) => compareWithDisk(places, inheritance);
 }

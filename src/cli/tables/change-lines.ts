@@ -1,5 +1,5 @@
 /** The lines of `tables changes`, as text, JSON and CSV. */
-import type { Base } from "../../app/archive/bases.ts";
+import type { Base } from "../../app/archive/files/bases.ts";
 import { unreachable } from "../../base/invariant.ts";
 import { isoTime } from "../../format.ts";
 import { decodeValue } from "../../machine/encoding/values.ts";

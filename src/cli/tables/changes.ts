@@ -1,6 +1,6 @@
 /** `tables changes`, which selects from the history in an archive. */
-import { type Base, formatRanges, readBaseBackup } from "../../app/archive/bases.ts";
-import type { Point } from "../../app/archive/points.ts";
+import { type Base, formatRanges, readBaseBackup } from "../../app/archive/files/bases.ts";
+import type { Point } from "../../app/archive/planning/points.ts";
 import { HeapGuard } from "../../app/process/heap-guard.ts";
 import { U64_MAX } from "../../base/encoding/u64.ts";
 import { OracleError } from "../../base/errors.ts";

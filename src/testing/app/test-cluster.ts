@@ -1,5 +1,5 @@
 /** A simulated cluster of the nodes that `startNode` runs. */
-import type { NodeArchiveOptions } from "../../app/archive/keeper.ts";
+import type { NodeArchiveOptions } from "../../app/archive/writing/keeper.ts";
 import { AppNode } from "../../app/node/node.ts";
 import type { World } from "../../app/node/open.ts";
 import type { Machines, NodeOptions } from "../../app/node/options.ts";

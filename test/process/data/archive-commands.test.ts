@@ -15,7 +15,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { gzipSync } from "node:zlib";
 import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
-import { listBases } from "../../../src/app/archive/bases.ts";
+import { listBases } from "../../../src/app/archive/files/bases.ts";
 import { defineMachine, type NodeOptions, startNode, table } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
 import { nodeDisk } from "../../../src/disk/node-disk.ts";

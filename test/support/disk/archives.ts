@@ -1,13 +1,17 @@
 /** Reads the archives that simulated clusters write to a `FaultyDisk`. */
-import { BASES_FOLDER, listBases } from "../../../src/app/archive/bases.ts";
-import { type ArchivedChange, openBaseChain, readChain } from "../../../src/app/archive/chain.ts";
-import { applyFreshest } from "../../../src/app/archive/freshest.ts";
-import { parsePoint } from "../../../src/app/archive/points.ts";
+import { BASES_FOLDER, listBases } from "../../../src/app/archive/files/bases.ts";
+import { parsePoint } from "../../../src/app/archive/planning/points.ts";
+import {
+  type ArchivedChange,
+  openBaseChain,
+  readChain,
+} from "../../../src/app/archive/reading/chain.ts";
+import { applyFreshest } from "../../../src/app/archive/reading/freshest.ts";
 import {
   applyArchive,
   type ReplayedBackup,
   type ReplayOptions,
-} from "../../../src/app/archive/replay.ts";
+} from "../../../src/app/archive/reading/replay.ts";
 import { listIfExists } from "../../../src/disk/disk.ts";
 import type { MachineState } from "../../../src/machine/state.ts";
 import { decodeRow } from "../../../src/machine/tables/indexes.ts";

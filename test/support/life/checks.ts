@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
-import { findLostFile, listBases } from "../../../src/app/archive/bases.ts";
+import { findLostFile, listBases } from "../../../src/app/archive/files/bases.ts";
 import { OracleError } from "../../../src/base/errors.ts";
 import { formatCursor } from "../../../src/machine/feed.ts";
 import type { FaultyDisk } from "../../../src/testing/faulty-disk.ts";

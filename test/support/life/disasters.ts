@@ -1,6 +1,6 @@
 /** The losses of disks, and the restores and recoveries that follow them. */
 import assert from "node:assert/strict";
-import { compareWithDisk } from "../../../src/app/archive/freshest.ts";
+import { compareWithDisk } from "../../../src/app/archive/reading/freshest.ts";
 import { recover } from "../../../src/recovery/quorum-loss/recover.ts";
 import { silentReporter } from "../../../src/recovery/reporter.ts";
 import { DIRECTORY } from "../../../src/testing/failover/node.ts";

@@ -1,7 +1,7 @@
 /** The steps of the recovery manual, on simulated disks. */
 import assert from "node:assert/strict";
-import { assignArchive } from "../../../src/app/archive/assign.ts";
 import { readBackup } from "../../../src/app/archive/backup.ts";
+import { assignArchive } from "../../../src/app/archive/writing/assign.ts";
 import { listIfExists } from "../../../src/disk/disk.ts";
 import { oldPlace } from "../../../src/paxos/storage/offline/replaced-directory.ts";
 import { StateFileReader } from "../../../src/recovery/backup-file.ts";

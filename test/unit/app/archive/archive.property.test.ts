@@ -1,10 +1,10 @@
 /** Archivers that move between failing nodes, and share a disk that loses power. */
 import fc from "fast-check";
 import { expect } from "vitest";
-import { Backlog } from "../../../../src/app/archive/backlog.ts";
 import { BACKUP_LIMITS } from "../../../../src/app/archive/backup.ts";
-import { applyArchive } from "../../../../src/app/archive/replay.ts";
-import { writeArchive } from "../../../../src/app/archive/writer.ts";
+import { applyArchive } from "../../../../src/app/archive/reading/replay.ts";
+import { Backlog } from "../../../../src/app/archive/writing/backlog.ts";
+import { writeArchive } from "../../../../src/app/archive/writing/writer.ts";
 import { defineMachine, table } from "../../../../src/app/index.ts";
 import { silentLogger } from "../../../../src/base/logger.ts";
 import { createPrng } from "../../../../src/base/prng.ts";

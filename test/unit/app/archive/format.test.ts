@@ -1,8 +1,8 @@
 import { readFileSync } from "node:fs";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { type Base, decodeBase, encodeBase } from "../../../../src/app/archive/bases.ts";
-import { decodeSegment, encodeRecord } from "../../../../src/app/archive/segments.ts";
+import { type Base, decodeBase, encodeBase } from "../../../../src/app/archive/files/bases.ts";
+import { decodeSegment, encodeRecord } from "../../../../src/app/archive/files/segments.ts";
 import { toChange } from "../../../../src/app/feed/changes.ts";
 import { originRowCodec } from "../../../../src/machine/origins.ts";
 import { DEFINITION } from "../../../support/app-replica.ts";

@@ -1,7 +1,7 @@
 /** The option `archive`, `node.archive` and restores to a point, in virtual time. */
 import { describe, expect, test } from "vitest";
-import { listBases } from "../../../../src/app/archive/bases.ts";
-import { parsePoint } from "../../../../src/app/archive/points.ts";
+import { listBases } from "../../../../src/app/archive/files/bases.ts";
+import { parsePoint } from "../../../../src/app/archive/planning/points.ts";
 import { defineMachine, table } from "../../../../src/app/index.ts";
 import { type NodeOptions, resolveOptions } from "../../../../src/app/node/options.ts";
 import { DAY_MS } from "../../../../src/format.ts";

@@ -1,9 +1,9 @@
 /** Records an operator's decision about which cluster continues an archive. */
 import { join } from "node:path";
-import { OracleError } from "../../base/errors.ts";
-import type { Disk } from "../../disk/disk.ts";
-import { BASES_FOLDER, type Base, listBases } from "./bases.ts";
-import { writeAssignment } from "./markers.ts";
+import { OracleError } from "../../../base/errors.ts";
+import type { Disk } from "../../../disk/disk.ts";
+import { BASES_FOLDER, type Base, listBases } from "../files/bases.ts";
+import { writeAssignment } from "../files/markers.ts";
 
 /**
  * Lets a cluster continue after the newest base, which it returns. No base is changed.

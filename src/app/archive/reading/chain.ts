@@ -1,16 +1,16 @@
 /** Reads the changes of one machine from its segments, as an unbroken chain of cursors. */
 import { join } from "node:path";
-import { OracleError } from "../../base/errors.ts";
-import { type Disk, isErrno, LOCK_NAME, listIfExists } from "../../disk/disk.ts";
+import { OracleError } from "../../../base/errors.ts";
+import { type Disk, isErrno, LOCK_NAME, listIfExists } from "../../../disk/disk.ts";
 import {
   advanceCursor,
   type Cursor,
   type FeedItem,
   formatCursor,
   itemCodec,
-} from "../../machine/feed.ts";
-import { type Archive, type BaseMachine, listSerials } from "./bases.ts";
-import { decodeSegment, parseSegmentName, type Segment } from "./segments.ts";
+} from "../../../machine/feed.ts";
+import { type Archive, type BaseMachine, listSerials } from "../files/bases.ts";
+import { decodeSegment, parseSegmentName, type Segment } from "../files/segments.ts";
 
 export interface ArchivedChange {
   readonly cursor: Cursor;

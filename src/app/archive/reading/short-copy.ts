@@ -1,13 +1,13 @@
 /**
  * Restores a base whose segments end early, as in a copy that was taken while a node was writing.
  */
-import type { OracleError } from "../../base/errors.ts";
-import { isoTime } from "../../format.ts";
-import { type CommandItem, formatCursor } from "../../machine/feed.ts";
-import type { Base } from "./bases.ts";
+import type { OracleError } from "../../../base/errors.ts";
+import { isoTime } from "../../../format.ts";
+import { type CommandItem, formatCursor } from "../../../machine/feed.ts";
+import type { Base } from "../files/bases.ts";
+import { findCut, type Point } from "../planning/points.ts";
+import { hasSize } from "../writing/segment-writer.ts";
 import { type Chain, readIntact, refuseArchive } from "./chain.ts";
-import { findCut, type Point } from "./points.ts";
-import { hasSize } from "./segment-writer.ts";
 
 /** Where the whole records of one machine end. */
 interface ShortEnd {

@@ -1,9 +1,9 @@
 /** Finds out from its contents how recent a backup is, because a slow clock can have dated it. */
-import { HOUR_MS } from "../../format.ts";
-import { findOldest, readFeed } from "../../machine/feed.ts";
-import type { Rows } from "../../machine/tables/rows.ts";
-import { physicalMsOf, timestamp } from "../../oracle/rules/timestamp.ts";
-import type { TimeRange } from "./bases.ts";
+import { HOUR_MS } from "../../../format.ts";
+import { findOldest, readFeed } from "../../../machine/feed.ts";
+import type { Rows } from "../../../machine/tables/rows.ts";
+import { physicalMsOf, timestamp } from "../../../oracle/rules/timestamp.ts";
+import type { TimeRange } from "../files/bases.ts";
 
 /** The time by which windows and leases can put the oracle ahead of a correct clock. */
 const AHEAD_MS = HOUR_MS;

@@ -3,9 +3,9 @@
  * is flushed before the next is written. A frame has consecutive items of the feed.
  */
 import { join } from "node:path";
-import { createCodec, record, whole } from "../../base/encoding/shape.ts";
-import { OracleError } from "../../base/errors.ts";
-import { type Disk, listIfExists } from "../../disk/disk.ts";
+import { createCodec, record, whole } from "../../../base/encoding/shape.ts";
+import { OracleError } from "../../../base/errors.ts";
+import { type Disk, listIfExists } from "../../../disk/disk.ts";
 import {
   decodeFrameBody,
   decodeFrameHead,
@@ -14,9 +14,9 @@ import {
   isZero,
   paddedLength,
   SECTOR,
-} from "../../disk/frame.ts";
-import { cursorShape } from "../../machine/attribution.ts";
-import type { Cursor } from "../../machine/feed.ts";
+} from "../../../disk/frame.ts";
+import { cursorShape } from "../../../machine/attribution.ts";
+import type { Cursor } from "../../../machine/feed.ts";
 
 export interface ArchiveRecord {
   /** Identifies the feed. */

@@ -1,11 +1,11 @@
 /**
  * Keeps an empty node from founding a cluster next to an archive, whose numbers it would repeat.
  */
-import { messageOf } from "../../base/errors.ts";
-import { type Disk, isErrno } from "../../disk/disk.ts";
-import type { Timers } from "../../timers.ts";
-import { hasBaseFiles } from "./markers.ts";
-import { HUNG_MS } from "./queued-disk.ts";
+import { messageOf } from "../../../base/errors.ts";
+import { type Disk, isErrno } from "../../../disk/disk.ts";
+import type { Timers } from "../../../timers.ts";
+import { hasBaseFiles } from "../files/markers.ts";
+import { HUNG_MS } from "../files/queued-disk.ts";
 
 /**
  * Returns why a node without data must not found a cluster, or undefined if the archive is empty.

@@ -1,14 +1,14 @@
 /** The archives of a node: the one of the option `archive`, and those of `node.archive`. */
-import { messageOf } from "../../base/errors.ts";
-import type { ArchiveReadings } from "../../server/shared/log-status.ts";
-import type { DefinedMachine } from "../replica/defined-machine.ts";
+import { messageOf } from "../../../base/errors.ts";
+import type { ArchiveReadings } from "../../../server/shared/log-status.ts";
+import type { DefinedMachine } from "../../replica/defined-machine.ts";
+import { describeHang } from "../files/queued-disk.ts";
 import {
   ArchiveKeeper,
   type ArchiveStatus,
   type KeeperParts,
   type NodeArchiveOptions,
 } from "./keeper.ts";
-import { describeHang } from "./queued-disk.ts";
 import { type ArchiveOptions, writeArchive } from "./writer.ts";
 
 export interface ArchivesParts extends KeeperParts {

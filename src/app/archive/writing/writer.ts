@@ -1,10 +1,10 @@
 /** `node.archive`, which appends the feed of one machine, and leaves the backups to the program. */
 import { join } from "node:path";
-import { OracleError } from "../../base/errors.ts";
-import { guardStorage } from "../../disk/storage-error.ts";
-import { NotReady } from "../../machine/tables/indexes.ts";
-import type { Reads } from "../calls/reads.ts";
-import type { DefinedMachine } from "../replica/defined-machine.ts";
+import { OracleError } from "../../../base/errors.ts";
+import { guardStorage } from "../../../disk/storage-error.ts";
+import { NotReady } from "../../../machine/tables/indexes.ts";
+import type { Reads } from "../../calls/reads.ts";
+import type { DefinedMachine } from "../../replica/defined-machine.ts";
 import type { Backlog } from "./backlog.ts";
 import { FeedCopier } from "./feed-copier.ts";
 import { SegmentWriter, type SegmentWriterParts } from "./segment-writer.ts";

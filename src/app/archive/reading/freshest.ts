@@ -1,12 +1,12 @@
 /** Compares the archives of several members with each other, or with a surviving disk. */
-import { OracleError } from "../../base/errors.ts";
-import { guardStorage } from "../../disk/storage-error.ts";
-import { isoTime } from "../../format.ts";
-import type { ArchiveComparison, Inheritance } from "../../recovery/quorum-loss/inheritance.ts";
-import { type Archive, type ArchivePlace, type Base, listBases } from "./bases.ts";
-import { decideAccess, rankArchives, toIdentity } from "./histories.ts";
+import { OracleError } from "../../../base/errors.ts";
+import { guardStorage } from "../../../disk/storage-error.ts";
+import { isoTime } from "../../../format.ts";
+import type { ArchiveComparison, Inheritance } from "../../../recovery/quorum-loss/inheritance.ts";
+import { type Archive, type ArchivePlace, type Base, listBases } from "../files/bases.ts";
+import { decideAccess, rankArchives, toIdentity } from "../planning/histories.ts";
+import { describeRefusal } from "../writing/refusals.ts";
 import { listSeen } from "./omissions.ts";
-import { describeRefusal } from "./refusals.ts";
 import { applyArchive, type ReplayedBackup, type ReplayOptions } from "./replay.ts";
 
 /**

@@ -1,20 +1,20 @@
 /**
  * Replays a machine without maintaining its indexes or its feed, and keeps only some of its rows.
  */
-import type { CommandItem } from "../../machine/feed.ts";
+import type { CommandItem } from "../../../machine/feed.ts";
 import {
   addChunk,
   decodeChunk,
   type MachineState,
   openRows,
   restoreBookkeeping,
-} from "../../machine/state.ts";
-import { isHidden } from "../../machine/tables/catalog.ts";
-import { decodeKey, type Key } from "../../machine/tables/keys.ts";
-import { toStoredRow } from "../../machine/tables/rows.ts";
-import { decodeWrites } from "../../machine/tables/writes.ts";
-import { OracleMachine } from "../../oracle/rules/machine.ts";
-import { TableReader } from "../../recovery/state/table-reader.ts";
+} from "../../../machine/state.ts";
+import { isHidden } from "../../../machine/tables/catalog.ts";
+import { decodeKey, type Key } from "../../../machine/tables/keys.ts";
+import { toStoredRow } from "../../../machine/tables/rows.ts";
+import { decodeWrites } from "../../../machine/tables/writes.ts";
+import { OracleMachine } from "../../../oracle/rules/machine.ts";
+import { TableReader } from "../../../recovery/state/table-reader.ts";
 
 export type RowFilter = (table: string, key: Key) => boolean;
 

@@ -4,16 +4,17 @@
  */
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import { Backoff } from "../../base/backoff.ts";
-import { OracleError } from "../../base/errors.ts";
-import { invariant } from "../../base/invariant.ts";
-import type { Logger } from "../../base/logger.ts";
-import { listCursors } from "../../machine/built-ins/cursors.ts";
-import { type Cursor, findHead, hasCursor } from "../../machine/feed.ts";
-import type { Origin } from "../../machine/origins.ts";
-import type { PeerTimers } from "../../timers.ts";
-import type { Reads } from "../calls/reads.ts";
-import { openStoredFeed } from "../replica/stored-feed.ts";
+import { Backoff } from "../../../base/backoff.ts";
+import { OracleError } from "../../../base/errors.ts";
+import { invariant } from "../../../base/invariant.ts";
+import type { Logger } from "../../../base/logger.ts";
+import { listCursors } from "../../../machine/built-ins/cursors.ts";
+import { type Cursor, findHead, hasCursor } from "../../../machine/feed.ts";
+import type { Origin } from "../../../machine/origins.ts";
+import type { PeerTimers } from "../../../timers.ts";
+import type { Reads } from "../../calls/reads.ts";
+import { openStoredFeed } from "../../replica/stored-feed.ts";
+import { type Base, type BaseHistory, type BaseMachine, listSerials } from "../files/bases.ts";
 import type { Backlog } from "./backlog.ts";
 import {
   BaseStore,
@@ -21,7 +22,6 @@ import {
   countUnfedRounds,
   type WrittenBackup,
 } from "./base-store.ts";
-import { type Base, type BaseHistory, type BaseMachine, listSerials } from "./bases.ts";
 import { Dating, type Moment } from "./dating.ts";
 import { type ArchivedMachine, FeedCopier } from "./feed-copier.ts";
 import type { Inventory } from "./inventory.ts";

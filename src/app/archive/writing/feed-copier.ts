@@ -1,5 +1,5 @@
 /** Copies the feed of one machine to its segments. Both kinds of archive write through it. */
-import { OracleError } from "../../base/errors.ts";
+import { OracleError } from "../../../base/errors.ts";
 import {
   advanceCursor,
   type CommandItem,
@@ -11,11 +11,11 @@ import {
   itemCodec,
   readItem,
   type StoredItem,
-} from "../../machine/feed.ts";
-import type { StoredMachine } from "../../machine/stored-machine.ts";
-import { FEED_TABLE } from "../../machine/tables/catalog.ts";
-import type { Rows } from "../../machine/tables/rows.ts";
-import { openStoredFeed } from "../replica/stored-feed.ts";
+} from "../../../machine/feed.ts";
+import type { StoredMachine } from "../../../machine/stored-machine.ts";
+import { FEED_TABLE } from "../../../machine/tables/catalog.ts";
+import type { Rows } from "../../../machine/tables/rows.ts";
+import { openStoredFeed } from "../../replica/stored-feed.ts";
 import type { Backlog } from "./backlog.ts";
 import type { SegmentFile, SegmentWriter } from "./segment-writer.ts";
 

@@ -2,12 +2,12 @@
  * Points in an archive's history: how they are specified, and which base and commands precede one.
  */
 import { inspect, isDeepStrictEqual, types } from "node:util";
-import { invalidOption, OracleError } from "../../base/errors.ts";
-import { parseTime } from "../../base/time.ts";
-import type { Disk } from "../../disk/disk.ts";
-import { isoTime } from "../../format.ts";
-import { type Cursor, formatCursor, parseCursor } from "../../machine/feed.ts";
-import type { Pace } from "../calls/reads.ts";
+import { invalidOption, OracleError } from "../../../base/errors.ts";
+import { parseTime } from "../../../base/time.ts";
+import type { Disk } from "../../../disk/disk.ts";
+import { isoTime } from "../../../format.ts";
+import { type Cursor, formatCursor, parseCursor } from "../../../machine/feed.ts";
+import type { Pace } from "../../calls/reads.ts";
 import {
   type Base,
   type BaseMachine,
@@ -16,8 +16,14 @@ import {
   findLostFile,
   formatRanges,
   type TimeRange,
-} from "./bases.ts";
-import { type ArchivedChange, type Chain, openBaseChain, readChain, readIntact } from "./chain.ts";
+} from "../files/bases.ts";
+import {
+  type ArchivedChange,
+  type Chain,
+  openBaseChain,
+  readChain,
+  readIntact,
+} from "../reading/chain.ts";
 import { omitDetours } from "./histories.ts";
 
 export type Point =

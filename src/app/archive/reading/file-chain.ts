@@ -2,11 +2,11 @@
  * Selects the changes that continue a backup file, in an archive that can have several histories.
  */
 import { join } from "node:path";
-import { OracleError } from "../../base/errors.ts";
-import { type Cursor, formatCursor } from "../../machine/feed.ts";
-import type { Archive, Base } from "./bases.ts";
+import { OracleError } from "../../../base/errors.ts";
+import { type Cursor, formatCursor } from "../../../machine/feed.ts";
+import type { Archive, Base } from "../files/bases.ts";
+import { chooseBase, type Point } from "../planning/points.ts";
 import { type Chain, listDirectory, listOwnSegments, readIntact, refuseArchive } from "./chain.ts";
-import { chooseBase, type Point } from "./points.ts";
 
 /** Where a backup file ends in the feed of one machine. */
 interface FileEnd {

@@ -1,10 +1,10 @@
 /** Applies an archive to a backup, in memory. It needs none of the application's code. */
 import { join } from "node:path";
-import { OracleError } from "../../base/errors.ts";
-import { type Disk, listIfExists } from "../../disk/disk.ts";
-import { nodeDisk } from "../../disk/node-disk.ts";
-import { guardStorage } from "../../disk/storage-error.ts";
-import { counted, isoTime } from "../../format.ts";
+import { OracleError } from "../../../base/errors.ts";
+import { type Disk, listIfExists } from "../../../disk/disk.ts";
+import { nodeDisk } from "../../../disk/node-disk.ts";
+import { guardStorage } from "../../../disk/storage-error.ts";
+import { counted, isoTime } from "../../../format.ts";
 import {
   type Cursor,
   findHead,
@@ -12,17 +12,15 @@ import {
   hasCursor,
   itemCodec,
   readNewest,
-} from "../../machine/feed.ts";
-import { encodeState, type MachineState, openRows } from "../../machine/state.ts";
-import { FEED_TABLE } from "../../machine/tables/catalog.ts";
-import type { Rows } from "../../machine/tables/rows.ts";
-import { OracleMachine } from "../../oracle/rules/machine.ts";
-import type { Archived } from "../../recovery/plan.ts";
-import type { ApplicationBackup } from "../../recovery/restore-application.ts";
-import { TableReader } from "../../recovery/state/table-reader.ts";
-import { HeapGuard } from "../process/heap-guard.ts";
-import { dropBrokenIndexes, moveConsumers } from "./adjustments.ts";
-import { findLatestTime } from "./backup-time.ts";
+} from "../../../machine/feed.ts";
+import { encodeState, type MachineState, openRows } from "../../../machine/state.ts";
+import { FEED_TABLE } from "../../../machine/tables/catalog.ts";
+import type { Rows } from "../../../machine/tables/rows.ts";
+import { OracleMachine } from "../../../oracle/rules/machine.ts";
+import type { Archived } from "../../../recovery/plan.ts";
+import type { ApplicationBackup } from "../../../recovery/restore-application.ts";
+import { TableReader } from "../../../recovery/state/table-reader.ts";
+import { HeapGuard } from "../../process/heap-guard.ts";
 import {
   type Archive,
   BASES_FOLDER,
@@ -30,13 +28,15 @@ import {
   listBases,
   readBaseBackup,
   toBasePath,
-} from "./bases.ts";
+} from "../files/bases.ts";
+import { chooseBase, findCut, type Point } from "../planning/points.ts";
+import { dropBrokenIndexes, moveConsumers } from "./adjustments.ts";
+import { findLatestTime } from "./backup-time.ts";
 import { type Chain, listDirectory, openBaseChain, readChain, refuseArchive } from "./chain.ts";
 import { findTargetBase, openFileChain } from "./file-chain.ts";
 import { ArchivedNumbers, type Notes } from "./numbers.ts";
 import { listSeen, type NamedCommand, reportStops, type Stop } from "./omissions.ts";
 import { PartialReader, type RowFilter } from "./partial-reader.ts";
-import { chooseBase, findCut, type Point } from "./points.ts";
 import { cutBase } from "./short-copy.ts";
 
 export interface ReplayOptions {

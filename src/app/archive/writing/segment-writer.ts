@@ -1,24 +1,24 @@
 /** Appends records to the segments of one machine, whose directory it locks. */
 import { basename, join } from "node:path";
-import { OracleError } from "../../base/errors.ts";
-import { failpoint } from "../../base/failpoints.ts";
-import type { Logger } from "../../base/logger.ts";
+import { OracleError } from "../../../base/errors.ts";
+import { failpoint } from "../../../base/failpoints.ts";
+import type { Logger } from "../../../base/logger.ts";
 import {
   type DirectoryLock,
   type Disk,
   type DiskFile,
   isErrno,
   removeIfExists,
-} from "../../disk/disk.ts";
-import { SECTOR } from "../../disk/frame.ts";
-import { advanceCursor, type Cursor } from "../../machine/feed.ts";
+} from "../../../disk/disk.ts";
+import { SECTOR } from "../../../disk/frame.ts";
+import { advanceCursor, type Cursor } from "../../../machine/feed.ts";
 import {
   type ArchiveRecord,
   decodeSegment,
   encodeRecord,
   formatSegmentName,
   listSegments,
-} from "./segments.ts";
+} from "../files/segments.ts";
 
 export interface SegmentWriterParts {
   readonly disk: Disk;

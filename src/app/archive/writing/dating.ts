@@ -1,5 +1,5 @@
 /** Dates the current base of an archive by a wall clock that can be set at any time. */
-import type { TimeRange } from "./bases.ts";
+import type { TimeRange } from "../files/bases.ts";
 
 /** Simultaneous readings of the wall clock and the monotonic clock. */
 export interface Moment {

@@ -2,23 +2,14 @@
  * Keeps the archive of the option `archive`: it obtains access, starts runs, and reports the state.
  */
 import { join, resolve } from "node:path";
-import { Backoff } from "../../base/backoff.ts";
-import { OracleError } from "../../base/errors.ts";
-import type { DirectoryLock } from "../../disk/disk.ts";
-import { storageError } from "../../disk/storage-error.ts";
-import { DAY_MS } from "../../format.ts";
-import { combineOrigins, type HistoryEnd, listOriginRows } from "../../machine/origins.ts";
-import type { Timers } from "../../timers.ts";
-import { BASES_FOLDER, type Base, listRanges } from "./bases.ts";
-import {
-  type Access,
-  decideAccess,
-  type Identity,
-  omitDetours,
-  type Refusal,
-  toHistoryEnd,
-} from "./histories.ts";
-import { Inventory } from "./inventory.ts";
+import { Backoff } from "../../../base/backoff.ts";
+import { OracleError } from "../../../base/errors.ts";
+import type { DirectoryLock } from "../../../disk/disk.ts";
+import { storageError } from "../../../disk/storage-error.ts";
+import { DAY_MS } from "../../../format.ts";
+import { combineOrigins, type HistoryEnd, listOriginRows } from "../../../machine/origins.ts";
+import type { Timers } from "../../../timers.ts";
+import { BASES_FOLDER, type Base, listRanges } from "../files/bases.ts";
 import {
   type DataDirectory,
   findVanished,
@@ -27,8 +18,17 @@ import {
   readAssignment,
   readRemembered,
   rememberArchive,
-} from "./markers.ts";
-import { describeHang, type QueuedDisk } from "./queued-disk.ts";
+} from "../files/markers.ts";
+import { describeHang, type QueuedDisk } from "../files/queued-disk.ts";
+import {
+  type Access,
+  decideAccess,
+  type Identity,
+  omitDetours,
+  type Refusal,
+  toHistoryEnd,
+} from "../planning/histories.ts";
+import { Inventory } from "./inventory.ts";
 import { adviseOnRefusal, describeRefusal } from "./refusals.ts";
 import { ArchiveRun, type ArchiveRunParts, BARRIER_MS } from "./run.ts";
 import { lockForWriting } from "./segment-writer.ts";

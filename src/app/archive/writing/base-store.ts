@@ -1,15 +1,15 @@
 /** Writes, checks and prunes the bases of an archive. The caller holds the lock of their folder. */
 import { join } from "node:path";
-import { OracleError } from "../../base/errors.ts";
-import { listIfExists, type ReplacingDisk, removeIfExists } from "../../disk/disk.ts";
-import { stageSections } from "../../envelope/snapshot.ts";
-import type { RestoreSink } from "../../log.ts";
-import { findHead } from "../../machine/feed.ts";
-import { createState, type MachineState, restoreBookkeeping } from "../../machine/state.ts";
-import { FEED_TABLE } from "../../machine/tables/catalog.ts";
-import type { PaxosNode } from "../../paxos/node/node.ts";
-import { encodeBackup } from "../../recovery/backup-file.ts";
-import { BACKUP_LIMITS } from "./backup.ts";
+import { OracleError } from "../../../base/errors.ts";
+import { listIfExists, type ReplacingDisk, removeIfExists } from "../../../disk/disk.ts";
+import { stageSections } from "../../../envelope/snapshot.ts";
+import type { RestoreSink } from "../../../log.ts";
+import { findHead } from "../../../machine/feed.ts";
+import { createState, type MachineState, restoreBookkeeping } from "../../../machine/state.ts";
+import { FEED_TABLE } from "../../../machine/tables/catalog.ts";
+import type { PaxosNode } from "../../../paxos/node/node.ts";
+import { encodeBackup } from "../../../recovery/backup-file.ts";
+import { BACKUP_LIMITS } from "../backup.ts";
 import {
   BASES_FOLDER,
   type Base,
@@ -19,10 +19,10 @@ import {
   findLostFile,
   listSerials,
   toBasePath,
-} from "./bases.ts";
-import { openBaseChain } from "./chain.ts";
+} from "../files/bases.ts";
+import { decodeSegment, listSegments } from "../files/segments.ts";
+import { openBaseChain } from "../reading/chain.ts";
 import { findLastSerial } from "./segment-writer.ts";
-import { decodeSegment, listSegments } from "./segments.ts";
 
 export interface BaseStoreParts {
   readonly disk: ReplacingDisk;

@@ -1,13 +1,13 @@
 /** Reports where a restore has stopped, and what the archives have beyond that point. */
 import { join } from "node:path";
-import { counted, isoTime } from "../../format.ts";
-import { type CommandItem, type Cursor, formatCursor } from "../../machine/feed.ts";
-import type { HistoryEnd } from "../../machine/origins.ts";
-import { type Archive, type BaseMachine, findLostFile } from "./bases.ts";
+import { counted, isoTime } from "../../../format.ts";
+import { type CommandItem, type Cursor, formatCursor } from "../../../machine/feed.ts";
+import type { HistoryEnd } from "../../../machine/origins.ts";
+import { type Archive, type BaseMachine, findLostFile } from "../files/bases.ts";
+import { groupByCluster, toHistoryEnd } from "../planning/histories.ts";
+import type { Point } from "../planning/points.ts";
 import { type ArchivedChange, listOwnSegments, readIntact } from "./chain.ts";
-import { groupByCluster, toHistoryEnd } from "./histories.ts";
 import type { Notes } from "./numbers.ts";
-import type { Point } from "./points.ts";
 
 export interface NamedCommand {
   readonly machine: string;

@@ -1,17 +1,17 @@
 /** Advances the sequences of a restored backup past every number that its archive knows of. */
 import { join } from "node:path";
-import { U64_MAX } from "../../base/encoding/u64.ts";
-import { OracleError } from "../../base/errors.ts";
-import type { Disk } from "../../disk/disk.ts";
-import { counted } from "../../format.ts";
-import { type CommandItem, itemCodec } from "../../machine/feed.ts";
-import type { OracleTables, SequenceState } from "../../oracle/rules/state.ts";
-import { physicalMsOf, timestamp } from "../../oracle/rules/timestamp.ts";
-import type { Unrecorded } from "../../recovery/plan.ts";
-import { type Archive, type Base, listFiles, readBaseBackup } from "./bases.ts";
+import { U64_MAX } from "../../../base/encoding/u64.ts";
+import { OracleError } from "../../../base/errors.ts";
+import type { Disk } from "../../../disk/disk.ts";
+import { counted } from "../../../format.ts";
+import { type CommandItem, itemCodec } from "../../../machine/feed.ts";
+import type { OracleTables, SequenceState } from "../../../oracle/rules/state.ts";
+import { physicalMsOf, timestamp } from "../../../oracle/rules/timestamp.ts";
+import type { Unrecorded } from "../../../recovery/plan.ts";
+import { type Archive, type Base, listFiles, readBaseBackup } from "../files/bases.ts";
+import { decodeSegment } from "../files/segments.ts";
+import { groupByCluster } from "../planning/histories.ts";
 import { listDirectory, refuseArchive } from "./chain.ts";
-import { groupByCluster } from "./histories.ts";
-import { decodeSegment } from "./segments.ts";
 
 /**
  * The numbers of one sequence in the archive. The commands took `count` of the numbers in

@@ -1,13 +1,13 @@
 /** Restores what the feed does not record: the consumers' cursors, and the validity of indexes. */
-import { OracleError } from "../../base/errors.ts";
-import { applyCatalog } from "../../machine/apply.ts";
-import { listConsumers, restoreConsumer } from "../../machine/built-ins/cursors.ts";
-import { formatCursor } from "../../machine/feed.ts";
-import type { MachineState } from "../../machine/state.ts";
-import type { StoredIndex } from "../../machine/tables/catalog.ts";
-import { checkIndexable, decodeRow } from "../../machine/tables/indexes.ts";
-import { Rows } from "../../machine/tables/rows.ts";
-import type { Base } from "./bases.ts";
+import { OracleError } from "../../../base/errors.ts";
+import { applyCatalog } from "../../../machine/apply.ts";
+import { listConsumers, restoreConsumer } from "../../../machine/built-ins/cursors.ts";
+import { formatCursor } from "../../../machine/feed.ts";
+import type { MachineState } from "../../../machine/state.ts";
+import type { StoredIndex } from "../../../machine/tables/catalog.ts";
+import { checkIndexable, decodeRow } from "../../../machine/tables/indexes.ts";
+import { Rows } from "../../../machine/tables/rows.ts";
+import type { Base } from "../files/bases.ts";
 import type { Notes } from "./numbers.ts";
 import { type Followed, listFeeds, type Stop } from "./omissions.ts";
 

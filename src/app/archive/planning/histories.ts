@@ -2,8 +2,8 @@
  * Decides which cluster may write to an archive, and which archive a restore follows. A *history*
  * is what one cluster has written. These functions are pure, and order histories by their origins.
  */
-import type { FeedPosition, HistoryEnd, Origin } from "../../machine/origins.ts";
-import type { Base } from "./bases.ts";
+import type { FeedPosition, HistoryEnd, Origin } from "../../../machine/origins.ts";
+import type { Base } from "../files/bases.ts";
 
 /** The ID, ancestry and feeds of a cluster. */
 export interface Identity {

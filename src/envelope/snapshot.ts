@@ -156,6 +156,27 @@ export function readChannels(chunk: Uint8Array): readonly string[] {
   throw notRestorable("it does not begin with the list of its channels");
 }
 
+/**
+ * Restores one machine, and reads the snapshot only as far as the end of that machine's section.
+ * @throws OracleError TSO_WRONG_FORMAT
+ */
+export async function restoreSection(
+  snapshot: AsyncIterable<Uint8Array>,
+  channel: string,
+  machine: Pick<StateMachine, "stage">,
+): Promise<void> {
+  const reader = new SectionReader(new Map([[channel, machine]]), {
+    used: new Set(),
+    isPart: true,
+  });
+  for await (const chunk of snapshot) {
+    await reader.write(chunk);
+    const section = reader.lastCompleted;
+    if (section?.channel === channel) return (await section.sink.finish()).install();
+  }
+  throw notRestorable(`it has no complete section of ${channel}`);
+}
+
 interface SectionOptions {
   readonly used: Set<string>;
   readonly isPart: boolean;
@@ -192,6 +213,10 @@ class SectionReader implements RestoreSink {
     this.#isPart = isPart;
     this.#stageAbsent = stageAbsent;
     this.#describeMissing = describeMissing;
+  }
+
+  get lastCompleted(): Section | undefined {
+    return this.#sections[this.#completed - 1];
   }
 
   /** @throws OracleError TSO_WRONG_FORMAT */

@@ -8,7 +8,7 @@ import { epochParts, LEADERSHIPS_MAX } from "../base/epoch.ts";
 import { OracleError } from "../base/errors.ts";
 import { invariant } from "../base/invariant.ts";
 import { encodeSnapshot, SnapshotReader, snapshotHead } from "../disk/snapshot-format.ts";
-import { readChannels, stageSections } from "../envelope/snapshot.ts";
+import { readChannels, restoreSection, stageSections } from "../envelope/snapshot.ts";
 import type { RestoreSink, StateMachine } from "../log.ts";
 import { type ExportHead, ExportReader } from "../oracle/portable.ts";
 import { OracleMachine } from "../oracle/rules/machine.ts";
@@ -78,6 +78,22 @@ export async function* encodeBackup(
 /** Decodes the first chunk of a backup. @throws OracleError TSO_WRONG_FORMAT */
 export function decodeBackupHead(chunk: Uint8Array): BackupHead {
   return headCodec.decode(chunk);
+}
+
+/**
+ * Reads a backup only as far as the end of the oracle's section.
+ * @throws OracleError TSO_WRONG_FORMAT
+ */
+export async function readBackupOracle(file: AsyncIterable<Uint8Array>): Promise<OracleTables> {
+  async function* skipHead(): AsyncIterable<Uint8Array> {
+    const reader = new SnapshotReader();
+    for await (const bytes of file) {
+      for (const chunk of reader.push(bytes)) if (reader.chunks > 1) yield chunk;
+    }
+  }
+  const oracle = new OracleMachine();
+  await restoreSection(skipHead(), "oracle", oracle);
+  return oracle.state;
 }
 
 /** Whether these are the first bytes of a file, as opposed to a chunk of an oracle's snapshot. */

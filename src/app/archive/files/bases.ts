@@ -12,7 +12,7 @@ import { DATE_MS_MAX, isoTime } from "../../../format.ts";
 import { cursorShape } from "../../../machine/attribution.ts";
 import type { Cursor } from "../../../machine/feed.ts";
 import { type Origin, originShape } from "../../../machine/origins.ts";
-import { StateFileReader } from "../../../recovery/backup-file.ts";
+import { readBackupOracle, StateFileReader } from "../../../recovery/backup-file.ts";
 import { hasSize, type SegmentFile } from "../writing/segment-writer.ts";
 import { seedShape } from "./segments.ts";
 
@@ -222,10 +222,21 @@ export async function readBaseBackup(disk: Disk, root: string, base: Base) {
     if (application?.entry === base.entry) return { tables, application };
     throw new OracleError("TSO_WRONG_FORMAT", "it is another backup than its range file describes");
   } catch (cause) {
-    if (!(cause instanceof OracleError) && !isErrno(cause, "ENOENT")) throw cause;
-    const reason = cause instanceof OracleError ? `is damaged: ${cause.detail}` : "is missing";
-    throw new OracleError("TSO_WRONG_FORMAT", `the base backup ${path} ${reason}`, { cause });
+    return rethrowDamage(path, cause);
   }
+}
+
+/** Reads only the oracle's part of a base's backup file. @throws OracleError TSO_WRONG_FORMAT */
+export function readBaseOracle({ disk, root }: ArchivePlace, base: Base) {
+  return readBackupOracle(streamBackup(disk, root, base)).catch((cause: unknown) =>
+    rethrowDamage(toBasePath(root, base.serial, "backup"), cause),
+  );
+}
+
+function rethrowDamage(path: string, cause: unknown): never {
+  if (!(cause instanceof OracleError) && !isErrno(cause, "ENOENT")) throw cause;
+  const reason = cause instanceof OracleError ? `is damaged: ${cause.detail}` : "is missing";
+  throw new OracleError("TSO_WRONG_FORMAT", `the base backup ${path} ${reason}`, { cause });
 }
 
 export interface TimeRange {

@@ -2,13 +2,19 @@
 import { join } from "node:path";
 import { U64_MAX } from "../../../base/encoding/u64.ts";
 import { OracleError } from "../../../base/errors.ts";
-import type { Disk } from "../../../disk/disk.ts";
+import { type Disk, isErrno } from "../../../disk/disk.ts";
 import { counted } from "../../../format.ts";
 import { type CommandItem, itemCodec } from "../../../machine/feed.ts";
 import type { OracleTables, SequenceState } from "../../../oracle/rules/state.ts";
 import { physicalMsOf, timestamp } from "../../../oracle/rules/timestamp.ts";
 import type { Unrecorded } from "../../../recovery/plan.ts";
-import { type Archive, type Base, listFiles, readBaseBackup } from "../files/bases.ts";
+import {
+  type Archive,
+  type Base,
+  listFiles,
+  readBaseBackup,
+  readBaseOracle,
+} from "../files/bases.ts";
 import { decodeSegment } from "../files/segments.ts";
 import { groupByCluster } from "../planning/histories.ts";
 import { listDirectory, refuseArchive } from "./chain.ts";
@@ -39,6 +45,56 @@ interface Rest {
 }
 
 const KEYS_SHOWN = 10;
+
+/** The numbers and timestamps that a source shows to have been issued. */
+export interface Issued {
+  readonly sequences: ReadonlyMap<string, SequenceState>;
+  /** The physical time of the newest timestamp, in ms. */
+  readonly highWater: number;
+  /** The files that could not be read, and may have later numbers. */
+  readonly damage: readonly string[];
+}
+
+/** Returns the highest state of each sequence in some bases of an archive. It holds no rows. */
+export async function readIssued(
+  archive: Archive,
+  bases: readonly Base[],
+  { skipsSegments = false }: { readonly skipsSegments?: boolean } = {},
+): Promise<Issued> {
+  const sequences = new Map<string, SequenceState>();
+  const damage: string[] = [];
+  let highWater = 0;
+  const raise = (key: string, { first, next }: SequenceState): void => {
+    const known = sequences.get(key);
+    if (next > first && next > (known?.next ?? 0n)) {
+      sequences.set(key, { first: known?.first ?? first, next });
+    }
+  };
+  const noteDamage = (error: unknown): undefined => {
+    if (!(error instanceof OracleError) && !isErrno(error, "ENOENT")) throw error;
+    damage.push(String(error));
+  };
+  for (const base of bases) {
+    const tables = await readBaseOracle(archive, base).catch(noteDamage);
+    for (const [key, state] of tables?.sequences() ?? []) raise(key, state);
+    highWater = Math.max(highWater, tables?.highWater ?? 0);
+    for (const { path } of skipsSegments ? [] : listFiles(archive.root, base).slice(1)) {
+      const segment = await archive.disk
+        .read(path)
+        .then((bytes) => decodeSegment(path, bytes))
+        .catch(noteDamage);
+      for (const bytes of segment?.records.flatMap(({ items }) => items) ?? []) {
+        const item = itemCodec.decode(bytes);
+        if (item.type !== "command") continue;
+        highWater = Math.max(highWater, physicalMsOf(timestamp(item.timestamp)));
+        for (const { key, start, count } of item.numbers) {
+          raise(key, { first: start, next: start + BigInt(count) });
+        }
+      }
+    }
+  }
+  return { sequences, highWater, damage };
+}
 
 export class ArchivedNumbers {
   readonly #taken = new Map<string, Taken>();

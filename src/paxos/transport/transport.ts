@@ -40,7 +40,7 @@ export const RELEASE_BYTES_MAX = 32 * 1024;
 export const PREDECESSORS_MAX = 64;
 
 /** The formats that this build can read. See `ReplicatedLog.membersWithoutFormat`. */
-export const FORMATS: readonly number[] = [1, 2, 3, 4, 5, 6, 7, 8, 9];
+export const FORMATS: readonly number[] = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10];
 /** The maximum number of formats in a `PeerIdentity`. */
 export const FORMATS_MAX = 64;
 

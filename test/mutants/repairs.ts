@@ -120,7 +120,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/app/erasure/eraser.ts",
-        find: "expiredThrough === undefined ||",
+        find: "!hasWork ||",
         replace: "true ||",
       },
     ],

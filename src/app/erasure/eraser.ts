@@ -1,4 +1,4 @@
-/** Removes old values from the feeds and the log, and reports when that is overdue. */
+/** Removes old values from the feeds, the results and the log, and reports when that is overdue. */
 import type { Cursor } from "../../machine/feed.ts";
 import { EMPTY_ROUND } from "../../machine/round.ts";
 import type { Serving } from "../../server/requests/serving.ts";
@@ -10,6 +10,7 @@ import type { Members } from "../members/members.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import { FeedExpiry } from "./feed-expiry.ts";
 import { LogExpiry, type LogExpiryParts } from "./log-expiry.ts";
+import { hasResults, planDrop } from "./retired-results.ts";
 import type { ErasureSchedule } from "./schedule.ts";
 
 export interface EraserParts extends LogExpiryParts {
@@ -36,6 +37,8 @@ export class Eraser {
   readonly #parts: EraserParts;
   readonly #feeds: readonly Feed[];
   readonly #log: LogExpiry;
+  /** The time after which the results of a retired machine are overdue. */
+  readonly #resultsDueAt: number;
   #checkAt = 0;
   #hasMore = false;
   #problems: readonly string[] = [];
@@ -44,11 +47,12 @@ export class Eraser {
     const toFeed = (machine: ArchivedMachine, append: Feed["append"]): Feed => ({
       machine,
       append,
-      expiry: new FeedExpiry(machine, schedule),
+      expiry: new FeedExpiry(machine, schedule, () => this.#listHosts(machine).length > 0),
     });
     this.#schedule = schedule;
     this.#parts = parts;
     this.#log = new LogExpiry(schedule, parts);
+    this.#resultsDueAt = parts.timers.now() + schedule.feedMs;
     this.#feeds = [
       ...parts.hosted.map(({ machine, proposer }) =>
         toFeed(machine, (through) => proposer.expire(through)),
@@ -99,10 +103,20 @@ export class Eraser {
   /** Appends directly, because this leader runs no other round of a machine that it has retired. */
   #expireRetired(machine: ArchivedMachine, expiredThrough: Cursor | undefined): void {
     const { serving, log, timers, onFault } = this.#parts;
-    if (expiredThrough === undefined || serving.state.type !== "serving") return;
+    // A member that still hosts the machine may be waiting for a result.
+    const canDrop = hasResults(machine.state) && this.#listHosts(machine).length === 0;
+    const hasWork = canDrop || expiredThrough !== undefined;
+    if (!hasWork || serving.state.type !== "serving") return;
+    const round = canDrop ? planDrop(machine.state) : EMPTY_ROUND;
     const appender = new Appender(machine, { ...this.#parts, pauses: new Pauses(log, timers) });
     const placement = { base: machine.state.revision, epoch: serving.state.epoch };
-    appender.append({ ...EMPTY_ROUND, expiredThrough }, placement).catch(onFault);
+    appender.append({ ...round, expiredThrough }, placement).catch(onFault);
+  }
+
+  /** Returns the members that are not known to have retired the machine. */
+  #listHosts({ name }: ArchivedMachine): readonly number[] {
+    const members = this.#parts.members.versionsOf(name);
+    return members.filter(({ versions }) => versions?.length !== 0).map(({ id }) => id);
   }
 
   #listDelays(): readonly string[] {
@@ -113,7 +127,22 @@ export class Eraser {
           `the feed of machine ${feed.machine.name} has expired changes. ${this.#advise(feed)}`,
       );
     if (this.#log.isOverdue) delays.push(`no new snapshot has replaced this node's log. ${ADVICE}`);
-    return delays;
+    return [...delays, ...this.#listLateResults()];
+  }
+
+  #listLateResults(): readonly string[] {
+    const { retired, timers } = this.#parts;
+    if (timers.now() < this.#resultsDueAt) return [];
+    return retired
+      .filter(({ state }) => hasResults(state))
+      .map((machine) => {
+        const hosts = this.#listHosts(machine);
+        const advice =
+          hosts.length === 0
+            ? ADVICE
+            : `Start node ${hosts.join(", ")} with a release that retires it`;
+        return `retired machine ${machine.name} has the results of its last calls. ${advice}`;
+      });
   }
 
   #advise({ machine, expiry: { blocker } }: Feed): string {

@@ -21,13 +21,20 @@ const LATE_CHECKS = 3;
 export class FeedExpiry {
   readonly #machine: { readonly state: Readonly<MachineState> };
   readonly #schedule: ErasureSchedule;
+  readonly #isHosted: () => boolean;
   /** The end of the feed at the last two checks. */
   #heads = { previous: 0, last: 0 };
   #lateChecks = 0;
 
-  constructor(machine: { readonly state: Readonly<MachineState> }, schedule: ErasureSchedule) {
+  /** @param isHosted whether any member may run the machine, and therefore its consumers */
+  constructor(
+    machine: { readonly state: Readonly<MachineState> },
+    schedule: ErasureSchedule,
+    isHosted: () => boolean,
+  ) {
     this.#machine = machine;
     this.#schedule = schedule;
+    this.#isHosted = isHosted;
   }
 
   get isOverdue(): boolean {
@@ -37,8 +44,7 @@ export class FeedExpiry {
   /** The consumer that has not handled the oldest change. */
   get blocker(): string | undefined {
     const oldest = this.#rows && findOldest(this.#rows).position;
-    return listCursors(this.#machine.state.tables).find(({ cursor }) => cursor.position === oldest)
-      ?.name;
+    return this.#consumers.find(({ cursor }) => cursor.position === oldest)?.name;
   }
 
   /** Call this method at intervals of `checkMs`. */
@@ -58,7 +64,7 @@ export class FeedExpiry {
   findExpired(nowMs: number): Expired {
     const limit = Math.min(
       this.#heads.previous,
-      ...listCursors(this.#machine.state.tables).map(({ cursor }) => cursor.position),
+      ...this.#consumers.map(({ cursor }) => cursor.position),
     );
     let through: Cursor | undefined;
     let count = 0;
@@ -68,6 +74,10 @@ export class FeedExpiry {
       if (++count === STEP_CHANGES) break;
     }
     return { through, hasMore: count === STEP_CHANGES };
+  }
+
+  get #consumers(): ReturnType<typeof listCursors> {
+    return this.#isHosted() ? listCursors(this.#machine.state.tables) : [];
   }
 
   get #rows(): Rows | undefined {

@@ -86,6 +86,49 @@ test("frequent deploys and a retired machine do not delay an erasure", async () 
   await expectErased(run);
 });
 
+const RETIRED = { retired: ["b"], expose: {} };
+
+test.each(["a client's result", "a node's result", "a consumer's backlog"])(
+  "%s leaves a machine that every member has retired",
+  async (place) => {
+    await using run = await startBank({
+      eraseWithinDays,
+      nodes: 1,
+      expose: { b: ["note"] },
+      access: undefined,
+    });
+    const { cluster } = run;
+    const node = cluster.node(1);
+    if (place === "a consumer's backlog") {
+      node.consume("b", "mail", () => expect.fail("down"), { from: "now" });
+    }
+    const { b } = (place === "a client's result" ? cluster.connect() : node).machines;
+    await Promise.all([b.note([0, SECRET]), b.note([0, KEPT])]);
+    cluster.kill(1);
+    await cluster.deploy(1, { a: bank }, RETIRED);
+    await cluster.pass(WITHIN_MS - 2_000);
+    expect(cluster.node(1).status().problems).toEqual([]);
+    await expectErased(run);
+  },
+);
+
+test("a member that still hosts a retired machine keeps its results, and is named", async () => {
+  await using run = await startBank({
+    eraseWithinDays,
+    expose: { b: ["note"] },
+    access: undefined,
+  });
+  const { cluster } = run;
+  await cluster.connect().machines.b.note([0, SECRET]);
+  cluster.kill(3);
+  for (const id of [1, 2]) await cluster.deploy(id, { a: bank }, RETIRED);
+  await cluster.pass(WITHIN_MS / 3);
+  const listProblems = () => cluster.node(1).status().problems.join();
+  expect(listProblems()).toMatch(/retired machine b.*node 3/);
+  await cluster.deploy(3, { a: bank }, RETIRED);
+  await cluster.until("the problem has ended", () => listProblems() === "");
+});
+
 test("the files of a damaged base are erased too", async () => {
   await using run = await startBank({ eraseWithinDays, nodes: 1 });
   await overwrite(run);

@@ -121,12 +121,18 @@ function compareShapes(path: string, before: unknown, after: unknown): string | 
   const kind = describeKind(before);
   if (kind !== describeKind(after)) return `${path} is ${describeKind(after)} instead of ${kind}`;
   if (kind !== "an object" && kind !== "an array") return undefined;
-  for (const [name, value] of Object.entries(before)) {
-    if (Array.isArray(after) && Number(name) >= after.length) break;
+  for (const [name, value] of Object.entries(resizeLike(before, after))) {
     const found = compareShapes(`${path}.${name}`, value, Object(after)[name]);
     if (found !== undefined) return found;
   }
   return undefined;
+}
+
+/** Gives an array the length of `after`. Its last value is the model for each added element. */
+function resizeLike(before: object, after: unknown): object {
+  if (!Array.isArray(before) || !Array.isArray(after)) return before;
+  const last = before.findLast((value) => value !== undefined && value !== null);
+  return after.map((_, at) => (at < before.length ? before[at] : last));
 }
 
 function describeKind(value: unknown): string {

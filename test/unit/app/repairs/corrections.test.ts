@@ -1,5 +1,8 @@
 /** `node.correct`. */
 import { expect, test } from "vitest";
+import { findNewShape } from "../../../../src/app/revert/corrected-rows.ts";
+import { encodeStored } from "../../../../src/machine/encoding/values.ts";
+import { Rows } from "../../../../src/machine/tables/rows.ts";
 import { startBank } from "../../../support/bank.ts";
 
 const ann = { email: "ann@example.com", credit: 0n };
@@ -91,6 +94,18 @@ test("one bad row refuses all of them, also in a dry run", async () => {
   expect(await run.findCursor()).toBe(run.head);
   await run.node.correct("a", [{ ...good, row: "100" }] as never, { acceptNewShape: true });
   expect(await run.readBalances()).toEqual({ x: "100", y: 5 });
+});
+
+test.each([
+  [[100], [100, "50"], "row.1 is a string instead of a number"],
+  [[100, null], [100, null, "50"], "row.2 is a string instead of a number"],
+  [[{ net: 1 }], [{ net: 1 }, { net: 2 }, { nett: 3 }], "row.2.net is missing"],
+  [["a", 1], ["b", 2, 3], undefined],
+  [[1, 2], [1], undefined],
+  [[], ["a"], undefined],
+])("the elements of %j are the models for those of %j", (before, after, difference) => {
+  const rows = { expected: encodeStored("", before), row: encodeStored("", after) };
+  expect(findNewShape({ table: "t", key: 0, ...rows }, new Rows())).toBe(difference);
 });
 
 test("of concurrent corrections of one row, exactly one takes effect", async () => {

@@ -71,7 +71,8 @@ export function createRepairHandlers(
         };
       } catch (error) {
         if (!(error instanceof OracleError)) throw error;
-        return { result: undefined, failure: { code: error.code, detail: error.detail } };
+        const { code, detail, refusal } = error;
+        return { result: undefined, failure: { code, detail, refusal: refusal?.code ?? "" } };
       }
     };
   }

@@ -6,9 +6,10 @@ import { escapeControls, print } from "../io/print.ts";
 import { addConnectionOptions, type ConnectionFlags } from "../remote/connection.ts";
 
 const HELP = `
-The revert runs on the first of --endpoints that keeps an archive, and needs the
-right \`admin\`. Here, --timeout limits the whole revert. It continues if this
-command is interrupted. A repeat restores only the rows that are still missing.
+The revert runs on the first of --endpoints whose archive has the command and
+all later changes, and needs the right \`admin\`. Here, --timeout limits the whole
+revert on one node. It continues if this command is interrupted. A repeat
+restores only the rows that are still missing.
 
 Example:
   tsoracle tables revert ledger 000000000004711-5c1f09ab --dry-run`;

@@ -1,7 +1,8 @@
-/** Sends a revert or a correction to the first endpoint that offers it. */
+/** Sends a revert or a correction to the first endpoint that can run it. */
 import { ERROR_OUTCOMES, type ErrorCode, OracleError } from "../../base/errors.ts";
-import { EXIT, ExitError } from "../../base/exit-codes.ts";
+import { EXIT, type ExitCode, ExitError } from "../../base/exit-codes.ts";
 import type { AdminMessages } from "../../client/connection/transport.ts";
+import type { RevertFailure } from "../../gen/tsoracle/node/v1/node.ts";
 import { Status } from "../../grpc/core/status.ts";
 import { exitCodeOfStatus } from "../io/exit-codes.ts";
 import { escapeControls } from "../io/print.ts";
@@ -12,6 +13,9 @@ import { callNode, describeFailure, fetchStatus } from "../remote/leader-calls.t
 const PROBE_MS = 5_000;
 /** The node reports how far it has come at its deadline, so the command waits this much longer. */
 const GRACE_MS = 5_000;
+
+/** The codes of a revert whose archive lacks the change, cannot be read, or is damaged. */
+const ARCHIVE_CODES = ["TSO_INVALID_ARGUMENT", "TSO_STORAGE", "TSO_WRONG_FORMAT"];
 
 const MESSAGES = {
   revert: {
@@ -27,7 +31,7 @@ const MESSAGES = {
   },
 };
 
-/** Tries the next endpoint only if this one has certainly not begun. */
+/** Tries the next endpoint only if this one has certainly written nothing. */
 export async function sendRepair<Method extends keyof typeof MESSAGES>(
   method: Method,
   request: AdminMessages[Method]["request"],
@@ -37,6 +41,7 @@ export async function sendRepair<Method extends keyof typeof MESSAGES>(
   const credentials = await readCredentials(flags);
   const timeoutMs = flags.timeout + GRACE_MS;
   const problems: string[] = [];
+  let exitCode: ExitCode = EXIT.notApplied;
   for (const endpoint of flags.endpoints) {
     const probe = await fetchStatus(endpoint, credentials, Math.min(flags.timeout, PROBE_MS));
     if (probe.type === "unreachable") {
@@ -47,11 +52,15 @@ export async function sendRepair<Method extends keyof typeof MESSAGES>(
     if (reply.type === "answer") {
       const { result, failure } = reply.value;
       if (result !== undefined) return result;
-      if (failure !== undefined) {
-        const code = isErrorCode(failure.code) ? failure.code : "TSO_OUTCOME_UNKNOWN";
-        throw errorOfCall(new OracleError(code, escapeControls(failure.detail)), [endpoint]);
+      if (failure === undefined) {
+        problems.push(`${endpoint} ${messages.notOffered}`);
+        continue;
       }
-      problems.push(`${endpoint} ${messages.notOffered}`);
+      const code = isErrorCode(failure.code) ? failure.code : "TSO_OUTCOME_UNKNOWN";
+      const error = errorOfCall(new OracleError(code, escapeControls(failure.detail)), [endpoint]);
+      if (method !== "revert" || !mayDependOnArchive(failure)) throw error;
+      problems.push(error.message);
+      exitCode = error.exitCode;
     } else if (reply.type === "status" && reply.code === Status.UNIMPLEMENTED) {
       problems.push(`${endpoint} runs a release of tsoracle that cannot ${method}`);
     } else {
@@ -64,7 +73,11 @@ export async function sendRepair<Method extends keyof typeof MESSAGES>(
       problems.push(problem);
     }
   }
-  throw new ExitError(EXIT.notApplied, `${messages.failed}: ${problems.join("; ")}`);
+  throw new ExitError(exitCode, `${messages.failed}: ${problems.join("; ")}`);
+}
+
+function mayDependOnArchive({ code, refusal }: RevertFailure): boolean {
+  return ARCHIVE_CODES.includes(code) || refusal === "history";
 }
 
 function isErrorCode(code: string): code is ErrorCode {

@@ -1,5 +1,5 @@
 /** Reverts on real files, through the API and the command line. */
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import { cpSync, existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeEach, expect, onTestFinished, test } from "vitest";
@@ -200,6 +200,37 @@ test("the command line finds the node with the archive, and reports conflicts", 
   const { stdout } = await revert("shop", cursor, "--skip-conflicts", "--json");
   expect(JSON.parse(stdout)).toMatchObject({ restored: 1, conflicts: [{ key: 1 }] });
   expect((await list()).map(([key]) => key)).toEqual([0, 1]);
+});
+
+test("the command line passes over a node whose archive begins too late or has a gap", async () => {
+  const listen = "127.0.0.1:0";
+  const startOwn = (name: string) =>
+    start(name, { oracle: { listen }, archive: { directory: join(root, `${name}-archive`) } });
+  const copy = (from: string, to: string) =>
+    cpSync(join(root, from), join(root, to), { recursive: true });
+  const first = await startOwn("whole");
+  const cursor = await first.write([0, {}]);
+  await first.node.close();
+  copy("whole-archive", "gap-archive");
+  const { node } = await startOwn("whole");
+  for (let count = 0; count < 3; count++) await node.machines.shop.fill({ key: 1, bytes: 200_000 });
+  await node.close();
+  // Copies of one node stand in for the members of a cluster.
+  const endpoints: string[] = [];
+  for (const name of ["young", "gap"]) {
+    copy("whole", name);
+    endpoints.push(`${(await startOwn(name)).node.server.address}`);
+  }
+  const revert = () =>
+    runInProcess(["tables", "revert", "shop", cursor, "--endpoints", endpoints.join()]);
+  expect(await revert()).toMatchObject({
+    code: 3,
+    stderr: expect.stringMatching(/young-archive.*gap-archive/),
+  });
+  const whole = await startOwn("whole");
+  endpoints.push(`${whole.node.server.address}`);
+  expect(await revert()).toMatchObject({ code: 0 });
+  expect((await whole.list()).map(([key]) => key)).toEqual([1]);
 });
 
 test("the rows of a table that the release has dropped are conflicts", async () => {

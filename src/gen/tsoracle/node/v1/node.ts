@@ -707,6 +707,8 @@ export interface RevertFailure {
   /** The code of an OracleError. Rows may have been written only with TSO_OUTCOME_UNKNOWN. */
   code: string;
   detail: string;
+  /** The code of a refusal, such as "conflicts" or "history". It is empty up to release 0.4.0. */
+  refusal: string;
 }
 
 export interface CorrectRequest {
@@ -5345,7 +5347,7 @@ export const RevertResult: MessageFns<RevertResult> = {
 };
 
 function createBaseRevertFailure(): RevertFailure {
-  return { code: "", detail: "" };
+  return { code: "", detail: "", refusal: "" };
 }
 
 export const RevertFailure: MessageFns<RevertFailure> = {
@@ -5355,6 +5357,9 @@ export const RevertFailure: MessageFns<RevertFailure> = {
     }
     if (message.detail !== "") {
       writer.uint32(18).string(message.detail);
+    }
+    if (message.refusal !== "") {
+      writer.uint32(26).string(message.refusal);
     }
     return writer;
   },
@@ -5386,6 +5391,14 @@ export const RevertFailure: MessageFns<RevertFailure> = {
             }
 
             message.detail = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.refusal = reader.string();
             continue;
           }
         }

@@ -11,7 +11,7 @@ import { toRowBytes } from "../../machine/tables/rows.ts";
 import { decodeWrites } from "../../machine/tables/writes.ts";
 import type { HistoryEvent } from "../archive/history.ts";
 import { escapeControls, formatJson } from "../io/print.ts";
-import { BYTE_ORDER_MARK, formatSheetLine } from "./formats.ts";
+import { BYTE_ORDER_MARK, formatSheetLine, markAsText } from "./formats.ts";
 
 /** A row as a command or a base has it. It is undefined if the command deleted it. */
 export type Version = readonly [key: Position, row: string | undefined];
@@ -68,7 +68,8 @@ export function formatChange({ machine, event, versions }: Listed, isJson: boole
 export function formatChangeAsCsv({ machine, event, versions }: Listed): string {
   const { time, call, text } = describe(event, versions);
   const { command, user, reason, reverts } = call ?? {};
-  const cells = [time, formatCursor(event.cursor), machine, command, user, reason, reverts, text];
+  const labels = [machine, command, user, reason].map((cell) => cell && markAsText(cell));
+  const cells = [time, formatCursor(event.cursor), ...labels, reverts, text];
   const rows = versions?.length ? versions.map(toCells) : [[undefined, undefined]];
   return rows
     .map((row) => formatSheetLine([...cells, ...row].map((cell) => cell && escapeControls(cell))))

@@ -14,9 +14,16 @@ export async function readCorrections(path: string): Promise<string> {
   const text = decodeText(name, await readInput(path, JSON_BYTES_MAX));
   const lines = [...text.split("\n").entries()].filter(([, line]) => line.trim() !== "");
   if (lines.length === 0) throw usageError(`${name} is empty, but must list the rows to correct`);
-  const isJsonLines = lines.length > 1 && lines.every(([, line]) => /^\s*\{.*\}\s*$/s.test(line));
-  const rows = isJsonLines
+  const rows = isJsonLines(lines.map(([, line]) => line.trim()))
     ? lines.map(([at, line]) => parseValue(`line ${at + 1} of ${name}`, line))
     : parseValue(name, text);
   return formatValue(Array.isArray(rows) ? rows : [rows]);
+}
+
+/**
+ * Whether the second line begins an object that cannot be a part of the first line's. Later lines
+ * do not count, so that a mistake in one of them is reported there.
+ */
+function isJsonLines([first = "", second = ""]: readonly string[]): boolean {
+  return first.startsWith("{") && !/[:,[]$/.test(first) && second.startsWith("{");
 }

@@ -38,6 +38,8 @@ const FORMULA = /(?=[-+=@－＋＝＠])(?<=(?:^|[;\t\r\n])[\s"\p{C}]*)/gu;
 /** Digits that a spreadsheet would alter: it drops leading zeros, and keeps only 15 digits. */
 const FRAGILE_DIGITS = /^\s*-?(?:0\d+|[\d.]{16,}|[\d.]+e[-+]?\d+)\s*$/i;
 const NEGATIVE_NUMBER = /^-\d*\.?\d+$/;
+/** A word that can be a part of a date, a time or an amount, such as `Dez`, `pm` or `EUR`. */
+const WORD_OF_VALUE = /^(?:.{1,4}$|jan|feb|mar|apr|jun|jul|aug|sep|o[ck]t|nov|de[cz])|day$/iu;
 const KEY_COLUMN = /^key(\.|$)/;
 
 /** @throws ExitError before the first line if the rows have too many different fields. */
@@ -60,6 +62,16 @@ export function* formatCsv(
 /** Formats a line of CSV in which a spreadsheet finds no formula. */
 export function formatSheetLine(values: readonly unknown[]): string {
   return `${values.map(formatCell).join()}\r\n`;
+}
+
+/**
+ * Adds an apostrophe if a spreadsheet could read the text as a number, a date or a boolean. The
+ * cells of a table do not get it, because a string there may be meant as an amount.
+ */
+export function markAsText(text: string): string {
+  const words: readonly string[] = text.match(/\p{L}+/gu) ?? [];
+  const isNumeric = /\p{Nd}/u.test(text) && words.every((word) => WORD_OF_VALUE.test(word));
+  return isNumeric || /^(?:true|false)$/i.test(text.trim()) ? `'${text}` : text;
 }
 
 /** Warns if the same rows in another order could have given another order of fields. */

@@ -89,6 +89,10 @@ test("a file is read as editors and shells save it, or is refused with the cause
     ["", "is empty"],
     [Buffer.from(JSON.stringify(Y), "latin1"), "invalid UTF-8"],
     [`${JSON.stringify(X)}\n{"row":9007199254740993}`, "line 2 of fix.json"],
+    ["{}\n{}\n{},\n{}", "line 3 of fix.json"],
+    ["{}\n{}\n\n}\n{}", "line 4 of fix.json"],
+    ['{"row":1\n{}', "line 1 of fix.json"],
+    ['{"row":\n{}}', "must be { table"],
     ['{"key":"x","row":100}', "must be { table"],
   ] as const) {
     save(contents);
@@ -123,4 +127,23 @@ test("a row's history has each caller, and a reason stays text", async () => {
     { user: "alice", reason: String.raw`'=1+1,"x"\u000a\u001b[2J\u202e;'@SUM(A1)` },
     { reverts: cursor },
   ]);
+});
+
+test("a reason that a spreadsheet could read as a value is marked as text", async () => {
+  const { node, run } = await start();
+  const values = ["007", "1.10", "-5", "DEC-12", "1 December", "3:15 pm", "50%", "$5", "TRUE"];
+  const texts = ["ticket-4711", "typo"];
+  for (const reason of [...values, ...texts]) {
+    await node.correct("bank", [{ table: "accounts", key: reason, create: true, row: 1 }], {
+      reason,
+    });
+  }
+  await node.close();
+  const { stdout } = await run(
+    "alice",
+    "tables changes --archive archive --command #correct --csv",
+  );
+  expect(parse(stdout, { bom: true, columns: true })).toMatchObject(
+    [...values.map((value) => `'${value}`), ...texts].map((reason) => ({ reason })),
+  );
 });

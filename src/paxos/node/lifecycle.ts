@@ -205,7 +205,7 @@ export class Lifecycle {
   onSuperseded(successor: PeerIdentity): void {
     if (this.isStopping) return;
     const { storage, logger } = this.#options;
-    const reason = `cluster ${clusterIdOf(storage)} of node ${storage.node} was replaced by cluster ${successor.clusterId}, which \`tsoracle recover\` made from one of its disks, as node ${successor.node} of that cluster has reported`;
+    const reason = `cluster ${clusterIdOf(storage)} of node ${storage.node} was replaced by cluster ${successor.clusterId}, which was recovered or restored from its data, as node ${successor.node} of that cluster has reported`;
     this.#fault = invalidOption(reason);
     const marked = this.lineage.mark(reason);
     const stopped = this.abandon();

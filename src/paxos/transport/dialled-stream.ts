@@ -197,7 +197,7 @@ export class DialledStream implements StreamHandler, FrameCounts {
     const successor = frame.type === "refusal" ? frame.successor : undefined;
     const other = frame.type === "welcome" ? frame.claim : successor;
     if (other !== undefined && this.#stream.isUnverified !== true) {
-      this.#context.admission.noteLineage(other);
+      this.#context.admission.noteLineage(other, this.#target.node);
     }
     if (frame.type === "refusal") return this.giveUp(frame.fault, frame.detail);
     if (frame.type === "bye") return this.#fail("unreachable", "it is stopping");

@@ -2,6 +2,7 @@
  * Decides which processes a node accepts as peers (rules I1, I2 and M10). Each end of a stream
  * checks the other when the stream opens, and again when another process is seen on its disk.
  */
+import { createHash } from "node:crypto";
 import type { NodeId } from "../../base/ids.ts";
 import { unreachable } from "../../base/invariant.ts";
 import { NO_NODE } from "../core/model/configuration.ts";
@@ -18,11 +19,13 @@ export interface Refusal {
   readonly fault: RefusalFault;
   /** A message that identifies both nodes. */
   readonly detail: string;
-  /** This process, if its cluster was recovered from the cluster of the refused process. */
+  /** This process, if its cluster has replaced the cluster of the refused process. */
   readonly successor?: PeerIdentity | undefined;
 }
 
-type LineageEvents = Pick<TransportReceiver, "onSuperseded" | "onPredecessors">;
+interface LineageEvents extends Pick<TransportReceiver, "onPredecessors"> {
+  onSuperseded?(successor: PeerIdentity, dialled: NodeId | undefined): void;
+}
 
 export class PeerAdmission {
   readonly #sessions = new PeerSessions();
@@ -52,11 +55,12 @@ export class PeerAdmission {
    * M10. Records the predecessors that another process reports for its cluster.
    * @param claim the identity of a process that has passed any authentication that this node
    * requires
+   * @param dialled the peer at whose address the process has answered, if this node dialled
    */
-  noteLineage(claim: PeerIdentity): void {
+  noteLineage(claim: PeerIdentity, dialled?: NodeId): void {
     const { clusterId, predecessors: known = [] } = this.#self;
     const { predecessors = [] } = claim;
-    if (succeeds(claim, this.#self)) return this.#events.onSuperseded?.(claim);
+    if (succeeds(claim, this.#self)) return this.#events.onSuperseded?.(claim, dialled);
     if (clusterId === undefined || claim.clusterId !== clusterId) return;
     if (predecessors.length <= known.length) return;
     this.#self = { ...this.#self, predecessors };
@@ -65,11 +69,11 @@ export class PeerAdmission {
 
   /** M10. Refuses a node of another cluster that shares a history with this one. */
   refusalOfRelative(claim: PeerIdentity): Refusal | undefined {
-    const self = this.#self;
+    const self = revealPredecessor(this.#self, claim);
     if (succeeds(self, claim)) {
       return {
         fault: "wrong-cluster",
-        detail: `${describeProcess(claim)} belongs to cluster ${claim.clusterId}, which was recovered as cluster ${self.clusterId} of ${describeProcess(self)}: all nodes of the old cluster must stop permanently`,
+        detail: `${describeProcess(claim)} belongs to cluster ${claim.clusterId}, which was replaced by cluster ${self.clusterId} of ${describeProcess(self)}: all nodes of the old cluster must stop permanently`,
         successor: self,
       };
     }
@@ -180,6 +184,23 @@ export class PeerAdmission {
     }
     return this.refusalOf(claim);
   }
+}
+
+/**
+ * M10. Returns the form in which a restored cluster lists a predecessor. A restore may be an
+ * unmarked drill, whose hello must not stop production, and no release recognises itself in this
+ * form.
+ */
+export function concealClusterId(clusterId: string): string {
+  return createHash("sha256").update(`restored from ${clusterId}`).digest("hex").slice(0, 32);
+}
+
+/** Returns `self` with the plain ID of the caller's cluster, if that is a concealed predecessor. */
+function revealPredecessor(self: PeerIdentity, { clusterId }: PeerIdentity): PeerIdentity {
+  if (clusterId === undefined) return self;
+  const concealed = concealClusterId(clusterId);
+  const predecessors = self.predecessors?.map((id) => (id === concealed ? clusterId : id));
+  return { ...self, predecessors };
 }
 
 /** Whether the cluster of `later` was recovered from that of `earlier`, directly or indirectly. */

@@ -118,7 +118,11 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     this.#random = random;
     this.#wire = wire;
     this.#admission = new PeerAdmission(claim, {
-      onSuperseded: (successor) => this.#report((to) => to.onSuperseded?.(successor)),
+      onSuperseded: (successor, dialled) => {
+        // M10. This node dials an unlisted peer only because that peer has dialled it.
+        if (dialled !== undefined && this.#peers.get(dialled)?.isUnlisted) return;
+        this.#report((to) => to.onSuperseded?.(successor));
+      },
       onPredecessors: (id, earlier) => this.#report((to) => to.onPredecessors?.(id, earlier)),
     });
     this.#lost = new LostConnections({

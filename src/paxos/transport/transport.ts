@@ -129,8 +129,8 @@ export interface TransportReceiver {
    */
   onNotice?(detail: string): void;
   /**
-   * Called if the cluster of `successor` was recovered from this node's cluster. This node must
-   * stop (rule M10).
+   * Called if the cluster of `successor` was recovered or restored from this node's cluster. This
+   * node must stop (rule M10).
    */
   onSuperseded?(successor: PeerIdentity): void;
   /** Called when a member reports the clusters that this cluster was recovered from (rule M10). */

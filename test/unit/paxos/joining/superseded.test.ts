@@ -9,6 +9,7 @@ import {
   replaceDirectory,
 } from "../../../../src/paxos/storage/offline/replaced-directory.ts";
 import { withStoppedWal } from "../../../../src/paxos/storage/offline/stopped-wal.ts";
+import { concealClusterId } from "../../../../src/paxos/transport/peer-admission.ts";
 import { NodeWorld } from "../../../support/paxos/node-world.ts";
 
 let world: NodeWorld;
@@ -45,6 +46,18 @@ async function join(place: number, through: string, address = at(place)): Promis
 /** Survivor 1 continues at an address that the old nodes do not know. */
 async function recoverElsewhere(): Promise<void> {
   await recover(1, at(8));
+  await world.start(1, { transport: world.network.transport(at(8)) });
+}
+
+/** Like `recoverElsewhere`, but the new cluster lists its predecessor as a restored one does. */
+async function restoreElsewhere(): Promise<void> {
+  const disk = world.disk(1);
+  await withStoppedWal({ directory: "/data", disk }, async (log) => {
+    const content = await loneVoter(log, { address: at(8), nowMs: 0, commandsOf: () => [] });
+    const predecessor = concealClusterId(content.predecessor ?? "");
+    await prepareReplacement(disk, "/data", { ...content, predecessor, command: "restore" });
+    await replaceDirectory(disk, "/data");
+  });
   await world.start(1, { transport: world.network.transport(at(8)) });
 }
 
@@ -115,6 +128,25 @@ test("M10: an old node stops when a member that joined later dials it", async ()
   await world.start(3);
   await expectToStop(3);
   await expectToRun(4);
+});
+
+test("M10: an old node stops when it dials a member that joined a restored cluster", async () => {
+  await restoreElsewhere();
+  await join(4, at(8), at(3));
+  await world.start(2);
+  await expectToStop(2);
+  await expectToRun(1, 4);
+});
+
+test("M10: a restored cluster on other addresses does not stop the nodes that it dials", async () => {
+  await restoreElsewhere();
+  await join(4, at(8), at(3));
+  await stop(4);
+  for (const place of [2, 3]) await world.start(place);
+  await expectToRun(1, 2, 3);
+  expect(world.lines).toContainEqual(
+    expect.objectContaining({ node: 3, text: expect.stringContaining("dialled node 4") }),
+  );
 });
 
 test("M10: a second recovery, on a member that joined, stops the nodes of both older clusters", async () => {

@@ -1,4 +1,5 @@
 import { randomBytes } from "node:crypto";
+import { markAsDrill } from "../base/drills.ts";
 import { epochParts } from "../base/epoch.ts";
 import { type NodeId, slot } from "../base/ids.ts";
 import { encodeSnapshot } from "../disk/snapshot-format.ts";
@@ -68,6 +69,11 @@ export function firstNode(
       },
     ],
   };
+}
+
+/** Returns the ID of a restored or recovered cluster. */
+export function createClusterId(isDrill: boolean): string {
+  return isDrill ? markAsDrill(randomId()) : randomId();
 }
 
 /** Returns 128 random bits in hex. */

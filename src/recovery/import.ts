@@ -12,7 +12,7 @@ import { type ExportHead, exportBytes } from "../oracle/portable.ts";
 import type { OracleChange, OracleTables } from "../oracle/rules/state.ts";
 import { isLogDirectory } from "../paxos/storage/directory.ts";
 import { type ApplicationState, StateFileReader } from "./backup-file.ts";
-import { type GrantedSince, type Restored, refuseUnlistedKeys } from "./plan.ts";
+import type { GrantedSince, Restored } from "./plan.ts";
 import { raiseBackup } from "./raise-backup.ts";
 import { type Reporter, silentReporter } from "./reporter.ts";
 import { type ApplicationBackup, restoreApplication } from "./restore-application.ts";
@@ -62,7 +62,12 @@ export async function importState(
       `--archive requires the backup of an application, but ${source.name} contains only an oracle. Nothing was changed`,
     );
   }
-  if (since?.list === undefined && since?.skip === undefined) {
+  if (since?.drill === true && application === undefined) {
+    throw usageError(
+      `--drill requires the backup of an application, but ${source.name} contains only an oracle, which cannot be marked. To test it, import it into a new directory with --skip 0. Nothing was changed`,
+    );
+  }
+  if (since === undefined || !isLossDescribed(since)) {
     if (backup !== undefined) throw missingNumbersError(source.name, backup);
     if (since?.above !== undefined) {
       throw usageError("--above requires --sequences FILE or --skip N");
@@ -78,15 +83,16 @@ export async function importState(
   }
   const { target, isBlocked } = await readTarget(location);
   const restoredAtMs = Date.now();
-  const restored = raiseBackup(tables, target, since, restoredAtMs);
-  if (isBlocked) refuseUnlistedKeys(restored, since);
+  const restored = raiseBackup(tables, target, since, restoredAtMs, {
+    resumesImmediately: isBlocked,
+  });
   const changes = await merge(location, tables, digest, restoredAtMs);
   return { changes, restored, needsNewClients: tables.fence === EPOCH_ZERO };
 }
 
 /**
  * Restores an archive that has its own base backups.
- * @throws ExitError, before `read` is called, if `since` has neither `list` nor `skip`.
+ * @throws ExitError, before `read` is called, if `since` has none of `list`, `skip` and `drill`.
  */
 export async function importArchive(
   location: StateLocation,
@@ -97,12 +103,17 @@ export async function importArchive(
     throw usageError("an archive can be restored only into a new directory: specify --data-dir");
   }
   await refuseClusterNode(location.directory);
-  if (since.list === undefined && since.skip === undefined) {
+  if (!isLossDescribed(since)) {
     throw usageError(
-      "an archive can lag, so it may lack the last values that were issued. Specify --sequences FILE with the next value of each sequence from your own records, or --skip N with more values than any sequence can have issued after the archive's end. --skip 0 is for a drill. Nothing was changed",
+      "an archive can lag, so it may lack the last values that were issued. Specify --sequences FILE with the next value of each sequence from your own records, or --skip N with more values than any sequence can have issued after the archive's end. For a drill, specify --drill. Nothing was changed",
     );
   }
   return importApplication(location.directory, await read(), since);
+}
+
+/** Whether the operator has said what was issued after the source. A drill has lost nothing. */
+function isLossDescribed({ list, skip, drill }: GrantedSince): boolean {
+  return list !== undefined || skip !== undefined || drill === true;
 }
 
 async function importApplication(

@@ -1,7 +1,7 @@
 /**
  * A backup, or the last surviving disk of a cluster, does not include the values issued after it
  * was written. This module plans how far `import` and `recover` raise such a state, based on what
- * the operator knows.
+ * the operator knows, or refuses. The plan is pure, and every target uses it.
  */
 
 import { encodeUtf8 } from "../base/encoding/bytes.ts";
@@ -29,14 +29,28 @@ export interface GrantedSince {
   readonly allowSimilarKeys?: boolean;
   readonly allowUnlistedKeys?: boolean;
   readonly above?: bigint;
+  /** Whether the servers are not lost, and the result is a drill. */
+  readonly drill?: boolean;
   /** The maximum lease TTL of the lost servers, in ms. */
   readonly leaseTtlCeiling: number;
   /** How far ahead the lost servers reserved timestamps, in ms. */
   readonly windowAhead: number;
 }
 
+/** The facts about a source and a target on which the guards depend. */
+export interface Circumstances {
+  /** Whether the state is that of a drill, whose sequences say nothing about production's. */
+  readonly isFromDrill?: boolean;
+  /** Whether an archive has commands. Its base may precede the first leader. */
+  readonly hasArchivedCommands?: boolean;
+  /** Whether servers may be waiting for the target, so that nobody can review the result first. */
+  readonly resumesImmediately?: boolean;
+  /** Present if the state is what remains in a store after a rollback. */
+  readonly store?: { readonly name: string; readonly isDamaged: boolean };
+}
+
 /** The state that is to be raised. */
-export interface OutdatedState {
+export interface OutdatedState extends Circumstances {
   readonly tables: Pick<OracleState, "highWater" | "clock" | "leases" | "limits">;
   /** All stored sequences, including the effects of earlier runs. */
   readonly sequences: ReadonlyMap<string, SequenceState>;
@@ -92,6 +106,7 @@ export interface Archived {
 export interface Restored extends RestorePlan {
   /** Whether the result is an application's directory, which accepts no second import. */
   readonly isApplication?: boolean;
+  readonly isDrill?: boolean;
   /** Where the feed of each machine continues, and its consumers. */
   readonly feeds?: readonly OriginRow[];
   /** Lines that name the last command of each feed, if no archive was applied. */
@@ -102,7 +117,8 @@ export interface Restored extends RestorePlan {
 }
 
 /**
- * Each sequence resumes at the highest of its stored, listed and skipped-to values.
+ * Each sequence resumes at the highest of its stored, listed and skipped-to values. `--skip` counts
+ * from the original value, or from the listed one if the original state lacks the sequence.
  * @param nowMs a time after which the lost servers issue nothing
  * @throws ExitError with `EXIT.usage` if the state cannot be raised as requested.
  */
@@ -112,6 +128,9 @@ export function planRestore(state: OutdatedState, since: GrantedSince, nowMs: nu
     refuseSimilarKeys(since.list, state.sequences);
   }
   const sequences = planSequences(state, since);
+  if (since.list === undefined) refuseLostStore(state);
+  if (state.resumesImmediately === true) refuseUnlistedKeys(sequences.unlisted, since);
+  if (since.list === undefined) refuseUselessSkip(state, since);
   let leaseTtlMs = since.leaseTtlCeiling;
   for (const { ttlMs } of state.tables.leases()) leaseTtlMs = Math.max(leaseTtlMs, ttlMs);
   const leasesEnd = nowMs + leaseTtlMs;
@@ -124,15 +143,42 @@ export function planRestore(state: OutdatedState, since: GrantedSince, nowMs: nu
   return { ...sequences, limits, highWater, leaseTtlMs, leasesEnd };
 }
 
+/**
+ * Whether no server has ever led on this state, as after `tsoracle init`. A deployment that uses
+ * only timestamps or tables has no sequences either, but its leaders have set the clock.
+ */
+function isNeverUsed({ tables, original, hasArchivedCommands }: OutdatedState): boolean {
+  return tables.clock === 0 && original.size === 0 && hasArchivedCommands !== true;
+}
+
+/** `--skip` and `--nothing-is-missing` cannot account for sequences that a store has lost. */
+function refuseLostStore(state: OutdatedState): void {
+  const { store } = state;
+  if (store === undefined || !(store.isDamaged || isNeverUsed(state))) return;
+  throw usageError(
+    `the state in ${store.name} is ${isNeverUsed(state) ? "missing" : "damaged"}, so sequences could restart at 0. Check that this is the location that the servers use. Then specify --sequences FILE with the next value of every sequence, or restore a backup with \`tsoracle import\`. Nothing was changed`,
+  );
+}
+
+/** Without a list, `--skip` protects only a state that has the sequences of the lost servers. */
+function refuseUselessSkip(state: OutdatedState, { skip = 0, drill }: GrantedSince): void {
+  if (skip > 0 && isNeverUsed(state)) {
+    throw usageError(
+      `--skip ${skip} would raise nothing, because this state has never been used: every sequence would restart at 0. Specify --sequences FILE with the next value of every sequence, or --skip 0 if you use no sequences. Nothing was changed`,
+    );
+  }
+  if (state.isFromDrill === true && drill !== true) {
+    throw usageError(
+      "this is the backup of a drill, which lacks the numbers that production has issued since the drill began. Restore production's data instead, or specify --drill. To turn the drill into production, specify --sequences FILE with the next value of every sequence. Nothing was changed",
+    );
+  }
+}
+
 /** The maximum number of keys that an error names. */
 const NAMED_MAX = 10;
 
-/**
- * For a store whose servers may be waiting. They resume as soon as it is raised, so a warning would
- * be too late.
- * @throws ExitError with `EXIT.usage` if a stored sequence is neither listed nor skipped.
- */
-export function refuseUnlistedKeys({ unlisted }: RestorePlan, since: GrantedSince): void {
+/** @throws ExitError with `EXIT.usage` if a stored sequence is neither listed nor skipped. */
+function refuseUnlistedKeys(unlisted: RestorePlan["unlisted"], since: GrantedSince): void {
   const keys = unlisted.filter(({ isSkipped }) => !isSkipped).map(({ key }) => JSON.stringify(key));
   if (keys.length === 0 || since.allowUnlistedKeys === true) return;
   const named = keys.slice(0, NAMED_MAX).join(", ") + (keys.length > NAMED_MAX ? ", ..." : "");
@@ -150,7 +196,7 @@ function planSequences(
   const unlisted: RestorePlan["unlisted"][number][] = [];
   for (const [key, { first, next: from }] of sequences) {
     const line = listed.get(key);
-    const skipped = skipFrom(key, original.get(key), skip);
+    const skipped = skipFrom(key, original.get(key)?.next ?? line, skip);
     const next = [line ?? 0n, skipped ?? 0n].reduce((a, b) => (a > b ? a : b), from);
     // A sequence that has not issued any values may start at any value.
     const beginsAtLine =
@@ -165,7 +211,7 @@ function planSequences(
   }
   const created = [...listed]
     .filter(([key]) => !sequences.has(key))
-    .map(([key, next]) => beginInUse(key, next));
+    .map(([key, next]) => beginInUse(key, skipFrom(key, next, skip) ?? next));
   return { raised, created, unlisted };
 }
 
@@ -179,14 +225,14 @@ function beginInUse(key: string, next: bigint): PlannedSequence {
 
 function skipFrom(
   key: string,
-  original: SequenceState | undefined,
+  from: bigint | undefined,
   skip: number | undefined,
 ): bigint | undefined {
-  if (original === undefined || skip === undefined) return undefined;
-  const skipped = original.next + BigInt(skip);
+  if (from === undefined || skip === undefined) return undefined;
+  const skipped = from + BigInt(skip);
   if (skipped <= U64_MAX) return skipped;
   throw usageError(
-    `the sequence ${JSON.stringify(key)} is at ${original.next} and cannot skip ${skip} values: the maximum value is ${U64_MAX}`,
+    `the sequence ${JSON.stringify(key)} is at ${from} and cannot skip ${skip} values: the maximum value is ${U64_MAX}`,
   );
 }
 

@@ -8,7 +8,13 @@ import {
   leadershipAfterLoss,
 } from "../base/epoch.ts";
 import type { Lease, OracleTables, SequenceState } from "../oracle/rules/state.ts";
-import { type GrantedSince, planRestore, type Restored, type RestorePlan } from "./plan.ts";
+import {
+  type Circumstances,
+  type GrantedSince,
+  planRestore,
+  type Restored,
+  type RestorePlan,
+} from "./plan.ts";
 
 /**
  * The lease that holds back the safe frontier. Regular lease IDs are times, so this ID never
@@ -27,13 +33,14 @@ export function raiseBackup(
   target: OracleTables,
   since: GrantedSince,
   nowMs: number,
+  circumstances: Circumstances = {},
 ): Restored {
   const original = new Map(backup.sequences());
   const sequences = new Map(original);
   for (const [key, stored] of target.sequences()) {
     sequences.set(key, laterSequence(original.get(key), stored));
   }
-  const plan = planRestore({ tables: backup, sequences, original }, since, nowMs);
+  const plan = planRestore({ ...circumstances, tables: backup, sequences, original }, since, nowMs);
   const hold = buildHold(backup, target, plan);
 
   for (const [key, merged] of sequences) backup.change({ type: "sequence", key, ...merged });

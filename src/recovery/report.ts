@@ -8,6 +8,11 @@ export interface Report {
   readonly lines: readonly string[];
 }
 
+const DRILL_ADVICE =
+  "this is a drill: it never writes to an archive, and stops no other cluster. Keep it away from production's clients and consumers' targets, because it issues the same numbers";
+const OLD_NODES_ADVICE =
+  "before you start this node, stop all nodes of the old cluster and empty their data directories, but keep their archives: an old node would issue the same numbers";
+
 /**
  * @param source describes what the state was restored from, such as "the backup"
  * @param isLoss whether anything may have been issued after that
@@ -34,6 +39,7 @@ export function buildRestoreReport(restored: Restored, source: string, isLoss = 
       leasesEnd,
       frontierLease: hold && { id: hold.id, boundMs: hold.bound, ttlMs: hold.ttlMs },
       ...(archived && { archive: archived.lines, unrecorded: archived.unrecorded }),
+      ...(restored.isDrill && { drill: true }),
       warnings,
     },
     lines: [
@@ -45,6 +51,7 @@ export function buildRestoreReport(restored: Restored, source: string, isLoss = 
         ? "the safe frontier is not held back: the lease limits do not allow the required lease"
         : `lease ${hold.id} holds the safe frontier at ${isoTime(hold.bound)} for the first ${Math.ceil(hold.ttlMs / 1_000)} s of service`,
       ...warnings.map((warning) => `warning: ${warning}`),
+      ...(restored.isApplication ? [restored.isDrill ? DRILL_ADVICE : OLD_NODES_ADVICE] : []),
     ],
   };
 }

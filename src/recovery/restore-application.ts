@@ -1,13 +1,16 @@
 /** Turns the backup of an application into the directory of a new cluster's only node. */
+import { isDrill } from "../base/drills.ts";
 import type { Disk } from "../disk/disk.ts";
 import { nodeDisk } from "../disk/node-disk.ts";
 import { guardStorage } from "../disk/storage-error.ts";
-import type { OriginRow } from "../machine/origins.ts";
+import { listOriginRows, type OriginRow } from "../machine/origins.ts";
 import { OracleTables } from "../oracle/rules/state.ts";
 import { ALONE } from "../paxos/forming/member-list.ts";
+import { readLineage } from "../paxos/storage/lineage.ts";
 import { buildDirectory, completeDirectory } from "../paxos/storage/offline/new-directory.ts";
+import { concealClusterId } from "../paxos/transport/peer-admission.ts";
 import type { ApplicationState } from "./backup-file.ts";
-import { firstNode, randomId } from "./first-node.ts";
+import { createClusterId, firstNode } from "./first-node.ts";
 import { addOrigin, describeLastCommand } from "./new-origin.ts";
 import type { Archived, GrantedSince, Restored } from "./plan.ts";
 import { raiseBackup } from "./raise-backup.ts";
@@ -32,12 +35,14 @@ export async function restoreApplication(
   { disk, nowMs }: { disk: Disk; nowMs: number } = { disk: nodeDisk, nowMs: Date.now() },
 ): Promise<Restored> {
   const { tables, application, archived } = backup;
-  const restored = raiseBackup(tables, new OracleTables(), since, nowMs);
+  const { drill = false } = since;
+  const restored = raiseBackup(tables, new OracleTables(), since, nowMs, {
+ isFromDrill: isDrill(application.clusterId), hasArchivedCommands: (archived?.highWater ?? 0) > 0 });
   // This follows `raiseBackup`, which must hold the safe frontier at the backup's high water.
   const highWater = Math.max(restored.highWater, archived?.highWater ?? 0);
   tables.change({ type: "high-water", highWater });
   if (archived !== undefined) tables.change({ type: "limits", limits: restored.limits });
-  const node = { clusterId: randomId(), node: ALONE.id, address: ALONE.address };
+  const node = { clusterId: createClusterId(drill), node: ALONE.id, address: ALONE.address };
   const origin = {
     clusterId: node.clusterId,
     parentId: application.clusterId,
@@ -45,8 +50,10 @@ export async function restoreApplication(
   };
   const feeds: OriginRow[] = [];
   const lastCommands: string[] = [];
+  const earlier: OriginRow[] = [];
   const machines = addOrigin(application, origin, (row, state) => {
     feeds.push(row);
+    earlier.push(...listOriginRows(state));
     lastCommands.push(describeLastCommand(row.from.machine, state));
   });
   await guardStorage(directory, () => disk.makeDirectory(directory));
@@ -56,9 +63,37 @@ export async function restoreApplication(
       command: "restoreBackup, or tsoracle import",
       ...firstNode(node, tables, machines),
     });
+    if (!drill) await storePredecessors(disk, directory, node.clusterId, [origin, ...earlier]);
     await completeDirectory(disk, directory);
   } finally {
     await lock.release();
   }
-  return { ...restored, highWater, archived, feeds, lastCommands, isApplication: true };
+  return {
+    ...restored,
+    highWater,
+    archived,
+    feeds,
+    lastCommands,
+    isApplication: true,
+    isDrill: drill,
+  };
+}
+
+/**
+ * M10. A restore replaces its ancestors, and also the other clusters in its archives, such as the
+ * result of an earlier attempt.
+ */
+async function storePredecessors(
+  disk: Disk,
+  directory: string,
+  clusterId: string,
+  origins: readonly Pick<OriginRow, "parentId" | "seen">[],
+): Promise<void> {
+  const replaced = new Set(
+    origins.flatMap(({ parentId, seen }) => [parentId, ...seen.map((end) => end.clusterId)]),
+  );
+  await guardStorage(directory, async () => {
+    const lineage = await readLineage(disk, directory);
+    await lineage.addPredecessors(clusterId, [...replaced].map(concealClusterId));
+  });
 }

@@ -17,7 +17,7 @@ import type { OptionNames } from "../../unknown-options.ts";
 import { rethrowForApi } from "./backup.ts";
 import { parsePoint } from "./planning/points.ts";
 
-/** The options of {@link restoreBackup}. At least one of `sequences` and `skip` is required. */
+/** The options of {@link restoreBackup}. It requires `sequences`, `skip` or `drill`. */
 export interface RestoreOptions {
   /**
    * The path of a backup from `node.backup` or `tsoracle backup`. An archive that was written with
@@ -48,9 +48,15 @@ export interface RestoreOptions {
   readonly sequences?: Readonly<Record<string, bigint>> | undefined;
   /**
    * Advances each sequence in the backup by at least this many values, which can leave a gap. Pass
-   * 0 only for a drill, or if you are certain that nothing was allocated after the backup.
+   * 0 only if you are certain that nothing was allocated after the backup.
    */
   readonly skip?: number | bigint | undefined;
+  /**
+   * Marks the new cluster as a drill, which never writes to an archive and stops no other cluster.
+   * A drill needs neither `sequences` nor `skip`, and issues the same numbers as production.
+   * @defaultValue false
+   */
+  readonly drill?: boolean | undefined;
   /** Accepts new keys that resemble stored ones, such as `Invoices`. @defaultValue false */
   readonly allowSimilarKeys?: boolean | undefined;
   /** The highest timestamp known to have been granted, if the old nodes' clocks were ahead. */
@@ -137,6 +143,7 @@ const NAMES: OptionNames<RestoreOptions> = {
   directory: true,
   sequences: true,
   skip: true,
+  drill: true,
   allowSimilarKeys: true,
   above: true,
   leaseTtlCeilingMs: true,
@@ -169,7 +176,11 @@ function resolveRestoreOptions(options: RestoreOptions): GrantedSince {
   // An unset variable would restore the very mistake that the caller wants to leave out.
   if (Object.hasOwn(options, "until") && source === "archive") parsePoint("until", options.until);
   const { sequences, skip, above, leaseTtlCeilingMs = 300_000, windowAheadMs = 3_000 } = options;
-  if (sequences === undefined && skip === undefined) {
+  const { drill = false } = options;
+  if (typeof drill !== "boolean") {
+    throw invalidOption(`drill is ${kindOf(drill)}, but must be true or false`);
+  }
+  if (sequences === undefined && skip === undefined && !drill) {
     throw invalidOption(
       "a backup or an archive lacks the numbers that were allocated after it: pass sequences with the next value of each from your own records, or skip with more values than any can have allocated since, or both",
     );
@@ -180,6 +191,7 @@ function resolveRestoreOptions(options: RestoreOptions): GrantedSince {
     list: sequences === undefined ? undefined : toList(sequences),
     ...(skip !== undefined && { skip: toSkip(skip) }),
     ...(above !== undefined && { above: checkU64("above", above) }),
+    drill,
     allowSimilarKeys: options.allowSimilarKeys === true,
     leaseTtlCeiling: upTo("leaseTtlCeilingMs", leaseTtlCeilingMs, 365 * DAY_MS),
     windowAhead: upTo("windowAheadMs", windowAheadMs, HOUR_MS),

@@ -73,6 +73,9 @@ can lag, so --sequences or --skip is still required.
 Repeat --archive for the archive of every member. The report shows how far each
 reaches, and the freshest one of the newest history is restored.
 
+--drill tests the restore of an application, and needs neither --sequences nor
+--skip. The result never writes to an archive, and stops no other cluster.
+
 A sequence created after the backup starts at 0 unless it is listed in FILE, and
 claims made after the backup are lost. An import only raises values, so you can
 run it again with a corrected list (for an application, into a new directory).
@@ -156,7 +159,8 @@ export function addImport(program: Command): void {
     .addOption(
       createArchivesOption("restore an application from this archive; repeat it for each member"),
     )
-    .addOption(createUntilOption());
+    .addOption(createUntilOption())
+    .option("--drill", "mark the restored application as a drill, which cannot disturb production");
   addConnectionOptions(command)
     .argument(
       "[file]",
@@ -175,7 +179,7 @@ export function addImport(program: Command): void {
             "--endpoints imports into a running server, and cannot be combined with --data-dir, --etcd-endpoints, --sequences, --skip or --above",
           );
         }
-        refuseFlags(command, /^--(postgres-|archive)/, "--endpoints");
+        refuseFlags(command, /^--(postgres-|archive|drill)/, "--endpoints");
         return importRunning(source, flags);
       }
       const location = await resolveLocation(command);
@@ -243,6 +247,11 @@ function buildImportReport(
   const { value, lines } = buildRestoreReport(restored, "the backup");
   const unraised = restored.unlisted.filter(({ isSkipped }) => !isSkipped).map(({ key }) => key);
   const restart: string[] = [];
+  if (machines === undefined) {
+    restart.push(
+      "make sure that no server starts on the old data: it would issue the same numbers",
+    );
+  }
   if ("store" in location) {
     restart.push(
       `restart all clients, unless they have only ever used servers on ${location.store.kind}: they may have cached higher epochs`,

@@ -40,7 +40,7 @@ export function addRestoreOptions(command: Command): Command {
     .addOption(
       new Option(
         "--skip <n>",
-        "number of values to skip in each sequence; this can leave a gap, and 0 is for a drill",
+        "number of values to skip in each sequence; this can leave a gap",
       ).argParser(parseWhole(0, Number.MAX_SAFE_INTEGER)),
     )
     .addOption(

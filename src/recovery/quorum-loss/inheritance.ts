@@ -1,4 +1,5 @@
 /** The origins that a recovered cluster inherits, and their comparison with the archives. */
+import { isDrill } from "../../base/drills.ts";
 import {
   combineOrigins,
   createOriginRow,
@@ -7,7 +8,7 @@ import {
   type Origin,
   type OriginRow,
 } from "../../machine/origins.ts";
-import { randomId } from "../first-node.ts";
+import { createClusterId } from "../first-node.ts";
 import { describeLastCommand, encodeOriginEntry } from "../new-origin.ts";
 import type { Survivor } from "./survivor.ts";
 
@@ -44,7 +45,7 @@ export async function planSuccession(
   parentId: string,
   compare: CompareArchives | undefined,
 ): Promise<Succession> {
-  const clusterId = randomId();
+  const clusterId = createClusterId(isDrill(parentId));
   const fed = [...states].flatMap(([name, state]) => {
     const row = createOriginRow({ clusterId, parentId, seen: [] }, name, state);
     return row === undefined ? [] : { name, state, row };

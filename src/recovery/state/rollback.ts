@@ -5,7 +5,7 @@
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { isoTime } from "../../format.ts";
 import type { StoreContents } from "../../stores/shared/administration.ts";
-import { type GrantedSince, type Restored, refuseUnlistedKeys } from "../plan.ts";
+import type { GrantedSince, Restored } from "../plan.ts";
 import { raiseBackup } from "../raise-backup.ts";
 import { buildRestoreReport, type Report } from "../report.ts";
 import type { Reporter } from "../reporter.ts";
@@ -50,10 +50,11 @@ export async function recoverStore(options: RecoverStoreOptions): Promise<Report
         `the server at ${holder.endpoint} is serving from ${location.name}. ${HOW_TO_STOP}. If none is running, retry in a few seconds. Nothing was changed`,
       );
     }
-    if (since.list === undefined) checkComplete(location, contents);
     const restoredAtMs = Date.now();
-    const restored = raiseBackup(tables, tables, since, restoredAtMs);
-    refuseUnlistedKeys(restored, since);
+    const restored = raiseBackup(tables, tables, since, restoredAtMs, {
+      resumesImmediately: true,
+      store: { name: location.name, isDamaged: contents.faults.length > 0 },
+    });
     await mergeIntoStore(store, tables, { digest: DIGEST, restoredAtMs });
     if (!contents.exists) {
       reporter.note(
@@ -63,15 +64,6 @@ export async function recoverStore(options: RecoverStoreOptions): Promise<Report
     const { value, lines } = buildRecoveredReport(restored, since);
     return { value: { ...found.value, ...value }, lines };
   });
-}
-
-/** `--skip` and `--nothing-is-missing` cannot account for sequences that are not stored. */
-function checkComplete({ name }: StoreLocation, { tables, faults }: StoreContents): void {
-  const isEmpty = tables.highWater === 0 && tables.sequenceCount === 0;
-  if (!isEmpty && faults.length === 0) return;
-  throw usageError(
-    `the state in ${name} is ${isEmpty ? "missing" : "damaged"}, so sequences could restart at 0. Check that this is the location that the servers use. Then specify --sequences FILE with the next value of every sequence, or restore a backup with \`tsoracle import\`. Nothing was changed`,
-  );
 }
 
 /** The stored clock lags while there are leases, and the high water is ahead of real time. */

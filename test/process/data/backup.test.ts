@@ -82,12 +82,12 @@ test("a single server is restored from a backup, above what it granted later", a
   expect(restored.stdout).toMatch(/\ninvoices\t0\t12\norders\t0\t3\nnew\t3\t4\n$/);
   // the same again, and further
   expect((await restore("--sequences", records, "--skip", "10")).stdout).toMatch(
-    /\ninvoices\t0\t17\norders\t0\t13\n$/,
+    /\ninvoices\t0\t17\norders\t0\t13\nnew\t3\t14\n$/,
   );
 
   const fresh = await processes.serve(directory, ["--require-data"]);
   expect([await next(fresh, "invoices"), await next(fresh, "orders")]).toEqual(["17", "13"]);
-  expect(await next(fresh, "new")).toBe("4");
+  expect(await next(fresh, "new")).toBe("14");
   const { stdout: first } = await run("ts", "--endpoints", fresh.address);
   // above the longest lease, too, that the old server can have granted
   expect((BigInt(first) - BigInt(latest)) >> 18n).toBeGreaterThan(300_000n);

@@ -205,7 +205,7 @@ test("a second run only raises, in the same cluster, and counts --skip from the 
   });
   await run("--sequences", fileOf(["orders\t7\n"]), "--skip", "25");
   expect(await next()).toEqual({
-    Orders: 500_000n,
+    Orders: 500_010n,
     orders: 500_000n,
     invoices: invoices + 25n,
     tickets: tickets + 25n,

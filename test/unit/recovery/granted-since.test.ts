@@ -27,10 +27,25 @@ test("raised, new and unlisted sequences are told apart, also with a distance", 
       { key: "low", from: 10n, next: 15n },
       { key: "absent", from: 10n, next: 15n },
     ],
-    created: [{ key: "fresh", first: 2n, next: 3n }],
+    created: [{ key: "fresh", first: 7n, next: 8n }],
     unlisted: [{ key: "absent", next: 15n, isSkipped: true }],
   });
 });
+
+property(
+  "a positive skip is refused without a list on a never-used state, and adds its margin to a list",
+  fc.property(fc.integer({ min: 1 }), fc.constantFrom(0, NOW), (skip, seededMs) => {
+    const tables = new OracleTables();
+    tables.change({ type: "high-water", highWater: seededMs });
+    expect(() => plan([], grantedSince({ skip }), tables)).toThrow(`--skip ${skip}`);
+    expect(plan([], grantedSince({ skip: 0 }), tables).created).toEqual([]);
+    const { created } = plan([], grantedSince({ skip, list: { a: 7n } }), tables);
+    expect(created).toMatchObject([{ key: "a", next: 7n + BigInt(skip) }]);
+    // A deployment that has served without sequences needs no list.
+    tables.change({ type: "clock", clock: NOW });
+    expect(plan([], grantedSince({ skip }), tables).raised).toEqual([]);
+  }),
+);
 
 describe("a listed key that is not stored", () => {
   const changes: readonly ((key: string) => string)[] = [

@@ -70,7 +70,8 @@ property(
         restore(backupOf(backedUp), grantedSince({ list, skip }), target);
         for (const name of KEYS) {
           const [first, next] = backedUp[name] ?? [];
-          const skipped = next === undefined ? undefined : next + BigInt(skip ?? 0);
+          const from = next ?? list[name];
+          const skipped = from === undefined ? undefined : from + BigInt(skip ?? 0);
           const bounds = [before.get(name)?.next, list[name], skipped].filter(
             (at) => at !== undefined,
           );
@@ -153,7 +154,12 @@ describe("the epoch", () => {
   test("leaves room for the rounds of a cluster, whatever the clock reads", () => {
     const tables = new OracleTables();
     tables.change({ type: "fence", fence: epochFromParts(0n, 1n) });
-    const { fence } = restore(tables, SKIP, new OracleTables(), Date.UTC(2400));
+    const { fence } = restore(
+      tables,
+      grantedSince({ skip: 0 }),
+      new OracleTables(),
+      Date.UTC(2400),
+    );
     expect(epochParts(fence).hi).toBeLessThan(2n ** 53n - 10n ** 12n);
   });
 });

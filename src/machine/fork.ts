@@ -50,6 +50,8 @@ export interface ForkParts {
   readonly allowsBuiltIns?: boolean;
   /** Whether every member reads `AUDIT_FORMAT`, which callers and repairs need. */
   readonly allowsAudit?: boolean;
+  /** The result of every call that could change a user's tables or take a number. */
+  readonly refusal?: Failure | undefined;
   /** The memory for client sessions, in bytes. */
   readonly clientRoom?: number;
   /** The wall clock, in ms since 1970. */
@@ -216,6 +218,7 @@ export class Fork {
     if (refusal !== undefined) return skip(refusal);
     if (!this.#isActive(command, call)) return skip(createInactive(name, call.command));
     if (command === SESSION_COMMAND) return skip(this.#clients.run(call.input, stamp));
+    if (this.#parts.refusal && !isBookkeeping(command)) return skip(this.#parts.refusal);
     const stopped = enter(call);
     if (stopped !== undefined) return skip(toFailure(command, stopped.error));
 

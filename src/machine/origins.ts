@@ -1,6 +1,9 @@
 /**
  * The origin of a cluster that a restore or a recovery has created. Each machine with a feed keeps
  * it in a hidden table, so it reaches every member and every later backup.
+ *
+ * A cluster that accepts a loss keeps its ID, but its history restarts as after a restore. It
+ * stores an *acceptance*: an origin whose parent is the cluster itself, under an ID of its own.
  */
 import { createCodec, list, record, text, whole } from "../base/encoding/shape.ts";
 import { listConsumers } from "./built-ins/cursors.ts";
@@ -42,7 +45,7 @@ export interface OriginRow extends Omit<Origin, "from"> {
 }
 
 const positionShape = record<FeedPosition>({ machine: text, seed: whole(), position: whole() });
-const endShape = record<HistoryEnd>({
+export const endShape = record<HistoryEnd>({
   clusterId: text,
   archiveId: text,
   progress: whole(),
@@ -82,6 +85,29 @@ export function combineOrigins(rows: readonly OriginRow[]): readonly Origin[] {
     origins.set(clusterId, { clusterId, parentId, seen, from: [...earlier, from] });
   }
   return [...origins.values()];
+}
+
+type Machines = readonly { readonly state: Readonly<MachineState> }[];
+
+/** Returns the origins that any of these machines has stored. */
+export function listOrigins(machines: Machines): readonly Origin[] {
+  return combineOrigins(machines.flatMap(({ state }) => listOriginRows(state)));
+}
+
+/** Returns the length of `listOrigins`, without decoding any row. */
+export function countOrigins(machines: Machines): number {
+  const ids = new Set<unknown>();
+  for (const { state } of machines) {
+    for (const [id] of state.tables.get(ORIGINS_TABLE)?.entries() ?? []) ids.add(id);
+  }
+  return ids.size;
+}
+
+/** Whether a machine has had no change since a restore, a recovery or an acceptance. */
+export function isAtOrigin(state: Readonly<MachineState>): boolean {
+  const feed = state.tables.get(FEED_TABLE);
+  if (feed === undefined) return false;
+  return listOriginRows(state).some(({ from }) => from.position === findHead(feed).position);
 }
 
 /** Whether a consumer has handled no change since a restore, which may have discarded some. */

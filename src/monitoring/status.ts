@@ -3,6 +3,7 @@
 import { DURATION_BOUNDS_S } from "../base/measures.ts";
 import { formatCount, formatSize, formatSmallSize } from "../format.ts";
 import type { StoreMember } from "../oracle/store-status.ts";
+import { findStop } from "../server/findings/application.ts";
 import { type Finding, type FindingCode, isDegrading } from "../server/findings/finding.ts";
 import { epochNumber, knownLeader } from "../server/findings/leader.ts";
 import { listFindings } from "../server/findings/list.ts";
@@ -128,7 +129,7 @@ export function statusOf({ server, process, history, nowMs }: StatusParts): Stat
   const leader = knownLeader(server);
   const flush = history.latency("flushes", server.disk?.flushes ?? { bounds: DURATION_BOUNDS_S });
   const warnings = server.findings ?? listFindings(server, nowMs);
-  const outage = findOutage(server);
+  const outage = findOutage(server)?.problem ?? findStop(warnings);
   const archive = log?.application?.archive;
   const servingHealth = warnings.some(isDegrading) ? "degraded" : "ok";
   const nodes = log === undefined ? [] : describeNodes(log, leader?.node, serving, warnings);
@@ -138,7 +139,7 @@ export function statusOf({ server, process, history, nowMs }: StatusParts): Stat
     startedAtMs: server.startedAtMs,
     node: log?.node,
     health: outage === undefined ? servingHealth : "down",
-    summary: outage?.problem ?? qualifySummary(summarize(server, nodes), log?.machines ?? []),
+    summary: outage ?? qualifySummary(summarize(server, nodes), log?.machines ?? []),
     serving,
     leader: leader && {
       name: leader.name,

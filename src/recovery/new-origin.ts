@@ -2,8 +2,7 @@
 import { encodeEffectsFrame } from "../envelope/frame.ts";
 import { isoTime } from "../format.ts";
 import type { SnapshotView } from "../log.ts";
-import { CURSOR_COMMAND } from "../machine/built-ins/cursors.ts";
-import { encodeValue } from "../machine/encoding/values.ts";
+import { createBookkeepingRound } from "../machine/bookkeeping-round.ts";
 import { entryCodec } from "../machine/entries.ts";
 import { findHead, formatCursor, itemCodec, readNewest } from "../machine/feed.ts";
 import {
@@ -12,7 +11,7 @@ import {
   type OriginRow,
   originRowCodec,
 } from "../machine/origins.ts";
-import { type CallEffects, EMPTY_ROUND, roundCodec } from "../machine/round.ts";
+import { roundCodec } from "../machine/round.ts";
 import {
   createState,
   encodeRows,
@@ -22,7 +21,6 @@ import {
 } from "../machine/state.ts";
 import { FEED_TABLE, ORIGINS_TABLE } from "../machine/tables/catalog.ts";
 import { toStoredRow } from "../machine/tables/rows.ts";
-import { WriteSet } from "../machine/tables/writes.ts";
 import type { ApplicationState } from "./backup-file.ts";
 import { isReadable } from "./state/undefined-machines.ts";
 
@@ -55,30 +53,12 @@ export function addOrigin(
 }
 
 /**
- * Returns a log entry that stores a row. It has the effects of a bookkeeping command, which bypass
- * the feed, and which release 0.3.0 applies too.
+ * Returns a log entry that stores a row.
  * @param revision the machine's revision at the end of the log
  */
 export function encodeOriginEntry(row: OriginRow, revision: number): Uint8Array {
-  const writes = new WriteSet(() => Number.POSITIVE_INFINITY);
-  writes.write(ORIGINS_TABLE, row.clusterId, toStoredRow(originRowCodec.encode(row)));
-  const call: CallEffects = {
-    serial: 1,
-    command: CURSOR_COMMAND,
-    timestamp: 0n,
-    nowMs: 0,
-    result: { type: "returned", value: encodeValue("a result", undefined) },
-    isRepeatable: false,
-    numbers: [],
-    writes: writes.encode(),
-  };
-  // The cluster's ID is new, so this session cannot collide with that of a disk.
-  const batch = {
-    session: { disk: row.clusterId, boot: 0, nonce: 0 },
-    waitingFrom: 1,
-    calls: [call],
-  };
-  const bytes = roundCodec.encode({ ...EMPTY_ROUND, batches: [batch] });
+  const write = { table: ORIGINS_TABLE, key: row.clusterId, row: originRowCodec.encode(row) };
+  const bytes = roundCodec.encode(createBookkeepingRound(row.clusterId, revision, [write]));
   const command = entryCodec.encode({
     type: "effects",
     base: revision,

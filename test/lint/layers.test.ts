@@ -36,6 +36,7 @@ const APP = [
   "app/calls",
   "app/releases",
   "app/members",
+  "app/losses",
   "app/leader",
   "app/legacy",
   "app/feed",

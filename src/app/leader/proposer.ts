@@ -16,6 +16,7 @@ import { packTimestamp } from "../../oracle/rules/timestamp.ts";
 import type { Serving } from "../../server/requests/serving.ts";
 import type { PeerTimers } from "../../timers.ts";
 import { createAcknowledgement, type Offer } from "../calls/offer.ts";
+import type { LossGuard } from "../losses/guard.ts";
 import type { Members } from "../members/members.ts";
 import type { TableCheck } from "../releases/table-check.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
@@ -28,6 +29,7 @@ export interface ProposerParts {
   readonly writer: Writer;
   readonly tableCheck: TableCheck;
   readonly members: Members;
+  readonly losses: LossGuard;
   readonly serving: Serving;
   readonly timers: PeerTimers;
   /** Returns the wall clock, in ms since 1970. */
@@ -95,6 +97,10 @@ export class Proposer {
     return state.type === "serving" ? state.epoch : undefined;
   }
 
+  get #hasCallsToRun(): boolean {
+    return !this.#queue.isEmpty && this.#parts.losses.pending === undefined;
+  }
+
   #start(): void {
     if (this.#isRunning) return;
     this.#context.runInAsyncScope(() => this.#run()).catch(this.#parts.onFault);
@@ -105,8 +111,8 @@ export class Proposer {
     for (let epoch = this.#epoch; epoch !== undefined; epoch = this.#epoch) {
       if (this.#keptUpIn !== epoch) await this.#keepUp(epoch);
       else if (this.#isBuilding) await this.#updateCatalog(epoch);
-      else if (this.#queue.isEmpty) break;
-      if (this.#queue.isEmpty) continue;
+      else if (!this.#hasCallsToRun) break;
+      if (!this.#hasCallsToRun) continue;
       await this.#parts.writer.waitForTurn();
       const offers = this.#queue.select(this.#parts.timers.now());
       const [first] = offers;
@@ -168,6 +174,7 @@ export class Proposer {
     await writer.beginUpkeep(epoch);
     await this.#activate(epoch);
     await this.#updateCatalog(epoch);
+    await writer.updateLosses(epoch);
     const expiry = this.#expiry;
     this.#expiry = undefined;
     if (expiry !== undefined) await writer.expire(expiry.through, epoch);

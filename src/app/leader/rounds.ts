@@ -20,6 +20,8 @@ import { WriteSet } from "../../machine/tables/writes.ts";
 import { describeThrown, runMigration } from "../../machine/transaction.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { Failures } from "../calls/failures.ts";
+import type { LossGuard } from "../losses/guard.ts";
+import { OUTDATED } from "../losses/messages.ts";
 import type { Members } from "../members/members.ts";
 import type { Memory } from "../members/memory.ts";
 import { findWriteLimit } from "../process/heap.ts";
@@ -45,6 +47,7 @@ import type {
 
 export interface RoundsParts {
   readonly members: Members;
+  readonly losses: LossGuard;
   readonly appender: Appender;
   readonly pauses: Pauses;
   readonly supervisor: Supervisor;
@@ -170,6 +173,17 @@ export class Rounds {
     return appender.append({ ...EMPTY_ROUND, catalog }, { base: state.revision, epoch });
   }
 
+  async updateLosses(epoch: Epoch): Promise<void> {
+    const { losses, appender } = this.#parts;
+    const round = losses.planRound(this.#machine);
+    if (round === undefined) return;
+    if (!this.#pipeline.isEmpty) {
+      await this.#pipeline.drain();
+      return this.updateLosses(epoch);
+    }
+    await appender.append(round, { base: this.#machine.state.revision, epoch });
+  }
+
   async expire(expiredThrough: Cursor | undefined, epoch: Epoch): Promise<AppendResult> {
     await this.#pipeline.drain();
     const base = this.#machine.state.revision;
@@ -201,6 +215,7 @@ export class Rounds {
         quota: memory.createQuota(),
         allowsBuiltIns: this.#parts.members.withoutBuiltIns(state).length === 0,
         allowsAudit: this.#parts.members.withoutAudit(state).length === 0,
+        refusal: this.#parts.losses.isStopped ? OUTDATED : undefined,
         clientRoom: findClientRoom(memory.own.maxStateBytes),
         nowMs: Math.floor(clock()),
       });

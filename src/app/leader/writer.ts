@@ -22,6 +22,8 @@ export interface Writer {
   activate(plan: PlannedActivation, epoch: Epoch): Promise<ActivationResult>;
   /** Appends the next change of the indexes or the feed. */
   updateCatalog(epoch: Epoch): Promise<CatalogResult>;
+  /** Appends a round that stores or accepts evidence of outdated data, if one is due. */
+  updateLosses(epoch: Epoch): Promise<void>;
   /** Appends a round that only drops the feed's items up to a cursor, if one is given. */
   expire(through: Cursor | undefined, epoch: Epoch): Promise<AppendResult>;
   /** Appends the writer's own entries that must precede an activation. */

@@ -94,6 +94,10 @@ export class SwitchingWriter implements Writer {
     return this.#parts.rounds.updateCatalog(epoch);
   }
 
+  updateLosses(epoch: Epoch): Promise<void> {
+    return this.#parts.rounds.updateLosses(epoch);
+  }
+
   expire(through: Cursor | undefined, epoch: Epoch): Promise<AppendResult> {
     return this.#parts.rounds.expire(through, epoch);
   }

@@ -12,6 +12,7 @@ import type { MemberVersions } from "../releases/activation.ts";
 import type { ReportedChecks } from "./divergence.ts";
 import {
   type AppMessage,
+  type ArchiveReport,
   messageCodec,
   type Profile,
   type Release,
@@ -74,6 +75,10 @@ export class Members {
     this.#upkeeps += 1;
   }
 
+  get isLeader(): boolean {
+    return this.#leader === this.log.node;
+  }
+
   /** The last profile of each member that has sent one, and is not absent. */
   get profiles(): readonly Profile[] {
     return [...this.#profiles].filter(([id]) => !this.#isAbsent(id)).map(([, profile]) => profile);
@@ -92,7 +97,7 @@ export class Members {
   }
 
   /** Sends a report to every member, and forgets the reports of former members. */
-  broadcast(report: Report | Profile): void {
+  broadcast(report: Report | Profile | ArchiveReport): void {
     const ids = this.log.hosts().map(({ id }) => id);
     for (const known of [this.#reports, this.#profiles, this.#heardAt]) {
       for (const id of known.keys()) if (!ids.includes(id)) known.delete(id);
@@ -143,7 +148,12 @@ export class Members {
   withoutAudit({ isAudited, active }: Readonly<MachineState>): readonly NodeId[] {
     if (isAudited) return [];
     const lacking = this.log.membersWithoutFormat(AUDIT_FORMAT);
-    if (lacking.length === 0 || !hasAuditMark(active)) return lacking;
+    return lacking.length > 0 && hasAuditMark(active) ? this.listOlder(AUDIT_FORMAT) : lacking;
+  }
+
+  /** Returns the members that this process has heard from, and that do not report a format. */
+  listOlder(format: number): readonly NodeId[] {
+    const lacking = this.log.membersWithoutFormat(format);
     const heard = this.log.hosts().filter(({ release }) => release !== undefined);
     return lacking.filter((id) => heard.some((each) => each.id === id));
   }

@@ -18,6 +18,7 @@ import {
   capabilitiesShape,
   inputBatchShape,
 } from "../../machine/entries.ts";
+import { type Loss, lossShape } from "../../machine/losses.ts";
 import { type Check, checksShape } from "../../machine/state.ts";
 import { indexSpecShape } from "../../machine/tables/catalog.ts";
 import { CHANNELS_MAX } from "../../paxos/transport/transport.ts";
@@ -62,7 +63,19 @@ export interface Profile extends MemoryLimits {
   readonly declared: readonly (Declared & { readonly machine: string; readonly version: number })[];
 }
 
+/** How far a node has compared its archive with the data. It is sent with each profile. */
+export interface ArchiveReport {
+  readonly type: "archive";
+  /** Whether the sender has nothing more to report. It is true for a node without an archive. */
+  readonly isFinished: boolean;
+  /** The next loss that the leader should store. */
+  readonly loss?: Loss | undefined;
+  /** The ID of an open loss, if the operator has accepted the losses on the sender. */
+  readonly accepts?: string | undefined;
+}
+
 export type AppMessage =
+  | ArchiveReport
   | Profile
   | ({ readonly type: "offer"; readonly machine: string } & Offer)
   /** Whether the sender agrees to the switch from inputs to effects. */
@@ -99,6 +112,10 @@ export const messageCodec = createCodec(
     offer: [
       5,
       record({ machine: text, batch: batchShape, deadlineMs: whole(), isResent: boolean }),
+    ],
+    archive: [
+      8,
+      record({ isFinished: boolean, loss: optional(lossShape), accepts: optional(text) }),
     ],
     consent: [6, record({ machine: text, isGiven: boolean })],
     profile: [

@@ -8,6 +8,7 @@ import type { Logger } from "../../base/logger.ts";
 import { VERSION } from "../../base/version.ts";
 import { OracleClient } from "../../client/oracle-client.ts";
 import { runDetached } from "../../context.ts";
+import type { OracleMachine } from "../../oracle/rules/machine.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
 import type { Serving } from "../../server/requests/serving.ts";
 import { nodeMethods } from "../../server/rpc/node-service.ts";
@@ -21,6 +22,8 @@ import type { NodeArchiveOptions } from "../archive/writing/keeper.ts";
 import { Reads } from "../calls/reads.ts";
 import { Eraser } from "../erasure/eraser.ts";
 import type { ErasureSchedule } from "../erasure/schedule.ts";
+import { admitEntry } from "../losses/admission.ts";
+import { LossGuard } from "../losses/guard.ts";
 import { Members } from "../members/members.ts";
 import type { Memory } from "../members/memory.ts";
 import { type AppMessage, messageCodec } from "../members/messages.ts";
@@ -39,6 +42,9 @@ export interface ApplicationParts
   extends Pick<HostedMachineParts, "replication" | "partSizes" | "memory" | "clock"> {
   readonly machines: readonly DefinedMachine[];
   readonly retired: readonly RetiredMachine[];
+  /** The names of the hand-written machines. */
+  readonly handWritten: readonly string[];
+  readonly oracleMachine: OracleMachine;
   readonly exposed: ExposedNames;
   readonly archive: NodeArchiveOptions | undefined;
   readonly erasure: ErasureSchedule | undefined;
@@ -77,6 +83,7 @@ export class Application {
   readonly reads: Reads;
   readonly memory: Memory;
   readonly archives: Archives;
+  readonly losses: LossGuard;
   readonly reverts: Reverts;
   readonly corrections: Corrections;
   readonly eraser: Eraser | undefined;
@@ -112,9 +119,13 @@ export class Application {
     });
     const world = { transport: this.#link, timers, random };
     this.oracle = OracleClient.overLink({ deadlineMs, logger }, world);
-    const { reads, oracle } = this;
+    const hasArchive = parts.archive !== undefined;
+    const onWork = () => this.#wakeProposers();
+    this.losses = new LossGuard({ ...parts, members, hasArchive, onWork });
+    const { reads, oracle, losses } = this;
     const holdsCalls = () => this.#startup === "replaying" || this.archives.holdsCalls;
-    const shared = { ...parts, members, reads, oracle, holdsCalls, stopped: this.#stopped.signal };
+    const stopped = this.#stopped.signal;
+    const shared = { ...parts, members, reads, oracle, losses, holdsCalls, stopped };
     this.machines = new Map(
       parts.machines.map((machine) => {
         machine.watchChanges(() => this.#onChange());
@@ -135,6 +146,7 @@ export class Application {
       disk: parts.archiveDisk,
       backlog: new Backlog(() => this.memory.backlogBytes),
       reads,
+      losses,
       onChange,
     });
     this.#sendProfile();
@@ -207,6 +219,12 @@ export class Application {
     this.#deliver(from, message);
   }
 
+  /** See `admitEntry`. A follower's proposal needs no guard, because the log refuses it. */
+  admit(entry: Uint8Array): ReturnType<typeof admitEntry> {
+    if (!this.#members.isLeader) return undefined;
+    return admitEntry(this.losses, this.#parts.handWritten, entry);
+  }
+
   /** Closes the consumers, and refuses the commands of other processes. */
   drain(reason: OracleError): void {
     this.exposed.drain(reason);
@@ -219,6 +237,7 @@ export class Application {
     this.#stopUpkeep();
     this.drain(reason);
     this.archives.stop();
+    this.losses.stop();
     for (const { calls, clientBatches, requestCode } of this.machines.values()) {
       calls.fail(reason);
       clientBatches.stop();
@@ -251,6 +270,8 @@ export class Application {
         return this.#link.onResponse(message);
       case "profile":
         return this.#members.onProfile(from, message);
+      case "archive":
+        return this.losses.onReport(from, message);
       case "report":
         this.#members.onReport(from, message);
         // `waitFor` may be watching `status()`, which depends on the reports.
@@ -306,6 +327,7 @@ export class Application {
     this.#checkTables();
     if (this.#stopped.signal.aborted) return;
     this.#startup = "building";
+    this.losses.onCaughtUp();
     for (const each of this.machines.values()) each.onCaughtUp();
     this.#advanceStartup();
   }
@@ -348,8 +370,12 @@ export class Application {
 
   async #followServer(): Promise<void> {
     for await (const _ of this.#parts.serving.states(this.#stopped.signal)) {
-      for (const { proposer } of this.machines.values()) proposer.runUpkeep();
+      this.#wakeProposers();
     }
+  }
+
+  #wakeProposers(): void {
+    for (const { proposer } of this.machines.values()) proposer.runUpkeep();
   }
 
   #sendProfile(): void {
@@ -369,6 +395,7 @@ export class Application {
       .concat(ofRetired)
       .filter(({ indexes, retentionBytes }) => indexes.length > 0 || retentionBytes > 0);
     this.#members.broadcast({ type: "profile", ...this.memory.own, declared });
+    this.losses.sendReport();
   }
 
   #runUpkeep(): void {

@@ -36,6 +36,8 @@ import { Proposer } from "../leader/proposer.ts";
 import { Rounds } from "../leader/rounds.ts";
 import { SwitchingWriter } from "../legacy/switching-writer.ts";
 import { type Replication, Switchover } from "../legacy/switchover.ts";
+import type { LossGuard } from "../losses/guard.ts";
+import { OUTDATED } from "../losses/messages.ts";
 import { type Divergence, findDivergence } from "../members/divergence.ts";
 import type { Members } from "../members/members.ts";
 import type { Memory } from "../members/memory.ts";
@@ -94,6 +96,7 @@ export interface MachineStatus {
 export interface HostedMachineParts
   extends Pick<ConsumersParts, "reads" | "oracle" | "stopped" | "deadlineMs"> {
   readonly members: Members;
+  readonly losses: LossGuard;
   readonly serving: Serving;
   readonly session: SessionId;
   readonly exposed: ExposedNames;
@@ -244,6 +247,7 @@ export class HostedMachine implements CallableMachine, RepairableMachine {
 
   toError(call: Call, failure: Failure): OracleError {
     const { name, state } = this.machine;
+    if (failure.detail === OUTDATED.detail) return new OracleError(failure.code, failure.detail);
     if (!isInactive(failure, name, call.command)) return this.#failures.toError(call, failure);
     if (call.command !== SESSION_COMMAND) {
       const detail = `${failure.detail}: ${this.#explainInactive(call.command)}`;

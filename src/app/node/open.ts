@@ -113,12 +113,16 @@ export async function openParts(
   ) {
     throw invalidOption(NEEDS_EFFECTS);
   }
-  if (options.archive !== undefined) warnOfUnarchived(instances.machines, logger);
+  const handWritten = Object.keys(instances.machines).filter((name) =>
+    defined.every((each) => each.name !== name),
+  );
+  if (options.archive !== undefined) warnOfUnarchived(handWritten, logger);
   const memory = new Memory([...defined, ...Object.values(retired)], options.maxStateBytes, logger);
   let application: Application | undefined;
   const host = {
     release: encodeRelease(defined),
     onMessage: (from: NodeId, bytes: Uint8Array) => application?.onMessage(from, bytes),
+    admit: (entry: Uint8Array) => application?.admit(entry),
   };
   let server: OracleServer | undefined;
   const access = () => server?.access ?? options.access;
@@ -176,6 +180,8 @@ export async function openParts(
       logger,
       onFault,
       machines: defined,
+      handWritten,
+      oracleMachine: instances.oracle,
       retired: Object.values(retired),
       exposed,
       archive: options.archive,
@@ -219,6 +225,7 @@ function listProblems(
   memory: Memory,
 ): readonly CodedProblem[] {
   return [
+    ...(application?.losses.listProblems() ?? []),
     ...withCode("log-problem", application?.foundingObstacle, ...log.problems),
     ...[...(application?.machines.values() ?? [])].flatMap((each) => each.listProblems()),
     ...withCode("state-large", memory.problem),
@@ -347,9 +354,8 @@ async function createTransport(
   return grpcTransport({ listen, tls: options.peerTls, implementation: options.peerTransport });
 }
 
-function warnOfUnarchived(machines: Instances["machines"], logger: Logger): void {
-  for (const [machine, each] of Object.entries(machines)) {
-    if (each instanceof DefinedMachine) continue;
+function warnOfUnarchived(handWritten: readonly string[], logger: Logger): void {
+  for (const machine of handWritten) {
     logger.warn(
       { event: "archive-incomplete", machine },
       `machine ${machine} is hand-written, so the archive has it only as of each base backup`,

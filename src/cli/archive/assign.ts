@@ -16,7 +16,7 @@ export async function assign(
   );
   await print(flags, { directory: root, cluster, previous }, [
     previous === cluster
-      ? `${root} already ends with cluster ${cluster}; nothing was changed`
+      ? `${root} already ends with cluster ${cluster}. If its data is outdated, it now accepts the loss, and continues after the archived numbers. Check that the node's problem has cleared`
       : `cluster ${cluster} may now continue ${root} after cluster ${previous}. Check that the node's problem has cleared`,
   ]);
 }

@@ -12,6 +12,7 @@ import {
   StatusResponse_Role,
   type StoreStatus,
 } from "../../gen/tsoracle/node/v1/node.ts";
+import { findStop } from "../../server/findings/application.ts";
 import {
   type Finding,
   type FindingCode,
@@ -128,9 +129,9 @@ export function readCluster(
     };
   }
   const cluster = combine(responded, unreachable);
-  const outage = findOutage(cluster);
   const store = selectStore(cluster);
   const reported = responded.flatMap((response) => listReported(cluster, response, stalled));
+  const outage = findOutage(cluster) ?? findStop(reported);
   const shown = reported
     .filter(({ code }) => outage === undefined || !LEADERLESS.includes(code))
     .filter(({ code, by }) => code !== "store-problem" || by === store?.seenBy);

@@ -43,10 +43,11 @@ export const EMPTY_CATALOG: Catalog = { indexes: [] };
 export const FEED_TABLE = "#changes";
 export const CONSUMERS_TABLE = "#consumers";
 export const ORIGINS_TABLE = "#origins";
+export const LOSSES_TABLE = "#losses";
 
 /** Whether a table has the library's own records, which count towards no limit. */
 export function isBookkeepingTable(table: string): boolean {
-  return table === CONSUMERS_TABLE || table === ORIGINS_TABLE;
+  return table === CONSUMERS_TABLE || table === ORIGINS_TABLE || table === LOSSES_TABLE;
 }
 
 export function isHidden(table: string): boolean {

@@ -124,7 +124,10 @@ export class PaxosNode implements ReplicatedLog {
     options: Parameters<ReplicatedLog["propose"]>[1] = {},
   ): Promise<ProposalOutcome> {
     warnOfUnknownOptions("propose", options, { epoch: true, signal: true });
-    return this.#holds.propose(this.#copyCommand(command), options);
+    const copy = this.#copyCommand(command);
+    const admission = this.#options.host?.admit?.(copy);
+    const refusal = admission && (await admission);
+    return refusal ?? this.#holds.propose(copy, options);
   }
 
   /**

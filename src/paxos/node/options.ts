@@ -8,7 +8,7 @@ import { type Logger, silentLogger } from "../../base/logger.ts";
 import { requireMethods } from "../../base/options.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
 import { detachLogger } from "../../context.ts";
-import type { StateMachine } from "../../log.ts";
+import type { ProposalOutcome, StateMachine } from "../../log.ts";
 import { type PeerTimers, realTimers } from "../../timers.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { ADDRESS_LENGTH_MAX } from "../core/model/configuration.ts";
@@ -107,7 +107,12 @@ export interface PaxosNodeOptions {
    * @internal
    */
   readonly host?:
-    | { readonly release: Uint8Array; onMessage(from: NodeId, bytes: Uint8Array): void }
+    | {
+        readonly release: Uint8Array;
+        onMessage(from: NodeId, bytes: Uint8Array): void;
+        /** Returns a promise if a proposal must wait. An outcome in it refuses the proposal. */
+        admit?(command: Uint8Array): Promise<ProposalOutcome | undefined> | undefined;
+      }
     | undefined;
   /**
    * Returns the access rules in force, if there are any. With rules, a certificate from the peer CA

@@ -5,9 +5,12 @@ import type { CodedProblem, LogStatus } from "../shared/log-status.ts";
 import { type Finding, urgent, warning } from "./finding.ts";
 
 const ADVICE: Readonly<Record<CodedProblem["code"], string>> = {
+  "archive-ahead":
+    "Until then, numbers can be issued twice. The cluster stops by itself once every member is upgraded.",
   "archive-failing": ARCHIVE_ADVICE,
   "consumer-stalled":
     "Commands and reads are not affected. Act before the feed drops the changes that the consumer has not handled.",
+  "data-outdated": "Reads still work, but lack the lost commands. Do not delete any archive.",
   "erasure-overdue":
     "Commands are not affected, but old values stay in the files until the cause is fixed.",
   "log-problem": "See the node's log for details.",
@@ -25,7 +28,15 @@ export function checkProblems({ problems, application }: LogStatus): readonly Fi
   }
   const { stateBytes, maxStateBytes } = application.memory;
   const isFull = stateBytes >= STATE_FULL_SHARE * maxStateBytes;
+  const isUrgent = (code: CodedProblem["code"]): boolean =>
+    code === "archive-ahead" || code === "data-outdated" || (code === "state-large" && isFull);
   return application.problems.map(({ code, problem }) =>
-    (code === "state-large" && isFull ? urgent : warning)(code, problem, ADVICE[code]),
+    (isUrgent(code) ? urgent : warning)(code, problem, ADVICE[code]),
   );
+}
+
+/** Returns why a cluster that has a leader issues nothing, if one of these findings says so. */
+export function findStop(findings: readonly Finding<string>[]): string | undefined {
+  if (findings.every(({ code }) => code !== "data-outdated")) return undefined;
+  return "the data is outdated, so commands and numbers are refused";
 }

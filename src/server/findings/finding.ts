@@ -2,6 +2,7 @@
 
 /** Scripts and alerts match these codes, so a released one keeps its meaning. */
 export const FINDING_CODES = [
+  "archive-ahead",
   "archive-failing",
   "behind",
   "catching-up",
@@ -11,6 +12,7 @@ export const FINDING_CODES = [
   "commit-waiting",
   "connections-refused",
   "consumer-stalled",
+  "data-outdated",
   "deposed",
   "descriptors-limit",
   "disk-full",

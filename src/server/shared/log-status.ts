@@ -71,8 +71,10 @@ export interface ApplicationReadings {
 
 export interface CodedProblem {
   readonly code:
+    | "archive-ahead"
     | "archive-failing"
     | "consumer-stalled"
+    | "data-outdated"
     | "erasure-overdue"
     | "log-problem"
     | "machine-problem"

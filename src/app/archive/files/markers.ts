@@ -60,6 +60,11 @@ export function writeAssignment(
   );
 }
 
+export async function removeAssignment(disk: Disk, root: string): Promise<void> {
+  await removeIfExists(disk, join(root, BASES_FOLDER, ASSIGNED_FILE));
+  await disk.syncDirectory(join(root, BASES_FOLDER));
+}
+
 /** Returns the line in a file, or undefined if the file is missing or torn. */
 async function readLine(disk: Disk, path: string): Promise<string | undefined> {
   try {

@@ -65,6 +65,16 @@ export function decideAccess(own: Identity, facts: ArchiveFacts): Access {
   return isLocked ? { ...refusal, reason: "locked" } : granted;
 }
 
+/** Whether a cluster has written a base, and has accepted no loss since. */
+export function isOfHistory(base: Base, own: Omit<Identity, "seeds">): boolean {
+  const known = base.history?.origins.map(({ clusterId }) => clusterId) ?? [];
+  const acceptances = own.origins.filter(({ parentId }) => parentId === own.clusterId);
+  return (
+    base.clusterId === own.clusterId &&
+    acceptances.every(({ clusterId }) => known.includes(clusterId))
+  );
+}
+
 /** An archive that has at least one base. */
 export interface Candidate {
   readonly bases: readonly Base[];

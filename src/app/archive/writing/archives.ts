@@ -1,5 +1,6 @@
 /** The archives of a node: the one of the option `archive`, and those of `node.archive`. */
 import { messageOf } from "../../../base/errors.ts";
+import { countOrigins, isAtOrigin } from "../../../machine/origins.ts";
 import type { ArchiveReadings } from "../../../server/shared/log-status.ts";
 import type { DefinedMachine } from "../../replica/defined-machine.ts";
 import { describeHang } from "../files/queued-disk.ts";
@@ -33,8 +34,8 @@ export class Archives {
   readonly #finishing = new AbortController();
   /** Why `node.archive` has stopped, by machine, until it is called again. */
   readonly #failures = new Map<string, string>();
-  #holdUntil: number | undefined;
-  #hasReleasedCalls = false;
+  /** The wait for the first base of the history that has this number of origins. */
+  #hold: { readonly origins: number; readonly until: number; isOver: boolean } | undefined;
   #isHangLogged = false;
 
   constructor(options: NodeArchiveOptions | undefined, parts: ArchivesParts) {
@@ -50,15 +51,22 @@ export class Archives {
 
   /**
    * Whether calls should wait for the first base, so that even the first command can be undone.
-   * They wait only in an application that has never had a call, and only briefly.
+   * They wait only in a history that has had no call yet, and only briefly.
    */
   get holdsCalls(): boolean {
-    if (this.#keeper === undefined || this.#hasReleasedCalls) return false;
-    const { machines, timers } = this.#parts;
-    this.#holdUntil ??= timers.now() + HOLD_MS;
-    const isNew = machines.every(({ state }) => state.sessions.size === 0);
-    this.#hasReleasedCalls = !isNew || !this.#keeper.isStarting || timers.now() >= this.#holdUntil;
-    return !this.#hasReleasedCalls;
+    if (this.#keeper === undefined) return false;
+    const { machines, timers, losses } = this.#parts;
+    const origins = countOrigins(machines);
+    if (this.#hold?.origins !== origins) {
+      this.#hold = { origins, until: timers.now() + HOLD_MS, isOver: false };
+    }
+    const hold = this.#hold;
+    if (hold.isOver || losses.isStopped) return false;
+    const isNew =
+      machines.every(({ state }) => state.sessions.size === 0) ||
+      machines.some(({ state }) => isAtOrigin(state));
+    hold.isOver = !isNew || !this.#keeper.isStarting || timers.now() >= hold.until;
+    return !hold.isOver;
   }
 
   get problems(): readonly string[] {

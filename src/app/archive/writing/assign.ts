@@ -6,8 +6,9 @@ import { BASES_FOLDER, type Base, listBases } from "../files/bases.ts";
 import { writeAssignment } from "../files/markers.ts";
 
 /**
- * Lets a cluster continue after the newest base, which it returns. No base is changed.
- * @throws OracleError TSO_LOCKED while a node writes to the archive, or TSO_INVALID_ARGUMENT
+ * Lets a cluster continue after the newest base, which it returns, and accept its open losses. No
+ * base is changed.
+ * @throws OracleError TSO_LOCKED while another cluster writes to it, or TSO_INVALID_ARGUMENT
  */
 export async function assignArchive(disk: Disk, root: string, clusterId: string): Promise<Base> {
   if (!/^[\da-f]{32}$/.test(clusterId)) {
@@ -20,12 +21,13 @@ export async function assignArchive(disk: Disk, root: string, clusterId: string)
   if (newest === undefined) {
     throw new OracleError("TSO_INVALID_ARGUMENT", `${root} has no base backup: check the path`);
   }
-  if (newest.clusterId === clusterId) return newest;
-  const lock = await disk.lock(join(root, BASES_FOLDER));
+  // A cluster's own node may be writing, because any member can accept a loss.
+  const isOwn = newest.clusterId === clusterId;
+  const lock = isOwn ? undefined : await disk.lock(join(root, BASES_FOLDER));
   try {
     await writeAssignment(disk, root, { clusterId, serial: newest.serial });
     return newest;
   } finally {
-    await lock.release();
+    await lock?.release();
   }
 }

@@ -3,11 +3,12 @@
  */
 import { join, resolve } from "node:path";
 import { Backoff } from "../../../base/backoff.ts";
+import { isDrill } from "../../../base/drills.ts";
 import { OracleError } from "../../../base/errors.ts";
 import type { DirectoryLock } from "../../../disk/disk.ts";
 import { storageError } from "../../../disk/storage-error.ts";
 import { DAY_MS } from "../../../format.ts";
-import { combineOrigins, type HistoryEnd, listOriginRows } from "../../../machine/origins.ts";
+import type { HistoryEnd } from "../../../machine/origins.ts";
 import type { Timers } from "../../../timers.ts";
 import { BASES_FOLDER, type Base, listRanges } from "../files/bases.ts";
 import {
@@ -18,19 +19,22 @@ import {
   readAssignment,
   readRemembered,
   rememberArchive,
+  removeAssignment,
 } from "../files/markers.ts";
 import { describeHang, type QueuedDisk } from "../files/queued-disk.ts";
 import {
   type Access,
   decideAccess,
   type Identity,
+  isOfHistory,
   omitDetours,
   type Refusal,
   toHistoryEnd,
 } from "../planning/histories.ts";
+import { DataCheck, type DataCheckParts } from "./data-check.ts";
 import { Inventory } from "./inventory.ts";
 import { adviseOnRefusal, describeRefusal } from "./refusals.ts";
-import { ArchiveRun, type ArchiveRunParts, BARRIER_MS } from "./run.ts";
+import { ArchiveRun, type ArchiveRunParts } from "./run.ts";
 import { lockForWriting } from "./segment-writer.ts";
 import { isLate } from "./writer.ts";
 
@@ -63,13 +67,14 @@ export interface ArchiveStatus {
   readonly lagMs: number;
   /**
    * What is wrong, if the archive is failing, hung, more than 30 seconds behind, refused because of
-   * another cluster's history, or has vanished.
+   * another history, or has vanished.
    */
   readonly problem: string | undefined;
 }
 
 export interface KeeperParts
-  extends Omit<ArchiveRunParts, "keepMs" | "inventory" | "origins" | "onSaved" | "onBaseFailed"> {
+  extends Omit<ArchiveRunParts, "keepMs" | "inventory" | "origins" | "onSaved" | "onBaseFailed">,
+    DataCheckParts {
   readonly disk: QueuedDisk;
   readonly dataDirectory: DataDirectory;
   /** The schedule of the option `eraseWithinDays`, under which no old file may remain. */
@@ -111,6 +116,7 @@ export class ArchiveKeeper {
   readonly #keepMs: number;
   readonly #parts: KeeperParts;
   readonly #inventory: Inventory;
+  readonly #dataCheck: DataCheck;
   readonly #finishing = new AbortController();
   readonly #stopped = new AbortController();
   readonly #startedMs: number;
@@ -123,7 +129,8 @@ export class ArchiveKeeper {
    * the range file if nothing has changed since that file was saved.
    */
   #currentMs: number | undefined;
-  #access: Access = { type: "continue" };
+  /** `withhold` means that this cluster is a drill, or that the archive has an open loss. */
+  #access: Access | { readonly type: "withhold" } = { type: "continue" };
   /** Where the newest history ended when this process first read it. */
   #observed: HistoryEnd | undefined;
   /** Whether the data directory records that this archive has had a base. */
@@ -134,6 +141,7 @@ export class ArchiveKeeper {
     this.#keepMs = (parts.erasure?.keepDays ?? keepDays) * DAY_MS;
     this.#parts = parts;
     this.#inventory = new Inventory(directory, parts);
+    this.#dataCheck = new DataCheck(parts);
     this.#startedMs = parts.clock();
     this.done = this.#keep();
   }
@@ -156,11 +164,14 @@ export class ArchiveKeeper {
     };
   }
 
-  /** Whether a base that has all machines is being taken, and nothing has gone wrong. */
+  /** Whether the first base of this history is being taken, and nothing has gone wrong. */
   get isStarting(): boolean {
+    if (this.#access.type === "withhold") return !isDrill(this.#parts.losses.facts.clusterId);
     if (this.#access.type !== "continue" || this.#problems.size > 0) return false;
-    const wanted = this.#parts.machines.length;
-    return !this.#inventory.bases.some(({ machines }) => machines.length >= wanted);
+    const { machines, losses } = this.#parts;
+    const newest = this.#inventory.bases.at(-1);
+    if (newest === undefined || !isOfHistory(newest, losses.facts)) return true;
+    return newest.machines.length < machines.length;
   }
 
   /** Ends archiving once everything that this node has applied can be restored, or at a failure. */
@@ -200,9 +211,21 @@ export class ArchiveKeeper {
   }
 
   async #attempt(): Promise<Outcome> {
+    const { disk, losses } = this.#parts;
     await this.#inventory.load();
-    const limits = { deadlineMs: BARRIER_MS, signal: undefined };
-    const identity = await this.#parts.reads.startLoop(() => this.#identify(), limits);
+    const hasLoss = await this.#dataCheck.run({
+      disk,
+      root: this.#root,
+      bases: this.#inventory.bases,
+    });
+    const identity = this.#identify();
+    if (isDrill(identity.clusterId)) return this.#withhold("is never written by a drill");
+    const isAssigned = await this.#reportAssignment();
+    if (hasLoss && (losses.isStopped || !isAssigned)) {
+      return this.#withhold("has what the data lacks, and stays unchanged");
+    }
+    // While a member runs 0.4.0, an assignment takes effect without an acceptance.
+    if (hasLoss) losses.setOwnCheck({ losses: [] });
     // Taking the lock would revoke that of an owner on another host, so a refusal comes first.
     const expected = await this.#decide(identity, false);
     if (expected.type === "refuse") return this.#deny(expected, identity);
@@ -223,11 +246,12 @@ export class ArchiveKeeper {
   }
 
   #identify(): Identity {
-    const { log, machines, retired } = this.#parts;
+    const { losses, machines, retired } = this.#parts;
+    const { clusterId, origins } = losses.facts;
     const states = [...machines, ...retired].map(({ state }) => state);
     return {
-      clusterId: log.status().clusterId ?? "",
-      origins: combineOrigins(states.flatMap(listOriginRows)),
+      clusterId,
+      origins,
       seeds: states.flatMap(({ catalog }) => catalog.feed?.seed ?? []),
     };
   }
@@ -242,20 +266,44 @@ export class ArchiveKeeper {
     return decideAccess(identity, { bases, assignment, observed: this.#observed, isLocked });
   }
 
+  /** Tells the guard whether the operator has assigned the archive, as it is now, to this cluster. */
+  async #reportAssignment(): Promise<boolean> {
+    const { disk, losses } = this.#parts;
+    const assignment = await readAssignment(disk, this.#root);
+    const isAssigned =
+      assignment !== undefined &&
+      assignment.clusterId === losses.facts.clusterId &&
+      assignment.serial === this.#inventory.bases.at(-1)?.serial;
+    losses.setOwnCheck({ isAssigned });
+    return isAssigned;
+  }
+
+  #withhold(reason: string): "denied" {
+    this.#reportRefusal(reason);
+    this.#access = { type: "withhold" };
+    return this.#onDenied();
+  }
+
   async #deny(access: Access, { clusterId }: Identity): Promise<"denied"> {
     if (access.type !== "refuse") {
       this.#report("refusal", undefined);
       await this.#checkMarkers();
-    } else if (!isSameRefusal(access, this.#access)) {
+    } else if (this.#access.type !== "refuse" || !isSameRefusal(access, this.#access)) {
       const archive = { disk: this.#parts.disk, root: this.#root, bases: this.#inventory.bases };
       const reason = await describeRefusal(archive, access);
       const advice = adviseOnRefusal(access, this.#root, clusterId);
-      this.#report(
-        "refusal",
-        `this node is not being archived: the archive in ${this.#root} ${reason}. ${advice}`,
-      );
+      this.#reportRefusal(`${reason}. ${advice}`);
     }
     this.#access = access;
+    return this.#onDenied();
+  }
+
+  #reportRefusal(reason: string): void {
+    const problem = `this node is not being archived: the archive in ${this.#root} ${reason}`;
+    this.#report("refusal", problem);
+  }
+
+  #onDenied(): "denied" {
     this.#report("failure", undefined);
     this.#report("base", undefined);
     this.#parts.onChange();
@@ -301,6 +349,7 @@ export class ArchiveKeeper {
         await this.#inventory.prune(this.#keepMs);
         if (this.#parts.erasure && run.base) await this.#inventory.removeLeftovers(this.#keepMs);
         await this.#checkMarkers();
+        await this.#checkAssignment();
         checkAt = timers.now() + CHECK_MS;
       }
       const result = await run.step(isLast);
@@ -320,6 +369,15 @@ export class ArchiveKeeper {
     return "finished";
   }
 
+  /** Removes an assignment that has nothing to accept, or it would accept a later loss unseen. */
+  async #checkAssignment(): Promise<void> {
+    const { disk, losses } = this.#parts;
+    const isAssigned = await this.#reportAssignment();
+    if (!isAssigned || !this.#isOwn || losses.pending !== undefined || losses.isStopped) return;
+    await removeAssignment(disk, this.#root);
+    losses.setOwnCheck({ isAssigned: false });
+  }
+
   async #checkMarkers(): Promise<void> {
     this.#report("vanished", await findVanished(this.#parts.disk, this.#root));
     await this.#remember();
@@ -335,6 +393,7 @@ export class ArchiveKeeper {
     if (!this.#inventory.add(base)) return;
     const { serial, entry, bytes } = base;
     this.#report("base", undefined);
+    this.#parts.losses.setOwnCheck({ isAssigned: false });
     this.#parts.logger.info(
       { event: "archive-base-written", serial, entry, bytes },
       `the archive in ${this.#root} has a new base backup`,
@@ -343,6 +402,8 @@ export class ArchiveKeeper {
 
   async #onFailure(error: unknown): Promise<void> {
     this.#report("failure", this.#describeFailure("has stopped", error));
+    // No leader should wait for an archive that cannot be read.
+    this.#parts.losses.setOwnCheck({ isFinished: true });
     // Whatever has happened may affect older bases too, and the ranges must be those on disk.
     this.#inventory.suspectAll();
     await this.#inventory.load().catch(() => undefined);
@@ -371,12 +432,8 @@ export class ArchiveKeeper {
   }
 }
 
-function isSameRefusal({ reason, newest }: Refusal, earlier: Access): boolean {
-  return (
-    earlier.type === "refuse" &&
-    earlier.reason === reason &&
-    earlier.newest.clusterId === newest.clusterId
-  );
+function isSameRefusal({ reason, newest }: Refusal, earlier: Refusal): boolean {
+  return earlier.reason === reason && earlier.newest.clusterId === newest.clusterId;
 }
 
 function ignoreLocked(error: unknown): undefined {

@@ -34,7 +34,7 @@ export function adviseOnRefusal({ reason }: Refusal, root: string, clusterId: st
   if (reason === "locked") return "Stop that process, unless it is a member of this cluster";
   const first =
     reason === "lost-changes"
-      ? "Their numbers can be issued again. Unless this is a drill, stop this cluster, and restore with all archives"
+      ? "Unless this is a drill, stop this cluster, and restore with all archives"
       : "Both clusters issue the same numbers, so stop the one that is not in production";
   return `${first}: see docs/operations/application-recovery.md#if-a-node-refuses-its-archive. To give up what only the other cluster has, run \`tsoracle archive assign ${root} ${clusterId}\``;
 }

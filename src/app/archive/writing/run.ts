@@ -10,11 +10,12 @@ import { invariant } from "../../../base/invariant.ts";
 import type { Logger } from "../../../base/logger.ts";
 import { listCursors } from "../../../machine/built-ins/cursors.ts";
 import { type Cursor, findHead, hasCursor } from "../../../machine/feed.ts";
-import type { Origin } from "../../../machine/origins.ts";
+import { countOrigins, type Origin } from "../../../machine/origins.ts";
 import type { PeerTimers } from "../../../timers.ts";
 import type { Reads } from "../../calls/reads.ts";
 import { openStoredFeed } from "../../replica/stored-feed.ts";
 import { type Base, type BaseHistory, type BaseMachine, listSerials } from "../files/bases.ts";
+import { isOfHistory } from "../planning/histories.ts";
 import type { Backlog } from "./backlog.ts";
 import {
   BaseStore,
@@ -50,7 +51,7 @@ export type StepResult =
   | { readonly status: "current"; readonly throughMs: number }
   /** There is no base yet, or no quorum. */
   | { readonly status: "waiting" }
-  /** A feed was added or removed, which needs a new run. */
+  /** A feed was added or removed, or a loss was accepted, which needs a new run. */
   | { readonly status: "feeds-changed" };
 
 interface Stream {
@@ -172,7 +173,9 @@ export class ArchiveRun {
     const completed = this.#next?.backup;
     const confirmed = await this.#confirm();
     const feeds = this.#streams.map(({ machine, seed }) => ({ name: machine.name, seed }));
-    if (!this.#hasSameFeeds(feeds)) return { status: "feeds-changed" };
+    const { machines, retired, origins } = this.#parts;
+    const hasAccepted = countOrigins([...machines, ...retired]) > origins.length;
+    if (hasAccepted || !this.#hasSameFeeds(feeds)) return { status: "feeds-changed" };
 
     // A lagging node's backup would lack commands from long before its date.
     if (confirmed !== undefined && this.#needsBase(confirmed)) await this.#beginBase();
@@ -285,7 +288,8 @@ export class ArchiveRun {
   }
 
   #canContinue(base: Base): boolean {
-    if (base.clusterId !== this.#parts.log.status().clusterId) return false;
+    const { log, origins } = this.#parts;
+    if (!isOfHistory(base, { clusterId: log.status().clusterId ?? "", origins })) return false;
     if (!this.#hasSameFeeds(base.machines) || isBroken(base, this.#findBreaks())) return false;
     return this.#listFeeds().every(({ machine, rows }) =>
       base.machines.some(({ name, through }) => name === machine.name && hasCursor(rows, through)),

@@ -1,8 +1,10 @@
 /** `node.archive`, which appends the feed of one machine, and leaves the backups to the program. */
 import { join } from "node:path";
+import { isDrill } from "../../../base/drills.ts";
 import { OracleError } from "../../../base/errors.ts";
 import { guardStorage } from "../../../disk/storage-error.ts";
 import { NotReady } from "../../../machine/tables/indexes.ts";
+import type { PaxosNode } from "../../../paxos/node/node.ts";
 import type { Reads } from "../../calls/reads.ts";
 import type { DefinedMachine } from "../../replica/defined-machine.ts";
 import type { Backlog } from "./backlog.ts";
@@ -21,6 +23,7 @@ export interface ArchiveOptions {
 
 export interface ArchiveParts extends SegmentWriterParts {
   readonly machine: DefinedMachine;
+  readonly log: Pick<PaxosNode, "status">;
   readonly backlog: Backlog;
   readonly reads: Reads;
   readonly signal: AbortSignal;
@@ -31,6 +34,9 @@ export interface ArchiveParts extends SegmentWriterParts {
 export function writeArchive(root: string, parts: ArchiveParts): Promise<void> {
   const directory = join(root, parts.machine.name);
   return guardStorage(directory, async () => {
+    // A node that is still joining does not know yet whether its cluster is a drill.
+    if (parts.log.status().clusterId === undefined) await catchUp(parts);
+    if (isDrill(parts.log.status().clusterId ?? "")) return skipInDrill(directory, parts);
     const writer = await SegmentWriter.open(directory, parts);
     try {
       const end = await writer.findEnd();
@@ -48,15 +54,26 @@ export function writeArchive(root: string, parts: ArchiveParts): Promise<void> {
   });
 }
 
+/** Lasts as long as archiving would, so that a drill can run the unchanged program. */
+async function skipInDrill(directory: string, parts: ArchiveParts): Promise<void> {
+  const message = `the archive in ${directory} is never written by a drill`;
+  parts.logger.warn({ event: "archive-refused" }, message);
+  while (!parts.signal.aborted) await waitForChange(parts);
+}
+
+async function waitForChange({ reads, signal }: ArchiveParts): Promise<void> {
+  await reads.nextChange(signal).catch((error: unknown) => {
+    if (error !== signal.reason) throw error;
+  });
+}
+
 async function copy(copier: FeedCopier, directory: string, parts: ArchiveParts): Promise<void> {
-  const { machine, reads, signal, logger } = parts;
+  const { machine, signal, logger } = parts;
   let { migratedAt } = machine.state;
   for (let isLast = false; !isLast; ) {
     isLast = signal.aborted;
     if (!copier.isBehind) {
-      await reads.nextChange(signal).catch((error: unknown) => {
-        if (error !== signal.reason) throw error;
-      });
+      await waitForChange(parts);
       continue;
     }
     const hasMigrated = migratedAt !== machine.state.migratedAt;

@@ -74,6 +74,7 @@ property(
         const { reads } = cluster.node(id).parts.application;
         const parts = {
           reads,
+          log: cluster.node(id).log,
           disk,
           signal,
           logger: silentLogger,

@@ -1,0 +1,61 @@
+/**
+ * Decides whether an archive shows that a cluster's data is outdated. The bases must have been read
+ * before the barrier after which the data was, or a node that merely lags would look outdated.
+ */
+import { isDeepStrictEqual } from "node:util";
+import { findOldest, hasCursor } from "../../../machine/feed.ts";
+import type { Origin } from "../../../machine/origins.ts";
+import type { Rows } from "../../../machine/tables/rows.ts";
+import type { Base, BaseMachine } from "../files/bases.ts";
+import { toHistoryEnd } from "./histories.ts";
+
+export interface DataFacts {
+  readonly clusterId: string;
+  readonly origins: readonly Origin[];
+  readonly appliedThrough: number;
+  readonly feeds: readonly { readonly name: string; readonly seed: number; readonly rows: Rows }[];
+}
+
+/** A base whose numbers the cluster must have passed. */
+export interface Witness {
+  readonly base: Base;
+  /** Whether this cluster has written the base, and has since lost some of that history. */
+  readonly isDiverged: boolean;
+  /** Whether the data is known to account for the commands in the base's segments. */
+  readonly isKnown: boolean;
+}
+
+/**
+ * Returns the cluster's last base, and the last one of each ancestor that has written after it.
+ * Earlier bases were compared before the cluster continued the archive. Any other cluster may be a
+ * drill, so its bases prove nothing.
+ */
+export function listWitnesses(bases: readonly Base[], data: DataFacts): readonly Witness[] {
+  const { clusterId, origins, appliedThrough } = data;
+  const lastOwn = bases.findLastIndex((base) => base.clusterId === clusterId);
+  const recent = bases.slice(Math.max(0, lastOwn));
+  const line = new Set([clusterId, ...origins.map(({ parentId }) => parentId)]);
+  const seen = origins.flatMap((origin) => origin.seen);
+  return [...line]
+    .flatMap((id) => recent.findLast((base) => base.clusterId === id) ?? [])
+    .map((base) => {
+      const feeds = base.machines.map((machine) => compareFeed(machine, data));
+      const isAhead = base.entry > appliedThrough || feeds.includes("missing");
+      const isSeen = seen.some((end) => isDeepStrictEqual(end, toHistoryEnd(base)));
+      return {
+        base,
+        isDiverged: base.clusterId === clusterId && isAhead,
+        isKnown: isSeen || feeds.every((each) => each === "present"),
+      };
+    });
+}
+
+/** Looks for the end of an archived feed in the data. An expired or a removed one is `unknown`. */
+function compareFeed(
+  { name, seed, through }: BaseMachine,
+  { feeds }: DataFacts,
+): "present" | "missing" | "unknown" {
+  const rows = feeds.find((each) => each.name === name && each.seed === seed)?.rows;
+  if (rows === undefined || through.position < findOldest(rows).position) return "unknown";
+  return hasCursor(rows, through) ? "present" : "missing";
+}

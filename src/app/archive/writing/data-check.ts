@@ -1,0 +1,100 @@
+/** Compares a node's archive with the cluster's data, and reports the losses to the guard. */
+
+import { isDeepStrictEqual } from "node:util";
+import { type IssuedSequence, isOpen, type Loss, listUnpassed } from "../../../machine/losses.ts";
+import { FEED_TABLE } from "../../../machine/tables/catalog.ts";
+import type { LossGuard } from "../../losses/guard.ts";
+import type { Archive } from "../files/bases.ts";
+import { type DataFacts, listWitnesses, type Witness } from "../planning/evidence.ts";
+import { toHistoryEnd } from "../planning/histories.ts";
+import { readIssued } from "../reading/numbers.ts";
+import { type ArchiveRunParts, BARRIER_MS } from "./run.ts";
+
+export interface DataCheckParts
+  extends Pick<ArchiveRunParts, "log" | "machines" | "retired" | "reads"> {
+  readonly losses: LossGuard;
+}
+
+/** The number of sequences in one loss, which must fit into a message between nodes. */
+const SEQUENCES_MAX = 500;
+
+export class DataCheck {
+  readonly #parts: DataCheckParts;
+  /** The last numbers read of each cluster. A node without access checks again every second. */
+  readonly #read = new Map<string, { source: string; sequences: readonly IssuedSequence[] }>();
+  #open: readonly Loss[] = [];
+
+  constructor(parts: DataCheckParts) {
+    this.#parts = parts;
+  }
+
+  /**
+   * Returns whether the archive has an open loss.
+   * @throws an error of the disk, or OracleError TSO_NO_LEADER
+   */
+  async run(archive: Archive): Promise<boolean> {
+    const { losses: guard } = this.#parts;
+    const witnesses = await this.#afterBarrier(() => listWitnesses(archive.bases, this.#data));
+    const found: Loss[] = [];
+    for (const witness of witnesses) {
+      const loss = this.#createLoss(archive, witness);
+      // Reading the numbers of a large archive can outlast the leader's wait.
+      if (this.#open.length === 0 && isOpen(loss, guard.facts)) {
+        this.#open = [loss];
+        guard.setOwnCheck({ isFinished: false, losses: this.#open });
+      }
+      const issued = await this.#readNumbers(archive, witness);
+      // Another member that writes to the same directory may have extended the segments.
+      const facts = witness.isKnown ? guard.facts : await this.#afterBarrier(() => guard.facts);
+      for (let at = 0; at === 0 || at < issued.length; at += SEQUENCES_MAX) {
+        const sequences = listUnpassed(issued.slice(at, at + SEQUENCES_MAX), facts);
+        found.push({ ...loss, id: `${loss.id}/${at}`, sequences });
+      }
+    }
+    const { facts } = guard;
+    this.#open = found.filter((loss) => isOpen(loss, facts));
+    guard.setOwnCheck({ isFinished: true, losses: this.#open });
+    return this.#open.length > 0;
+  }
+
+  get #data(): DataFacts {
+    const { losses, log, machines, retired } = this.#parts;
+    const feeds = [...machines, ...retired].flatMap(({ name, state: { catalog, tables } }) => {
+      const rows = tables.get(FEED_TABLE);
+      return catalog.feed && rows ? { name, seed: catalog.feed.seed, rows } : [];
+    });
+    return { ...losses.facts, appliedThrough: log.status().appliedThrough ?? 0, feeds };
+  }
+
+  #afterBarrier<T>(read: () => T): Promise<T> {
+    return this.#parts.reads.startLoop(read, { deadlineMs: BARRIER_MS, signal: undefined });
+  }
+
+  /** Returns a loss without its numbers. */
+  #createLoss({ root }: Archive, { base, isDiverged }: Witness): Loss {
+    const end = toHistoryEnd(base);
+    // The log keeps growing, so a base that was ahead of it does not stay so.
+    const wasDiverged = this.#parts.losses
+      .listOpen()
+      .some((each) => each.isDiverged && isDeepStrictEqual(each.end, end));
+    return {
+      id: `${end.archiveId}/${base.serial}/${end.progress}`,
+      node: this.#parts.log.status().node,
+      directory: root,
+      end,
+      originIds: base.history?.origins.map(({ clusterId }) => clusterId) ?? [],
+      isDiverged: isDiverged || wasDiverged,
+      sequences: [],
+    };
+  }
+
+  async #readNumbers(archive: Archive, { base, isKnown }: Witness) {
+    const source = JSON.stringify([base.serial, base.entry, isKnown || base.machines]);
+    const earlier = this.#read.get(base.clusterId);
+    if (earlier?.source === source) return earlier.sequences;
+    const issued = await readIssued(archive, [base], { skipsSegments: isKnown });
+    const sequences = Array.from(issued.sequences, ([key, state]) => ({ key, ...state }));
+    this.#read.set(base.clusterId, { source, sequences });
+    return sequences;
+  }
+}

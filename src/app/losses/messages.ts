@@ -1,0 +1,42 @@
+/** Explains a loss to the operator, and to the callers whose requests it refuses. */
+import { invariant } from "../../base/invariant.ts";
+import { counted } from "../../format.ts";
+import type { Loss, LossFacts } from "../../machine/losses.ts";
+import type { Failure } from "../../machine/sessions/call-sessions.ts";
+import { listHighest } from "./rounds.ts";
+
+const PAGE = "docs/operations/application-recovery.md#if-the-data-is-outdated";
+const KEYS_SHOWN = 5;
+
+/**
+ * The result of a command on outdated data. It has an existing code, because released clients take
+ * an unknown one for a lost response. It names no path or sequence, because any caller can see it.
+ */
+export const OUTDATED: Failure = {
+  type: "failed",
+  code: "TSO_NOT_ACTIVE",
+  detail: `the cluster has stopped issuing, because its data is older than an archive. Its status has the details: see ${PAGE}`,
+};
+
+export function describeLosses(
+  losses: readonly Loss[],
+  facts: LossFacts,
+  isStopped: boolean,
+): string {
+  // All nodes name the same archive, so that the status command can merge their findings.
+  const [first] = losses.toSorted((a, b) => a.node - b.node);
+  invariant(first !== undefined, "only an open loss is described");
+  const { node, directory } = first;
+  const numbers = listHighest(losses, facts).map(
+    ({ key, next }) =>
+      `${facts.oracle.sequence(key)?.next ?? "up"} to ${next - 1n} of ${JSON.stringify(key)}`,
+  );
+  const others = numbers.splice(KEYS_SHOWN).length;
+  if (others > 0) numbers.push(`those of ${counted(others, "other sequence")}`);
+  const lacked = numbers.length === 0 ? "" : `, and lacks the numbers ${numbers.join(", ")}`;
+  const fact = `the data is older than the archive in ${directory} on node ${node}${lacked}`;
+  if (!isStopped) {
+    return `${fact}. The cluster still serves, because a member runs 0.4.0 or earlier. Stop it, and restore with all archives: see ${PAGE}`;
+  }
+  return `commands and numbers are refused, because ${fact}. To keep what the archives have, restore them: see ${PAGE}. To accept its loss, and continue after their numbers, run \`tsoracle archive assign ${directory} ${facts.clusterId}\` on node ${node}`;
+}

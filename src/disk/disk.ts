@@ -20,6 +20,12 @@ export interface Disk {
   readPart(path: string, position: number, length: number, into?: Uint8Array): Promise<Uint8Array>;
   /** Returns the free space for files in this directory, in bytes. */
   freeBytes(directory: string): Promise<number>;
+  /**
+   * Returns a string that distinguishes the file at this path from all other open files, or
+   * `undefined` if there is none. Without this method, a node does not notice that its files were
+   * moved or deleted.
+   */
+  identify?(path: string): Promise<string | undefined>;
   /** Creates a file for writing. Fails with EEXIST if the file exists. */
   create(path: string): Promise<DiskFile>;
   /** Like `create`, for a file whose writes are durable when they return. */

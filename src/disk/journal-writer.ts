@@ -14,6 +14,7 @@ import {
   isErrno,
   type RemoveOptions,
 } from "./disk.ts";
+import { FileGuard } from "./file-guard.ts";
 import {
   type EncodedFrame,
   encodeFrame,
@@ -62,6 +63,7 @@ export interface SegmentStart {
 /** The segment that frames are appended to. */
 interface OpenSegment {
   readonly file: DurableFile;
+  readonly guard: FileGuard;
   readonly number: number;
   readonly nonce: Uint8Array;
   /** The length of the segment's file. */
@@ -182,6 +184,7 @@ export class Journal {
       const isFull = segment.end + encoded.bytes.length > segment.bytes;
       let current = segment;
       if (isFull || options.roll === true) {
+        await segment.guard.check();
         await segment.file.close();
         // encodes the frame again, with the new segment's nonce; the size stays the same
         current = await this.beginSegment({
@@ -194,7 +197,7 @@ export class Journal {
         });
       } else {
         if (failpointsArmed()) await failpoint("journal/before-write");
-        await segment.file.write(encoded.bytes, segment.end);
+        await segment.guard.checkDuring(segment.file.write(encoded.bytes, segment.end));
         if (failpointsArmed()) await failpoint("journal/after-write");
         this.#noteWritten(segment, segment.end, encoded);
       }
@@ -236,13 +239,15 @@ export class Journal {
         number,
         storageId,
       });
+      let guard: FileGuard;
       try {
-        await this.#publish(path, join(this.#directory, segmentName(number)));
+        await segment.guard.check();
+        guard = await this.#publish(path, join(this.#directory, segmentName(number)));
         await segment.file.close();
       } catch (error) {
         throw this.#poison(error);
       }
-      const next = { file, number, nonce, bytes, end: last.at };
+      const next = { file, guard, number, nonce, bytes, end: last.at };
       this.#segment = next;
       this.#last = { seq: last.seq - 1, bodyCrc: 0 };
       this.#noteWritten(next, last.at, last.encoded);
@@ -324,14 +329,15 @@ export class Journal {
     bytes.set(header, 0);
     bytes.set(encoded.bytes, SECTOR);
     const { file, path } = spare ?? (await this.#spare.create(number));
+    let guard: FileGuard;
     try {
       await file.write(bytes, 0);
-      await this.#publish(path, join(this.#directory, segmentName(number)));
+      guard = await this.#publish(path, join(this.#directory, segmentName(number)));
     } catch (error) {
       await this.#spare.discard({ file, path });
       throw error;
     }
-    const segment = { file, number, nonce, bytes: fileBytes, end: SECTOR };
+    const segment = { file, guard, number, nonce, bytes: fileBytes, end: SECTOR };
     this.#segment = segment;
     this.#noteWritten(segment, SECTOR, encoded);
     if (failpointsArmed()) await failpoint("journal/after-roll");
@@ -346,7 +352,7 @@ export class Journal {
   }
 
   /** Gives a segment its final name, after its first frame is durable. See `beginSegment`. */
-  async #publish(unfinished: string, path: string): Promise<void> {
+  async #publish(unfinished: string, path: string): Promise<FileGuard> {
     try {
       await this.#disk.link(unfinished, path);
     } catch (error) {
@@ -359,6 +365,7 @@ export class Journal {
     }
     await this.#disk.remove(unfinished);
     await this.#disk.syncDirectory(this.#directory);
+    return FileGuard.create(this.#disk, path);
   }
 
   #encode(

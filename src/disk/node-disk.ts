@@ -7,6 +7,7 @@ import {
   readFile,
   rename,
   rmdir,
+  stat,
   statfs,
   unlink,
 } from "node:fs/promises";
@@ -53,6 +54,15 @@ export const nodeDisk: ReplacingDisk = {
     }
   },
   freeBytes: async (directory) => countFreeBytes(await statfs(directory)),
+  async identify(path) {
+    try {
+      const { dev, ino } = await stat(path, { bigint: true });
+      return `${dev}/${ino}`;
+    } catch (error) {
+      if (isErrno(error, "ENOENT")) return undefined;
+      throw error;
+    }
+  },
   create: (path) => openFile(path, "wx"),
   createDurable,
   open: (path) => openFile(path, "r+"),

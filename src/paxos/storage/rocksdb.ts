@@ -6,8 +6,8 @@
  * Each entry is stored under a separate key, and one more key holds the rest of the node's state.
  * Every write is one atomic, flushed batch. The engine passes the same conformance suite as the
  * default engine, but detects less damage: if a record in RocksDB's write-ahead log is unreadable,
- * RocksDB silently drops it and everything after it, and this engine cannot detect that those
- * writes had been flushed (`docs/internals/storage.md`).
+ * RocksDB silently drops it and everything after it. After a crash, this engine may not detect that
+ * those writes had been flushed (`docs/internals/storage.md`).
  *
  * @example
  * ```ts
@@ -35,22 +35,26 @@ import "../../base/requires-newer-node.ts";
 
 import { randomBytes } from "node:crypto";
 import { mkdir } from "node:fs/promises";
+import { join } from "node:path";
 import { OracleError } from "../../base/errors.ts";
 import { minSlot, type Slot } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
 import type { DirectoryLock } from "../../disk/disk.ts";
+import { FileGuard } from "../../disk/file-guard.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
+import { storageError } from "../../disk/storage-error.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { Recovered } from "../core/model/effects.ts";
 import type { Entry } from "../core/model/entry.ts";
 import type { Image, PersistBatch } from "../core/model/image.ts";
-import { prepareDirectory } from "./directory.ts";
+import { DATABASE, prepareDirectory } from "./directory.ts";
 import { checkDirectoryOption, DiskStorage, type OpenedDirectory } from "./disk-storage.ts";
 import { readLineage, refuseSuperseded } from "./lineage.ts";
 import type { EntryRange, LogStorage } from "./log-storage.ts";
 import { newAddressesIn } from "./new-addresses.ts";
 import { chooseNodeId, type NodeIdOptions, resolveNodeId, type WantedNode } from "./node-id.ts";
 import { clusterOf, type NodeState } from "./node-state.ts";
+import { refuseMissingLogFile, refuseOlderState, storeReached } from "./rocksdb/lost-writes.ts";
 import {
   diskStateCodec,
   ENTRIES_END,
@@ -101,6 +105,7 @@ export async function openRocksdb(options: RocksdbOptions): Promise<LogStorage> 
   let thread: RocksThread | undefined;
   try {
     await lock.beginWriting?.();
+    await refuseMissingLogFile(directory);
     thread = await openThread(parts.log, binding);
     const rocks = new Rocks(thread, parts.log);
     const found = await recover(rocks, wanted, directory);
@@ -110,6 +115,9 @@ export async function openRocksdb(options: RocksdbOptions): Promise<LogStorage> 
       lineage: await readLineage(nodeDisk, directory),
       rocks,
       lock,
+      // RocksDB keeps this file open, and never replaces it.
+      guard: await FileGuard.create(nodeDisk, join(parts.log, DATABASE, "LOCK")),
+      dataDirectory: directory,
       directory: parts.log,
       snapshots: files,
       repairs: [...unusable, ...(lock.warnings ?? [])],
@@ -141,6 +149,7 @@ async function recover(
       `${directory} has entries, but lacks the state of the node that wrote them`,
     );
   }
+  await refuseOlderState(directory, found);
   const node = chooseNodeId(found?.state, wanted, directory);
   const { image } = found?.state ?? {};
   const log = image && (await readLog(rocks, image));
@@ -154,6 +163,7 @@ async function recover(
     type: "write",
     puts: [[STATE_KEY, diskStateCodec.encode({ storageId, state })]],
   });
+  await storeReached(directory, { storageId, state }, image?.decidedThrough);
   if (image !== undefined) await deleteOutside(rocks, image);
   return { storageId, state, log };
 }
@@ -176,6 +186,8 @@ function deletionAfter(last: Slot): RocksRequest {
 interface RocksParts extends RecoveredState, OpenedDirectory {
   readonly rocks: Rocks;
   readonly lock: DirectoryLock;
+  readonly guard: FileGuard;
+  readonly dataDirectory: string;
   /** The directory that contains the database. */
   readonly directory: string;
 }
@@ -187,6 +199,8 @@ class RocksStorage extends DiskStorage implements LogStorage {
   /** The error of the first failed write. Every later write fails with the same error. */
   #failure: OracleError | undefined;
   #isClosed = false;
+  /** Whether the database may have another state than `state`. */
+  #isWriting = false;
 
   constructor(parts: RocksParts) {
     super(parts.storageId, parts, parts.log);
@@ -231,6 +245,8 @@ class RocksStorage extends DiskStorage implements LogStorage {
     try {
       await this.snapshotFiles.close();
       await this.#parts.rocks.close();
+      // The data is durable without this record, so a full disk must not fail the close.
+      await this.#storeEnd().catch(() => undefined);
     } finally {
       await this.#parts.lock.release();
     }
@@ -239,11 +255,21 @@ class RocksStorage extends DiskStorage implements LogStorage {
   protected async put(state: NodeState, entries: readonly Entry[]): Promise<void> {
     const { storageId } = this;
     const puts = entries.map((entry) => [keyOf(entry.slot), entry.record] as const);
+    this.#isWriting = true;
     await this.#call({
       type: "write",
       puts: [...puts, [STATE_KEY, diskStateCodec.encode({ storageId, state })]],
     });
     this.state = state;
+    this.#isWriting = false;
+  }
+
+  async #storeEnd(): Promise<void> {
+    const { guard, lock, dataDirectory } = this.#parts;
+    if (this.#isWriting || lock.failure !== undefined) return;
+    await guard.check();
+    const { storageId, state } = this;
+    await storeReached(dataDirectory, { storageId, state }, state.image?.last);
   }
 
   /** After a failed write the disk's state is unknown, so no other write may follow. */
@@ -252,10 +278,10 @@ class RocksStorage extends DiskStorage implements LogStorage {
     this.#failure ??= this.#parts.lock.failure;
     if (this.#failure !== undefined) throw this.#failure;
     try {
-      await this.#parts.rocks.call(request);
+      await this.#parts.guard.checkDuring(this.#parts.rocks.call(request));
     } catch (error) {
-      this.#failure = error as OracleError;
-      throw error;
+      this.#failure = storageError(this.#parts.directory, error);
+      throw this.#failure;
     }
   }
 

@@ -6,6 +6,7 @@ import { minSlot } from "../../../base/ids.ts";
 import { nodeDisk } from "../../../disk/node-disk.ts";
 import { findDirectory, isLogDirectory, type LogDirectory, readEngine } from "../directory.ts";
 import type { StoppedLog } from "../log-storage.ts";
+import { refuseMissingLogFile, refuseOlderState } from "../rocksdb/lost-writes.ts";
 import { openThread, Rocks, readLog, readState, takeContiguous } from "../rocksdb/reader.ts";
 import { findRocksBinding } from "../rocksdb/thread.ts";
 import { SnapshotFiles } from "../snapshot-files.ts";
@@ -74,10 +75,12 @@ async function readRocksdb<T>(
   { directory, parts, binding, onProgress }: Place,
   use: (log: StoppedLog) => Promise<T>,
 ): Promise<T> {
+  await refuseMissingLogFile(directory);
   const thread = await openThread(parts.log, binding);
   try {
     const rocks = new Rocks(thread, parts.log);
     const found = await readState(rocks);
+    await refuseOlderState(directory, found);
     if (found === undefined) {
       throw new OracleError("TSO_WRONG_FORMAT", `${directory} does not hold the data of a node`);
     }

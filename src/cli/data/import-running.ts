@@ -37,7 +37,12 @@ export async function importIntoRunning(
   checkClaims(file, tables);
   checkLeases(file, tables);
   await checkTimestamps(tables, flags);
-  const lines = [...tables.sequences()].map(([key, { next }], at) => ({ line: at + 1, key, next }));
+  const lines = [...tables.sequences()].map(([key, { first, next }], at) => ({
+    line: at + 1,
+    key,
+    next,
+    isInUse: next > first,
+  }));
   return withLeader(flags, (calls) => initSequences(calls, file, lines));
 }
 

@@ -18,11 +18,18 @@ const PARALLEL = 256;
 /** The maximum number of rejected lines that an error lists. */
 const SHOWN_MAX = 10;
 
+export interface InitLine extends SequenceLine {
+  /** Whether the value before `next` was granted, so that `initSeq` must not lower the sequence. */
+  readonly isInUse?: boolean;
+}
+
 export interface BatchResult {
   /** The number of sequences that this run set. */
   readonly set: number;
   /** The number of sequences that already had the listed first value. */
   readonly before: number;
+  /** The number of sequences that an older server has set without marking them as used. */
+  readonly unmarked: number;
 }
 
 /**
@@ -34,16 +41,19 @@ export interface BatchResult {
 export async function initSequences(
   calls: LeaderCalls,
   name: string,
-  lines: readonly SequenceLine[],
+  lines: readonly InitLine[],
 ): Promise<BatchResult> {
   const open = await validateLines(calls, name, lines);
   let set = 0;
+  let unmarked = 0;
   /** The number of calls that were made and not refused for lack of a right. */
   let admitted = 0;
   try {
-    await runConcurrently("setting", open, async ({ line, key, next }) => {
+    await runConcurrently("setting", open, async (wanted) => {
+      const { line, key, next, isInUse } = wanted;
+      const request = { key, first: next, isInUse };
       admitted += 1;
-      const reply = await calls.call("ensureSeq", { key, first: next }).catch((error: unknown) => {
+      const reply = await calls.call("ensureSeq", request).catch((error: unknown) => {
         if (error instanceof CallerRefused) admitted -= 1;
         throw error;
       });
@@ -51,8 +61,16 @@ export async function initSequences(
         // An attempt whose response was lost may have set the sequence, and a client may have used
         // it since.
         const found = await calls.call("peekSeq", { key });
-        const isDone = found.type === "answer" && found.value.sequence?.first === next;
+        const isDone = found.type === "answer" && isSet(found.value.sequence, wanted);
         if (!isDone) throw new Error(`${name} line ${line}: ${reply.details}`);
+      } else if (isInUse === true) {
+        const { sequence } = reply.value;
+        if (sequence?.next !== next) {
+          throw new Error(
+            `a client received ${next - 1n} of ${JSON.stringify(key)} again, because it ran during the import: stop the clients, and check their records`,
+          );
+        }
+        if (!isSet(sequence, wanted)) unmarked += 1;
       }
       set += 1;
     });
@@ -63,7 +81,14 @@ export async function initSequences(
       `${messageOf(error)}. At least ${set} of ${counted(open.length, "sequence was", "sequences were")} set: run the same command again to resume`,
     );
   }
-  return { set, before: lines.length - open.length };
+  return { set, before: lines.length - open.length, unmarked };
+}
+
+/** Whether an earlier call has applied the line. Clients may have used the sequence since. */
+function isSet(found: Sequence | undefined, { next, isInUse }: InitLine): boolean {
+  if (found === undefined) return false;
+  if (isInUse !== true) return found.first === next;
+  return found.next > found.first && (found.first === next - 1n || found.first === next);
 }
 
 /**
@@ -73,16 +98,17 @@ export async function initSequences(
 async function validateLines(
   calls: LeaderCalls,
   name: string,
-  lines: readonly SequenceLine[],
-): Promise<readonly SequenceLine[]> {
+  lines: readonly InitLine[],
+): Promise<readonly InitLine[]> {
   const status = await calls.value("status", {});
   const known =
     status.sequences < lines.length
       ? await listStates(calls, name, lines)
       : await peekStates(calls, name, lines);
-  const refused = lines.flatMap(({ line, key, next }) => {
+  const refused = lines.flatMap((wanted) => {
+    const { line, key, next } = wanted;
     const found = known.get(key);
-    if (found === undefined || found.first === next || found.next === found.first) return [];
+    if (found === undefined || isSet(found, wanted) || found.next === found.first) return [];
     return [
       `${name} line ${line}: ${JSON.stringify(key)} has already issued [${found.first}, ${found.next}), so it cannot start at ${next}`,
     ];
@@ -110,14 +136,14 @@ async function validateLines(
       `the file has ${counted(created, "new sequence")}, but the server already has ${sequences} of at most ${maxSequences} (${option}). Nothing was changed`,
     );
   }
-  return lines.filter(({ key, next }) => known.get(key)?.first !== next);
+  return lines.filter((wanted) => !isSet(known.get(wanted.key), wanted));
 }
 
 /** Fetches the listed sequences that already exist. */
 async function peekStates(
   calls: LeaderCalls,
   name: string,
-  lines: readonly SequenceLine[],
+  lines: readonly InitLine[],
 ): Promise<ReadonlyMap<string, Sequence>> {
   const known = new Map<string, Sequence>();
   await runConcurrently("checking", lines, async ({ line, key }) => {
@@ -138,7 +164,7 @@ async function peekStates(
 async function listStates(
   calls: LeaderCalls,
   name: string,
-  lines: readonly SequenceLine[],
+  lines: readonly InitLine[],
 ): Promise<ReadonlyMap<string, Sequence>> {
   const keys = new Set(lines.map(({ key }) => key));
   const known = new Map<string, Sequence>();
@@ -159,8 +185,8 @@ const byteLength = (key: string): number => Buffer.byteLength(key);
  */
 async function runConcurrently(
   label: string,
-  lines: readonly SequenceLine[],
-  work: (line: SequenceLine) => Promise<void>,
+  lines: readonly InitLine[],
+  work: (line: InitLine) => Promise<void>,
 ): Promise<void> {
   const left = lines.values();
   const progress = new Progress(label, "sequences");

@@ -429,6 +429,26 @@ export class Serving {
   }
 
   /**
+   * Like `initSequence`, for a sequence of which another oracle has granted `next - 1`. That value is
+   * granted here too, to nobody, so that the sequence counts as used. A failed call must be repeated.
+   */
+  continueSequence(key: string, next: bigint): Promise<Answer<ReadySequence>> {
+    return this.#commands.inTurn(`sequence ${key}`, async (leadership) => {
+      const { epoch } = leadership;
+      const first = next - 1n;
+      const begun = await this.#initSequence(leadership, key, first);
+      if (!begun.ok) return begun;
+      const command = { type: "sequence", epoch, groups: [[{ key, count: 1 }]] } as const;
+      const taken = await this.#commands.decide(command, "sequence", "");
+      if (!taken.ok) return taken;
+      const [group] = taken.value.groups;
+      if (group?.type !== "granted") return refusedBy(group?.refusal ?? { reason: "empty-group" });
+      const [start = first] = group.starts;
+      return ok({ sequence: { first, next: start + 1n }, epoch });
+    });
+  }
+
+  /**
    * Creates a sequence unless the key exists. A migrated sequence may have granted nothing yet, and
    * `sequence-init` would lower it.
    */

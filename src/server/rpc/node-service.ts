@@ -83,7 +83,13 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly RuledUna
       rule: ADMIN,
       request: nodeRequests.InitSeq,
       response: InitSeqResponse,
-      answer: async ({ key, first }) => toSequence(key, await serving.initSequence(key, first)),
+      answer: async ({ key, first, isInUse }) => {
+        const ready =
+          isInUse === true && first > 0n
+            ? serving.continueSequence(key, first)
+            : serving.initSequence(key, first);
+        return toSequence(key, await ready);
+      },
     }),
     unary(serving, {
       path: `${SERVICE}/CreateSeq`,

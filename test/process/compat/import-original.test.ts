@@ -107,6 +107,7 @@ test("a running cluster imports the receipt once its clock has passed the old se
     });
   }
   const client = OracleClient.connect([endpoint], { deadlineMs: 60_000 });
+  await expect(client.initSeq("orders", 1n)).rejects.toMatchObject({ code: "TSO_SEQUENCE_IN_USE" });
   expect(await client.getSeq("orders")).toMatchObject({ start: 7n });
   expect(await client.getSeq("big")).toMatchObject({ start: BIG });
   await client.close();

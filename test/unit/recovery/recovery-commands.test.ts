@@ -82,7 +82,9 @@ describe("sequences", () => {
         for (const key of ["a", "b", "c", "d"]) {
           const [, from] = sequences[key] ?? [];
           const next = from === undefined ? undefined : from + BigInt(skip ?? 0);
-          const line = lines[key];
+          const listed = lines[key];
+          const margin = from === undefined ? BigInt(skip ?? 0) : 0n;
+          const line = listed === undefined ? undefined : listed + margin;
           const isRaised = line !== undefined && line > (next ?? -1n);
           expect(state.sequence(key)?.next).toBe(isRaised ? line : next);
           if (isRaised && line > 0n) expect(initSeq(state, key, 0n)).toBe("refused");

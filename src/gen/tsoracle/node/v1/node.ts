@@ -431,6 +431,11 @@ export namespace SnapshotWork_Type {
 export interface InitSeqRequest {
   key: string;
   first: bigint;
+  /**
+   * Whether another oracle has granted the value before `first`. The sequence then begins with that
+   * value as granted, so that no later InitSeq can lower it. Releases through 0.4.0 ignore this.
+   */
+  isInUse?: boolean | undefined;
 }
 
 export interface InitSeqResponse {
@@ -2902,7 +2907,7 @@ export const SnapshotWork: MessageFns<SnapshotWork> = {
 };
 
 function createBaseInitSeqRequest(): InitSeqRequest {
-  return { key: "", first: 0n };
+  return { key: "", first: 0n, isInUse: undefined };
 }
 
 export const InitSeqRequest: MessageFns<InitSeqRequest> = {
@@ -2915,6 +2920,9 @@ export const InitSeqRequest: MessageFns<InitSeqRequest> = {
         throw new globalThis.Error("value provided for field message.first of type uint64 too large");
       }
       writer.uint32(16).uint64(message.first);
+    }
+    if (message.isInUse !== undefined) {
+      writer.uint32(24).bool(message.isInUse);
     }
     return writer;
   },
@@ -2946,6 +2954,14 @@ export const InitSeqRequest: MessageFns<InitSeqRequest> = {
             }
 
             message.first = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isInUse = reader.bool();
             continue;
           }
         }

@@ -107,7 +107,7 @@ export interface Claim {
   endpoint: string;
   /**
    * The IDs of the clusters from which this cluster was recovered, newest first, at most 64. Older
-   * releases leave it empty.
+   * releases leave it empty. A restored cluster lists hashes instead, except in a refusal.
    */
   predecessors: string[];
   /**

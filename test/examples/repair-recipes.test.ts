@@ -1,0 +1,116 @@
+/** Runs the code of "Keep an audit trail" and "Bring back discarded records" as it is printed. */
+import { execFile } from "node:child_process";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { afterEach, expect, test } from "vitest";
+import {
+  type Change,
+  defineMachine,
+  restoreBackup,
+  startNode,
+  table,
+} from "../../src/app/index.ts";
+import { silentLogger } from "../../src/base/logger.ts";
+import { DAY_MS } from "../../src/format.ts";
+import { startBank } from "../support/bank.ts";
+import { listPaths } from "../support/disk/archives.ts";
+import { findSamples, ROOT, readFile } from "../support/manual.ts";
+import { Processes } from "../support/processes/server-process.ts";
+
+const processes = new Processes();
+afterEach(() => processes.end());
+
+test("the audit trail has callers and reasons after the erasure, but no key or row", async () => {
+  const cwd = processes.directory();
+  const [sample] = findSamples(readFile("docs/operations/audit-trail.md"));
+  writeFileSync(join(cwd, "audit-trail.mts"), sample?.source ?? "");
+  const { appendToTrail } = await import(join(cwd, "audit-trail.mts"));
+  const eraseWithinDays = 0.001;
+  await using run = await startBank({ nodes: 1, eraseWithinDays });
+  const { cluster } = run;
+  const node = cluster.node(1);
+  const changes: Change[] = [];
+  node.consume("a", "audit", (change) => changes.push(change), { from: "now" });
+  await cluster.connect({ user: "alice" }).machines.a.set({ "Ada Lovelace": 1815 });
+  const cursor = await run.findCursor();
+  await node.revert("a", cursor, { reason: "ticket-4711" });
+  await cluster.pass(eraseWithinDays * DAY_MS);
+  const archive = run.archives.get(1) ?? expect.fail("no archive");
+  for (const path of await listPaths(archive)) {
+    expect(Buffer.from(archive.bytesOf(path)).toString()).not.toMatch(/Lovelace|ticket-4711/);
+  }
+
+  // Simulated time does not wait for real files, so the handler runs afterwards.
+  for (const change of changes) await appendToTrail(join(cwd, "trail"), change);
+  const lines = readFileSync(join(cwd, "trail"), "utf8").trim().split("\n");
+  const common = {
+    cursor: expect.any(String),
+    time: expect.any(String),
+    tables: ["accounts"],
+    numbers: [],
+  };
+  expect(lines.map((line) => JSON.parse(line))).toEqual([
+    { ...common, command: "set", user: "alice", cursor },
+    { ...common, command: "#revert", reason: "ticket-4711", reverts: cursor },
+  ]);
+});
+
+const ledger = defineMachine({
+  state: { invoices: table<string, { number: bigint; at: Date }>() },
+  feed: { retentionBytes: 1_000_000 },
+  commands: {
+    issue({ invoices }, order: string, tx) {
+      const invoice = invoices.get(order) ?? {
+        number: tx.nextNumber("invoices", { first: 1n }),
+        at: tx.now,
+      };
+      invoices.set(order, invoice);
+      return invoice;
+    },
+    purge({ invoices }) {
+      for (const order of invoices.keys()) invoices.delete(order);
+    },
+  },
+});
+
+test("the records that a restore has discarded come back with their numbers", async () => {
+  const cwd = processes.directory();
+  const archive = join(cwd, "archive");
+  const options = { machines: { ledger }, archive: { directory: archive }, logger: silentLogger };
+  const orders = Array.from({ length: 103 }, (_, at) => `order-${at}`);
+  await using old = await startNode({ ...options, directory: join(cwd, "data"), init: true });
+  const issue = (node: typeof old, some: readonly string[]) =>
+    Promise.all(some.map((order) => node.machines.ledger.issue(order)));
+  await old.waitFor(() => old.status().archive?.ranges[0]);
+  const kept = await issue(old, orders.slice(0, 2));
+  await old.machines.ledger.purge();
+  const { cursor: until = "" } = await old.scan("ledger");
+  const discarded = await issue(old, orders.slice(2));
+  await issue(old, ["order-0"]);
+  await old.close();
+  const directory = join(cwd, "restored");
+  await restoreBackup({ archive, directory, until, skip: 0 });
+
+  const page = readFile("docs/operations/discarded-records.md").replace(/\d{15}-\w{8}/, until);
+  const blocks = Array.from(page.matchAll(/```\w+\n(.*?)```/gs), ([, code = ""]) => code);
+  async function runNextBlock(variables = {}): Promise<string> {
+    const script = `tsoracle() { node "$TOOL" "$@"; }\n${blocks.shift()}`;
+    const env = { ...process.env, TOOL: join(ROOT, "bin/tsoracle.js"), ...variables };
+    return (await promisify(execFile)("sh", ["-ec", script], { cwd, env })).stdout;
+  }
+  await runNextBlock();
+  writeFileSync(join(cwd, "find-discarded.mjs"), blocks.shift() ?? "");
+  expect(await runNextBlock()).toMatch(/^.*order-0.* -> .*"104".*\n.*order-1.* -> deleted\n$/);
+  const oracle = { listen: "127.0.0.1:0" };
+  await using node = await startNode({
+    ...options,
+    directory,
+    oracle,
+    allowRemoteCorrections: true,
+  });
+  await runNextBlock({ TSORACLE_ENDPOINTS: node.server.address });
+  expect(blocks).toEqual([]);
+  expect(await issue(node, orders)).toEqual([...kept, ...discarded]);
+  expect(await issue(node, ["new"])).toMatchObject([{ number: 105n }]);
+});

@@ -23,14 +23,15 @@ import { decodeWrites } from "./tables/writes.ts";
 export function applyCommand(state: MachineState, call: CommandItem): void {
   applyWrites(state, call.writes);
   state.isAudited ||= isAttributed(call);
+  state.hasNoOpDeletes ||= call.noOpDeletes !== undefined;
   if (state.catalog.feed !== undefined && isChange(call)) {
     publish(state, { type: "command", ...call });
   }
 }
 
 /** Whether a feed gets an item for a command that has returned. */
-export function isChange({ command, writes, numbers, reverts }: CommandItem): boolean {
-  if (reverts !== undefined) return true;
+export function isChange({ command, writes, numbers, reverts, noOpDeletes }: CommandItem): boolean {
+  if (reverts !== undefined || noOpDeletes !== undefined) return true;
   return writes.length + numbers.length > 0 && !isBookkeeping(command);
 }
 

@@ -1,21 +1,27 @@
 /**
- * The format that records who made a change and why, and that trims a feed by age.
+ * The formats that record more about a change than its writes.
  *
  * A leader that has just started knows nothing about a member that is down. The list of active
- * commands therefore has a mark once every member has reported the format. The mark itself prevents
+ * commands therefore has a mark once every member has reported a format. The mark itself prevents
  * no rollback, because an older leader merely drops it.
  */
 import { NAMES_MAX } from "./definition.ts";
 import type { Capabilities } from "./entries.ts";
 
+/** The format that records who made a change and why, and that trims a feed by age. */
 export const AUDIT_FORMAT = 9;
-const MARK = `#format=${AUDIT_FORMAT}`;
+/** The format that records the deletions of missing keys. */
+export const NO_OP_DELETES_FORMAT = 10;
 
-export function hasAuditMark({ commands }: Capabilities): boolean {
-  return commands.includes(MARK);
+export function hasFormatMark({ commands }: Capabilities, format: number): boolean {
+  return commands.includes(toMark(format));
 }
 
 /** Adds the mark, unless the list of commands is full. */
-export function addAuditMark({ version, commands }: Capabilities): Capabilities {
-  return { version, commands: [...commands, MARK].slice(0, NAMES_MAX) };
+export function addFormatMark({ version, commands }: Capabilities, format: number): Capabilities {
+  return { version, commands: [...commands, toMark(format)].slice(0, NAMES_MAX) };
+}
+
+function toMark(format: number): string {
+  return `#format=${format}`;
 }

@@ -3,11 +3,16 @@
  * an item. Each hash covers its item and the previous hash, so a cursor, which is a key with its
  * hash, identifies a history. The first row has no item, and is the oldest cursor that can
  * continue.
+ *
+ * A command that has only deleted missing keys is a *silent* item, which only reverts need. Readers
+ * skip it, and so remain at the cursor before it. If the first row was a silent item, it therefore
+ * has `READER_MARK` and that cursor after its hash.
  */
 import { crc32 } from "node:zlib";
 import {
   createFormatsCodec,
   list,
+  optional,
   record,
   type Shape,
   text,
@@ -20,6 +25,7 @@ import { OracleError } from "../base/errors.ts";
 import { type Attribution, attributionFields, type Cursor, isAttributed } from "./attribution.ts";
 import { type Allocated, allocatedShape } from "./numbers.ts";
 import { Rows, toRowBytes, toStoredRow } from "./tables/rows.ts";
+import { decodeWrites, type Write } from "./tables/writes.ts";
 
 export interface CommandItem extends Attribution {
   readonly command: string;
@@ -29,6 +35,8 @@ export interface CommandItem extends Attribution {
   /** The numbers that the command received. They remain unused if it failed. */
   readonly numbers: readonly Allocated[];
   readonly writes: Uint8Array;
+  /** The deletions of missing keys, encoded as writes. They are conflicts for a revert. */
+  readonly noOpDeletes?: Uint8Array | undefined;
 }
 
 export type FeedItem =
@@ -59,17 +67,48 @@ function createItemShape(command: Shape<CommandItem>): Shape<FeedItem> {
   });
 }
 
+const attributedFields = { ...commandFields, ...attributionFields };
+const fullShape = createItemShape(
+  record<CommandItem>({ ...attributedFields, noOpDeletes: optional(viewedBytes) }),
+);
+
+/** The format of silent items, by which they are recognised without being decoded. */
+const SILENT_FORMAT = 4;
+/** The offset of the format in an encoded item. */
+const FORMAT_AT = 1;
+
 /** The codec of items. The format depends only on the item, because cursors hash its bytes. */
 export const itemCodec = createFormatsCodec(
   "an item of a change feed",
   new Map([
-    [1, createItemShape(record<Omit<CommandItem, keyof Attribution>>(commandFields))],
-    [2, createItemShape(record<CommandItem>({ ...commandFields, ...attributionFields }))],
+    [
+      1,
+      createItemShape(record<Omit<CommandItem, keyof Attribution | "noOpDeletes">>(commandFields)),
+    ],
+    [2, createItemShape(record<Omit<CommandItem, "noOpDeletes">>(attributedFields))],
+    [3, fullShape],
+    [SILENT_FORMAT, fullShape],
   ]),
-  (item) => (item.type === "command" && isAttributed(item) ? 2 : 1),
+  chooseFormat,
 );
 
+function chooseFormat(item: FeedItem): number {
+  if (item.type === "migration") return 1;
+  if (item.noOpDeletes !== undefined) return isSilent(item) ? SILENT_FORMAT : 3;
+  return isAttributed(item) ? 2 : 1;
+}
+
+export function isSilent({ writes, numbers, noOpDeletes }: CommandItem): boolean {
+  return noOpDeletes !== undefined && writes.length + numbers.length === 0;
+}
+
+export function isSilentItem({ bytes }: StoredItem): boolean {
+  return bytes[FORMAT_AT] === SILENT_FORMAT;
+}
+
 const HASH_LENGTH = 8;
+/** A character with which no encoded item begins. */
+const READER_MARK = "@";
 /** The overhead of a row, in bytes. It must never change, or replicas would trim differently. */
 const ROW_BYTES = 56;
 /** The size of the largest item that is retained. A string cannot be much longer. */
@@ -101,8 +140,10 @@ export function trimThrough(rows: Rows, cursor: Cursor): void {
 
 function dropOldest(rows: Rows): void {
   const { position } = toCursor(rows.entries());
+  const next = rows.get(position + 1) ?? "";
+  const mark = isSilentRow(next) ? READER_MARK + formatCursor(findOldestVisible(rows)) : "";
   rows.set(position, undefined);
-  rows.set(position + 1, rows.get(position + 1)?.slice(0, HASH_LENGTH));
+  rows.set(position + 1, next.slice(0, HASH_LENGTH) + mark);
 }
 
 /** Returns the size that the retention limits, in bytes. */
@@ -137,6 +178,26 @@ export function findHead(rows: Rows): Cursor {
   return toCursor(rows.entriesReversed());
 }
 
+/** Returns the cursor at which a reader is after the newest item. */
+export function findVisibleHead(rows: Rows): Cursor {
+  for (const [position, row] of rows.entriesReversed()) {
+    if (hasItem(row) && !isSilentRow(row)) return toCursor([[position, row]]);
+  }
+  return findOldestVisible(rows);
+}
+
+/** Moves a reader's cursor past the dropped items that follow it, if all of them were silent. */
+export function resolveCursor(rows: Rows, cursor: Cursor): Cursor {
+  if (rows.get(cursor.position) !== undefined) return cursor;
+  const { position, hash } = findOldestVisible(rows);
+  return position === cursor.position && hash === cursor.hash ? findOldest(rows) : cursor;
+}
+
+function findOldestVisible(rows: Rows): Cursor {
+  const oldest = findOldest(rows);
+  return parseCursor(rows.get(oldest.position)?.slice(HASH_LENGTH + READER_MARK.length)) ?? oldest;
+}
+
 /**
  * Returns the item that follows `after`, if there is one yet.
  * @throws OracleError TSO_CURSOR_LOST
@@ -169,10 +230,16 @@ export function* readFeed(
   }
 }
 
+/** Yields the writes of a command, and its deletions of missing keys. */
+export function* decodeTouched({ writes, noOpDeletes }: CommandItem): Generator<Write> {
+  if (noOpDeletes !== undefined) yield* decodeWrites(noOpDeletes);
+  yield* decodeWrites(writes);
+}
+
 /** Returns the cursor of a recent command, if the feed has retained it. */
 export function findCommand(rows: Rows, timestamp: bigint): Cursor | undefined {
   for (const [position, row] of rows.entriesReversed()) {
-    if (row.length === HASH_LENGTH) break;
+    if (!hasItem(row)) break;
     const item = itemCodec.decode(toRowBytes(row).subarray(HASH_LENGTH));
     if (item.type === "command" && item.timestamp === timestamp) return toCursor([[position, row]]);
   }
@@ -182,7 +249,7 @@ export function findCommand(rows: Rows, timestamp: bigint): Cursor | undefined {
 /** Returns the newest item, unless there is none or it was too large to keep. */
 export function readNewest(rows: Rows): Uint8Array | undefined {
   const row = rows.get(findHead(rows).position) ?? "";
-  return row.length > HASH_LENGTH ? toRowBytes(row).subarray(HASH_LENGTH) : undefined;
+  return hasItem(row) ? toRowBytes(row).subarray(HASH_LENGTH) : undefined;
 }
 
 /** Formats a cursor, so that the cursors of one feed sort in the feed's order. */
@@ -197,6 +264,14 @@ export function parseCursor(given: unknown): Cursor | undefined {
     position: Number.parseInt(given, 10),
     hash: Number.parseInt(given.slice(-HASH_LENGTH), 16),
   };
+}
+
+function hasItem(row: string): boolean {
+  return row.length > HASH_LENGTH && row[HASH_LENGTH] !== READER_MARK;
+}
+
+function isSilentRow(row: string): boolean {
+  return row.charCodeAt(HASH_LENGTH + FORMAT_AT) === SILENT_FORMAT;
 }
 
 function toCursor([first]: ReturnType<Rows["entries"]>): Cursor {

@@ -52,6 +52,8 @@ export interface ForkParts {
   readonly allowsAudit?: boolean;
   /** The result of every call that could change a user's tables or take a number. */
   readonly refusal?: Failure | undefined;
+  /** Whether every member reads `NO_OP_DELETES_FORMAT`. */
+  readonly allowsNoOpDeletes?: boolean;
   /** The memory for client sessions, in bytes. */
   readonly clientRoom?: number;
   /** The wall clock, in ms since 1970. */
@@ -76,8 +78,8 @@ export class Fork {
   readonly #changed = new Map<string, Rows>();
   /** The writes of the successful commands in `#changed`. */
   #written: Uint8Array[] = [];
-  /** The writes of all assumed rounds and successful commands. */
-  readonly #unapplied: Uint8Array[] = [];
+  /** The calls of all assumed rounds, and those that this fork has run. */
+  readonly #unapplied: CallEffects[] = [];
   readonly #sessions: Map<string, CallSession>;
   readonly #clients: ClientDraft;
   readonly #oracle: OracleDraft;
@@ -114,9 +116,11 @@ export class Fork {
     let growth = -measureGrowth(state.tables, this.#tables);
     for (const batch of batches) {
       this.#assumeResults(batch);
-      for (const { writes } of batch.calls) {
-        this.#unapplied.push(writes);
-        for (const write of decodeWrites(writes)) writeIndexed(open, state.catalog.indexes, write);
+      for (const call of batch.calls) {
+        this.#unapplied.push(call);
+        for (const write of decodeWrites(call.writes)) {
+          writeIndexed(open, state.catalog.indexes, write);
+        }
       }
     }
     growth += measureGrowth(state.tables, this.#tables);
@@ -148,6 +152,7 @@ export class Fork {
         break;
       }
       calls.push(effects);
+      this.#unapplied.push(effects);
     }
     // A batch without calls only acknowledges results, and a batch of duplicates needs no entry.
     if (calls.length > 0 || batch.calls.length === 0) {
@@ -223,7 +228,7 @@ export class Fork {
     if (stopped !== undefined) return skip(toFailure(command, stopped.error));
 
     const grown = measureGrowth(this.#tables, this.#changed);
-    const recorder = new WriteSet(findWriteLimit);
+    const recorder = new WriteSet(findWriteLimit, this.#keepsNoOpDeletes(command));
     const context = {
       definition,
       tables: this.#tables,
@@ -240,6 +245,7 @@ export class Fork {
     if (isEarly) return undefined;
     for (const { key } of sequences) this.#keys.add(key);
     let writes = NO_WRITES;
+    let noOpDeletes: Uint8Array | undefined;
     if (result.type === "returned") {
       const created = sequences.filter(({ key }) => this.#oracle.sequence(key) === undefined);
       const growth = measureGrowth(this.#tables, this.#changed) - grown;
@@ -252,11 +258,11 @@ export class Fork {
       }
       writes = recorder.encode();
       this.#written.push(writes);
-      this.#unapplied.push(writes);
+      noOpDeletes = recorder.encodeNoOpDeletes();
       for (const id of execution.violated) this.#violated.add(id);
       for (const change of sequences) this.#oracle.change(change);
     }
-    this.#bytes += writes.length + sizeOfResult(result);
+    this.#bytes += writes.length + (noOpDeletes?.length ?? 0) + sizeOfResult(result);
     const effects = {
       serial,
       command,
@@ -266,6 +272,7 @@ export class Fork {
       isRepeatable,
       numbers,
       writes,
+      noOpDeletes,
     };
     return this.#attribute(effects, call, execution);
   }
@@ -276,6 +283,12 @@ export class Fork {
     const isActive = (each: string) =>
       state.active.commands.includes(each) && definition.provided.includes(each);
     return command in definition.commands && listNeeded(call.command).every(isActive);
+  }
+
+  /** Whether a revert could need the command's deletions of missing keys, and they can be stored. */
+  #keepsNoOpDeletes(command: string): boolean {
+    const { state, allowsNoOpDeletes = false } = this.#parts;
+    return allowsNoOpDeletes && state.catalog.feed !== undefined && !isBuiltIn(command);
   }
 
   /** Records the caller of a change. Only a feed keeps it, so other machines need no new format. */

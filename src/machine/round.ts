@@ -95,7 +95,9 @@ const roundFields = {
   sequences: list(
     record<SequenceEffect>({ key: text, before: sequenceShape, after: sequenceShape }),
   ),
-  batches: createBatchesShape(record<Omit<CallEffects, keyof Attribution>>(callFields)),
+  batches: createBatchesShape(
+    record<Omit<CallEffects, keyof Attribution | "noOpDeletes">>(callFields),
+  ),
   catalog: optional(catalogShape),
   activation: optional(
     record<Activation>({
@@ -114,16 +116,20 @@ const clientsShape = record<ClientChanges>({
 
 const sessionFields = { ...roundFields, clients: optional(clientsShape) };
 
-const auditedShape = record<Round>({
-  ...sessionFields,
-  batches: createBatchesShape(record<CallEffects>({ ...callFields, ...attributionFields })),
-  expiredThrough: optional(cursorShape),
-});
+const attributedFields = { ...callFields, ...attributionFields };
+
+function createAuditedShape(call: Shape<CallEffects>): Shape<Round> {
+  return record<Round>({
+    ...sessionFields,
+    batches: createBatchesShape(call),
+    expiredThrough: optional(cursorShape),
+  });
+}
 
 /**
  * The codec of rounds. Format 2 has the fields of format 1. It stops release 0.2.0, which would
  * publish a cursor as a change. Format 3 opens or ends client sessions. Format 4 attributes calls,
- * or trims the feed by age.
+ * or trims the feed by age. Format 5 has deletions of missing keys.
  */
 export const roundCodec = createFormatsCodec<Round>(
   "a round of effects",
@@ -131,12 +137,19 @@ export const roundCodec = createFormatsCodec<Round>(
     [1, roundShape],
     [2, roundShape],
     [3, record<Omit<Round, "expiredThrough">>(sessionFields)],
-    [4, auditedShape],
+    [4, createAuditedShape(record<Omit<CallEffects, "noOpDeletes">>(attributedFields))],
+    [
+      5,
+      createAuditedShape(
+        record<CallEffects>({ ...attributedFields, noOpDeletes: optional(viewedBytes) }),
+      ),
+    ],
   ]),
   chooseFormat,
 );
 
 function chooseFormat({ batches, clients, expiredThrough }: Round): number {
+  if (batches.some(({ calls }) => calls.some((call) => call.noOpDeletes !== undefined))) return 5;
   if (expiredThrough !== undefined) return 4;
   if (batches.some(({ calls }) => calls.some(isAttributed))) return 4;
   if (clients !== undefined) return 3;

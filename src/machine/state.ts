@@ -66,6 +66,8 @@ export interface MachineState extends Head, Progress {
   catalog: Catalog;
   /** Whether `AUDIT_FORMAT` has been written, so that every member has had to read it. */
   isAudited: boolean;
+  /** Whether `NO_OP_DELETES_FORMAT` has been written. */
+  hasNoOpDeletes: boolean;
   /** The tables by stored name, including those that only a newer release declares. */
   tables: Map<string, Rows>;
   /**
@@ -89,6 +91,7 @@ export function createState(): MachineState {
     staged: [],
     catalog: EMPTY_CATALOG,
     isAudited: false,
+    hasNoOpDeletes: false,
     tables: new Map(),
     sessions: new Map(),
     clients: new ClientSessions(),
@@ -145,6 +148,7 @@ export type Chunk =
   | ({ readonly type: "progress" } & Progress)
   | ({ readonly type: "catalog" } & Catalog)
   | { readonly type: "audited" }
+  | { readonly type: "noOpDeletes" }
   | { readonly type: "staged"; readonly part: Uint8Array }
   | { readonly type: "session"; readonly id: SessionId; readonly applied: number }
   | {
@@ -196,15 +200,17 @@ const chunkShape = union<Chunk, "type">("type", {
   catalog: [7, catalogShape],
   clients: [8, record({ sessions: list(clientShape) })],
   audited: [9, record({})],
+  noOpDeletes: [10, record({})],
 });
 
 const chunkCodec = createFormatsCodec(
   "a chunk of a defined machine's snapshot",
-  new Map([1, 2, 3, 4].map((format) => [format, chunkShape])),
+  new Map([1, 2, 3, 4, 5].map((format) => [format, chunkShape])),
   chooseFormat,
 );
 
 function chooseFormat(chunk: Chunk): number {
+  if (chunk.type === "noOpDeletes") return 5;
   if (chunk.type === "audited") return 4;
   if (chunk.type === "clients") return 3;
   if (chunk.type === "rows" && chunk.table === CONSUMERS_TABLE) return 3;
@@ -225,6 +231,7 @@ export function* encodeState(state: MachineState): Generator<Uint8Array> {
     yield chunkCodec.encode({ type: "catalog", ...state.catalog });
   }
   if (state.isAudited) yield chunkCodec.encode({ type: "audited" });
+  if (state.hasNoOpDeletes) yield chunkCodec.encode({ type: "noOpDeletes" });
   for (const part of state.staged) yield chunkCodec.encode({ type: "staged", part });
   for (const [disk, { id, applied, results }] of state.sessions) {
     yield chunkCodec.encode({ type: "session", id, applied });
@@ -315,6 +322,8 @@ export function addChunk(state: MachineState, chunk: Chunk): void {
     state.catalog = { indexes: chunk.indexes, feed: chunk.feed };
   } else if (chunk.type === "audited") {
     state.isAudited = true;
+  } else if (chunk.type === "noOpDeletes") {
+    state.hasNoOpDeletes = true;
   } else if (chunk.type === "staged") {
     state.staged = [...state.staged, chunk.part];
   } else if (chunk.type === "session") {

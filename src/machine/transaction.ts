@@ -13,6 +13,7 @@ import type { Definition, Tables, Transaction } from "./definition.ts";
 import { decodeValue, encodeValue } from "./encoding/values.ts";
 import type { Call } from "./entries.ts";
 import { commandOf, removeUser, userOf } from "./features.ts";
+import type { CommandItem } from "./feed.ts";
 import { type Allocated, Numbers, type SequenceChange } from "./numbers.ts";
 import { type CallResult, FAILURE_CODES, type Failure } from "./sessions/call-sessions.ts";
 import type { StoredIndex } from "./tables/catalog.ts";
@@ -31,8 +32,8 @@ export interface CommandContext {
   readonly indexes?: readonly StoredIndex[];
   /** Clones of some of `tables`, which the command changes in place even if it fails. */
   readonly changed?: Map<string, Rows>;
-  /** The writes in `tables` and `changed` that the feed does not have yet. */
-  readonly unapplied?: readonly Uint8Array[];
+  /** The commands in `tables` and `changed` that the feed does not have yet. */
+  readonly unapplied?: readonly CommandItem[];
 }
 
 /**

@@ -724,9 +724,9 @@ export const APP_MUTANTS: readonly Mutant[] = [
     name: "app: feed: a missing key is deleted",
     edits: [
       {
-        file: "src/machine/tables/writes.ts",
-        find: "skipsMissingKeys = true",
-        replace: "skipsMissingKeys = false",
+        file: "src/machine/tables/scope.ts",
+        find: "&& recorder.deleteMissing &&",
+        replace: "&& false &&",
       },
     ],
     tests: CHANGES,

@@ -60,7 +60,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/machine/built-ins/repair.ts",
-        find: " || touchesRows(item.writes)",
+        find: " || touchesRows(item)",
         replace: "",
       },
     ],
@@ -72,7 +72,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/machine/fork.ts",
-        find: "        this.#unapplied.push(writes);\n        for",
+        find: "        this.#unapplied.push(call);\n        for",
         replace: "        for",
       },
     ],
@@ -110,6 +110,30 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
         file: "src/machine/apply.ts",
         find: "if (rows !== undefined) trimThrough(rows, through);",
         replace: "",
+      },
+    ],
+    tests: erasure,
+  },
+  {
+    name: "a revert overlooks the deletion of a missing row",
+    breaks: ["revert"],
+    edits: [
+      {
+        file: "src/machine/feed.ts",
+        find: "if (noOpDeletes !== undefined) yield*",
+        replace: "if (false) yield*",
+      },
+    ],
+    tests: ["test/unit/app/repairs/no-op-deletes.test.ts"],
+  },
+  {
+    name: "a retired machine keeps its results",
+    breaks: ["erasure"],
+    edits: [
+      {
+        file: "src/app/erasure/eraser.ts",
+        find: "canDrop ? planDrop",
+        replace: "false ? planDrop",
       },
     ],
     tests: erasure,

@@ -23,6 +23,10 @@ export const bank = defineMachine({
       notes.set(key, text);
       return text;
     },
+    replaceNotes({ notes }, [deleted, added]: [number[], Record<number, string>]) {
+      for (const key of deleted) notes.delete(key);
+      for (const [key, text] of Object.entries(added)) notes.set(Number(key), text);
+    },
     purge({ notes }) {
       for (const key of notes.keys()) notes.delete(key);
     },

@@ -1,5 +1,6 @@
 /** Delivers the changes of one consumer, for as long as this node owns its cursor. */
 
+import { isDeepStrictEqual } from "node:util";
 import { Backoff } from "../../base/backoff.ts";
 import { OracleError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
@@ -7,7 +8,15 @@ import type { CallLimits } from "../../client/limits.ts";
 import type { HeldLease } from "../../client/with-lease.ts";
 import type { RunInContext } from "../../context.ts";
 import type { CursorInput, Progress, StoredConsumer } from "../../machine/built-ins/cursors.ts";
-import { findHead, findOldest, formatCursor, hasCursor, parseCursor } from "../../machine/feed.ts";
+import {
+  findHead,
+  findOldest,
+  formatCursor,
+  hasCursor,
+  isSilentItem,
+  parseCursor,
+  resolveCursor,
+} from "../../machine/feed.ts";
 import { isBeforeRestore } from "../../machine/origins.ts";
 import { FEED_TABLE } from "../../machine/tables/catalog.ts";
 import { describeThrown } from "../../machine/transaction.ts";
@@ -198,7 +207,7 @@ export class Delivery {
   #canContinue(cursor: string | undefined): boolean {
     const after = parseCursor(cursor);
     const rows = this.#parts.machine.state.tables.get(FEED_TABLE);
-    return after !== undefined && rows !== undefined && hasCursor(rows, after);
+    return after !== undefined && rows !== undefined && hasCursor(rows, resolveCursor(rows, after));
   }
 
   /**
@@ -231,12 +240,13 @@ export class Delivery {
     }
     // Without a pending change, no success would clear an earlier error or rebuild.
     const isMarked = this.#progress.error !== undefined || this.#progress.rebuild !== undefined;
-    if (isMarked && cursor === formatCursor(findHead(rows))) this.#advance(cursor);
+    const isCurrent = after && isDeepStrictEqual(resolveCursor(rows, after), findHead(rows));
+    if (isMarked && isCurrent) this.#advance(cursor);
     for await (const item of followFeed(machine, reads, cursor, this.#limits)) {
       if (isMigration(item)) {
         if (options.rebuild !== undefined) return this.#rebuild();
         this.#log("info", "consumer-migrated", "continues after a migration");
-      } else {
+      } else if (!isSilentItem(item)) {
         await this.#invoke(() => handler(toChange(item, machine.definition), this.#context));
       }
       this.#advance(formatCursor(item.cursor));

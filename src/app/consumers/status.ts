@@ -8,6 +8,7 @@ import {
   measureFeed,
   parseCursor,
   readItem,
+  resolveCursor,
 } from "../../machine/feed.ts";
 import type { MachineState } from "../../machine/state.ts";
 import { FEED_TABLE } from "../../machine/tables/catalog.ts";
@@ -59,10 +60,11 @@ function measureLag(
   { tables, catalog }: Readonly<MachineState>,
   nowMs: number,
 ): Lag {
-  const after = parseCursor(cursor);
+  const stored = parseCursor(cursor);
   const rows = tables.get(FEED_TABLE);
-  if (after === undefined) return NO_LAG;
+  if (stored === undefined) return NO_LAG;
   if (rows === undefined || catalog.feed === undefined) return { ...NO_LAG, isLost: true };
+  const after = resolveCursor(rows, stored);
   const lag = Math.max(0, findHead(rows).position - after.position);
   if (!hasCursor(rows, after)) return { ...NO_LAG, lag, retentionUsed: 1, isLost: true };
   let next = readItem(rows, after);

@@ -8,6 +8,7 @@ import {
   itemCodec,
   parseCursor,
   readItem,
+  resolveCursor,
   type StoredItem,
 } from "../../machine/feed.ts";
 import { decodeRow } from "../../machine/tables/indexes.ts";
@@ -119,7 +120,7 @@ export function makeInterruptible<T>(
 }
 
 /**
- * Yields the items that follow `after`, until the signal is aborted.
+ * Yields the items that follow `after`, including silent ones, until the signal is aborted.
  * @throws OracleError TSO_CURSOR_LOST, TSO_INVALID_ARGUMENT, TSO_NOT_ACTIVE, or as a read
  */
 export async function* followFeed(
@@ -142,7 +143,8 @@ export async function* followFeed(
     let cursor = given ?? { position: 0, hash: seed };
     const pace = reads.createPace(signal);
     for (;;) {
-      const item = readItem(machine.openFeed().rows, cursor);
+      const { rows } = machine.openFeed();
+      const item = readItem(rows, resolveCursor(rows, cursor));
       if (item === undefined) {
         await reads.nextChange(signal);
       } else {

@@ -1,7 +1,7 @@
 /** Iterates over copy-on-write clones of a machine's tables. */
 import { OracleError } from "../../base/errors.ts";
 import type { StateDeclaration, TableDeclaration } from "../../machine/definition.ts";
-import { findHead, formatCursor } from "../../machine/feed.ts";
+import { findVisibleHead, formatCursor } from "../../machine/feed.ts";
 import { decodeRow } from "../../machine/tables/indexes.ts";
 import { type Key, toKey } from "../../machine/tables/keys.ts";
 import { resolveTableRange, scanRows } from "../../machine/tables/ranges.ts";
@@ -34,7 +34,7 @@ export function openScan(machine: DefinedMachine, pace: Pace): Scan {
     ]),
   );
   return {
-    cursor: definition.feed && formatCursor(findHead(machine.openFeed().rows)),
+    cursor: definition.feed && formatCursor(findVisibleHead(machine.openFeed().rows)),
     async *entries(table: string, range: Range<Key> = {}) {
       const rows = tables.get(table);
       if (rows === undefined) {

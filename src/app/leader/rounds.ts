@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { Epoch } from "../../base/epoch.ts";
 import type { Logger } from "../../base/logger.ts";
 import { HOUR_MS } from "../../format.ts";
-import { addAuditMark } from "../../machine/audit.ts";
+import { AUDIT_FORMAT, addFormatMark, NO_OP_DELETES_FORMAT } from "../../machine/audit.ts";
 import { CatalogPlanner, listKept } from "../../machine/catalog-plan.ts";
 import { addRecord, listOrphans, removeRecord } from "../../machine/declared-tables.ts";
 import { commandOf } from "../../machine/features.ts";
@@ -126,9 +126,11 @@ export class Rounds {
     const members = this.#parts.members.versionsOf(name);
     const next = planActivation(active, listVersions(definition), members) ?? active;
     if (next.version === 0) return undefined;
-    const recorded = addRecord(next, state, definition);
-    const isCommon = this.#parts.members.withoutAudit(state).length === 0;
-    const to = isCommon ? addAuditMark(recorded) : recorded;
+    let to = addRecord(next, state, definition);
+    if (this.#parts.members.withoutAudit(state).length === 0) to = addFormatMark(to, AUDIT_FORMAT);
+    if (this.#parts.members.withoutNoOpDeletes(state).length === 0) {
+      to = addFormatMark(to, NO_OP_DELETES_FORMAT);
+    }
     return isDeepStrictEqual(to, state.active) ? undefined : toPlan(active, to);
   }
 
@@ -216,6 +218,7 @@ export class Rounds {
         allowsBuiltIns: this.#parts.members.withoutBuiltIns(state).length === 0,
         allowsAudit: this.#parts.members.withoutAudit(state).length === 0,
         refusal: this.#parts.losses.isStopped ? OUTDATED : undefined,
+        allowsNoOpDeletes: this.#parts.members.withoutNoOpDeletes(state).length === 0,
         clientRoom: findClientRoom(memory.own.maxStateBytes),
         nowMs: Math.floor(clock()),
       });

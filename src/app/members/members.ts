@@ -2,7 +2,7 @@
 import { OracleError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { Leadership } from "../../log.ts";
-import { AUDIT_FORMAT, hasAuditMark } from "../../machine/audit.ts";
+import { AUDIT_FORMAT, hasFormatMark, NO_OP_DELETES_FORMAT } from "../../machine/audit.ts";
 import { BUILT_INS_FORMAT } from "../../machine/built-ins/built-ins.ts";
 import type { Declared } from "../../machine/catalog-plan.ts";
 import type { MachineState } from "../../machine/state.ts";
@@ -141,14 +141,21 @@ export class Members {
     return this.log.membersWithoutFormat(BUILT_INS_FORMAT);
   }
 
+  withoutAudit(state: Readonly<MachineState>): readonly NodeId[] {
+    return state.isAudited ? [] : this.#withoutFormat(state, AUDIT_FORMAT);
+  }
+
+  withoutNoOpDeletes(state: Readonly<MachineState>): readonly NodeId[] {
+    return state.hasNoOpDeletes ? [] : this.#withoutFormat(state, NO_OP_DELETES_FORMAT);
+  }
+
   /**
-   * Returns the members for which `AUDIT_FORMAT` must wait. Once all have reported it, a member that
+   * Returns the members for which a format must wait. Once all have reported it, a member that
    * has been down since this node started no longer counts.
    */
-  withoutAudit({ isAudited, active }: Readonly<MachineState>): readonly NodeId[] {
-    if (isAudited) return [];
-    const lacking = this.log.membersWithoutFormat(AUDIT_FORMAT);
-    return lacking.length > 0 && hasAuditMark(active) ? this.listOlder(AUDIT_FORMAT) : lacking;
+  #withoutFormat({ active }: Readonly<MachineState>, format: number): readonly NodeId[] {
+    const lacking = this.log.membersWithoutFormat(format);
+    return lacking.length > 0 && hasFormatMark(active, format) ? this.listOlder(format) : lacking;
   }
 
   /** Returns the members that this process has heard from, and that do not report a format. */

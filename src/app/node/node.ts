@@ -22,6 +22,7 @@ import {
 import type { OracleClient } from "../../client/oracle-client.ts";
 import { runDetached } from "../../context.ts";
 import type { Machine, ReadonlyState } from "../../machine/definition.ts";
+import { isSilentItem } from "../../machine/feed.ts";
 import type { Scope } from "../../machine/tables/scope.ts";
 import { checkSynchronous } from "../../machine/transaction.ts";
 import { handOver } from "../../paxos/node/hand-over.ts";
@@ -457,6 +458,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     const defined = this.#findDefined(machine);
     const signal = limits.signal ? AbortSignal.any([ended, limits.signal]) : ended;
     for await (const item of followFeed(defined, reads, options?.after, { ...limits, signal })) {
+      if (isSilentItem(item)) continue;
       if (options?.migrations === "skip" && isMigration(item)) continue;
       yield toChange(item, defined.definition);
     }

@@ -3,9 +3,8 @@
  * that, because a later command can return a row to any earlier value.
  */
 import { digestRow, type Replacement } from "../../machine/built-ins/repair.ts";
-import type { CommandItem } from "../../machine/feed.ts";
+import { type CommandItem, decodeTouched } from "../../machine/feed.ts";
 import { identifyRow } from "../../machine/tables/keys.ts";
-import { decodeWrites } from "../../machine/tables/writes.ts";
 import type { Pace } from "../calls/reads.ts";
 
 /** `pending` means that the command's write is the last one in effect. */
@@ -44,13 +43,14 @@ export class LaterWrites {
   }
 
   /** Adds the next change. */
-  async add(position: number, { writes, reverts }: CommandItem, pace: Pace): Promise<void> {
+  async add(position: number, item: CommandItem, pace: Pace): Promise<void> {
+    const { reverts } = item;
     if (reverts !== undefined) {
       const known = this.#reverts.get(reverts.position) ?? [];
       known.push(position);
       this.#reverts.set(reverts.position, known);
     }
-    for (const { table, key, row } of decodeWrites(writes)) {
+    for (const { table, key, row } of decodeTouched(item)) {
       const id = identifyRow(table, key);
       if (this.#undos.has(id)) this.#addWrite(id, row, position, reverts?.position);
       await pace();

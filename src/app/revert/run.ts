@@ -14,7 +14,7 @@ import {
   replaceGroup,
 } from "../../machine/built-ins/repair.ts";
 import { formatCalled } from "../../machine/features.ts";
-import { type CommandItem, type Cursor, formatCursor } from "../../machine/feed.ts";
+import { type CommandItem, type Cursor, decodeTouched, formatCursor } from "../../machine/feed.ts";
 import { measureGrowth } from "../../machine/tables/quota.ts";
 import { cloneTables } from "../../machine/tables/rows.ts";
 import { Scope } from "../../machine/tables/scope.ts";
@@ -128,7 +128,8 @@ export class RevertRun {
    */
   get #needsRecord(): boolean {
     const { item, undos } = this.#target;
-    if (undos.size > 0 || item.writes.length === 0) return false;
+    const [touched] = decodeTouched(item);
+    if (undos.size > 0 || touched === undefined) return false;
     return !this.#later.isReverted(this.#request.cursor.position);
   }
 

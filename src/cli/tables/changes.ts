@@ -7,7 +7,13 @@ import { OracleError } from "../../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { counted, HOUR_MS } from "../../format.ts";
-import { type CommandItem, type Cursor, formatCursor } from "../../machine/feed.ts";
+import {
+  type CommandItem,
+  type Cursor,
+  decodeTouched,
+  formatCursor,
+  isSilent,
+} from "../../machine/feed.ts";
 import { formatValue } from "../../machine/json/format.ts";
 import type { Position } from "../../machine/tables/keys.ts";
 import { decodeWrites } from "../../machine/tables/writes.ts";
@@ -179,8 +185,13 @@ class Listing implements Losses {
     yield* held;
   }
 
-  /** Returns undefined unless the command passes the filters, and otherwise its writes of `--key`. */
-  #match({ command, user, writes }: CommandItem): readonly Version[] | undefined {
+  /**
+   * Returns undefined unless the command passes the filters, and otherwise its writes of `--key`.
+   * Only the history of a row has the deletions of missing keys, which explain a revert's conflict.
+   */
+  #match(item: CommandItem): readonly Version[] | undefined {
+    if (this.#isKey === undefined && isSilent(item)) return undefined;
+    const { command, user, writes } = item;
     const { command: commands, user: users, table: tables } = this.#flags;
     this.#names.command.add(command);
     if (user !== undefined) this.#names.user.add(user);
@@ -188,7 +199,7 @@ class Listing implements Losses {
     if (users !== undefined && (user === undefined || !users.includes(user))) return undefined;
     if (tables === undefined) return [];
     const versions: Version[] = [];
-    for (const write of decodeWrites(writes)) {
+    for (const write of this.#isKey === undefined ? decodeWrites(writes) : decodeTouched(item)) {
       this.#names.table.add(write.table);
       if (!tables.includes(write.table)) continue;
       if (this.#isKey === undefined) return [];

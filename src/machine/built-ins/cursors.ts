@@ -2,7 +2,7 @@
 
 import type { Transaction } from "../definition.ts";
 import { decodeValue, encodeStored, encodeValue } from "../encoding/values.ts";
-import { type Cursor, hasCursor, parseCursor } from "../feed.ts";
+import { type Cursor, hasCursor, parseCursor, resolveCursor } from "../feed.ts";
 import { type MachineState, openRows } from "../state.ts";
 import { CONSUMERS_TABLE, FEED_TABLE } from "../tables/catalog.ts";
 import { decodeRow } from "../tables/indexes.ts";
@@ -100,7 +100,8 @@ export function listCursors(
   const feed = tables.get(FEED_TABLE);
   if (feed === undefined) return [];
   return [...listConsumers(tables)].flatMap(([name, stored]) => {
-    const cursor = parseCursor(stored.cursor);
+    const parsed = parseCursor(stored.cursor);
+    const cursor = parsed && resolveCursor(feed, parsed);
     return cursor !== undefined && hasCursor(feed, cursor) ? { name, cursor } : [];
   });
 }

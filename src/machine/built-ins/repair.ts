@@ -13,12 +13,19 @@ import { OracleError } from "../../base/errors.ts";
 import { type Attribution, cursorShape } from "../attribution.ts";
 import type { Definition, Transaction } from "../definition.ts";
 import { encodeValue } from "../encoding/values.ts";
-import { type Cursor, findHead, hasCursor, readFeed } from "../feed.ts";
+import {
+  type CommandItem,
+  type Cursor,
+  decodeTouched,
+  findHead,
+  hasCursor,
+  readFeed,
+} from "../feed.ts";
 import { FEED_TABLE } from "../tables/catalog.ts";
 import { decodeKey, identifyRow } from "../tables/keys.ts";
 import { toRowBytes, toStoredRow } from "../tables/rows.ts";
 import type { Scope } from "../tables/scope.ts";
-import { decodeWrites, type Write } from "../tables/writes.ts";
+import type { Write } from "../tables/writes.ts";
 
 /** A write that applies only to the expected row. */
 export interface Replacement extends Write {
@@ -39,8 +46,8 @@ export interface RepairInput extends Omit<Attribution, "user"> {
 
 export interface RepairContext {
   readonly definition: Definition;
-  /** The writes of the earlier commands that the feed does not have yet. */
-  readonly unapplied: readonly Uint8Array[];
+  /** The earlier commands that the feed does not have yet. */
+  readonly unapplied: readonly CommandItem[];
   readonly attribute: (attribution: Attribution) => void;
 }
 
@@ -160,20 +167,20 @@ function isUnwritten(
   scope: Scope,
   rows: readonly Write[],
   cursor: Cursor,
-  unapplied: readonly Uint8Array[],
+  unapplied: readonly CommandItem[],
 ): boolean {
   const feed = scope.read(FEED_TABLE);
   if (!hasCursor(feed, cursor)) return false;
   if (findHead(feed).position - cursor.position > UNREAD_CHANGES_MAX) return false;
   const ids = new Set(rows.map(({ table, key }) => identifyRow(table, key)));
-  const touchesRows = (writes: Uint8Array): boolean => {
-    for (const { table, key } of decodeWrites(writes)) {
+  const touchesRows = (item: CommandItem): boolean => {
+    for (const { table, key } of decodeTouched(item)) {
       if (ids.has(identifyRow(table, key))) return true;
     }
     return false;
   };
   for (const { item } of readFeed(feed, cursor)) {
-    if (item.type === "migration" || touchesRows(item.writes)) return false;
+    if (item.type === "migration" || touchesRows(item)) return false;
   }
   return !unapplied.some(touchesRows);
 }

@@ -7,8 +7,11 @@ import { Rows, type RowsByTable } from "./rows.ts";
 
 /** Receives each effect of a command as it happens. If it throws, the command fails. */
 export interface Recorder {
-  /** Whether the deletion of a missing key is left out. The hashes of a log of inputs cover it. */
-  readonly skipsMissingKeys?: boolean;
+  /**
+   * Receives the deletion of a missing key. Without this method, that is an ordinary write, as the
+   * hashes of a log of inputs require.
+   */
+  deleteMissing?(table: string, key: Key): void;
   /**
    * Records a write. `row` is undefined for a deletion, and `indexes` counts the table's indexes.
    */
@@ -105,8 +108,9 @@ export class Scope {
     if (recorder === undefined) {
       throw new OracleError("TSO_INVALID_ARGUMENT", `table ${table} is read-only here`);
     }
-    const isSkippable = row === undefined && recorder.skipsMissingKeys;
-    if (isSkippable && this.read(table).get(key) === undefined) return;
+    if (row === undefined && recorder.deleteMissing && this.read(table).get(key) === undefined) {
+      return this.change(() => recorder.deleteMissing?.(table, key));
+    }
     const indexes = this.#indexes?.filter((index) => index.table === table) ?? [];
     const decoded = indexes.length > 0 ? decodeRow(row) : undefined;
     for (const index of indexes) this.#check(index, key, decoded);

@@ -25,17 +25,19 @@ const UNCHECKED_BYTES = 4 * 1024 * 1024;
 
 /** Collects the writes of one command or migration, and keeps the last write of each key. */
 export class WriteSet implements Recorder {
-  readonly skipsMissingKeys = true;
   readonly #tables = new Map<string, Map<string, string>>();
   readonly #findLimit: () => number;
+  readonly #keepsNoOpDeletes: boolean;
+  #noOpDeletes: WriteSet | undefined;
   #limit: number | undefined;
   #count = 0;
   #bytes = 0;
   #memory = 0;
 
   /** @param findLimit returns the memory that the writes may use, in bytes */
-  constructor(findLimit: () => number) {
+  constructor(findLimit: () => number, keepsNoOpDeletes = false) {
     this.#findLimit = findLimit;
+    this.#keepsNoOpDeletes = keepsNoOpDeletes;
   }
 
   get isEmpty(): boolean {
@@ -68,6 +70,25 @@ export class WriteSet implements Recorder {
         `its ${this.#count} writes need ${memory} bytes of memory, but the limit is ${this.#limit}, which is half of the leader's free heap. Write fewer rows at a time`,
       );
     }
+  }
+
+  /** @throws OracleError TSO_LIMIT_REACHED */
+  deleteMissing(table: string, key: Key): void {
+    if (!this.#keepsNoOpDeletes) return;
+    this.#noOpDeletes ??= new WriteSet(this.#findLimit);
+    this.#noOpDeletes.write(table, key);
+  }
+
+  /** Returns the deletions of missing keys that were not written too, if there are any. */
+  encodeNoOpDeletes(): Uint8Array | undefined {
+    const deletes = this.#noOpDeletes;
+    if (deletes === undefined) return undefined;
+    for (const [table, keys] of deletes.#tables) {
+      for (const key of this.#tables.get(table)?.keys() ?? []) {
+        if (keys.delete(key)) deletes.#bytes -= HEADER_BYTES + table.length + key.length;
+      }
+    }
+    return deletes.#bytes > 0 ? deletes.encode() : undefined;
   }
 
   encode(): Uint8Array {

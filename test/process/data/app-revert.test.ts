@@ -233,6 +233,31 @@ test("the command line passes over a node whose archive begins too late or has a
   expect((await whole.list()).map(([key]) => key)).toEqual([1]);
 });
 
+test("a repeated delete is listed only in the row's history, and can be reverted", async () => {
+  const first = await start();
+  await first.write([0, {}]);
+  const mistake = await first.write([0, null]);
+  await first.write([0, null]);
+  await first.node.close();
+  async function findLast(...flags: string[]): Promise<string> {
+    const { stdout } = await runInProcess([
+      "tables",
+      "changes",
+      "--archive",
+      join(root, "archive"),
+      "--json",
+      ...flags,
+    ]);
+    return JSON.parse(stdout.trim().split("\n").at(-1) ?? "").cursor;
+  }
+  expect(await findLast()).toBe(mistake);
+  const repeat = await findLast("--table", "items", "--key", "0");
+  const { node, list } = await start();
+  await expect(node.revert("shop", mistake)).rejects.toThrow("items 0 (changed)");
+  for (const cursor of [repeat, mistake]) await node.revert("shop", cursor);
+  expect(await list()).toEqual([[0, {}]]);
+});
+
 test("the rows of a table that the release has dropped are conflicts", async () => {
   const first = await start();
   const cursor = await first.write([0, {}]);

@@ -125,7 +125,7 @@ export class FeedCopier {
     const rows = tables.get(FEED_TABLE);
     if (catalog.feed === undefined || rows === undefined) return;
     const limit = catalog.feed.retentionBytes / 2;
-    let bytes = ITEM_BYTES + call.writes.length;
+    let bytes = ITEM_BYTES + call.writes.length + (call.noOpDeletes?.length ?? 0);
     bytes += (call.user?.length ?? 0) + 3 * (call.reason?.length ?? 0);
     for (const { key } of call.numbers) bytes += ITEM_BYTES + 3 * key.length;
     const unsafeBytes = this.#addedBytes - this.#safeBytes + bytes;

@@ -137,6 +137,26 @@ tests:
     alert_rule_test:
       - eval_time: 15m
         alertname: TsoraclePeerNotConnected
+  - name: outdated data raises one alert
+    interval: 1m
+    input_series:
+      - series: tsoracle_finding{job="tsoracle",instance="a:9551",finding_code="data-outdated"}
+        values: _x5 2+0x25
+      - series: tsoracle_finding{job="tsoracle",instance="b:9551",finding_code="data-outdated"}
+        values: _x5 2+0x25
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: TsoracleDataOutdated
+      - eval_time: 7m
+        alertname: TsoracleDataOutdated
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: tsoracle
+            exp_annotations:
+              summary: tsoracle runs on data that is older than one of its archives
+              description: It refuses commands and numbers, or can repeat numbers if a member runs 0.4.0.
+                `tsoracle status` names the archive, and how to restore it or accept the loss.
   - name: learners that are not promoted raise one alert, and other findings do not
     interval: 1m
     input_series:
@@ -453,6 +473,8 @@ tests:
       - eval_time: 14m
         alertname: TsoraclePeerLags
       - eval_time: 14m
+        alertname: TsoracleDataOutdated
+      - eval_time: 14m
         alertname: TsoracleTooFewVoters
       - eval_time: 14m
         alertname: TsoracleLeaderChangesOften
@@ -653,6 +675,8 @@ tests:
       - eval_time: 8m
         alertname: TsoraclePeerLags
       - eval_time: 8m
+        alertname: TsoracleDataOutdated
+      - eval_time: 8m
         alertname: TsoracleTooFewVoters
       - eval_time: 8m
         alertname: TsoracleLeaderChangesOften
@@ -718,6 +742,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 17m
         alertname: TsoraclePeerLags
+      - eval_time: 17m
+        alertname: TsoracleDataOutdated
       - eval_time: 17m
         alertname: TsoracleTooFewVoters
       - eval_time: 17m
@@ -804,6 +830,8 @@ tests:
       - eval_time: 7m
         alertname: TsoraclePeerLags
       - eval_time: 7m
+        alertname: TsoracleDataOutdated
+      - eval_time: 7m
         alertname: TsoracleTooFewVoters
       - eval_time: 7m
         alertname: TsoracleLeaderChangesOften
@@ -870,6 +898,8 @@ tests:
       - eval_time: 9m
         alertname: TsoraclePeerLags
       - eval_time: 9m
+        alertname: TsoracleDataOutdated
+      - eval_time: 9m
         alertname: TsoracleTooFewVoters
       - eval_time: 9m
         alertname: TsoracleLeaderChangesOften
@@ -935,6 +965,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 12m
         alertname: TsoraclePeerLags
+      - eval_time: 12m
+        alertname: TsoracleDataOutdated
       - eval_time: 12m
         alertname: TsoracleTooFewVoters
       - eval_time: 12m
@@ -1011,6 +1043,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 18m
         alertname: TsoraclePeerLags
+      - eval_time: 18m
+        alertname: TsoracleDataOutdated
       - eval_time: 18m
         alertname: TsoracleTooFewVoters
       - eval_time: 18m
@@ -1096,6 +1130,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 5m
         alertname: TsoraclePeerLags
+      - eval_time: 5m
+        alertname: TsoracleDataOutdated
       - eval_time: 5m
         alertname: TsoracleTooFewVoters
       - eval_time: 5m
@@ -1337,6 +1373,8 @@ tests:
       - eval_time: 30m
         alertname: TsoraclePeerLags
       - eval_time: 30m
+        alertname: TsoracleDataOutdated
+      - eval_time: 30m
         alertname: TsoracleTooFewVoters
       - eval_time: 30m
         alertname: TsoracleLeaderChangesOften
@@ -1454,6 +1492,8 @@ tests:
       - eval_time: 10m
         alertname: TsoraclePeerLags
       - eval_time: 10m
+        alertname: TsoracleDataOutdated
+      - eval_time: 10m
         alertname: TsoracleTooFewVoters
       - eval_time: 10m
         alertname: TsoracleLeaderChangesOften
@@ -1520,6 +1560,8 @@ tests:
       - eval_time: 39m
         alertname: TsoraclePeerLags
       - eval_time: 39m
+        alertname: TsoracleDataOutdated
+      - eval_time: 39m
         alertname: TsoracleTooFewVoters
       - eval_time: 39m
         alertname: TsoracleLeaderChangesOften
@@ -1585,6 +1627,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 70m
         alertname: TsoraclePeerLags
+      - eval_time: 70m
+        alertname: TsoracleDataOutdated
       - eval_time: 70m
         alertname: TsoracleTooFewVoters
       - eval_time: 70m
@@ -1846,6 +1890,8 @@ tests:
       - eval_time: 1m
         alertname: TsoraclePeerLags
       - eval_time: 1m
+        alertname: TsoracleDataOutdated
+      - eval_time: 1m
         alertname: TsoracleTooFewVoters
       - eval_time: 1m
         alertname: TsoracleLeaderChangesOften
@@ -1912,6 +1958,8 @@ tests:
       - eval_time: 3m
         alertname: TsoraclePeerLags
       - eval_time: 3m
+        alertname: TsoracleDataOutdated
+      - eval_time: 3m
         alertname: TsoracleTooFewVoters
       - eval_time: 3m
         alertname: TsoracleLeaderChangesOften
@@ -1978,6 +2026,8 @@ tests:
       - eval_time: 10m
         alertname: TsoraclePeerLags
       - eval_time: 10m
+        alertname: TsoracleDataOutdated
+      - eval_time: 10m
         alertname: TsoracleTooFewVoters
       - eval_time: 10m
         alertname: TsoracleLeaderChangesOften
@@ -2044,6 +2094,8 @@ tests:
       - eval_time: 16m
         alertname: TsoraclePeerLags
       - eval_time: 16m
+        alertname: TsoracleDataOutdated
+      - eval_time: 16m
         alertname: TsoracleTooFewVoters
       - eval_time: 16m
         alertname: TsoracleLeaderChangesOften
@@ -2110,6 +2162,8 @@ tests:
       - eval_time: 17m
         alertname: TsoraclePeerLags
       - eval_time: 17m
+        alertname: TsoracleDataOutdated
+      - eval_time: 17m
         alertname: TsoracleTooFewVoters
       - eval_time: 17m
         alertname: TsoracleLeaderChangesOften
@@ -2175,6 +2229,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 21m
         alertname: TsoraclePeerLags
+      - eval_time: 21m
+        alertname: TsoracleDataOutdated
       - eval_time: 21m
         alertname: TsoracleTooFewVoters
       - eval_time: 21m
@@ -2241,6 +2297,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 22m
         alertname: TsoraclePeerLags
+      - eval_time: 22m
+        alertname: TsoracleDataOutdated
       - eval_time: 22m
         alertname: TsoracleTooFewVoters
       - eval_time: 22m
@@ -2307,6 +2365,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 26m
         alertname: TsoraclePeerLags
+      - eval_time: 26m
+        alertname: TsoracleDataOutdated
       - eval_time: 26m
         alertname: TsoracleTooFewVoters
       - eval_time: 26m
@@ -2373,6 +2433,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 27m
         alertname: TsoraclePeerLags
+      - eval_time: 27m
+        alertname: TsoracleDataOutdated
       - eval_time: 27m
         alertname: TsoracleTooFewVoters
       - eval_time: 27m
@@ -2439,6 +2501,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 30m
         alertname: TsoraclePeerLags
+      - eval_time: 30m
+        alertname: TsoracleDataOutdated
       - eval_time: 30m
         alertname: TsoracleTooFewVoters
       - eval_time: 30m
@@ -2505,6 +2569,8 @@ tests:
         alertname: TsoraclePeerNotConnected
       - eval_time: 40m
         alertname: TsoraclePeerLags
+      - eval_time: 40m
+        alertname: TsoracleDataOutdated
       - eval_time: 40m
         alertname: TsoracleTooFewVoters
       - eval_time: 40m

@@ -53,6 +53,16 @@ groups:
           summary: Node {{ $labels.peer }} is {{ $value | humanize }} entries behind
           description: The node is connected but is not catching up, so it cannot take over quickly. Check it
             for a slow disk, high CPU load or a slow network.
+      - alert: TsoracleDataOutdated
+        expr: max by (cluster, namespace, job)
+          (tsoracle_finding{finding_code=~"data-outdated|archive-ahead"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} runs on data that is older than one of its archives"
+          description: It refuses commands and numbers, or can repeat numbers if a member runs 0.4.0.
+            `tsoracle status` names the archive, and how to restore it or accept the loss.
       - alert: TsoracleTooFewVoters
         expr: max by (cluster, namespace, job) (tsoracle_finding{finding_code="too-few-voters"}) > 0
         for: 15m

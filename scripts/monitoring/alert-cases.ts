@@ -92,6 +92,15 @@ export const ALERT_CASES: readonly AlertCase[] = [
     quiet: { at: ["15m"], alerts: ["TsoraclePeerNotConnected"] },
   },
   {
+    title: "outdated data raises one alert",
+    series: {
+      [`tsoracle_finding{${A},finding_code="data-outdated"}`]: "_x5 2+0x25",
+      [`tsoracle_finding{${B},finding_code="data-outdated"}`]: "_x5 2+0x25",
+    },
+    quiet: { at: ["4m"], alerts: ["TsoracleDataOutdated"] },
+    fires: { alert: "TsoracleDataOutdated", at: "7m", labels: CLUSTER },
+  },
+  {
     title: "learners that are not promoted raise one alert, and other findings do not",
     series: {
       [`tsoracle_finding{${A},finding_code="disk-low"}`]: "1+0x30",

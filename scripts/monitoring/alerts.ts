@@ -96,6 +96,16 @@ export const ALERTS: readonly Alert[] = [
       "for a slow disk, high CPU load or a slow network.",
   },
   {
+    name: "TsoracleDataOutdated",
+    severity: "critical",
+    for: "1m",
+    query: `max by (${CLUSTER}) (tsoracle_finding{finding_code=~"data-outdated|archive-ahead"}) > 0`,
+    summary: "{{ $labels.job }} runs on data that is older than one of its archives",
+    description:
+      "It refuses commands and numbers, or can repeat numbers if a member runs 0.4.0. " +
+      "`tsoracle status` names the archive, and how to restore it or accept the loss.",
+  },
+  {
     name: "TsoracleTooFewVoters",
     severity: "warning",
     for: "15m",

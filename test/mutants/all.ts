@@ -7,6 +7,7 @@ import { FAILOVER_MUTANTS } from "./failover.ts";
 import { GUARANTEES } from "./guarantees.ts";
 import { HOST_LOG_MUTANTS } from "./host-log.ts";
 import { LEASE_MUTANTS } from "./leases.ts";
+import { LOSS_MUTANTS } from "./losses.ts";
 import { MEMBER_MUTANTS } from "./members.ts";
 import type { Mutant } from "./mutant.ts";
 import { NODE_MUTANTS } from "./node.ts";
@@ -32,6 +33,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   leases: LEASE_MUTANTS,
   app: APP_MUTANTS,
   archive: ARCHIVE_MUTANTS,
+  losses: LOSS_MUTANTS,
   repairs: REPAIR_MUTANTS,
   "host-log": HOST_LOG_MUTANTS,
   clients: CLIENT_MUTANTS,

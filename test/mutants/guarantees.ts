@@ -26,6 +26,7 @@ export const GUARANTEES = {
   forming: "A peer list forms one cluster",
   membership: "Membership changes lose no data",
   backup: "A backup is consistent",
+  outdated: "Outdated data issues nothing",
   archive: "An archive restores every point in its range",
   revert: "A revert never overwrites a later write",
   erasure: "An overwritten value is erased in time",

@@ -4,6 +4,7 @@ import { expect, test } from "vitest";
 import { type Base, decodeBase, encodeBase } from "../../../../src/app/archive/files/bases.ts";
 import { decodeSegment, encodeRecord } from "../../../../src/app/archive/files/segments.ts";
 import { toChange } from "../../../../src/app/feed/changes.ts";
+import { lossCodec } from "../../../../src/machine/losses.ts";
 import { originRowCodec } from "../../../../src/machine/origins.ts";
 import { DEFINITION } from "../../../support/app-replica.ts";
 import { fromHex, toHex } from "../../../support/decoding.ts";
@@ -129,3 +130,22 @@ property(
     expect(() => decodeBase(bytes.subarray(0, length % bytes.length))).toThrow("TSO_WRONG_FORMAT");
   }),
 );
+
+test("a loss of format 1 is read, and written identically", () => {
+  const loss = {
+    id: "archive/1/9/0",
+    node: 3,
+    directory: "/archive",
+    end: {
+      clusterId: "c",
+      archiveId: "archive",
+      progress: 9,
+      feeds: [{ machine: "a", seed: 7, position: 35 }],
+    },
+    originIds: ["c/1"],
+    isDiverged: true,
+    sequences: [{ key: "invoices", first: 1n, next: 36n }],
+  };
+  expect(lossCodec.decode(fromHex(readFixture("loss.hex")))).toEqual(loss);
+  expect(toHex(lossCodec.encode(loss))).toBe(readFixture("loss.hex"));
+});

@@ -1,0 +1,81 @@
+/** Both ways out for a node that starts on an old copy of its data, through the command. */
+import { cpSync } from "node:fs";
+import { join } from "node:path";
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { defineMachine, startNode, table } from "../../../src/app/index.ts";
+import { silentLogger } from "../../../src/base/logger.ts";
+import { runInProcess } from "../../support/in-process.ts";
+import { Processes } from "../../support/processes/server-process.ts";
+
+const shop = defineMachine({
+  state: { orders: table<string, bigint>() },
+  commands: {
+    buy({ orders }, id: string, tx) {
+      orders.set(id, tx.nextNumber("receipts", { first: 1n }));
+      return orders.get(id);
+    },
+  },
+});
+
+const processes = new Processes();
+let cwd = "";
+const run = (line: string) => runInProcess(line.split(" "), { cwd });
+const start = (data: string) =>
+  startNode({
+    directory: join(cwd, data),
+    archive: { directory: join(cwd, "archive") },
+    machines: { shop },
+    oracle: { listen: "127.0.0.1:0" },
+    init: true,
+    deadlineMs: 60_000,
+    logger: silentLogger,
+  });
+
+async function buy(data: string, id: string) {
+  await using node = await start(data);
+  const number = await node.machines.shop.buy(id);
+  const sinceMs = Date.now();
+  await node.waitFor(() => Date.now() - Number(node.status().archive?.lagMs) > sinceMs);
+  return number;
+}
+
+beforeEach(async () => {
+  cwd = processes.directory();
+  await buy("data", "a");
+  cpSync(join(cwd, "data"), join(cwd, "old"), { recursive: true });
+  await buy("data", "b");
+});
+afterEach(() => processes.end());
+
+test("the status is down until the command that it prints accepts the loss", async () => {
+  await using node = await start("old");
+  await expect(node.machines.shop.buy("c")).rejects.toMatchObject({ code: "TSO_NOT_ACTIVE" });
+  const { stdout } = await run(`status --endpoints ${node.server.address}`);
+  expect(stdout).toMatch(/^down: the data is outdated/);
+  const [, command = ""] = /`tsoracle (archive assign .*?)`/s.exec(stdout) ?? [];
+  expect(await run(command.replace(/\s+/g, " "))).toMatchObject({ code: 0 });
+  await node.waitFor(() => node.status().problems.length === 0);
+  expect(await node.machines.shop.buy("c")).toBe(3n);
+});
+
+test("a restore keeps the commands that the old copy lacks", async () => {
+  await expect(buy("old", "c")).rejects.toMatchObject({ code: "TSO_NOT_ACTIVE" });
+  expect(await run("import --archive archive --data-dir new --skip 0")).toMatchObject({ code: 0 });
+  expect(await buy("new", "c")).toBe(3n);
+  expect((await run("tables get shop orders b --data-dir new")).stdout).toContain('"2"');
+});
+
+test("a drill from the old copy runs next to the archive, and does not stop production", async () => {
+  {
+    await using old = await start("old");
+    await old.waitFor(() => old.status().problems[0]);
+    await old.backup(join(cwd, "backup"));
+  }
+  expect(await run("import backup --data-dir drill --skip 0 --drill")).toMatchObject({ code: 0 });
+  {
+    await using drill = await start("drill");
+    for (const id of "xyz") await drill.machines.shop.buy(id);
+    expect(await drill.waitFor(() => drill.status().archive?.problem)).toContain("drill");
+  }
+  expect(await buy("data", "c")).toBe(3n);
+});

@@ -23,10 +23,12 @@ afterAll(() => processes.end());
 
 /** The server's side, TLS, and every package that only they need. */
 const HEAVY = [
-  /^src\/(server\/(?!rpc\/.*diagnosis)|paxos|monitoring|stores|app|http\/|oracle\/drivers)/,
+  /^src\/(server\/(?!rpc\/.*diagnosis|findings|shared\/log-status)|paxos|monitoring|stores|app|http\/|oracle\/drivers)/,
   /^node_modules\/(?!commander\/|fastest-levenshtein\/|@bufbuild\/protobuf\/)/,
   /^node:(tls|crypto|http2?)$/,
 ];
+/** The pure rules that `status` applies to the nodes of older releases. */
+const FINDINGS = /^src\/server\/(findings|shared)/;
 const CLIENT = /^src\/client\/oracle-client/;
 const PROTOCOL = /^src\/(gen|http2)\/|@bufbuild/;
 const OTHER_COMMANDS = /^src\/cli\/(serve|cluster|data|admin|bench|verify)/;
@@ -67,6 +69,7 @@ test.each([
     TSORACLE_ENDPOINTS: line === "--version" ? undefined : server.address,
   });
   expectNone(modules, [...HEAVY, OTHER_COMMANDS, ...unused]);
+  if (line !== "status") expectNone(modules, [FINDINGS]);
 });
 
 test("a variable of the server does not load the other commands", () => {

@@ -57,7 +57,7 @@ test("a limit is raised once every node reads the command; until then the missin
     ),
   );
   expect((await nodes.node(leader).status())?.waitingLimits).toBe(waiting);
-  expect((await nodes.report()).health, "the update can continue").toBe("ok");
+  expect((await nodes.report()).mayFail, "the update can continue").toBe(1);
   await expect(getSeq("c")).rejects.toThrow("cap 2 reached");
 
   updated.add(LAST);

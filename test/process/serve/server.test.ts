@@ -676,6 +676,6 @@ describe("the heartbeat", () => {
   test("is silent where it is turned off", async () => {
     vi.useFakeTimers({ toFake: ["setInterval", "clearInterval"] });
     await started({ heartbeatMs: 0 });
-    expect(vi.getTimerCount()).toBe(3); // the upkeep of the window, the claims and the limits
+    expect(vi.getTimerCount()).toBe(4); // for the window, the claims, the limits and the findings
   });
 });

@@ -135,9 +135,11 @@ export class OracleCluster extends NodeGroup<NodeNumber> {
     let last = "";
     const hasCaughtUp = async (): Promise<true | undefined> => {
       this.checkNodes();
-      const { health, summary, findings } = await this.report();
+      const { mayFail, summary, findings } = await this.report();
       last = [summary, ...findings.map(({ problem }) => problem)].join("\n");
-      return health === "ok" || undefined;
+      // A cluster at its limit of sequences is degraded, and is restarted to raise that limit.
+      const isHealthy = findings.every(({ code }) => code === "sequences-limit");
+      return (mayFail === 1 && isHealthy) || undefined;
     };
     try {
       // nodes that start need the processor themselves

@@ -11,7 +11,7 @@ import {
   formatRanges,
 } from "../src/app/archive/files/bases.ts";
 import { encodeRecord, formatSegmentName } from "../src/app/archive/files/segments.ts";
-import { applyArchive } from "../src/app/archive/reading/replay.ts";
+import { applyArchive } from "../src/app/archive/reading/freshest.ts";
 import { toChange } from "../src/app/feed/changes.ts";
 import { OracleError } from "../src/base/errors.ts";
 import { applyCatalog } from "../src/machine/apply.ts";

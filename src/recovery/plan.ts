@@ -17,6 +17,7 @@ import {
 } from "../oracle/rules/limits.ts";
 import type { Lease, OracleState, SequenceState } from "../oracle/rules/state.ts";
 import { physicalMsOf, timestamp } from "../oracle/rules/timestamp.ts";
+import type { Issued } from "./issued.ts";
 import { refuseGarbledKeys, refuseSimilarKeys } from "./lists/keys.ts";
 import type { NamedLines } from "./lists/lines.ts";
 import { CLOCK_JUMP_MS, EARLIEST_MS } from "./times.ts";
@@ -61,6 +62,8 @@ export interface OutdatedState extends Circumstances {
    * the application can interpret. They resume later than planned by that number of values.
    */
   readonly uncertain?: ReadonlySet<string>;
+  /** The numbers in the archives. No sequence resumes below them, and `--skip` counts from them. */
+  readonly issued?: Issued | undefined;
 }
 
 /** A sequence after the restore. If `first` equals `next`, it has not issued any values. */
@@ -136,6 +139,7 @@ export function planRestore(state: OutdatedState, since: GrantedSince, nowMs: nu
   const leasesEnd = nowMs + leaseTtlMs;
   const highWater = Math.max(
     state.tables.highWater,
+    state.issued?.highWater ?? 0,
     leasesEnd + since.windowAhead,
     checkTimes(state, since.above, nowMs),
   );
@@ -188,16 +192,17 @@ function refuseUnlistedKeys(unlisted: RestorePlan["unlisted"], since: GrantedSin
 }
 
 function planSequences(
-  { sequences, original, uncertain }: OutdatedState,
+  { sequences, original, uncertain, issued }: OutdatedState,
   { list, skip }: GrantedSince,
 ): Pick<RestorePlan, "raised" | "created" | "unlisted"> {
   const listed = new Map(list?.sequences.map(({ key, next }) => [key, next]));
+  const skipArchived = (key: string) => skipFrom(key, issued?.sequences.get(key)?.next, skip ?? 0);
   const raised: RestorePlan["raised"][number][] = [];
   const unlisted: RestorePlan["unlisted"][number][] = [];
   for (const [key, { first, next: from }] of sequences) {
     const line = listed.get(key);
     const skipped = skipFrom(key, original.get(key)?.next ?? line, skip);
-    const next = [line ?? 0n, skipped ?? 0n].reduce((a, b) => (a > b ? a : b), from);
+    const next = findHighest(from, line, skipped, skipArchived(key));
     // A sequence that has not issued any values may start at any value.
     const beginsAtLine =
       next === line && next > from && from === first && uncertain?.has(key) !== true;
@@ -209,10 +214,16 @@ function planSequences(
       unlisted.push({ ...planned, isSkipped });
     }
   }
-  const created = [...listed]
-    .filter(([key]) => !sequences.has(key))
-    .map(([key, next]) => beginInUse(key, skipFrom(key, next, skip) ?? next));
+  const created = [...new Set([...listed.keys(), ...(issued?.sequences.keys() ?? [])])]
+    .filter((key) => !sequences.has(key))
+    .map((key) =>
+      beginInUse(key, findHighest(skipFrom(key, listed.get(key), skip ?? 0), skipArchived(key))),
+    );
   return { raised, created, unlisted };
+}
+
+function findHighest(...values: readonly (bigint | undefined)[]): bigint {
+  return values.map((value) => value ?? 0n).reduce((a, b) => (a > b ? a : b));
 }
 
 /**

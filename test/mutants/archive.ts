@@ -34,9 +34,9 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     breaks: ["archive"],
     edits: [
       {
-        file: "src/app/archive/reading/replay.ts",
-        find: "await this.#numbers.reserveRest(tables, { archives, names, base }, notes);",
-        replace: "",
+        file: "src/app/archive/planning/plan.ts",
+        find: "combineIssued(facts.issued)",
+        replace: "combineIssued([])",
       },
     ],
     tests: model,
@@ -46,7 +46,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     breaks: ["archive"],
     edits: [
       {
-        file: "src/app/archive/planning/points.ts",
+        file: "src/app/archive/reading/locate.ts",
         find: 'let cut = wanted?.item.type === "command" ? wanted.item.timestamp : undefined;',
         replace: "let cut: bigint | undefined;",
       },

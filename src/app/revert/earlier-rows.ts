@@ -10,8 +10,8 @@ import { type Rows, toStoredRow } from "../../machine/tables/rows.ts";
 import { decodeWrites, type Write } from "../../machine/tables/writes.ts";
 import { decodeBackupHead } from "../../recovery/backup-file.ts";
 import { streamBackup, toBasePath } from "../archive/files/bases.ts";
-import type { Located } from "../archive/planning/points.ts";
 import { openBaseChain, readChain, refuseArchive } from "../archive/reading/chain.ts";
+import type { Located } from "../archive/reading/locate.ts";
 import { findWriteLimit } from "../process/heap.ts";
 import type { Source } from "./history.ts";
 

@@ -6,13 +6,13 @@ import { type Cursor, findOldest, formatCursor, hasCursor, readFeed } from "../.
 import type { Rows } from "../../machine/tables/rows.ts";
 import type { PeerTimers } from "../../timers.ts";
 import { type Base, listBases } from "../archive/files/bases.ts";
-import { findChange, type Located, locateChange } from "../archive/planning/points.ts";
 import {
   type ArchivedChange,
   type Chain,
   openBaseChain,
   readChain,
 } from "../archive/reading/chain.ts";
+import { findChange, type Located, locateChange } from "../archive/reading/locate.ts";
 import type { Pace } from "../calls/reads.ts";
 
 export interface Source {

@@ -1,8 +1,16 @@
 /** Verifies an archive by restoring each of its bases in memory. */
-import { type Base, listRanges, type TimeRange } from "../../app/archive/files/bases.ts";
+import {
+  type Archive,
+  type Base,
+  listRanges,
+  type TimeRange,
+} from "../../app/archive/files/bases.ts";
 import { findVanished } from "../../app/archive/files/markers.ts";
 import { omitDetours } from "../../app/archive/planning/histories.ts";
-import { applyArchive } from "../../app/archive/reading/replay.ts";
+import { planSources } from "../../app/archive/planning/plan.ts";
+import { readFacts } from "../../app/archive/reading/facts.ts";
+import { applyArchive } from "../../app/archive/reading/freshest.ts";
+import { replayStep } from "../../app/archive/reading/replay.ts";
 import { OracleError } from "../../base/errors.ts";
 import { EXIT, ExitError } from "../../base/exit-codes.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
@@ -76,7 +84,11 @@ async function verifyBases(root: string, { newest = false }: VerifyFlags): Promi
     if (contents.bases.length === 0) problems.push(explainNoBase(root, contents));
     const vanished = await findVanished(nodeDisk, root);
     if (vanished !== undefined) problems.push(vanished);
-    const bases = newest ? contents.bases.slice(-1) : omitDetours(contents.bases);
+    const archive = { disk: nodeDisk, root, bases: contents.bases };
+    const end = await planEnd(archive);
+    problems.push(...end.problems);
+    const older = omitDetours(contents.bases).filter((base) => !end.bases.includes(base));
+    const bases = newest ? end.bases : [...older, ...end.bases];
     const keeps = newest ? () => false : undefined;
     const sound: Base[] = [];
     let isOutdated = false;
@@ -84,7 +96,10 @@ async function verifyBases(root: string, { newest = false }: VerifyFlags): Promi
     for (const [done, base] of bases.toReversed().entries()) {
       progress.update(done, bases.length);
       try {
-        await applyArchive(root, { base, isReadOnly: true, keeps });
+        await replayStep({ archive, base, branch: [base], required: [] }, [], {
+          isReadOnly: true,
+          keeps,
+        });
         sound.push(base);
       } catch (error) {
         if (isPruned(root, base)) isOutdated ||= done === 0;
@@ -100,6 +115,15 @@ async function verifyBases(root: string, { newest = false }: VerifyFlags): Promi
     EXIT.failed,
     `${root} was pruned faster than it could be read, ${ATTEMPTS} times. Raise keepDays`,
   );
+}
+
+/** Returns the base that a restore would use. In a mixed folder, others can have higher serials. */
+async function planEnd(archive: Archive): Promise<Pick<Contents, "bases" | "problems">> {
+  if (archive.bases.length === 0) return { bases: [], problems: [] };
+  const facts = await readFacts([archive], { isReadOnly: true });
+  const plan = planSources(facts, { from: "base", until: { type: "end" } });
+  if (plan.status === "refused") return { bases: [], problems: [plan.reason] };
+  return { bases: plan.steps.slice(0, 1).flatMap(({ base }) => base ?? []), problems: [] };
 }
 
 async function verifyBackup(root: string, file: string): Promise<Findings> {

@@ -1,7 +1,7 @@
 /** Reads an application's tables from a backup, an archive, a stopped node or a running node. */
 
+import { applyArchive } from "../../app/archive/reading/freshest.ts";
 import type { RowFilter } from "../../app/archive/reading/partial-reader.ts";
-import { applyArchive } from "../../app/archive/reading/replay.ts";
 import { guardReplay, HeapGuard } from "../../app/process/heap-guard.ts";
 import { OracleError } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";

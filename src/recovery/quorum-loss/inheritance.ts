@@ -9,6 +9,7 @@ import {
   type OriginRow,
 } from "../../machine/origins.ts";
 import { createClusterId } from "../first-node.ts";
+import type { Issued } from "../issued.ts";
 import { describeLastCommand, encodeOriginEntry } from "../new-origin.ts";
 import type { Survivor } from "./survivor.ts";
 
@@ -17,6 +18,8 @@ export interface Inheritance {
   readonly origin: Origin;
   /** The origins of the lost cluster and of its ancestors. */
   readonly earlier: readonly Origin[];
+  /** The last log entry on the disk. */
+  readonly entry: number;
 }
 
 export interface ArchiveComparison {
@@ -25,6 +28,8 @@ export interface ArchiveComparison {
   /** Why the disk is not the freshest copy. */
   readonly objections: readonly string[];
   readonly seen: readonly HistoryEnd[];
+  /** The numbers in the archives, which the new cluster continues after. */
+  readonly issued?: Issued | undefined;
 }
 
 export type CompareArchives = (inheritance: Inheritance) => Promise<ArchiveComparison>;
@@ -41,7 +46,7 @@ const NOT_COMPARED =
   "warning: no archive was compared with this disk. If members keep archives, specify each with --archive DIR, because they may have later commands";
 
 export async function planSuccession(
-  { states }: Survivor,
+  { states, through }: Survivor,
   parentId: string,
   compare: CompareArchives | undefined,
 ): Promise<Succession> {
@@ -52,6 +57,7 @@ export async function planSuccession(
   });
   const compared = await compare?.({
     origin: { clusterId, parentId, from: fed.map(({ row }) => row.from), seen: [] },
+    entry: through,
     earlier: combineOrigins([...states.values()].flatMap(listOriginRows)),
   });
   const {
@@ -62,6 +68,7 @@ export async function planSuccession(
   return {
     clusterId,
     objections,
+    issued: compared?.issued,
     lines: [...fed.map(({ name, state }) => describeLastCommand(name, state)), ...lines],
     feeds: fed.map(({ row }) => row),
     entries: fed.map(({ row, state }) => encodeOriginEntry({ ...row, seen }, state.revision)),

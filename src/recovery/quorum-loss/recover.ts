@@ -151,7 +151,8 @@ async function planRecovery(options: RecoverOptions, log: StoppedLog): Promise<R
     await refuseRunningMembers(options, members, self.address);
   }
   const nowMs = simulated?.nowMs ?? Date.now(); // The lost nodes issue nothing after this time.
-  const plan = planRestore({ ...survivor, original: original ?? new Map() }, since, nowMs);
+  const outdated = { ...survivor, original: original ?? new Map(), issued: succession.issued };
+  const plan = planRestore(outdated, since, nowMs);
   const commands = new RecoveryCommands(survivor.tables, plan);
   const report = (clusterId: string, oldFiles: string | undefined): Report => {
     const isSkipRepeated = isRecovered && since.skip !== undefined;

@@ -15,7 +15,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { gzipSync } from "node:zlib";
 import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
-import { listBases } from "../../../src/app/archive/files/bases.ts";
+import { listBases, toBasePath } from "../../../src/app/archive/files/bases.ts";
 import { defineMachine, type NodeOptions, startNode, table } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
 import { nodeDisk } from "../../../src/disk/node-disk.ts";
@@ -53,6 +53,7 @@ const restore = (...args: string[]) =>
   run("import", "--archive=archive", "--data-dir=new", ...args);
 const verify = (...args: string[]) => run("archive", "verify", "archive", ...args);
 const readBases = async () => (await listBases(nodeDisk, at("archive"))).bases;
+const readOldestSerial = async () => (await readBases())[0]?.serial ?? 0;
 const listSegments = () =>
   readdirSync(at("archive/shop"))
     .filter((name) => name.endsWith(".changes"))
@@ -237,7 +238,8 @@ test("verify fails for lag and for damage in any base, and only warns of a stray
   const late = await verify("--max-lag=1h").finally(() => later.mockRestore());
   expect(late).toMatchObject({ code: 1, stdout: expect.stringContaining("--max-lag") });
 
-  for (const path of [segment, at("archive/_bases/0000000001.backup")]) {
+  const serial = await readOldestSerial();
+  for (const path of [segment, toBasePath(at("archive"), serial, "backup")]) {
     const bytes = readFileSync(path);
     writeFileSync(path, Buffer.from(bytes).fill(0xee, 100, 104));
     expect(await verify()).toMatchObject({ code: 1, stdout: expect.stringMatching(/the newest/) });
@@ -254,7 +256,7 @@ test("verify fails for lag and for damage in any base, and only warns of a stray
   expect(older.stdout).toMatch(/^can restore .*problem: .*an older base/s);
   const listed = await read("changes", "shop");
   expect(listed).toMatchObject({ code: 1, stdout: expect.stringContaining("(gap: changes 1 to") });
-  rmSync(at("archive/_bases/0000000001.range"));
+  rmSync(toBasePath(at("archive"), serial, "range"));
   expect((await verify()).code).toBe(0);
 });
 
@@ -298,7 +300,8 @@ test("while a node writes, takes bases and prunes, nothing fails or is listed tw
     for (let order = 0; isSelling; order++) await sell(`order-${order % 100}`);
   })();
   try {
-    while (((await readBases())[0]?.serial ?? 1) === 1) {
+    const first = await readOldestSerial();
+    while ((await readOldestSerial()) <= first) {
       const { code, stdout } = await verify();
       expect(code, stdout).toBe(0);
       const cursors = (await listChanges("shop")).map(({ cursor }) => cursor);

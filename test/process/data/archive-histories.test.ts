@@ -173,6 +173,40 @@ test("a backup that a slow clock has dated does not restore a time before its co
   ).rejects.toThrow(`cannot restore ${until.toISOString()}`);
 });
 
+test.each([
+  ["a correct", 0],
+  ["a slow", 3_600_000],
+])(
+  "the copy of an archive that was replaced under %s clock restores the newest data",
+  async (_, slowMs) => {
+    const upload = () => cpSync(at("archive"), at("bucket"), { recursive: true, force: false });
+    await buy("data", "a");
+    upload();
+    rmSync(at("archive"), { recursive: true });
+    rmSync(at("data/ARCHIVE"));
+    const { now } = Date;
+    const clock = vi.spyOn(Date, "now").mockImplementation(() => now() - slowMs);
+    await buy("data", "b").finally(() => clock.mockRestore());
+    upload();
+    expect(await listOrders("--archive bucket")).toBe("ab");
+    expect(await run("archive verify bucket")).toMatchObject({ code: 0 });
+  },
+);
+
+test("archives of one cluster that have diverged need a choice, which repeats no number", async () => {
+  await buy("data", "a");
+  for (const name of ["data", "archive"]) cpSync(at(name), at(`old-${name}`), { recursive: true });
+  await buy("data", "b", "c");
+  renameSync(at("archive"), at("first"));
+  renameSync(at("old-archive"), at("archive"));
+  await buy("old-data", "x");
+  const options = { archive: [at("first"), at("archive")], directory: at("new"), skip: 0 };
+  await expect(restoreBackup(options)).rejects.toThrow("have diverged");
+  const { ranges } = JSON.parse((await run("archive verify archive --json")).stdout);
+  const { sequences } = await restoreBackup({ ...options, until: ranges[0].through });
+  expect([await listOrders("--data-dir new"), sequences]).toEqual(["ax", { receipts: 4n }]);
+});
+
 test("a short copy is refused, and restores through the last whole record on request", async () => {
   await buy("data", "a", "b", "c");
   const segment = at(`archive/shop/${readdirSync(at("archive/shop")).sort().at(-1)}`);

@@ -6,12 +6,8 @@ import {
   openBaseChain,
   readChain,
 } from "../../../src/app/archive/reading/chain.ts";
-import { applyFreshest } from "../../../src/app/archive/reading/freshest.ts";
-import {
-  applyArchive,
-  type ReplayedBackup,
-  type ReplayOptions,
-} from "../../../src/app/archive/reading/replay.ts";
+import { applyArchive, applyFreshest } from "../../../src/app/archive/reading/freshest.ts";
+import type { ReplayedBackup, ReplayOptions } from "../../../src/app/archive/reading/replay.ts";
 import { listIfExists } from "../../../src/disk/disk.ts";
 import type { MachineState } from "../../../src/machine/state.ts";
 import { decodeRow } from "../../../src/machine/tables/indexes.ts";

@@ -13,8 +13,7 @@ import { cursorShape } from "../../../machine/attribution.ts";
 import type { Cursor } from "../../../machine/feed.ts";
 import { type Origin, originShape } from "../../../machine/origins.ts";
 import { readBackupOracle, StateFileReader } from "../../../recovery/backup-file.ts";
-import { hasSize, type SegmentFile } from "../writing/segment-writer.ts";
-import { seedShape } from "./segments.ts";
+import { hasSize, type SegmentFile, seedShape } from "./segments.ts";
 
 /**
  * A base backup, and the segments that continue it. Times are in ms since 1970, by the clock of the
@@ -92,6 +91,10 @@ export interface BaseList {
 export const BASES_FOLDER = "_bases";
 export const ASSIGNED_FILE = "ASSIGNED";
 export const VANISHED_FILE = "VANISHED";
+/** The difference between two clock readings that skew and rounding cannot explain, in ms. */
+export const CLOCK_STEP_MS = 1_000;
+/** A serial has ten digits. These values last until 2091, and leave room to count on from there. */
+const SERIALS = { sinceMs: Date.UTC(2020, 0), tickMs: 250, firstMax: 9e9 };
 const READ_BYTES = 256 * 1024;
 
 /** The name of a machine or a segment, which is validated because it becomes part of a path. */
@@ -133,6 +136,15 @@ const historyCodec = createCodec(
     unfedRounds: whole(),
   }),
 );
+
+/**
+ * Returns the lowest serial for a file that is created at a time. Serials follow the clock so that
+ * a new archive never reuses the names of the one that it replaces, whose copy it may be added to.
+ */
+export function toFirstSerial(nowMs: number): number {
+  const ticks = Math.floor((nowMs - SERIALS.sinceMs) / SERIALS.tickMs);
+  return Math.min(Math.max(ticks, 1), SERIALS.firstMax);
+}
 
 export function toBasePath(root: string, serial: number, kind: "backup" | "range"): string {
   return join(root, BASES_FOLDER, `${String(serial).padStart(10, "0")}.${kind}`);
@@ -203,10 +215,14 @@ export function listSerials(bases: readonly Base[], machine: string): readonly n
 export async function* streamBackup(
   disk: Disk,
   root: string,
-  base: Base,
+  { serial }: Pick<Base, "serial">,
 ): AsyncIterable<Uint8Array> {
-  const path = toBasePath(root, base.serial, "backup");
-  for (let at = 0; at < base.bytes; at += READ_BYTES) yield disk.readPart(path, at, READ_BYTES);
+  const path = toBasePath(root, serial, "backup");
+  for (let at = 0; ; at += READ_BYTES) {
+    const bytes = await disk.readPart(path, at, READ_BYTES);
+    yield bytes;
+    if (bytes.length < READ_BYTES) return;
+  }
 }
 
 /** Reads and verifies the backup file of a base. @throws OracleError TSO_WRONG_FORMAT */
@@ -227,7 +243,7 @@ export async function readBaseBackup(disk: Disk, root: string, base: Base) {
 }
 
 /** Reads only the oracle's part of a base's backup file. @throws OracleError TSO_WRONG_FORMAT */
-export function readBaseOracle({ disk, root }: ArchivePlace, base: Base) {
+export function readBaseOracle({ disk, root }: ArchivePlace, base: Pick<Base, "serial">) {
   return readBackupOracle(streamBackup(disk, root, base)).catch((cause: unknown) =>
     rethrowDamage(toBasePath(root, base.serial, "backup"), cause),
   );
@@ -246,46 +262,20 @@ export interface TimeRange {
 
 /**
  * Returns the times that the bases cover, oldest first, with overlapping ranges joined.
- * @param all includes the damaged bases, which still show where their predecessors end
+ * @param all the bases that count, including damaged ones. No range ends after the newest of them.
  */
 export function listRanges(bases: readonly Base[], all = bases): readonly TimeRange[] {
   const ranges: TimeRange[] = [];
-  const corrected = correctRanges(all);
-  const own = bases.flatMap((base) => corrected.get(base) ?? []);
-  for (const { fromMs, throughMs } of own.sort((a, b) => a.fromMs - b.fromMs)) {
+  const endMs = all.at(-1)?.throughMs ?? 0;
+  const begun = bases.filter((base) => all.includes(base) && base.fromMs <= endMs);
+  for (const base of begun.sort((a, b) => a.fromMs - b.fromMs)) {
+    const { fromMs } = base;
+    const throughMs = Math.min(base.throughMs, endMs);
     const last = ranges.at(-1);
     if (last === undefined || fromMs > last.throughMs) ranges.push({ fromMs, throughMs });
     else ranges.splice(-1, 1, { ...last, throughMs: Math.max(last.throughMs, throughMs) });
   }
   return ranges;
-}
-
-/**
- * Returns the range of each base. Serials order the bases, so one can end after its successor only
- * by a wrong clock. It then ends where that successor begins. The range of a base with a
- * contradicted start is only its end.
- */
-export function correctRanges(bases: readonly Base[]): ReadonlyMap<Base, TimeRange> {
-  const ranges = new Map<Base, TimeRange>();
-  let successor: TimeRange | undefined;
-  for (const base of bases.toSorted((a, b) => b.serial - a.serial)) {
-    const { fromMs } = base;
-    const throughMs =
-      successor && base.throughMs > successor.throughMs ? successor.fromMs : base.throughMs;
-    if (fromMs > throughMs) continue;
-    successor = { fromMs, throughMs };
-    const isStartKnown = findContradiction(bases, base) === undefined;
-    ranges.set(base, { fromMs: isStartKnown ? fromMs : throughMs, throughMs });
-  }
-  return ranges;
-}
-
-/** Returns an older base that begins within the range of `base`, which takes a wrong clock. */
-export function findContradiction(bases: readonly Base[], base: Base): Base | undefined {
-  return bases.find(
-    ({ serial, fromMs }) =>
-      serial < base.serial && base.fromMs < fromMs && fromMs <= base.throughMs,
-  );
 }
 
 export function formatRanges(bases: readonly Base[]): string {

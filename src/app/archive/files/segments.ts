@@ -5,7 +5,7 @@
 import { join } from "node:path";
 import { createCodec, record, whole } from "../../../base/encoding/shape.ts";
 import { OracleError } from "../../../base/errors.ts";
-import { type Disk, listIfExists } from "../../../disk/disk.ts";
+import { type Disk, isErrno, listIfExists } from "../../../disk/disk.ts";
 import {
   decodeFrameBody,
   decodeFrameHead,
@@ -31,6 +31,12 @@ export interface Segment {
   readonly serial: number;
   /** The position that precedes the first item. */
   readonly after: number;
+}
+
+/** A segment, and how much of it is durable. */
+export interface SegmentFile {
+  readonly name: string;
+  readonly bytes: number;
 }
 
 const NONCE = Buffer.from("tsoracle-archive");
@@ -92,4 +98,14 @@ function isTornTail(tail: Uint8Array): boolean {
     if (decodeFrameHead(tail, at, NONCE) !== undefined) return false;
   }
   return tail.length < SECTOR || isZero(tail, 0, SECTOR);
+}
+
+/** Whether the file exists, and has at least `bytes` bytes. */
+export async function hasSize(disk: Disk, path: string, bytes: number): Promise<boolean> {
+  try {
+    return (await disk.readPart(path, bytes - 1, 1)).length === 1;
+  } catch (error) {
+    if (isErrno(error, "ENOENT")) return false;
+    throw error;
+  }
 }

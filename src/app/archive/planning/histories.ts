@@ -105,12 +105,6 @@ export function omitDetours(bases: readonly Base[]): readonly Base[] {
   });
 }
 
-/** Returns the bases of each cluster, oldest first. */
-export function groupByCluster(bases: readonly Base[]): readonly (readonly Base[])[] {
-  const clusterIds = new Set(bases.map(({ clusterId }) => clusterId));
-  return [...clusterIds].map((id) => bases.filter(({ clusterId }) => clusterId === id));
-}
-
 /** Returns the end of a history whose last base this is. */
 export function toHistoryEnd({
   clusterId,

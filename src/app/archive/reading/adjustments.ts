@@ -7,9 +7,9 @@ import type { MachineState } from "../../../machine/state.ts";
 import type { StoredIndex } from "../../../machine/tables/catalog.ts";
 import { checkIndexable, decodeRow } from "../../../machine/tables/indexes.ts";
 import { Rows } from "../../../machine/tables/rows.ts";
-import type { Base } from "../files/bases.ts";
+import type { Step } from "../planning/plan.ts";
 import type { Notes } from "./numbers.ts";
-import { type Followed, listFeeds, type Stop } from "./omissions.ts";
+import { listFeeds, type Stop } from "./omissions.ts";
 
 /**
  * Restores the consumers' cursors. A consumer that passed the restored point, according to any base
@@ -18,12 +18,12 @@ import { type Followed, listFeeds, type Stop } from "./omissions.ts";
 export function moveConsumers(
   state: MachineState,
   stop: Stop,
-  source: Followed & { readonly base: Base | undefined },
+  source: Pick<Step, "base" | "branch">,
   { warnings }: Notes,
 ): void {
   const { machine, head } = stop;
   const recorded = source.base?.machines.find(({ name }) => name === machine)?.consumers ?? [];
-  const ahead = listFeeds(source, stop)
+  const ahead = listFeeds(source.branch, stop)
     .flatMap(({ consumers }) => consumers)
     .filter(({ cursor }) => cursor.position > head.position);
   for (const { name, cursor } of recorded) restoreConsumer(state, name, formatCursor(cursor));

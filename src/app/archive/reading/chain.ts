@@ -9,7 +9,13 @@ import {
   formatCursor,
   itemCodec,
 } from "../../../machine/feed.ts";
-import { type Archive, type BaseMachine, listSerials } from "../files/bases.ts";
+import {
+  type Archive,
+  BASES_FOLDER,
+  type Base,
+  type BaseMachine,
+  listSerials,
+} from "../files/bases.ts";
 import { decodeSegment, parseSegmentName, type Segment } from "../files/segments.ts";
 
 export interface ArchivedChange {
@@ -44,6 +50,16 @@ export function openBaseChain(disk: Disk, root: string, machine: BaseMachine): C
     return segment === undefined ? [] : { ...segment, bytes };
   });
   return { disk, directory, segments, seed, from, through };
+}
+
+/** Lists the subdirectories that may have segments, beginning with those of `machines`. */
+export async function listSubdirectories(
+  { disk, root, bases }: Archive,
+  machines: Iterable<string>,
+) {
+  const listed = bases.flatMap((base) => base.machines.map(({ name }) => name));
+  const names = new Set([...machines, ...listed, ...(await listIfExists(disk, root))]);
+  return [...names].filter((name) => name !== BASES_FOLDER);
 }
 
 /** Returns the segments in a directory, and the paths of all other files. */
@@ -121,18 +137,24 @@ export async function* readIntact(chain: Chain): AsyncGenerator<ArchivedChange> 
   }
 }
 
-/** Returns the segments of a machine, except those that the bases of other clusters list. */
+/** Returns the cursor at a position of a base's chain, if an intact record has it. */
+export async function readCursorAt(chain: Chain, position: number): Promise<Cursor | undefined> {
+  const known = [chain.from, chain.through].find((cursor) => cursor?.position === position);
+  const isInside = chain.from.position < position && position < (chain.through?.position ?? 0);
+  if (!isInside) return known;
+  for await (const { cursor } of readIntact(chain)) if (cursor.position === position) return cursor;
+  return undefined;
+}
+
+/** Returns the segments of a machine, except those that only the bases of other branches list. */
 export async function listOwnSegments(
   { disk, root, bases }: Archive,
   machine: string,
-  clusterId: string,
+  branch: readonly Base[],
 ): Promise<readonly Segment[]> {
-  const foreign = new Set(
-    listSerials(
-      bases.filter((base) => base.clusterId !== clusterId),
-      machine,
-    ),
-  );
+  const foreign = new Set(listSerials(bases, machine));
+  const own = bases.filter((base) => branch.includes(base));
+  for (const serial of listSerials(own, machine)) foreign.delete(serial);
   const { segments } = await listDirectory(disk, join(root, machine));
   return segments.filter(({ serial }) => !foreign.has(serial));
 }

@@ -2,10 +2,8 @@
  * Selects the changes that continue a backup file, in an archive that can have several histories.
  */
 import { join } from "node:path";
-import { OracleError } from "../../../base/errors.ts";
 import { type Cursor, formatCursor } from "../../../machine/feed.ts";
 import type { Archive, Base } from "../files/bases.ts";
-import { chooseBase, type Point } from "../planning/points.ts";
 import { type Chain, listDirectory, listOwnSegments, readIntact, refuseArchive } from "./chain.ts";
 
 /** Where a backup file ends in the feed of one machine. */
@@ -16,19 +14,6 @@ interface FileEnd {
   readonly from: Cursor;
 }
 
-/** Returns a base of the history that has the point. A point before all bases has none. */
-export async function findTargetBase(
-  { disk, root, bases }: Archive,
-  until: Point,
-): Promise<Base | undefined> {
-  try {
-    return await chooseBase(disk, root, bases, until);
-  } catch (error) {
-    if (!(error instanceof OracleError)) throw error;
-    return until.type === "time" ? bases.findLast(({ fromMs }) => fromMs <= until.ms) : undefined;
-  }
-}
-
 /**
  * Returns the chain from a backup file into the history of `target`.
  * @throws OracleError TSO_WRONG_FORMAT if the changes after the file lead into another history
@@ -37,6 +22,7 @@ export async function openFileChain(
   archive: Archive,
   { clusterId, machine, seed, from }: FileEnd,
   target: Base | undefined,
+  branch: readonly Base[],
 ): Promise<Chain> {
   const { disk, root } = archive;
   const directory = join(root, machine);
@@ -46,7 +32,7 @@ export async function openFileChain(
       directory,
       seed,
       from,
-      segments: await listOwnSegments(archive, machine, clusterId),
+      segments: await listOwnSegments(archive, machine, branch),
     };
   }
   const { segments } = await listDirectory(disk, directory);

@@ -1,111 +1,109 @@
-/** Compares the archives of several members with each other, or with a surviving disk. */
+/** Carries out the plan for the archives of one or more members. */
 import { OracleError } from "../../../base/errors.ts";
+import type { Disk } from "../../../disk/disk.ts";
+import { nodeDisk } from "../../../disk/node-disk.ts";
 import { guardStorage } from "../../../disk/storage-error.ts";
-import { isoTime } from "../../../format.ts";
+import { describeDamage } from "../../../recovery/issued.ts";
 import type { ArchiveComparison, Inheritance } from "../../../recovery/quorum-loss/inheritance.ts";
-import { type Archive, type ArchivePlace, type Base, listBases } from "../files/bases.ts";
-import { decideAccess, rankArchives, toIdentity } from "../planning/histories.ts";
+import { type Archive, type ArchivePlace, listBases } from "../files/bases.ts";
+import { describeReach, describeRivals, type Plan, planSources } from "../planning/plan.ts";
 import { describeRefusal } from "../writing/refusals.ts";
-import { listSeen } from "./omissions.ts";
-import { applyArchive, type ReplayedBackup, type ReplayOptions } from "./replay.ts";
+import { readFacts } from "./facts.ts";
+import { reserveIssued } from "./numbers.ts";
+import { type ReplayedBackup, type ReplayOptions, replayStep } from "./replay.ts";
+import { suggestCursors } from "./times.ts";
+
+/** Applies one archive. @throws as `applyFreshest` */
+export function applyArchive(
+  root: string,
+  { disk = nodeDisk, ...options }: ReplayOptions & { readonly disk?: Disk | undefined } = {},
+): Promise<ReplayedBackup> {
+  return applyFreshest([{ disk, root }], options);
+}
 
 /**
- * Applies the freshest archive of the newest history that can restore the point. No number in any
- * of the archives is issued again.
- * @throws as `applyArchive`, or OracleError TSO_INVALID_ARGUMENT if no history is the newest
+ * Returns the state of all machines at one point. Its sequences continue after every number in the
+ * archives, including those of the changes that were left out.
+ * @param options the sequences in the `tables` of its `backup` are advanced
+ * @throws OracleError TSO_INVALID_ARGUMENT if the plan is a refusal, or as `replayStep`
  */
 export async function applyFreshest(
   places: readonly ArchivePlace[],
-  options: Pick<ReplayOptions, "backup" | "until">,
+  options: ReplayOptions,
 ): Promise<ReplayedBackup> {
-  const [only, second] = places;
-  if (only !== undefined && second === undefined) {
-    return applyArchive(only.root, { ...options, disk: only.disk });
+  const { backup, until = { type: "end" } } = options;
+  const folders = await listFolders(places);
+  const facts = await readFacts(folders, options);
+  const plan = planSources(facts, { from: backup === undefined ? "base" : "file", until });
+  try {
+    if (plan.status === "refused") throw new OracleError("TSO_INVALID_ARGUMENT", plan.reason);
+    const { result, step, failures } = await trySteps(plan, folders, options);
+    const reserved = reserveIssued(result.tables, plan.issued);
+    const choice = [...facts.archives.map(describeReach), `used the archive ${step.archive.root}`];
+    const unreadable = folders.flatMap((folder) => folder.unreadable);
+    const warnings = [
+      ...unreadable.map((path) => `did not use ${path}, which cannot be read`),
+      ...failures.map(({ detail }) => `could not use a base that is at least as fresh: ${detail}`),
+      ...(await describeConflicts(plan)),
+      ...describeRivals(facts, step),
+      ...result.archived.warnings,
+      ...describeDamage(plan.issued),
+      ...reserved.warnings,
+    ];
+    const lines = [...(facts.archives.length > 1 ? choice : []), ...result.archived.lines];
+    const highWater = Math.max(plan.issued.highWater, result.archived.highWater);
+    return { ...result, archived: { ...reserved, highWater, seen: plan.seen, lines, warnings } };
+  } catch (error) {
+    const isRefusal = error instanceof OracleError && error.code === "TSO_INVALID_ARGUMENT";
+    if (!isRefusal || until.type !== "time") throw error;
+    throw new OracleError(error.code, error.detail + (await suggestCursors(folders, until.ms)));
   }
-  const archives = await readArchives(places);
-  const reaches = archives.map(describeReach);
+}
+
+/** Compares the archives with the disk from which a recovery is about to create a cluster. */
+export async function compareWithDisk(
+  places: readonly ArchivePlace[],
+  disk: Inheritance,
+): Promise<ArchiveComparison> {
+  const facts = await readFacts(await listFolders(places));
+  const plan = planSources(facts, { from: "disk", disk });
+  const lines = facts.archives.map(describeReach);
+  if (plan.status === "refused") return { lines, objections: [plan.reason], seen: [] };
+  lines.push(...describeDamage(plan.issued).map((warning) => `warning: ${warning}`));
+  return { lines, objections: await describeConflicts(plan), seen: plan.seen, issued: plan.issued };
+}
+
+async function trySteps({ steps }: Plan, folders: readonly Archive[], options: ReplayOptions) {
   const failures: OracleError[] = [];
-  for (const chosen of rankArchives(archives)) {
+  for (const step of steps) {
     try {
-      const others = archives.filter((each) => each !== chosen);
-      const result = await applyArchive(chosen.root, { ...options, disk: chosen.disk, others });
-      const { archived } = result;
-      const lines = [...reaches, `used the archive ${chosen.root}`, ...archived.lines];
-      const skipped = failures.map(
-        ({ detail }) => `could not use an archive that is at least as fresh: ${detail}`,
-      );
-      const overlooked = await describeOverlooked(chosen.newest, others);
-      const warnings = [...skipped, ...overlooked, ...archived.warnings];
-      return { ...result, archived: { ...archived, lines, warnings } };
+      return {
+        result: await replayStep(step, folders, options),
+        step,
+        failures,
+      };
     } catch (error) {
-      if (
-        !(error instanceof OracleError) ||
-        !["TSO_WRONG_FORMAT", "TSO_INVALID_ARGUMENT"].includes(error.code)
-      ) {
-        throw error;
-      }
+      const codes = ["TSO_WRONG_FORMAT", "TSO_INVALID_ARGUMENT"];
+      if (!(error instanceof OracleError && codes.includes(error.code))) throw error;
       failures.push(error);
     }
   }
-  throw (
-    failures[0] ??
-    new OracleError(
-      "TSO_INVALID_ARGUMENT",
-      `the archives end in different clusters, and none of them has replaced all the others: ${reaches.join("; ")}. One may be a drill or another deployment. Specify only the archives of the cluster to restore. Nothing was changed`,
-    )
+  throw failures[0];
+}
+
+function listFolders(places: readonly ArchivePlace[]) {
+  return Promise.all(
+    places.map(({ disk, root }) =>
+      guardStorage(root, async () => ({ disk, root, ...(await listBases(disk, root)) })),
+    ),
   );
 }
 
-/** Describes the commands of earlier clusters that the history of `newest` has never seen. */
-async function describeOverlooked(newest: Base, archives: readonly Archive[]): Promise<string[]> {
-  const warnings: string[] = [];
-  for (const archive of archives) {
-    const access = decideAccess(toIdentity(newest), archive);
-    if (access.type === "refuse" && access.reason === "lost-changes") {
-      warnings.push(`the archive ${archive.root} ${await describeRefusal(archive, access)}`);
-    }
-  }
-  return warnings;
-}
-
-/** Finds the archives that the cluster which a recovery is about to create could not continue. */
-export async function compareWithDisk(
-  places: readonly ArchivePlace[],
-  { origin, earlier }: Inheritance,
-): Promise<ArchiveComparison> {
-  const archives = await readArchives(places);
-  const seeds = origin.from.map(({ seed }) => seed);
-  const identity = { clusterId: origin.clusterId, origins: [...earlier, origin], seeds };
-  const objections: string[] = [];
-  for (const archive of archives) {
-    const access = decideAccess(identity, archive);
-    if (access.type === "refuse" && access.reason !== "written-since") {
-      objections.push(`the archive ${archive.root} ${await describeRefusal(archive, access)}`);
-    }
-  }
-  return { lines: archives.map(describeReach), objections, seen: await listSeen(archives) };
-}
-
-/** @throws OracleError TSO_WRONG_FORMAT for an archive without a base, which may be unmounted */
-async function readArchives(places: readonly ArchivePlace[]) {
-  const archives: (Archive & { readonly newest: Base })[] = [];
-  for (const { disk, root } of places) {
-    const { bases } = await guardStorage(root, () => listBases(disk, root));
-    const newest = bases.at(-1);
-    if (newest === undefined) {
-      throw new OracleError(
-        "TSO_WRONG_FORMAT",
-        `${root} has no base backup, so it cannot be compared. Check the path and the mount, or leave it out. Nothing was changed`,
-      );
-    }
-    archives.push({ disk, root, bases, newest });
-  }
-  return archives;
-}
-
-function describeReach({ root, newest }: { root: string; newest: Base }): string {
-  const ends = newest.machines.map(
-    ({ name, through }) => `, ${name} at change ${through.position}`,
+function describeConflicts({ conflicts }: Plan): Promise<string[]> {
+  return Promise.all(
+    conflicts.map(
+      async ({ archive, refusal }) =>
+        `the archive ${archive.root} ${await describeRefusal(archive, refusal)}`,
+    ),
   );
-  return `the archive ${root} reaches ${isoTime(newest.throughMs)} in cluster ${newest.clusterId}${ends.join("")}`;
 }

@@ -2,22 +2,23 @@
 import { join } from "node:path";
 import { U64_MAX } from "../../../base/encoding/u64.ts";
 import { OracleError } from "../../../base/errors.ts";
-import { type Disk, isErrno } from "../../../disk/disk.ts";
+import { type Disk, isErrno, listIfExists } from "../../../disk/disk.ts";
 import { counted } from "../../../format.ts";
 import { type CommandItem, itemCodec } from "../../../machine/feed.ts";
-import type { OracleTables, SequenceState } from "../../../oracle/rules/state.ts";
+import type { OracleTables } from "../../../oracle/rules/state.ts";
 import { physicalMsOf, timestamp } from "../../../oracle/rules/timestamp.ts";
+import { combineIssued, type Issued } from "../../../recovery/issued.ts";
 import type { Unrecorded } from "../../../recovery/plan.ts";
 import {
   type Archive,
+  BASES_FOLDER,
   type Base,
   listFiles,
-  readBaseBackup,
   readBaseOracle,
 } from "../files/bases.ts";
 import { decodeSegment } from "../files/segments.ts";
-import { groupByCluster } from "../planning/histories.ts";
-import { listDirectory, refuseArchive } from "./chain.ts";
+import { isContinued } from "../planning/branches.ts";
+import { listDirectory, listSubdirectories, refuseArchive } from "./chain.ts";
 
 /**
  * The numbers of one sequence in the archive. The commands took `count` of the numbers in
@@ -36,24 +37,7 @@ export interface Notes {
   readonly warnings: Set<string>;
 }
 
-interface Rest {
-  readonly archives: readonly Archive[];
-  /** The subdirectories that may have segments. */
-  readonly names: readonly string[];
-  /** The base that was restored, unless the user has chosen a backup. */
-  readonly base: Base | undefined;
-}
-
 const KEYS_SHOWN = 10;
-
-/** The numbers and timestamps that a source shows to have been issued. */
-export interface Issued {
-  readonly sequences: ReadonlyMap<string, SequenceState>;
-  /** The physical time of the newest timestamp, in ms. */
-  readonly highWater: number;
-  /** The files that could not be read, and may have later numbers. */
-  readonly damage: readonly string[];
-}
 
 /** Returns the highest state of each sequence in some bases of an archive. It holds no rows. */
 export async function readIssued(
@@ -61,50 +45,67 @@ export async function readIssued(
   bases: readonly Base[],
   { skipsSegments = false }: { readonly skipsSegments?: boolean } = {},
 ): Promise<Issued> {
-  const sequences = new Map<string, SequenceState>();
-  const damage: string[] = [];
-  let highWater = 0;
-  const raise = (key: string, { first, next }: SequenceState): void => {
-    const known = sequences.get(key);
-    if (next > first && next > (known?.next ?? 0n)) {
-      sequences.set(key, { first: known?.first ?? first, next });
+  let issued = combineIssued([]);
+  let intact: Base | undefined;
+  for (const base of bases.toReversed()) {
+    // Every backup counts, because no feed shows a rollback of the numbers from `getSeq`.
+    let own = await readBackupIssued(archive, base);
+    const isCovered = intact !== undefined && isContinued(base, intact);
+    const [, ...segments] = skipsSegments || isCovered ? [] : listFiles(archive.root, base);
+    for (const { path } of segments) {
+      own = combineIssued([own, await readSegmentIssued(archive.disk, path)]);
     }
-  };
-  const noteDamage = (error: unknown): undefined => {
-    if (!(error instanceof OracleError) && !isErrno(error, "ENOENT")) throw error;
-    damage.push(String(error));
-  };
-  for (const base of bases) {
-    const tables = await readBaseOracle(archive, base).catch(noteDamage);
-    for (const [key, state] of tables?.sequences() ?? []) raise(key, state);
-    highWater = Math.max(highWater, tables?.highWater ?? 0);
-    for (const { path } of skipsSegments ? [] : listFiles(archive.root, base).slice(1)) {
-      const segment = await archive.disk
-        .read(path)
-        .then((bytes) => decodeSegment(path, bytes))
-        .catch(noteDamage);
-      for (const bytes of segment?.records.flatMap(({ items }) => items) ?? []) {
-        const item = itemCodec.decode(bytes);
-        if (item.type !== "command") continue;
-        highWater = Math.max(highWater, physicalMsOf(timestamp(item.timestamp)));
-        for (const { key, start, count } of item.numbers) {
-          raise(key, { first: start, next: start + BigInt(count) });
-        }
-      }
-    }
+    intact = own.damage.length === 0 ? base : undefined;
+    issued = combineIssued([issued, own]);
   }
-  return { sequences, highWater, damage };
+  return issued;
 }
 
+/** Returns the numbers in all files of a folder, including those that no range file lists. */
+export async function readFolderIssued(
+  folder: Archive,
+  machines: Iterable<string>,
+): Promise<Issued> {
+  const { disk, root, bases } = folder;
+  const listed = new Set(bases.flatMap((base) => listFiles(root, base)).map(({ path }) => path));
+  let issued = await readIssued(folder, bases);
+  for (const name of await listSubdirectories(folder, machines)) {
+    for (const { path } of (await listDirectory(disk, join(root, name))).segments) {
+      if (!listed.has(path)) issued = combineIssued([issued, await readSegmentIssued(disk, path)]);
+    }
+  }
+  for (const name of await listIfExists(disk, join(root, BASES_FOLDER))) {
+    if (!/^\d{10}\.backup$/.test(name) || listed.has(join(root, BASES_FOLDER, name))) continue;
+    const unlisted = await readBackupIssued(folder, { serial: Number.parseInt(name, 10) });
+    // An interrupted backup is not damage.
+    issued = combineIssued([issued, { ...unlisted, damage: [] }]);
+  }
+  return issued;
+}
+
+/** Continues each sequence after the numbers that were issued, and reports those that it skips. */
+export function reserveIssued(tables: OracleTables, { sequences }: Issued) {
+  const unrecorded: Unrecorded[] = [];
+  for (const [key, { first, next }] of sequences) {
+    const stored = tables.sequence(key) ?? { first, next: first };
+    if (next <= stored.next) continue;
+    tables.change({ type: "sequence", key, first: stored.first, next });
+    unrecorded.push({ key, from: stored.next, through: next - 1n });
+  }
+  const warnings = unrecorded.map(
+    ({ key, from, through }) =>
+      `the numbers ${from} to ${through} of ${JSON.stringify(key)} were issued later, and now have no record. They will not be issued again`,
+  );
+  return { unrecorded, warnings };
+}
+
+/** The numbers that a series of commands took. */
 export class ArchivedNumbers {
   readonly #taken = new Map<string, Taken>();
-  /** The numbers that were issued after the restored point, as found by `reserveRest`. */
-  readonly unrecorded: Unrecorded[] = [];
   #highWater = 0;
 
-  /** The physical time of the newest timestamp, in ms. */
-  get highWater(): number {
-    return this.#highWater;
+  get issued(): Issued {
+    return { sequences: this.#taken, highWater: this.#highWater, damage: [] };
   }
 
   add(path: string, item: CommandItem): void {
@@ -142,44 +143,6 @@ export class ArchivedNumbers {
     }
   }
 
-  /**
-   * Continues each sequence after the changes that were left out. They count whether or not they
-   * continue the chain, and so does the newest intact backup of each cluster, which has the numbers
-   * of any gap.
-   */
-  async reserveRest(tables: OracleTables, rest: Rest, { warnings }: Notes): Promise<void> {
-    const noteDamage = (error: unknown): void => {
-      if (!(error instanceof OracleError)) throw error;
-      warnings.add(`later numbers may be missing from this report: ${error.detail}`);
-    };
-    const backedUp: [string, SequenceState][] = [];
-    for (const archive of rest.archives) {
-      const covered = await this.#addBackups(archive, rest.base, backedUp, noteDamage);
-      const { disk, root, bases } = archive;
-      const listed = bases.flatMap(({ machines }) => machines.map(({ name }) => name));
-      for (const name of new Set([...rest.names, ...listed])) {
-        for (const { path } of (await listDirectory(disk, join(root, name))).segments) {
-          if (!covered.has(path)) await this.#addSegment(disk, path).catch(noteDamage);
-        }
-      }
-    }
-    const later = [...this.#taken, ...backedUp];
-    const unrecordedFrom = new Map<string, bigint>();
-    for (const [key, { first, next }] of later) {
-      const stored = tables.sequence(key) ?? { first, next: first };
-      if (next <= stored.next) continue;
-      if (!unrecordedFrom.has(key)) unrecordedFrom.set(key, stored.next);
-      tables.change({ type: "sequence", key, first: stored.first, next });
-    }
-    for (const [key, from] of unrecordedFrom) {
-      const last = (tables.sequence(key)?.next ?? 0n) - 1n;
-      this.unrecorded.push({ key, from, through: last });
-      warnings.add(
-        `the numbers ${from} to ${last} of ${JSON.stringify(key)} were issued later, and now have no record. They will not be issued again`,
-      );
-    }
-  }
-
   /** Returns the ranges of the numbers that were added, for a message. */
   describe(): string {
     const ranges = [...this.#taken].map(
@@ -189,37 +152,35 @@ export class ArchivedNumbers {
     if (others > 0) ranges.push(`numbers of ${counted(others, "other sequence")}`);
     return ranges.join(", ") || "no numbers";
   }
+}
 
-  /**
-   * Collects the sequences of each cluster's newest intact backup, unless that is the restored one.
-   * @returns the paths of the segments that precede those backups
-   */
-  async #addBackups(
-    { disk, root, bases }: Archive,
-    restored: Base | undefined,
-    sequences: [string, SequenceState][],
-    noteDamage: (error: unknown) => void,
-  ): Promise<ReadonlySet<string>> {
-    const covered = new Set(bases.flatMap((base) => listFiles(root, base)).map(({ path }) => path));
-    for (const group of groupByCluster(bases)) {
-      for (const base of group.toReversed()) {
-        for (const { path } of listFiles(root, base)) covered.delete(path);
-        if (base === restored) break;
-        const backup = await readBaseBackup(disk, root, base).catch(noteDamage);
-        if (backup === undefined) continue;
-        for (const each of backup.tables.sequences()) sequences.push([...each]);
-        this.#highWater = Math.max(this.#highWater, backup.tables.highWater);
-        break;
-      }
-    }
-    return covered;
-  }
+function readBackupIssued(archive: Archive, base: Pick<Base, "serial">): Promise<Issued> {
+  return readBaseOracle(archive, base).then(
+    (tables) => ({
+      sequences: new Map(tables.sequences()),
+      highWater: tables.highWater,
+      damage: [],
+    }),
+    (error: unknown) => ({ ...combineIssued([]), damage: [explainDamage(error)] }),
+  );
+}
 
-  async #addSegment(disk: Disk, path: string): Promise<void> {
+async function readSegmentIssued(disk: Disk, path: string): Promise<Issued> {
+  const numbers = new ArchivedNumbers();
+  try {
     for (const { items } of decodeSegment(path, await disk.read(path)).records) {
       for (const item of items.map((bytes) => itemCodec.decode(bytes))) {
-        if (item.type === "command") this.add(path, item);
+        if (item.type === "command") numbers.add(path, item);
       }
     }
+    return numbers.issued;
+  } catch (error) {
+    const reason = isErrno(error, "ENOENT") ? `${path} is missing` : explainDamage(error);
+    return { ...numbers.issued, damage: [reason] };
   }
+}
+
+function explainDamage(error: unknown): string {
+  if (error instanceof OracleError) return error.detail;
+  throw error;
 }

@@ -1,8 +1,7 @@
 /** Applies an archive to a backup, in memory. It needs none of the application's code. */
 import { join } from "node:path";
 import { OracleError } from "../../../base/errors.ts";
-import { type Disk, listIfExists } from "../../../disk/disk.ts";
-import { nodeDisk } from "../../../disk/node-disk.ts";
+import { invariant } from "../../../base/invariant.ts";
 import { guardStorage } from "../../../disk/storage-error.ts";
 import { counted, isoTime } from "../../../format.ts";
 import {
@@ -21,38 +20,35 @@ import type { Archived } from "../../../recovery/plan.ts";
 import type { ApplicationBackup } from "../../../recovery/restore-application.ts";
 import { TableReader } from "../../../recovery/state/table-reader.ts";
 import { HeapGuard } from "../../process/heap-guard.ts";
-import {
-  type Archive,
-  BASES_FOLDER,
-  type Base,
-  listBases,
-  readBaseBackup,
-  toBasePath,
-} from "../files/bases.ts";
-import { chooseBase, findCut, type Point } from "../planning/points.ts";
+import { type Archive, type Base, readBaseBackup, toBasePath } from "../files/bases.ts";
+import type { Step } from "../planning/plan.ts";
+import type { Point } from "../planning/points.ts";
 import { dropBrokenIndexes, moveConsumers } from "./adjustments.ts";
-import { findLatestTime } from "./backup-time.ts";
-import { type Chain, listDirectory, openBaseChain, readChain, refuseArchive } from "./chain.ts";
-import { findTargetBase, openFileChain } from "./file-chain.ts";
+import {
+  type Chain,
+  listDirectory,
+  listSubdirectories,
+  openBaseChain,
+  readChain,
+  refuseArchive,
+} from "./chain.ts";
+import { openFileChain } from "./file-chain.ts";
+import { findCut } from "./locate.ts";
 import { ArchivedNumbers, type Notes } from "./numbers.ts";
-import { listSeen, type NamedCommand, reportStops, type Stop } from "./omissions.ts";
+import { checkStops, type NamedCommand, type Stop } from "./omissions.ts";
 import { PartialReader, type RowFilter } from "./partial-reader.ts";
 import { cutBase } from "./short-copy.ts";
+import { findLatestTime } from "./times.ts";
 
 export interface ReplayOptions {
   /** A backup of the user's choice. Without it, the archive's own base for `until` is used. */
   readonly backup?: (ApplicationBackup & { readonly exportedAtMs?: number }) | undefined;
   /** The point to restore. @defaultValue the end of the archive */
   readonly until?: Point | undefined;
-  /** The base to use instead of the one for `until`. */
-  readonly base?: Base | undefined;
   /** Whether the result is only inspected. Its sequences are then not safe to restore. */
   readonly isReadOnly?: boolean | undefined;
   /** The only rows that a read-only result needs. It then has no indexes. */
   readonly keeps?: RowFilter | undefined;
-  /** Other members' archives, whose numbers are not issued again either. */
-  readonly others?: readonly Archive[] | undefined;
-  readonly disk?: Disk | undefined;
 }
 
 export interface ReplayedBackup extends ApplicationBackup {
@@ -70,6 +66,7 @@ interface Start {
   readonly base: Base | undefined;
   /** A base of the history to follow, if the archive has one. */
   readonly target: Base | undefined;
+  readonly branch: readonly Base[];
 }
 
 interface OpenMachine {
@@ -81,19 +78,19 @@ interface OpenMachine {
 }
 
 /**
- * Returns the state of all machines at one point. Its sequences continue after every number in the
- * archive, including those of the changes that were left out.
- * @param options the sequences in the `tables` of its `backup` are advanced
+ * Returns the state of all machines at one point. Its sequences include only the applied commands.
  * @throws OracleError TSO_WRONG_FORMAT if the archive does not continue the backup,
- * TSO_INVALID_ARGUMENT if it does not cover `until`, TSO_LIMIT_REACHED if the heap is too small, or
- * TSO_STORAGE
+ * TSO_INVALID_ARGUMENT if the step cannot reach `until`, TSO_LIMIT_REACHED if the heap is too
+ * small, or TSO_STORAGE
  */
-export function applyArchive(root: string, options: ReplayOptions = {}): Promise<ReplayedBackup> {
-  const { disk = nodeDisk } = options;
-  return guardStorage(root, async () => {
-    const { bases, unreadable } = await listBases(disk, root);
-    return new ArchiveReplay({ disk, root, bases }, options).run(unreadable);
-  });
+export function replayStep(
+  step: Step,
+  folders: readonly Archive[],
+  options: ReplayOptions,
+): Promise<ReplayedBackup> {
+  return guardStorage(step.archive.root, () =>
+    new ArchiveReplay(step.archive, options).run(step, folders),
+  );
 }
 
 class ArchiveReplay {
@@ -111,13 +108,13 @@ class ArchiveReplay {
     this.#until = options.until ?? { type: "end" };
   }
 
-  async run(unreadable: readonly string[]): Promise<ReplayedBackup> {
-    const { isReadOnly = false, others = [] } = this.#options;
+  async run(step: Step, folders: readonly Archive[]): Promise<ReplayedBackup> {
+    const { isReadOnly = false } = this.#options;
     const notes = this.#notes;
-    const start = await this.#openBackup(unreadable);
-    const { base, target } = start;
+    const start = await this.#openBackup(step);
+    const { base, target, branch } = start;
     const { tables, application } = start.backup;
-    const names = await this.#listNames(start);
+    const names = await listSubdirectories(this.#archive, application.machines.keys());
     const opened = await this.#openMachines(names, start);
     const listed = opened.map(({ chain }) => chain);
     const { chains, cut } =
@@ -126,7 +123,6 @@ class ArchiveReplay {
         : await cutBase(base, listed, this.#until);
 
     const clusterId = target?.clusterId ?? application.clusterId;
-    const archives = [this.#archive, ...others];
     const machines = new Map(application.machines);
     const stops: Stop[] = [];
     for (const [at, machine] of opened.entries()) {
@@ -134,38 +130,40 @@ class ArchiveReplay {
       const stop = await this.#applyChain({ ...machine, chain: chains[at] ?? machine.chain }, cut);
       stops.push(stop);
       dropBrokenIndexes(name, reader.state, notes);
-      if (!isReadOnly) moveConsumers(reader.state, stop, { clusterId, archives, base }, notes);
+      if (!isReadOnly) moveConsumers(reader.state, stop, { base, branch }, notes);
       const view = { chunks: () => encodeState(reader.state), release: () => undefined };
       machines.set(name, { capture: () => view });
     }
-    await reportStops({ clusterId, archives }, stops, this.#until, notes);
-    if (!isReadOnly) {
-      this.#numbers.advanceSequences(tables, notes);
-      await this.#numbers.reserveRest(tables, { archives, names, base }, notes);
-    }
+    await checkStops({ ...step, branch, folders }, stops, this.#until, notes);
+    if (!isReadOnly) this.#numbers.advanceSequences(tables, notes);
 
-    const { highWater, unrecorded } = this.#numbers;
-    const seen = isReadOnly ? [] : await listSeen(archives);
+    const { highWater } = this.#numbers.issued;
     return {
       tables,
       application: { ...application, clusterId, machines },
       lastCommandMs: this.#lastCommandMs,
-      archived: { highWater, unrecorded, seen, lines: notes.lines, warnings: [...notes.warnings] },
+      archived: {
+        highWater,
+        unrecorded: [],
+        seen: [],
+        lines: notes.lines,
+        warnings: [...notes.warnings],
+      },
       states: new Map(opened.map(({ name, reader }) => [name, reader.state])),
     };
   }
 
-  async #openBackup(unreadable: readonly string[]): Promise<Start> {
+  async #openBackup({ base, branch }: Step): Promise<Start> {
     const { disk, root, bases } = this.#archive;
     const { lines, warnings } = this.#notes;
     const { backup: given } = this.#options;
     const until = this.#until;
     if (given !== undefined) {
       if (given.exportedAtMs !== undefined) this.#refuseLaterBackup(given.exportedAtMs);
-      return { backup: given, base: undefined, target: await findTargetBase(this.#archive, until) };
+      const own = bases.filter(({ clusterId }) => clusterId === given.application.clusterId);
+      return { backup: given, base: undefined, target: base, branch: base ? branch : own };
     }
-    for (const path of unreadable) warnings.add(`did not use ${path}, which cannot be read`);
-    const base = this.#options.base ?? (await chooseBase(disk, root, bases, until));
+    invariant(base !== undefined, "a step without a backup file has a base");
     const path = toBasePath(root, base.serial, "backup");
     lines.push(`used the base backup ${path} of ${isoTime(base.fromMs)}`);
     const end = `the archive is complete through ${isoTime(base.throughMs)}`;
@@ -173,24 +171,7 @@ class ArchiveReplay {
     if (until.type === "time" && until.ms > base.throughMs) {
       warnings.add(`${end}, which is before ${isoTime(until.ms)}`);
     }
-    const newest = bases.at(-1) ?? base;
-    if (newest.clusterId !== base.clusterId) {
-      warnings.add(
-        `the point belongs to cluster ${base.clusterId}, so every command of the later cluster ${newest.clusterId} is left out`,
-      );
-    }
-    return { backup: await readBaseBackup(disk, root, base), base, target: base };
-  }
-
-  /** Lists the subdirectories that may have segments. */
-  async #listNames({ backup }: Start): Promise<readonly string[]> {
-    const { disk, root, bases } = this.#archive;
-    const listed = [
-      ...backup.application.machines.keys(),
-      ...bases.flatMap(({ machines }) => machines.map(({ name }) => name)),
-      ...(await listIfExists(disk, root)),
-    ];
-    return [...new Set(listed)].filter((name) => name !== BASES_FOLDER);
+    return { backup: await readBaseBackup(disk, root, base), base, target: base, branch };
   }
 
   async #openMachines(names: readonly string[], start: Start): Promise<readonly OpenMachine[]> {
@@ -235,7 +216,7 @@ class ArchiveReplay {
   /** Loads a machine from the backup, and opens its chain. */
   async #openMachine(
     name: string,
-    { backup: { application, tables }, base, target }: Start,
+    { backup: { application, tables }, base, target, branch }: Start,
   ): Promise<OpenMachine> {
     const { disk, root } = this.#archive;
     const { keeps } = this.#options;
@@ -252,16 +233,18 @@ class ArchiveReplay {
     const feed = openRows(reader.state, FEED_TABLE).clone();
     const last = findLastCommand(name, feed);
     if (last !== undefined) this.#refuseLaterBackup(last.item.nowMs);
-    if (this.#until.type === "time" && target !== undefined) {
-      // A slow clock can have dated the backup and its last command before its other commands.
-      this.#refuseLaterBackup(findLatestTime(feed, target, tables.highWater));
+    if (this.#until.type === "time") {
+      const takenMs = base?.fromMs ?? this.#options.backup?.exportedAtMs ?? tables.clock;
+      const endMs = this.#archive.bases.at(-1)?.throughMs ?? 0;
+      const limitMs = this.#until.ms > endMs ? Number.POSITIVE_INFINITY : endMs;
+      this.#refuseLaterBackup(findLatestTime(feed, tables, takenMs, limitMs));
     }
     const from = findHead(feed);
     const listed = base?.machines.find((each) => each.name === name);
     const fileEnd = { clusterId: application.clusterId, machine: name, seed, from };
     const chain: Chain = {
       ...(listed === undefined
-        ? await openFileChain(this.#archive, fileEnd, target)
+        ? await openFileChain(this.#archive, fileEnd, target, branch)
         : openBaseChain(disk, root, listed)),
       from,
       agreesWithBackup: (cursor: Cursor) =>
@@ -275,7 +258,7 @@ class ArchiveReplay {
     if (this.#until.type !== "time" || ms <= this.#until.ms) return;
     throw new OracleError(
       "TSO_INVALID_ARGUMENT",
-      `the backup is from ${isoTime(ms)} or later, so it cannot restore ${isoTime(this.#until.ms)}. Use an earlier backup, a later time or a cursor`,
+      `the backup can have commands from as late as ${isoTime(ms)}, so it cannot restore ${isoTime(this.#until.ms)}. Use an earlier backup, a later time or a cursor`,
     );
   }
 

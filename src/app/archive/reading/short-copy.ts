@@ -5,9 +5,10 @@ import type { OracleError } from "../../../base/errors.ts";
 import { isoTime } from "../../../format.ts";
 import { type CommandItem, formatCursor } from "../../../machine/feed.ts";
 import type { Base } from "../files/bases.ts";
-import { findCut, type Point } from "../planning/points.ts";
-import { hasSize } from "../writing/segment-writer.ts";
+import { hasSize } from "../files/segments.ts";
+import type { Point } from "../planning/points.ts";
 import { type Chain, readIntact, refuseArchive } from "./chain.ts";
+import { findCut } from "./locate.ts";
 
 /** Where the whole records of one machine end. */
 interface ShortEnd {
@@ -53,7 +54,8 @@ export async function cutBase(base: Base, listed: readonly Chain[], until: Point
   if (until.type !== "time" || until.ms > earliest.throughMs) throw refuseShort(earliest);
   // A missing command can have the same time as the last whole one, and others can depend on it.
   const limits = ends.map(({ last }) => (last?.timestamp ?? 0n) + 1n);
-  return { chains, cut: [...limits, cut ?? []].flat().sort((a, b) => Number(a - b))[0] };
+  if (cut !== undefined) limits.push(cut);
+  return { chains, cut: limits.reduce((a, b) => (a < b ? a : b)) };
 }
 
 async function findShortSegment({ disk, segments }: Chain): Promise<string | undefined> {

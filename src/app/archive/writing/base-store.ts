@@ -9,6 +9,7 @@ import { createState, type MachineState, restoreBookkeeping } from "../../../mac
 import { FEED_TABLE } from "../../../machine/tables/catalog.ts";
 import type { PaxosNode } from "../../../paxos/node/node.ts";
 import { encodeBackup } from "../../../recovery/backup-file.ts";
+import type { PeerTimers } from "../../../timers.ts";
 import { BACKUP_LIMITS } from "../backup.ts";
 import {
   BASES_FOLDER,
@@ -22,6 +23,7 @@ import {
 } from "../files/bases.ts";
 import { decodeSegment, listSegments } from "../files/segments.ts";
 import { openBaseChain } from "../reading/chain.ts";
+import type { Moment } from "./base-clock.ts";
 import { findLastSerial } from "./segment-writer.ts";
 
 export interface BaseStoreParts {
@@ -29,11 +31,13 @@ export interface BaseStoreParts {
   readonly log: Pick<PaxosNode, "snapshot" | "status">;
   /** Returns the wall clock, in ms since 1970. */
   readonly clock: () => number;
+  readonly timers: PeerTimers;
 }
 
 export interface WrittenBackup {
   /** The base, which has no segments and is not saved yet. */
   readonly base: Base;
+  readonly taken: Moment;
   readonly unfedRounds: number;
 }
 
@@ -52,12 +56,17 @@ export class BaseStore {
   }
 
   /** Writes a backup file, and finds the ends of the feeds of the named machines in it. */
-  async writeBackup(names: readonly string[], signal: AbortSignal): Promise<WrittenBackup> {
-    const { disk, log, clock } = this.#parts;
-    const serial = (await findLastSerial(disk, this.#directory)) + 1;
+  async writeBackup(
+    names: readonly string[],
+    firstSerial: number,
+    signal: AbortSignal,
+  ): Promise<WrittenBackup> {
+    const { disk, log, clock, timers } = this.#parts;
+    const serial = Math.max(firstSerial, (await findLastSerial(disk, this.#directory)) + 1);
     const exportedAtMs = Math.floor(clock());
     const { slot: entry, chunks } = await log.snapshot({ ...BACKUP_LIMITS, signal });
     const fromMs = Math.floor(clock());
+    const taken = { wallMs: fromMs, at: timers.now() };
     const clusterId = log.status().clusterId ?? "";
     const feeds = new Map(names.map((name) => [name, createState()]));
     const backup = encodeBackup(
@@ -73,7 +82,7 @@ export class BaseStore {
       return [{ name, seed: catalog.feed.seed, from, through: from, files: [], consumers: [] }];
     });
     const base = { serial, clusterId, entry, bytes, fromMs, throughMs: fromMs, machines };
-    return { base, unfedRounds: countUnfedRounds([...feeds.values()]) };
+    return { base, taken, unfedRounds: countUnfedRounds([...feeds.values()]) };
   }
 
   /** Creates or replaces the range file atomically. */

@@ -16,8 +16,9 @@ import type { StoredMachine } from "../../../machine/stored-machine.ts";
 import { FEED_TABLE } from "../../../machine/tables/catalog.ts";
 import type { Rows } from "../../../machine/tables/rows.ts";
 import { openStoredFeed } from "../../replica/stored-feed.ts";
+import type { SegmentFile } from "../files/segments.ts";
 import type { Backlog } from "./backlog.ts";
-import type { SegmentFile, SegmentWriter } from "./segment-writer.ts";
+import type { SegmentWriter } from "./segment-writer.ts";
 
 /** A defined or a retired machine. */
 export type ArchivedMachine = StoredMachine & { readonly name: string };

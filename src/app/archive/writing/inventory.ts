@@ -1,12 +1,10 @@
 /** Tracks which bases of a node's archive are complete, and prunes the expired ones. */
 import { OracleError } from "../../../base/errors.ts";
 import type { Logger } from "../../../base/logger.ts";
-import type { PeerTimers } from "../../../timers.ts";
 import { type Base, findLostFile, formatRanges, listBases, toBasePath } from "../files/bases.ts";
 import { BaseStore, type BaseStoreParts } from "./base-store.ts";
 
 export interface InventoryParts extends BaseStoreParts {
-  readonly timers: PeerTimers;
   readonly logger: Logger;
 }
 

@@ -11,22 +11,28 @@ import type { Logger } from "../../../base/logger.ts";
 import { listCursors } from "../../../machine/built-ins/cursors.ts";
 import { type Cursor, findHead, hasCursor } from "../../../machine/feed.ts";
 import { countOrigins, type Origin } from "../../../machine/origins.ts";
-import type { PeerTimers } from "../../../timers.ts";
 import type { Reads } from "../../calls/reads.ts";
 import { openStoredFeed } from "../../replica/stored-feed.ts";
-import { type Base, type BaseHistory, type BaseMachine, listSerials } from "../files/bases.ts";
+import {
+  type Base,
+  type BaseHistory,
+  type BaseMachine,
+  listSerials,
+  toFirstSerial,
+} from "../files/bases.ts";
+import type { SegmentFile } from "../files/segments.ts";
 import { isOfHistory } from "../planning/histories.ts";
 import type { Backlog } from "./backlog.ts";
+import { BaseClock, type Moment } from "./base-clock.ts";
 import {
   BaseStore,
   type BaseStoreParts,
   countUnfedRounds,
   type WrittenBackup,
 } from "./base-store.ts";
-import { Dating, type Moment } from "./dating.ts";
 import { type ArchivedMachine, FeedCopier } from "./feed-copier.ts";
 import type { Inventory } from "./inventory.ts";
-import { type SegmentFile, SegmentWriter, type SegmentWriterParts } from "./segment-writer.ts";
+import { SegmentWriter, type SegmentWriterParts } from "./segment-writer.ts";
 import { isLate } from "./writer.ts";
 
 export interface ArchiveRunParts extends Omit<SegmentWriterParts, "disk">, BaseStoreParts {
@@ -37,7 +43,6 @@ export interface ArchiveRunParts extends Omit<SegmentWriterParts, "disk">, BaseS
   readonly inventory: Inventory;
   readonly backlog: Backlog;
   readonly reads: Reads;
-  readonly timers: PeerTimers;
   readonly logger: Logger;
   readonly keepMs: number;
   /** Called with each base that is saved, whether it is new or its range has grown. */
@@ -99,6 +104,11 @@ const IDLE_SAVE_MS = 10_000;
 const CHANGES_BYTES_MIN = 16 * 1024 * 1024;
 /** The delay before a failed base is retried, because each attempt takes a snapshot of the node. */
 const BASE_RETRY = { baseMs: 1_000, maxMs: 60_000 };
+/**
+ * A clock step causes a new base once it has lasted for `waitMs`, because the clock may be set
+ * back, and once the current base is `ageMs` old, which limits the rate under an erratic clock.
+ */
+const AFTER_STEP = { waitMs: 10_000, ageMs: 60_000 };
 
 export class ArchiveRun {
   readonly #root: string;
@@ -108,7 +118,8 @@ export class ArchiveRun {
   readonly #closed = new AbortController();
   /** The base that the segments continue. */
   #base: Base | undefined;
-  readonly #dating = new Dating();
+  #clock = new BaseClock();
+  readonly #firstSerial: number;
   #next: NextBase | undefined;
   readonly #backoff = new Backoff(BASE_RETRY);
   #retryAt = 0;
@@ -117,6 +128,7 @@ export class ArchiveRun {
     this.#root = root;
     this.#parts = parts;
     this.#store = new BaseStore(root, parts);
+    this.#firstSerial = toFirstSerial(parts.clock());
   }
 
   get base(): Base | undefined {
@@ -128,7 +140,7 @@ export class ArchiveRun {
    * @throws as `step`, or OracleError TSO_NOT_ACTIVE or TSO_NO_LEADER until all feeds can be read
    */
   async open(): Promise<void> {
-    const { reads, inventory, backlog, timers } = this.#parts;
+    const { reads, inventory, backlog } = this.#parts;
     const newest = await inventory.findIntactNewest();
     await this.#store.removeUnfinished();
     const limits = { deadlineMs: BARRIER_MS, signal: undefined };
@@ -142,11 +154,10 @@ export class ArchiveRun {
       for (const machine of machines) {
         const writer = await SegmentWriter.open(join(this.#root, machine.name), this.#parts);
         writers.set(machine, writer);
-        writer.reserveSerials(listSerials(inventory.bases, machine.name));
+        writer.reserveSerials([this.#firstSerial, ...listSerials(inventory.bases, machine.name)]);
         archivedEnds.set(machine, await writer.findEnd().catch(ignoreDamage));
       }
       this.#base = newest !== undefined && this.#canContinue(newest) ? newest : undefined;
-      this.#dating.begin({ wallMs: newest?.fromMs ?? 0, at: timers.now() });
       for (const [machine, writer] of writers) {
         const { rows, seed } = openStoredFeed(machine);
         // Records after `through` are not part of the base, so they are written again.
@@ -224,33 +235,39 @@ export class ArchiveRun {
     if (base === undefined) return;
     const hasEnded = isBroken(base, flushed);
     // A restore stops at a migration, so the range must not include any later time.
-    const times = hasEnded
-      ? undefined
-      : flushed.confirmed && this.#dating.findRange(base, flushed.confirmed);
+    const confirmed = hasEnded ? undefined : flushed.confirmed;
     const next = {
       ...base,
-      ...times,
+      throughMs: this.#findEndMs(base, confirmed),
       machines: extendMachines(base, flushed.ends, flushed.written),
     };
     const idleMs = next.throughMs - base.throughMs;
-    const isIdle =
-      idleMs >= 0 && idleMs < IDLE_SAVE_MS && isDeepStrictEqual(next.machines, base.machines);
+    const isIdle = idleMs < IDLE_SAVE_MS && isDeepStrictEqual(next.machines, base.machines);
     if (!isIdle || mustSave) await this.#save(next);
     if (hasEnded) this.#base = undefined;
   }
 
   /** Makes a completed backup the current base, unless it is already outdated. */
-  async #adopt({ base: written, unfedRounds }: WrittenBackup, flushed: Flushed): Promise<void> {
+  async #adopt(
+    { base: written, taken, unfedRounds }: WrittenBackup,
+    flushed: Flushed,
+  ): Promise<void> {
     const files = this.#next?.files ?? new Map();
     const base = { ...written, history: this.#describeHistory(unfedRounds) };
     this.#next = undefined;
     if (isBroken(base, flushed) || !this.#hasSameFeeds(base.machines)) {
       return this.#store.removeBackup(base.serial);
     }
-    this.#dating.begin({ wallMs: base.fromMs, at: this.#parts.timers.now() });
+    this.#clock = new BaseClock(taken);
+    if (flushed.confirmed !== undefined) this.#clock.observe(flushed.confirmed, base.throughMs);
     const machines = extendMachines(base, flushed.ends, files);
-    const times = flushed.confirmed && this.#dating.findRange(base, flushed.confirmed);
-    await this.#save({ ...base, machines, ...times });
+    await this.#save({ ...base, machines, throughMs: this.#findEndMs(base, flushed.confirmed) });
+  }
+
+  /** Returns the new end of a range, which stands still while the clock disagrees with it. */
+  #findEndMs({ throughMs }: Base, confirmed: Moment | undefined): number {
+    if (confirmed === undefined || this.#clock.steppedAt !== undefined) return throughMs;
+    return Math.max(throughMs, confirmed.wallMs);
   }
 
   #describeHistory(unfedRounds: number): BaseHistory {
@@ -300,7 +317,7 @@ export class ArchiveRun {
   async #confirm(): Promise<Moment | undefined> {
     const { reads, clock, timers } = this.#parts;
     const now = { wallMs: Math.floor(clock()), at: timers.now() };
-    this.#dating.observe(now);
+    this.#clock.observe(now, this.#base?.throughMs ?? 0);
     try {
       return await reads.startLoop(() => now, { deadlineMs: BARRIER_MS, signal: undefined });
     } catch (error) {
@@ -315,13 +332,17 @@ export class ArchiveRun {
     // The first activation would end the run before the base is complete.
     if (this.#streams.length === 0 && this.#parts.machines.length > 0) return false;
     if (this.#base === undefined) return true;
+    const { steppedAt } = this.#clock;
+    if (steppedAt !== undefined) {
+      return now.at - steppedAt > AFTER_STEP.waitMs && inventory.newestAgeMs > AFTER_STEP.ageMs;
+    }
     const { machines, bytes } = this.#base;
     const changed = machines
       .flatMap(({ files }) => files)
       .reduce((sum, each) => sum + each.bytes, 0);
     if (changed > Math.max(bytes, CHANGES_BYTES_MIN)) return true;
     // Without a later base, nothing of this one could ever be pruned.
-    return this.#dating.isDue(inventory.newestAgeMs, keepMs, now);
+    return inventory.newestAgeMs > keepMs;
   }
 
   /**
@@ -332,7 +353,7 @@ export class ArchiveRun {
     const { machines, retired, timers, onBaseFailed } = this.#parts;
     for (const { writer } of this.#streams) await writer.endSegment();
     const names = [...machines, ...retired].map(({ name }) => name);
-    const finished = this.#store.writeBackup(names, this.#closed.signal).then(
+    const finished = this.#store.writeBackup(names, this.#firstSerial, this.#closed.signal).then(
       (backup) => {
         next.backup = backup;
         this.#backoff.reset();

@@ -7,7 +7,6 @@ import {
   type DirectoryLock,
   type Disk,
   type DiskFile,
-  isErrno,
   removeIfExists,
 } from "../../../disk/disk.ts";
 import { SECTOR } from "../../../disk/frame.ts";
@@ -17,19 +16,15 @@ import {
   decodeSegment,
   encodeRecord,
   formatSegmentName,
+  hasSize,
   listSegments,
+  type SegmentFile,
 } from "../files/segments.ts";
 
 export interface SegmentWriterParts {
   readonly disk: Disk;
   readonly logger: Logger;
   readonly segmentBytes?: number | undefined;
-}
-
-/** A segment, and how much of it is durable. */
-export interface SegmentFile {
-  readonly name: string;
-  readonly bytes: number;
 }
 
 interface OpenSegment {
@@ -182,14 +177,4 @@ export class SegmentWriter {
 export async function findLastSerial(disk: Disk, directory: string): Promise<number> {
   const serials = (await disk.list(directory)).map((name) => Number(/^\d{10}/.exec(name) ?? 0));
   return serials.reduce((a, b) => Math.max(a, b), 0);
-}
-
-/** Whether the file exists, and has at least `bytes` bytes. */
-export async function hasSize(disk: Disk, path: string, bytes: number): Promise<boolean> {
-  try {
-    return (await disk.readPart(path, bytes - 1, 1)).length === 1;
-  } catch (error) {
-    if (isErrno(error, "ENOENT")) return false;
-    throw error;
-  }
 }

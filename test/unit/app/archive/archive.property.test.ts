@@ -2,7 +2,7 @@
 import fc from "fast-check";
 import { expect } from "vitest";
 import { BACKUP_LIMITS } from "../../../../src/app/archive/backup.ts";
-import { applyArchive } from "../../../../src/app/archive/reading/replay.ts";
+import { applyArchive } from "../../../../src/app/archive/reading/freshest.ts";
 import { Backlog } from "../../../../src/app/archive/writing/backlog.ts";
 import { writeArchive } from "../../../../src/app/archive/writing/writer.ts";
 import { defineMachine, table } from "../../../../src/app/index.ts";

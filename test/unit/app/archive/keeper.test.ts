@@ -1,6 +1,6 @@
 /** The option `archive`, `node.archive` and restores to a point, in virtual time. */
 import { describe, expect, test } from "vitest";
-import { listBases } from "../../../../src/app/archive/files/bases.ts";
+import { listBases, toBasePath } from "../../../../src/app/archive/files/bases.ts";
 import { parsePoint } from "../../../../src/app/archive/planning/points.ts";
 import { defineMachine, table } from "../../../../src/app/index.ts";
 import { type NodeOptions, resolveOptions } from "../../../../src/app/node/options.ts";
@@ -129,7 +129,7 @@ describe("a new base", () => {
     const { bases } = await listBases(run.disk, ARCHIVE);
     expect(bases).toHaveLength(2);
     expect(run.cluster.node(1).status().archive?.ranges).toHaveLength(1);
-    await run.disk.remove(`${ARCHIVE}/_bases/0000000001.backup`);
+    await run.disk.remove(toBasePath(ARCHIVE, bases[0]?.serial ?? 0, "backup"));
     expect(await restoreKeys(run.disk, new Date(bases[1]?.fromMs ?? 0))).toEqual([[1], []]);
   });
 
@@ -139,7 +139,7 @@ describe("a new base", () => {
     await damage(run.disk, await run.findSegment());
     await run.put("a", 2);
     await run.cluster.pass(1_000);
-    expect(await run.listSerials()).toEqual([1, 2]);
+    expect(await run.listSerials()).toHaveLength(2);
     expect(await restoreKeys(run.disk)).toEqual([[1, 2], []]);
     expect(run.cluster.node(1).status()).toMatchObject({ problems: [], archive: { ranges: [{}] } });
   });
@@ -149,7 +149,7 @@ describe("a new base", () => {
     const { put } = run.cluster.node(1).machines.a;
     await Promise.all([put([1]), put([2, 5 * feed.retentionBytes]), put([3])]);
     await run.put("a", 4);
-    expect(await run.listSerials()).toEqual([1]);
+    expect(await run.listSerials()).toHaveLength(1);
     expect(await restoreKeys(run.disk)).toEqual([[1, 2, 3, 4], []]);
   });
 });
@@ -168,7 +168,7 @@ describe("the directory", () => {
     await run.put("b", 2);
     await cluster.pass(12_000);
     expect(listWriters(cluster.ids.filter((id) => id !== writer))).toHaveLength(1);
-    expect(await run.listSerials()).toEqual([1]);
+    expect(await run.listSerials()).toHaveLength(1);
     expect(await restoreKeys(run.disk)).toEqual([[1], [2]]);
   });
 
@@ -240,6 +240,7 @@ describe("the directory", () => {
     await cluster.deploy(1, machines);
     await cluster.pass(3_000);
     await run.put("a", 4);
+    const [first = 0] = await run.listSerials();
     const age = async (days: number) => {
       await cluster.skip(days * DAY_MS);
       await cluster.pass(6_000);
@@ -253,9 +254,72 @@ describe("the directory", () => {
     }
     await age(0.2);
     expect(await listPaths(disk)).not.toContain(old);
-    expect(await run.listSerials()).toEqual([2, 3]);
+    expect(await run.listSerials()).toEqual([first + 1, first + 2]);
     expect(await restoreKeys(disk)).toEqual([[1, 2, 3, 4], []]);
   });
+});
+
+describe("a step of the clock", () => {
+  test.each([DAY_MS, -DAY_MS])("by %i ms loses no command, and causes one new base", async (ms) => {
+    await using run = await start();
+    await run.put("a", 1);
+    const [before] = (await listBases(run.disk, ARCHIVE)).bases;
+    run.cluster.turnClock(1, ms);
+    await run.put("a", 2);
+    expect(await restoreKeys(run.disk)).toEqual([[1, 2], []]);
+    await run.cluster.skip(60_000);
+    await run.cluster.pass(1_000);
+    const { bases } = await listBases(run.disk, ARCHIVE);
+    expect(bases).toMatchObject([{ fromMs: before?.fromMs, throughMs: before?.throughMs }, {}]);
+    expect(await restoreKeys(run.disk)).toEqual([[1, 2], []]);
+  });
+
+  test("causes at most one base a minute", async () => {
+    await using run = await start();
+    for (let step = 0; step < 10; step++) {
+      run.cluster.turnClock(1, 5_000);
+      await run.put("a", step);
+      await run.cluster.skip(15_000);
+      await run.cluster.pass(500);
+    }
+    expect(await run.listSerials()).toHaveLength(3);
+  });
+
+  test("makes a time ambiguous, which is refused with the cursors to choose from", async () => {
+    await using run = await start();
+    await run.put("a", 1);
+    run.cluster.turnClock(1, 600_000);
+    await run.put("a", 2);
+    run.cluster.turnClock(1, -600_000);
+    await run.put("a", 3);
+    await run.cluster.pass(2_000);
+    const time = new Date(run.cluster.date.getTime() - 100);
+    await run.put("a", 4);
+    const refusal = await restore(run.disk, time).then(() => "", String);
+    const choices = refusal.split("such as")[1]?.match(/\d{15}-\w{8}/g) ?? [];
+    const restored = await Promise.all(choices.map((cursor) => restoreKeys(run.disk, cursor)));
+    expect(restored.map(([keys]) => keys)).toEqual([[1], [1, 2, 3]]);
+  });
+
+  test.each(["running", "down"])(
+    "after a slow first base, while the node is %s, restores no later command",
+    async (when) => {
+      await using run = await start({ archivers: [] });
+      await run.put("b", 1);
+      const time = run.cluster.date;
+      await run.cluster.pass(5_000);
+      await run.put("b", 2);
+      run.archivers.push(1);
+      run.cluster.turnClock(1, -600_000);
+      const node = await run.cluster.deploy(1, machines);
+      await run.cluster.until("there is a base", () => node.status().archive?.ranges[0]);
+      run.cluster.turnClock(1, 600_000);
+      if (when === "down") await run.cluster.deploy(1, machines);
+      await run.cluster.pass(3_000);
+      await run.put("a", 3);
+      await expect(restore(run.disk, time)).rejects.toThrow("Use an earlier backup");
+    },
+  );
 });
 
 describe("a hung volume", () => {
@@ -392,9 +456,11 @@ describe("a restore", () => {
     await run.put("a", 2);
     const disk = await copyArchive(run.disk);
     const path = await run.findSegment();
-    await disk.rename(path, `${path}.gz`);
+    await writeFile(disk, `${path}.gz`, await disk.read(path));
     const { warnings } = await restore(disk, undefined, backup());
     expect(warnings.join()).toContain(`did not apply ${path}.gz`);
+    await disk.remove(path);
+    await expect(restore(disk, undefined, backup())).rejects.toThrow("changes 2 to 2 of machine a");
     await expect(restore(disk)).rejects.toThrow(`${path}: the file is missing`);
   });
 

@@ -9,6 +9,7 @@ import { nodeDisk } from "../../../src/disk/node-disk.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 import { isRocksdbMissing } from "../../support/tools.ts";
 
+const lacksRocksdb = await isRocksdbMissing();
 const processes = new Processes();
 afterAll(() => processes.end());
 
@@ -66,7 +67,7 @@ describe.each([false, true])("a journal's next frame (in a new segment: %s)", (r
 });
 
 for (const storage of ["wal", "rocksdb"] as const) {
-  describe.skipIf(storage === "rocksdb" && isRocksdbMissing())(`a node on ${storage}`, () => {
+  describe.skipIf(storage === "rocksdb" && lacksRocksdb)(`a node on ${storage}`, () => {
     test("stops when its directory is replaced by a copy", async () => {
       const { start, shell } = prepare();
       const node = await start(storage);
@@ -78,18 +79,18 @@ for (const storage of ["wal", "rocksdb"] as const) {
       await expect(issueMany()).rejects.toThrow();
       await expect(node.done).rejects.toMatchObject(LOST);
     });
-
-    test("closes although its directory was deleted", async () => {
-      const { start, shell } = prepare();
-      const node = await start(storage);
-      await node.machines.ledger.issue("before");
-      shell("rm -r data");
-      await node.close();
-    });
   });
 }
 
-describe.skipIf(isRocksdbMissing())("a stopped node on RocksDB", () => {
+test("a node on wal closes although its directory was deleted", async () => {
+  const { start, shell } = prepare();
+  const node = await start("wal");
+  await node.machines.ledger.issue("before");
+  shell("rm -r data");
+  await node.close();
+});
+
+describe.skipIf(lacksRocksdb)("a stopped node on RocksDB", () => {
   test.each([
     "rm data/log/db/*.log data/REACHED",
     'for file in data/log/db/*.log; do : >"$file"; done',

@@ -223,7 +223,9 @@ function planSequences(
 }
 
 function findHighest(...values: readonly (bigint | undefined)[]): bigint {
-  return values.map((value) => value ?? 0n).reduce((a, b) => (a > b ? a : b));
+  let highest = 0n;
+  for (const value of values) if (value !== undefined && value > highest) highest = value;
+  return highest;
 }
 
 /**

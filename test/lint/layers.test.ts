@@ -64,6 +64,12 @@ const BELOW_APP = [
   ...MACHINE,
   "gen",
 ];
+/** The parts of `src/app/archive`, from the bottom. */
+const ARCHIVE = ["files", "planning", "reading", "writing"].map((name) => `app/archive/${name}`);
+/** The units of `src/app`. The archive's own files use its reading, and its writing uses them. */
+const APP_UNITS = APP.flatMap((unit) =>
+  unit === "app/archive" ? ARCHIVE.toSpliced(-1, 0, unit) : unit,
+);
 const WIRE = ["@grpc/grpc-js", "@bufbuild/protobuf"];
 
 /** What each unit may import. */
@@ -145,8 +151,13 @@ const LAYERS: LayerRules = {
     },
     machine: { imports: [...JOINT, "unknown-options.ts", "oracle/rules", ...MACHINE] },
     ...Object.fromEntries(
-      APP.map((unit, at) => [unit, { imports: [...BELOW_APP, ...APP.slice(0, at)] }]),
+      APP_UNITS.map((unit, at) => [unit, { imports: [...BELOW_APP, ...APP_UNITS.slice(0, at)] }]),
     ),
+    "app/archive/planning": {
+      imports: ["base", "format.ts", ...MACHINE, "recovery", "app/archive/files"],
+      purity: "synchronous",
+      node: ["node:util"],
+    },
     // backups, restores and recovery; it prints nothing, and reports through a `Reporter`
     recovery: {
       imports: [
@@ -168,7 +179,7 @@ const LAYERS: LayerRules = {
     cli: {
       imports: [
         "recovery",
-        ...APP,
+        ...APP_UNITS,
         ...MACHINE,
         "stores/shared",
         "stores/etcd",
@@ -221,7 +232,7 @@ const LAYERS: LayerRules = {
         "client",
         "checkers",
         "gen",
-        ...APP,
+        ...APP_UNITS,
         ...MACHINE,
       ],
       // No test runner. The package check imports the test kit without the optional fast-check.
@@ -384,6 +395,12 @@ describe("the layer check detects violations", () => {
       "machine/tables/x.ts",
       'import { a } from "../state.ts";',
       /machine\/tables must not import machine$/,
+    ],
+    ["app/archive/planning/x.ts", "await disk.read(path);", /planning is synchronous/],
+    [
+      "app/archive/reading/x.ts",
+      'import "../writing/run.ts";',
+      /must not import app\/archive\/writing/,
     ],
     ["basement/x.ts", "", /belongs to no layer/],
     [

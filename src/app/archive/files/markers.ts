@@ -1,11 +1,16 @@
 /** The small text files with which nodes and operators record facts about an archive. */
 import { dirname, join, resolve } from "node:path";
 import { type Disk, isErrno, listIfExists, removeIfExists } from "../../../disk/disk.ts";
-import type { Assignment } from "../planning/histories.ts";
 import { ASSIGNED_FILE, BASES_FOLDER, VANISHED_FILE } from "./bases.ts";
 
 /** The file in a data directory that names the archive in which its node has seen a base. */
 const REMEMBERED_FILE = "ARCHIVE";
+
+/** An operator's decision that a cluster continues an archive after the base `serial`. */
+export interface Assignment {
+  readonly clusterId: string;
+  readonly serial: number;
+}
 
 export interface DataDirectory {
   readonly disk: Disk;

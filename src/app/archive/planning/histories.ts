@@ -4,6 +4,7 @@
  */
 import type { FeedPosition, HistoryEnd, Origin } from "../../../machine/origins.ts";
 import type { Base } from "../files/bases.ts";
+import type { Assignment } from "../files/markers.ts";
 
 /** The ID, ancestry and feeds of a cluster. */
 export interface Identity {
@@ -12,12 +13,6 @@ export interface Identity {
   readonly origins: readonly Origin[];
   /** The seeds of its feeds. */
   readonly seeds: readonly number[];
-}
-
-/** An operator's decision that a cluster continues an archive after the base `serial`. */
-export interface Assignment {
-  readonly clusterId: string;
-  readonly serial: number;
 }
 
 export interface ArchiveFacts {
@@ -95,7 +90,8 @@ export function rankArchives<T extends Candidate>(archives: readonly T[]): reado
 }
 
 /**
- * Omits the bases of a drill or another cluster from which an ancestor has taken the archive back.
+ * Omits the bases of each cluster whose ancestor wrote to the archive after it. Such a cluster was
+ * a drill or an abandoned restore, so a time must not select it.
  */
 export function omitDetours(bases: readonly Base[]): readonly Base[] {
   const lastSerials = new Map(bases.map(({ clusterId, serial }) => [clusterId, serial]));

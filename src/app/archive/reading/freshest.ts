@@ -7,9 +7,9 @@ import { describeDamage } from "../../../recovery/issued.ts";
 import type { ArchiveComparison, Inheritance } from "../../../recovery/quorum-loss/inheritance.ts";
 import { type Archive, type ArchivePlace, listBases } from "../files/bases.ts";
 import { describeReach, describeRivals, type Plan, planSources } from "../planning/plan.ts";
-import { describeRefusal } from "../writing/refusals.ts";
 import { readFacts } from "./facts.ts";
 import { reserveIssued } from "./numbers.ts";
+import { describeRefusal } from "./refusals.ts";
 import { type ReplayedBackup, type ReplayOptions, replayStep } from "./replay.ts";
 import { suggestCursors } from "./times.ts";
 

@@ -54,8 +54,9 @@ export async function cutBase(base: Base, listed: readonly Chain[], until: Point
   if (until.type !== "time" || until.ms > earliest.throughMs) throw refuseShort(earliest);
   // A missing command can have the same time as the last whole one, and others can depend on it.
   const limits = ends.map(({ last }) => (last?.timestamp ?? 0n) + 1n);
-  if (cut !== undefined) limits.push(cut);
-  return { chains, cut: limits.reduce((a, b) => (a < b ? a : b)) };
+  let lowest = cut;
+  for (const limit of limits) if (lowest === undefined || limit < lowest) lowest = limit;
+  return { chains, cut: lowest };
 }
 
 async function findShortSegment({ disk, segments }: Chain): Promise<string | undefined> {

@@ -31,9 +31,9 @@ import {
   type Refusal,
   toHistoryEnd,
 } from "../planning/histories.ts";
+import { adviseOnRefusal, describeRefusal } from "../reading/refusals.ts";
 import { DataCheck, type DataCheckParts } from "./data-check.ts";
 import { Inventory } from "./inventory.ts";
-import { adviseOnRefusal, describeRefusal } from "./refusals.ts";
 import { ArchiveRun, type ArchiveRunParts } from "./run.ts";
 import { lockForWriting } from "./segment-writer.ts";
 import { isLate } from "./writer.ts";

@@ -4,9 +4,9 @@ import { counted } from "../../../format.ts";
 import type { FeedPosition } from "../../../machine/origins.ts";
 import type { Archive, Base } from "../files/bases.ts";
 import type { Refusal } from "../planning/histories.ts";
-import { openBaseChain, readIntact } from "../reading/chain.ts";
-import { ArchivedNumbers } from "../reading/numbers.ts";
-import { describeCommand, type NamedCommand } from "../reading/omissions.ts";
+import { openBaseChain, readIntact } from "./chain.ts";
+import { ArchivedNumbers } from "./numbers.ts";
+import { describeCommand, type NamedCommand } from "./omissions.ts";
 
 /** Returns what is wrong with an archive, as a predicate whose subject is the archive. */
 export async function describeRefusal(archive: Archive, refusal: Refusal): Promise<string> {

@@ -37,7 +37,9 @@ export async function restoreApplication(
   const { tables, application, archived } = backup;
   const { drill = false } = since;
   const restored = raiseBackup(tables, new OracleTables(), since, nowMs, {
- isFromDrill: isDrill(application.clusterId), hasArchivedCommands: (archived?.highWater ?? 0) > 0 });
+    isFromDrill: isDrill(application.clusterId),
+    hasArchivedCommands: (archived?.highWater ?? 0) > 0,
+  });
   // This follows `raiseBackup`, which must hold the safe frontier at the backup's high water.
   const highWater = Math.max(restored.highWater, archived?.highWater ?? 0);
   tables.change({ type: "high-water", highWater });

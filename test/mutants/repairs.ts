@@ -52,7 +52,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
         replace: "alreadyRestored >= 0",
       },
     ],
-    tests: life,
+    tests: reverts,
   },
   {
     name: "the leader overlooks a write in the feed",

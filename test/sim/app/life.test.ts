@@ -32,16 +32,43 @@ test("a lagging node takes no base that a short copy would misdate", () =>
 test("a slow clock does not hide commands that a backup's feed has dropped", () =>
   simulateLife(31432, ["turn a clock", "copy a live archive"]));
 
-test("an interrupted revert that an archive's gap prevents from finishing says so", () =>
+test("an interrupted revert that an archive's gap prevents from finishing stays correctable", () =>
   simulateLife(41173, ["turn a clock", "damage a file", "kill", "revert transfers"]));
 
 test("a backup that is damaged before its range is saved does not become a base", () =>
   simulateLife(71828, ["retire", "lose one disk", "migrate", "age", "damage a file"]));
 
+test("rolled-back data volumes repeat no number of the archives' commands", () =>
+  simulateLife(2, ["roll back volumes"]));
+
+test("rolled-back data volumes repeat no number that only a base backup has", () =>
+  simulateLife(1, ["roll back volumes"]));
+
+test("one member's archive stops a cluster whose other machines were rolled back", () =>
+  simulateLife(1, ["roll back machines"]));
+
+test("a bucket that has received two archives restores the newer one", () =>
+  simulateLife(3, ["replace an archive"]));
+
+test("an old backup alongside newer archives repeats none of their numbers", () =>
+  simulateLife(1, ["restore an old backup"]));
+
+test("an archive that a restore omitted stops the cluster when its member joins", () =>
+  simulateLife(1, ["omit archives"]));
+
+test("a recovery repeats no number from getSeq that the given archives have", () =>
+  simulateLife(1, ["recover a stale disk"]));
+
+test("old nodes issue nothing alongside their restored successor", () =>
+  simulateLife(1, ["start old nodes"]));
+
+test("erasure covers a retired machine", () => simulateLife(1, ["erase a row"]));
+
 const COMBINATIONS: readonly (readonly [string, readonly Action[]])[] = [
   ["a clock jump neither prunes nor prolongs a base", ["migrate", "turn a clock", "age"]],
   ["a restore follows one history, and repairs a copy", ["add a machine", "restore a point"]],
   ["another cluster's archive is refused", ["share a directory", "start a drill"]],
+  ["a marked drill leaves no trace", ["start a marked drill", "lose all disks"]],
   ["a recovery uses the freshest copy", ["lose two disks", "lose all disks"]],
   ["reverts keep the books right", ["revert transfers", "restore a point", "revert transfers"]],
   ["no caller stops the others", ["run a bulk job", "query slowly", "overload"]],

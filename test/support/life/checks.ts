@@ -1,23 +1,21 @@
-/**
- * The rule of the simulation: whatever reports success agrees with the model, or names what is
- * missing.
- */
+/** The rule of the simulation: whatever reports success agrees with the model. */
 import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
-import { findLostFile, listBases } from "../../../src/app/archive/files/bases.ts";
+import { findLostFile, listBases, readBaseBackup } from "../../../src/app/archive/files/bases.ts";
+import type { ArchivedChange } from "../../../src/app/archive/reading/chain.ts";
 import { OracleError } from "../../../src/base/errors.ts";
 import { formatCursor } from "../../../src/machine/feed.ts";
 import type { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { ARCHIVE, copyArchive, listChanges, restore, toTableReader } from "../disk/archives.ts";
 import { type Deployment, KEEP_MS, PODS, type Volume } from "./deployment.ts";
-import { type Event, findIncluded, type ReadTable, toTables } from "./model.ts";
-import { SEQUENCE } from "./releases.ts";
+import { type Event, findIncluded, type ReadTable, toNextNumbers, toTables } from "./model.ts";
+import { findHighest } from "./numbers.ts";
 
 export type Restored = Awaited<ReturnType<typeof restore>>;
 
 /** Records what each node without a problem reports about its archive. */
 export function notePromises(life: Deployment): void {
-  for (const pod of PODS.filter((id) => life.cluster.isRunning(id))) {
+  for (const pod of life.runningPods) {
     const { ranges = [], problem } = life.cluster.node(pod).status().archive ?? {};
     if (problem !== undefined) continue;
     const { promisedTimes, promisedEvents } = life.volumeOf(pod);
@@ -37,6 +35,22 @@ export function notePromises(life: Deployment): void {
   }
 }
 
+/** Records the numbers in the newest base backup of each archive. */
+export async function noteBases(life: Deployment): Promise<void> {
+  for (const volume of life.listVolumes()) {
+    const newest = (await listBases(volume.disk, ARCHIVE)).bases.at(-1);
+    if (newest === undefined) continue;
+    const { tables } = await readBaseBackup(volume.disk, ARCHIVE, newest);
+    const backedUp = new Map([...tables.sequences()].map(([key, { next }]) => [key, next]));
+    volume.backedUp = findHighest([volume.backedUp, backedUp]);
+  }
+}
+
+/** Returns the times after `afterMs` that an archive must be able to restore. */
+export function listTimes(life: Deployment, volume: Volume, afterMs: number): readonly number[] {
+  return [...volume.promisedTimes].filter((ms) => ms > afterMs && !life.model.isDisputed(ms));
+}
+
 /** Restores the archive of a pod to its end, to promised times and to a cursor. */
 export async function checkArchive(life: Deployment, pod: number): Promise<void> {
   const volume = life.volumeOf(pod);
@@ -44,7 +58,7 @@ export async function checkArchive(life: Deployment, pod: number): Promise<void>
   if (problem !== undefined || ranges.length === 0) return;
   const disk = await copyArchive(volume.disk);
   checkEnd(life, await restore(disk), [volume]);
-  const times = [...volume.promisedTimes].filter((ms) => ms > life.nowMs - KEEP_MS);
+  const times = listTimes(life, volume, life.nowMs - KEEP_MS);
   for (const ms of times.length === 0
     ? []
     : [Math.min(...times), life.pick(times), life.pick(times.slice(-6))]) {
@@ -59,7 +73,7 @@ export async function checkArchive(life: Deployment, pod: number): Promise<void>
 export function checkEnd(life: Deployment, restored: Restored, volumes: readonly Volume[]) {
   const included = findIncluded(life.model.events, restored.readTable);
   assert.deepEqual(listLost(life, included, volumes), [], "a restore has every archived command");
-  checkNumbers(life, restored, included, volumes);
+  checkNumbers(restored, included, volumes);
   return included;
 }
 
@@ -74,14 +88,10 @@ export function checkTime(
   const allowed = events.filter(({ fromMs, isMisdated }) => fromMs <= ms || isMisdated);
   const included = findIncluded(allowed, restored.readTable);
   const missing = events.filter((each) => each.throughMs < ms && !included.includes(each));
-  // With a wrong clock, a time is ambiguous, but the report must still show where the restore ends.
-  const isNamed = /are not in the archive|clock was wrong|which is before|stopped in/.test(
-    restored.warnings.join(),
-  );
-  const isExcused = life.hasWrongTimes && (isNamed || missing.every((each) => each.isMisdated));
+  const isExcused = missing.every((each) => each.isMisdated);
   const report = [...restored.archived.lines, ...restored.warnings].join("\n");
   if (!isExcused) assert.deepEqual(missing, [], `a restore has all before ${ms}:\n${report}`);
-  checkNumbers(life, restored, included, volumes);
+  checkNumbers(restored, included, volumes);
   return included;
 }
 
@@ -95,10 +105,13 @@ export function listLost(life: Deployment, included: readonly Event[], volumes: 
 }
 
 /** Waits until every archive is current and healthy. */
-export async function waitForArchives(life: Deployment): Promise<void> {
+export async function waitForArchives(
+  life: Deployment,
+  pods: readonly number[] = PODS,
+): Promise<void> {
   await life.call(1);
   const lastMs = life.model.events.at(-1)?.throughMs ?? 0;
-  for (const pod of PODS) {
+  for (const pod of pods) {
     const readStatus = () => life.cluster.node(pod).status().archive;
     for (let attempt = 0; ; attempt++) {
       const { problem, ranges = [] } = readStatus() ?? {};
@@ -110,6 +123,20 @@ export async function waitForArchives(life: Deployment): Promise<void> {
     }
   }
   notePromises(life);
+}
+
+/** Lets time pass without a command, until the archive of each running pod has a new base. */
+export async function waitForBase(life: Deployment): Promise<void> {
+  const { cluster } = life;
+  const { appliedThrough } = (await life.findLeader()).log.status();
+  await cluster.skip(1.1 * KEEP_MS);
+  life.reconnect();
+  for (const { disk } of life.listVolumes(life.runningPods)) {
+    await cluster.until("the archive has a new base", async () => {
+      await cluster.pass(100);
+      return Number((await listBases(disk, ARCHIVE)).bases.at(-1)?.entry) >= appliedThrough;
+    });
+  }
 }
 
 /** Checks the running cluster and the consumer's copy. */
@@ -140,50 +167,58 @@ export function allowRefusal(error: unknown): undefined {
 
 async function checkCursor(life: Deployment, disk: FaultyDisk, volume: Volume): Promise<void> {
   const { clusterId } = (await life.findLeader()).status();
-  const serials: number[] = [];
+  const bases: (readonly ArchivedChange[])[] = [];
   for (const base of (await listBases(disk, ARCHIVE)).bases) {
     const isComplete = (await findLostFile(disk, ARCHIVE, base)) === undefined;
-    if (isComplete && base.clusterId === clusterId) serials.push(base.serial);
+    if (isComplete && base.clusterId === clusterId)
+      bases.push(await listChanges(disk, [base.serial]));
   }
-  const changes = (await listChanges(disk, serials)).filter(
-    ({ item }) => item.type === "migration" || item.command === "put",
-  );
+  const { events, allEvents } = life.model;
+  // Rolled-back data keeps its cluster ID, so these bases can have commands that were given up.
+  const givenUp = allEvents.filter((event) => event.kind === "put" && !events.includes(event));
+  const changes = bases
+    .flat()
+    .filter(({ item }) => item.type === "migration" || item.command === "put")
+    .filter((change) => findEvent(givenUp, change) === undefined);
   if (changes.length === 0) return;
-  const { cursor, item } = life.pick(changes);
-  const { events } = life.model;
-  const first = events.find(({ id, timestamp }) =>
-    item.type === "command" ? timestamp === item.timestamp : id === -item.version,
-  );
+  const change = life.pick(changes);
+  const first = findEvent(events, change);
   assert(first !== undefined, "the archive has only changes that a caller made");
-  const restored = await restore(disk, formatCursor(cursor));
+  const restored = await restore(disk, formatCursor(change.cursor));
   const isAfter = (event: Event) =>
     event === first || (first.kind === "put" && event.fromMs > first.throughMs);
-  const [, version] = /is the migration to version (\d+)/.exec(restored.warnings.join()) ?? [];
-  const named = events.find(({ kind, id }) => kind === "migration" && id === -Number(version));
+  // A restore cannot run a migration, so a machine stops at one in the base of the cursor.
+  const migration = bases
+    .filter((base) => base.some(({ cursor }) => isDeepStrictEqual(cursor, change.cursor)))
+    .flatMap((base) => base.flatMap((each) => findEvent(events, each) ?? []))
+    .find(({ kind, id }) => kind === "migration" && !restored.readTable("a", "log").has(id));
   const included = findIncluded(
-    events.filter((event) => !isAfter(event) && event !== named),
+    events.filter((event) => !isAfter(event) && event !== migration),
     restored.readTable,
   );
   const missing = events.filter(
     (each) => each.throughMs < first.fromMs && !included.includes(each),
   );
-  if (missing[0] !== named) {
+  if (missing[0] !== migration) {
     assert.deepEqual(missing, [], "a restore has every command before its cursor");
   }
-  checkNumbers(life, restored, included, [volume]);
+  checkNumbers(restored, included, [volume]);
+}
+
+function findEvent(events: readonly Event[], { item }: ArchivedChange): Event | undefined {
+  return events.find(({ id, timestamp }) =>
+    item.type === "command" ? timestamp === item.timestamp : id === -item.version,
+  );
 }
 
 function checkNumbers(
-  life: Deployment,
   { tables }: Restored,
   included: readonly Event[],
   volumes: readonly Volume[],
 ): void {
-  const next = tables.sequence(SEQUENCE)?.next ?? 1n;
-  const known = [...included, ...listLost(life, included, volumes)];
-  assert.deepEqual(
-    known.filter(({ number }) => number >= next),
-    [],
-    "no archived number is issued again",
-  );
+  const promised = volumes.map(({ promisedNumbers }) => promisedNumbers);
+  for (const [key, lowest] of findHighest([toNextNumbers(included), ...promised])) {
+    const next = tables.sequence(key)?.next ?? 0n;
+    assert(next >= lowest, `${key} is restored at ${next}, but ${lowest - 1n} is archived`);
+  }
 }

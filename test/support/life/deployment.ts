@@ -12,11 +12,13 @@ import { DIRECTORY, SEGMENT_BYTES } from "../../../src/testing/failover/node.ts"
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { spend } from "../client/app-wires.ts";
 import { ARCHIVE } from "../disk/archives.ts";
-import { type Event, Model } from "./model.ts";
-import { processor, type Release, toOptions } from "./releases.ts";
+import { type Event, Model, toNextNumbers } from "./model.ts";
+import { findHighest, type NextNumbers } from "./numbers.ts";
+import { processor, type Release, SEQUENCE, TICKETS, toOptions } from "./releases.ts";
 
 export const PODS = [1, 2, 3];
 export const KEEP_MS = 150_000;
+export const ERASE_MS = 4 * KEEP_MS;
 const ARCHIVE_OPTION = { directory: ARCHIVE, keepDays: KEEP_MS / DAY_MS };
 const FIRST_RELEASE: Release = { version: 1, hasC: false, isBRetired: false };
 /** Few ticks and heartbeats make a virtual second cheap. */
@@ -37,6 +39,34 @@ export class Volume {
   disk = new FaultyDisk();
   readonly promisedTimes = new Set<number>();
   readonly promisedEvents = new Set<Event>();
+  /** The numbers in the base backups. */
+  backedUp: NextNumbers = new Map();
+
+  get promisedNumbers(): NextNumbers {
+    return findHighest([this.backedUp, toNextNumbers([...this.promisedEvents])]);
+  }
+
+  /** Takes over the promises of a volume whose files were copied to this one. */
+  inherit(source: Volume): void {
+    for (const ms of source.promisedTimes) this.promisedTimes.add(ms);
+    for (const event of source.promisedEvents) this.promisedEvents.add(event);
+    this.backedUp = findHighest([this.backedUp, source.backedUp]);
+  }
+
+  forgetPromises(): void {
+    this.promisedTimes.clear();
+    this.promisedEvents.clear();
+    this.backedUp = new Map();
+  }
+
+  /** Returns a copy of this volume, which must not be mounted. */
+  snapshot(): Volume {
+    const copy = new Volume();
+    copy.disk = this.disk.powerCut("keeps");
+    this.disk = this.disk.kill();
+    copy.inherit(this);
+    return copy;
+  }
 
   /** Returns the disk as one process sees it. When that process ends, its locks are released. */
   mount(onEnd: (act: () => void) => void): FaultyDisk {
@@ -87,7 +117,7 @@ export class Deployment {
     this.client = cluster.connect({ deadlineMs: 60_000 });
   }
 
-  static async start(seed: number): Promise<Deployment> {
+  static async start(seed: number, { erases }: { erases: boolean }): Promise<Deployment> {
     const prng = createPrng(seed);
     const volumes = new Map(PODS.map((id) => [id, new Volume()]));
     const cluster = await TestCluster.start({
@@ -97,6 +127,7 @@ export class Deployment {
       deadlineMs: 60_000,
       linkDelayMs: prng.pick([0, 4, 20]),
       foundersMayJoin: true,
+      eraseWithinDays: erases ? ERASE_MS / DAY_MS : undefined,
       archive: (id, onEnd) => ({
         disk: volumes.get(id)?.mount(onEnd) ?? assert.fail(),
         options: ARCHIVE_OPTION,
@@ -108,6 +139,14 @@ export class Deployment {
 
   get nowMs(): number {
     return this.cluster.date.getTime();
+  }
+
+  get runningPods(): readonly number[] {
+    return PODS.filter((pod) => this.cluster.isRunning(pod));
+  }
+
+  listVolumes(pods: readonly number[] = PODS): readonly Volume[] {
+    return [...new Set(pods.map((pod) => this.volumeOf(pod)))];
   }
 
   volumeOf(pod: number): Volume {
@@ -135,10 +174,21 @@ export class Deployment {
   async put(machine: string, caller: { machines: unknown } = this.client): Promise<void> {
     const input = { id: this.#nextId++, bytes: this.prng.pick([10, 10, 900, 6_000]) };
     const calledMs = this.nowMs;
+    const { floor } = this.model.numbers;
     const { number, timestamp, nowMs } = await Object(caller.machines)[machine].put(input);
+    this.model.numbers.add(SEQUENCE, number, floor);
     const isMisdated = nowMs < calledMs || nowMs > this.nowMs;
     const times = { fromMs: isMisdated ? calledMs : nowMs, throughMs: this.nowMs, isMisdated };
     this.model.add({ kind: "put", id: input.id, machine, number, timestamp, ...times });
+  }
+
+  /** Takes numbers with `getSeq`, which is not retried, so no node may fail in the meantime. */
+  async takeTickets(count: number): Promise<void> {
+    const { numbers } = this.model;
+    const { floor } = numbers;
+    const client = this.cluster.client({ deadlineMs: 60_000 });
+    const { start } = await client.getSeq(TICKETS, count).finally(() => client.close());
+    for (let at = 0; at < count; at++) numbers.add(TICKETS, start + BigInt(at), floor);
   }
 
   /** Records an event that took no number, and has just ended. */
@@ -162,6 +212,11 @@ export class Deployment {
     this.cluster.kill(pod);
   }
 
+  /** Kills a pod, gives it an empty data volume, and returns its previous one. */
+  takeDisk(pod: number): FaultyDisk {
+    return this.cluster.swapDisk(pod, new FaultyDisk()) ?? assert.fail("every pod has a disk");
+  }
+
   async deploy(pod: number, release = this.release): Promise<void> {
     const { machines, ...options } = toOptions(release);
     await this.cluster.deploy(pod, machines, options);
@@ -175,7 +230,7 @@ export class Deployment {
     }
   }
 
-  /** Starts a single node that does not belong to production, and writes a row on it. */
+  /** Starts a single node that does not belong to production. */
   async startOutsider(disk: FaultyDisk, volume: Volume): Promise<Node> {
     const { machines, retired } = toOptions(this.release);
     const node = await AppNode.inWorld(
@@ -198,8 +253,13 @@ export class Deployment {
       },
     );
     this.#outsiders.push(node);
-    await Object(node.machines).a.put({ id: this.#nextId++, bytes: 1 });
     return node;
+  }
+
+  /** Writes rows on an outsider, and takes more numbers than production will in the meantime. */
+  async useOutsider(node: Node): Promise<void> {
+    const put = () => Object(node.machines).a.put({ id: this.#nextId++, bytes: 1 });
+    await Promise.all(Array.from({ length: 10 }, put));
   }
 
   async end(): Promise<void> {

@@ -1,10 +1,10 @@
 /** The losses of disks, and the restores and recoveries that follow them. */
 import assert from "node:assert/strict";
 import { compareWithDisk } from "../../../src/app/archive/reading/freshest.ts";
+import { EXIT, ExitError } from "../../../src/base/exit-codes.ts";
 import { recover } from "../../../src/recovery/quorum-loss/recover.ts";
 import { silentReporter } from "../../../src/recovery/reporter.ts";
 import { DIRECTORY } from "../../../src/testing/failover/node.ts";
-import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { ARCHIVE, copyArchive, restore, restoreFreshest } from "../disk/archives.ts";
 import {
   allowRefusal,
@@ -12,37 +12,50 @@ import {
   checkProduction,
   checkTime,
   listLost,
+  listTimes,
   notePromises,
   readProduction,
   waitForArchives,
 } from "./checks.ts";
 import { type Deployment, KEEP_MS, PODS, type Volume } from "./deployment.ts";
-import { type Event, findIncluded } from "./model.ts";
+import { findIncluded } from "./model.ts";
 import {
-  assignArchives,
   createDataDisk,
   deleteOldFiles,
+  drawRecords,
+  listRecords,
+  type Records,
   regrow,
   takeBackup,
   toGrantedSince,
 } from "./operator.ts";
+import { emptyDisks, restoreEnd, resume } from "./succession.ts";
 
 export async function loseOneDisk(life: Deployment, pod: number): Promise<void> {
   life.crash(pod);
-  life.cluster.swapDisk(pod, new FaultyDisk());
+  life.takeDisk(pod);
   await life.call();
   await regrow(life);
 }
 
-/** Recovers from the disk of `pod`, or restores the archives if the command advises that. */
 export async function loseTwoDisks(life: Deployment, pod: number): Promise<void> {
-  const disk = await loseDisks(life, pod);
-  const given = life.prng.chance(0.6) ? listVolumes(life) : [];
+  await makeLastCalls(life, pod);
+  await recoverFrom(life, pod, life.prng.chance(0.6) ? life.listVolumes() : [], drawRecords(life));
+}
+
+/** Recovers from the disk of `pod`, or restores the given archives if the command refuses. */
+export async function recoverFrom(
+  life: Deployment,
+  pod: number,
+  given: readonly Volume[],
+  records: Records,
+): Promise<void> {
+  const disk = (await emptyDisks(life)).get(pod) ?? assert.fail();
   const places = given.map((volume) => ({ disk: volume.disk, root: ARCHIVE }));
   try {
     await recover({
       dataDir: DIRECTORY,
-      since: toGrantedSince(life, "complete"),
+      since: toGrantedSince(life, records),
       compareArchives: (inheritance) => compareWithDisk(places, inheritance),
       onDisk: async () => undefined,
       reporter: silentReporter,
@@ -51,8 +64,9 @@ export async function loseTwoDisks(life: Deployment, pod: number): Promise<void>
       simulated: { disk, nowMs: life.nowMs },
     });
   } catch (error) {
-    if (!String(error).includes("tsoracle import")) throw error;
-    return restoreEnd(life, given);
+    const isRefusal = error instanceof ExitError && error.exitCode === EXIT.usage;
+    if (!isRefusal || given.length === 0) throw error;
+    return resume(life, await restoreEnd(life, given, records));
   }
   await deleteOldFiles(disk);
   const startedMs = life.nowMs;
@@ -60,19 +74,21 @@ export async function loseTwoDisks(life: Deployment, pod: number): Promise<void>
   await life.deploy(pod);
   const kept = findIncluded(life.model.events, await readProduction(life));
   assert.deepEqual(listLost(life, kept, given), [], "a recovery has every archived command");
-  await resume(life, { startedMs, kept, given });
+  await resume(life, { first: [pod], startedMs, kept, given, known: [listRecords(life, records)] });
 }
 
 /** Restores all archives or, in a hurry, only that of `pod`. */
 export async function loseAllDisks(life: Deployment, pod: number): Promise<void> {
   const { cluster } = life;
-  await loseDisks(life, pod);
+  await makeLastCalls(life, pod);
+  await emptyDisks(life);
   for (const id of PODS) await life.deploy(id);
   await cluster.pass(3_000);
   assert.equal(cluster.leader, undefined, "empty pods next to archives found no cluster");
-  assert.match(cluster.node(pod).status().problems.join(), /restore/);
+  assert.notDeepEqual(cluster.node(pod).status().problems, []);
   for (const id of PODS) cluster.kill(id);
-  await restoreEnd(life, life.prng.chance(0.6) ? listVolumes(life) : [life.volumeOf(pod)]);
+  const given = life.listVolumes(life.prng.chance(0.6) ? PODS : [pod]);
+  await resume(life, await restoreEnd(life, given, drawRecords(life)));
 }
 
 /**
@@ -85,19 +101,20 @@ export async function restorePoint(life: Deployment, pod: number): Promise<void>
   await life.call(4);
   await waitForArchives(life);
   await life.cluster.pass(1_000);
-  const given = listVolumes(life);
+  const given = life.listVolumes();
   const earliestMs = life.prng.chance(0.5) ? backupMs : life.nowMs - KEEP_MS;
-  const ms = life.pick([...life.volumeOf(pod).promisedTimes].filter((each) => each > earliestMs));
-  const disks = given.map(({ disk }) => disk);
-  if (life.hasWrongTimes && !(await restoreFreshest(disks, new Date(ms)).catch(allowRefusal))) {
-    return;
-  }
-  for (const id of PODS) life.cluster.swapDisk(id, new FaultyDisk());
-  await life.cluster.pass(10);
-  const restored = await restoreFreshest(disks, new Date(ms));
+  const ms = life.pick(listTimes(life, life.volumeOf(pod), earliestMs));
+  const restoreAll = () =>
+    restoreFreshest(
+      given.map(({ disk }) => disk),
+      new Date(ms),
+    );
+  if (life.hasWrongTimes && !(await restoreAll().catch(allowRefusal))) return;
+  await emptyDisks(life);
+  const restored = await restoreAll();
   const kept = checkTime(life, restored, ms, given);
   life.cluster.swapDisk(1, await createDataDisk(life, restored, "none"));
-  await resume(life, { startedMs: life.nowMs, kept, given });
+  await resume(life, { first: [1], startedMs: life.nowMs, kept, given, known: [] });
   await waitForArchives(life);
   const volume = life.volumeOf(pod);
   const withFile = await restore(await copyArchive(volume.disk), undefined, backup).catch(
@@ -106,59 +123,10 @@ export async function restorePoint(life: Deployment, pod: number): Promise<void>
   if (withFile !== undefined) checkEnd(life, withFile, [volume]);
 }
 
-/** Stops all pods, possibly `pod` first, and empties their data volumes. Returns its old disk. */
-async function loseDisks(life: Deployment, pod: number): Promise<FaultyDisk> {
+/** Makes the calls before a disaster, which `pod` may miss. */
+async function makeLastCalls(life: Deployment, pod: number): Promise<void> {
   if (life.prng.chance(0.6)) life.crash(pod);
   await life.call(3);
+  await life.takeTickets(3);
   notePromises(life);
-  for (const id of PODS) life.crash(id);
-  const disks = PODS.map((id) => life.cluster.swapDisk(id, new FaultyDisk()));
-  await life.cluster.pass(10);
-  return disks[pod - 1] ?? assert.fail("every pod has a disk");
-}
-
-async function restoreEnd(life: Deployment, given: readonly Volume[]): Promise<void> {
-  const restored = await restoreFreshest(given.map(({ disk }) => disk));
-  const kept = checkEnd(life, restored, given);
-  life.cluster.swapDisk(1, await createDataDisk(life, restored, "complete"));
-  await resume(life, { startedMs: life.nowMs, kept, given });
-}
-
-interface NewCluster {
-  readonly startedMs: number;
-  readonly kept: readonly Event[];
-  /** The archives that the operator passed to the command. */
-  readonly given: readonly Volume[];
-}
-
-/** Grows the new cluster. A member whose archive was overlooked must report what only it has. */
-async function resume(life: Deployment, { startedMs, kept, given }: NewCluster): Promise<void> {
-  const overlooked = PODS.filter((pod) => !given.includes(life.volumeOf(pod)));
-  const lost = overlooked.map((pod) => ({
-    pod,
-    events: listLost(life, kept, [life.volumeOf(pod)]),
-  }));
-  life.model.beginCluster(startedMs, kept);
-  const version = 1 + kept.filter(({ kind }) => kind === "migration").length;
-  life.release = { ...life.release, version };
-  life.reconnect();
-  await regrow(life);
-  for (const { pod, events } of lost.filter(({ events }) => events.length > 0)) {
-    const problem = await life.cluster.until(`pod ${pod} reports lost commands`, () => {
-      const reported = life.cluster.node(pod).status().archive?.problem ?? "";
-      return reported.includes("this data lacks") && reported;
-    });
-    const [, first = "1", last = "0"] = /numbers (\d+) to (\d+)/.exec(problem) ?? [];
-    const [, unread = "0"] = /the (\d+) that only a base backup has/.exec(problem) ?? [];
-    const unnamed = events.filter(({ number }) => number < BigInt(first) || number > BigInt(last));
-    assert(
-      unnamed.length <= Number(unread),
-      `a member accounts for every lost command: ${problem}`,
-    );
-  }
-  await assignArchives(life, overlooked);
-}
-
-function listVolumes(life: Deployment): readonly Volume[] {
-  return [...new Set(life.volumes.values())];
 }

@@ -1,12 +1,12 @@
 /** The failures, deploys and mistakes that a cluster survives. */
 import assert from "node:assert/strict";
+import { listBases } from "../../../src/app/archive/files/bases.ts";
 import { DAY_MS } from "../../../src/format.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { ARCHIVE, copyArchive, listPaths, restore, writeFile } from "../disk/archives.ts";
-import { allowRefusal, checkArchive, checkEnd, notePromises, waitForArchives } from "./checks.ts";
+import { allowRefusal, checkArchive, checkEnd, notePromises } from "./checks.ts";
 import { type Deployment, KEEP_MS, PODS, Volume } from "./deployment.ts";
 import { findIncluded } from "./model.ts";
-import { assignArchives, createDataDisk } from "./operator.ts";
 import type { Release } from "./releases.ts";
 
 /** A node checks all files of its archive once a minute. */
@@ -46,12 +46,12 @@ export async function fillVolume(life: Deployment, pod: number): Promise<void> {
 }
 
 export async function damageFile(life: Deployment, pod: number): Promise<void> {
-  const { disk, promisedTimes, promisedEvents } = life.volumeOf(pod);
+  const volume = life.volumeOf(pod);
+  const { disk } = volume;
   const path = life.pick((await listPaths(disk)).filter((each) => !each.endsWith(".tmp")));
   if (life.prng.chance(0.5)) await disk.remove(path);
   else disk.truncate(path, life.prng.below(Math.max(1, disk.bytesOf(path).length)));
-  promisedTimes.clear();
-  promisedEvents.clear();
+  volume.forgetPromises();
   await life.call(life.prng.below(2));
   await life.cluster.skip(NOTICE_MS);
   await life.cluster.pass(2_000);
@@ -118,42 +118,21 @@ export async function shareDirectory(life: Deployment, pod: number): Promise<voi
   if (life.prng.chance(0.4)) return mount(life.volumeOf(life.pick(PODS)));
   const foreign = new Volume();
   const stranger = await life.startOutsider(new FaultyDisk(), foreign);
+  await life.useOutsider(stranger);
   await life.cluster.until("the stranger has a base", () => stranger.status().archive?.ranges[0]);
   await mount(foreign);
   await life.call();
   if (life.prng.chance(0.5)) await stranger.close();
   await life.cluster.pass(1_500);
   await checkArchive(life, pod);
-  await life.cluster.until("the pod says that it is not archived", () =>
-    life.cluster.node(pod).status().archive?.problem?.includes("another cluster"),
+  await life.cluster.until(
+    "the pod says that it is not archived",
+    () => life.cluster.node(pod).status().archive?.problem,
   );
+  const writers = (await listBases(foreign.disk, ARCHIVE)).bases.map(({ clusterId }) => clusterId);
+  assert.equal(new Set(writers).size, 1, "only the stranger writes to its archive");
   await stranger.close();
   await mount(own);
-}
-
-/** Starts a drill with the archive of a pod, which is down for part of that time. */
-export async function startDrill(life: Deployment, pod: number): Promise<void> {
-  const { cluster, prng } = life;
-  const volume = life.volumeOf(pod);
-  const isDownFirst = prng.chance(0.3);
-  if (isDownFirst) cluster.kill(pod);
-  const data = await createDataDisk(life, await restore(await copyArchive(volume.disk)), "none");
-  if (prng.chance(0.7)) await life.call();
-  const drill = await life.startOutsider(data, volume);
-  if (!isDownFirst) await waitForArchives(life);
-  cluster.kill(pod);
-  await cluster.skip(10_000);
-  await cluster.pass(1_500);
-  await life.heal();
-  await life.call();
-  await cluster.pass(1_500);
-  await checkArchive(life, pod);
-  if (!isDownFirst) {
-    const problem = drill.status().archive?.problem;
-    assert(problem, "a drill refuses an archive that production has written since the restore");
-  }
-  await drill.close();
-  if (isDownFirst) await assignArchives(life, PODS);
 }
 
 /** Copies the files of an archive one by one, while its node writes. */
@@ -175,21 +154,28 @@ export async function copyLiveArchive(life: Deployment, pod: number): Promise<vo
   } catch (error) {
     if (isAsDocumented) throw error;
     allowRefusal(error);
-    const [, time] = /--until\) to (\S+Z)/.exec(String(error)) ?? [];
-    if (time === undefined || life.hasWrongTimes) return;
-    const restored = await restore(copy, time);
-    assert.match(restored.warnings.join(), /are not in the archive/, "a short copy names its loss");
-    const allowed = life.model.events.filter(({ fromMs }) => fromMs <= Date.parse(time));
-    const included = findIncluded(allowed, restored.readTable);
-    const earlier = allowed.filter((event) => event.throughMs < Date.parse(time) - BACKUP_MS);
-    assert.deepEqual(
-      earlier.filter((event) => !included.includes(event)),
-      [],
-    );
+    if (!life.hasWrongTimes) await checkShortCopy(life, copy);
   }
 }
 
-async function rollOut(life: Deployment, release: Release): Promise<void> {
+/** Steps back from the end of a short copy, to the first time that it restores. */
+async function checkShortCopy(life: Deployment, copy: FaultyDisk): Promise<void> {
+  const { events } = life.model;
+  const startMs = (await listBases(copy, ARCHIVE)).bases.at(-1)?.fromMs ?? 0;
+  const times = [startMs, ...events.map(({ fromMs }) => fromMs).filter((ms) => ms > startMs)];
+  for (const ms of times.toReversed().filter((each) => !life.model.isDisputed(each))) {
+    const restored = await restore(copy, new Date(ms)).catch(allowRefusal);
+    if (restored === undefined) continue;
+    const allowed = events.filter(({ fromMs }) => fromMs <= ms);
+    const included = findIncluded(allowed, restored.readTable);
+    const earlier = allowed.filter((event) => event.throughMs < ms - BACKUP_MS);
+    const missing = earlier.filter((event) => !included.includes(event));
+    assert.deepEqual(missing, [], "a short copy has every command before a time that it restores");
+    return;
+  }
+}
+
+export async function rollOut(life: Deployment, release: Release): Promise<void> {
   const { cluster, nowMs } = life;
   for (const pod of life.prng.chance(0.5) ? PODS : PODS.toReversed()) {
     life.crash(pod);

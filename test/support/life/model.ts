@@ -1,7 +1,8 @@
 /** What the callers of an application know: every acknowledged command, with its true times. */
 import assert from "node:assert/strict";
 import { inspect, isDeepStrictEqual } from "node:util";
-import { KEYS, MACHINES } from "./releases.ts";
+import { findHighest, type NextNumbers, Numbers } from "./numbers.ts";
+import { KEYS, MACHINES, SEQUENCE } from "./releases.ts";
 
 export interface Event {
   readonly kind: "put" | "migration" | "purge" | "revert";
@@ -23,8 +24,8 @@ export type ReadTable = (machine: string, table: string) => ReadonlyMap<unknown,
 export class Model {
   /** The history of each cluster that has been in production, oldest first. */
   readonly #eras = [{ fromMs: 0, events: [] as Event[] }];
-  /** One more than the highest number that a caller has received. */
-  nextNumber = 1n;
+  readonly #disputes: { fromMs: number; throughMs: number }[] = [];
+  readonly numbers = new Numbers();
 
   /** The history of the current cluster. */
   get events(): readonly Event[] {
@@ -42,15 +43,26 @@ export class Model {
   }
 
   add(event: Event): void {
-    const isRepeated = this.allEvents.some(({ number }) => number > 0n && number === event.number);
-    assert(!isRepeated, `number ${event.number} was issued twice`);
-    if (event.number >= this.nextNumber) this.nextNumber = event.number + 1n;
     this.#eras.at(-1)?.events.push(event);
   }
 
   beginCluster(fromMs: number, kept: readonly Event[]): void {
     this.#eras.push({ fromMs, events: [...kept] });
   }
+
+  /** Records a period for which a mistake has left two histories, so that a time selects neither. */
+  dispute(fromMs: number, throughMs: number): void {
+    this.#disputes.push({ fromMs, throughMs });
+  }
+
+  isDisputed(ms: number): boolean {
+    return this.#disputes.some(({ fromMs, throughMs }) => fromMs <= ms && ms <= throughMs);
+  }
+}
+
+export function toNextNumbers(events: readonly Event[]): NextNumbers {
+  const puts = events.filter(({ kind }) => kind === "put");
+  return findHighest(puts.map(({ number }) => new Map([[SEQUENCE, number + 1n]])));
 }
 
 /** Returns the events that produce the given tables. They must be a prefix of `events`. */

@@ -6,27 +6,54 @@ import { listIfExists } from "../../../src/disk/disk.ts";
 import { oldPlace } from "../../../src/paxos/storage/offline/replaced-directory.ts";
 import { StateFileReader } from "../../../src/recovery/backup-file.ts";
 import type { GrantedSince } from "../../../src/recovery/plan.ts";
-import { restoreApplication } from "../../../src/recovery/restore-application.ts";
+import {
+  type ApplicationBackup,
+  restoreApplication,
+} from "../../../src/recovery/restore-application.ts";
 import { DIRECTORY } from "../../../src/testing/failover/node.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { ARCHIVE } from "../disk/archives.ts";
-import type { Restored } from "./checks.ts";
 import { type Deployment, PODS } from "./deployment.ts";
-import { SEQUENCE } from "./releases.ts";
+import type { NextNumbers } from "./numbers.ts";
 
 /** What the operator knows about the issued numbers. Without records, nothing is skipped. */
-export type Records = "complete" | "none";
+export type Records = "complete" | "short list" | "small margin" | "none";
+export const TOO_LOW: readonly Records[] = ["short list", "small margin", "none"];
+/** A short list lacks this many numbers of each sequence. */
+const UNLISTED = 2n;
+
+export function drawRecords(life: Deployment): Records {
+  return life.prng.chance(0.4) ? "complete" : life.pick(TOO_LOW);
+}
+
+/** Returns the operator's list, which is empty if there is only a margin. */
+export function listRecords(life: Deployment, records: Records): NextNumbers {
+  const { received } = life.model.numbers;
+  if (records === "complete") return received;
+  if (records !== "short list") return new Map();
+  return new Map([...received].map(([key, next]) => [key, next > UNLISTED ? next - UNLISTED : 1n]));
+}
 
 export function toGrantedSince(life: Deployment, records: Records): GrantedSince {
   const limits = { leaseTtlCeiling: 1_000, windowAhead: 400 };
   if (records === "none") return { ...limits, skip: 0 };
-  const sequences = [{ line: 1, key: SEQUENCE, next: life.model.nextNumber }];
+  if (records === "small margin") return { ...limits, skip: 1 };
+  const sequences = [...listRecords(life, records)].map(([key, next], at) => ({
+    line: at + 1,
+    key,
+    next,
+  }));
   return { ...limits, list: { name: "records", sequences } };
 }
 
-export async function createDataDisk(life: Deployment, restored: Restored, records: Records) {
+export async function createDataDisk(
+  life: Deployment,
+  restored: ApplicationBackup,
+  records: Records,
+  { drill = false } = {},
+) {
   const disk = new FaultyDisk();
-  const since = toGrantedSince(life, records);
+  const since = { ...toGrantedSince(life, records), drill };
   await restoreApplication(DIRECTORY, restored, since, { disk, nowMs: life.nowMs });
   return disk;
 }
@@ -63,13 +90,13 @@ export async function regrow(life: Deployment): Promise<void> {
   });
 }
 
-/** Follows the advice of each pod that refuses its archive, until the pods have no problem. */
+/** Assigns the archive of each pod that has a problem with it, until the pods have none. */
 export async function assignArchives(life: Deployment, pods: readonly number[]): Promise<void> {
   for (const pod of pods) {
     await life.cluster.until(`pod ${pod} continues its archive`, async () => {
-      const { problem, ranges = [] } = life.cluster.node(pod).status().archive ?? {};
-      const [, clusterId] = /archive assign \S+ (\w+)/.exec(problem ?? "") ?? [];
-      if (clusterId !== undefined) {
+      const { archive, clusterId = "" } = life.cluster.node(pod).status();
+      const { problem, ranges = [] } = archive ?? {};
+      if (problem !== undefined) {
         await assignArchive(life.volumeOf(pod).disk, ARCHIVE, clusterId);
         await life.cluster.pass(1_500);
       }

@@ -2,7 +2,10 @@
 import { defineMachine, type Machine, type Transaction, table } from "../../../src/app/index.ts";
 
 export const MACHINES = ["a", "b", "c"] as const;
+/** The sequence of the command `put`. */
 export const SEQUENCE = "shared";
+/** The sequence of `getSeq`, whose numbers reach an archive only with a base backup. */
+export const TICKETS = "tickets";
 /** The number of keys in the table `rows`, which commands overwrite and delete. */
 export const KEYS = 4;
 
@@ -79,6 +82,12 @@ function defineVersion(version: number, feed?: { retentionBytes: number }): Mach
       },
       purge({ rows }) {
         for (const key of rows.keys()) rows.delete(key);
+      },
+      remember: ({ texts }, text: string) => texts.set(1, text),
+      forget({ texts }) {
+        const text = texts.get(1);
+        texts.delete(1);
+        return text;
       },
       work: (_, ms: number) => processor.spend(ms),
     },

@@ -3,6 +3,7 @@
  * checks are a bookkeeper's: they know nothing about conflicts.
  */
 import assert from "node:assert/strict";
+import { isDeepStrictEqual } from "node:util";
 import { OracleError } from "../../../src/base/errors.ts";
 import { type Deployment, PODS } from "./deployment.ts";
 import { ACCOUNTS, type Account, AMOUNT, OPENING_BALANCE, type Transfer } from "./releases.ts";
@@ -10,6 +11,8 @@ import { ACCOUNTS, type Account, AMOUNT, OPENING_BALANCE, type Transfer } from "
 /** With this padding, a revert needs one batch for each account. */
 const LARGE_BYTES = 1_100;
 const TOTAL = ACCOUNTS.length * OPENING_BALANCE;
+
+type Outcome = "reverted" | "refused" | "unknown";
 
 interface Booked extends Transfer {
   readonly cursor: string;
@@ -75,8 +78,8 @@ class Books {
         .node(pod)
         .revert("a", transfer.cursor, { signal })
         .then(
-          () => true,
-          () => false,
+          (): Outcome => "reverted",
+          (error): Outcome => (isRefusal(error) ? "refused" : "unknown"),
         );
     await cluster.pass(500); // The revert then begins without waiting for the archive.
     const other = this.#life.pick(PODS);
@@ -91,12 +94,13 @@ class Books {
     stopWatching();
     if (fault === "crash") {
       this.#life.crash(other);
-      if (other === this.#pod) attempts.length = 0;
+      if (other === this.#pod) attempts[0] = Promise.resolve("unknown");
       await this.#life.heal();
     }
     if (fault === "transfer" || prng.chance(0.5)) await this.#transfer();
-    if ((await Promise.all(attempts)).includes(true)) return this.#checkReverted(transfer);
-    await this.#finish(transfer);
+    const outcomes = await Promise.all(attempts);
+    if (outcomes.includes("reverted")) return this.#checkReverted(transfer);
+    await this.#finish(transfer, outcomes.includes("unknown"));
   }
 
   get #node() {
@@ -110,19 +114,26 @@ class Books {
     await changes.return?.();
   }
 
-  async #finish(transfer: Booked): Promise<void> {
+  /** Repeats a revert. Only an attempt with an unknown outcome may have left a part of its work. */
+  async #finish(transfer: Booked, wasInterrupted: boolean): Promise<void> {
     const result = await this.#node.revert("a", transfer.cursor).catch(toRefusal);
     if (!(result instanceof OracleError)) return this.#checkReverted(transfer);
-    if (/partly undone/.test(result.message)) await this.#correct();
-    assert.deepEqual(
-      await this.#readBalances(),
-      this.#balances,
-      `a revert that stops halfway says so: ${result}`,
+    const balances = await this.#readBalances();
+    if (isDeepStrictEqual(balances, this.#balances)) return;
+    assert(wasInterrupted && !this.#reverted.has(transfer), "a refused revert changes nothing");
+    const undone = move(this.#balances, transfer.to, transfer.from);
+    if (isDeepStrictEqual(balances, undone)) return this.#checkReverted(transfer);
+    assert(
+      balances.every((cents, at) => cents === this.#balances[at] || cents === undone[at]),
+      "an interrupted revert restores each account at most once",
     );
+    await this.#correct();
   }
 
   async #checkReverted(transfer: Booked): Promise<void> {
-    if (!this.#reverted.has(transfer)) this.#move(transfer.to, transfer.from);
+    if (!this.#reverted.has(transfer)) {
+      this.#balances = move(this.#balances, transfer.to, transfer.from);
+    }
     this.#reverted.add(transfer);
     const balances = await this.#readBalances();
     assert.equal(sum(balances), TOTAL, "a successful revert keeps the total");
@@ -134,14 +145,8 @@ class Books {
     const to = this.#life.pick(ACCOUNTS.filter((each) => each !== from));
     const transfer = { from, to, bytes: this.#bytes };
     await Object(this.#life.client.machines).a.transfer(transfer);
-    this.#move(from, to);
+    this.#balances = move(this.#balances, from, to);
     return transfer;
-  }
-
-  #move(from: number, to: number): void {
-    this.#balances = this.#balances.map(
-      (cents, at) => cents + AMOUNT * (Number(at === to) - Number(at === from)),
-    );
   }
 
   /** Sets the accounts to what the bookkeeper has calculated. */
@@ -164,8 +169,16 @@ class Books {
   }
 }
 
+function move(balances: readonly number[], from: number, to: number): number[] {
+  return balances.map((cents, at) => cents + AMOUNT * (Number(at === to) - Number(at === from)));
+}
+
+function isRefusal(error: unknown): error is OracleError {
+  return error instanceof OracleError && error.code !== "TSO_OUTCOME_UNKNOWN";
+}
+
 function toRefusal(error: unknown): OracleError {
-  if (error instanceof OracleError && error.code !== "TSO_OUTCOME_UNKNOWN") return error;
+  if (isRefusal(error)) return error;
   throw error;
 }
 

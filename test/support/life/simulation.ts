@@ -1,11 +1,15 @@
 /** Simulates the whole life of an application, as a series of incidents and disasters. */
 import { createPrng } from "../../../src/base/prng.ts";
 import { restore } from "../disk/archives.ts";
+import { replaceArchiveVolume } from "./bucket.ts";
 import { checkArchive, checkEnd, checkProduction, waitForArchives } from "./checks.ts";
 import { Deployment, PODS } from "./deployment.ts";
 import * as disasters from "./disasters.ts";
+import * as drills from "./drills.ts";
+import { eraseRow } from "./erasure.ts";
 import * as incidents from "./incidents.ts";
 import * as load from "./load.ts";
+import * as mistakes from "./mistakes.ts";
 import { revertTransfers } from "./repairs.ts";
 
 const ACTIONS = {
@@ -21,12 +25,21 @@ const ACTIONS = {
   revert: incidents.revert,
   "revert transfers": revertTransfers,
   "share a directory": incidents.shareDirectory,
-  "start a drill": incidents.startDrill,
+  "start a drill": drills.startDrill,
+  "start a marked drill": drills.startMarkedDrill,
   "copy a live archive": incidents.copyLiveArchive,
   "lose one disk": disasters.loseOneDisk,
   "lose two disks": disasters.loseTwoDisks,
   "lose all disks": disasters.loseAllDisks,
   "restore a point": disasters.restorePoint,
+  "replace an archive": replaceArchiveVolume,
+  "roll back volumes": mistakes.rollBackVolumes,
+  "roll back machines": mistakes.rollBackMachines,
+  "restore an old backup": mistakes.restoreOldBackup,
+  "omit archives": mistakes.omitArchives,
+  "recover a stale disk": mistakes.recoverStaleDisk,
+  "start old nodes": mistakes.startOldNodes,
+  "erase a row": eraseRow,
   "run a bulk job": load.runBulkJob,
   "query slowly": load.querySlowly,
   overload: load.overload,
@@ -42,7 +55,7 @@ export function drawActions(seed: number): readonly Action[] {
 
 /** @throws Error that names the seed and the action after which a check failed */
 export async function simulateLife(seed: number, actions = drawActions(seed)): Promise<void> {
-  const life = await Deployment.start(seed);
+  const life = await Deployment.start(seed, { erases: actions.includes("erase a row") });
   // Most actions affect one pod, so that their effects on its archive combine.
   const unlucky = life.pick(PODS);
   const begun: string[] = [];
@@ -55,10 +68,11 @@ export async function simulateLife(seed: number, actions = drawActions(seed)): P
       await ACTIONS[action](life, pod);
       await life.heal();
       await waitForArchives(life);
+      await life.takeTickets(1);
       await checkArchive(life, pod);
     }
     await checkProduction(life);
-    for (const volume of new Set(life.volumes.values())) {
+    for (const volume of life.listVolumes()) {
       checkEnd(life, await restore(volume.disk.powerCut()), [volume]);
     }
   } catch (cause) {

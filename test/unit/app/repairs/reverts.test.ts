@@ -135,6 +135,14 @@ test("a large revert waits for a slow consumer", async () => {
   await run.cluster.until("the consumer is current", () => handled.includes(last));
 });
 
+test("a conflict after an interrupted revert says that the command is partly undone", async () => {
+  await using run = await startBank({ nodes: 1 });
+  const { node, cursor } = await purgeWithConsumer(run, 3_600_000);
+  await expect(node.revert("a", cursor, { deadlineMs: 5_000 })).rejects.toThrow(/OUTCOME_UNKNOWN/);
+  await node.machines.a.note([59, "later"]);
+  await expect(node.revert("a", cursor)).rejects.toThrow(/COMMAND_REFUSED.*partly undone/);
+});
+
 test("a stuck consumer is named at the deadline, and delays a revert for five minutes", async () => {
   await using run = await startBank({ nodes: 1 });
   const { node, cursor } = await purgeWithConsumer(run, 3_600_000);

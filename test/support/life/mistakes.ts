@@ -1,0 +1,109 @@
+/** What a less careful operator does in a disaster. */
+import assert from "node:assert/strict";
+import { OracleError } from "../../../src/base/errors.ts";
+import { notePromises, waitForArchives, waitForBase } from "./checks.ts";
+import { type Deployment, PODS } from "./deployment.ts";
+import { recoverFrom } from "./disasters.ts";
+import { createDataDisk, drawRecords, listRecords, TOO_LOW, takeBackup } from "./operator.ts";
+import { emptyDisks, restoreEnd, resume } from "./succession.ts";
+
+/** Long enough for two nodes to elect a leader and to answer. */
+const OLD_NODES_MS = 4_000;
+
+/** Puts back snapshots of all data volumes, and keeps the archives. */
+export function rollBackVolumes(life: Deployment, pod: number): Promise<void> {
+  return rollBack(life, pod, []);
+}
+
+/** Also rolls back the other pods' archives, so that only `pod` has the evidence. */
+export function rollBackMachines(life: Deployment, pod: number): Promise<void> {
+  return rollBack(
+    life,
+    pod,
+    PODS.filter((id) => life.volumeOf(id) !== life.volumeOf(pod)),
+  );
+}
+
+/** Restores a backup file without the newer archives, and starts alongside them. */
+export async function restoreOldBackup(life: Deployment): Promise<void> {
+  const backup = await takeBackup(life);
+  const kept = [...life.model.events];
+  const backedUp = life.model.numbers.floor;
+  await issueMore(life);
+  await emptyDisks(life);
+  const records = life.pick(TOO_LOW);
+  life.cluster.swapDisk(1, await createDataDisk(life, backup, records));
+  const known = [backedUp, listRecords(life, records)];
+  await resume(life, { first: [1], startedMs: life.nowMs, kept, given: [], known });
+}
+
+/** Restores only the archive of a pod that stopped before the others. */
+export async function omitArchives(life: Deployment, pod: number): Promise<void> {
+  life.crash(pod);
+  await issueMore(life);
+  await emptyDisks(life);
+  await resume(life, await restoreEnd(life, [life.volumeOf(pod)], drawRecords(life)));
+}
+
+/** Recovers from a disk that has every command, but lacks numbers from `getSeq`. */
+export async function recoverStaleDisk(life: Deployment, pod: number): Promise<void> {
+  life.crash(pod);
+  await archiveTickets(life);
+  await recoverFrom(life, pod, life.listVolumes(), life.pick(TOO_LOW));
+}
+
+/** Restores to pod 1, and starts the other pods without emptying their disks. */
+export async function startOldNodes(life: Deployment): Promise<void> {
+  const { cluster } = life;
+  const disks = await emptyDisks(life);
+  const old = PODS.slice(1);
+  const whileAlone = async (): Promise<void> => {
+    assert.deepEqual(cluster.faults, []);
+    for (const pod of old) {
+      cluster.swapDisk(pod, disks.get(pod) ?? assert.fail());
+      cluster.restart(pod);
+    }
+    const stray = cluster.connect({ deadlineMs: OLD_NODES_MS }, old);
+    const call = Object(stray.machines).a.put({ id: 0, bytes: 1 });
+    await assert.rejects(call, OracleError, "old nodes issue nothing alongside their successor");
+    await stray.close();
+    assert(cluster.isRunning(1), "old nodes do not stop their successor");
+    for (const pod of old) life.takeDisk(pod);
+    cluster.faults.length = 0;
+  };
+  await resume(life, { ...(await restoreEnd(life, life.listVolumes(), "complete")), whileAlone });
+}
+
+/** @param withArchive the pods whose archives are rolled back too */
+async function rollBack(life: Deployment, pod: number, withArchive: readonly number[]) {
+  const { cluster, model, prng } = life;
+  const snapshotMs = life.nowMs;
+  const kept = [...model.events];
+  const known = [model.numbers.floor];
+  const snapshots = await emptyDisks(life);
+  const archives = new Map(life.listVolumes(withArchive).map((each) => [each, each.snapshot()]));
+  for (const [id, disk] of snapshots) cluster.swapDisk(id, disk.powerCut("keeps"));
+  await life.heal();
+  await issueMore(life);
+
+  await emptyDisks(life);
+  for (const [id, disk] of snapshots) cluster.swapDisk(id, disk.powerCut("keeps"));
+  for (const [id, volume] of life.volumes) life.volumes.set(id, archives.get(volume) ?? volume);
+  const first = prng.chance(0.5) ? PODS : PODS.filter((id) => id !== pod);
+  await resume(life, { first, startedMs: life.nowMs, kept, given: [], known, snapshotMs });
+}
+
+/** Issues numbers that reach the archives of the running pods. */
+async function issueMore(life: Deployment): Promise<void> {
+  if (life.prng.chance(0.25)) return archiveTickets(life);
+  await life.call(3);
+  await waitForArchives(life, life.runningPods);
+}
+
+/** Issues numbers that no feed has, but only a base backup. */
+async function archiveTickets(life: Deployment): Promise<void> {
+  await life.findLeader();
+  await life.takeTickets(10);
+  await waitForBase(life);
+  notePromises(life);
+}

@@ -194,8 +194,8 @@ export function resolveCursor(rows: Rows, cursor: Cursor): Cursor {
 }
 
 function findOldestVisible(rows: Rows): Cursor {
-  const oldest = findOldest(rows);
-  return parseCursor(rows.get(oldest.position)?.slice(HASH_LENGTH + READER_MARK.length)) ?? oldest;
+  const first = findOldest(rows);
+  return parseCursor(rows.get(first.position)?.slice(HASH_LENGTH + READER_MARK.length)) ?? first;
 }
 
 /**

@@ -4,13 +4,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterEach, expect, test } from "vitest";
-import {
-  type Change,
-  defineMachine,
-  restoreBackup,
-  startNode,
-  table,
-} from "../../src/app/index.ts";
+import { defineMachine, restoreBackup, startNode, table } from "../../src/app/index.ts";
 import { silentLogger } from "../../src/base/logger.ts";
 import { DAY_MS } from "../../src/format.ts";
 import { startBank } from "../support/bank.ts";
@@ -30,7 +24,7 @@ test("the audit trail has callers and reasons after the erasure, but no key or r
   await using run = await startBank({ nodes: 1, eraseWithinDays });
   const { cluster } = run;
   const node = cluster.node(1);
-  const changes: Change[] = [];
+  const changes: unknown[] = [];
   node.consume("a", "audit", (change) => changes.push(change), { from: "now" });
   await cluster.connect({ user: "alice" }).machines.a.set({ "Ada Lovelace": 1815 });
   const cursor = await run.findCursor();

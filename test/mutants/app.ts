@@ -825,7 +825,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/machine/fork.ts",
-        find: "for (const write of decodeWrites(writes)) writeIndexed(open, state.catalog.indexes, write);",
+        find: "writeIndexed(open, state.catalog.indexes, write);",
         replace: "",
       },
     ],

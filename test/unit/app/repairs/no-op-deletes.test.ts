@@ -106,11 +106,12 @@ property(
         noOpDeletes: deletes.encode(),
       };
       for (const step of steps) {
+        const writes = step === "silent" ? NO_WRITES : deletes.encode();
         if (step === "expire") applyExpiry(state, findHead(rows));
         else
           applyCommand(state, {
             ...call,
-            writes: step === "silent" ? NO_WRITES : deletes.encode(),
+            writes,
           });
         if (step === "visible") visible.push(findHead(rows));
         expect(findVisibleHead(rows)).toEqual(visible.at(-1));

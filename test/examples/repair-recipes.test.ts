@@ -18,8 +18,8 @@ afterEach(() => processes.end());
 test("the audit trail has callers and reasons after the erasure, but no key or row", async () => {
   const cwd = processes.directory();
   const [sample] = findSamples(readFile("docs/operations/audit-trail.md"));
-  writeFileSync(join(cwd, "audit-trail.mts"), sample?.source ?? "");
-  const { appendToTrail } = await import(join(cwd, "audit-trail.mts"));
+  writeFileSync(join(cwd, "trail.mts"), sample?.source ?? "");
+  const { appendToTrail } = await import(join(cwd, "trail.mts"));
   const eraseWithinDays = 0.001;
   await using run = await startBank({ nodes: 1, eraseWithinDays });
   const { cluster } = run;

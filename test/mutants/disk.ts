@@ -32,8 +32,8 @@ export const DISK_MUTANTS: readonly Mutant[] = [
       },
       {
         file: "src/disk/journal-writer.ts",
-        find: "await segment.file.write(encoded.bytes, segment.end);",
-        replace: `await segment.file.write(encoded.bytes, segment.end);
+        find: "await segment.guard.checkDuring(segment.file.write(encoded.bytes, segment.end));",
+        replace: `await segment.guard.checkDuring(segment.file.write(encoded.bytes, segment.end));
 setTimeout(() => segment.file.datasync().catch(() => {}), 1000);`,
       },
     ],

@@ -5,11 +5,36 @@ import type { Ballot } from "../../../../src/paxos/core/model/ballot.ts";
 import { createEntry } from "../../../../src/paxos/core/model/entry.ts";
 import type { PaxosMessage } from "../../../../src/paxos/core/model/messages.ts";
 import { MemoryNetwork } from "../../../../src/paxos/transport/memory.ts";
+import { concealClusterId } from "../../../../src/paxos/transport/peer-admission.ts";
 import type { PeerIdentity, TransportReceiver } from "../../../../src/paxos/transport/transport.ts";
 import { IdleTimers } from "../../../../src/testing/failover/idle-timers.ts";
 
 const A = 1 as NodeId;
 const B = 2 as NodeId;
+
+test("M10: a restored node stops nobody at the address of a peer that is not a member", async () => {
+  const timers = new IdleTimers();
+  const network = new MemoryNetwork({ timers });
+  const pass = () => new Promise((resolve) => void timers.after(5_000, () => resolve(undefined)));
+  const successors: PeerIdentity[] = [];
+  const onSuperseded = (successor: PeerIdentity) => void successors.push(successor);
+  const a = network.open({ claim: claimOf(A), receiver: receiver({ onSuperseded }), address: "a" });
+  const predecessors = [concealClusterId(claimOf(A).clusterId ?? "")];
+  const restored = network.open({
+    claim: { ...claimOf(B), clusterId: "e".repeat(32), predecessors },
+    receiver: receiver({}),
+    address: "reused",
+  });
+  const claim = { ...claimOf(B), address: "reused" };
+  const removed = network.open({ claim, receiver: receiver({}), address: "b" });
+  for (const each of [a, removed]) each.setPeers(new Map([[A, "a"]]));
+  await pass();
+  expect(successors).toEqual([]);
+  a.setPeers(new Map([[B, "reused"]]));
+  await pass();
+  expect(successors).not.toEqual([]);
+  await Promise.all([a, restored, removed].map((each) => each.close()));
+});
 
 test("a moved member receives entries again, although its lane was blocked", async () => {
   const timers = new IdleTimers();

@@ -108,11 +108,7 @@ property(
       for (const step of steps) {
         const writes = step === "silent" ? NO_WRITES : deletes.encode();
         if (step === "expire") applyExpiry(state, findHead(rows));
-        else
-          applyCommand(state, {
-            ...call,
-            writes,
-          });
+        else applyCommand(state, { ...call, writes });
         if (step === "visible") visible.push(findHead(rows));
         expect(findVisibleHead(rows)).toEqual(visible.at(-1));
         expect(readNewest(rows) === undefined).toBe(step === "expire");

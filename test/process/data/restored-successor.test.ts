@@ -39,7 +39,7 @@ async function prepare() {
     onTestFinished(() => node.close());
     return node;
   };
-  const warn = (fields: Readonly<Record<string, unknown>>) => void faults.push(fields.fault);
+  const warn = (fields: Readonly<Record<string, unknown>>) => void faults.push(fields["fault"]);
   const [lost, old] = await Promise.all([
     start("1", { id: 1, peers }),
     start("2", { id: 2, peers, logger: { ...silentLogger, warn } }),

@@ -239,7 +239,7 @@ test("a new leader does not wait, even if a restarted member's archive hangs", a
   cluster.kill(hung);
   run.volumeOf(hung).before = () => withResolvers<void>().promise;
   await run.boot([hung]);
-  await cluster.node(leader).log.transferLeadership(cluster.node(successor).log.node);
+  await cluster.node(leader).log.transferLeadership({ to: cluster.node(successor).log.node });
   await cluster.until("the successor serves", () => cluster.leader === successor);
   const began = cluster.now;
   await cluster.node(successor).machines.a.issue("invoices");

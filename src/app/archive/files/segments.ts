@@ -89,6 +89,15 @@ export function decodeSegment(
   return { records, tornBytes: 0 };
 }
 
+/** Yields the items of every intact record, including those that follow damage. */
+export function* salvageItems(bytes: Uint8Array): Generator<Uint8Array> {
+  for (let at = 0; at < bytes.length; ) {
+    const head = decodeFrameHead(bytes, at, NONCE);
+    if (head !== undefined) yield* decodeFrameBody(bytes, at, head)?.ops ?? [];
+    at += head === undefined ? SECTOR : paddedLength(head.length);
+  }
+}
+
 function isTornTail(tail: Uint8Array): boolean {
   const head = decodeFrameHead(tail, 0, NONCE);
   if (head !== undefined) {

@@ -16,7 +16,7 @@ import {
   listFiles,
   readBaseOracle,
 } from "../files/bases.ts";
-import { decodeSegment } from "../files/segments.ts";
+import { decodeSegment, salvageItems } from "../files/segments.ts";
 import { isContinued } from "../planning/branches.ts";
 import { listDirectory, listSubdirectories, refuseArchive } from "./chain.ts";
 
@@ -168,11 +168,12 @@ function readBackupIssued(archive: Archive, base: Pick<Base, "serial">): Promise
 async function readSegmentIssued(disk: Disk, path: string): Promise<Issued> {
   const numbers = new ArchivedNumbers();
   try {
-    for (const { items } of decodeSegment(path, await disk.read(path)).records) {
-      for (const item of items.map((bytes) => itemCodec.decode(bytes))) {
-        if (item.type === "command") numbers.add(path, item);
-      }
+    const contents = await disk.read(path);
+    for (const bytes of salvageItems(contents)) {
+      const item = itemCodec.decode(bytes);
+      if (item.type === "command") numbers.add(path, item);
     }
+    decodeSegment(path, contents); // It throws if a record was damaged, and not merely torn.
     return numbers.issued;
   } catch (error) {
     const reason = isErrno(error, "ENOENT") ? `${path} is missing` : explainDamage(error);

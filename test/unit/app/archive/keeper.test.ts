@@ -16,6 +16,7 @@ import {
   listChanges,
   listPaths,
   restore,
+  restoreFreshest,
   writeFile,
 } from "../../../support/disk/archives.ts";
 
@@ -274,6 +275,23 @@ describe("a step of the clock", () => {
     expect(await restoreKeys(run.disk)).toEqual([[1, 2], []]);
   });
 
+  test("that is soon taken back causes no base, and withdraws no later time", async () => {
+    await using run = await start();
+    await run.put("a", 1);
+    run.cluster.turnClock(1, DAY_MS);
+    await run.cluster.pass(6_000);
+    run.cluster.turnClock(1, -DAY_MS);
+    await run.cluster.pass(500);
+    expect(await run.listSerials()).toHaveLength(1);
+    await run.cluster.deploy(1, { ...machines, c: plain });
+    await run.cluster.pass(3_000);
+    await run.put("a", 2);
+    const time = run.cluster.date;
+    await run.cluster.skip(1.5 * DAY_MS);
+    await run.put("a", 3);
+    expect(await restoreKeys(run.disk, time)).toEqual([[1, 2], []]);
+  });
+
   test("causes at most one base a minute", async () => {
     await using run = await start();
     for (let step = 0; step < 10; step++) {
@@ -437,6 +455,17 @@ describe("a restore", () => {
     const found = (await listChanges(disk)).find(({ item }) => item.type === "migration");
     const cursor = formatCursor(found?.cursor ?? expect.fail("no migration"));
     expect(await restoreKeys(disk, cursor)).toEqual([[1], [2]]);
+  });
+
+  test("of a stale archive skips the numbers that follow the damage in a fresher one", async () => {
+    await using run = await start();
+    await run.put("a", 1);
+    const stale = await copyArchive(run.disk);
+    for (const key of [2, 3]) await run.put("a", key);
+    const fresh = await copyArchive(run.disk);
+    await (await fresh.open(await run.findSegment())).write(new Uint8Array(9).fill(7), 512);
+    const { tables, readTable } = await restoreFreshest([stale, fresh]);
+    expect([readTable("a", "rows").size, tables.sequence("shared")?.next]).toEqual([1, 4n]);
   });
 
   test("refuses a time before its backup", async () => {

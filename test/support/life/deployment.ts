@@ -29,6 +29,8 @@ const CORE = {
   checkQuorumTicks: 9,
   campaignTicks: 9,
   graceTicks: 9,
+  // A node keeps its log for this long after sending a snapshot, and a jump in time has no ticks.
+  snapshotTicks: 40,
 };
 
 type Cluster = TestCluster<Record<string, Machine>>;

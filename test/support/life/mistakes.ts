@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { OracleError } from "../../../src/base/errors.ts";
 import { notePromises, waitForArchives, waitForBase } from "./checks.ts";
 import { type Deployment, PODS } from "./deployment.ts";
-import { recoverFrom } from "./disasters.ts";
+import { loseOneDisk, recoverFrom } from "./disasters.ts";
 import { createDataDisk, drawRecords, listRecords, TOO_LOW, takeBackup } from "./operator.ts";
 import { emptyDisks, restoreEnd, resume } from "./succession.ts";
 
@@ -22,6 +22,20 @@ export function rollBackMachines(life: Deployment, pod: number): Promise<void> {
     pod,
     PODS.filter((id) => life.volumeOf(id) !== life.volumeOf(pod)),
   );
+}
+
+/** Puts back a snapshot of one data volume. The others have everything, so nothing may stop. */
+export async function rollBackOneVolume(life: Deployment, pod: number): Promise<void> {
+  const { cluster } = life;
+  const snapshot = life.takeDisk(pod);
+  cluster.swapDisk(pod, snapshot.powerCut("keeps"));
+  await life.heal();
+  await issueMore(life);
+  cluster.swapDisk(pod, snapshot.powerCut("keeps"));
+  await life.deploy(pod);
+  await life.call();
+  // Its peers refuse such a node, so the operator replaces it.
+  await loseOneDisk(life, pod);
 }
 
 /** Restores a backup file without the newer archives, and starts alongside them. */

@@ -33,6 +33,7 @@ const ACTIONS = {
   "lose all disks": disasters.loseAllDisks,
   "restore a point": disasters.restorePoint,
   "replace an archive": replaceArchiveVolume,
+  "roll back one volume": mistakes.rollBackOneVolume,
   "roll back volumes": mistakes.rollBackVolumes,
   "roll back machines": mistakes.rollBackMachines,
   "restore an old backup": mistakes.restoreOldBackup,

@@ -20,6 +20,9 @@ test("a base that a slow clock has dated does not hide an earlier history", () =
 test("a second clock jump does not withdraw the times of a base", () =>
   simulateLife(11144, ["turn a clock", "damage a file", "revert", "turn a clock"]));
 
+test("a fast clock makes a time ambiguous even just after its correction", () =>
+  simulateLife(617, ["turn a clock", "turn a clock"]));
+
 test("a lagging node takes no base that a short copy would misdate", () =>
   simulateLife(21933, [
     "lose all disks",

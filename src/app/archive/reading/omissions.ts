@@ -1,7 +1,8 @@
 /** Reports where a restore has stopped, and what the archives have beyond that point. */
 import { join } from "node:path";
 import { OracleError } from "../../../base/errors.ts";
-import { counted, isoTime } from "../../../format.ts";
+import { invariant } from "../../../base/invariant.ts";
+import { isoTime } from "../../../format.ts";
 import { type CommandItem, type Cursor, formatCursor } from "../../../machine/feed.ts";
 import { type Archive, type Base, type BaseMachine, CLOCK_STEP_MS } from "../files/bases.ts";
 import type { Step } from "../planning/plan.ts";
@@ -40,14 +41,11 @@ export async function checkStops(
   { lines, warnings }: Notes,
 ): Promise<void> {
   const omitted: NamedCommand[] = [];
+  const misdated: NamedCommand[] = [];
   for (const stop of [...stops, ...listLaterFeeds(followed, stops)]) {
-    const { first, readThrough, earlier } = await readOmitted(followed, stop, until);
+    const { first, readThrough, earliest } = await readOmitted(followed, stop, until);
     if (first !== undefined) omitted.push(first);
-    if (earlier > 0) {
-      warnings.add(
-        `left out ${counted(earlier, "command")} of machine ${stop.machine} with an earlier time than the point, because a clock was wrong by up to ${CLOCK_STEP_MS} ms. Restore to a cursor instead`,
-      );
-    }
+    if (earliest !== undefined) misdated.push(earliest);
     const isLater = ({ through }: BaseMachine) => through.position > readThrough;
     const later = listFeeds(followed.branch, stop).filter(isLater);
     if (first !== undefined || later.length === 0) continue;
@@ -68,6 +66,17 @@ export async function checkStops(
     .sort(compareCommands)
     .at(-1);
   const [first] = omitted.sort(compareCommands);
+  for (const command of misdated) {
+    invariant(until.type === "time" && first !== undefined, "only a time omits an earlier command");
+    const problem = `${isoTime(until.ms)} leaves out the earlier command ${describeCommand(command)}`;
+    if (Math.max(until.ms, first.item.nowMs) - command.item.nowMs > CLOCK_STEP_MS) {
+      throw new OracleError(
+        "TSO_INVALID_ARGUMENT",
+        `a restore to ${problem}. A wrong clock can have made that time ambiguous`,
+      );
+    }
+    warnings.add(`the restore to ${problem}, because clocks differ. Restore to a cursor instead`);
+  }
   lines.push(
     `last applied command: ${last === undefined ? "none after the backup" : describeCommand(last)}`,
     `first omitted command: ${first === undefined ? "none in the archive" : describeCommand(first)}`,
@@ -99,29 +108,24 @@ function listLaterFeeds(followed: Followed, stops: readonly Stop[]): readonly St
 }
 
 /**
- * Finds the first command after a stop. For a time, it also counts those that precede that time.
+ * Finds the first command after a stop. For a time, it also finds the earliest one before that.
  */
 async function readOmitted(followed: Followed, stop: Stop, until: Point) {
   let first: NamedCommand | undefined;
   let readThrough = stop.head.position;
-  let earlier = 0;
+  let earliest: NamedCommand | undefined;
   const feeds = listFeeds(followed.branch, stop);
   for await (const { cursor, item } of readAfter(followed, stop)) {
     readThrough = cursor.position;
     if (item.type !== "command") continue;
     first ??= { machine: stop.machine, cursor, item };
     if (until.type !== "time") break;
-    if (item.nowMs > until.ms) continue;
+    if (item.nowMs > (earliest?.item.nowMs ?? until.ms)) continue;
     // A record that no range file lists yet is beyond the end of the archive.
     if (feeds.length > 0 && feeds.every(({ through }) => through.position < readThrough)) break;
-    earlier += 1;
-    if (item.nowMs >= until.ms - CLOCK_STEP_MS) continue;
-    throw new OracleError(
-      "TSO_INVALID_ARGUMENT",
-      `cannot restore ${isoTime(until.ms)}, because that would leave out the earlier command ${describeCommand({ machine: stop.machine, cursor, item })}. A wrong clock can have made the time ambiguous`,
-    );
+    earliest = { machine: stop.machine, cursor, item };
   }
-  return { first, readThrough, earlier };
+  return { first, readThrough, earliest };
 }
 
 /** Yields the changes after a stop, as far as the archives have them without a gap. */

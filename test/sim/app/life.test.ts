@@ -67,6 +67,15 @@ test("old nodes issue nothing alongside their restored successor", () =>
 
 test("erasure covers a retired machine", () => simulateLife(1, ["erase a row"]));
 
+test("a branch that was given up does not hide later commands from a recovery", () =>
+  simulateLife(132, [
+    "share a directory",
+    "start a drill",
+    "omit archives",
+    "roll back machines",
+    "lose two disks",
+  ]));
+
 const COMBINATIONS: readonly (readonly [string, readonly Action[]])[] = [
   ["a clock jump neither prunes nor prolongs a base", ["migrate", "turn a clock", "age"]],
   ["a restore follows one history, and repairs a copy", ["add a machine", "restore a point"]],

@@ -2,6 +2,7 @@
  * Decides which cluster may write to an archive, and which archive a restore follows. A *history*
  * is what one cluster has written. These functions are pure, and order histories by their origins.
  */
+import { isDeepStrictEqual } from "node:util";
 import type { FeedPosition, HistoryEnd, Origin } from "../../../machine/origins.ts";
 import type { Base } from "../files/bases.ts";
 import type { Assignment } from "../files/markers.ts";
@@ -173,9 +174,14 @@ function isRelated({ clusterId, origins, seeds }: Identity, bases: readonly Base
  */
 function findLostChanges(origins: readonly Origin[], base: Base): readonly FeedPosition[] {
   const isOfBase = ({ clusterId }: { clusterId: string }) => clusterId === base.clusterId;
+  // The branches that an acceptance gave up have the same cluster ID, and can reach further.
+  const givenUp = base.history?.origins.flatMap(({ seen }) => seen) ?? [];
+  const ends = origins
+    .flatMap(({ seen }) => seen.filter(isOfBase))
+    .filter((end) => !givenUp.some((each) => isDeepStrictEqual(each, end)));
   const known = [
     ...origins.filter(({ parentId }) => parentId === base.clusterId).flatMap(({ from }) => from),
-    ...origins.flatMap(({ seen }) => seen.filter(isOfBase)).flatMap(({ feeds }) => feeds),
+    ...ends.flatMap(({ feeds }) => feeds),
     ...(base.history?.origins.find(isOfBase)?.from ?? []),
   ];
   return toHistoryEnd(base).feeds.flatMap((end) => {

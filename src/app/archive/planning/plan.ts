@@ -66,7 +66,7 @@ export interface Plan {
   readonly steps: readonly Step[];
   /** The numbers of every source and branch. No sequence may continue below them. */
   readonly issued: Issued;
-  /** The end of each branch whose numbers are all known, for the new cluster's origin. */
+  /** The end of each history whose numbers are all known, for the new cluster's origin. */
   readonly seen: readonly HistoryEnd[];
   /** The archives that the chosen data could not have continued. */
   readonly conflicts: readonly { readonly archive: Archive; readonly refusal: Refusal }[];
@@ -236,8 +236,7 @@ function listConflicts({ archives }: Facts, identity: Identity): Plan["conflicts
 
 function accept(facts: Facts, steps: readonly Step[], conflicts: Plan["conflicts"]): Plan {
   const seen = facts.archives
-    .flatMap(({ bases }) => splitBranches(bases))
-    .flatMap((branch) => branch.slice(-1))
+    .flatMap(({ bases }) => [...new Map(bases.map((base) => [base.clusterId, base])).values()])
     .filter((base) => !facts.incomplete.has(base))
     .map(toHistoryEnd);
   return { status: "planned", steps, issued: combineIssued(facts.issued), seen, conflicts };

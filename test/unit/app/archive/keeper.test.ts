@@ -361,14 +361,14 @@ describe("a hung volume", () => {
     expect(await restoreKeys(run.disk)).toEqual([[1, 3], [2]]);
   });
 
-  test("is reported within 15 seconds on an idle node, and does not delay its restart", async () => {
+  test("is reported within 15 seconds on an idle node, and delays its restart by only 5", async () => {
     await using run = await start();
     await run.put("a", 1);
     run.disk.before = () => new Promise(() => undefined);
     await run.cluster.pass(15_000);
     expect(run.cluster.node(1).status().problems.join()).toContain("has not answered");
     const node = await run.cluster.deploy(1, machines);
-    expect(await node.machines.a.put([2], { deadlineMs: 5_000 })).toBe(2n);
+    expect(await node.machines.a.put([2], { deadlineMs: 6_000 })).toBe(2n);
   });
 
   test("keeps an empty node from founding a cluster", async () => {

@@ -10,6 +10,7 @@ import type { Leadership, ProposalOutcome, ReplicatedLog } from "../../log.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { Configuration, Member, MemberChange } from "../core/model/configuration.ts";
 import type { ChangeOutcome } from "../joining/admission.ts";
+import { concealClusterId } from "../transport/peer-admission.ts";
 import type { ReadFailure } from "../turn/actions.ts";
 import { checkAddress } from "./address-check.ts";
 import { findLeaderAfter, type TransferOutcome } from "./hand-over.ts";
@@ -327,6 +328,13 @@ export class PaxosNode implements ReplicatedLog {
   /** @deprecated Use `membersWithoutFormat`. */
   notReading(format: number): readonly NodeId[] {
     return this.membersWithoutFormat(format);
+  }
+
+  /** Whether this cluster was recovered or restored in place of another (rule M10). @internal */
+  hasReplaced(clusterId: string): boolean {
+    const known =
+      this.#options.storage.lineage?.predecessorsOf(this.status().clusterId ?? "") ?? [];
+    return known.includes(clusterId) || known.includes(concealClusterId(clusterId));
   }
 
   /** Sends a message, which may be lost, to the host application of another node. @internal */

@@ -23,7 +23,7 @@ const LINE = /cluster ([0-9a-f]{32}) succeeds cluster ([0-9a-f]{32})\n/g;
  * run two writes concurrently.
  */
 export interface Lineage {
-  /** Returns the clusters that `clusterId` was recovered from, latest first, as of opening. */
+  /** Returns the clusters that `clusterId` was recovered from, latest first. */
   predecessorsOf(clusterId: string): readonly string[];
   /** Records predecessors of `clusterId`. They are durable when the promise resolves. */
   addPredecessors(clusterId: string, predecessors: readonly string[]): Promise<void>;
@@ -40,6 +40,7 @@ export async function readLineage(disk: Disk, directory: string): Promise<Lineag
     ],
     addPredecessors: (clusterId, predecessors) => {
       const added = predecessors.map((each) => `cluster ${clusterId} succeeds cluster ${each}\n`);
+      lines.push(...added.join("").matchAll(LINE));
       return append(disk, directory, PREDECESSORS, added.join(""));
     },
     markSuperseded: async (reason) => {

@@ -20,10 +20,10 @@ const shop = defineMachine({
 const processes = new Processes();
 let cwd = "";
 const run = (line: string) => runInProcess(line.split(" "), { cwd });
-const start = (data: string) =>
+const start = (data: string, hasArchive = true) =>
   startNode({
     directory: join(cwd, data),
-    archive: { directory: join(cwd, "archive") },
+    archive: hasArchive ? { directory: join(cwd, "archive") } : undefined,
     machines: { shop },
     oracle: { listen: "127.0.0.1:0" },
     init: true,
@@ -41,6 +41,10 @@ async function buy(data: string, id: string) {
 
 beforeEach(async () => {
   cwd = processes.directory();
+  {
+    await using node = await start("data", false);
+    await node.backup(join(cwd, "first-backup"));
+  }
   await buy("data", "a");
   cpSync(join(cwd, "data"), join(cwd, "old"), { recursive: true });
   await buy("data", "b");
@@ -63,6 +67,15 @@ test("a restore keeps the commands that the old copy lacks", async () => {
   expect(await run("import --archive archive --data-dir new --skip 0")).toMatchObject({ code: 0 });
   expect(await buy("new", "c")).toBe(3n);
   expect((await run("tables get shop orders b --data-dir new")).stdout).toContain('"2"');
+});
+
+test("a backup from before the archive began does not repeat its numbers", async () => {
+  expect(await run("import first-backup --data-dir new --skip 0")).toMatchObject({ code: 0 });
+  await using node = await start("new");
+  await expect(node.machines.shop.buy("c")).rejects.toMatchObject({ code: "TSO_NOT_ACTIVE" });
+  await run(`archive assign archive ${node.status().clusterId}`);
+  await node.waitFor(() => node.status().problems.length === 0);
+  expect(await node.machines.shop.buy("c")).toBe(3n);
 });
 
 test("a drill from the old copy runs next to the archive, and does not stop production", async () => {

@@ -12,6 +12,8 @@ import { toHistoryEnd } from "./histories.ts";
 export interface DataFacts {
   readonly clusterId: string;
   readonly origins: readonly Origin[];
+  /** The clusters in the archive that the log knows as its predecessors. */
+  readonly replaced: readonly string[];
   readonly appliedThrough: number;
   readonly feeds: readonly { readonly name: string; readonly seed: number; readonly rows: Rows }[];
 }
@@ -23,6 +25,8 @@ export interface Witness {
   readonly isDiverged: boolean;
   /** Whether the data is known to account for the commands in the base's segments. */
   readonly isKnown: boolean;
+  /** Whether every file of the archive counts, including those that no base lists. */
+  readonly needsAllFiles: boolean;
 }
 
 /**
@@ -34,7 +38,9 @@ export function listWitnesses(bases: readonly Base[], data: DataFacts): readonly
   const { clusterId, origins, appliedThrough } = data;
   const lastOwn = bases.findLastIndex((base) => base.clusterId === clusterId);
   const recent = bases.slice(Math.max(0, lastOwn));
-  const line = new Set([clusterId, ...origins.map(({ parentId }) => parentId)]);
+  // Data from before its first feed has no place for an origin.
+  const ancestors = origins.some((origin) => origin.clusterId === clusterId) ? [] : data.replaced;
+  const line = new Set([clusterId, ...origins.map(({ parentId }) => parentId), ...ancestors]);
   const seen = origins.flatMap((origin) => origin.seen);
   return [...line]
     .flatMap((id) => recent.findLast((base) => base.clusterId === id) ?? [])
@@ -42,9 +48,11 @@ export function listWitnesses(bases: readonly Base[], data: DataFacts): readonly
       const feeds = base.machines.map((machine) => compareFeed(machine, data));
       const isAhead = base.entry > appliedThrough || feeds.includes("missing");
       const isSeen = seen.some((end) => isDeepStrictEqual(end, toHistoryEnd(base)));
+      const isDiverged = base.clusterId === clusterId && isAhead;
       return {
         base,
-        isDiverged: base.clusterId === clusterId && isAhead,
+        isDiverged,
+        needsAllFiles: isDiverged && bases.every((each) => line.has(each.clusterId)),
         isKnown: isSeen || feeds.every((each) => each === "present"),
       };
     });

@@ -3,15 +3,16 @@
 import { isDeepStrictEqual } from "node:util";
 import { type IssuedSequence, isOpen, type Loss, listUnpassed } from "../../../machine/losses.ts";
 import { FEED_TABLE } from "../../../machine/tables/catalog.ts";
+import type { PaxosNode } from "../../../paxos/node/node.ts";
 import type { LossGuard } from "../../losses/guard.ts";
 import type { Archive } from "../files/bases.ts";
 import { type DataFacts, listWitnesses, type Witness } from "../planning/evidence.ts";
 import { toHistoryEnd } from "../planning/histories.ts";
-import { readIssued } from "../reading/numbers.ts";
+import { readFolderIssued, readIssued } from "../reading/numbers.ts";
 import { type ArchiveRunParts, BARRIER_MS } from "./run.ts";
 
-export interface DataCheckParts
-  extends Pick<ArchiveRunParts, "log" | "machines" | "retired" | "reads"> {
+export interface DataCheckParts extends Pick<ArchiveRunParts, "machines" | "retired" | "reads"> {
+  readonly log: PaxosNode;
   readonly losses: LossGuard;
 }
 
@@ -34,7 +35,9 @@ export class DataCheck {
    */
   async run(archive: Archive): Promise<boolean> {
     const { losses: guard } = this.#parts;
-    const witnesses = await this.#afterBarrier(() => listWitnesses(archive.bases, this.#data));
+    const witnesses = await this.#afterBarrier(() =>
+      listWitnesses(archive.bases, this.#readData(archive)),
+    );
     const found: Loss[] = [];
     for (const witness of witnesses) {
       const loss = this.#createLoss(archive, witness);
@@ -57,13 +60,15 @@ export class DataCheck {
     return this.#open.length > 0;
   }
 
-  get #data(): DataFacts {
+  #readData({ bases }: Archive): DataFacts {
     const { losses, log, machines, retired } = this.#parts;
     const feeds = [...machines, ...retired].flatMap(({ name, state: { catalog, tables } }) => {
       const rows = tables.get(FEED_TABLE);
       return catalog.feed && rows ? { name, seed: catalog.feed.seed, rows } : [];
     });
-    return { ...losses.facts, appliedThrough: log.status().appliedThrough ?? 0, feeds };
+    const written = new Set(bases.map(({ clusterId }) => clusterId));
+    const replaced = [...written].filter((clusterId) => log.hasReplaced(clusterId));
+    return { ...losses.facts, replaced, appliedThrough: log.status().appliedThrough ?? 0, feeds };
   }
 
   #afterBarrier<T>(read: () => T): Promise<T> {
@@ -88,11 +93,14 @@ export class DataCheck {
     };
   }
 
-  async #readNumbers(archive: Archive, { base, isKnown }: Witness) {
+  async #readNumbers(archive: Archive, { base, isKnown, needsAllFiles }: Witness) {
     const source = JSON.stringify([base.serial, base.entry, isKnown || base.machines]);
     const earlier = this.#read.get(base.clusterId);
     if (earlier?.source === source) return earlier.sequences;
-    const issued = await readIssued(archive, [base], { skipsSegments: isKnown });
+    const names = base.machines.map(({ name }) => name);
+    const issued = needsAllFiles
+      ? await readFolderIssued(archive, names)
+      : await readIssued(archive, [base], { skipsSegments: isKnown });
     const sequences = Array.from(issued.sequences, ([key, state]) => ({ key, ...state }));
     this.#read.set(base.clusterId, { source, sequences });
     return sequences;

@@ -73,7 +73,10 @@ export interface ArchiveStatus {
 }
 
 export interface KeeperParts
-  extends Omit<ArchiveRunParts, "keepMs" | "inventory" | "origins" | "onSaved" | "onBaseFailed">,
+  extends Omit<
+      ArchiveRunParts,
+      "log" | "keepMs" | "inventory" | "origins" | "onSaved" | "onBaseFailed"
+    >,
     DataCheckParts {
   readonly disk: QueuedDisk;
   readonly dataDirectory: DataDirectory;

@@ -8,7 +8,7 @@ import { LOSSES_FORMAT } from "../../../../src/machine/losses.ts";
 import { FORMATS } from "../../../../src/paxos/transport/transport.ts";
 import { restoreApplication } from "../../../../src/recovery/restore-application.ts";
 import { DIRECTORY } from "../../../../src/testing/failover/node.ts";
-import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
+import { FaultyDisk, systemError } from "../../../../src/testing/faulty-disk.ts";
 import { TestCluster } from "../../../../src/testing/index.ts";
 import {
   ARCHIVE,
@@ -196,6 +196,21 @@ test("numbers from getSeq count once a base has them", async () => {
   await expect(run.issue()).rejects.toThrow(STOPPED);
   await run.assign(1);
   expect(await run.issue()).toBe(52n);
+});
+
+test("an acceptance also skips the numbers in a segment that no base lists", async () => {
+  await using run = await start({ nodes: 1 });
+  const rollBack = await run.copyData();
+  await run.issue();
+  await run.cluster.pass(1_000);
+  run.volumeOf(1).before = ({ name, path }) => {
+    if (name === "rename") throw systemError("EIO", path);
+  };
+  await run.cluster.node(1).machines.b.issue("invoices");
+  await rollBack();
+  await run.boot();
+  await run.assign(1);
+  expect(await run.issue()).toBe(4n);
 });
 
 test("no command runs before more sequences than fit into one report have been raised", async () => {

@@ -57,7 +57,16 @@ test("an old backup alongside newer archives repeats none of their numbers", () 
   simulateLife(1, ["restore an old backup"]));
 
 test("an archive that a restore omitted stops the cluster when its member joins", () =>
+  simulateLife(4, ["omit archives"]));
+
+test("with complete records, an omitted archive is refused but stops nobody", () =>
   simulateLife(1, ["omit archives"]));
+
+test("a clock jump prunes no base that is still needed", () =>
+  simulateLife(3, ["migrate", "turn a clock"]));
+
+test("a restore prefers the freshest archive", () =>
+  simulateLife(2, ["lose two disks", "lose all disks"]));
 
 test("a recovery repeats no number from getSeq that the given archives have", () =>
   simulateLife(1, ["recover a stale disk"]));

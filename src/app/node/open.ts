@@ -224,12 +224,15 @@ function listProblems(
   application: Application | undefined,
   memory: Memory,
 ): readonly CodedProblem[] {
+  const losses = application?.losses.listProblems() ?? [];
+  // An archive with a loss is not written, but the advice on a failing one would mislead.
+  const archives = losses.length > 0 ? [] : (application?.archives.problems ?? []);
   return [
-    ...(application?.losses.listProblems() ?? []),
+    ...losses,
     ...withCode("log-problem", application?.foundingObstacle, ...log.problems),
     ...[...(application?.machines.values() ?? [])].flatMap((each) => each.listProblems()),
     ...withCode("state-large", memory.problem),
-    ...withCode("archive-failing", ...(application?.archives.problems ?? [])),
+    ...withCode("archive-failing", ...archives),
     ...withCode("erasure-overdue", ...(application?.eraser?.problems ?? [])),
   ];
 }

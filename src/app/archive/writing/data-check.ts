@@ -1,5 +1,6 @@
 /** Compares a node's archive with the cluster's data, and reports the losses to the guard. */
 
+import { resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { type IssuedSequence, isOpen, type Loss, listUnpassed } from "../../../machine/losses.ts";
 import { FEED_TABLE } from "../../../machine/tables/catalog.ts";
@@ -85,7 +86,7 @@ export class DataCheck {
     return {
       id: `${end.archiveId}/${base.serial}/${end.progress}`,
       node: this.#parts.log.status().node,
-      directory: root,
+      directory: resolve(root),
       end,
       originIds: base.history?.origins.map(({ clusterId }) => clusterId) ?? [],
       isDiverged: isDiverged || wasDiverged,

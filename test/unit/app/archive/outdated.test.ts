@@ -282,7 +282,7 @@ test("the loss is only reported until the last member is upgraded", async () => 
   for (const id of [2, 3]) run.cluster.kill(id);
   await run.boot();
   await run.cluster.pass(5_000);
-  expect(run.listCodes(1)).toContain("data-outdated");
+  expect(run.listCodes(1)).toEqual(["data-outdated"]);
 });
 
 test.each([

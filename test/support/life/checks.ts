@@ -129,6 +129,7 @@ export async function waitForArchives(
 export async function waitForBase(life: Deployment): Promise<void> {
   const { cluster } = life;
   const { appliedThrough } = (await life.findLeader()).log.status();
+  await Promise.all(life.runningPods.map((pod) => cluster.node(pod).read(() => undefined)));
   await cluster.skip(1.1 * KEEP_MS);
   life.reconnect();
   for (const { disk } of life.listVolumes(life.runningPods)) {

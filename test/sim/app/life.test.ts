@@ -85,6 +85,20 @@ test("a branch that was given up does not hide later commands from a recovery", 
     "lose two disks",
   ]));
 
+test("an end that a fast clock has dated does not hide a migration", () =>
+  simulateLife(394, ["turn a clock", "migrate"]));
+
+test("an end that a fast clock has dated does not hide the commands of an outage", () =>
+  simulateLife(371, [
+    "restore a point",
+    "lose two disks",
+    "overload",
+    "revert",
+    "roll back volumes",
+    "turn a clock",
+    "omit archives",
+  ]));
+
 const COMBINATIONS: readonly (readonly [string, readonly Action[]])[] = [
   ["a clock jump neither prunes nor prolongs a base", ["migrate", "turn a clock", "age"]],
   ["a restore follows one history, and repairs a copy", ["add a machine", "restore a point"]],

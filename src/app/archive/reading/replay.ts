@@ -38,7 +38,7 @@ import { ArchivedNumbers, type Notes } from "./numbers.ts";
 import { checkStops, type NamedCommand, type Stop } from "./omissions.ts";
 import { PartialReader, type RowFilter } from "./partial-reader.ts";
 import { cutBase } from "./short-copy.ts";
-import { findLatestTime } from "./times.ts";
+import { findLatestTime, hasMisdatedEnd } from "./times.ts";
 
 export interface ReplayOptions {
   /** A backup of the user's choice. Without it, the archive's own base for `until` is used. */
@@ -101,6 +101,7 @@ class ArchiveReplay {
   readonly #notes: Notes = { lines: [], warnings: new Set() };
   readonly #numbers = new ArchivedNumbers();
   #lastCommandMs = 0;
+  #hasReachedMigration = false;
 
   constructor(archive: Archive, options: ReplayOptions) {
     this.#archive = archive;
@@ -135,6 +136,7 @@ class ArchiveReplay {
       machines.set(name, { capture: () => view });
     }
     await checkStops({ ...step, branch, folders }, stops, this.#until, notes);
+    if (cut === undefined || this.#hasReachedMigration) this.#refuseMisdatedEnd(target);
     if (!isReadOnly) this.#numbers.advanceSequences(tables, notes);
 
     const { highWater } = this.#numbers.issued;
@@ -262,6 +264,15 @@ class ArchiveReplay {
     );
   }
 
+  /** After the last command of a base, only its range shows that nothing else precedes a time. */
+  #refuseMisdatedEnd(base: Base | undefined): void {
+    if (this.#until.type !== "time" || !base || !hasMisdatedEnd(this.#archive, base)) return;
+    throw new OracleError(
+      "TSO_INVALID_ARGUMENT",
+      `the base backup of ${isoTime(base.fromMs)} can have ended before ${isoTime(this.#until.ms)}. A wrong clock has made that time ambiguous`,
+    );
+  }
+
   /** @param cut the timestamp of the first command to leave out */
   async #applyChain(opened: OpenMachine, cut: bigint | undefined): Promise<Stop> {
     const { name: machine, reader, chain } = opened;
@@ -288,6 +299,7 @@ class ArchiveReplay {
       this.#lastCommandMs = Math.max(this.#lastCommandMs, item.nowMs);
     }
     if (migration !== undefined) {
+      this.#hasReachedMigration = true;
       this.#notes.warnings.add(`stopped in ${directory}, where ${migration}`);
     }
     const head = last?.cursor ?? from;

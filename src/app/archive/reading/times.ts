@@ -3,7 +3,7 @@ import { findOldest, readFeed } from "../../../machine/feed.ts";
 import type { Rows } from "../../../machine/tables/rows.ts";
 import type { OracleState } from "../../../oracle/rules/state.ts";
 import { physicalMsOf, timestamp } from "../../../oracle/rules/timestamp.ts";
-import { type Archive, CLOCK_STEP_MS } from "../files/bases.ts";
+import { type Archive, type Base, CLOCK_STEP_MS } from "../files/bases.ts";
 import { openBaseChain, readIntact } from "./chain.ts";
 import { compareCommands, describeCommand, type NamedCommand } from "./omissions.ts";
 
@@ -49,4 +49,16 @@ export async function suggestCursors(folders: readonly Archive[], ms: number): P
   const choices = [...new Set(passing.sort(compareCommands).map(describeCommand))];
   if (choices.length === 0) return "";
   return `. Set until (--until) to the cursor of the first command to leave out, such as ${choices.slice(0, CURSORS_SHOWN).join("; or ")}`;
+}
+
+/**
+ * Whether a wrong clock can have dated the end of a base. Its range then overlaps the next one, and
+ * their ends are closer than the monotonic clocks have measured.
+ */
+export function hasMisdatedEnd({ bases }: Archive, base: Base): boolean {
+  const next = bases.find(({ serial }) => serial > base.serial);
+  if (next === undefined || base.throughMs <= next.fromMs + CLOCK_STEP_MS) return false;
+  const measuredMs =
+    base.history && next.history ? next.history.runningMs - base.history.runningMs : 0;
+  return next.throughMs - base.throughMs < measuredMs - CLOCK_STEP_MS;
 }

@@ -119,8 +119,9 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/app/archive/reading/file-chain.ts",
-        find: "target === undefined || target.clusterId === clusterId",
-        replace: "true",
+        find: "let end = from;",
+        replace:
+          "const own = archive.bases.filter((base) => base.clusterId === clusterId); if (own.length > 0) return { disk, directory, seed, from, segments: await listOwnSegments(archive, machine, own) }; let end = from;",
       },
     ],
     tests: model,

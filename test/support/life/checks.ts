@@ -171,8 +171,9 @@ async function checkCursor(life: Deployment, disk: FaultyDisk, volume: Volume): 
   const bases: (readonly ArchivedChange[])[] = [];
   for (const base of (await listBases(disk, ARCHIVE)).bases) {
     const isComplete = (await findLostFile(disk, ARCHIVE, base)) === undefined;
-    if (isComplete && base.clusterId === clusterId)
+    if (isComplete && base.clusterId === clusterId) {
       bases.push(await listChanges(disk, [base.serial]));
+    }
   }
   const { events, allEvents } = life.model;
   // Rolled-back data keeps its cluster ID, so these bases can have commands that were given up.

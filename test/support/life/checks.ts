@@ -128,7 +128,7 @@ export async function waitForArchives(
 /** Lets time pass without a command, until the archive of each running pod has a new base. */
 export async function waitForBase(life: Deployment): Promise<void> {
   const { cluster } = life;
-  const { appliedThrough } = (await life.findLeader()).log.status();
+  const { appliedThrough = 0 } = (await life.findLeader()).log.status();
   await Promise.all(life.runningPods.map((pod) => cluster.node(pod).read(() => undefined)));
   await cluster.skip(1.1 * KEEP_MS);
   life.reconnect();

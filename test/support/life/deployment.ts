@@ -184,11 +184,12 @@ export class Deployment {
     this.model.add({ kind: "put", id: input.id, machine, number, timestamp, ...times });
   }
 
-  /** Takes numbers with `getSeq`, which is not retried, so no node may fail in the meantime. */
+  /** Takes numbers with `getSeq`. No node may fail in the meantime. */
   async takeTickets(count: number): Promise<void> {
     const { numbers } = this.model;
     const { floor } = numbers;
-    const client = this.cluster.client({ deadlineMs: 60_000 });
+    // A leader can wait 5 s for the checks, and a refusal after a timeout has an unknown outcome.
+    const client = this.cluster.client({ deadlineMs: 60_000, attemptTimeoutMs: 6_000 });
     const { start } = await client.getSeq(TICKETS, count).finally(() => client.close());
     for (let at = 0; at < count; at++) numbers.add(TICKETS, start + BigInt(at), floor);
   }

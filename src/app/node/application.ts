@@ -123,6 +123,7 @@ export class Application {
     const onWork = () => this.#wakeProposers();
     this.losses = new LossGuard({ ...parts, members, hasArchive, onWork });
     const { reads, oracle, losses } = this;
+    serving.holdBlocksUntil(losses.pending).catch(onFault);
     const holdsCalls = () => this.#startup === "replaying" || this.archives.holdsCalls;
     const stopped = this.#stopped.signal;
     const shared = { ...parts, members, reads, oracle, losses, holdsCalls, stopped };

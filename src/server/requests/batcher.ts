@@ -72,6 +72,7 @@ export class Batcher<Request extends BatchedRequest, Answer extends GroupOutcome
   readonly #kind: BatchKind<Request, Answer>;
   readonly #parts: BatcherParts;
   #waiting: BatchedCall<Request, Answer>[] = [];
+  #isHeld = false;
 
   constructor(kind: BatchKind<Request, Answer>, parts: BatcherParts) {
     this.#kind = kind;
@@ -87,6 +88,14 @@ export class Batcher<Request extends BatchedRequest, Answer extends GroupOutcome
     else if (this.#waiting.push(call) === 1) this.#gather(1, timers.now() + GATHER_MS);
   }
 
+  /** Submits nothing until `released` resolves. A call that is abandoned by then is dropped. */
+  async holdUntil(released: Promise<void> | undefined): Promise<void> {
+    this.#isHeld = true;
+    await released;
+    this.#isHeld = false;
+    this.#flush();
+  }
+
   /** Flushes at the end of this turn, unless more than `seen` calls are waiting by then. */
   #gather(seen: number, until: number): void {
     const { timers } = this.#parts;
@@ -98,6 +107,7 @@ export class Batcher<Request extends BatchedRequest, Answer extends GroupOutcome
   }
 
   #flush(): void {
+    if (this.#isHeld) return;
     const waiting = this.#waiting;
     this.#waiting = [];
     const awaited = waiting.filter((call) => {

@@ -387,6 +387,14 @@ export class Serving {
     });
   }
 
+  /**
+   * Holds back the requests that have neither a claim nor a session. If they waited in the log
+   * instead, one whose client gave up would still take its numbers, and leave a gap.
+   */
+  holdBlocksUntil(released: Promise<void> | undefined): Promise<void> {
+    return this.#sequences.holdUntil(released);
+  }
+
   #answerBlocks(
     request: BlocksRequest,
     leadership: ActiveLeadership,

@@ -246,6 +246,27 @@ test("a leader waits briefly for a hung archive, and stops when its evidence arr
   await expect(run.issue()).rejects.toThrow(STOPPED);
 });
 
+test("a request without a session that is abandoned during the wait leaves no gap", async () => {
+  await using run = await start({ nodes: 1 });
+  run.cluster.kill(1);
+  run.volumeOf(1).before = () => withResolvers<void>().promise;
+  await run.boot();
+  await run.cluster.serves();
+  const { serving } = run.cluster.node(1).server;
+  const request = {
+    group: [{ key: "invoices", count: 1 }],
+    isAwaited: true,
+    meter: serving.measures.meterOf("GetSeq"),
+    granted: ignore,
+    failed: ignore,
+  };
+  serving.takeBlocks(request);
+  await run.cluster.pass(1_000);
+  request.isAwaited = false;
+  await run.cluster.pass(6_000);
+  expect(await run.issue()).toBe(2n);
+});
+
 test("a new leader does not wait, even if a restarted member's archive hangs", async () => {
   await using run = await start();
   const { cluster } = run;

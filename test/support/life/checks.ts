@@ -130,14 +130,22 @@ export async function waitForBase(life: Deployment): Promise<void> {
   const { cluster } = life;
   const { appliedThrough = 0 } = (await life.findLeader()).log.status();
   await Promise.all(life.runningPods.map((pod) => cluster.node(pod).read(() => undefined)));
+  const disks = life.listVolumes(life.runningPods).map(({ disk }) => disk);
+  const readNewest = async (disk: FaultyDisk) => (await listBases(disk, ARCHIVE)).bases.at(-1);
+  const earlier = await Promise.all(disks.map(readNewest));
   await cluster.skip(1.1 * KEEP_MS);
   life.reconnect();
-  for (const { disk } of life.listVolumes(life.runningPods)) {
-    await cluster.until("the archive has a new base", async () => {
+  const entries: number[] = [];
+  for (const [at, disk] of disks.entries()) {
+    const { entry } = await cluster.until("the archive has a new base", async () => {
       await cluster.pass(100);
-      return Number((await listBases(disk, ARCHIVE)).bases.at(-1)?.entry) >= appliedThrough;
+      const newest = await readNewest(disk);
+      return newest?.serial !== earlier[at]?.serial && newest;
     });
+    entries.push(entry);
   }
+  // A backup that was in flight at the jump has older data, and lasts for another period.
+  if (Math.min(...entries) < appliedThrough) await waitForBase(life);
 }
 
 /** Checks the running cluster and the consumer's copy. */

@@ -218,12 +218,16 @@ test("no command runs before more sequences than fit into one report have been r
   const rollBack = await run.copyData();
   await run.cluster
     .node(1)
-    .machines.a.issueEach(Array.from({ length: 1_200 }, (_, at) => `k${at}`));
+    .machines.a.issueEach(Array.from({ length: 3_000 }, (_, at) => `k${at}`));
   await rollBack();
-  await run.boot();
+  // A leader that is the witness would know all sequences without any report.
+  await run.boot([1, 2]);
+  await run.cluster.serves();
+  await run.boot([3]);
+  await run.cluster.until("the cluster stops", () => run.listCodes(1)?.length === 1);
   const assigning = run.assign(3);
   await run.cluster.until("a command runs", async () => {
-    const number = await run.issue("k1199").catch(() => undefined);
+    const number = await run.issue("k2999").catch(() => undefined);
     expect(number).not.toBe(1n);
     return number !== undefined;
   });
@@ -324,7 +328,9 @@ test.each([
 });
 
 test("the first command after a restore is in the archive's changes", async () => {
-  await using run = await start({ nodes: 1 });
+  // The restored base must follow a call, or the application would count as new.
+  await using run = await start({ nodes: 1, keepMs: 10_000 });
+  await run.cluster.pass(12_000);
   await startRestored(run, run.volumeOf(1), 0);
   await run.cluster.node(1).machines.b.note("paid");
   await run.cluster.pass(2_000);

@@ -54,10 +54,11 @@ export class StartingPoint {
     this.#isPending = options.from === "now" && !listConsumers(tables).has(name);
   }
 
-  /** Resolves once the starting point is stored, or `HOLD_MS` after the first call. */
+  /** Resolves once the starting point is stored or the node stops, and at most after `HOLD_MS`. */
   async waitUntilStored(): Promise<void> {
     if (!this.#isPending) return;
-    this.#hold ??= this.#parts.timers.wait(HOLD_MS, this.#released.signal);
+    const { timers, stopped } = this.#parts;
+    this.#hold ??= timers.wait(HOLD_MS, AbortSignal.any([this.#released.signal, stopped]));
     await this.#hold;
   }
 

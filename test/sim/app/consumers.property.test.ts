@@ -3,7 +3,7 @@
  * version changes.
  */
 import fc from "fast-check";
-import { expect } from "vitest";
+import { expect, test } from "vitest";
 import type { AppNode, Consumer } from "../../../src/app/index.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { property } from "../../support/property.ts";
@@ -111,3 +111,22 @@ property(
   ),
   { runs: 20, timeoutMs: 180_000 },
 );
+
+test("results that wait for a starting point are released when their node stops", async () => {
+  await using cluster = await TestCluster.start({ machines: { till }, nodes: 1 });
+  const node = cluster.node(1);
+  // A new name waits while a stored one is not run, so its starting point stays pending.
+  const first = node.consume("till", "first", () => undefined, { from: "now" });
+  await cluster.pass(2_000);
+  await first.close();
+  node.consume("till", "second", () => undefined, { from: "now" });
+  let isSettled = false;
+  void Promise.allSettled([node.machines.till.sell()]).then(() => {
+    isSettled = true;
+  });
+  await cluster.pass(200);
+  expect(isSettled).toBe(false);
+  cluster.kill(1);
+  await cluster.pass(10);
+  expect(isSettled).toBe(true);
+});

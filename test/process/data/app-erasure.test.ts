@@ -56,6 +56,11 @@ test("no file of three idle nodes or their archives keeps an erased value", {
   for (const key of [1, 2]) await note([key, "x".repeat(200_000)]);
   await note([0, SECRET]);
   await note([0, "34 Public Road"]);
+  // A search blocks the event loop that the nodes share, so polling would starve their archives.
+  const writtenMs = Date.now();
+  for (const node of nodes) {
+    await node.waitFor(() => Date.now() - Number(node.status().archive?.lagMs) > writtenMs);
+  }
   const listFolders = (text: string) =>
     new Set(search(root, text).map((name) => name.split("/")[0]));
   await expect.poll(() => listFolders(SECRET).size).toBe(6);

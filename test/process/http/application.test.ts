@@ -57,7 +57,7 @@ let target: Node;
 
 beforeAll(async () => {
   nodes = await startCluster();
-  await nodes[0]?.machines.counter.add(0);
+  await nodes[0]?.machines.counter.add(0, { deadlineMs: 50_000 });
   target = nodes.find((node) => node.status().role !== "leader") as Node;
 }, 60_000);
 

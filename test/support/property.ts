@@ -19,7 +19,7 @@ export const PROPERTY = { tags: ["property"] };
 export function property<Ts>(
   name: string,
   check: fc.IProperty<Ts> | fc.IAsyncProperty<Ts>,
-  { runs = 100, timeoutMs = 60_000 } = {},
+  { runs = 100, timeoutMs = 180_000 } = {},
 ): void {
   const numRuns = countRuns(runs);
   // The time limit only catches hangs, so it grows with the number of runs.

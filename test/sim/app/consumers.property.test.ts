@@ -5,6 +5,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { AppNode, Consumer } from "../../../src/app/index.ts";
+import { silentLogger } from "../../../src/base/logger.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { property } from "../../support/property.ts";
 import { type Till, till, tillWithMigration } from "../../support/till.ts";
@@ -22,9 +23,15 @@ property(
     fc.nat(),
     fc.array(step, { minLength: 2, maxLength: 6 }),
     async (seed, steps) => {
+      // A node that stops before it has stored the meaning of "now" tells its user what to pass.
+      let from: "now" | "start" = "now";
+      const warn = ({ event }: { readonly event?: unknown }) => {
+        if (event === "consumer-not-stored") from = "start";
+      };
       await using cluster = await TestCluster.start({
         machines: { till },
         core: { snapshotEntries: 25 },
+        logger: { ...silentLogger, warn },
         seed,
       });
       const violations: string[] = [];
@@ -63,7 +70,7 @@ property(
             previous.set(signal, number);
             handled = Math.max(handled, number);
           },
-          { from: "now" },
+          { from },
         );
         consumers.set(id, consumer);
       };

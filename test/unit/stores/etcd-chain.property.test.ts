@@ -232,7 +232,10 @@ test.each(VERSIONS)(
   async (_, version, faultRates) => {
     let granted = 0;
     let repeated = 0;
-    for (let seed = FIRST; seed < FIRST + SEEDS; seed++) {
+    for (let seed = FIRST; seed < FIRST + 5 * SEEDS; seed++) {
+      // Seeds that grant little are followed by more, so that enough grants are checked.
+      const hasEnough = granted > 100 * SEEDS && repeated > 10 * SEEDS;
+      if (seed >= FIRST + SEEDS && hasEnough) break;
       const run = await simulate(seed, version, faultRates);
       const { violations } = checkSequence({ requests: run.requests });
       const { failures, grantedTwice, wronglyConfirmed } = run;

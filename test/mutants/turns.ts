@@ -18,13 +18,25 @@ export const TURN_MUTANTS: readonly Mutant[] = [
   {
     name: "turns: a burst of queries stays first",
     breaks: ["turns"],
-    edits: [{ file: CODE, find: "this.#jobs.endTurn(first.caller);", replace: "" }],
+    edits: [{ file: CODE, find: "this.#jobs.endTurn(first);", replace: "" }],
     tests: TURNS,
   },
   {
     name: "turns: each attempt to open a session joins the end of the queue",
     breaks: ["turns"],
     edits: [{ file: "src/app/remote/openings.ts", find: "this.#keep(owner, id);", replace: "" }],
+    tests: TURNS,
+  },
+  {
+    name: "turns: a retried query joins the end of the queue",
+    breaks: ["turns"],
+    edits: [
+      {
+        file: "src/app/calls/request-queue.ts",
+        find: "this.#turns.advance(request.caller, place.caller);",
+        replace: "",
+      },
+    ],
     tests: TURNS,
   },
   {

@@ -7,18 +7,14 @@ import { OracleError } from "../../base/errors.ts";
 import { runDetached } from "../../context.ts";
 import { describeThrown } from "../../machine/transaction.ts";
 import type { PeerTimers } from "../../timers.ts";
-import { FairQueue } from "../process/fair-queue.ts";
 import type { Enter, Supervisor, Task } from "../process/supervisor.ts";
 import { markRaisedIn } from "./concealment.ts";
+import { type QueuedRequest, RequestQueue } from "./request-queue.ts";
 
 /** A request of another process. */
-export interface RemoteRequest {
-  /** Identifies the connection or the session. Callers take turns. */
-  readonly caller: unknown;
+export interface RemoteRequest extends QueuedRequest {
   /** How long it may wait for a leader, an index and its turn, in ms. */
   readonly waitMs: number;
-  /** The time from which its code must not start, by this node's monotonic clock. */
-  readonly expiresAt: number;
   /** The time after which a query or a schema is stopped, in ms. */
   readonly limitMs: number;
 }
@@ -38,7 +34,7 @@ export interface RequestCodeParts {
   readonly onFault: (error: unknown) => void;
 }
 
-interface Job extends Omit<RemoteRequest, "waitMs"> {
+interface Job extends RemoteRequest {
   readonly steps: readonly Step<unknown>[];
   /** The outcomes of the steps that have run. */
   readonly outcomes: StepOutcome<unknown>[];
@@ -57,7 +53,7 @@ const BREAK = { share: 1 / 8, maxMs: 250 };
 
 export class RequestCode {
   readonly #parts: RequestCodeParts;
-  readonly #jobs = new FairQueue<unknown, Job>();
+  readonly #jobs = new RequestQueue<Job>();
   #isRunning = false;
   #failure: OracleError | undefined;
 
@@ -86,10 +82,9 @@ export class RequestCode {
         const detail = `${JOBS_MAX} requests are waiting to run a query or a schema, which is the limit`;
         throw new OracleError("TSO_OVERLOADED", detail);
       }
-      const { caller, expiresAt, limitMs } = request;
       const outcomes: StepOutcome<T>[] = [];
       const finish = (): void => resolve(outcomes);
-      this.#jobs.add(caller, { caller, expiresAt, limitMs, steps, outcomes, finish, reject });
+      this.#jobs.add({ steps, outcomes, finish, reject, ...request });
       if (!this.#isRunning) runDetached(() => this.#run()).catch(this.#parts.onFault);
     });
   }
@@ -97,7 +92,7 @@ export class RequestCode {
   /** Rejects the waiting requests and all later ones. */
   fail(error: OracleError): void {
     this.#failure = error;
-    for (const { reject } of this.#jobs.values()) reject(error);
+    for (const { reject } of this.#jobs.list()) reject(error);
     this.#jobs.clear();
   }
 
@@ -119,24 +114,23 @@ export class RequestCode {
   async #runSlice(began: number): Promise<void> {
     const { supervisor, timers } = this.#parts;
     this.#rejectExpired(began);
-    const [first] = this.#jobs.values();
+    const waiting = this.#jobs.list();
+    const [first] = waiting;
     if (first === undefined) return;
-    const jobs = [...this.#jobs.values()].filter(({ limitMs }) => limitMs === first.limitMs);
+    const jobs = waiting.filter(({ limitMs }) => limitMs === first.limitMs);
     const isLate = (): boolean => first.outcomes.length > 0 && timers.now() - began >= SLICE_MS;
     await supervisor.run({ ms: first.limitMs, isRequired: true }, (enter) => {
       for (const job of jobs) if (!runSteps(job, enter, isLate)) return;
     });
     for (const job of jobs.filter(({ outcomes }) => outcomes.length > 0)) {
-      this.#jobs.delete(job.caller, job);
+      this.#jobs.delete(job);
       job.finish();
     }
-    this.#jobs.endTurn(first.caller);
+    this.#jobs.endTurn(first);
   }
 
   #rejectExpired(now: number): void {
-    for (const job of this.#jobs.values()) {
-      if (now < job.expiresAt) continue;
-      this.#jobs.delete(job.caller, job);
+    for (const job of this.#jobs.takeExpired(now)) {
       const detail = `${job.steps[0]?.command} did not start in time, because this node was running the queries or schemas of other requests`;
       job.reject(new OracleError("TSO_DEADLINE", detail));
     }

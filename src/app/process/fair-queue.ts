@@ -44,6 +44,14 @@ export class FairQueue<Caller, Item> {
     this.#items.set(caller, items);
   }
 
+  /** Moves a caller directly in front of `other`, unless it is already ahead. */
+  advance(caller: Caller, other: Caller): void {
+    const callers = [...this.#items.keys()];
+    const behind = callers.slice(callers.indexOf(other));
+    if (!behind.includes(caller)) return;
+    for (const each of behind) if (each !== caller) this.endTurn(each);
+  }
+
   clear(): void {
     this.#items.clear();
     this.#size = 0;

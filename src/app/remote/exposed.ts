@@ -129,8 +129,8 @@ export class Exposed {
   }
 
   /** Describes a request of a `connect` client that has just arrived. */
-  toClientRequest(caller: unknown, waitMs: number): RemoteRequest {
-    return this.#toRequest(caller, waitMs, Math.ceil(LIMIT_PER_WAIT * waitMs));
+  toClientRequest(caller: unknown, retryKey: string, waitMs: number): RemoteRequest {
+    return this.#toRequest(caller, waitMs, Math.ceil(LIMIT_PER_WAIT * waitMs), retryKey);
   }
 
   /**
@@ -200,10 +200,10 @@ export class Exposed {
     return hosted.calls.call(prepared, { ...limits, deadlineMs }, hosted.meterOf(name));
   }
 
-  #toRequest(caller: unknown, waitMs: number, wantedMs: number): RemoteRequest {
+  #toRequest(caller: unknown, waitMs: number, wantedMs: number, retryKey?: string): RemoteRequest {
     const { timers, deadlineMsMax } = this.#parts;
     const limitMs = Math.min(Math.max(LIMIT_MS_MIN, wantedMs), deadlineMsMax);
-    return { caller, waitMs, expiresAt: timers.now() + waitMs, limitMs };
+    return { caller, retryKey, waitMs, expiresAt: timers.now() + waitMs, limitMs };
   }
 }
 

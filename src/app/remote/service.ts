@@ -1,5 +1,7 @@
 /** The methods of `tsoracle.app.v1` that an application adds to its ports. */
+import { crc32 } from "node:zlib";
 import { type ErrorCode, OracleError } from "../../base/errors.ts";
+import { toFailureTrailers } from "../../client/connection/call-failure.ts";
 import type { CallLimits } from "../../client/limits.ts";
 import {
   CallInSessionRequest,
@@ -106,7 +108,9 @@ export function applicationMethods(
         return ok(await run(application, request, admitted, { deadlineMs, signal: undefined }));
       } catch (error) {
         if (!(error instanceof OracleError)) throw error;
-        return failed(toStatus(error.code), error.detail);
+        const { failure } = failed(toStatus(error.code), error.detail);
+        const trailers = toFailureTrailers({ code: error.code, refusal: undefined });
+        return { ok: false, failure: { ...failure, trailers } };
       }
     };
   return [
@@ -119,7 +123,8 @@ export function applicationMethods(
         const { machine, query, input } = request;
         const hosted = exposed.findMachine(machine, admitted);
         exposed.checkName(hosted, query, admitted, "query");
-        const remote = exposed.toClientRequest(admitted.caller, limits.deadlineMs);
+        const retryKey = `${admitted.user.name} ${query} ${crc32(input)}`;
+        const remote = exposed.toClientRequest(admitted.caller, retryKey, limits.deadlineMs);
         const encoded = exposed.query(hosted, query, decodeInput(query, input), admitted, remote);
         return { outcome: await toOutcome(encoded) };
       }),

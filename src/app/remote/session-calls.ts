@@ -96,7 +96,7 @@ export class SessionCalls {
     const { exposed, reads, timers, deadlineMsMax } = this.#parts;
     const { session: id, isResent } = request;
     const beganAt = timers.now();
-    const remote = exposed.toClientRequest(id, limits.deadlineMs);
+    const remote = exposed.toClientRequest(id, id, limits.deadlineMs);
     const hosted = exposed.findMachine(request.machine, admitted);
     checkSerials(request.calls);
     exposed.checkRunning();

@@ -36,7 +36,8 @@ export interface ConnectOptions
   /**
    * Time limit for connecting to a node, and again for its response, before the client tries
    * another node, in ms (1 to 600000). It does not limit a command. A node stops a query or a
-   * schema after three quarters of this time, but not before 1500 ms.
+   * schema after three quarters of this time, but not before 1500 ms. The time for a response
+   * doubles whenever a call has waited for twice as long, up to 16 times this value.
    * @defaultValue 2000
    */
   readonly attemptTimeoutMs?: number | undefined;
@@ -180,7 +181,7 @@ class RemoteApplication<M> implements AppClient<M> {
     const limits = resolveLimits(query, options, this.#defaults);
     const input = await this.#encode(query, given);
     limits.signal?.throwIfAborted();
-    return this.#queries.run({ machine, query, input, waitMs: this.#nodes.waitMs }, limits);
+    return this.#queries.run({ machine, query, input }, limits);
   }
 
   /** It copies the input immediately. Calls resume in their order, because all await one promise. */

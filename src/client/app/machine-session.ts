@@ -8,8 +8,9 @@ import type { CallInSessionResponse, SessionCall } from "../../gen/tsoracle/app/
 import { CALLS_IN_FLIGHT_MAX } from "../../machine/encoding/limits.ts";
 import { FEATURE_MARK } from "../../machine/features.ts";
 import type { ClientTimers } from "../../timers.ts";
+import type { Messages } from "../connection/transport.ts";
 import type { CallLimits } from "../limits.ts";
-import { type Nodes, readOutcome } from "./nodes.ts";
+import { type Exchanged, type Nodes, readOutcome } from "./nodes.ts";
 import { BATCH_BYTES, type WaitingCall, WaitingCalls } from "./waiting-calls.ts";
 
 export interface MachineSessionParts {
@@ -46,6 +47,10 @@ export class MachineSession {
   #session: OpenClientSession | undefined;
   /** The consecutive requests that have neither brought a result nor found a working leader. */
   #failures = 0;
+  /** When the first of those requests began. */
+  #stalledAt = 0;
+  /** Why the previous request has failed, if it has. */
+  #problem: string | undefined;
   /** Whether the previous request was answered by a follower. */
   #isOnFollower = false;
   #isRunning = false;
@@ -58,10 +63,10 @@ export class MachineSession {
       timers: { now: () => timers.now(), after: (ms, run) => timers.afterKeepingAlive(ms, run) },
       isSent: (call) => this.#isSent(call),
       explainDelay: ({ command, deadlineMs }) => ({
-        why: `no node reported its result within ${deadlineMs} ms (${nodes.lastProblem})`,
+        why: `no node reported its result within ${deadlineMs} ms (${this.#problem ?? nodes.lastProblem})`,
         unsent: new OracleError(
           "TSO_DEADLINE",
-          `${command} was not sent within ${deadlineMs} ms, because no node could reach a leader, or earlier calls were still in flight (${nodes.lastProblem})`,
+          `${command} was not sent within ${deadlineMs} ms, because no node could reach a leader, or earlier calls were still in flight (${this.#problem ?? nodes.lastProblem})`,
         ),
       }),
     });
@@ -115,10 +120,9 @@ export class MachineSession {
   }
 
   async #open(): Promise<boolean> {
-    const { machine, nodes } = this.#parts;
+    const { machine } = this.#parts;
     const usedAt = this.#readClocks();
-    const request = { machine, waitMs: nodes.waitMs };
-    const exchanged = await nodes.exchange("openCallSession", () => request);
+    const exchanged = await this.#exchange("openCallSession", (waitMs) => ({ machine, waitMs }));
     if (exchanged.status === "failed") return false;
     if (exchanged.status === "refused") {
       this.#waiting.fail(exchanged.error);
@@ -145,7 +149,8 @@ export class MachineSession {
       });
     }
     let calls: readonly WaitingCall[] = [];
-    const exchanged = await nodes.exchange("callInSession", () => {
+    const sentAt = timers.now();
+    const exchanged = await this.#exchange("callInSession", (waitMs) => {
       calls = this.#select();
       this.#countCopies(calls, 1);
       const endsAt = Math.max(0, ...calls.map(({ beganAt, deadlineMs }) => beganAt + deadlineMs));
@@ -153,7 +158,7 @@ export class MachineSession {
         machine,
         session: session.id,
         calls: calls.map(toSessionCall),
-        waitMs: nodes.waitMs,
+        waitMs,
         deadlineMs: Math.max(1, Math.ceil(endsAt - timers.now())),
         isResent: this.#failures > 0,
       };
@@ -179,9 +184,24 @@ export class MachineSession {
     if (response.isConfirmed || response.results.length > 0) return true;
     // A follower cannot know that the leader has received its offer.
     if (!response.isQueued || response.isFollower) {
-      nodes.leave(from, `it had no result after ${nodes.waitMs} ms`);
+      nodes.leave(from, `it had no result after ${Math.round(timers.now() - sentAt)} ms`);
     }
     return response.isQueued;
+  }
+
+  async #exchange<M extends "openCallSession" | "callInSession">(
+    method: M,
+    createRequest: (waitMs: number) => Messages[M]["request"],
+  ): Promise<Exchanged<Messages[M]["response"]>> {
+    const { nodes, timers } = this.#parts;
+    const now = timers.now();
+    if (this.#failures === 0) this.#stalledAt = now;
+    // Neither the time behind earlier calls nor an earlier outage shows that a step is slow.
+    const [oldest] = this.#waiting.values();
+    const ageMs = now - Math.max(this.#stalledAt, oldest?.beganAt ?? now);
+    const exchanged = await nodes.exchange(method, createRequest, ageMs);
+    this.#problem = exchanged.status === "failed" ? exchanged.problem : undefined;
+    return exchanged;
   }
 
   /** After a failure, new calls are held back, so that their outcome stays known during an outage. */

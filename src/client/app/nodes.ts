@@ -18,8 +18,17 @@ export type Exchanged<Response> =
   | { readonly status: "answered"; readonly response: Response; readonly from: Visit }
   /** The request had no effect, and every node would refuse it. */
   | { readonly status: "refused"; readonly error: OracleError }
-  /** Another node may answer. */
-  | { readonly status: "failed"; readonly mayBeApplied: boolean };
+  | FailedExchange;
+
+/** A request that another node may answer. */
+export interface FailedExchange {
+  readonly status: "failed";
+  readonly mayBeApplied: boolean;
+  /** The endpoint, and why the request has failed there. */
+  readonly problem: string;
+  /** The code of the node's error, if it has sent one. */
+  readonly code?: ErrorCode | undefined;
+}
 
 const FINAL_CODES = new Map<number, ErrorCode>([
   [Status.UNAUTHENTICATED, "TSO_UNAUTHENTICATED"],
@@ -31,9 +40,11 @@ const FINAL_CODES = new Map<number, ErrorCode>([
 const SEARCHES = { baseMs: 1_000, maxMs: 30_000 };
 /** For this many attempt timeouts, any node that answers is tried before one that did not. */
 const SILENT_TIMEOUTS = 2;
+/** The longest attempt, as a multiple of the first. */
+const GROWTH_MAX = 16;
 
 export class Nodes {
-  /** How long a node may wait before it answers, in ms. */
+  /** How long a node may wait before it answers a first attempt, in ms. */
   readonly waitMs: number;
   readonly #options: ResolvedOptions;
   readonly #world: ClientWorld;
@@ -63,14 +74,18 @@ export class Nodes {
 
   /**
    * Sends one request, once.
-   * @param createRequest is called when a connection is ready
+   * @param createRequest is called when a connection is ready, with the time that the node may wait
+   * @param ageMs how long the caller has already waited
    */
   async exchange<M extends AppMethod>(
     method: M,
-    createRequest: () => Messages[M]["request"],
+    createRequest: (waitMs: number) => Messages[M]["request"],
+    ageMs = 0,
   ): Promise<Exchanged<Messages[M]["response"]>> {
     const visit = this.#endpoints.find(method === "query" ? "queries" : "commands");
-    return this.#classify(await this.#send(visit.endpoint, method, createRequest), visit);
+    const growth = this.#findGrowth(ageMs);
+    const create = () => createRequest(growth * this.waitMs);
+    return this.#classify(await this.#send(visit.endpoint, method, create, growth), visit);
   }
 
   /**
@@ -114,12 +129,23 @@ export class Nodes {
     this.#world.transport.close();
   }
 
+  /**
+   * Returns the factor by which an attempt is longer than the first. It doubles with the caller's
+   * age, because a step that is slower than a fixed timeout would be abandoned on every node.
+   */
+  #findGrowth(ageMs: number): number {
+    const timeouts = Math.max(1, ageMs / this.#options.attemptTimeoutMs);
+    return Math.min(2 ** Math.floor(Math.log2(timeouts)), GROWTH_MAX);
+  }
+
   async #send<M extends AppMethod>(
     endpoint: Endpoint,
     method: M,
     createRequest: () => Messages[M]["request"],
+    growth = 1,
   ): Promise<Reply<Messages[M]["response"]>> {
-    const running = attempt(this.#context, endpoint, method, createRequest, Infinity);
+    const context = { ...this.#context, timeoutMs: growth * this.#context.timeoutMs };
+    const running = attempt(context, endpoint, method, createRequest, Infinity);
     this.#attempts.add(running);
     const reply = await running.reply;
     this.#attempts.delete(running);
@@ -144,7 +170,7 @@ export class Nodes {
     if (reply.type === "lost") {
       // A connection that has failed or timed out is already closed.
       this.#moveOn(visit, reply.details, SILENT_TIMEOUTS * this.#options.attemptTimeoutMs);
-      return { status: "failed", mayBeApplied: reply.sent };
+      return { status: "failed", mayBeApplied: reply.sent, problem: this.#lastProblem };
     }
     const code = FINAL_CODES.get(reply.code);
     if (code !== undefined) {
@@ -152,12 +178,17 @@ export class Nodes {
     }
     if (reply.code !== Status.UNIMPLEMENTED) {
       this.leave(visit, `${statusName(reply.code)}: ${reply.details}`);
-      return { status: "failed", mayBeApplied: true };
+      return {
+        status: "failed",
+        mayBeApplied: true,
+        problem: this.#lastProblem,
+        code: reply.failure?.code,
+      };
     }
     this.leave(visit, "it exposes no application");
     this.#withoutService.add(visit.endpoint);
     if (this.#options.endpoints.some((each) => !this.#withoutService.has(each))) {
-      return { status: "failed", mayBeApplied: false };
+      return { status: "failed", mayBeApplied: false, problem: this.#lastProblem };
     }
     this.#withoutService.clear();
     const detail = `no application is exposed at ${this.#options.endpoints.join(", ")}. Pass expose to startNode, and connect to its oracle.listen`;

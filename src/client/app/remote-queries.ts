@@ -7,11 +7,14 @@ import { runDetached } from "../../context.ts";
 import type { QueryRequest } from "../../gen/tsoracle/app/v1/app.ts";
 import type { ClientTimers } from "../../timers.ts";
 import type { CallLimits } from "../limits.ts";
-import { type Nodes, readOutcome } from "./nodes.ts";
+import { type FailedExchange, type Nodes, readOutcome } from "./nodes.ts";
 
 const QUERIES_MAX = 8_192;
 
+type Query = Omit<QueryRequest, "waitMs">;
+
 interface Waiting {
+  lastFailure?: FailedExchange;
   readonly resolve: (value: unknown) => void;
   readonly reject: (reason: unknown) => void;
 }
@@ -31,7 +34,7 @@ export class RemoteQueries {
     return this.#waiting.size;
   }
 
-  async run(request: QueryRequest, { deadlineMs, signal }: CallLimits): Promise<unknown> {
+  async run(request: Query, { deadlineMs, signal }: CallLimits): Promise<unknown> {
     if (this.size === QUERIES_MAX) {
       throw new OracleError(
         "TSO_OVERLOADED",
@@ -40,8 +43,7 @@ export class RemoteQueries {
     }
     const waiting = withResolvers<unknown>();
     const stopTimer = this.#timers.afterKeepingAlive(deadlineMs, () => {
-      const detail = `no node answered ${request.query} within ${deadlineMs} ms (${this.#nodes.lastProblem})`;
-      waiting.reject(new OracleError("TSO_NO_LEADER", detail));
+      waiting.reject(this.#explainDelay(request, waiting, deadlineMs));
     });
     const forgetSignal = signal && this.#aborts.on(signal, () => waiting.reject(signal.reason));
     this.#waiting.add(waiting);
@@ -59,15 +61,25 @@ export class RemoteQueries {
     for (const { reject } of this.#waiting) reject(error);
   }
 
-  async #repeat(request: QueryRequest, waiting: Waiting): Promise<void> {
+  #explainDelay({ query }: Query, { lastFailure }: Waiting, deadlineMs: number): OracleError {
+    const problem = lastFailure?.problem ?? this.#nodes.lastProblem;
+    // A node reports TSO_DEADLINE only after a leader has confirmed the read.
+    const code = lastFailure?.code === "TSO_DEADLINE" ? "TSO_DEADLINE" : "TSO_NO_LEADER";
+    return new OracleError(code, `no node answered ${query} within ${deadlineMs} ms (${problem})`);
+  }
+
+  async #repeat(request: Query, waiting: Waiting): Promise<void> {
+    const beganAt = this.#timers.now();
+    const create = (waitMs: number) => ({ waitMs, ...request });
     for (let failures = 1; this.#waiting.has(waiting); failures++) {
-      const exchanged = await this.#nodes.exchange("query", () => request);
+      const exchanged = await this.#nodes.exchange("query", create, this.#timers.now() - beganAt);
       if (exchanged.status === "refused") throw exchanged.error;
       if (exchanged.status === "answered") {
         const outcome = readOutcome(exchanged.response.outcome);
         if (outcome.status === "failed") throw outcome.error;
         return waiting.resolve(outcome.value);
       }
+      waiting.lastFailure = exchanged;
       await this.#nodes.backOff(failures);
     }
   }

@@ -1,4 +1,4 @@
-/** The trailers with which `tsoracle.app.v1.ApplicationService/Call` explains a failure. */
+/** The trailers with which `tsoracle.app.v1.ApplicationService` explains a failure. */
 import { ERROR_OUTCOMES, type ErrorCode } from "../../base/errors.ts";
 import type { Field } from "../../grpc/core/service.ts";
 

@@ -122,7 +122,7 @@ export type Reply<T> =
       readonly code: number;
       readonly details: string;
       readonly hint: Uint8Array | undefined;
-      /** Only from the method `call`. */
+      /** Only from an application's methods. */
       readonly failure?: CallFailure | undefined;
     }
   /** No usable response. `sent` is false only if the request provably never left this process. */

@@ -107,6 +107,7 @@ export class ClientWire implements Transport {
   }
 
   disconnect(endpoint: Endpoint): void {
+    this.#caller = undefined;
     this.#connected.delete(endpoint);
   }
 

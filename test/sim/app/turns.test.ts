@@ -3,6 +3,8 @@ import { expect, test } from "vitest";
 import { z } from "zod";
 import { command, defineMachine, query, table } from "../../../src/app/index.ts";
 import type { ClientWorld } from "../../../src/client/routing/retry.ts";
+import { ANONYMOUS_CALLER } from "../../../src/grpc/core/service.ts";
+import { UNRESTRICTED } from "../../../src/server/access/user.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { findClients, replaceSend, spend } from "../../support/client/app-wires.ts";
 
@@ -160,6 +162,57 @@ test.each(["queries", "schemas"])(
     expect(cluster.leader).toBe(leader);
   },
 );
+
+/** Keeps one query of each JSON caller waiting on node 1. Such a request lasts until its deadline. */
+async function queueQueries({ cluster }: Awaited<ReturnType<typeof start>>, callers: number) {
+  const { exposed } = cluster.node(1).parts.application;
+  const call = { machine: "shop", name: "report", input: "crowd", requires: [] };
+  const limits = { deadlineMs: 60_000, signal: undefined };
+  let isOver = false;
+  const loops = times(callers, async () => {
+    const caller = { ...ANONYMOUS_CALLER };
+    const admitted = { user: UNRESTRICTED, caller, deny: () => expect.fail() };
+    while (!isOver) await exposed.call(call, admitted, limits);
+  });
+  await cluster.pass(100);
+  return async (): Promise<void> => {
+    isOver = true;
+    await Promise.all(loops);
+  };
+}
+
+test.each(["query", "schema"])(
+  "a retried %s keeps its place, and gets no better one",
+  async (kind) => {
+    await using started = await start(1);
+    const { ran, connect } = started;
+    const { machines, queries } = connect();
+    await machines.shop.work("first");
+    const callers = 120;
+    const stop = await queueQueries(started, callers);
+    const before = ran.length;
+    await (kind === "query" ? queries.shop.report(kind) : machines.shop.checked(1));
+    await stop();
+    expect(ran.indexOf(kind) - before).toBeGreaterThan(0.9 * callers);
+    expect(ran.indexOf(kind) - before).toBeLessThan(1.2 * callers);
+  },
+);
+
+test("a call that gets no turn blames the queue, and not the leader", async () => {
+  await using started = await start(1);
+  const { machines, queries } = started.connect();
+  await machines.shop.work("first");
+  const stop = await queueQueries(started, 120);
+  const limits = { deadlineMs: 1_500 };
+  const calls = [queries.shop.report("late", limits), machines.shop.checked(1, limits)];
+  const results = await Promise.allSettled(calls);
+  await stop();
+  const detail = expect.stringContaining("queries or schemas of other requests");
+  expect(results).toMatchObject([
+    { reason: { code: "TSO_DEADLINE", detail } },
+    { reason: { detail } },
+  ]);
+});
 
 test("a node that was suspended during a query soon serves the next one", async () => {
   await using started = await start(1);

@@ -3,7 +3,6 @@
  * node has applied it. The machine's session makes all copies but one have no effect.
  */
 
-import { Backoff } from "../../base/backoff.ts";
 import { OracleError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import { BATCH_BYTES, type WaitingCall, WaitingCalls } from "../../client/app/waiting-calls.ts";
@@ -18,6 +17,7 @@ import type { PeerTimers } from "../../timers.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { CommandMeter } from "./command-meter.ts";
 import { createAcknowledgement, type Offer } from "./offer.ts";
+import { ResendTimer } from "./resend-timer.ts";
 
 export interface CallsParts {
   readonly machine: DefinedMachine;
@@ -31,8 +31,6 @@ export interface CallsParts {
 }
 
 const IN_FLIGHT_BYTES = 4 * 1024 * 1024;
-/** The time without progress after which calls are resent. */
-const RESEND = { baseMs: 250, maxMs: 2_000 };
 
 export class Calls {
   readonly #parts: CallsParts;
@@ -43,8 +41,7 @@ export class Calls {
   #sent = 0;
   /** The highest serial that was sent before the last leader change. */
   #sentToEarlier = 0;
-  readonly #backoff = new Backoff(RESEND);
-  #resendAt = 0;
+  readonly #resendTimer = new ResendTimer();
   #isScheduled = false;
 
   constructor(parts: CallsParts) {
@@ -71,7 +68,7 @@ export class Calls {
    * @throws OracleError TSO_OVERLOADED
    */
   call(call: Omit<Call, "serial">, limits: CallLimits, meter?: CommandMeter): Promise<unknown> {
-    if (this.size === 0) this.#noteProgress(this.#parts.timers.now());
+    if (this.size === 0) this.#resendTimer.restart(this.#parts.timers.now());
     const result = this.#waiting.add(call, limits, meter);
     this.#schedule();
     return result;
@@ -101,7 +98,7 @@ export class Calls {
         continue;
       }
       invariant(result !== undefined, "an awaited call is never skipped, and its result is kept");
-      this.#noteProgress(now);
+      this.#resendTimer.onApplied(now, now - call.beganAt);
       if (result.type === "returned") this.#waiting.resolve(call, decodeValue(result.value), now);
       else this.#waiting.reject(call, toError(call, result));
     }
@@ -178,14 +175,12 @@ export class Calls {
   }
 
   #resendIfDue(now: number): void {
-    if (now < this.#resendAt) return;
-    this.#resendAt = now + this.#backoff.next();
-    this.resend();
-  }
-
-  #noteProgress(now: number): void {
-    this.#backoff.reset();
-    this.#resendAt = now + this.#backoff.next();
+    let bytesInFlight = 0;
+    for (const { serial, input } of this.#waiting.values()) {
+      if (serial > this.#sent) break;
+      bytesInFlight += input.length;
+    }
+    if (this.#resendTimer.expire(now, bytesInFlight)) this.resend();
   }
 }
 

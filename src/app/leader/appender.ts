@@ -47,7 +47,10 @@ const LARGE_BYTES = 4 * 1024 * 1024;
 const PART_BYTES = 512 * 1024;
 /** An upper bound of what an entry adds to its part. */
 const FRAME_BYTES = 128;
-/** The retries of a part for which the log has no room. */
+/**
+ * The retries of a part for which the log has no room. Only those for a full disk are counted,
+ * because a backlog either drains or ends the leadership.
+ */
 const RETRY = { ms: 50, count: 40 };
 
 export class Appender {
@@ -91,12 +94,12 @@ export class Appender {
         continue;
       }
       if (outcome.reason === "disk-low") {
+        if (++retries > RETRY.count) return { status: "lost" };
         // A nearly full disk must still accept the command that deletes old rows.
         size = Math.min(size, Math.max(FRAME_BYTES, partSizes.lowDiskEntryBytes - FRAME_BYTES));
       } else if (outcome.reason !== "overloaded") {
         return { status: "lost" };
       }
-      if (++retries > RETRY.count) return { status: "lost" };
       await new Promise<void>((resolve) => timers.after(RETRY.ms, resolve));
     }
     return { status: this.#machine.state.revision > base ? "applied" : "void" };

@@ -78,7 +78,7 @@ type MigrationResult =
 const ROUND_MS = 20;
 /** The duration from which a command counts as slow, so that its next round runs in a pause. */
 const SLOW_MS = 200;
-/** The time after a conflict during which rounds hold the log. */
+/** The time for which rounds hold the log, from the first retry after a conflict. */
 const HOLD_MS = 1_000;
 
 /** Writes a log of effects. `Writer` documents the methods. */
@@ -89,6 +89,8 @@ export class Rounds {
   readonly #slowCommands = new Set<string>();
   readonly #pipeline: Pipeline;
   #holdUntil: number | undefined;
+  /** Whether a void round awaits its retry, which can take longer than `HOLD_MS` to begin. */
+  #hasConflict = false;
 
   constructor(machine: DefinedMachine, parts: RoundsParts) {
     this.#machine = machine;
@@ -110,6 +112,8 @@ export class Rounds {
     const isRemote = this.#parts.isExposed || offers.some(({ batch }) => isClient(batch.session));
     const isRequired = isSuspect || isRemote;
     const limit = { ms: Math.max(COMMAND_LIMIT_MS, ...deadlines), isRequired };
+    if (this.#hasConflict) this.#holdUntil = timers.now() + HOLD_MS;
+    this.#hasConflict = false;
     const isHeld = this.#holdUntil !== undefined && timers.now() < this.#holdUntil;
     // A hold and a pause must last until their round has been applied.
     const isAlone = isHeld || isSuspect;
@@ -305,15 +309,15 @@ export class Rounds {
    * never has to retry.
    */
   #onConflict(round: Round): void {
-    const { timers, logger } = this.#parts;
+    const { logger } = this.#parts;
     const { name: machine, oracle } = this.#machine;
     const key = findConflict(round, oracle.state);
-    if (this.#holdUntil === undefined && key !== undefined) {
+    if (this.#holdUntil === undefined && !this.#hasConflict && key !== undefined) {
       logger.warn(
         { event: "sequence-shared", machine, key },
         `machine ${machine} shares the sequence ${JSON.stringify(key)} with another user, so they take turns, which is slower`,
       );
     }
-    this.#holdUntil = timers.now() + HOLD_MS;
+    this.#hasConflict = true;
   }
 }

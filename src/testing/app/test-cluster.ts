@@ -64,6 +64,8 @@ export interface TestClusterOptions<M extends Machines>
   readonly partBytes?: number | undefined;
   /** Added to the random delay of each message between nodes, in ms. @internal */
   readonly linkDelayMs?: number | undefined;
+  /** Added to the random duration of each flush, in ms. @internal */
+  readonly flushDelayMs?: number | undefined;
   /** Makes every disk count as nearly full. @internal */
   readonly isDiskLow?: boolean | undefined;
   /** The free space below which a disk counts as nearly full, and as full. @internal */
@@ -122,6 +124,7 @@ export class TestCluster<M extends Machines> extends SimulatedCluster<AppNode<M>
       replication: true,
       partBytes: true,
       linkDelayMs: true,
+      flushDelayMs: true,
       isDiskLow: true,
       diskRoom: true,
       foundersMayJoin: true,

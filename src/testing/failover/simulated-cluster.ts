@@ -127,6 +127,7 @@ export abstract class SimulatedCluster<Node> {
   readonly #clients = new Set<{ close(): Promise<void> }>();
   readonly #disarm: () => void;
   readonly #startMs: number;
+  readonly #flushDelayMs: number;
   #skippedMs = 0;
   #phase: "running" | "ended" | "abandoned" = "running";
 
@@ -136,8 +137,12 @@ export abstract class SimulatedCluster<Node> {
     nodes = 3,
     clocksOffMs = [],
     linkDelayMs = 0,
+    flushDelayMs = 0,
     startDate = new Date(WALL_MS),
-  }: SimulatedOptions & { readonly linkDelayMs?: number | undefined }) {
+  }: SimulatedOptions & {
+    readonly linkDelayMs?: number | undefined;
+    readonly flushDelayMs?: number | undefined;
+  }) {
     if (!Number.isInteger(nodes) || nodes < 1 || nodes > 9) {
       throw invalidOption(`nodes is ${nodes}, but must be an integer from 1 to 9`);
     }
@@ -147,6 +152,7 @@ export abstract class SimulatedCluster<Node> {
         `startDate is ${inspect(startDate)}, but must be a Date from 1971 to 2999`,
       );
     }
+    this.#flushDelayMs = flushDelayMs;
     this.#startMs = startDate.getTime();
     this.#founders = Array.from({ length: nodes }, (_, index) => index + 1);
     this.#clocksOffMs = [...clocksOffMs];
@@ -537,7 +543,9 @@ export abstract class SimulatedCluster<Node> {
     const disk = this.#disks.get(id) ?? new FaultyDisk();
     this.#disks.set(id, disk);
     disk.before = ({ name }) =>
-      name === "datasync" ? this.pass(FLUSH_MS_MAX * this.#prng.next()) : undefined;
+      name === "datasync"
+        ? this.pass(this.#flushDelayMs + FLUSH_MS_MAX * this.#prng.next())
+        : undefined;
     const started = await this.open(id, {
       disk,
       founders: this.#founders,

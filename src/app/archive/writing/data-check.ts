@@ -10,9 +10,12 @@ import type { Archive } from "../files/bases.ts";
 import { type DataFacts, listWitnesses, type Witness } from "../planning/evidence.ts";
 import { toHistoryEnd } from "../planning/histories.ts";
 import { readFolderIssued, readIssued } from "../reading/numbers.ts";
-import { type ArchiveRunParts, BARRIER_MS } from "./run.ts";
+import { type BarrierParts, readAfterBarrier } from "./barrier.ts";
+import type { ArchiveRunParts } from "./run.ts";
 
-export interface DataCheckParts extends Pick<ArchiveRunParts, "machines" | "retired" | "reads"> {
+export interface DataCheckParts
+  extends Pick<ArchiveRunParts, "machines" | "retired">,
+    BarrierParts {
   readonly log: PaxosNode;
   readonly losses: LossGuard;
 }
@@ -36,7 +39,7 @@ export class DataCheck {
    */
   async run(archive: Archive): Promise<boolean> {
     const { losses: guard } = this.#parts;
-    const witnesses = await this.#afterBarrier(() =>
+    const witnesses = await readAfterBarrier(this.#parts, () =>
       listWitnesses(archive.bases, this.#readData(archive)),
     );
     const found: Loss[] = [];
@@ -49,7 +52,9 @@ export class DataCheck {
       }
       const issued = await this.#readNumbers(archive, witness);
       // Another member that writes to the same directory may have extended the segments.
-      const facts = witness.isKnown ? guard.facts : await this.#afterBarrier(() => guard.facts);
+      const facts = witness.isKnown
+        ? guard.facts
+        : await readAfterBarrier(this.#parts, () => guard.facts);
       for (let at = 0; at === 0 || at < issued.length; at += SEQUENCES_MAX) {
         const sequences = listUnpassed(issued.slice(at, at + SEQUENCES_MAX), facts);
         found.push({ ...loss, id: `${loss.id}/${at}`, sequences });
@@ -70,10 +75,6 @@ export class DataCheck {
     const written = new Set(bases.map(({ clusterId }) => clusterId));
     const replaced = [...written].filter((clusterId) => log.hasReplaced(clusterId));
     return { ...losses.facts, replaced, appliedThrough: log.status().appliedThrough ?? 0, feeds };
-  }
-
-  #afterBarrier<T>(read: () => T): Promise<T> {
-    return this.#parts.reads.startLoop(read, { deadlineMs: BARRIER_MS, signal: undefined });
   }
 
   /** Returns a loss without its numbers. */

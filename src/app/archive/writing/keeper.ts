@@ -75,9 +75,9 @@ export interface ArchiveStatus {
 export interface KeeperParts
   extends Omit<
       ArchiveRunParts,
-      "log" | "keepMs" | "inventory" | "origins" | "onSaved" | "onBaseFailed"
+      "log" | "finishing" | "keepMs" | "inventory" | "origins" | "onSaved" | "onBaseFailed"
     >,
-    DataCheckParts {
+    Omit<DataCheckParts, "finishing"> {
   readonly disk: QueuedDisk;
   readonly dataDirectory: DataDirectory;
   /** The schedule of the option `eraseWithinDays`, under which no old file may remain. */
@@ -144,7 +144,7 @@ export class ArchiveKeeper {
     this.#keepMs = (parts.erasure?.keepDays ?? keepDays) * DAY_MS;
     this.#parts = parts;
     this.#inventory = new Inventory(directory, parts);
-    this.#dataCheck = new DataCheck(parts);
+    this.#dataCheck = new DataCheck({ ...parts, finishing: this.#finishing.signal });
     this.#startedMs = parts.clock();
     this.done = this.#keep();
   }
@@ -321,6 +321,7 @@ export class ArchiveKeeper {
     }
     const run = new ArchiveRun(this.#root, {
       ...this.#parts,
+      finishing: this.#finishing.signal,
       keepMs: this.#keepMs,
       inventory: this.#inventory,
       origins,

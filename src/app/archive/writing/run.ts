@@ -8,6 +8,7 @@ import { Backoff } from "../../../base/backoff.ts";
 import { OracleError } from "../../../base/errors.ts";
 import { invariant } from "../../../base/invariant.ts";
 import type { Logger } from "../../../base/logger.ts";
+import { withResolvers } from "../../../base/resolvers.ts";
 import { listCursors } from "../../../machine/built-ins/cursors.ts";
 import { type Cursor, findHead, hasCursor } from "../../../machine/feed.ts";
 import { countOrigins, type Origin } from "../../../machine/origins.ts";
@@ -23,6 +24,7 @@ import {
 import type { SegmentFile } from "../files/segments.ts";
 import { isOfHistory } from "../planning/histories.ts";
 import type { Backlog } from "./backlog.ts";
+import { BARRIER_MS, readAfterBarrier } from "./barrier.ts";
 import { BaseClock, type Moment } from "./base-clock.ts";
 import {
   BaseStore,
@@ -43,6 +45,8 @@ export interface ArchiveRunParts extends Omit<SegmentWriterParts, "disk">, BaseS
   readonly inventory: Inventory;
   readonly backlog: Backlog;
   readonly reads: Reads;
+  /** Aborted when the node begins to close. */
+  readonly finishing: AbortSignal;
   readonly logger: Logger;
   readonly keepMs: number;
   /** Called with each base that is saved, whether it is new or its range has grown. */
@@ -96,8 +100,14 @@ interface NextBase {
   backup?: WrittenBackup;
 }
 
-/** The wait for a quorum, in ms. Without one, changes are still written. */
-export const BARRIER_MS = 1_000;
+/** The outcome of a barrier. Both fields are absent without a quorum. */
+interface Confirmation {
+  /** A time before which this node has applied every acknowledged command. */
+  readonly confirmed?: Moment;
+  /** The backup that was complete at that time. A later one could be ahead of the next flush. */
+  readonly completed?: WrittenBackup | undefined;
+}
+
 /** The interval at which the range file of an idle application is updated. */
 const IDLE_SAVE_MS = 10_000;
 /** The size below which changes do not cause a new base, however small the last one is. */
@@ -121,6 +131,8 @@ export class ArchiveRun {
   #clock = new BaseClock();
   readonly #firstSerial: number;
   #next: NextBase | undefined;
+  /** The barrier whose outcome no step has used yet. */
+  #confirming: Promise<Confirmation> | undefined;
   readonly #backoff = new Backoff(BASE_RETRY);
   #retryAt = 0;
 
@@ -140,13 +152,11 @@ export class ArchiveRun {
    * @throws as `step`, or OracleError TSO_NOT_ACTIVE or TSO_NO_LEADER until all feeds can be read
    */
   async open(): Promise<void> {
-    const { reads, inventory, backlog } = this.#parts;
+    const { inventory, backlog } = this.#parts;
     const newest = await inventory.findIntactNewest();
     await this.#store.removeUnfinished();
-    const limits = { deadlineMs: BARRIER_MS, signal: undefined };
-    const machines = await reads.startLoop(
-      () => this.#listFeeds().map((each) => each.machine),
-      limits,
+    const machines = await readAfterBarrier(this.#parts, () =>
+      this.#listFeeds().map((each) => each.machine),
     );
     const writers = new Map<ArchivedMachine, SegmentWriter>();
     const archivedEnds = new Map<ArchivedMachine, Cursor | undefined>();
@@ -180,9 +190,8 @@ export class ArchiveRun {
    * @throws OracleError TSO_CURSOR_LOST or TSO_STORAGE, or an error of the disk
    */
   async step(isLast: boolean): Promise<StepResult> {
-    // A backup that completes later could be ahead of the cursors that the flush captures.
-    const completed = this.#next?.backup;
-    const confirmed = await this.#confirm();
+    // The last step must include the commands that were acknowledged during an earlier barrier.
+    const { confirmed, completed } = await (isLast ? this.#confirm() : this.#awaitConfirmation());
     const feeds = this.#streams.map(({ machine, seed }) => ({ name: machine.name, seed }));
     const { machines, retired, origins } = this.#parts;
     const hasAccepted = countOrigins([...machines, ...retired]) > origins.length;
@@ -193,7 +202,7 @@ export class ArchiveRun {
     const flushed = await this.#flush(confirmed);
     await this.#extendBase(flushed, isLast || completed !== undefined);
     // Without a quorum, the backup may lack commands that were acknowledged before its time.
-    if (completed !== undefined && confirmed !== undefined) await this.#adopt(completed, flushed);
+    if (completed !== undefined) await this.#adopt(completed, flushed);
 
     if (this.#base === undefined || confirmed === undefined) return { status: "waiting" };
     return { status: "current", throughMs: confirmed.wallMs };
@@ -313,15 +322,25 @@ export class ArchiveRun {
     );
   }
 
-  /** Returns a time before which this node has applied every acknowledged command, if it can. */
-  async #confirm(): Promise<Moment | undefined> {
-    const { reads, clock, timers } = this.#parts;
+  /** Waits briefly, so that changes are written without a quorum. The next step resumes the wait. */
+  async #awaitConfirmation(): Promise<Confirmation> {
+    this.#confirming ??= this.#confirm();
+    const late = withResolvers<undefined>();
+    const stopTimer = this.#parts.timers.after(BARRIER_MS, () => late.resolve(undefined));
+    const confirmation = await Promise.race([this.#confirming, late.promise]).finally(stopTimer);
+    if (confirmation !== undefined) this.#confirming = undefined;
+    return confirmation ?? {};
+  }
+
+  async #confirm(): Promise<Confirmation> {
+    const { clock, timers } = this.#parts;
+    const completed = this.#next?.backup;
     const now = { wallMs: Math.floor(clock()), at: timers.now() };
     this.#clock.observe(now, this.#base?.throughMs ?? 0);
     try {
-      return await reads.startLoop(() => now, { deadlineMs: BARRIER_MS, signal: undefined });
+      return await readAfterBarrier(this.#parts, () => ({ confirmed: now, completed }));
     } catch (error) {
-      if (isLate(error)) return undefined;
+      if (isLate(error)) return {};
       throw error;
     }
   }

@@ -8,6 +8,8 @@ import { Backoff } from "../base/backoff.ts";
 import { messageOf } from "../base/errors.ts";
 import { failpoint, isDropped } from "../base/failpoints.ts";
 import { type DialOptions, dial } from "../net/dial.ts";
+import { type DialAttempt, type DialStep, OverdueAttempt, withStep } from "../net/overdue.ts";
+import { realTimers } from "../timers.ts";
 import { ClientSocket } from "./client-socket.ts";
 import type { CallEnd } from "./core/client-call.ts";
 import type { ClientStreamEvents } from "./core/client-stream.ts";
@@ -39,7 +41,7 @@ export interface ChannelContext extends ChannelLimits {
 }
 
 export interface ChannelLimits {
-  /** How long connecting may take, from the DNS lookup to the server's HTTP/2 settings, in ms. */
+  /** How long callers wait for a connection, in ms. The attempt itself may continue. */
   readonly connectTimeoutMs: number;
   /** How long the server may be silent before it is sent a ping, in ms. */
   readonly keepaliveMs: number;
@@ -101,7 +103,9 @@ export class Channel {
   #socket: ClientSocket | undefined;
   /** Connections that accept no new calls and close when their last call finishes. */
   readonly #retired = new Set<ClientSocket>();
-  #cancelDial: (() => void) | undefined;
+  /** The connection attempt that has not timed out yet. */
+  #attempt: DialAttempt | undefined;
+  readonly #overdue: OverdueAttempt;
   /** The connect timeout. It is set while callers are waiting for a connection. */
   #timer: NodeJS.Timeout | undefined;
   #keepaliveMs: number;
@@ -121,6 +125,7 @@ export class Channel {
   constructor(context: ChannelContext) {
     this.#context = context;
     this.#keepaliveMs = context.keepaliveMs;
+    this.#overdue = new OverdueAttempt(realTimers, context.connectTimeoutMs);
   }
 
   /** Whether a request would be sent immediately. */
@@ -131,6 +136,11 @@ export class Channel {
   /** Whether any caller is waiting for a connection. */
   get isAwaited(): boolean {
     return this.#waiting.size > 0;
+  }
+
+  /** The step that connecting has reached, if an attempt is in flight. */
+  get step(): DialStep | undefined {
+    return this.#overdue.step ?? this.#attempt?.step;
   }
 
   /** The reason why the last connection failed or closed. Initially empty. */
@@ -197,8 +207,7 @@ export class Channel {
    */
   close(): void {
     this.#isClosed = true;
-    this.#cancelDial?.();
-    this.#cancelDial = undefined;
+    this.#cancelAttempts();
     if (this.#socket !== undefined) this.#retire(this.#socket);
     this.#problem = "the connection was closed by the client";
     setImmediate(() => this.#onRefused());
@@ -220,7 +229,7 @@ export class Channel {
       return undefined;
     }
     if (socket.wear > REPLACE_AT_FRACTION || socket.callsBegun >= this.#callsMax) {
-      this.#replace(socket);
+      this.#replace();
     }
     return socket;
   }
@@ -264,34 +273,29 @@ export class Channel {
   }
 
   #startConnecting(): void {
-    if (this.#cancelDial !== undefined) return;
+    // A new attempt would only wait for the same lookup.
+    if (this.#attempt !== undefined || this.#overdue.step === "lookup") return;
     const waitMs = this.#dialledAt + this.#backoffMs - performance.now();
     if (this.#isClosed || waitMs > 0) {
       setImmediate(() => this.#onRefused());
       return;
     }
-    this.#dial((socket) => {
-      this.#adopt(socket);
-      this.#endConnecting({ type: "ready" });
-    });
+    this.#dial();
   }
 
-  /** Opens a new connection while `worn` still serves calls. */
-  #replace(worn: ClientSocket): void {
+  /** Opens a new connection while the current one still serves calls. */
+  #replace(): void {
     if (
-      this.#cancelDial !== undefined ||
+      this.#attempt !== undefined ||
       this.#isClosed ||
       performance.now() < this.#dialledAt + this.#backoffMs
     ) {
       return;
     }
-    this.#dial((socket) => {
-      this.#adopt(socket);
-      this.#retire(worn);
-    });
+    this.#dial();
   }
 
-  #dial(onReady: (socket: ClientSocket) => void): void {
+  #dial(): void {
     this.#dialledAt = performance.now();
     let route: Route;
     try {
@@ -299,8 +303,21 @@ export class Channel {
     } catch (error) {
       return this.#fail(messageOf(error));
     }
-    this.#cancelDial = dial(route, (result) => {
-      if (result.type === "failed") return this.#fail(`${result.details}${route.note}`);
+    const attempt: { step: DialStep; cancel: () => void } = {
+      step: "lookup",
+      cancel: () => undefined,
+    };
+    const onStep = (step: DialStep): void => {
+      attempt.step = step;
+    };
+    const fail = (details: string): void => {
+      this.#release(attempt);
+      this.#setAttemptAside(); // a newer attempt may still succeed
+      this.#fail(details);
+    };
+    this.#attempt = attempt;
+    attempt.cancel = dial({ ...route, onStep, isBackground: true }, (result) => {
+      if (result.type === "failed") return fail(`${result.details}${route.note}`);
       const socket = new ClientSocket(result.socket, {
         messageMax: this.#context.answerMax ?? ANSWER_MAX,
         keepaliveMs: this.#keepaliveMs,
@@ -308,33 +325,56 @@ export class Channel {
         idleMs: this.#context.idleMs,
         tls: route.tls,
         onReady: () => {
-          this.#cancelDial = undefined;
-          if (!isDropped("client/opened")) return onReady(socket);
+          this.#release(attempt);
+          if (!isDropped("client/opened")) return this.#adopt(socket);
           socket.destroy();
-          this.#fail("the connection was closed by a failpoint");
+          fail("the connection was closed by a failpoint");
         },
-        onGone: (reason) => this.#onGone(socket, reason),
+        onGone: (reason) => {
+          if (this.#socket === socket) this.#onGone(socket, reason);
+          else fail(reason); // the socket never became ready
+        },
         onClosed: () => this.#retired.delete(socket),
       });
-      this.#cancelDial = () => socket.destroy();
+      attempt.step = "greeting";
+      attempt.cancel = () => socket.destroy();
     });
   }
 
+  /** Forgets an attempt that has succeeded or failed. */
+  #release(attempt: DialAttempt): void {
+    if (this.#attempt === attempt) this.#attempt = undefined;
+    else this.#overdue.release(attempt);
+  }
+
+  /** Lets the current attempt continue without its callers. */
+  #setAttemptAside(): void {
+    if (this.#attempt !== undefined) this.#overdue.offer(this.#attempt);
+    this.#attempt = undefined;
+  }
+
+  #cancelAttempts(): void {
+    this.#attempt?.cancel();
+    this.#attempt = undefined;
+    this.#overdue.cancel();
+  }
+
   #adopt(socket: ClientSocket): void {
+    this.#cancelAttempts();
+    if (this.#socket !== undefined) this.#retire(this.#socket);
     this.#socket = socket;
     this.#backoff.reset();
     this.#backoffMs = 0;
+    this.#endConnecting({ type: "ready" });
   }
 
   #fail(details: string): void {
-    this.#cancelDial = undefined;
     this.#problem = details;
     this.#backoffMs = this.#backoff.next();
     if (this.#socket?.isReady !== true) setImmediate(() => this.#onRefused());
   }
 
   #onGone(socket: ClientSocket, reason: string): void {
-    if (this.#socket !== socket) return this.#fail(reason); // the socket never became ready
     void failpoint("client/lost");
     this.#retire(socket);
     // gRPC servers give this reason to clients that ping more often than they allow
@@ -368,11 +408,13 @@ export class Channel {
   }
 
   #onConnectTimeout(): void {
-    this.#cancelDial?.();
-    this.#cancelDial = undefined;
+    this.#setAttemptAside();
+    const { step } = this;
+    // A pending TCP handshake keeps the process alive, even if its socket is unreferenced.
+    if (step === "tcp" && !this.isAwaited) this.#overdue.cancel();
     this.#endConnecting({
       type: "silent",
-      details: `no connection within ${this.#context.connectTimeoutMs} ms`,
+      details: withStep(`no connection within ${this.#context.connectTimeoutMs} ms`, step),
     });
   }
 

@@ -213,7 +213,8 @@ export class ClientSocket {
   #tick(): void {
     const { keepaliveMs, keepaliveTimeoutMs, idleMs } = this.#options;
     const now = performance.now();
-    this.#connection.http.tick();
+    // The channel limits the wait for the server's settings, which a full accept queue delays.
+    if (this.#isReady) this.#connection.http.tick();
     if (this.#connection.calls === 0 && now - this.#calledAt >= idleMs) {
       this.#gone("it was idle");
       this.#closeIfDone();

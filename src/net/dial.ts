@@ -1,6 +1,9 @@
 /** Opens connections: TCP, optionally through a proxy, and optionally with TLS. */
-import { connect as connectTcp, type Socket } from "node:net";
+import type { Socket } from "node:net";
+import { connectToAny } from "./addresses.ts";
 import { bareHost, hostPort } from "./host.ts";
+import { lookups } from "./lookup.ts";
+import type { DialStep } from "./overdue.ts";
 import type { HttpProxy } from "./proxy.ts";
 import { NO_PROTOCOL, reasonOf } from "./reasons.ts";
 import { type ClientSecurity, serverNames } from "./tls.ts";
@@ -15,6 +18,10 @@ export interface DialOptions {
   readonly proxy: HttpProxy | undefined;
   /** Whether the caller speaks HTTP/1.1. By default, a TLS server must agree to HTTP/2. */
   readonly isHttp1?: boolean;
+  /** Called asynchronously when a step after the lookup begins. */
+  readonly onStep?: (step: DialStep) => void;
+  /** Whether the process may exit although the TCP connection is open. */
+  readonly isBackground?: boolean;
 }
 
 export type Dialled =
@@ -27,29 +34,25 @@ export type Dialled =
   | { readonly type: "failed"; readonly details: string };
 
 /**
- * How long to try one of a host's addresses before trying the next, in ms. Node's default of 250 is
- * less than a round trip between some continents.
- */
-const ADDRESS_TIMEOUT_MS = 500;
-
-/**
  * Connects, and calls `done` once, asynchronously. The returned function cancels the attempt so
  * that `done` is not called, and has no effect afterwards. There is no timeout, so the caller must
  * cancel.
  */
 export function dial(
-  { host, port, tls, proxy, isHttp1 = false }: DialOptions,
+  { host, port, tls, proxy, isHttp1 = false, onStep, isBackground = false }: DialOptions,
   done: (result: Dialled) => void,
 ): () => void {
   const proxyName = proxy === undefined ? "" : `proxy ${hostPort(proxy)}`;
   /** The party that the socket is currently talking to, for error messages. */
   let remote: "proxy" | "server" = proxy === undefined ? "server" : "proxy";
   let hasEnded = false;
+  /** Assigned once the TCP connection is open. */
+  let socket: Socket;
 
   const fail = (details: string): void => {
     if (hasEnded) return;
     hasEnded = true;
-    socket.destroy();
+    cancelStep();
     done({ type: "failed", details });
   };
   const failWith = (reason: string): void => {
@@ -71,6 +74,7 @@ export function dial(
   };
 
   const secure = ({ context, serverName }: ClientSecurity): void => {
+    onStep?.("tls");
     const { checked, sent } = serverNames(host, serverName);
     const secured = nodeTls().connect({
       socket: release(), // the TLS socket reports its errors from now on
@@ -98,21 +102,28 @@ export function dial(
       else fail(`${proxyName} did not respond as an HTTP proxy`);
     });
 
-  let socket = watch(
-    connectTcp({
-      host: bareHost(proxy?.host ?? host),
-      port: proxy?.port ?? port,
-      noDelay: true,
-      autoSelectFamily: true,
-      autoSelectFamilyAttemptTimeout: ADDRESS_TIMEOUT_MS,
-    }),
-  );
-  socket.once("connect", () => (proxy === undefined ? reachServer() : passProxy(proxy)));
+  const onConnected = (connected: Socket): void => {
+    socket = watch(connected);
+    cancelStep = () => socket.destroy();
+    if (isBackground) socket.unref();
+    if (proxy === undefined) return reachServer();
+    onStep?.("proxy");
+    passProxy(proxy);
+  };
+
+  let cancelStep = lookups.request(bareHost(proxy?.host ?? host), (found) => {
+    if (found.type === "failed") return onError(found.error);
+    onStep?.("tcp");
+    cancelStep = connectToAny(found.addresses, proxy?.port ?? port, (result) => {
+      if (result.type === "failed") onError(result.error);
+      else onConnected(result.socket);
+    });
+  });
 
   return () => {
     if (hasEnded) return;
     hasEnded = true;
-    socket.destroy();
+    cancelStep();
   };
 }
 

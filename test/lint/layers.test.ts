@@ -123,7 +123,7 @@ const LAYERS: LayerRules = {
 
     http2: { imports: ["base"], purity: "synchronous" },
     "grpc/core": { imports: ["base", "http2"], purity: "synchronous", node: ["node:zlib"] },
-    grpc: { imports: [...JOINT, "http2", "grpc/core", "net"], packages: WIRE },
+    grpc: { imports: [...JOINT, "timers.ts", "http2", "grpc/core", "net"], packages: WIRE },
     net: { imports: ["base"] },
 
     // The log, the envelope and the oracle meet in oracle/drivers/log.ts and where the CLI composes

@@ -24,6 +24,7 @@ import { ACCESS_CODES, AdminRefusal, REPEATS } from "../../client/routing/verdic
 import { DAY_MS } from "../../format.ts";
 import type { StatusResponse } from "../../gen/tsoracle/node/v1/node.ts";
 import { statusName } from "../../grpc/core/status.ts";
+import { withStep } from "../../net/overdue.ts";
 import { realTimers } from "../../timers.ts";
 import { exitCodeOfStatus } from "../io/exit-codes.ts";
 import { formatDuration } from "../options/values.ts";
@@ -61,9 +62,10 @@ export async function withLeader<T>(
   const calls = new Calls(context, options.callsMax);
   try {
     if (isAlone && (await connect(transport, first)).type !== "ready") {
+      const failure = withStep(`cannot connect to ${first}`, transport.stepOf(first));
       throw new ExitError(
         EXIT.notApplied,
-        `cannot connect to ${first}, so no request was sent. Is a server running there?`,
+        `${failure}, so no request was sent. Is a server running there?`,
       );
     }
     return await use(new LeaderCalls(calls, flags));
@@ -179,7 +181,10 @@ export async function callNode<M extends AdminMethod>(
   );
   const context = { transport, timers: realTimers, metrics: NO_METRICS, timeoutMs: DAY_MS };
   const asking = attempt(context, endpoint, method, () => request, realTimers.now() + timeoutMs);
-  const giveUp = (): void => asking.abandon("the timeout expired", "drop");
+  const giveUp = (): void => {
+    const what = `no ${asking.isSent ? "answer" : "connection"} within ${formatDuration(timeoutMs)}`;
+    asking.timeOut(withStep(what, transport.stepOf(endpoint)));
+  };
   const timer = setTimeout(giveUp, timeoutMs);
   signal?.addEventListener("abort", giveUp);
   const reply = await asking.reply;
@@ -209,7 +214,7 @@ export function describeFailure(
 export function openTransport(
   { endpoints, tls, token }: Pick<ResolvedOptions, "endpoints" | "tls" | "token">,
   connectTimeoutMs: number,
-): Transport {
+): GrpcTransport {
   return new GrpcTransport({
     tls,
     token,

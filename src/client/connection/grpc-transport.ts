@@ -12,6 +12,7 @@ import { Status } from "../../grpc/core/status.ts";
 import { createChannel } from "../../grpc/create-channel.ts";
 import { type MethodCodec, methodCodecs } from "../../grpc/method-codec.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
+import type { DialStep } from "../../net/overdue.ts";
 import { type ClientSecurity, type ClientTls, clientSecurity } from "../../net/tls.ts";
 import type { ResolvedOptions } from "../options.ts";
 import { findCallFailure } from "./call-failure.ts";
@@ -57,6 +58,11 @@ export class GrpcTransport implements Transport {
 
   isReady(endpoint: Endpoint, options?: ConnectOptions): boolean {
     return this.#channels.get(endpoint)?.isReady(options) ?? false;
+  }
+
+  /** The step that connecting to `endpoint` has reached, if an attempt is in flight. */
+  stepOf(endpoint: Endpoint): DialStep | undefined {
+    return this.#channels.get(endpoint)?.step;
   }
 
   connect(endpoint: Endpoint, done: (result: Connected) => void, options?: ConnectOptions): Cancel {

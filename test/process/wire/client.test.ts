@@ -600,9 +600,9 @@ test("concurrent hints to silent endpoints open one connection each, up to 32", 
   const details = results.map((result) =>
     result.type === "silent" ? result.details : result.type,
   );
-  expect(details.filter((detail) => detail === "no connection within 1500 ms")).toHaveLength(
-    HINTED_CHANNELS_MAX,
-  );
+  expect(
+    details.filter((detail) => detail.startsWith("no connection within 1500 ms")),
+  ).toHaveLength(HINTED_CHANNELS_MAX);
   expect(
     details.filter((detail) => detail.startsWith("32 connections to endpoints from leader hints")),
   ).toHaveLength(8);

@@ -21,21 +21,6 @@ export function forAddresses(base: ChannelCredentials): ChannelCredentials {
   });
 }
 
-/**
- * Adapts `base` to report every socket of a channel, so that the caller can destroy it. Closing a
- * grpc-js channel is not enough, because it waits for a handshake without a timeout and leaves a
- * connection open if the other side does not respond.
- */
-export function withKnownSockets(
-  base: ChannelCredentials,
-  onSocket: (socket: Socket) => void,
-): ChannelCredentials {
-  return withConnect(base, (socket, connector) => {
-    onSocket(socket);
-    return connector.connect(socket);
-  });
-}
-
 /** Adapts `base` to secure each new connection with `connect`. */
 export function withConnect(
   base: ChannelCredentials,

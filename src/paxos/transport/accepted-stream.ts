@@ -4,6 +4,7 @@
  */
 
 import { isBytes } from "../../base/encoding/bytes.ts";
+import { overdueLimitMs } from "../../net/overdue.ts";
 import type { PeerTimers } from "../../timers.ts";
 import { MESSAGE_BYTES_MAX } from "../core/model/options.ts";
 import { LINGER_MS } from "./dialled-stream.ts";
@@ -40,6 +41,8 @@ export interface AcceptOwner {
   onAccepted(stream: AcceptedStream, hello: HelloFrame): void;
   /** Called when a frame arrives on the control lane, about once per acknowledgement. */
   onSignOfLife(hello: HelloFrame): void;
+  /** Called periodically while data is arriving on the bulk or transfer lane. */
+  onReceiving(hello: HelloFrame): void;
   /** @param bytes one complete message. */
   deliver(hello: HelloFrame, type: "message" | "forming", bytes: Uint8Array): void;
   /** @returns the response, or the reason for refusing the request */
@@ -56,6 +59,8 @@ export interface AcceptOwner {
 
 /** The minimum interval between acknowledgements (`heard` frames), in milliseconds. */
 const HEARD_EVERY_MS = 100;
+/** Data is arriving if this many bytes are read in one interval. Pings alone are fewer. */
+const RECEIVING = { everyMs: 200, bytesMin: 512 };
 /** The maximum number of parts per message: about four times what the largest message needs. */
 const PARTS_MAX = 4_096;
 
@@ -82,14 +87,15 @@ export class AcceptedStream implements StreamHandler {
   /** Set as soon as it is known how this stream ends. */
   #ending: Ending | undefined;
   #cancelTimer: () => void;
+  #cancelWatch = ignore;
 
   constructor(context: AcceptContext, stream: PeerStream, owner: AcceptOwner) {
     this.#context = context;
     this.#stream = stream;
     this.#owner = owner;
-    const { connectTimeoutMs } = context.settings;
-    this.#cancelTimer = context.timers.after(connectTimeoutMs, () =>
-      this.refuse(malformed(`no hello within ${connectTimeoutMs} ms`)),
+    const limitMs = overdueLimitMs(context.settings.connectTimeoutMs);
+    this.#cancelTimer = context.timers.after(limitMs, () =>
+      this.refuse(malformed(`no hello within ${limitMs} ms`)),
     );
   }
 
@@ -194,8 +200,24 @@ export class AcceptedStream implements StreamHandler {
     this.#hello = hello;
     this.#owner.onAccepted(this, hello);
     this.#send({ type: "welcome", version: PEER_PROTOCOL_VERSION, claim: admission.self });
+    if (hello.lane === "control") return;
     // This tells the peer that it can expect acknowledgements on this lane too (F7).
-    if (hello.lane !== "control") this.#send({ type: "heard", frames: 0 });
+    this.#send({ type: "heard", frames: 0 });
+    this.#watchProgress(hello);
+  }
+
+  /** F8. Repeats the last acknowledgement while a frame is arriving slowly. */
+  #watchProgress(hello: HelloFrame): void {
+    const { bytesRead } = this.#stream;
+    if (bytesRead === undefined || this.#ending !== undefined) return;
+    const bytesBefore = bytesRead();
+    const framesBefore = this.#frames;
+    this.#cancelWatch = this.#context.timers.after(RECEIVING.everyMs, () => {
+      this.#watchProgress(hello);
+      if (bytesRead() - bytesBefore < RECEIVING.bytesMin) return;
+      this.#owner.onReceiving(hello);
+      if (this.#frames === framesBefore && !this.#isAcknowledgementPaused) this.#acknowledge();
+    });
   }
 
   /** Whether the other end has a valid certificate for its address, or does not need one. */
@@ -245,7 +267,7 @@ export class AcceptedStream implements StreamHandler {
    * Acknowledging every frame would cost as much as the frames themselves.
    */
   #acknowledge(): void {
-    if (this.#ending !== undefined || this.#acknowledged === this.#frames) return;
+    if (this.#ending !== undefined) return;
     this.#isAcknowledgementPaused = true;
     this.#acknowledged = this.#frames;
     this.#stream.write([encodeResponse({ type: "heard", frames: this.#frames })], () => {
@@ -254,7 +276,7 @@ export class AcceptedStream implements StreamHandler {
       if (this.#ending !== undefined) return;
       this.#cancelTimer = this.#context.timers.after(HEARD_EVERY_MS, () => {
         this.#isAcknowledgementPaused = false;
-        this.#acknowledge();
+        if (this.#acknowledged < this.#frames) this.#acknowledge();
       });
     });
   }
@@ -263,6 +285,7 @@ export class AcceptedStream implements StreamHandler {
   #close(ending: Ending): boolean {
     if (this.#ending !== undefined) return false;
     this.#ending = ending;
+    this.#cancelWatch();
     if (this.#hello !== undefined) this.#owner.onClosing(this, this.#hello, ending);
     return true;
   }

@@ -5,12 +5,14 @@
 
 import { computeBackoff } from "../../base/backoff.ts";
 import type { Pieces } from "../../base/encoding/pieces.ts";
+import { OverdueAttempt } from "../../net/overdue.ts";
 import {
   type DialContext,
   type DialledEnd,
   DialledStream,
   type DialOwner,
   type DialTarget,
+  SLOW_ANSWER_FACTOR,
 } from "./dialled-stream.ts";
 import { LaneBuffer } from "./lane-buffer.ts";
 import { StallDetector } from "./stall-detector.ts";
@@ -35,6 +37,9 @@ export interface LaneOwner {
     current: boolean,
   ): void;
   onStreamEnded(lane: DialledLane): void;
+  onSlowLookup(lane: DialledLane, detail: string): void;
+  /** See `DialOwner.onProgress`. */
+  onProgress(lane: DialledLane, writtenAt: number): void;
   /** Called in a later turn of the event loop, never from within `send`. */
   onBlocked(lane: DialledLane, blocked: boolean): void;
   /** Called with true for every stall that is detected, and with false once the stall has ended. */
@@ -52,6 +57,13 @@ export class DialledLane implements DialOwner {
   #stream: DialledStream | undefined;
   /** All streams that have not ended, including replaced ones. */
   readonly #streams = new Set<DialledStream>();
+  /**
+   * F8. An overdue attempt only measures the handshake. It cannot become the lane's stream, because
+   * the peer closes it when the hello of a later attempt arrives.
+   */
+  readonly #overdue: OverdueAttempt;
+  /** The time that an overdue attempt took, until another attempt opens or times out. */
+  #lateAnswerMs = 0;
   #isOpen = false;
   /** The size of the frame that is being sent, in bytes. */
   #sending = 0;
@@ -73,6 +85,7 @@ export class DialledLane implements DialOwner {
     this.#owner = owner;
     const { settings } = context;
     this.#stallDetector = new StallDetector(settings.stallMs);
+    this.#overdue = new OverdueAttempt(context.timers, settings.connectTimeoutMs);
     this.#buffer = new LaneBuffer({
       bytesMax: {
         control: settings.controlBytesMax,
@@ -101,6 +114,11 @@ export class DialledLane implements DialOwner {
   /** The time at which the latest connection attempt began. */
   get dialledAt(): number {
     return this.#dialledAt;
+  }
+
+  get connectTimeoutMs(): number {
+    const { connectTimeoutMs } = this.#context.settings;
+    return Math.max(connectTimeoutMs, Math.ceil(SLOW_ANSWER_FACTOR * this.#lateAnswerMs));
   }
 
   /** Whether the queue is so full that no more entries should be sent (rule F2). */
@@ -149,27 +167,29 @@ export class DialledLane implements DialOwner {
 
   /** Ends the stream with a `bye`, and opens another. */
   reopen(): void {
+    this.#overdue.cancel();
     this.#leave();
     this.#dial();
   }
 
   /**
    * Reconnects after the network path to the peer was interrupted. An older connection may stay
-   * silent for many seconds after the path recovers, until TCP retransmits.
+   * silent for many seconds after the path recovers, until TCP retransmits. A connection that is
+   * delivering data is kept.
    */
   renew(): void {
-    if (this.#closed) return;
+    if (this.#closed || this.#isDelivering()) return;
     this.#leave();
     this.#dialAfter(0);
   }
 
   /**
-   * Restarts a connection attempt that began before `time`, or else shortens the pause before the
-   * next attempt.
+   * Restarts a connection attempt that has not advanced since `time`, or else shortens the pause
+   * before the next attempt.
    */
   renewAttempt(time: number): void {
     if (this.#isOpen) return;
-    if (this.#stream !== undefined && this.#dialledAt < time) this.renew();
+    if (this.#stream !== undefined && this.#stream.progressAt < time) this.renew();
     else this.dialSoon();
   }
 
@@ -184,12 +204,25 @@ export class DialledLane implements DialOwner {
       this.#context.timers.now(),
       stream === undefined ? 0 : stream.awaitedBytes,
       control === this ? undefined : control.#stream,
+      control.#stream?.answerMs,
     );
     if (verdict === "idle") this.#endStall();
     if (verdict !== "stalled") return;
     this.#isStalled = true;
     this.#owner.onStalled(this, true);
     stream?.giveUpAsSilent("it is running, but acknowledges nothing on this connection");
+  }
+
+  /** F8. Restarts the wait for frames that may be queued behind one written at `writtenAt`. */
+  waitBehind(writtenAt: number): void {
+    const since = this.#stream?.awaitedSince;
+    if (since === undefined || since < writtenAt) return;
+    this.#stallDetector.onProgress();
+    this.restartSilenceTimer();
+  }
+
+  restartSilenceTimer(): void {
+    this.#stream?.restartSilenceTimer();
   }
 
   /** Reduces the pause before the next attempt to the minimum. */
@@ -215,16 +248,38 @@ export class DialledLane implements DialOwner {
     stream?.abandon();
   }
 
+  onSlowLookup(detail: string): void {
+    this.#owner.onSlowLookup(this, detail);
+  }
+
+  onOverdue(stream: DialledStream): void {
+    this.#lateAnswerMs = 0;
+    this.#overdue.offer(stream);
+  }
+
+  onLateAnswer(stream: DialledStream, elapsedMs: number): void {
+    if (!this.#overdue.release(stream)) return;
+    stream.cancel();
+    this.#lateAnswerMs = elapsedMs;
+    this.dialSoon();
+  }
+
   onOpen(stream: DialledStream, claim: PeerIdentity): void {
     if (stream !== this.#stream) return stream.sayBye();
+    this.#overdue.cancel();
+    this.#lateAnswerMs = 0;
     this.#failures = 0;
     this.#isOpen = true;
     this.#owner.onLaneOpen(this, stream, claim);
   }
 
   onAcknowledged(): void {
-    this.#stallDetector.onAcknowledged();
+    this.#stallDetector.onProgress();
     this.#endStall();
+  }
+
+  onProgress(writtenAt: number): void {
+    this.#owner.onProgress(this, writtenAt);
   }
 
   onClosing(stream: DialledStream, end: DialledEnd): void {
@@ -238,8 +293,17 @@ export class DialledLane implements DialOwner {
   }
 
   onEnded(stream: DialledStream): void {
+    this.#overdue.release(stream);
     this.#streams.delete(stream);
     this.#owner.onStreamEnded(this);
+  }
+
+  #isDelivering(): boolean {
+    if (!this.#isOpen || this.#stream === undefined) return false;
+    const { timers, settings } = this.#context;
+    // Progress from before the control lane fell silent must not count.
+    const recentMs = Math.min(settings.stallMs, settings.silenceMs / 2);
+    return timers.now() - this.#stream.progressAt < recentMs;
   }
 
   #endStall(): void {
@@ -251,6 +315,7 @@ export class DialledLane implements DialOwner {
   #stopDialling(): void {
     if (this.#isStalled) this.#context.timers.soon(() => this.#endStall());
     this.#closed = true;
+    this.#overdue.cancel();
     this.#cancelDial?.();
     this.#cancelDial = undefined;
   }

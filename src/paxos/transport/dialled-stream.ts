@@ -2,6 +2,7 @@
 
 import { lengthOf, type Pieces } from "../../base/encoding/pieces.ts";
 import type { NodeId } from "../../base/ids.ts";
+import { type DialAttempt, type DialStep, withStep } from "../../net/overdue.ts";
 import type { PeerTimers } from "../../timers.ts";
 import {
   decodeResponse,
@@ -47,9 +48,19 @@ export interface DialledEnd {
 }
 
 export interface DialOwner {
+  /** The time that an attempt has after its lookup, in milliseconds. It can grow meanwhile. */
+  readonly connectTimeoutMs: number;
+  /** Called when the lookup outlasts the timeout. The attempt continues. */
+  onSlowLookup(detail: string): void;
+  /** Called before `onClosing` for an attempt that has timed out. The owner must cancel it. */
+  onOverdue(stream: DialledStream): void;
+  /** Called when the peer answers a stream that is already closing. */
+  onLateAnswer(stream: DialledStream, elapsedMs: number): void;
   onOpen(stream: DialledStream, claim: PeerIdentity): void;
   /** Called when the peer acknowledges further frames. Never called after `onClosing`. */
   onAcknowledged(): void;
+  /** Called when the peer has received all or more of the frame that was written at this time. */
+  onProgress(writtenAt: number): void;
   /** Called once, as soon as it is known why the stream ends. */
   onClosing(stream: DialledStream, end: DialledEnd): void;
   /** The last callback, called exactly once. */
@@ -62,9 +73,17 @@ export const LINGER_MS = 500;
 /** Every release that reads this format acknowledges all lanes. */
 const ACKNOWLEDGING_FORMAT = 7;
 
+/** An answer may take this multiple of the time that the previous one took. */
+export const SLOW_ANSWER_FACTOR = 2;
+
+interface AwaitedFrame {
+  readonly bytes: number;
+  readonly writtenAt: number;
+}
+
 const ignore = (): void => undefined;
 
-export class DialledStream implements StreamHandler, FrameCounts {
+export class DialledStream implements StreamHandler, FrameCounts, DialAttempt {
   readonly #context: DialContext;
   readonly #target: DialTarget;
   readonly #owner: DialOwner;
@@ -72,26 +91,31 @@ export class DialledStream implements StreamHandler, FrameCounts {
   #claim: PeerIdentity | undefined;
   #isClosing = false;
   #isSilent = false;
-  #cancelTimer: () => void;
+  #cancelTimer = ignore;
+  #step: DialStep | undefined;
+  /** When the attempt began, not counting its lookup. */
+  #startedAt: number;
+  #progressAt: number;
+  /** The time that the latest acknowledgement took, or at first the handshake. */
+  #roundTripMs = 0;
   /** The number of frames written. */
   #written = 0;
   /** The number of frames that the peer has acknowledged. */
   #acknowledged = 0;
   /**
-   * The sizes of the unacknowledged frames, in order. Undefined unless the peer acknowledges this
+   * The unacknowledged frames, in order. Undefined unless the peer acknowledges this
    * lane: older releases acknowledge only the control lane.
    */
-  #sizes: number[] | undefined;
+  #awaited: AwaitedFrame[] | undefined;
 
   constructor(context: DialContext, target: DialTarget, owner: DialOwner) {
     this.#context = context;
     this.#target = target;
     this.#owner = owner;
-    if (target.lane === "control") this.#sizes = [];
-    const { connectTimeoutMs } = context.settings;
-    this.#cancelTimer = context.timers.after(connectTimeoutMs, () =>
-      this.#fail("unreachable", `no answer within ${connectTimeoutMs} ms`),
-    );
+    if (target.lane === "control") this.#awaited = [];
+    this.#startedAt = context.timers.now();
+    this.#progressAt = this.#startedAt;
+    this.#awaitWelcome();
     this.#stream = context.wire.dial(target.address, target.lane, this);
     const hello: RequestFrame = {
       type: "hello",
@@ -118,16 +142,33 @@ export class DialledStream implements StreamHandler, FrameCounts {
 
   /** The size of the oldest frame whose acknowledgement is expected, if there is one. */
   get awaitedBytes(): number | undefined {
-    return this.#sizes?.[0];
+    return this.#awaited?.[0]?.bytes;
+  }
+
+  /** When that frame was written. */
+  get awaitedSince(): number | undefined {
+    return this.#awaited?.[0]?.writtenAt;
+  }
+
+  get step(): DialStep {
+    return this.#step ?? "greeting";
+  }
+
+  /** When the attempt last began a step, or the peer last reported that it received data. */
+  get progressAt(): number {
+    return this.#progressAt;
+  }
+
+  /** The time that an acknowledgement may take because of the round trip, in milliseconds. */
+  get answerMs(): number {
+    return SLOW_ANSWER_FACTOR * this.#roundTripMs;
   }
 
   /** Writes to an open stream. `done` is called when the next frame may be written. */
   write(frame: Pieces, done: () => void): void {
     this.#written += 1;
-    this.#sizes?.push(lengthOf(frame));
-    if (this.#target.lane === "control" && this.#written === this.#acknowledged + 1) {
-      this.#awaitAcknowledgement();
-    }
+    this.#awaited?.push({ bytes: lengthOf(frame), writtenAt: this.#context.timers.now() });
+    if (this.#written === this.#acknowledged + 1) this.restartSilenceTimer();
     this.#stream.write(frame, done);
   }
 
@@ -167,8 +208,33 @@ export class DialledStream implements StreamHandler, FrameCounts {
     this.#fail("unreachable", what);
   }
 
+  /** Ends an overdue attempt. */
+  cancel(): void {
+    this.#stream.destroy();
+  }
+
+  /** Restarts the wait for an acknowledgement, if this is a control stream that expects one. */
+  restartSilenceTimer(): void {
+    if (this.#target.lane !== "control" || this.#claim === undefined || this.#isClosing) return;
+    this.#cancelTimer();
+    if (this.#acknowledged === this.#written) return;
+    const { timers, settings } = this.#context;
+    this.#cancelTimer = timers.after(Math.max(settings.silenceMs, this.answerMs), () =>
+      this.giveUpAsSilent(`it was silent for ${settings.silenceMs} ms or more`),
+    );
+  }
+
+  onStep(step: DialStep): void {
+    if (this.#claim !== undefined) return; // grpc-js may still be trying another address
+    this.#step = step;
+    this.#progressAt = this.#context.timers.now();
+    if (step !== "tcp" || this.#isClosing) return;
+    this.#startedAt = this.#progressAt;
+    this.#awaitWelcome();
+  }
+
   onFrame(bytes: Uint8Array): void {
-    if (this.#isClosing) return;
+    if (this.#isClosing) return this.#owner.onLateAnswer(this, this.#elapsedMs);
     const frame = decodeResponse(bytes);
     if (frame === undefined) {
       return this.#fail(
@@ -182,6 +248,8 @@ export class DialledStream implements StreamHandler, FrameCounts {
 
   onEnd({ detail, refused, malformed, isTlsFailure = false }: StreamEnd): void {
     this.#cancelTimer();
+    // With more time, the next attempt reports this failure instead of a timeout.
+    if (this.#isClosing && isTlsFailure) this.#owner.onLateAnswer(this, this.#elapsedMs);
     this.#close(
       {
         ending: "broken",
@@ -191,6 +259,23 @@ export class DialledStream implements StreamHandler, FrameCounts {
       { refused, isTlsFailure },
     );
     this.#owner.onEnded(this);
+  }
+
+  get #elapsedMs(): number {
+    return this.#context.timers.now() - this.#startedAt;
+  }
+
+  #awaitWelcome(waitedMs = 0): void {
+    const timeoutMs = this.#owner.connectTimeoutMs;
+    this.#cancelTimer();
+    this.#cancelTimer = this.#context.timers.after(timeoutMs - waitedMs, () => {
+      if (this.#owner.connectTimeoutMs > timeoutMs) return this.#awaitWelcome(timeoutMs);
+      const detail = this.#describe(withStep(`no answer within ${timeoutMs} ms`, this.#step));
+      // A new attempt would wait for the same lookup, which ends by the resolver's own timeout.
+      if (this.#step === "lookup") return this.#owner.onSlowLookup(detail);
+      this.#owner.onOverdue(this);
+      this.#close({ ending: "given-up", fault: "unreachable", detail });
+    });
   }
 
   #onGreeting(frame: ResponseFrame): void {
@@ -209,8 +294,9 @@ export class DialledStream implements StreamHandler, FrameCounts {
     this.#cancelTimer();
     this.#cancelTimer = ignore;
     // A partition can swallow the announcement, which would leave this lane unwatched.
-    if (isKnownToAcknowledge(frame.claim)) this.#sizes ??= [];
+    if (isKnownToAcknowledge(frame.claim)) this.#awaited ??= [];
     this.#claim = frame.claim;
+    this.#roundTripMs = this.#elapsedMs;
     this.#owner.onOpen(this, frame.claim);
   }
 
@@ -232,24 +318,29 @@ export class DialledStream implements StreamHandler, FrameCounts {
     }
   }
 
-  /** On the other lanes, an acknowledgement of 0 frames announces that the peer sends them. */
+  /**
+   * On the other lanes, an acknowledgement of 0 frames announces that the peer sends them, and a
+   * repeated acknowledgement means that more of the next frame has arrived.
+   */
   #onHeard(frames: number): void {
+    const now = this.#context.timers.now();
     // The sizes of frames that were written before the announcement are not known.
-    this.#sizes ??= Array.from({ length: this.#written }, () => FRAME_BYTES);
-    if (!(frames > this.#acknowledged && frames <= this.#written)) return;
-    this.#sizes.splice(0, frames - this.#acknowledged);
-    this.#acknowledged = frames;
-    this.#owner.onAcknowledged();
-    if (this.#target.lane !== "control") return;
-    this.#cancelTimer();
-    if (this.#acknowledged < this.#written) this.#awaitAcknowledgement();
-  }
-
-  #awaitAcknowledgement(): void {
-    const { timers, settings } = this.#context;
-    this.#cancelTimer = timers.after(settings.silenceMs, () =>
-      this.giveUpAsSilent(`it was silent for ${settings.silenceMs} ms`),
-    );
+    this.#awaited ??= Array.from({ length: this.#written }, () => ({
+      bytes: FRAME_BYTES,
+      writtenAt: now,
+    }));
+    if (!(frames >= this.#acknowledged && frames <= this.#written)) return;
+    const received = this.#awaited.splice(0, frames - this.#acknowledged).at(-1);
+    if (received !== undefined) {
+      this.#acknowledged = frames;
+      this.#roundTripMs = now - received.writtenAt;
+      this.#owner.onAcknowledged();
+      this.restartSilenceTimer();
+    }
+    const latest = received ?? this.#awaited[0];
+    if (latest === undefined) return;
+    this.#progressAt = now;
+    this.#owner.onProgress(latest.writtenAt);
   }
 
   #fail(fault: PeerFault, what: string): void {

@@ -7,8 +7,9 @@ const MIB = 1024 * KIB;
 
 const DEFAULTS = {
   /**
-   * The timeout of a connection attempt, from its start to the peer's welcome, in milliseconds. A
-   * listener waits equally long for the peer's hello.
+   * The timeout of a connection attempt, from the end of the DNS lookup to the peer's welcome, in
+   * milliseconds. If the answer arrives late, but within 15 times this value, the next attempt is
+   * given more time (rule F8). A listener waits for 15 times this value for the peer's hello.
    * @defaultValue 2000
    */
   connectTimeoutMs: 2_000,
@@ -32,7 +33,8 @@ const DEFAULTS = {
   probeMs: 50,
   /**
    * A connection is closed if the peer does not acknowledge a message on the control lane within
-   * this many milliseconds. The peer is not considered dead in this case.
+   * this many milliseconds, or longer on a slow link (rule F8). The peer is not considered dead in
+   * this case.
    * @defaultValue 3000
    */
   silenceMs: 3_000,

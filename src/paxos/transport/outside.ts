@@ -6,6 +6,7 @@
 import { OracleError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { dial } from "../../net/dial.ts";
+import { type DialStep, withStep } from "../../net/overdue.ts";
 import { type PeerTimers, realTimers } from "../../timers.ts";
 import { decodeResponse, encodeRequest, PEER_PROTOCOL_VERSION } from "./frames.ts";
 import { Http2Dial } from "./http2/dial.ts";
@@ -54,6 +55,7 @@ export function askPeer(
   return new Promise((resolve, reject) => {
     let stream: PeerStream | undefined;
     let isSettled = false;
+    let slowStep: DialStep | undefined;
     const settle = (end: () => void): void => {
       if (isSettled) return;
       isSettled = true;
@@ -65,8 +67,13 @@ export function askPeer(
       settle(() =>
         reject(new OracleError("TSO_NO_LEADER", `no answer from ${address}: ${reason}`)),
       );
-    const cancel = timers.after(timeoutMs, () => fail(`timed out after ${timeoutMs} ms`));
+    const cancel = timers.after(timeoutMs, () =>
+      fail(withStep(`timed out after ${timeoutMs} ms`, slowStep)),
+    );
     const handler: StreamHandler = {
+      onStep: (step) => {
+        slowStep = step === "greeting" ? undefined : step; // a request has no greeting
+      },
       onFrame: (frame) => {
         const response = decodeResponse(frame);
         if (response?.type === "answer") settle(() => resolve(response.bytes));
@@ -97,7 +104,10 @@ const ANONYMOUS: PeerIdentity = {
   formats: FORMATS,
 };
 
-/** The timeout for connecting, and separately for the response, in milliseconds. */
+/**
+ * The timeout for each step of a probe, in milliseconds. The lookup has only the resolver's timeout,
+ * because a slow name server must not make a running node look absent.
+ */
 const PROBE_TIMEOUT_MS = 3_000;
 
 /**
@@ -135,15 +145,18 @@ export function isPortOpen(address: string): Promise<boolean> {
   const host = address.slice(0, at);
   const port = Number(address.slice(at + 1));
   return new Promise((resolve) => {
-    const cancel = dial({ host, port, tls: undefined, proxy: undefined }, (result) => {
+    let timer: NodeJS.Timeout | undefined;
+    const onStep = (): void => {
+      timer = setTimeout(() => {
+        cancel();
+        resolve(false);
+      }, PROBE_TIMEOUT_MS);
+    };
+    const cancel = dial({ host, port, tls: undefined, proxy: undefined, onStep }, (result) => {
       clearTimeout(timer);
       if (result.type === "connected") result.socket.on("error", () => undefined).destroy();
       resolve(result.type === "connected");
     });
-    const timer = setTimeout(() => {
-      cancel();
-      resolve(false);
-    }, PROBE_TIMEOUT_MS);
   });
 }
 
@@ -158,13 +171,19 @@ function ask(
       resolve(listener);
       stream.destroy();
     };
+    const startTimer = (step?: DialStep): (() => void) => {
+      const reason = withStep(`no answer within ${PROBE_TIMEOUT_MS} ms`, step);
+      return timers.after(PROBE_TIMEOUT_MS, () => finish({ type: "unknown", reason }));
+    };
+    let cancel = startTimer();
     const stream = wire.dial(address, "transfer", {
+      onStep: (step) => {
+        cancel();
+        if (step !== "lookup") cancel = startTimer(step);
+      },
       onFrame: (bytes) => finish(listenerFrom(bytes, asked)),
       onEnd: ({ detail }) => finish({ type: "unknown", reason: detail }),
     });
-    const cancel = timers.after(PROBE_TIMEOUT_MS, () =>
-      finish({ type: "unknown", reason: `no answer within ${PROBE_TIMEOUT_MS} ms` }),
-    );
     const hello = {
       type: "hello",
       version: PEER_PROTOCOL_VERSION,

@@ -43,7 +43,7 @@ export class StallDetector {
     this.#stallMs = stallMs;
   }
 
-  onAcknowledged(): void {
+  onProgress(): void {
     this.#wait = undefined;
   }
 
@@ -53,12 +53,14 @@ export class StallDetector {
    * undefined if the lane is waiting for nothing
    * @param control for another lane, the stream of the control lane. Only acknowledgements of its
    * later frames are signs, so that a delay that affects all lanes is not taken for a stall.
+   * @param answerMs the time that an acknowledgement may take because of the round trip
    * @returns `idle` if the lane has waited for nothing for a long time
    */
   check(
     now: number,
     bytes: number | undefined,
     control: FrameCounts | undefined,
+    answerMs = 0,
   ): "stalled" | "idle" | "undecided" {
     const stallMs = this.#stallMs;
     if (bytes === undefined) {
@@ -81,7 +83,8 @@ export class StallDetector {
     }
     const waited = now - wait.since;
     if (waited >= stallMs) this.#slowAt = now;
-    const limit = stallMs * (1 + (this.#slowness * bytes) / BYTES_PER_STALL_MS);
+    const limit =
+      Math.max(stallMs, answerMs) + (stallMs * this.#slowness * bytes) / BYTES_PER_STALL_MS;
     if (wait.signs < SIGNS || waited < limit) return "undecided";
     this.#wait = undefined;
     this.#slowness = Math.min(SLOWNESS_MAX, 2 * this.#slowness);

@@ -288,6 +288,21 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     this.#resolveIfAllEnded();
   }
 
+  onSlowLookup({ target: { node } }: DialledLane, detail: string): void {
+    this.#onProblem({ node, fault: "unreachable", detail }, false);
+  }
+
+  onProgress({ lane, target: { node } }: DialledLane, writtenAt: number): void {
+    if (lane === "control") return; // its frames are too small to delay others
+    for (const each of this.#peers.get(node)?.lanes.values() ?? []) each.waitBehind(writtenAt);
+  }
+
+  /** F8. The peer's acknowledgements may be queued behind the data that it is sending. */
+  onReceiving({ claim }: HelloFrame): void {
+    const control = this.#peers.get(claim.node)?.lanes.get("control");
+    if (control?.claim?.nonce === claim.nonce) control.restartSilenceTimer();
+  }
+
   onBlocked(lane: DialledLane, blocked: boolean): void {
     const { node } = lane.target;
     const current = this.#peers.get(node)?.lanes.get(lane.lane);

@@ -4,6 +4,7 @@
  * process.
  */
 import type { Pieces } from "../../base/encoding/pieces.ts";
+import type { DialStep } from "../../net/overdue.ts";
 import type { Lane } from "./transport.ts";
 
 /** How a stream ended. */
@@ -21,6 +22,11 @@ export interface StreamEnd {
 }
 
 export interface StreamHandler {
+  /**
+   * Called when a step of dialling begins, possibly from within `Wire.dial`. A wire without a
+   * network reports no steps.
+   */
+  onStep?(step: DialStep): void;
   onFrame(bytes: Uint8Array): void;
   /**
    * The last callback, called exactly once, even after `end` or `destroy`. It is never called from
@@ -39,6 +45,8 @@ export interface PeerStream {
   end(): void;
   /** Ends the stream and its connection immediately. */
   destroy(): void;
+  /** Returns how many bytes an accepted connection has received, including incomplete frames. */
+  readonly bytesRead?: (() => number) | undefined;
   /**
    * Returns the reason why the other end's certificate is not valid for this address, or
    * `undefined` if it is valid. Absent without TLS.

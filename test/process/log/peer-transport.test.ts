@@ -5,12 +5,10 @@ import { connect as connectHttp2 } from "node:http2";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { credentials, ServerCredentials, status } from "@grpc/grpc-js";
 import { afterEach, describe, expect, test } from "vitest";
-import type { NodeId, Slot } from "../../../src/base/ids.ts";
+import type { NodeId } from "../../../src/base/ids.ts";
 import { createPrng } from "../../../src/base/prng.ts";
 import { type Claim, ConnectRequest, Lane } from "../../../src/gen/tsoracle/paxos/v1/peer.ts";
-import { createEntry } from "../../../src/paxos/core/model/entry.ts";
 import { messageCodec } from "../../../src/paxos/core/model/message-codec.ts";
-import type { AcceptMessage, HeartbeatMessage } from "../../../src/paxos/core/model/messages.ts";
 import { MESSAGE_BYTES_MAX } from "../../../src/paxos/core/model/options.ts";
 import {
   encodeRequest,
@@ -35,7 +33,15 @@ import { transportConformance } from "../../../src/testing/conformance/transport
 import { reservePort, reservePorts } from "../../support/processes/ports.ts";
 import { FaultProxy } from "../../support/wire/fault-proxy.ts";
 import { type OptionsOf, PeerNetwork } from "../../support/wire/peer-network.ts";
-import { claimOf, helloOf, listenRaw, RawPeer, ReceivedLog } from "../../support/wire/peer-raw.ts";
+import {
+  bulk,
+  claimOf,
+  heartbeat,
+  helloOf,
+  listenRaw,
+  RawPeer,
+  ReceivedLog,
+} from "../../support/wire/peer-raw.ts";
 import { grpcFrame } from "../../support/wire/raw-http2.ts";
 
 /** Run after each test, also if it failed. */
@@ -127,29 +133,6 @@ function linkOf(transport: PeerTransport): ReturnType<PeerTransport["links"]>[nu
 
 async function until(holds: () => boolean): Promise<void> {
   while (!holds()) await new Promise((resolve) => setTimeout(resolve, 1));
-}
-
-function heartbeat(round: number): HeartbeatMessage {
-  return { type: "heartbeat", round, decidedThrough: 0 as Slot, readSeq: 0, configVersion: 1 };
-}
-
-function bulk(base: number, bytes: number): AcceptMessage {
-  const ballot = { round: 1, prio: 0, node: 1 as NodeId };
-  const entry = createEntry({
-    slot: (base + 1) as Slot,
-    origin: ballot,
-    kind: "app",
-    payload: new Uint8Array(bytes),
-    previousChain: 0,
-  });
-  return {
-    type: "accept",
-    ballot,
-    base: base as Slot,
-    baseChain: 0,
-    entries: [entry],
-    decidedThrough: 0 as Slot,
-  };
 }
 
 function resources(): number {
@@ -341,7 +324,7 @@ describe("a peer that dials", () => {
     const { transport } = await opened(1, { connectTimeoutMs: 50 });
     const peer = raw(transport.address);
     await peer.ended;
-    expect(peer.responses).toEqual(refused("no hello within 50 ms"));
+    expect(peer.responses).toEqual(refused("no hello within 750 ms"));
   });
 
   test("must send a hello first", async () => {

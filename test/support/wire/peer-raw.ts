@@ -8,8 +8,13 @@ import {
   type ServerDuplexStream,
   type StatusObject,
 } from "@grpc/grpc-js";
-import type { NodeId } from "../../../src/base/ids.ts";
-import type { PaxosMessage } from "../../../src/paxos/core/model/messages.ts";
+import type { NodeId, Slot } from "../../../src/base/ids.ts";
+import { createEntry } from "../../../src/paxos/core/model/entry.ts";
+import type {
+  AcceptMessage,
+  HeartbeatMessage,
+  PaxosMessage,
+} from "../../../src/paxos/core/model/messages.ts";
 import type { FormingMessage } from "../../../src/paxos/forming/messages.ts";
 import {
   decodeResponse,
@@ -42,6 +47,29 @@ export function claimOf(node: number, boot = 1): PeerIdentity {
 
 export function helloOf(node: number, toNode: number, lane: Lane = "control"): HelloFrame {
   return { type: "hello", version: PEER_PROTOCOL_VERSION, claim: claimOf(node), toNode, lane };
+}
+
+export function heartbeat(round: number): HeartbeatMessage {
+  return { type: "heartbeat", round, decidedThrough: 0 as Slot, readSeq: 0, configVersion: 1 };
+}
+
+export function bulk(base: number, bytes: number): AcceptMessage {
+  const ballot = { round: 1, prio: 0, node: 1 as NodeId };
+  const entry = createEntry({
+    slot: (base + 1) as Slot,
+    origin: ballot,
+    kind: "app",
+    payload: new Uint8Array(bytes),
+    previousChain: 0,
+  });
+  return {
+    type: "accept",
+    ballot,
+    base: base as Slot,
+    baseChain: 0,
+    entries: [entry],
+    decidedThrough: 0 as Slot,
+  };
 }
 
 export class RawPeer {

@@ -17,11 +17,12 @@ import {
 import { joined, type Pieces } from "../../../base/encoding/pieces.ts";
 import { VERSION } from "../../../base/version.ts";
 import { PeerServiceDefinition } from "../../../gen/tsoracle/paxos/v1/peer.ts";
-import { forAddresses, withKnownSockets } from "../../../grpc/connections.ts";
+import { forAddresses, withConnect } from "../../../grpc/connections.ts";
 import { bufferOf, FRAME_BYTES_MAX } from "../frames.ts";
 import type { Authentication } from "../http2/acceptor.ts";
 import type { PeerTransportSettings } from "../options.ts";
 import type { Accept, PeerStream, StreamEnd, StreamHandler } from "../wire.ts";
+import { ON_RESOLVED, PEER_SCHEME } from "./resolver.ts";
 
 /**
  * The number of streams that a peer may open on one connection. Nodes open only one; the rest is
@@ -130,9 +131,18 @@ class DialledCall implements PeerStream {
     handler: StreamHandler,
   ) {
     this.#handler = handler;
-    const known = withKnownSockets(forAddresses(credentials), (socket) => this.#onSocket(socket));
-    // Without `dns:///`, grpc-js would read the host `unix` in `unix:7000` as a URL scheme.
-    this.#client = new Client(`dns:///${address}`, known, options);
+    const watched = withConnect(forAddresses(credentials), async (socket, connector) => {
+      this.#onSocket(socket);
+      handler.onStep?.("tls");
+      const connected = await connector.connect(socket);
+      handler.onStep?.("greeting");
+      return connected;
+    });
+    handler.onStep?.("lookup");
+    this.#client = new Client(`${PEER_SCHEME}:///${address}`, watched, {
+      ...options,
+      [ON_RESOLVED]: () => handler.onStep?.("tcp"),
+    });
     this.#call = this.#client
       .getChannel()
       .createCall(connectMethod.path, Number.POSITIVE_INFINITY, undefined, null, undefined);
@@ -217,6 +227,7 @@ function acceptCall(
   let ended = false;
   const handler = accept({
     ...authentication,
+    bytesRead: () => socket.bytesRead,
     write: (frame, done) => {
       if (!ended && call.writable) call.write(bufferOf(joined(frame)), () => done());
     },

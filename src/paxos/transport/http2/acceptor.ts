@@ -14,6 +14,7 @@ import { ReceiveBudget } from "../../../grpc/core/message-reader.ts";
 import { ServerConnection } from "../../../grpc/core/server-connection.ts";
 import { ErrorCode } from "../../../http2/codes.ts";
 import { bareHost } from "../../../net/host.ts";
+import { overdueLimitMs } from "../../../net/overdue.ts";
 import { reasonOf } from "../../../net/reasons.ts";
 import { setServerContext, TLS_HANDSHAKE } from "../../../net/tls-listener.ts";
 import type { PeerTransportSettings } from "../options.ts";
@@ -72,7 +73,7 @@ export class Acceptor {
       ALPNProtocols: ["h2"],
       requestCert: true,
       rejectUnauthorized: false, // `#onSecure` checks it, and sends the reason to the other end
-      handshakeTimeout: this.#options.settings.connectTimeoutMs,
+      handshakeTimeout: overdueLimitMs(this.#options.settings.connectTimeoutMs),
     })
       .on("secureConnection", (socket) => this.#onSecure(socket))
       .on("tlsClientError", (error: Error & { readonly code?: string }, socket) => {
@@ -94,7 +95,8 @@ export class Acceptor {
   }
 
   #awaitFirst(socket: Socket): void {
-    const timer = setTimeout(() => socket.destroy(), this.#options.settings.connectTimeoutMs);
+    const limitMs = overdueLimitMs(this.#options.settings.connectTimeoutMs);
+    const timer = setTimeout(() => socket.destroy(), limitMs);
     socket.once("close", () => clearTimeout(timer));
     const onReadable = (): void => {
       const first: Buffer | null = socket.read();

@@ -10,6 +10,7 @@ import { requestBlock } from "../../../grpc/core/request-block.ts";
 import { Status, statusName } from "../../../grpc/core/status.ts";
 import { ErrorCode } from "../../../http2/codes.ts";
 import { dial } from "../../../net/dial.ts";
+import type { DialStep } from "../../../net/overdue.ts";
 import { isTlsError } from "../../../net/reasons.ts";
 import { FRAME_BYTES_MAX } from "../frames.ts";
 import type { PeerTransportSettings } from "../options.ts";
@@ -94,8 +95,10 @@ export class Http2Dial implements PeerStream {
   }
 
   #connect(security: DialSecurity | undefined): void {
+    const onStep = (step: DialStep): void => this.#options.handler.onStep?.(step);
+    onStep("lookup");
     this.#cancel = dial(
-      { host: this.#host, port: this.#port, tls: undefined, proxy: undefined },
+      { host: this.#host, port: this.#port, tls: undefined, proxy: undefined, onStep },
       (result) => {
         if (result.type === "failed") this.#fail(result.details, undefined);
         else if (security === undefined) this.#open(result.socket, undefined);
@@ -105,6 +108,7 @@ export class Http2Dial implements PeerStream {
   }
 
   #secure(socket: Socket, security: DialSecurity): void {
+    this.#options.handler.onStep?.("tls");
     const secured = securePeer(socket, this.#host, security.context, (result) => {
       if (result.status === "secured") return this.#open(secured, security);
       this.#isTlsFailure = result.isTlsFailure;
@@ -115,6 +119,7 @@ export class Http2Dial implements PeerStream {
 
   #open(socket: Socket, security: DialSecurity | undefined): void {
     const { settings, handler } = this.#options;
+    handler.onStep?.("greeting");
     const connection = new ClientConnection({
       messageMax: FRAME_BYTES_MAX,
       allowance: ALLOWANCE,

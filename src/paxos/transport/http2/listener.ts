@@ -5,6 +5,7 @@ import { ServerConnection } from "../../../grpc/core/server-connection.ts";
 import type { ServerStream, ServerStreamEvents } from "../../../grpc/core/service.ts";
 import { Status } from "../../../grpc/core/status.ts";
 import { ErrorCode } from "../../../http2/codes.ts";
+import { overdueLimitMs } from "../../../net/overdue.ts";
 import { FRAME_BYTES_MAX } from "../frames.ts";
 import type { PeerTransportSettings } from "../options.ts";
 import type { Accept, PeerStream, StreamHandler } from "../wire.ts";
@@ -70,7 +71,7 @@ export class Http2Listener {
     });
     const timer = setTimeout(
       () => driver.destroy("it opened no stream"),
-      settings.connectTimeoutMs,
+      overdueLimitMs(settings.connectTimeoutMs),
     ).unref();
   }
 
@@ -119,6 +120,8 @@ export class AcceptedCall implements PeerStream, ServerStreamEvents {
     this.isUnverified = isUnverified === true;
     this.#handler = accept(this);
   }
+
+  readonly bytesRead = (): number => this.#socket.bytesRead;
 
   write(frame: readonly Uint8Array[], done: () => void): void {
     this.room.wrote(this.#stream.send(...frame), done);

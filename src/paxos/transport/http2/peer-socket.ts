@@ -69,6 +69,10 @@ export class PeerSocket {
     this.schedule();
   }
 
+  get bytesRead(): number {
+    return this.#socket.bytesRead;
+  }
+
   /** Schedules a write. Call it when the connection has data to send. */
   schedule(): void {
     if (this.#isFlushDue) return;

@@ -58,6 +58,11 @@ export class Window {
   #extension: Promise<Answer<void>> | undefined;
   /** The highest high water that a lease has required. */
   #reachMs = 0;
+  /**
+   * The latest time of a request that awaits the next extension. If writes take longer than a window
+   * lasts, extending only for the oldest request would fall ever further behind the clock.
+   */
+  #wantedMs = 0;
   /** The number of consecutive failures of background extensions. */
   #failuresInARow = 0;
 
@@ -95,6 +100,7 @@ export class Window {
   async extendAndTake(count: number, now: number): Promise<Answer<Grant>> {
     this.#options.counters.waitedForExtension += 1;
     if (this.#extension !== undefined) {
+      this.#wantedMs = Math.max(this.#wantedMs, now);
       await this.#extension; // it started at an earlier time and may not reach `now`
       const taken = this.take(count, now);
       if (taken !== "exhausted") return taken;
@@ -162,7 +168,9 @@ export class Window {
   }
 
   /** Raises the durable high water, then the window. */
-  async #extendOnce(now: number, isForLease: boolean): Promise<Answer<void>> {
+  async #extendOnce(askedMs: number, isForLease: boolean): Promise<Answer<void>> {
+    const now = Math.max(askedMs, this.#wantedMs);
+    this.#wantedMs = 0;
     const { epoch, driver, serving, leaseClock, mayRecord, stepDown, timers } = this.#options;
     const since = timers.now();
     if (!mayRecord(now) || this.#allocator.epoch === undefined) return notLeader();

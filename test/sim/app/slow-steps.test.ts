@@ -24,6 +24,19 @@ test("a client's attempts grow until they outlast a barrier", async () => {
   expect(await app.queries.shop.count()).toBe(1);
 });
 
+test("a timestamp waits for two extensions at most, although each outlasts the window", async () => {
+  await using cluster = await TestCluster.start(DISTANT);
+  const { serving } = cluster.node(await cluster.serves()).parts.server;
+  const waits: Promise<number>[] = [];
+  for (let request = 0; request < 50; request++) {
+    const { now } = cluster;
+    waits.push(serving.getUnconfirmedTs(1).then(({ ok }) => (ok ? cluster.now - now : Infinity)));
+    await cluster.pass(100);
+  }
+  const roundTripMs = 2 * DISTANT.linkDelayMs;
+  expect(Math.max(...(await Promise.all(waits)))).toBeLessThan(2.2 * roundTripMs);
+});
+
 test("an archive begins and stays current although its barriers are slow", async () => {
   const archive = () => ({ disk: new FaultyDisk(), options: { directory: "/archive" } });
   await using cluster = await TestCluster.start({ ...DISTANT, archive });

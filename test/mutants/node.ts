@@ -378,8 +378,8 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: `${PAXOS}turn/snapshot-transfer.ts`,
-        find: "if (pull.isFinishing) return this.#keepAlive(pull, tick);",
-        replace: "if (pull.isFinishing) return [];",
+        find: ": this.#keepAlive(pull, tick);",
+        replace: ": [];",
       },
     ],
     tests: SNAPSHOT_FAULTS,
@@ -640,7 +640,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/paxos/core/reads.ts",
-        find: "replica.now - askedAt > options.readTicks",
+        find: "replica.now - askedAt > limit",
         replace: "false",
       },
     ],

@@ -13,6 +13,7 @@ import type {
   RejectReason,
   SyncMessage,
 } from "./model/messages.ts";
+import { noteElectionStep } from "./pace.ts";
 import type { Follower } from "./role-state.ts";
 import { advanceDecided, becomeFollower, isHappyLeader } from "./roles.ts";
 import type { ReplicaState } from "./state.ts";
@@ -46,7 +47,7 @@ function promiseAgain(replica: ReplicaState, from: NodeId, m: PrepareMessage): v
     return replica.drop(from, "prepare", "duplicate");
   }
   mark("promise-re-same-ballot");
-  role.owed = { type: "promise", prepare: m };
+  if (role.owed?.type !== "promise") role.owed = { type: "promise", prepare: m, isFirst: false };
 }
 
 /**
@@ -85,6 +86,7 @@ function setPromised(replica: ReplicaState, from: NodeId, m: PrepareMessage): vo
   }
   // The hint remains true under the new ballot, but `becomeFollower` clears it.
   const hintDecided = role.type === "follower" ? role.hintDecided : slot(0);
+  noteElectionStep(replica);
   const follower = becomeFollower(replica, "prepare");
   replica.promised = m.ballot;
   replica.dirty = true;
@@ -98,7 +100,7 @@ function setPromised(replica: ReplicaState, from: NodeId, m: PrepareMessage): vo
     election.leaderLoss = { ...election.leaderLoss, campaignFrom: election.leaderLoss.until };
   }
   follower.hintDecided = hintDecided;
-  follower.owed = { type: "promise", prepare: m };
+  follower.owed = { type: "promise", prepare: m, isFirst: true };
   // The leader sends a sync after a promise, so this node requests one only if none arrives.
   follower.syncRequestAt = replica.now + replica.options.retransmitTicks;
 }
@@ -149,6 +151,8 @@ export function onSync(replica: ReplicaState, from: NodeId, m: SyncMessage): voi
   follower.match = isSameBallot ? maxSlot(follower.match, end) : end;
   follower.synced = true;
   follower.owed = undefined;
+  follower.fetchThrough = undefined;
+  replica.transferBackoff = 1;
   follower.ackDue = true;
   advanceDecided(replica, minSlot(m.decidedThrough, follower.match));
 }

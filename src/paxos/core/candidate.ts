@@ -7,12 +7,14 @@ import { mark } from "../../base/marks.ts";
 import { appendMissing } from "./acceptor.ts";
 import { fetchFacts, ingestFacts } from "./catchup.ts";
 import { logState } from "./durable-replies.ts";
+import { createFetch, isProbeReply, isReplyTo, probeFetch } from "./fetches.ts";
 import { becomeLeader } from "./leader.ts";
 import { type Ballot, compareBallots, sameBallot } from "./model/ballot.ts";
 import { isVoter, quorumOf, votersOf } from "./model/configuration.ts";
 import type { RoleReason } from "./model/effects.ts";
 import type { Entry } from "./model/entry.ts";
 import type { FetchReplyMessage, PromiseMessage, RejectMessage } from "./model/messages.ts";
+import { extend, noteElectionStep } from "./pace.ts";
 import { askForPromise } from "./replication.ts";
 import type { Candidate, Fetch, PromiseInfo, Recovery } from "./role-state.ts";
 import { advanceDecided, becomeFollower, coolDown } from "./roles.ts";
@@ -41,7 +43,8 @@ export function startCampaign(
 ): void {
   // This ends the node's leadership or its previous campaign.
   if (replica.role.type !== "follower") becomeFollower(replica, reason);
-  const { election, options } = replica;
+  noteElectionStep(replica);
+  const { election } = replica;
   const prio = replica.configuration.members.find(({ id }) => id === replica.node)?.prio ?? 0;
   // The last entry may come from a leader whose ballot this node has not seen in any message.
   const round =
@@ -58,7 +61,7 @@ export function startCampaign(
     phase: "self",
     promises: new Map(),
     refusals: new Set(),
-    deadline: replica.now + options.campaignTicks,
+    deadline: computeDeadline(replica),
     recovery: undefined,
     transferFrom,
   };
@@ -67,6 +70,11 @@ export function startCampaign(
   else if (replica.voters.length === 1) mark("single-voter-election");
   else if (election.leaderLoss !== undefined) mark("hint-campaign");
   replica.events.push({ type: "role", role: "candidate", ballot, reason });
+}
+
+/** E5, E8. Each phase of a campaign, and each fetch, has the whole timeout. */
+function computeDeadline(replica: ReplicaState): number {
+  return replica.now + extend(replica, replica.options.campaignTicks);
 }
 
 /**
@@ -83,6 +91,7 @@ export function onOwnPromiseDurable(replica: ReplicaState): void {
     return;
   }
   role.phase = "preparing";
+  role.deadline = computeDeadline(replica);
   role.promises.set(replica.node, {
     ...logState(replica),
     storageId: replica.storageId,
@@ -181,6 +190,7 @@ function evaluate(replica: ReplicaState, role: Candidate): void {
   };
   if (source === replica.node) return adopt(replica, role, role.recovery);
   role.phase = "recovering";
+  role.deadline = computeDeadline(replica);
   if (best.tail !== undefined) {
     takeTail(replica, role, role.recovery, best.tail.after, best.tail.entries);
   } else {
@@ -220,14 +230,13 @@ function fetchMore(replica: ReplicaState, recovery: Recovery, kind: Fetch["kind"
     kind === "facts" ? replica.decidedThrough : (staged?.slot ?? recovery.agreedThrough);
   const afterOrigin =
     kind === "tail" && staged !== undefined ? staged.origin : replica.log.originAt(after);
-  const id = replica.nextRequestId();
-  recovery.fetching = { id, from: recovery.source, kind, after, sentAt: replica.now };
+  recovery.fetching = createFetch(replica, { from: recovery.source, kind, after });
   // Send no request while nothing more can be stored, because the source's log may have any number
-  // of decided entries. `superviseCampaign` retries after `retransmitTicks`.
+  // of decided entries. The next probe reports the request as lost, which retries it.
   if (replica.hasFullQueue || (kind === "facts" && replica.overfull)) return;
   replica.send(recovery.source, {
     type: "fetch-request",
-    id,
+    id: recovery.fetching.id,
     kind,
     ballot: replica.promised,
     after,
@@ -245,18 +254,13 @@ export function onRecoveryFetched(
 ): void {
   const { recovery } = role;
   const fetching = recovery?.fetching;
-  if (
-    recovery === undefined ||
-    fetching === undefined ||
-    from !== fetching.from ||
-    m.id.boot !== fetching.id.boot ||
-    m.id.count !== fetching.id.count
-  ) {
+  if (recovery === undefined || fetching === undefined || !isReplyTo(fetching, from, m)) {
     return replica.drop(from, "fetch-reply", "unknown-request");
   }
+  if (isProbeReply(m)) return fetchMore(replica, recovery, fetching.kind);
   recovery.fetching = undefined;
   // A campaign that makes progress gets more time.
-  if (m.entries.length > 0) role.deadline = replica.now + replica.options.campaignTicks;
+  if (m.entries.length > 0) role.deadline = computeDeadline(replica);
   if (m.snapshot !== undefined) return endToFetchSnapshot(replica, from);
   if (m.problem === "facts-first") {
     mark("adopt-facts-first");
@@ -393,7 +397,7 @@ export function superviseCampaign(replica: ReplicaState, role: Candidate): void 
   if (
     role.recovery !== undefined &&
     fetching !== undefined &&
-    replica.now - fetching.sentAt >= replica.options.retransmitTicks
+    probeFetch(replica, fetching) === "failed"
   ) {
     fetchMore(replica, role.recovery, fetching.kind);
   }

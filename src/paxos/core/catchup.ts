@@ -7,6 +7,7 @@
 import { maxSlot, minSlot, type NodeId, slot } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
 import { appendMissing, requestSync } from "./acceptor.ts";
+import { createFetch, isProbeReply, isReplyTo, probeFetch } from "./fetches.ts";
 import { isConnected } from "./heartbeat.ts";
 import { sameBallot } from "./model/ballot.ts";
 import type { SnapshotToPull } from "./model/effects.ts";
@@ -17,6 +18,7 @@ import type {
   FetchRequestMessage,
 } from "./model/messages.ts";
 import type { SnapshotMeta } from "./model/snapshot.ts";
+import { extendForLinks, replyValidTicks } from "./pace.ts";
 import type { Follower } from "./role-state.ts";
 import { advanceDecided } from "./roles.ts";
 import { hasRefused, isRefused, isUseful } from "./snapshots.ts";
@@ -31,26 +33,48 @@ export function onCatchupHint(replica: ReplicaState, from: NodeId, m: CatchupHin
     return replica.drop(from, "catchup-hint", "wrong-role");
   }
   role.hintDecided = maxSlot(role.hintDecided, m.decidedThrough);
-  if (replica.decidedThrough >= m.decidedThrough) requestSync(role);
-  else if (replica.fetching === undefined) fetchFacts(replica, from);
+  role.fetchThrough ??= m.decidedThrough;
+  if (replica.decidedThrough >= role.fetchThrough) return requestSync(role);
+  // No sync is in flight, so the request after the fetch need not wait for one.
+  role.syncRequestAt = replica.now;
+  if (replica.fetching === undefined) fetchFacts(replica, from);
+}
+
+/** C1. Runs every round. Fetches missing entries, unless a fetch is already pending. */
+export function superviseFetch(replica: ReplicaState, follower: Follower): void {
+  const { fetching, snapshots } = replica;
+  if (snapshots.pulling !== undefined || snapshots.installing !== undefined) return;
+  if (fetching === undefined || probeFetch(replica, fetching) === "failed") {
+    restartFetch(replica, follower);
+  }
+}
+
+/** Abandons the pending fetch, if there is one, and tries another peer if possible. */
+function restartFetch(replica: ReplicaState, follower: Follower): void {
+  const { fetching, snapshots } = replica;
+  replica.fetching = undefined;
+  // A search for a snapshot is in progress (S1).
+  if (fetching !== undefined && snapshots.offers.size > 0) {
+    return seekSnapshot(replica, fetching.from, undefined);
+  }
+  if (snapshots.missing) return requestOffer(replica);
+  if (isSuppliedByLeader(replica, follower)) return;
+  const source = bestSource(replica, follower, fetching?.from);
+  if (source !== undefined) fetchFacts(replica, source);
 }
 
 /**
- * C1. Runs every round. Fetches missing entries, unless a fetch is already pending. A fetch that
- * has timed out is abandoned, and another peer is tried if possible.
+ * C1. Whether the leader sends this node its entries, so that a fetch would duplicate them. A
+ * leader sends heartbeats only to its members, and a `catchup-hint` to those that must fetch.
  */
-export function superviseFetch(replica: ReplicaState, follower: Follower): void {
-  const { fetching, options, snapshots } = replica;
-  if (snapshots.pulling !== undefined || snapshots.installing !== undefined) return;
-  if (fetching !== undefined) {
-    if (replica.now - fetching.sentAt < options.retransmitTicks) return;
-    replica.fetching = undefined;
-    // A search for a snapshot is in progress (S1).
-    if (snapshots.offers.size > 0) return seekSnapshot(replica, fetching.from, undefined);
-  }
-  if (snapshots.missing) return requestOffer(replica);
-  const source = bestSource(replica, follower, fetching?.from);
-  if (source !== undefined) fetchFacts(replica, source);
+function isSuppliedByLeader(replica: ReplicaState, { leader, fetchThrough }: Follower): boolean {
+  const { leaderHeardAt } = replica.election;
+  if (leader === undefined || leaderHeardAt === undefined) return false;
+  return (
+    replica.decidedThrough >= (fetchThrough ?? 0) &&
+    isConnected(replica, leader.node) &&
+    replica.now - leaderHeardAt <= extendForLinks(replica, replyValidTicks(replica))
+  );
 }
 
 /**
@@ -59,8 +83,8 @@ export function superviseFetch(replica: ReplicaState, follower: Follower): void 
  * beyond the end of this log, because the leader pushes the rest. If a fetch is needed, the source
  * is the leader if it is connected, or else the connected peer with the highest `decidedThrough`,
  * provided that it is ahead of this node. The `unresponsive` peer did not reply to the last fetch
- * and is skipped. If no peer remains, a leader that has reported more than this log holds is used
- * anyway.
+ * and is skipped. If no peer remains, an unknown leader that has reported more than this log holds
+ * is used anyway.
  */
 function bestSource(
   replica: ReplicaState,
@@ -99,7 +123,7 @@ function bestSource(
     best = id;
     most = reply.decidedThrough;
   }
-  return best ?? (behindLeader ? leader : undefined);
+  return best ?? (behindLeader && isUnknown ? leader : undefined);
 }
 
 /** Such a peer has more decided entries, and one of them may have removed the leader (M4). */
@@ -122,12 +146,11 @@ export function fetchFacts(replica: ReplicaState, from: NodeId): void {
  * that ends at or after the beginning of this log.
  */
 function sendFetch(replica: ReplicaState, from: NodeId, kind: "facts" | "snapshot"): void {
-  const id = replica.nextRequestId();
   const after = kind === "facts" ? replica.decidedThrough : replica.log.compactedThrough;
-  replica.fetching = { id, from, kind, after, sentAt: replica.now };
+  replica.fetching = createFetch(replica, { from, kind, after });
   replica.send(from, {
     type: "fetch-request",
-    id,
+    id: replica.fetching.id,
     kind,
     after,
     afterOrigin: replica.log.originAt(after),
@@ -208,6 +231,8 @@ function bestOffer(replica: ReplicaState): SnapshotToPull | undefined {
 export function onFetch(replica: ReplicaState, from: NodeId, m: FetchRequestMessage): void {
   const { log, images, options } = replica;
   const { durable } = images;
+  // E4: the candidate that this node has promised is still copying its log.
+  if (sameBallot(m.ballot, replica.promised)) replica.election.campaignDelayFrom = replica.now;
   const maxBytes = Math.min(m.maxBytes, options.maxFetchBytes);
   const end =
     m.kind === "tail" ? durable.last : minSlot(replica.decidedThrough, replica.storedThrough);
@@ -277,14 +302,10 @@ export function onFactsFetched(
   m: FetchReplyMessage,
 ): void {
   const { fetching } = replica;
-  if (
-    fetching === undefined ||
-    fetching.from !== from ||
-    fetching.id.boot !== m.id.boot ||
-    fetching.id.count !== m.id.count
-  ) {
+  if (fetching === undefined || !isReplyTo(fetching, from, m)) {
     return replica.drop(from, "fetch-reply", "unknown-request");
   }
+  if (isProbeReply(m)) return restartFetch(replica, follower);
   replica.fetching = undefined;
   if (m.problem !== undefined) {
     if (m.problem === "mismatch" && fetching.after <= m.decidedThrough) {
@@ -307,7 +328,8 @@ export function onFactsFetched(
   replica.snapshots.offers.clear();
   if (m.entries.length > 0 && !follower.synced) mark("facts-while-unsynced");
   if (!ingestFacts(replica, m.entries)) return;
-  if (m.entries.length > 0 && replica.decidedThrough < m.decidedThrough) {
+  const hasMore = m.entries.length > 0 && replica.decidedThrough < m.decidedThrough;
+  if (hasMore && !isSuppliedByLeader(replica, follower)) {
     fetchFacts(replica, from);
   } else if (
     follower.leader !== undefined &&

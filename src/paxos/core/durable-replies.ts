@@ -26,13 +26,18 @@ export function sendDurableReplies(replica: ReplicaState): void {
   if (role.owed === undefined || !replica.isAllDurable) return;
   const { durable } = replica.images;
   if (role.owed.type === "promise") {
-    const { prepare } = role.owed;
+    const { prepare, isFirst } = role.owed;
     role.owed = undefined;
     if (!sameBallot(durable.promised, prepare.ballot)) return;
-    replica.send(prepare.ballot.node, promiseFor(replica, prepare));
+    replica.send(prepare.ballot.node, promiseFor(replica, prepare, isFirst));
+    // E4: the time that this disk took does not count against the candidate.
+    if (isFirst) replica.election.campaignDelayFrom = replica.now;
     return;
   }
   if (role.leader === undefined || replica.now < role.syncRequestAt) return;
+  // C4: a sync would repeat the entries that are being fetched.
+  if (replica.decidedThrough >= (role.fetchThrough ?? 0)) role.fetchThrough = undefined;
+  else if (replica.fetching !== undefined) return;
   const { fromDecided } = role.owed;
   role.owed = undefined;
   role.syncRequestAt = replica.now + replica.options.heartbeatTicks;
@@ -89,9 +94,13 @@ export function logState(replica: ReplicaState): LogState {
 
 /**
  * P3. Includes the entries that the candidate lacks, if they are few: most leader changes then need
- * no fetch.
+ * no fetch. A repeated promise omits them, because the first may still be crossing a slow link.
  */
-function promiseFor(replica: ReplicaState, prepare: PrepareMessage): PromiseMessage {
+function promiseFor(
+  replica: ReplicaState,
+  prepare: PrepareMessage,
+  isFirst: boolean,
+): PromiseMessage {
   const state = logState(replica);
   const { durable } = replica.images;
   return {
@@ -100,7 +109,7 @@ function promiseFor(replica: ReplicaState, prepare: PrepareMessage): PromiseMess
     ...state,
     compactedThrough: durable.compactedThrough,
     configuration: durable.configuration,
-    tail: inlineTail(replica, prepare, state),
+    tail: isFirst ? inlineTail(replica, prepare, state) : undefined,
   };
 }
 

@@ -12,6 +12,7 @@ import { knowsNewerConfiguration, superviseFetch } from "./catchup.ts";
 import { isConnected, openRound, sendHeartbeats } from "./heartbeat.ts";
 import { compareBallots, sameBallot } from "./model/ballot.ts";
 import type { DiskRoom } from "./model/effects.ts";
+import { extend, extendForLinks, forgetElection, measureDecision } from "./pace.ts";
 import { awaitsPauseOf, isPaused, noteLeaderBlocked, supervisePauses } from "./pause.ts";
 import { expireReads, superviseReads } from "./reads.ts";
 import { retransmit } from "./replication.ts";
@@ -87,6 +88,7 @@ export function closeRound(replica: ReplicaState): void {
   if (election.leaderLoss !== undefined && replica.now >= election.leaderLoss.until) {
     election.leaderLoss = undefined;
   }
+  measureDecision(replica);
   expireReads(replica);
   superviseRole(replica);
   openRound(replica);
@@ -107,6 +109,7 @@ function superviseRole(replica: ReplicaState): void {
 function superviseFollower(replica: ReplicaState, follower: Follower): void {
   const { election } = replica;
   const connected = connectedVoters(replica);
+  if (connected.length + 1 < replica.quorum) forgetElection(replica);
   const isWaiting = awaitsPauseOf(replica, replica.promised.node);
   if (isWaiting && !isConnected(replica, replica.promised.node)) noteLeaderBlocked(replica);
   const hasLeader = isWaiting || isHappyFollower(replica, follower);
@@ -160,7 +163,11 @@ function isOutvoted(
   } else if (follower.outvoted?.decidedThrough !== decidedThrough) {
     follower.outvoted = { decidedThrough, since: replica.now };
   }
-  return takesLonger(replica, follower.outvoted?.since, options.electionTicks);
+  return takesLonger(
+    replica,
+    follower.outvoted?.since,
+    extendForLinks(replica, options.electionTicks),
+  );
 }
 
 /**
@@ -178,7 +185,8 @@ function isHeldUp(
   if (log.last === decidedThrough || election.stalled?.decidedThrough !== decidedThrough) {
     election.stalled = { decidedThrough, since: now };
   }
-  if (now - election.stalled.since <= HELD_UP_FACTOR * options.progressTicks) return false;
+  const limit = HELD_UP_FACTOR * extend(replica, options.progressTicks);
+  if (now - election.stalled.since <= limit) return false;
   const self = replica.voters.includes(replica.node) ? 1 : 0;
   if (connected.filter((id) => id !== leader?.node).length + self < replica.quorum) return false;
   mark("held-up");
@@ -316,7 +324,7 @@ function superviseLeadership(replica: ReplicaState, role: Leader): void {
   ) {
     return stepDown(replica, "check-quorum");
   }
-  if (takesLonger(replica, images.silentSinceTick, options.diskStallTicks)) {
+  if (takesLonger(replica, images.silentSinceTick, options.diskStallTicks + election.allowance)) {
     return stepDown(replica, "stalled-disk");
   }
   if (isStuck(replica, role)) return stepDown(replica, "no-progress");
@@ -391,7 +399,9 @@ function isStuck(replica: ReplicaState, role: Leader): boolean {
     role.lastDecidedTick = replica.now;
     return false;
   }
-  if (replica.now - role.lastDecidedTick <= replica.options.progressTicks) return false;
+  if (replica.now - role.lastDecidedTick <= extend(replica, replica.options.progressTicks)) {
+    return false;
+  }
   const streaming = [...role.peers.values()].filter(
     ({ id, state }) =>
       state === "streaming" && replica.voters.includes(id) && isConnected(replica, id),

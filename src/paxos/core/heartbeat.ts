@@ -7,6 +7,7 @@ import { learnDecided } from "./acceptor.ts";
 import { durableVote } from "./durable-replies.ts";
 import { sameBallot } from "./model/ballot.ts";
 import type { HeartbeatMessage, HeartbeatReplyMessage, PauseMessage } from "./model/messages.ts";
+import { isRecent, replyValidTicks, slowestTicks } from "./pace.ts";
 import { announcedMs, notePause } from "./pause.ts";
 import type { ReplicaState } from "./state.ts";
 
@@ -15,8 +16,9 @@ export function openRound(replica: ReplicaState): void {
   const { election, options } = replica;
   election.heartbeatRound += 1;
   election.openedAt.set(election.heartbeatRound, replica.now);
+  const keptTicks = replyValidTicks(replica) + slowestTicks(replica);
   for (const [round, openedAt] of election.openedAt) {
-    if (replica.now - openedAt <= replyValidTicks(replica)) break; // in order of opening
+    if (replica.now - openedAt <= keptTicks) break; // in order of opening
     election.openedAt.delete(round);
   }
   election.nextRoundAt =
@@ -26,10 +28,6 @@ export function openRound(replica: ReplicaState): void {
       ? options.heartbeatTicks
       : Math.max(1, Math.floor(options.heartbeatTicks / 5)));
   sendHeartbeats(replica, replica.others);
-}
-
-function replyValidTicks({ options }: ReplicaState): number {
-  return (options.heartbeatSlack + 1) * options.heartbeatTicks;
 }
 
 export function sendHeartbeats(replica: ReplicaState, targets: readonly NodeId[]): void {
@@ -58,6 +56,7 @@ export function onHeartbeat(
     m.ballot !== undefined && m.ballot.node === from && sameBallot(m.ballot, replica.promised);
   if (fromLeader && role.type === "follower") {
     role.leader = m.ballot;
+    replica.election.leaderHeardAt = replica.now;
     learnDecided(replica, role, m.decidedThrough);
   }
   notePause(replica, from, m);
@@ -94,14 +93,17 @@ export function noteReply(replica: ReplicaState, from: NodeId, m: HeartbeatReply
   if (openedAt === undefined || m.round < (election.repliesValidFrom.get(from) ?? 0)) return false;
   const newest = election.replies.get(from);
   if (newest !== undefined && newest.round > m.round) return false;
-  election.replyTicks.set(
-    from,
-    Math.max(replica.now - openedAt, 0.98 * (election.replyTicks.get(from) ?? 0)),
-  );
+  // A late reply may come from a process that was suspended, and must not delay a failover (E6).
+  const replyTicks =
+    replica.now - openedAt <= replyValidTicks(replica) ? replica.now - openedAt : 0;
+  election.replyTicks.set(from, Math.max(replyTicks, 0.98 * (election.replyTicks.get(from) ?? 0)));
+  // Further replies to a round answer the later heartbeats of reads, or are duplicates.
+  const arrivedAt = newest?.round === m.round ? newest.arrivedAt : replica.now;
   const { round, promised, leader, happy, hasRoom, configVersion, decidedThrough } = m;
   election.replies.set(from, {
     round,
-    openedAt,
+    arrivedAt,
+    roundTripTicks: arrivedAt - openedAt,
     promised,
     leader,
     happy,
@@ -112,8 +114,8 @@ export function noteReply(replica: ReplicaState, from: NodeId, m: HeartbeatReply
   return true;
 }
 
-/** E1. Whether `peer` has replied to a recent round. */
+/** E1. Whether `peer` has recently replied to a new round. */
 export function isConnected(replica: ReplicaState, peer: NodeId): boolean {
   const reply = replica.election.replies.get(peer);
-  return reply !== undefined && replica.now - reply.openedAt <= replyValidTicks(replica);
+  return reply !== undefined && isRecent(replica, reply);
 }

@@ -18,9 +18,17 @@ import type {
   SyncRequestMessage,
 } from "./model/messages.ts";
 import { appendOwn, appendStart } from "./own-entries.ts";
+import { noteElectionStep } from "./pace.ts";
 import { findReached } from "./quorum.ts";
 import { newReads } from "./reads.ts";
-import { askForPromise, newPeer, noteAcknowledged, resendAfter, syncPeer } from "./replication.ts";
+import {
+  askForPromise,
+  isSyncInFlight,
+  newPeer,
+  noteAcknowledged,
+  resendAfter,
+  syncPeer,
+} from "./replication.ts";
 import type { Candidate, Leader, Peer } from "./role-state.ts";
 import { advanceDecided, becomeFollower, knownLeader } from "./roles.ts";
 import type { ReplicaState } from "./state.ts";
@@ -62,6 +70,7 @@ export function becomeLeader(
     pauses: [],
   };
   replica.role = role;
+  noteElectionStep(replica);
   replica.election.backoff = 1;
   replica.election.happy = true;
   replica.events.push({ type: "role", role: "leader", ballot: campaign.ballot, reason: "elected" });
@@ -211,6 +220,11 @@ export function onAccepted(
     return replica.drop(from, "accepted", "other-ballot");
   }
   if (m.through > replica.log.last) return replica.drop(from, "accepted", "stale");
+  // Q4: the next decision may be waiting for this voter to work through its backlog.
+  const isCatchingUp = m.through > peer.match && m.through <= replica.decidedThrough;
+  if (isCatchingUp && peer.state !== "catchup" && replica.voters.includes(from)) {
+    role.lastDecidedTick = replica.now;
+  }
   noteAcknowledged(replica, peer, m.through);
 }
 
@@ -245,6 +259,9 @@ export function onSyncRequest(
   if (peer === undefined || !sameBallot(m.ballot, role.ballot)) {
     return replica.drop(from, "sync-request", "other-ballot");
   }
+  if (boot <= peer.boot && isSyncInFlight(peer, m)) {
+    return replica.drop(from, "sync-request", "duplicate");
+  }
   noteRestart(role, peer, m, boot);
   syncPeer(replica, role, peer, m);
 }
@@ -270,6 +287,10 @@ export function onNack(replica: ReplicaState, role: Leader, from: NodeId, m: Nac
   const peer = role.peers.get(from);
   if (peer === undefined || peer.state !== "streaming" || !sameBallot(m.ballot, role.ballot)) {
     return replica.drop(from, "nack", "stale");
+  }
+  // Every accept behind a lost one causes a nack, and the first of them has been answered.
+  if (m.reason === "gap" && peer.isResending && !peer.wasProbed) {
+    return replica.drop(from, "nack", "duplicate");
   }
   resendAfter(replica, peer, m.match);
   if (m.reason === "busy") peer.pausedUntil = replica.now + replica.options.heartbeatTicks;

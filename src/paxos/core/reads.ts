@@ -13,6 +13,7 @@ import type {
   ReadReplyMessage,
   ReadRequestMessage,
 } from "./model/messages.ts";
+import { extendForLinks } from "./pace.ts";
 import { confirmPause } from "./pause.ts";
 import { findReached } from "./quorum.ts";
 import type { Leader, LeaderReads, ReadTicket } from "./role-state.ts";
@@ -227,8 +228,9 @@ export function failReads(replica: ReplicaState, role: Leader, reason: FailureRe
  */
 export function expireReads(replica: ReplicaState): void {
   const { role, options } = replica;
+  const limit = extendForLinks(replica, options.readTicks);
   const late = ({ askedAt }: { readonly askedAt: number }): boolean =>
-    replica.now - askedAt > options.readTicks;
+    replica.now - askedAt > limit;
   for (const [count, waiting] of replica.forwarded) {
     if (!late(waiting)) break; // in order of arrival
     replica.forwarded.delete(count);

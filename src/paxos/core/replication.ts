@@ -1,14 +1,15 @@
 /**
  * Replication from a leader to its peers: a sync first (A1), then accepts within a window (A3).
- * Lost messages are sent again (A6). Only entries in memory are sent.
+ * A message is sent again only if it is known to be lost (A6). Only entries in memory are sent.
  */
 import { maxSlot, minSlot, type NodeId, type Slot, slot } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
 import { logState } from "./durable-replies.ts";
 import { ENTRY_BYTES } from "./log.ts";
-import { compareBallots, sameBallot } from "./model/ballot.ts";
+import { BALLOT_ZERO, compareBallots, sameBallot } from "./model/ballot.ts";
 import type { Entry } from "./model/entry.ts";
 import type { LogState } from "./model/messages.ts";
+import { type LogPoint, pointOf } from "./model/snapshot.ts";
 import type { Candidate, Leader, Peer } from "./role-state.ts";
 import { becomeFollower } from "./roles.ts";
 import type { ReplicaState } from "./state.ts";
@@ -26,7 +27,9 @@ export function newPeer(id: NodeId, tick: number): Peer {
     boot: 0,
     inflight: [],
     inflightBytes: 0,
-    probing: false,
+    isResending: false,
+    lastSent: undefined,
+    wasProbed: false,
     blocked: false,
     pausedUntil: 0,
     progressAt: tick,
@@ -79,8 +82,10 @@ export function syncPeer(replica: ReplicaState, role: Leader, peer: Peer, info: 
   const needed = maxSlot(role.floor, base);
   // A peer can fetch only decided entries, so the undecided ones go in one sync of any length. The
   // limit on undecided bytes bounds it, except for `start` entries of leaders that decided nothing.
+  const decidedBytes = log.bytesBetween(base, minSlot(needed, replica.decidedThrough));
   const tooLong =
-    base < replica.decidedThrough && log.bytesBetween(base, needed) > options.maxSyncBytes;
+    decidedBytes > options.maxAcceptBytes ||
+    (decidedBytes > 0 && log.bytesBetween(base, needed) > options.maxSyncBytes);
   if (base + 1 < log.cachedFrom || tooLong) {
     switchToCatchup(replica, role, peer);
     return true;
@@ -104,6 +109,20 @@ export function syncPeer(replica: ReplicaState, role: Leader, peer: Peer, info: 
     decidedThrough: replica.decidedThrough,
   });
   return true;
+}
+
+/**
+ * A6. Whether a sync-request may have crossed the sync. A follower repeats its request until the
+ * sync arrives, but requests a sync from its last decided entry if a sync or its probe did not fit.
+ */
+export function isSyncInFlight({ state, info, wasProbed }: Peer, request: LogState): boolean {
+  if (state !== "syncing" || info === undefined) return false;
+  return !isFromDecided(request) || (isFromDecided(info) && !wasProbed);
+}
+
+/** No log has this accepted ballot, not even that of a new disk. */
+function isFromDecided({ accepted }: LogState): boolean {
+  return sameBallot(accepted, BALLOT_ZERO);
 }
 
 /**
@@ -190,12 +209,14 @@ function isPreferred(voter: Peer, to: Peer, now: number): boolean {
 function sendEntries(replica: ReplicaState, role: Leader, peer: Peer): void {
   const { log, options } = replica;
   while (peer.next <= log.last && replica.now >= peer.pausedUntil) {
-    const window = peer.probing ? 1 : options.maxInflightMessages;
+    const window = peer.isResending ? 1 : options.maxInflightMessages;
     if (peer.inflight.length >= window || peer.inflightBytes >= options.maxInflightBytes) return;
     const base = slot(peer.next - 1);
     const baseChain = log.chainAt(base);
     if (peer.next < log.cachedFrom || baseChain === undefined) {
-      return switchToCatchup(replica, role, peer);
+      // The peer would otherwise fetch the entries that are still in flight.
+      if (peer.inflight.length === 0) switchToCatchup(replica, role, peer);
+      return;
     }
     const entries = log.slice(base, log.last, options.maxAcceptBytes);
     noteSent(peer, entries, replica.now);
@@ -220,6 +241,10 @@ function switchToCatchup(replica: ReplicaState, role: Leader, peer: Peer): void 
   mark("catchup-hint");
   peer.state = "catchup";
   clearInflight(peer);
+  sendCatchupHint(replica, role, peer);
+}
+
+function sendCatchupHint(replica: ReplicaState, role: Leader, peer: Peer): void {
   replica.send(peer.id, {
     type: "catchup-hint",
     ballot: role.ballot,
@@ -235,6 +260,8 @@ function noteSent(peer: Peer, entries: readonly Entry[], tick: number): void {
   peer.inflight.push({ through, bytes });
   peer.inflightBytes += bytes;
   peer.next = slot(through + 1);
+  const last = entries.at(-1);
+  peer.lastSent = last === undefined ? undefined : pointOf(last);
 }
 
 /** A5. The peer's disk has this leader's log up to and including `through`. */
@@ -244,7 +271,7 @@ export function noteAcknowledged(replica: ReplicaState, peer: Peer, through: Slo
   if (peer.state === "catchup" && through + 1 < replica.log.cachedFrom) return;
   if (through > peer.match || peer.state !== "streaming") {
     peer.progressAt = replica.now;
-    peer.probing = false;
+    peer.isResending = false;
   }
   peer.match = through;
   if (peer.state === "catchup") peer.next = slot(through + 1);
@@ -266,12 +293,12 @@ export function noteAcknowledged(replica: ReplicaState, peer: Peer, through: Slo
 export function resendAfter(replica: ReplicaState, peer: Peer, match: Slot): void {
   clearInflight(peer);
   peer.next = slot(Math.min(maxSlot(peer.match, match), replica.log.last) + 1);
-  peer.probing = true;
+  peer.isResending = true;
   peer.progressAt = replica.now;
 }
 
 /**
- * A0, A6. Runs every round. Requests missing promises, and resends messages that were not
+ * A0, A6. Runs every round. Requests missing promises, and probes for messages that were not
  * acknowledged in time.
  */
 export function retransmit(replica: ReplicaState, role: Leader): void {
@@ -286,7 +313,9 @@ export function retransmit(replica: ReplicaState, role: Leader): void {
       continue;
     }
     if (replica.now - peer.progressAt < replica.options.retransmitTicks) continue;
-    if (peer.state === "streaming") {
+    if (peer.inflight.length > 0 && peer.lastSent !== undefined) {
+      sendProbe(replica, role, peer, peer.lastSent);
+    } else if (peer.state === "streaming") {
       if (peer.inflight.length > 0) resendAfter(replica, peer, peer.match);
     } else if (peer.info !== undefined && !syncPeer(replica, role, peer, peer.info)) {
       return;
@@ -294,7 +323,32 @@ export function retransmit(replica: ReplicaState, role: Leader): void {
   }
 }
 
+/**
+ * A6. Sends a sync or an accept without entries that continues the messages in flight. It follows
+ * them on their lane, so the peer finds a gap only if one of them was lost.
+ */
+function sendProbe(replica: ReplicaState, role: Leader, peer: Peer, after: LogPoint): void {
+  const { decidedThrough, election } = replica;
+  peer.progressAt = replica.now;
+  // Facts take another lane, which may still work.
+  const reported = election.replies.get(peer.id)?.decidedThrough ?? decidedThrough;
+  if (election.laneStalledSince.has(peer.id) && reported < decidedThrough) {
+    sendCatchupHint(replica, role, peer);
+  }
+  if (peer.blocked) return;
+  peer.wasProbed = true;
+  const probe = { ballot: role.ballot, base: after.slot, entries: [], decidedThrough };
+  replica.send(
+    peer.id,
+    peer.state === "syncing"
+      ? { type: "sync", ...probe, baseOrigin: after.origin, floor: role.floor }
+      : { type: "accept", ...probe, baseChain: after.chain },
+  );
+}
+
 function clearInflight(peer: Peer): void {
+  peer.lastSent = undefined;
+  peer.wasProbed = false;
   peer.inflight = [];
   peer.inflightBytes = 0;
 }

@@ -6,6 +6,7 @@ import type { Configuration } from "./model/configuration.ts";
 import type { Input, RequestNumber } from "./model/effects.ts";
 import type { Entry } from "./model/entry.ts";
 import type { LogState, PrepareMessage, RequestId } from "./model/messages.ts";
+import type { LogPoint } from "./model/snapshot.ts";
 
 /**
  * `leader` is the ballot of the leader that this node follows, once a message from it has arrived.
@@ -19,12 +20,17 @@ export interface Follower {
   /** A leader has reported that the log is decided at least through this slot. */
   hintDecided: Slot;
   /**
+   * Set from a `catchup-hint` until the sync-request that follows the fetch. This node fetches the
+   * entries through this slot, and leaves later ones to the leader, so that none is sent twice.
+   */
+  fetchThrough: Slot | undefined;
+  /**
    * A message about this disk that is deferred until the disk holds everything in memory (rules W2
    * and I3). `fromDecided` means that the sync must begin at the last decided entry, because the
    * previous sync began at an entry that this log does not have.
    */
   owed:
-    | { readonly type: "promise"; readonly prepare: PrepareMessage }
+    | { readonly type: "promise"; readonly prepare: PrepareMessage; readonly isFirst: boolean }
     | { readonly type: "sync-request"; readonly fromDecided: boolean }
     | undefined;
   /** The earliest tick for the next sync-request. */
@@ -56,6 +62,7 @@ export function newFollower(): Follower {
     synced: false,
     match: slot(0),
     hintDecided: slot(0),
+    fetchThrough: undefined,
     owed: undefined,
     syncRequestAt: 0,
     ackedThrough: slot(0),
@@ -84,7 +91,7 @@ export interface Candidate {
   phase: "self" | "preparing" | "recovering";
   readonly promises: Map<NodeId, PromiseInfo>;
   readonly refusals: Set<NodeId>;
-  /** The tick after which the campaign ends. It is extended while the log to adopt is arriving. */
+  /** The tick after which the campaign ends. It is postponed by each sign of progress. */
   deadline: number;
   recovery: Recovery | undefined;
   /** Set if the leader with this ballot requested the campaign (rule T2). */
@@ -117,6 +124,8 @@ export interface Fetch {
   readonly kind: "facts" | "tail" | "snapshot";
   readonly after: Slot;
   readonly sentAt: number;
+  /** The tick of the latest probe, or `sentAt` if there was none. */
+  probedAt: number;
 }
 
 /**
@@ -143,14 +152,18 @@ export interface Peer {
   inflight: { readonly through: Slot; readonly bytes: number }[];
   inflightBytes: number;
   /** After a resend, one message at a time is sent until one is acknowledged. */
-  probing: boolean;
+  isResending: boolean;
+  /** The last entry in flight, which a probe continues. It may no longer be in memory (rule A6). */
+  lastSent: LogPoint | undefined;
+  /** Whether a probe has been sent since the latest sync or resend. */
+  wasProbed: boolean;
   /** The transport's buffer towards this peer is full. */
   blocked: boolean;
   /** Nothing is sent before this tick, because the peer was busy. */
   pausedUntil: number;
   /**
-   * The tick from which `retransmitTicks` is measured: the last new acknowledgement or resend, or
-   * the first message sent while none was in flight.
+   * The tick from which `retransmitTicks` is measured: the last new acknowledgement, probe or
+   * resend, or the first message sent while none was in flight.
    */
   progressAt: number;
   /** The highest `decidedThrough` that the peer was sent. */
@@ -211,7 +224,7 @@ export interface Leader {
    */
   lastQuorumTick: number;
   lastQuorumMs: number;
-  /** The last tick at which an entry was decided or no entry was undecided (rule Q4). */
+  /** The last tick at which a decision was made or came closer, or none was pending (rule Q4). */
   lastDecidedTick: number;
   /** The tick since which a connected member has had a promise above this ballot (rule Q3). */
   stuckSince: number | undefined;

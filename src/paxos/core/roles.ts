@@ -7,6 +7,7 @@ import { mark } from "../../base/marks.ts";
 import { type Ballot, compareBallots, sameBallot } from "./model/ballot.ts";
 import { configurationCodec } from "./model/configuration.ts";
 import type { RoleReason } from "./model/effects.ts";
+import { extend } from "./pace.ts";
 import { isPaused } from "./pause.ts";
 import { failReads, waitingReads } from "./reads.ts";
 import { type Follower, newFollower } from "./role-state.ts";
@@ -46,12 +47,17 @@ export function becomeFollower(replica: ReplicaState, reason: RoleReason): Follo
 
 /**
  * Restarts the delay before the next campaign. Its length is random, so that two nodes do not keep
- * campaigning at the same time.
+ * campaigning at the same time. During an election, it includes the time that the current
+ * candidate may need (E8).
  */
 export function restartCampaignDelay(replica: ReplicaState): void {
-  const { electionTicks } = replica.options;
-  replica.election.campaignDelayFrom = replica.now;
-  replica.election.campaignDelay = electionTicks + replica.random.below(electionTicks);
+  const { election, options } = replica;
+  const ticks =
+    election.contestedSince === undefined
+      ? options.electionTicks
+      : extend(replica, options.electionTicks);
+  election.campaignDelayFrom = replica.now;
+  election.campaignDelay = ticks + replica.random.below(ticks);
 }
 
 /**

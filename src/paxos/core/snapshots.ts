@@ -6,6 +6,7 @@
 import { maxSlot, minSlot, type NodeId, type Slot, slot } from "../../base/ids.ts";
 import { InvariantViolation } from "../../base/invariant.ts";
 import { mark } from "../../base/marks.ts";
+import { lengthenTransfers } from "./fetches.ts";
 import { sameBallot } from "./model/ballot.ts";
 import type { Effects, Input } from "./model/effects.ts";
 import { type LogPoint, pointOf, type SnapshotMeta } from "./model/snapshot.ts";
@@ -74,12 +75,14 @@ export function onSnapshotPulled(replica: ReplicaState, meta: SnapshotMeta): voi
  * It is ignored only temporarily, because the fault may have been local.
  */
 export function onSnapshotFailed(
-  { snapshots, options, now }: ReplicaState,
+  replica: ReplicaState,
   { id, isRefused }: Extract<Input, { readonly type: "snapshot-failed" }>,
 ): void {
+  const { snapshots, options, now } = replica;
   const { pulling } = snapshots;
   if (pulling?.meta.id !== id) return;
   mark("snapshot-restart");
+  lengthenTransfers(replica);
   snapshots.pulling = undefined;
   if (isRefused === true) {
     snapshots.refused.set(pulling.from, { id, until: now + options.snapshotTicks });

@@ -39,7 +39,8 @@ import {
 /** A peer's reply to the newest heartbeat round that it has replied to. */
 export interface PeerReply {
   readonly round: number;
-  readonly openedAt: number;
+  readonly arrivedAt: number;
+  readonly roundTripTicks: number;
   readonly promised: Ballot;
   readonly leader: Ballot | undefined;
   readonly happy: boolean;
@@ -51,7 +52,7 @@ export interface PeerReply {
 export interface Election {
   /** The newest heartbeat round of this process. */
   heartbeatRound: number;
-  /** The tick at which each round was opened, for the rounds whose replies are still valid. */
+  /** The tick at which each round was opened, for the rounds whose replies may still arrive. */
   readonly openedAt: Map<number, number>;
   nextRoundAt: number;
   readonly replies: Map<NodeId, PeerReply>;
@@ -103,6 +104,14 @@ export interface Election {
     | undefined;
   /** Set after the connection to the leader was lost (rule E6). */
   leaderLoss: LeaderLoss | undefined;
+  /** The tick of the latest heartbeat that this node's leader sent as the leader (rule C1). */
+  leaderHeardAt: number | undefined;
+  /** The ticks that are added to timeouts because disks or links are slow (rule E8). */
+  allowance: number;
+  /** The tick of this node's first campaign or promise since a leader last decided an entry. */
+  contestedSince: number | undefined;
+  /** The slot whose decision is being timed, and the tick since which it has been in the log. */
+  awaited: { readonly through: Slot; readonly since: number };
 }
 
 export interface LeaderLoss {
@@ -193,6 +202,8 @@ export class ReplicaState {
   readonly election: Election;
   /** A follower's pending fetch. A candidate's is in `Recovery`. */
   fetching: Fetch | undefined;
+  /** The factor of the timeout for fetches and snapshots. A sync resets it to 1 (rule C5). */
+  transferBackoff = 1;
   /** The highest claims that each node has made about its disk (rule I3). */
   readonly claims = new Map<NodeId, DiskClaims>();
   /** The highest boot number seen in a message from each member. */
@@ -485,5 +496,9 @@ function newElection({
     stalled: undefined,
     leaderBlock: undefined,
     leaderLoss: undefined,
+    leaderHeardAt: undefined,
+    allowance: 0,
+    contestedSince: undefined,
+    awaited: { through: slot(0), since: 0 },
   };
 }

@@ -9,7 +9,12 @@ import { canCampaign, startCampaign } from "./candidate.ts";
 import { isConnected } from "./heartbeat.ts";
 import { sameBallot } from "./model/ballot.ts";
 import type { Input, TransferFailure } from "./model/effects.ts";
-import type { TimeoutNowMessage, TransferRefusedMessage } from "./model/messages.ts";
+import {
+  sameRequest,
+  type TimeoutNowMessage,
+  type TransferRefusedMessage,
+} from "./model/messages.ts";
+import { extend } from "./pace.ts";
 import { isEstablished } from "./reads.ts";
 import type { Leader, Peer, Transfer } from "./role-state.ts";
 import type { ReplicaState } from "./state.ts";
@@ -28,7 +33,7 @@ export function onTransfer(
     id,
     to,
     passedOver: new Set(),
-    until: replica.now + replica.options.transferTicks,
+    until: replica.now + extend(replica, replica.options.transferTicks),
     asked: undefined,
   };
   giveUpIfAlone(replica, role, role.transfer);
@@ -70,7 +75,7 @@ export function advanceTransfer(replica: ReplicaState, role: Leader): void {
   );
   if (successor === undefined) return;
   transfer.asked = { node: successor.id, request: replica.nextRequestId() };
-  transfer.until = replica.now + replica.options.transferTicks;
+  transfer.until = replica.now + extend(replica, replica.options.transferTicks);
   sendTimeoutNow(replica, role, transfer.asked);
 }
 
@@ -116,7 +121,7 @@ export function superviseTransfer(replica: ReplicaState, role: Leader): void {
 function passOver(replica: ReplicaState, role: Leader, transfer: Transfer): void {
   if (transfer.asked !== undefined) transfer.passedOver.add(transfer.asked.node);
   transfer.asked = undefined;
-  transfer.until = replica.now + replica.options.transferTicks;
+  transfer.until = replica.now + extend(replica, replica.options.transferTicks);
   giveUpIfAlone(replica, role, transfer);
 }
 
@@ -154,12 +159,7 @@ export function onTransferRefused(
 ): void {
   const { transfer } = role;
   const { node, request } = transfer?.asked ?? {};
-  if (
-    transfer === undefined ||
-    node !== from ||
-    request?.count !== m.id.count ||
-    request.boot !== m.id.boot
-  ) {
+  if (transfer === undefined || node !== from || !sameRequest(request, m.id)) {
     return replica.drop(from, m.type, "unknown-request");
   }
   mark("transfer-refused");

@@ -57,7 +57,7 @@ export interface SnapshotProgress {
 
 /**
  * The number of keepalives (zero-length requests) that a node sends per `snapshotTicks` while it
- * builds the state of a snapshot. They make the source retain the snapshot and the log after it.
+ * stores a snapshot or builds its state. They make the source retain it, and the log after it.
  */
 const KEEPALIVES = 5;
 
@@ -76,6 +76,8 @@ interface Pull extends SnapshotToPull {
   movedAt: number;
   /** When the last request was sent. */
   askedAt: number;
+  /** The position of the byte that the latest probe requested, until its reply has arrived. */
+  probed: number | undefined;
   /** The rate limit's byte budget as of `allowedAt`. It grows with time, up to one window. */
   allowed: number;
   allowedAt: number;
@@ -137,6 +139,7 @@ export class SnapshotReceiver {
       beganAt: tick,
       movedAt: tick,
       askedAt: tick,
+      probed: undefined,
       allowed: this.#options.snapshotWindowBytes,
       allowedAt: tick,
       early: new Map(),
@@ -165,6 +168,14 @@ export class SnapshotReceiver {
       return undefined;
     }
     if (bytes === undefined) return "gone";
+    if (bytes.length === 1 && position > pull.received) {
+      // The reply to a probe has overtaken a chunk, so that chunk or its request was lost.
+      if (position === pull.probed) {
+        pull.requested = pull.received;
+        pull.probed = undefined;
+      }
+      return undefined;
+    }
     const isAsked = position >= pull.received && position + bytes.length <= pull.requested;
     const isTooMany =
       pull.early.size * this.#options.snapshotChunkBytes > this.#options.snapshotWindowBytes;
@@ -196,10 +207,8 @@ export class SnapshotReceiver {
   ask(tick: number): readonly Outgoing<SnapshotRequestMessage>[] {
     const pull = this.#pull;
     if (pull === undefined || this.#isIdle) return [];
-    if (pull.isFinishing) return this.#keepAlive(pull, tick);
-    if (tick - Math.max(pull.movedAt, pull.askedAt) >= this.#options.retransmitTicks) {
-      pull.requested = pull.received; // a request or a chunk was lost, so request it again
-    }
+    const isLate = tick - Math.max(pull.movedAt, pull.askedAt) >= this.#options.retransmitTicks;
+    if (isLate && pull.requested > pull.received) return this.#probe(pull, tick);
     const { snapshotChunkBytes, snapshotWindowBytes, snapshotBytesPerSecond, tickMs } =
       this.#options;
     const grown = (tick - pull.allowedAt) * snapshotBytesPerSecond * (tickMs / 1000);
@@ -225,19 +234,19 @@ export class SnapshotReceiver {
       pull.allowed -= length;
       pull.askedAt = tick;
     }
-    return requests;
+    return pull.requested > pull.received ? requests : this.#keepAlive(pull, tick);
   }
 
   /**
    * Whether the transfer has made no progress for too long. The time that this node spends
-   * finishing the snapshot does not count, because another sender would not shorten it.
+   * storing or finishing the snapshot does not count, because another sender would not shorten it.
    */
-  isStuck(tick: number): boolean {
+  isStuck(tick: number, timeoutTicks: number): boolean {
     return (
       this.#pull !== undefined &&
       !this.#isIdle &&
-      !this.#pull.isFinishing &&
-      tick - this.#pull.movedAt >= this.#options.snapshotTicks
+      this.#pull.requested > this.#pull.received &&
+      tick - this.#pull.movedAt >= timeoutTicks
     );
   }
 
@@ -257,6 +266,17 @@ export class SnapshotReceiver {
   forget(): void {
     this.#pull = undefined;
     this.#isIdle = true;
+  }
+
+  /** C5. Requests the last requested byte again. The source sends it after all earlier chunks. */
+  #probe(pull: Pull, tick: number): readonly Outgoing<SnapshotRequestMessage>[] {
+    const position = pull.requested - 1;
+    pull.probed = position;
+    pull.askedAt = tick;
+    const snapshot = pull.meta.id;
+    return [
+      { to: pull.from, message: { type: "snapshot-request", snapshot, position, length: 1 } },
+    ];
   }
 
   #keepAlive(pull: Pull, tick: number): readonly Outgoing<SnapshotRequestMessage>[] {

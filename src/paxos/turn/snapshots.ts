@@ -8,6 +8,7 @@ import type { NodeId, Slot } from "../../base/ids.ts";
 import { InvariantViolation, unreachable } from "../../base/invariant.ts";
 import { mark } from "../../base/marks.ts";
 import type { Prepared, StateMachine } from "../../log.ts";
+import { transferTimeout } from "../core/fetches.ts";
 import type { Effects, Input } from "../core/model/effects.ts";
 import type {
   Outgoing,
@@ -106,7 +107,11 @@ export class TurnSnapshots {
 
   onTick(tick: number): void {
     this.#tick = tick;
-    if (this.#receiver.isStuck(tick)) this.#giveUpPull({ isRefused: !this.#receiver.hasBegun });
+    const source = this.#receiver.progress?.peer;
+    const { state } = this.#context.replica;
+    if (source !== undefined && this.#receiver.isStuck(tick, transferTimeout(state, source))) {
+      this.#giveUpPull({ isRefused: !this.#receiver.hasBegun });
+    }
     if (this.#refused === undefined || tick < this.#refused.until) return;
     this.#context.put({ type: "snapshot-failed", id: this.#refused.id });
     this.#refused = undefined;

@@ -8,7 +8,7 @@
  * merged into the following writes, which provides batching without a timer.
  */
 import type { Epoch } from "../../base/epoch.ts";
-import type { Slot } from "../../base/ids.ts";
+import type { NodeId, Slot } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
 import type { Prng } from "../../base/prng.ts";
 import type { Leadership, StateMachine } from "../../log.ts";
@@ -22,7 +22,12 @@ import {
 import type { Effects, Input, Recovered, RequestNumber } from "../core/model/effects.ts";
 import type { Entry } from "../core/model/entry.ts";
 import { bytesOfInput } from "../core/model/input-bytes.ts";
-import type { Outgoing, PaxosMessage } from "../core/model/messages.ts";
+import {
+  type Outgoing,
+  type PaxosMessage,
+  type RequestId,
+  sameRequest,
+} from "../core/model/messages.ts";
 import type { CoreOptions } from "../core/model/options.ts";
 import type { SnapshotMeta } from "../core/model/snapshot.ts";
 import { PaxosReplica } from "../core/replica.ts";
@@ -56,6 +61,8 @@ export class Turn {
   /** Messages that do not come from a step. They are sent after the messages of the next step. */
   #sends: Outgoing<PaxosMessage>[] = [];
   readonly #writes: WriteQueue;
+  /** The latest fetch of each peer, while its entries are being read from the disk. */
+  readonly #serving = new Map<NodeId, RequestId>();
   /** Proposals without an outcome. */
   readonly #open = new Set<RequestNumber>();
   /** Decided proposals by slot, until the slot is applied. */
@@ -90,7 +97,7 @@ export class Turn {
       put: (input) => this.#inbox.push(input),
       send: (message) => this.#sends.push(message),
     });
-    this.#reads = new WaitingReads(options, this.appliedThrough);
+    this.#reads = new WaitingReads(this.replica.state, this.appliedThrough);
     this.#writes = new WriteQueue(options.maxWriteBytes);
     if (snapshot === undefined && image.compactedThrough > 0) mark("snapshot-missing");
   }
@@ -150,7 +157,7 @@ export class Turn {
         const { from, message } = input;
         if (message.type === "snapshot-chunk" || message.type === "snapshot-request") {
           this.#snapshots.onMessage(from, message);
-        } else {
+        } else if (!this.#isBeingServed(from, message)) {
           this.#inbox.push({ ...input, message });
         }
         return;
@@ -166,6 +173,7 @@ export class Turn {
         return;
       case "served": {
         const { to, id, after, decidedThrough } = input.request;
+        if (sameRequest(this.#serving.get(to), id)) this.#serving.delete(to);
         this.#sends.push({
           to,
           message: { type: "fetch-reply", id, after, entries: input.entries, decidedThrough },
@@ -213,6 +221,7 @@ export class Turn {
       return { ...NOTHING, events: effects.events, fence: effects.fence };
     }
     if (effects.persist !== undefined) this.#writes.add(effects.persist);
+    for (const { to, id } of effects.serve) this.#serving.set(to, id);
     this.#effects = effects;
     this.#snapshots.onStep(effects);
     return {
@@ -295,6 +304,11 @@ export class Turn {
     });
     this.#inbox = end < 0 ? [] : inputs.splice(end);
     return inputs;
+  }
+
+  /** C5. The reply to a probe must not overtake the entries, or they would be considered lost. */
+  #isBeingServed(from: NodeId, message: PaxosMessage): boolean {
+    return message.type === "fetch-request" && sameRequest(this.#serving.get(from), message.id);
   }
 
   #allSends(sends: readonly Outgoing[]): readonly Outgoing<PaxosMessage>[] {

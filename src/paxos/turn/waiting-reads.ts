@@ -1,7 +1,8 @@
 /** Reads that wait until the state machine has applied the slot that they need (rule R3). */
 import type { Slot } from "../../base/ids.ts";
 import type { ReadResult, RequestNumber } from "../core/model/effects.ts";
-import type { CoreOptions } from "../core/model/options.ts";
+import { extend } from "../core/pace.ts";
+import type { ReplicaState } from "../core/state.ts";
 import type { Answered } from "./actions.ts";
 
 interface WaitingRead {
@@ -14,14 +15,14 @@ interface WaitingRead {
 const NO_ANSWERS: readonly Answered[] = [];
 
 export class WaitingReads {
-  readonly #options: Pick<CoreOptions, "readTicks" | "maxWaitingReads">;
+  readonly #replica: ReplicaState;
   #waiting: WaitingRead[] = [];
   #appliedThrough: Slot;
   /** The tick at which `#appliedThrough` last grew. */
   #progressTick = 0;
 
-  constructor(options: Pick<CoreOptions, "readTicks" | "maxWaitingReads">, appliedThrough: Slot) {
-    this.#options = options;
+  constructor(replica: ReplicaState, appliedThrough: Slot) {
+    this.#replica = replica;
     this.#appliedThrough = appliedThrough;
   }
 
@@ -56,7 +57,7 @@ export class WaitingReads {
       answered.push({ id: read.id, ok: true, through: read.through });
     } else if (this.#isLate(read, tick)) {
       answered.push({ id: read.id, ok: false, reason: "timeout" });
-    } else if (this.#waiting.length < this.#options.maxWaitingReads) {
+    } else if (this.#waiting.length < this.#replica.options.maxWaitingReads) {
       this.#waiting.push(read);
     } else {
       answered.push({ id: read.id, ok: false, reason: "overloaded" });
@@ -65,12 +66,13 @@ export class WaitingReads {
 
   /**
    * A timeout is needed because this node may never receive the decided slot, for example if its
-   * disk is full. A read does not time out while the state machine makes progress.
+   * disk is full. A read does not time out while the state machine makes progress, and waits longer
+   * for a write in flight, which may hold its entries.
    */
   #isLate(read: WaitingRead | undefined, tick: number): boolean {
-    return (
-      read !== undefined &&
-      tick - Math.max(read.sinceTick, this.#progressTick) >= this.#options.readTicks
-    );
+    if (read === undefined) return false;
+    const { options, images } = this.#replica;
+    const limit = Math.max(options.readTicks, images.inFlight ? options.diskStallTicks : 0);
+    return tick - Math.max(read.sinceTick, this.#progressTick) >= extend(this.#replica, limit);
   }
 }

@@ -117,7 +117,7 @@ export function freeze(
     if (!NOT_IN_REST.has(name)) rest[name] = value instanceof Map ? sorted(value) : value;
   }
   if (replica.fetching !== undefined) {
-    rest["fetching"] = { ...replica.fetching, sentAt: longAgo(replica.options) };
+    rest["fetching"] = { ...replica.fetching, sentAt: 0, probedAt: longAgo(replica.options) };
   }
   resetTimers(role, replica.options);
   const memory = replica.image();
@@ -199,7 +199,11 @@ function resetTimers(role: ReplicaState["role"], options: CoreOptions): void {
     case "candidate":
       role.deadline = options.campaignTicks;
       if (role.recovery?.fetching !== undefined) {
-        role.recovery.fetching = { ...role.recovery.fetching, sentAt: longAgo(options) };
+        role.recovery.fetching = {
+          ...role.recovery.fetching,
+          sentAt: 0,
+          probedAt: longAgo(options),
+        };
       }
       return;
     default:

@@ -25,7 +25,8 @@ export function hearFrom(replica: ReplicaState, informed: readonly NodeId[]): vo
   for (const id of replica.others) {
     election.replies.set(id, {
       round: 0,
-      openedAt: now,
+      arrivedAt: now,
+      roundTripTicks: 0,
       promised: BALLOT_ZERO,
       leader: undefined,
       happy: false,

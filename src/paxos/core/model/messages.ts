@@ -224,6 +224,10 @@ export interface RequestId {
   readonly count: number;
 }
 
+export function sameRequest(a: RequestId | undefined, b: RequestId): boolean {
+  return a?.boot === b.boot && a.count === b.count;
+}
+
 /**
  * Requests one of the following, depending on `kind`:
  * - `facts`: decided entries, from any node.

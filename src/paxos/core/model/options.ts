@@ -28,7 +28,11 @@ const DEFAULTS = {
   electionTicks: 100,
   /** A leader that is not connected to a quorum for this long steps down. @defaultValue 100 */
   checkQuorumTicks: 100,
-  /** A campaign without progress ends after this long. @defaultValue 100 */
+  /**
+   * A campaign without progress ends after this long. Slow disks and links extend this and other
+   * timeouts by up to 16 times this value (rule E8).
+   * @defaultValue 100
+   */
   campaignTicks: 100,
   /**
    * After making a promise, a node neither campaigns nor promises another candidate for this long
@@ -49,9 +53,8 @@ const DEFAULTS = {
    */
   transferTicks: 50,
   /**
-   * Unacknowledged messages are resent after this long. A fetch without a reply is retried, if
-   * possible from another peer. A leader whose entries cannot reach a quorum hands over after twice
-   * this long.
+   * Unacknowledged entries and unanswered fetches are probed at this interval, and are resent if
+   * they were lost. A leader whose entries cannot reach a quorum hands over after twice this long.
    * @defaultValue 30
    */
   retransmitTicks: 30,
@@ -183,7 +186,8 @@ const DEFAULTS = {
    */
   snapshotBytesPerSecond: 32 * MIB,
   /**
-   * A snapshot transfer without progress is abandoned after this long, and another source is tried.
+   * A fetch or snapshot transfer without progress is abandoned after this long, and another source
+   * is tried. The time doubles with each failure, up to eight times this value.
    * @defaultValue 500
    */
   snapshotTicks: 500,

@@ -1,0 +1,72 @@
+/**
+ * Supervises the pending fetch of a follower or a candidate (C5). A late reply may be lost, or may
+ * still be crossing a slow link. A probe distinguishes the two: its empty reply takes the same
+ * lane, so it arrives first only if the awaited reply was lost.
+ */
+import { type NodeId, slot } from "../../base/ids.ts";
+import { isConnected } from "./heartbeat.ts";
+import { BALLOT_ZERO } from "./model/ballot.ts";
+import { type FetchReplyMessage, sameRequest } from "./model/messages.ts";
+import { extendForLinks } from "./pace.ts";
+import type { Fetch } from "./role-state.ts";
+import type { ReplicaState } from "./state.ts";
+
+/** A probe requests the facts after a slot that no log reaches, which every release can answer. */
+const PROBE_AFTER = slot(2 ** 52);
+/** The limit of `ReplicaState.transferBackoff`. */
+const BACKOFF_MAX = 8;
+
+export function createFetch(
+  replica: ReplicaState,
+  request: Pick<Fetch, "from" | "kind" | "after">,
+): Fetch {
+  return { ...request, id: replica.nextRequestId(), sentAt: replica.now, probedAt: replica.now };
+}
+
+/**
+ * Runs every round, and sends a probe every `retransmitTicks`.
+ * @returns `failed` if the source has disconnected, or has not even answered a probe for too long.
+ */
+export function probeFetch(replica: ReplicaState, fetch: Fetch): "pending" | "failed" {
+  const { now, options } = replica;
+  if (now - fetch.probedAt < options.retransmitTicks) return "pending";
+  if (replica.room === "none") return "failed"; // the reply could not be stored
+  // A source that has never replied to a heartbeat may be distant, or not be known as a member.
+  const hasReplied = replica.election.replyTicks.has(fetch.from);
+  if (hasReplied && !isConnected(replica, fetch.from)) return "failed";
+  if (now - fetch.sentAt >= transferTimeout(replica, fetch.from)) {
+    lengthenTransfers(replica);
+    return "failed";
+  }
+  fetch.probedAt = now;
+  replica.send(fetch.from, {
+    type: "fetch-request",
+    id: fetch.id,
+    kind: "facts",
+    ballot: replica.role.type === "candidate" ? replica.promised : undefined,
+    after: PROBE_AFTER,
+    afterOrigin: BALLOT_ZERO,
+    maxBytes: options.maxFetchBytes,
+  });
+  return "pending";
+}
+
+/** Whether `m` answers this fetch or one of its probes. */
+export function isReplyTo(fetch: Fetch, from: NodeId, m: FetchReplyMessage): boolean {
+  return fetch.from === from && sameRequest(fetch.id, m.id);
+}
+
+export function isProbeReply(m: FetchReplyMessage): boolean {
+  return m.after === PROBE_AFTER;
+}
+
+/** The ticks that a fetch or a snapshot transfer from `source` may take without any progress. */
+export function transferTimeout(replica: ReplicaState, source: NodeId): number {
+  const factor = isConnected(replica, source) ? replica.transferBackoff : 1;
+  return extendForLinks(replica, factor * replica.options.snapshotTicks);
+}
+
+/** Doubles `transferTimeout` after a failure, in case a single message takes longer than that. */
+export function lengthenTransfers(replica: ReplicaState): void {
+  replica.transferBackoff = Math.min(BACKOFF_MAX, 2 * replica.transferBackoff);
+}

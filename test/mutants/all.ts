@@ -15,6 +15,7 @@ import { ORACLE_MUTANTS } from "./oracle.ts";
 import { PROTOCOL_MUTANTS } from "./protocol.ts";
 import { REPAIR_MUTANTS } from "./repairs.ts";
 import { REQUEST_MUTANTS } from "./requests.ts";
+import { SLOWNESS_MUTANTS } from "./slowness.ts";
 import { STACK_MUTANTS } from "./stack.ts";
 import { STATUS_MUTANTS } from "./status.ts";
 import { STORE_MUTANTS } from "./stores.ts";
@@ -24,6 +25,7 @@ import { TURN_MUTANTS } from "./turns.ts";
 /** The mutants, by the name of their file. */
 export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   protocol: PROTOCOL_MUTANTS,
+  slowness: SLOWNESS_MUTANTS,
   members: MEMBER_MUTANTS,
   node: NODE_MUTANTS,
   oracle: ORACLE_MUTANTS,

@@ -11,6 +11,7 @@ import { messageCodec } from "../../paxos/core/model/message-codec.ts";
 import type { PaxosMessage } from "../../paxos/core/model/messages.ts";
 import { type CoreOptions, resolveCoreOptions } from "../../paxos/core/model/options.ts";
 import { type Genesis, genesisOf } from "../../paxos/forming/genesis.ts";
+import { laneOf } from "../../paxos/transport/transport.ts";
 import type { Actions, Answered, Settled, TurnInput } from "../../paxos/turn/actions.ts";
 import { SimulatedDisk } from "./disk.ts";
 import { type ClusterEvent, EventQueue, type NodeEvent } from "./events.ts";
@@ -19,11 +20,12 @@ import type { RestorableMachine } from "./machine.ts";
 import { type Arrivals, Network } from "./network.ts";
 import type { ClusterObserver } from "./observed.ts";
 import { SimulatedProcess } from "./process.ts";
-import type { ClusterSettings } from "./settings.ts";
+import { type ClusterSettings, diskOf } from "./settings.ts";
 import type { SnapshotStep } from "./snapshots.ts";
 import { TraceHash } from "./trace/hash.ts";
 import type { MessageFate, Trace } from "./trace/trace.ts";
 import { Tracer } from "./trace/tracer.ts";
+import { type CatchUpTraffic, estimateBytes } from "./traffic.ts";
 
 export interface SimulatedNode {
   readonly id: NodeId;
@@ -86,6 +88,8 @@ export class Cluster {
    * stepped down.
    */
   leader: SimulatedProcess | undefined;
+  /** Set while the catch-up of a node is measured. */
+  traffic: CatchUpTraffic | undefined;
 
   constructor(
     settings: ClusterSettings,
@@ -123,7 +127,7 @@ export class Cluster {
     this.nodes = members.map(({ id, storageId }, index) => ({
       id,
       index,
-      disk: new SimulatedDisk(storageId, genesis, settings.disk, split(prng)),
+      disk: new SimulatedDisk(storageId, genesis, diskOf(settings, index), split(prng)),
       tickUs: settings.ticksUs[index] ?? 10_000,
       process: undefined,
       isRetired: false,
@@ -532,9 +536,11 @@ export class Cluster {
       this.#tracer?.sent(process, to, message, { type: "nowhere" });
       return;
     }
+    this.traffic?.onSend(to, message);
+    const bytes = estimateBytes(message, this.settings.network);
     const arrivals = this.lanes.swallows(process, index, message)
       ? this.network.lose()
-      : this.network.send(this.#now, process.index, index, estimateBytes(message));
+      : this.network.send(this.#now, process.index, index, bytes, laneOf(message));
     const traced =
       this.#tracer?.sent(process, to, message, this.#fateOf(process.index, index, arrivals)) ?? 0;
     for (const at of arrivals) {
@@ -566,14 +572,4 @@ function storageIdOf(index: number): string {
 
 function split(prng: Prng): Prng {
   return createPrng(prng.below(2 ** 32));
-}
-
-const MESSAGE_BYTES = 60;
-
-/** Estimates the size of a message. Nothing else in the simulator inspects messages. */
-function estimateBytes(message: PaxosMessage): number {
-  let bytes = MESSAGE_BYTES;
-  if ("bytes" in message) bytes += message.bytes?.length ?? 0;
-  if ("entries" in message) for (const { record } of message.entries) bytes += record.length;
-  return bytes;
 }

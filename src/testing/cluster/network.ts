@@ -1,8 +1,9 @@
 /**
- * A network that loses, duplicates, delays and reorders messages. It knows only the length of a
- * message. All times are microseconds of virtual time.
+ * A network that loses, duplicates, delays and reorders messages. It knows only the length and
+ * the lane of a message. All times are microseconds of virtual time.
  */
 import type { Prng } from "../../base/prng.ts";
+import type { Lane } from "../../paxos/transport/transport.ts";
 
 export interface NetworkSettings {
   readonly latencyUs: readonly [least: number, most: number];
@@ -23,6 +24,11 @@ export interface NetworkSettings {
   readonly reordering: number;
   /** The bandwidth of each link, or 0 for no limit. */
   readonly bytesPerMs: number;
+  /**
+   * If set, each lane is a separate queue, which carries this many bytes of entries and snapshots
+   * per millisecond. A heartbeat then never waits behind them.
+   */
+  readonly laneBytesPerMs?: number | undefined;
 }
 
 /** A link from one node to another, in this direction only. */
@@ -32,6 +38,11 @@ interface LinkState {
   cut: boolean;
   /** Whether the link is healed: it has no loss, duplication, reordering or tail latency. */
   clean: boolean;
+  /** Without `laneBytesPerMs`, all messages share the queue of the control lane. */
+  readonly queues: Record<Lane, Queue>;
+}
+
+interface Queue {
   /** The arrival time of the latest in-order message. The next one cannot arrive earlier. */
   lastAt: number;
   /** When the latest message has left the sender completely, at the bandwidth of the link. */
@@ -60,20 +71,20 @@ export class Network {
     this.#links = Array.from({ length: size * size }, () => ({
       cut: false,
       clean: false,
-      lastAt: 0,
-      sentAt: 0,
+      queues: { control: createQueue(), bulk: createQueue(), transfer: createQueue() },
     }));
   }
 
-  send(now: number, from: number, to: number, bytes: number): Arrivals {
-    const { loss, duplication, reordering } = this.#settings;
+  send(now: number, from: number, to: number, bytes: number, lane: Lane = "control"): Arrivals {
+    const { loss, duplication, reordering, laneBytesPerMs } = this.#settings;
     const link = this.#link(from, to);
     if (link.cut || (!link.clean && loss > 0 && this.#prng.chance(loss))) return this.lose();
     this.sent += 1;
-    let at = this.#transmit(now, link, bytes) + this.#latency(link);
+    const queue = link.queues[laneBytesPerMs === undefined ? "control" : lane];
+    let at = this.#transmit(now, queue, bytes) + this.#latency(link);
     if (link.clean || reordering === 0 || !this.#prng.chance(reordering)) {
-      at = Math.max(at, link.lastAt);
-      link.lastAt = at;
+      at = Math.max(at, queue.lastAt);
+      queue.lastAt = at;
     }
     if (!link.clean && this.#settings.echo > 0 && this.#prng.chance(this.#settings.echo)) {
       return [at, at + this.#prng.below(this.#settings.echoUs)];
@@ -117,11 +128,11 @@ export class Network {
   }
 
   /** @returns when the message has left the sender completely */
-  #transmit(now: number, link: LinkState, bytes: number): number {
-    const { bytesPerMs } = this.#settings;
+  #transmit(now: number, queue: Queue, bytes: number): number {
+    const bytesPerMs = this.#settings.laneBytesPerMs ?? this.#settings.bytesPerMs;
     if (bytesPerMs === 0) return now;
-    link.sentAt = Math.max(now, link.sentAt) + Math.ceil((bytes * 1000) / bytesPerMs);
-    return link.sentAt;
+    queue.sentAt = Math.max(now, queue.sentAt) + Math.ceil((bytes * 1000) / bytesPerMs);
+    return queue.sentAt;
   }
 
   #latency(link: LinkState): number {
@@ -139,6 +150,10 @@ export class Network {
     }
     return link;
   }
+}
+
+function createQueue(): Queue {
+  return { lastAt: 0, sentAt: 0 };
 }
 
 /** Draws a duration from this range. Short ones are more likely, as with real latencies. */

@@ -20,6 +20,7 @@ import { drawQuorum } from "./safety/members.ts";
 import { SafetyChecker } from "./safety/safety.ts";
 import type { ClusterSettings } from "./settings.ts";
 import type { Trace } from "./trace/trace.ts";
+import { CatchUpTraffic } from "./traffic.ts";
 
 /** The nodes' machines, the clients that send requests, and the checks on their responses. */
 export interface ClusterUsers
@@ -108,6 +109,8 @@ const SETTLING = 3;
  */
 const CALM = 3;
 const CHECK_EVERY_US = 5_000;
+/** A stopped node misses this many rounds of proposals from this many clients. */
+const BACKLOG = { rounds: 4, clients: 12 };
 
 /** Yields whenever asynchronous code of the users has to run. */
 type Steps<T = void> = Generator<void, T, void>;
@@ -119,14 +122,15 @@ export class Run<Users extends ClusterUsers> {
   readonly #safety: SafetyChecker;
   readonly #cluster: Cluster;
   readonly #faults: Faults;
-  /** The election timeout of the slowest node. */
+  /** The election timeout of the slowest node, plus one step if disks or links are slow. */
   readonly #electionUs: number;
 
   constructor({ seed, settings, observers = [], trace, users }: RunParts<Users>) {
     const core = resolveCoreOptions(settings.core);
     this.#seed = seed;
     this.#settings = settings;
-    this.#electionUs = core.electionTicks * Math.max(...settings.ticksUs);
+    this.#electionUs =
+      core.electionTicks * Math.max(...settings.ticksUs) + (settings.slow?.stepUs ?? 0);
     this.#safety = new SafetyChecker({ core });
     this.#cluster = new Cluster(settings, seed, [this.#safety, ...observers], trace);
     this.users = users(this.#cluster, this.#safety, createPrng(seed ^ 0xc11e47));
@@ -172,6 +176,7 @@ export class Run<Users extends ClusterUsers> {
     const convergedMs = yield* this.#requireConvergence(this.#started);
     if (this.#settings.founders !== undefined) yield* this.#requireCalm();
     yield* this.#requireElection();
+    if (this.#settings.slow !== undefined) yield* this.#requireCatchUp();
     if (this.#settings.lostDisk !== "none") yield* this.#loseDisk(this.#settings.lostDisk, earlier);
     this.#safety.checkBallots(this.#faults.struck.length);
     return this.#report(coreSettledMs, convergedMs);
@@ -298,6 +303,35 @@ export class Run<Users extends ClusterUsers> {
       yield* this.#stepUntil(cluster.now + takesUs);
       if (shape === "vanishing") network.shape(linksWith(others));
     }
+    yield* this.#requireConvergence(this.#started);
+  }
+
+  /**
+   * A6, C1, S1. A node that has missed many entries is sent them about once. In half of the runs,
+   * the leader stops as that node returns, so that it may be needed for the majority.
+   */
+  *#requireCatchUp(): Steps {
+    const cluster = this.#cluster;
+    const behind = cluster.nodes.find(({ process }) => process !== cluster.leader);
+    if (behind === undefined || cluster.nodes.length < 3) return;
+    cluster.crash(behind.index);
+    const others = this.#started.filter((index) => index !== behind.index);
+    const homes = Array.from({ length: BACKLOG.clients / others.length }, () => others).flat();
+    for (let round = 0; round < BACKLOG.rounds; round++) yield* this.#requireDecisions(homes);
+    yield* this.#requireConvergence(others);
+    yield* this.#stepUntil(cluster.now + SETTLING * this.#electionUs);
+
+    cluster.note(behind.index, "a node returns with a backlog");
+    const traffic = new CatchUpTraffic(behind.id, behind.disk.image.decidedThrough);
+    const { campaigns } = cluster.counts;
+    cluster.traffic = traffic;
+    if (this.#seed % 2 === 0 && cluster.leader !== undefined) cluster.crash(cluster.leader.index);
+    cluster.start(behind.index);
+    const running = this.processes.map(({ index }) => index);
+    yield* this.#requireDecisions(running);
+    yield* this.#requireConvergence(running);
+    cluster.traffic = undefined;
+    traffic.check(cluster.options, cluster.counts.campaigns - campaigns);
     yield* this.#requireConvergence(this.#started);
   }
 

@@ -1,8 +1,8 @@
 /**
  * Draws the settings of a run from its seed. Each seed enables different faults at different rates,
  * and has different, very small limits, so that rare situations become common. All durations scale
- * with the heartbeat interval, because no leader is elected if the network or disk is too slow for
- * it, and such a run tests nothing.
+ * with the heartbeat interval. Disks and links are faster than a heartbeat, so that much happens in
+ * a run, except in the profile `slow`.
  */
 import { createPrng, type Prng } from "../../base/prng.ts";
 import { RECORD_OVERHEAD } from "../../paxos/core/model/entry.ts";
@@ -21,6 +21,7 @@ export const PROFILES = [
   "members",
   "lanes",
   "calm",
+  "slow",
 ] as const;
 export type Profile = (typeof PROFILES)[number];
 
@@ -84,6 +85,19 @@ export interface ClusterSettings {
    * (rule F6).
    */
   readonly nearlyFull?: boolean | undefined;
+  /** Set if disks or links stay slow when they are healed. The run then measures a catch-up. */
+  readonly slow?:
+    | {
+        /** The longest time that it takes to send, store and acknowledge one message. */
+        readonly stepUs: number;
+        /** The disk of each node, which replaces `disk`. */
+        readonly disks: readonly DiskSettings[];
+      }
+    | undefined;
+}
+
+export function diskOf({ slow, disk }: ClusterSettings, index: number): DiskSettings {
+  return slow?.disks[index] ?? disk;
 }
 
 const SIZES: Readonly<Partial<Record<Profile, readonly [number, ...number[]]>>> = {
@@ -91,6 +105,7 @@ const SIZES: Readonly<Partial<Record<Profile, readonly [number, ...number[]]>>> 
   members: [6, 7, 8, 9],
   lanes: [3, 3, 5],
   calm: [3, 5],
+  slow: [3, 3, 3, 5],
 };
 const TICK_MS = 10;
 const TICK_US = TICK_MS * 1000;
@@ -157,11 +172,53 @@ export function drawSettings(seed: number, profile: Profile): ClusterSettings {
       },
     };
   }
-  return {
+  const complete: ClusterSettings = {
     ...settings,
     nearlyFull,
     core: { ...core, ...snapshots, transferTicks, maxWriteBytes, lowDiskEntryBytes },
     faults: { ...settings.faults, fullDisk, lostSnapshots, rottenSnapshots, transfers, ...lanes },
+  };
+  return profile === "slow" ? slowDown(complete, electionUs, prng) : complete;
+}
+
+/**
+ * Makes writes, round trips or transfers take up to several election timeouts, alone or together.
+ * The faults and the clients slow down accordingly, but the timeouts of the nodes do not.
+ */
+function slowDown(settings: ClusterSettings, electionUs: number, prng: Prng): ClusterSettings {
+  const { nodes, core, disk, network, workload, faults } = settings;
+  const slowest = prng.pick(["write", "round-trip", "transfer"] as const);
+  const drawUs = (part: typeof slowest): number =>
+    part === slowest || prng.chance(0.3) ? Math.ceil(electionUs * prng.pick([0.7, 1.5, 3])) : 200;
+  const writeUs = drawUs("write");
+  const roundTripUs = drawUs("round-trip");
+  const transferUs = drawUs("transfer");
+  const stepUs = writeUs + roundTripUs + transferUs;
+  const upTo = (us: number) => [Math.floor(us * prng.pick([0.5, 0.9])), Math.ceil(us)] as const;
+  const slowDisk = { ...disk, writeUs: upTo(writeUs), readUs: upTo(writeUs * prng.next() ** 4) };
+  const messageBytes = 400;
+  return {
+    ...settings,
+    slow: {
+      stepUs,
+      disks: Array.from({ length: nodes }, () => (prng.chance(0.8) ? slowDisk : disk)),
+    },
+    core: {
+      ...core,
+      maxAcceptBytes: messageBytes,
+      maxFetchBytes: messageBytes,
+      promiseInlineBytes: prng.pick([0, messageBytes / 4]),
+      snapshotChunkBytes: messageBytes / 4,
+      snapshotWindowBytes: 4 * messageBytes,
+      snapshotTicks: core.progressTicks ?? 0,
+    },
+    network: {
+      ...network,
+      latencyUs: upTo(roundTripUs / 2),
+      laneBytesPerMs: (messageBytes * 1_000) / transferUs,
+    },
+    workload: { ...workload, retryUs: [stepUs >> 2, stepUs], patienceUs: 20 * stepUs },
+    faults: { ...faults, everyUs: [stepUs, 8 * stepUs] },
   };
 }
 
@@ -306,6 +363,7 @@ const WEIGHTS: Readonly<Record<Profile, Partial<FaultSettings["weights"]>>> = {
   members: { duplicate: 0 },
   lanes: { topology: 1, crash: 2, falseHint: 3 },
   calm: {},
+  slow: {},
 };
 
 function drawFaults(prng: Prng, profile: Profile, electionUs: number): FaultSettings {

@@ -1,0 +1,10 @@
+/** Together, these seeds of the profile `slow` find every bug in `test/mutants/slowness.ts`. */
+import { expect, test } from "vitest";
+import { simulateCluster } from "../../src/testing/cluster/simulation.ts";
+
+test.each([2, 3, 5, 7, 8, 10, 16, 17, 21, 23, 99])(
+  "seed %i: a slow majority decides, and a returning node is sent its backlog once",
+  (seed) => {
+    expect(simulateCluster({ seed, profile: "slow" }).requests.ok).toBeGreaterThan(40);
+  },
+);

@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { defineMachine, table } from "../../../src/app/index.ts";
 import { nodeHealth } from "../../../src/server/rpc/readiness.ts";
+import { DiskCrashed } from "../../../src/testing/faulty-disk.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 
 const store = defineMachine({
@@ -63,7 +64,8 @@ test.each([false, true])(
     if (isClosing) void node.close();
     await cluster.pass(1);
     node.abort(new Error("broken"));
-    await node.close();
+    // The simulated process exits soon after a failure, possibly while its log awaits a flush.
+    await node.close().catch((error: unknown) => expect(error).toBeInstanceOf(DiskCrashed));
     expect(signal.aborted).toBe(true);
     expect(cluster.now - beganAt).toBeLessThan(1_000);
   },

@@ -363,6 +363,7 @@ export class StackUsers implements ClusterUsers {
    */
   async #probe(home: number, patienceUs: number): Promise<void> {
     this.#probes += 1;
+    const isSlow = this.#cluster.settings.slow !== undefined;
     let node = home;
     for (;;) {
       let answer: unknown;
@@ -373,7 +374,7 @@ export class StackUsers implements ClusterUsers {
           return result;
         }),
       );
-      if (isOk(answer)) break;
+      if (isOk(answer) && (!isSlow || (await this.#probeOthers(node, patienceUs)))) break;
       await this.#tasks.sleep(drawBetween(this.#prng, this.#cluster.settings.workload.retryUs));
       // A node that rejects the call without a leader hint may be partitioned, so a random node is
       // tried next. A node that did not respond is paused, so the client returns to its home node,
@@ -391,6 +392,23 @@ export class StackUsers implements ClusterUsers {
       });
     }
     this.#probes -= 1;
+  }
+
+  /** Returns whether a node also grants a timestamp and applies a command, which need other steps. */
+  async #probeOthers(node: number, patienceUs: number): Promise<boolean> {
+    const served = { timestamp: false, command: false };
+    const call: Call = async (request) => {
+      const result = await this.#call(node, ({ serving }) => request(serving));
+      served.timestamp = isOk(result.answer);
+      return result;
+    };
+    await this.#waitAtMost(patienceUs, () => this.callers.getTimestamps(call, 1));
+    await this.#waitAtMost(patienceUs, async () => {
+      const command = ledgerCommandCodec.encode({ type: "customer", customer: 0 });
+      const { answer } = await this.#hosts.send(node, ({ ledger }) => ledger.propose(command));
+      served.command = answer?.type === "applied";
+    });
+    return served.timestamp && served.command;
   }
 
   #leaderKnownTo(node: number): number | undefined {

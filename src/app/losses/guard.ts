@@ -1,6 +1,6 @@
 /**
  * Decides whether the cluster may run callers' commands and issue numbers, from what its members
- * have found in their archives. Every node has the same view, so a new leader need not ask again.
+ * have found in their archives. Every node has the same view, so a failover repeats no check.
  */
 import type { NodeId } from "../../base/ids.ts";
 import { withResolvers } from "../../base/resolvers.ts";
@@ -36,7 +36,7 @@ export interface LossGuardParts {
   readonly onWork: () => void;
 }
 
-/** What this node has found in its own archive. */
+/** The result of this node's check of its own archive. */
 export interface OwnCheck {
   /** Whether the archive has been read, or cannot be. */
   readonly isFinished: boolean;

@@ -44,7 +44,7 @@ export interface Facts {
   readonly issued: readonly Issued[];
 }
 
-/** What the new cluster begins with: a base backup, a backup file or a surviving disk. */
+/** The source of the new cluster's state: a base backup, a backup file or a surviving disk. */
 export type Goal =
   | { readonly from: "base" | "file"; readonly until: Point }
   | { readonly from: "disk"; readonly disk: Inheritance };

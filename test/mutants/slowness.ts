@@ -72,7 +72,7 @@ export const SLOWNESS_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/paxos/turn/turn.ts",
-        find: "!this.#isBeingServed(from, message)",
+        find: "!this.#isBeingServed(send)",
         replace: "true",
       },
     ],

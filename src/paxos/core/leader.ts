@@ -27,6 +27,7 @@ import {
   newPeer,
   noteAcknowledged,
   resendAfter,
+  sendCatchupHint,
   syncPeer,
 } from "./replication.ts";
 import type { Candidate, Leader, Peer } from "./role-state.ts";
@@ -292,6 +293,8 @@ export function onNack(replica: ReplicaState, role: Leader, from: NodeId, m: Nac
   if (m.reason === "gap" && peer.isResending && !peer.wasProbed) {
     return replica.drop(from, "nack", "duplicate");
   }
+  // A delayed sync has put a restarted follower in step at an old slot. It must request another.
+  if (m.match < peer.match) sendCatchupHint(replica, role, peer);
   resendAfter(replica, peer, m.match);
   if (m.reason === "busy") peer.pausedUntil = replica.now + replica.options.heartbeatTicks;
 }

@@ -79,7 +79,8 @@ export function syncPeer(replica: ReplicaState, role: Leader, peer: Peer, info: 
   peer.progressAt = replica.now;
   clearInflight(peer);
   const base = syncBase(replica, role, info);
-  const needed = maxSlot(role.floor, base);
+  // The acknowledgement of a sync that ends before `match` would be ignored as outdated.
+  const needed = maxSlot(role.floor, maxSlot(base, peer.match));
   // A peer can fetch only decided entries, so the undecided ones go in one sync of any length. The
   // limit on undecided bytes bounds it, except for `start` entries of leaders that decided nothing.
   const decidedBytes = log.bytesBetween(base, minSlot(needed, replica.decidedThrough));
@@ -244,7 +245,7 @@ function switchToCatchup(replica: ReplicaState, role: Leader, peer: Peer): void 
   sendCatchupHint(replica, role, peer);
 }
 
-function sendCatchupHint(replica: ReplicaState, role: Leader, peer: Peer): void {
+export function sendCatchupHint(replica: ReplicaState, role: Leader, peer: Peer): void {
   replica.send(peer.id, {
     type: "catchup-hint",
     ballot: role.ballot,

@@ -61,7 +61,7 @@ export class Turn {
   /** Messages that do not come from a step. They are sent after the messages of the next step. */
   #sends: Outgoing<PaxosMessage>[] = [];
   readonly #writes: WriteQueue;
-  /** The latest fetch of each peer, while its entries are being read from the disk. */
+  /** The latest fetch of each peer, until the entries that are read from the disk have been sent. */
   readonly #serving = new Map<NodeId, RequestId>();
   /** Proposals without an outcome. */
   readonly #open = new Set<RequestNumber>();
@@ -157,7 +157,7 @@ export class Turn {
         const { from, message } = input;
         if (message.type === "snapshot-chunk" || message.type === "snapshot-request") {
           this.#snapshots.onMessage(from, message);
-        } else if (!this.#isBeingServed(from, message)) {
+        } else {
           this.#inbox.push({ ...input, message });
         }
         return;
@@ -173,7 +173,6 @@ export class Turn {
         return;
       case "served": {
         const { to, id, after, decidedThrough } = input.request;
-        if (sameRequest(this.#serving.get(to), id)) this.#serving.delete(to);
         this.#sends.push({
           to,
           message: { type: "fetch-reply", id, after, entries: input.entries, decidedThrough },
@@ -225,7 +224,7 @@ export class Turn {
     this.#effects = effects;
     this.#snapshots.onStep(effects);
     return {
-      sends: this.#allSends(effects.sends),
+      sends: this.#allSends(this.#withoutEarlyReplies(effects.sends)),
       write: this.#writes.begin(),
       serve: effects.serve,
       events: effects.events,
@@ -307,12 +306,17 @@ export class Turn {
   }
 
   /** C5. The reply to a probe must not overtake the entries, or they would be considered lost. */
-  #isBeingServed(from: NodeId, message: PaxosMessage): boolean {
-    return message.type === "fetch-request" && sameRequest(this.#serving.get(from), message.id);
+  #withoutEarlyReplies(sends: readonly Outgoing[]): readonly Outgoing[] {
+    return this.#serving.size === 0 ? sends : sends.filter((send) => !this.#isBeingServed(send));
+  }
+
+  #isBeingServed({ to, message }: Outgoing<PaxosMessage>): boolean {
+    return message.type === "fetch-reply" && sameRequest(this.#serving.get(to), message.id);
   }
 
   #allSends(sends: readonly Outgoing[]): readonly Outgoing<PaxosMessage>[] {
     if (this.#sends.length === 0) return sends;
+    for (const send of this.#sends) if (this.#isBeingServed(send)) this.#serving.delete(send.to);
     const all = [...sends, ...this.#sends];
     this.#sends = [];
     return all;

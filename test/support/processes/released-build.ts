@@ -18,7 +18,7 @@ const INSTALLED = fileURLToPath(new URL("../../../node_modules", import.meta.url
  */
 export function unpackReleasedBuild(
   directory: string,
-  release: "4bad028" | "417c71f9" | "f2cea179" | "0d6f3adb" = "4bad028",
+  release: "4bad028" | "417c71f9" | "f2cea179" | "0d6f3adb" | "faf2f50f" = "4bad028",
 ): string {
   unpack(join(RELEASES, release, "tsoracle.tgz"), directory);
   const root = join(directory, "package");

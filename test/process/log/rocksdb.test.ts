@@ -10,7 +10,7 @@ import { promisify } from "node:util";
 import { MemoryNetwork, openWal, PaxosNode } from "tsoracle";
 import { openRocksdb } from "tsoracle/storage/rocksdb";
 import { type StoragePlace, storageConformance } from "tsoracle/testing";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { isRocksdbMissing } from "../../support/tools.ts";
 
 const run = promisify(execFile);
@@ -23,10 +23,59 @@ async function newPlace(): Promise<StoragePlace> {
   };
 }
 
+async function newDirectory(): Promise<string> {
+  const directory = await mkdtemp(join(tmpdir(), "tsoracle-rocksdb-"));
+  onTestFinished(() => rm(directory, { recursive: true }));
+  return directory;
+}
+
+/** Runs `statements`, which may `call` the engine's thread, in a new process. Returns its output. */
+async function runWithThread(location: string, statements: string): Promise<string> {
+  const program = `
+    import { once } from "node:events";
+    import { Worker } from "node:worker_threads";
+    const workerData = { location: process.argv[1], binding: "@nxtedition/rocksdb" };
+    const worker = new Worker("./dist/paxos/storage/rocksdb/worker.js", { workerData, execArgv: [] });
+    async function call(request) {
+      worker.postMessage({ number: 0, request });
+      const [{ error }] = await once(worker, "message");
+      if (error !== undefined) throw new Error(error);
+    }
+    await call({ type: "open" });
+    ${statements}
+    await call({ type: "close" });
+    await worker.terminate();`;
+  return (await run(process.execPath, ["--input-type=module", "-e", program, location])).stdout;
+}
+
 describe.skipIf(await isRocksdbMissing())("rocksdb", () => {
   for (const { name, run: check } of storageConformance(newPlace)) {
     test(name, { timeout: 60_000 }, check);
   }
+
+  test("resident memory does not grow with the log", { timeout: 600_000 }, async () => {
+    const program = "test/support/processes/programs/log-memory.mjs";
+    const { stdout } = await run(process.execPath, [program, await newDirectory(), "4", "300"]);
+    const [, warmMb, , lastMb] = stdout.split("\n");
+    expect(Number(lastMb) - Number(warmMb), "MB after 600 MB more of log").toBeLessThan(300);
+  });
+
+  test("a small read does not load the rest of its range", { timeout: 300_000 }, async () => {
+    const directory = await newDirectory();
+    await runWithThread(
+      directory,
+      `for (let key = 0; key < 250; key++) {
+        await call({ type: "write", puts: [[Uint8Array.of(key), new Uint8Array(1e6)]] });
+      }`,
+    );
+    const grownMb = await runWithThread(
+      directory,
+      `const before = process.memoryUsage.rss();
+      await call({ type: "read", from: Uint8Array.of(0), before: Uint8Array.of(255), maxBytes: 2e6 });
+      process.stdout.write(String((process.memoryUsage.rss() - before) / 1e6));`,
+    );
+    expect(Number.parseFloat(grownMb)).toBeLessThan(100);
+  });
 
   test("a node takes snapshots, compacts its log, and restarts from a snapshot", async () => {
     const directory = await mkdtemp(join(tmpdir(), "tsoracle-rocksdb-"));

@@ -50,7 +50,7 @@ const directory = mkdtempSync(require("node:path").join(require("node:os").tmpdi
 (async () => {
   const db = new RocksLevel(directory, { keyEncoding: "buffer", valueEncoding: "buffer" });
   await db.open({ createIfMissing: true });
-  await db.batch([{ type: "put", key: Buffer.from("a"), value: Buffer.from("b") }], { sync: true });
+  db.batch().put(Buffer.from("a"), Buffer.from("b"))._writeSync({ sync: true });
   const value = await db.get(Buffer.from("a"));
   await db.close();
   rmSync(directory, { recursive: true });

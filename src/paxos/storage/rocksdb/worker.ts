@@ -11,26 +11,39 @@ import type { RocksRequest, RocksResponse } from "./thread.ts";
 interface Rocks {
   open(options: { readonly createIfMissing: boolean }): Promise<void>;
   close(): Promise<void>;
-  batch(
-    operations: readonly {
-      readonly type: "put";
-      readonly key: Uint8Array;
-      readonly value: Uint8Array;
-    }[],
-    options: { readonly sync: boolean },
-  ): Promise<void>;
+  batch(): Batch;
   clear(range: { readonly gte: Uint8Array; readonly lt: Uint8Array }): Promise<void>;
-  iterator(range: { readonly gte: Uint8Array; readonly lt: Uint8Array }): {
+  iterator(options: {
+    readonly gte: Uint8Array;
+    readonly lt: Uint8Array;
+    /** Limits the read-ahead, which is otherwise 1,000 values of any size. */
+    readonly highWaterMarkBytes: number;
+  }): {
     next(): Promise<readonly [key: Uint8Array, value: Uint8Array] | undefined>;
     close(): Promise<void>;
   };
 }
+
+interface Batch {
+  put(key: Uint8Array, value: Uint8Array): void;
+  /** Unlike `write`, this method leaves the batch open. */
+  _writeSync(options: { readonly sync: boolean }): void;
+  clear(): void;
+}
+
+const READ_AHEAD_BYTES = 64 * 1024;
 
 const { location, binding } = workerData as { readonly location: string; readonly binding: string };
 const { RocksLevel } = createRequire(import.meta.url)(binding) as {
   readonly RocksLevel: new (location: string, options: object) => Rocks;
 };
 const db = new RocksLevel(location, { keyEncoding: "buffer", valueEncoding: "buffer" });
+/**
+ * The batch that every write reuses, and that closes with the database. The binding's
+ * `db.batch(operations)` never frees its copy of the data. Even a closed batch keeps its buffer until
+ * a full garbage collection, which V8 postpones because it does not know the buffer's size.
+ */
+let batch: Batch | undefined;
 
 async function execute(request: RocksRequest): Promise<readonly Uint8Array[]> {
   switch (request.type) {
@@ -38,19 +51,19 @@ async function execute(request: RocksRequest): Promise<readonly Uint8Array[]> {
       await db.open({ createIfMissing: true });
       return [];
     case "write":
-      await db.batch(
-        request.puts.map(([key, value]) => ({
-          type: "put",
-          key: Buffer.from(key),
-          value: Buffer.from(value),
-        })),
-        { sync: true },
-      );
+      batch ??= db.batch();
+      try {
+        for (const [key, value] of request.puts) batch.put(key, value);
+        batch._writeSync({ sync: true });
+      } finally {
+        batch.clear();
+      }
       return [];
     case "read": {
       const iterator = db.iterator({
         gte: Buffer.from(request.from),
         lt: Buffer.from(request.before),
+        highWaterMarkBytes: READ_AHEAD_BYTES,
       });
       const found: Uint8Array[] = [];
       let bytes = 0;

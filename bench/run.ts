@@ -22,7 +22,7 @@ const SUITES = new Map([
   ["repairs", "the cost of a revert and of recording callers, compared with another checkout"],
   ["archive", "the cost of an archive and of its tools, compared with another built checkout"],
   ["tenants", "latency while an application on the same log misbehaves"],
-  ["soak", "whether memory grows while clients come and go"],
+  ["soak", "whether memory, descriptors or disk use grow while clients come and go"],
 ]);
 
 // The suite parses the remaining arguments.

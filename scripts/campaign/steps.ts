@@ -126,6 +126,16 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
       ],
       lines: 40,
     },
+    ...["wal", "rocksdb"].flatMap((engine) =>
+      ["builtin", "grpc-js"].map((transport) => ({
+        name: `soak on ${engine} and ${transport}`,
+        args: [
+          ...["bench/suites/soak.ts", "--storage", engine, "--peer-transport", transport],
+          ...["--minutes", perMinute(0.1, 2, 60)],
+        ],
+        lines: 41,
+      })),
+    ),
     {
       name: "repetitions",
       args: vitest(...listTestsThatImport("seeds.ts")),

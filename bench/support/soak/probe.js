@@ -5,17 +5,24 @@ import { setTimeout as delay } from "node:timers/promises";
 
 process.on("message", async (message) => {
   if (message !== "measure") return;
+  // A node also writes without callers, so only the lowest counts show what it keeps.
+  const descriptors = [];
+  const handles = [];
   // Finalizers run, and pages are returned to the system, some time after a collection.
   for (let round = 0; round < 3; round++) {
     globalThis.gc();
-    await delay(2_000);
+    for (let reading = 0; reading < 10; reading++) {
+      await delay(200);
+      descriptors.push(readdirSync("/proc/self/fd").length);
+      handles.push(process.getActiveResourcesInfo().length);
+    }
   }
   const { heapUsed, rss } = process.memoryUsage();
   process.send({
     heap: heapUsed,
     resident: rss,
-    descriptors: readdirSync("/proc/self/fd").length,
-    handles: process.getActiveResourcesInfo().length,
+    descriptors: Math.min(...descriptors),
+    handles: Math.min(...handles),
   });
 });
 process.on("disconnect", () => process.exit()); // the benchmark was killed

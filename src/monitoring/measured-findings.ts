@@ -5,6 +5,7 @@
 import { nameOption } from "../base/option-names.ts";
 import { counted, formatCount, formatElapsed } from "../format.ts";
 import { NEARLY_FULL } from "../oracle/rules/limits.ts";
+import { reportSlowDisk, SLOW_FLUSH_MS } from "../server/findings/disk.ts";
 import { type Finding, note, warning } from "../server/findings/finding.ts";
 import type { ClaimReadings } from "../server/rpc/readings.ts";
 import type { Latency } from "./history.ts";
@@ -23,7 +24,6 @@ export interface Measurements {
   readonly sessionsEvicted: number;
 }
 
-export const SLOW_FLUSH_MS = 250;
 /** With fewer flushes than this, the 99th percentile is not meaningful, so the median is used. */
 const MANY_FLUSHES = 100;
 const LATE_MS = 250;
@@ -38,13 +38,7 @@ function checkFlushes({ flushes }: Measurements): readonly Finding[] {
   const [share, slowMs] =
     count < MANY_FLUSHES ? ["half of them", median] : ["one in a hundred", p99];
   if (slowMs <= SLOW_FLUSH_MS) return [];
-  return [
-    warning(
-      "disk-slow",
-      `writes to the disk are slow: ${share} took ${formatElapsed(slowMs)} or more in the last minute`,
-      "Every sequence request waits for a disk write. Stop the node, and then move its data directory to a faster disk, or to one that no other program uses.",
-    ),
-  ];
+  return [reportSlowDisk(`${share} took ${formatElapsed(slowMs)} or more in the last minute`)];
 }
 
 function checkSessions({ claims, sessionsEvicted }: Measurements): readonly Finding[] {

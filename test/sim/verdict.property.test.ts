@@ -142,6 +142,31 @@ test.each([
   },
 );
 
+test.each([
+  [1, "disk-slow"],
+  [3, "disk-too-slow"],
+])("each of %i nodes reports its slow disk as %s without any request", async (nodes, code) => {
+  await using cluster = await start(1, nodes);
+  for (const id of cluster.ids) FAULTS["disk that lags"](cluster, id, id);
+  await cluster.pass(LASTED_MS);
+  for (const id of cluster.ids) expect(listCodes(cluster, id)).toContain(code);
+  await cluster.heal();
+  await waitUntilOk(cluster);
+});
+
+test("disks that become slow when the leader dies are reported, also without a leader", async () => {
+  await using cluster = await start(1, 3);
+  const [leader = 0, first = 0, second = 0] = listLeaderFirst(cluster);
+  for (const id of [first, second]) FAULTS["disk that lags"](cluster, id, id);
+  cluster.kill(leader);
+  await cluster.pass(LASTED_MS);
+  for (const id of [first, second]) expect(listCodes(cluster, id)).toContain("disk-too-slow");
+  cluster.kill(second);
+  await cluster.pass(12 * LASTED_MS);
+  expect(cluster.leader).toBeUndefined();
+  expect(listCodes(cluster, first)).toContain("disk-too-slow");
+});
+
 test("a hung disk shows on the leader alone, to the command of 0.4.0, and on nodes of 0.4.0", async () => {
   await using cluster = await start(1, 3);
   const [leader = 0, follower = 0] = listLeaderFirst(cluster);
@@ -219,6 +244,10 @@ function expectUnreadyNodesToSayWhy(cluster: Cluster): void {
 
 function readStatus(cluster: Cluster, ids = cluster.ids) {
   return readCluster(ids.map((id) => ask(cluster, id)));
+}
+
+function listCodes(cluster: Cluster, id: number): readonly string[] {
+  return readStatus(cluster, [id]).findings.map(({ code }) => code);
 }
 
 /** Reads the status from only those fields that release 0.4.0 sends. */

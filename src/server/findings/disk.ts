@@ -8,6 +8,8 @@ import { HANGING_WRITE_MS } from "./readiness.ts";
 
 /** A write that takes longer than this many ms is a finding. */
 export const LONG_WRITE_MS = 2_000;
+/** Writes that keep taking longer than this many ms are a finding. */
+export const SLOW_FLUSH_MS = 250;
 /** The free space below which a server without a log warns. A log has its own option. */
 export const FREE_BYTES_MIN = 256 * 1024 * 1024;
 
@@ -76,15 +78,35 @@ export function checkWrites({ disk, oldestCommitMs, store }: NodeFacts): readonl
   ];
 }
 
-/** A disk can keep up with a leader, and still be too slow to elect the next one. */
-export function checkSpeed({ log }: NodeFacts, flushMs: number): readonly Finding[] {
+/** @param added The findings of the monitoring port, which may already report a slow disk. */
+export function checkSpeed(
+  facts: NodeFacts,
+  flushMs: number,
+  added: readonly Finding[],
+): readonly Finding[] {
+  const found = checkElectionSpeed(facts, flushMs);
+  const isReported = found.length > 0 || added.some(({ code }) => code === "disk-slow");
+  if (isReported || flushMs <= SLOW_FLUSH_MS) return found;
+  return [reportSlowDisk(`the latest took ${formatElapsed(flushMs)} on average`)];
+}
+
+export function reportSlowDisk(measurement: string): Finding {
+  return warning(
+    "disk-slow",
+    `writes to the disk are slow: ${measurement}`,
+    "Every sequence request waits for a disk write. Stop the node, and then move its data directory to a faster disk, or to one that no other program uses.",
+  );
+}
+
+/** A disk can keep up with a leader, and still be too slow to elect the next one promptly. */
+function checkElectionSpeed({ log }: NodeFacts, flushMs: number): readonly Finding[] {
   if (log?.campaignMs === undefined || log.members.length < 2) return [];
   const limitMs = log.campaignMs / WRITES_PER_ELECTION;
   if (flushMs <= limitMs) return [];
   return [
     warning(
       "disk-too-slow",
-      `writes to the disk take ${formatElapsed(flushMs)}, but an election may fail above ${formatElapsed(limitMs)}`,
+      `writes to the disk take ${formatElapsed(flushMs)}, but an election may need several attempts above ${formatElapsed(limitMs)}`,
       `Check the disk for throttling and for other programs that write to it, or raise ${nameOption("--election-timeout")}.`,
       OUT_OF_SYNC,
     ),

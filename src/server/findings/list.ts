@@ -49,7 +49,7 @@ export function listFindings(
     ),
     checkRoom(facts),
     checkWrites(facts),
-    checkSpeed(facts, flushMs),
+    checkSpeed(facts, flushMs, added),
     log === undefined ? [] : [...checkProblems(log), ...checkMembers(log, serving, dueThrough)],
     checkLimits(facts),
     certificates.flatMap((each) => checkCertificate(each, nowMs)),

@@ -4,22 +4,22 @@
  * retry.
  */
 import { OracleError } from "../../base/errors.ts";
-import type { RequestOp, TxnRequest, TxnResponse } from "../../gen/etcdserverpb/rpc.ts";
+import type { RequestOp } from "../../gen/etcdserverpb/rpc.ts";
 import type { Committed } from "../../oracle/driver.ts";
 import type { OracleChange } from "../../oracle/rules/state.ts";
 import { determineOutcome, type Head, headCodec, successor } from "../shared/head.ts";
-import { type Copy, SETTLE_MS, sendCopies, unsettled } from "../shared/resend.ts";
+import { Pace, SETTLE_MS, unsettled } from "../shared/resend.ts";
 import { buildWrites, type Writes } from "../shared/writes.ts";
 import type { HeldLeadership } from "./election.ts";
 import { EtcdError, notApplied } from "./failures.ts";
 import { EtcdHistory, type Found, type Written } from "./history.ts";
 import type { Keys } from "./keys.ts";
-import type { Members } from "./members.ts";
+import type { MemberError, Members } from "./members.ts";
 import { lastWrittenAt, put, remove, removeRange, transaction } from "./transactions.ts";
 import { METHODS } from "./wire.ts";
 
-/** The timeout for one attempt of the write that begins an epoch, in ms. The write is retried. */
-const ATTEMPT_MS = 1_000;
+/** The timeout for the read that follows a quota error, in ms. */
+const READ_MS = 1_000;
 
 /** The keys as they were after a write of the head. */
 type Place = Found & { readonly head: Written<Head> };
@@ -47,6 +47,7 @@ export class Chain {
   /** The number of the most recent commit attempt. */
   #number = 0;
   readonly #history: EtcdHistory;
+  readonly #pace = new Pace();
 
   constructor(members: Members, keys: Keys, history = new EtcdHistory(members, keys)) {
     this.#members = members;
@@ -64,30 +65,23 @@ export class Chain {
     const keys = this.#keys;
     let found = await this.#history.read({ timeoutMs: SETTLE_MS });
     const isFirst = found.head === undefined;
-    const endsAt = performance.now() + SETTLE_MS;
     for (;;) {
       const head = follow(found.head?.value, { reign: epoch, commit: this.#nextNumber() });
-      const member = this.#members.preferred;
-      try {
-        found = await this.#history.write(
-          [lastWrittenAt(keys.fence, fence), lastWrittenAt(keys.head, found.head?.revision ?? 0n)],
-          [put(keys.head, headCodec.encode(head))],
-          { timeoutMs: ATTEMPT_MS, member },
+      // A copy that loses to an earlier one still returns the head that the earlier one wrote.
+      found = await this.#history.write(
+        [lastWrittenAt(keys.fence, fence), lastWrittenAt(keys.head, found.head?.revision ?? 0n)],
+        [put(keys.head, headCodec.encode(head))],
+        { timeoutMs: SETTLE_MS },
+      );
+      if (found.fence?.revision !== fence) {
+        throw new OracleError(
+          "TSO_FENCED",
+          `another server has taken over since epoch ${epoch} began`,
         );
-        if (found.fence?.revision !== fence) {
-          throw new OracleError(
-            "TSO_FENCED",
-            `another server has taken over since epoch ${epoch} began`,
-          );
-        }
-        if (found.head?.value.reign === epoch && found.head.value.commit === head.commit) {
-          this.#place = { ...found, head: found.head };
-          return { head, revision: found.head.revision, isFirst };
-        }
-      } catch (error) {
-        const mayRetry = error instanceof EtcdError && error.fate === "lost";
-        if (!mayRetry || performance.now() > endsAt) throw error;
-        this.#members.failOver(member);
+      }
+      if (found.head?.value.reign === epoch && found.head.value.commit === head.commit) {
+        this.#place = { ...found, head: found.head };
+        return { head, revision: found.head.revision, isFirst };
       }
     }
   }
@@ -109,7 +103,7 @@ export class Chain {
     const sent = { head, leadership, before };
     const { seen } = history;
     let failure: EtcdError | undefined;
-    for await (const reply of sendCopies((ms) => send(this.#members, request, ms))) {
+    for await (const reply of this.#members.sendCopies(METHODS.txn, request, this.#pace)) {
       if (reply.type === "answer") {
         const { answer } = reply;
         if (!answer.succeeded) {
@@ -138,7 +132,7 @@ export class Chain {
     // etcd applies the write that exceeds the quota and then returns an error. Read from the member
     // that responded, because another member may not have applied the write yet.
     const found = await this.#history
-      .read({ timeoutMs: ATTEMPT_MS, member })
+      .read({ timeoutMs: READ_MS, member })
       .catch((failure: unknown) => {
         if (!(failure instanceof EtcdError)) throw failure;
       });
@@ -186,22 +180,4 @@ function toOperations(keys: Keys, { items, dropped }: Writes): RequestOp[] {
       ),
     ),
   ];
-}
-
-/** An error, and the member that returned it. */
-type MemberError = EtcdError & { readonly member: number };
-
-function send(
-  members: Members,
-  request: TxnRequest,
-  timeoutMs: number,
-): Copy<TxnResponse, MemberError> {
-  const member = members.preferred;
-  const reply = members
-    .call(METHODS.txn, request, { timeoutMs, member })
-    .catch((error: unknown) => {
-      if (error instanceof EtcdError) return Object.assign(error, { member });
-      throw error;
-    });
-  return { reply, failOver: () => members.failOver(member) };
 }

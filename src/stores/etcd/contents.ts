@@ -11,7 +11,8 @@ import { METHODS } from "./wire.ts";
 
 /** The maximum number of keys per response. */
 const PAGE_KEYS = 2_000n;
-const PAGE_MS = { timeoutMs: 15_000, attemptMs: 5_000 };
+/** Concurrent pages share the link, so a slow link delays all of them. */
+const PAGE_MS = { timeoutMs: 60_000, attemptMs: 5_000, retryMs: 15_000 };
 /** The number of ranges that are read concurrently. */
 const RANGES_MAX = 8;
 

@@ -42,10 +42,12 @@ export interface Found {
 /** Without `member`, the request is retried on each member in turn. */
 export interface Route {
   readonly timeoutMs: number;
+  readonly retryMs?: number;
   readonly member?: number;
 }
 
-const ANY_MEMBER: Route = { timeoutMs: 2_000 };
+/** A slow etcd gets more time than one that returns errors, which should be reported promptly. */
+const ANY_MEMBER: Route = { timeoutMs: 5_000, retryMs: 2_000 };
 
 export class EtcdHistory {
   /** The operations with which a transaction must end, so that `check` can use its response. */

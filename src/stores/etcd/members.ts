@@ -3,19 +3,29 @@ import { once } from "node:events";
 import { messageOf } from "../../base/errors.ts";
 import type { StatusResponse } from "../../gen/etcdserverpb/rpc.ts";
 import { within } from "../../timers.ts";
+import { Pace, type Reply, sendCopies } from "../shared/resend.ts";
 import { EtcdError } from "./failures.ts";
 import type { Version } from "./versions.ts";
-import { type FollowOptions, METHODS, type Member, type Method } from "./wire.ts";
+import { type CallOptions, type FollowOptions, METHODS, type Member, type Method } from "./wire.ts";
 
 export interface Login {
   readonly name: string;
   readonly password: string | (() => string | Promise<string>);
 }
 
-/** The delay before a request is retried on the next member, in ms. */
-const RETRY_MS = 20;
+/** An error, and the member that returned it. */
+export type MemberError = EtcdError & { readonly member: number };
 
+interface LoginAttempt {
+  /** The step in progress, for the error of a caller that stops waiting. */
+  step: "get the password" | "log in";
+  readonly done: Promise<void>;
+}
+
+/** The time for which a stream waits for a login, in ms. */
 const AUTHENTICATE_MS = 1_000;
+/** The timeout for each step of a login, in ms. */
+const LOGIN_MS = 10_000;
 
 export class Members {
   readonly #members: readonly Member[];
@@ -24,8 +34,8 @@ export class Members {
   /** The result of the last login. It has no token if etcd has authentication disabled. */
   #session: { readonly token: string | undefined } | undefined;
   /** The logins in flight. They are per member, so that one that hangs does not block the others. */
-  readonly #loggingIn = new Map<Member, Promise<void>>();
-  #isClosed = false;
+  readonly #loggingIn = new Map<Member, LoginAttempt>();
+  readonly #closing = new AbortController();
 
   constructor(members: readonly Member[], login: Login | undefined) {
     this.#members = members;
@@ -50,38 +60,63 @@ export class Members {
   call<Request, Answer>(
     method: Method<Request, Answer>,
     request: Request,
-    options: { readonly timeoutMs: number; readonly member?: number },
+    options: Omit<CallOptions, "token"> & { readonly member?: number },
   ): Promise<Answer> {
-    const { timeoutMs, member = this.#preferred } = options;
+    const { timeoutMs, signal, member = this.#preferred } = options;
     const target = this.#at(member);
     return this.#withToken(target, timeoutMs, (token) =>
-      target.call(method, request, { timeoutMs, token }),
+      signal?.aborted === true
+        ? Promise.reject(EtcdError.lost(target.endpoint, "cancelled during the login"))
+        : target.call(method, request, { timeoutMs, token, signal }),
     );
   }
 
+  /** Sends copies of a request to each member in turn. See `sendCopies`. */
+  sendCopies<Request, Answer>(
+    method: Method<Request, Answer>,
+    request: Request,
+    pace: Pace,
+  ): AsyncIterable<Reply<Answer, MemberError>> {
+    return sendCopies<Answer, MemberError>((timeoutMs) => {
+      const member = this.#preferred;
+      const cancelling = new AbortController();
+      const options = { timeoutMs, member, signal: cancelling.signal };
+      const reply = this.call(method, request, options).catch((error: unknown) => {
+        if (error instanceof EtcdError) return Object.assign(error, { member });
+        throw error;
+      });
+      return { reply, failOver: () => this.failOver(member), cancel: () => cancelling.abort() };
+    }, pace);
+  }
+
   /**
-   * Sends a request that is safe to retry to each member in turn, until one responds.
+   * Sends a request that is safe to retry to each member in turn, until one responds. After
+   * `attemptMs`, the next member is asked too, but a late response still counts. After `retryMs`,
+   * the next error ends the call.
    * @throws EtcdError from the last attempt, if the timeout expires or the request is rejected.
    */
   async callWithRetry<Request, Answer>(
     method: Method<Request, Answer>,
     request: Request,
-    options: { readonly timeoutMs: number; readonly attemptMs?: number },
+    options: { readonly timeoutMs: number; readonly attemptMs?: number; readonly retryMs?: number },
   ): Promise<Answer> {
-    const { timeoutMs, attemptMs = 1_000 } = options;
-    const endsAt = performance.now() + timeoutMs;
-    for (;;) {
-      const member = this.#preferred;
-      const leftMs = Math.max(1, endsAt - performance.now());
-      try {
-        return await this.call(method, request, { timeoutMs: Math.min(leftMs, attemptMs), member });
-      } catch (error) {
-        this.failOver(member);
-        const mayRetry = error instanceof EtcdError && error.isTransient && !this.#isClosed;
-        if (!mayRetry || performance.now() + RETRY_MS >= endsAt) throw error;
-        await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
+    const { endpoint } = this.#at(this.#preferred);
+    const pace = new Pace(options.timeoutMs, options.attemptMs);
+    const retriesEndAt = performance.now() + (options.retryMs ?? Number.POSITIVE_INFINITY);
+    let failure: MemberError | undefined;
+    for await (const reply of this.sendCopies(method, request, pace)) {
+      if (reply.type === "answer") return reply.answer;
+      failure = reply.error;
+      if (
+        !failure.isTransient ||
+        this.#closing.signal.aborted ||
+        performance.now() >= retriesEndAt
+      ) {
+        this.failOver(failure.member);
+        break;
       }
     }
+    throw failure ?? EtcdError.lost(endpoint, "no response in time");
   }
 
   /** Calls `Member.follow` on the preferred member. */
@@ -129,7 +164,7 @@ export class Members {
   }
 
   close(): void {
-    this.#isClosed = true;
+    this.#closing.abort();
     for (const member of this.#members) member.close();
   }
 
@@ -161,38 +196,52 @@ export class Members {
     }
   }
 
-  #logIn(member: Member, login: Login, timeoutMs: number): Promise<void> {
-    const loggingIn =
-      this.#loggingIn.get(member) ??
-      fetchToken(member, login, timeoutMs)
-        .then((token) => {
-          this.#session = { token };
-        })
-        .finally(() => this.#loggingIn.delete(member));
-    this.#loggingIn.set(member, loggingIn);
-    return loggingIn;
+  /** The login outlives `timeoutMs`, so that short timeouts cannot rule out a slow one. */
+  async #logIn(member: Member, login: Login, timeoutMs: number): Promise<void> {
+    const attempt = this.#loggingIn.get(member) ?? this.#beginLogin(member, login);
+    await waitFor(() => attempt.done, [], timeoutMs).catch((error: unknown) => {
+      if (error instanceof EtcdError) throw error;
+      throw EtcdError.lost(member.endpoint, `cannot ${attempt.step}: ${messageOf(error)}`);
+    });
   }
+
+  #beginLogin(member: Member, { name, password: source }: Login): LoginAttempt {
+    const readPassword = async () => (typeof source === "string" ? source : source());
+    const attempt: LoginAttempt = {
+      step: "get the password",
+      done: waitFor(readPassword, [this.#closing.signal], LOGIN_MS)
+        .then(async (password) => {
+          attempt.step = "log in";
+          this.#session = { token: await fetchToken(member, name, password) };
+        })
+        .finally(() => this.#loggingIn.delete(member)),
+    };
+    this.#loggingIn.set(member, attempt);
+    return attempt;
+  }
+}
+
+/** Rejects after the timeout or an abort, but leaves the work running. */
+function waitFor<T>(
+  work: () => Promise<T>,
+  signals: readonly AbortSignal[],
+  timeoutMs: number,
+): Promise<T> {
+  const expire = async (signal: AbortSignal): Promise<never> => {
+    if (!signal.aborted) await once(signal, "abort");
+    throw new Error("it took too long");
+  };
+  return within(signals, (signal) => Promise.race([work(), expire(signal)]), timeoutMs);
 }
 
 /** Returns `undefined` if etcd has authentication disabled. @throws EtcdError */
 async function fetchToken(
   member: Member,
-  { name, password: source }: Login,
-  timeoutMs: number,
+  name: string,
+  password: string,
 ): Promise<string | undefined> {
-  const password = await within(
-    [],
-    (signal) =>
-      Promise.race([
-        typeof source === "string" ? source : source(),
-        once(signal, "abort").then(() => Promise.reject(new Error("it took too long"))),
-      ]),
-    timeoutMs,
-  ).catch((error: unknown) => {
-    throw EtcdError.lost(member.endpoint, `cannot get the password: ${messageOf(error)}`);
-  });
   try {
-    const options = { timeoutMs, token: undefined };
+    const options = { timeoutMs: LOGIN_MS, token: undefined };
     return (await member.call(METHODS.authenticate, { name, password }, options)).token;
   } catch (error) {
     if (messageOf(error).includes("authentication is not enabled")) return undefined;

@@ -30,6 +30,8 @@ export const METHODS = {
 export interface CallOptions {
   readonly timeoutMs: number;
   readonly token: string | undefined;
+  /** Ends the call as if its timeout had expired. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface FollowOptions<Answer> {
@@ -90,7 +92,7 @@ export class GrpcMember implements Member {
   call<Request, Answer>(
     { path, encodeRequest, decodeResponse }: Method<Request, Answer>,
     request: Request,
-    { timeoutMs, token }: CallOptions,
+    { timeoutMs, token, signal }: CallOptions,
   ): Promise<Answer> {
     return new Promise((resolve, reject) => {
       const settle = (end: CallEnd, message: Uint8Array | undefined): void => {
@@ -103,11 +105,14 @@ export class GrpcMember implements Member {
         }
       };
       const cancel = this.#channel.call(path, encodeRequest(request), settle, metadataWith(token));
-      const timer = setTimeout(() => {
+      const giveUp = (): void => {
+        clearTimeout(timer);
         const missing = this.#channel.isReady() ? "response" : "connection";
         cancel();
         reject(EtcdError.lost(this.endpoint, `no ${missing} in time`));
-      }, timeoutMs);
+      };
+      const timer = setTimeout(giveUp, timeoutMs);
+      signal?.addEventListener("abort", giveUp);
     });
   }
 

@@ -9,7 +9,7 @@ import { OracleError } from "../../base/errors.ts";
 import type { Committed } from "../../oracle/driver.ts";
 import type { OracleChange, OracleTables } from "../../oracle/rules/state.ts";
 import { determineOutcome } from "../shared/head.ts";
-import { sendCopies, unsettled } from "../shared/resend.ts";
+import { Pace, sendCopies, unsettled } from "../shared/resend.ts";
 import type { ItemWrite } from "../shared/writes.ts";
 import { PostgresError } from "./connections.ts";
 import type { Database } from "./database.ts";
@@ -23,6 +23,7 @@ const RETRY_MS = 1_000;
 export class Chain {
   readonly epoch: Epoch;
   readonly #database: Database;
+  readonly #pace = new Pace();
   #place: Place;
   /** The number of the most recent attempt. */
   #number: number;
@@ -146,15 +147,18 @@ export class Chain {
     const { token } = this.#place;
     const began = performance.now();
     let failure: PostgresError | undefined;
-    const copies = sendCopies<{ row: HeadRow | undefined }, PostgresError>((timeoutMs) => ({
-      reply: database
-        .fetch((statements) => statements.commit(token, next, items, timeoutMs))
-        .then(
-          (row) => ({ row }),
-          (error: unknown) => (error instanceof PostgresError ? error : Promise.reject(error)),
-        ),
-      failOver: () => database.failOver(),
-    }));
+    const copies = sendCopies<{ row: HeadRow | undefined }, PostgresError>(
+      (timeoutMs) => ({
+        reply: database
+          .fetch((statements) => statements.commit(token, next, items, timeoutMs))
+          .then(
+            (row) => ({ row }),
+            (error: unknown) => (error instanceof PostgresError ? error : Promise.reject(error)),
+          ),
+        failOver: () => database.failOver(),
+      }),
+      this.#pace,
+    );
     for await (const reply of copies) {
       if (reply.type === "answer") return reply.answer.row;
       failure = reply.error;

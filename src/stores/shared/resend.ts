@@ -1,4 +1,4 @@
-/** Sends copies of a write until its outcome is known. */
+/** Sends copies of a request until its outcome is known. */
 
 import { Backoff } from "../../base/backoff.ts";
 import { isError } from "../../base/errors.ts";
@@ -22,6 +22,8 @@ export interface Copy<Answer, F extends Failure> {
   readonly reply: Promise<Answer | F>;
   /** Called if this copy fails or is slow, so that the next one can take another route. */
   failOver(): void;
+  /** Called if this copy is still in flight when its reply is no longer needed. */
+  cancel?(): void;
 }
 
 export type Reply<Answer, F extends Failure> =
@@ -34,38 +36,70 @@ export type Reply<Answer, F extends Failure> =
     };
 
 /**
- * Sends copies of a request that can take effect only once, and yields their replies. The generator
- * ends after the first answer, or after `SETTLE_MS`, not counting time in which this process was
+ * The timing of copies. Requests that share a pace wait longer after a slow answer, because a copy
+ * of every request would slow the store further. In PostgreSQL, it would also hold the row's lock.
+ */
+export class Pace {
+  readonly settleMs: number;
+  readonly #leastMs: number;
+  #answeredMs = 0;
+
+  constructor(settleMs = SETTLE_MS, leastMs = NEXT_COPY_MS) {
+    this.settleMs = settleMs;
+    this.#leastMs = Math.min(leastMs, settleMs);
+  }
+
+  get nextCopyMs(): number {
+    return Math.max(this.#leastMs, Math.min(1.5 * this.#answeredMs, this.settleMs / 2));
+  }
+
+  noteAnswer(afterMs: number): void {
+    this.#answeredMs = afterMs;
+  }
+}
+
+/**
+ * Sends copies of a request that is safe to repeat, and yields their replies. The generator ends
+ * after the first answer, or after `pace.settleMs`, not counting time in which this process was
  * paused.
  */
 export async function* sendCopies<Answer, F extends Failure>(
   send: (timeoutMs: number) => Copy<Answer, F>,
+  pace: Pace,
 ): AsyncGenerator<Reply<Answer, F>, void, void> {
-  const inFlight = new Set<Copy<Answer, F>>();
+  const { settleMs, nextCopyMs } = pace;
+  /** The copies in flight, and when each was sent. */
+  const inFlight = new Map<Copy<Answer, F>, number>();
   let isLost = false;
   const backoff = new Backoff(RETRY);
-  for (let leftMs = SETTLE_MS; leftMs > 0; ) {
-    const began = performance.now();
-    // A copy that timed out immediately would hide the store's real error.
-    const copy = send(Math.max(leftMs, NEXT_COPY_MS));
-    inFlight.add(copy);
-    const next = await waitForReply(inFlight);
-    if (next === undefined) {
-      copy.failOver();
-    } else {
-      inFlight.delete(next.copy);
-      const { found } = next;
-      if (!isFailure<Answer, F>(found)) {
-        yield { type: "answer", answer: found };
-        return;
+  try {
+    for (let leftMs = settleMs; leftMs > 0; ) {
+      const began = performance.now();
+      // A copy that timed out immediately would hide the store's real error.
+      const copy = send(Math.max(leftMs, nextCopyMs));
+      inFlight.set(copy, began);
+      const next = await waitForReply(inFlight.keys(), nextCopyMs);
+      if (next === undefined) {
+        copy.failOver();
+      } else {
+        const sentAt = inFlight.get(next.copy) ?? began;
+        inFlight.delete(next.copy);
+        const { found } = next;
+        if (!isFailure<Answer, F>(found)) {
+          pace.noteAnswer(performance.now() - sentAt);
+          yield { type: "answer", answer: found };
+          return;
+        }
+        yield { type: "error", error: found, mayFollow: isLost || inFlight.size > 0 };
+        // The caller continues only if it could not determine the outcome of this copy.
+        if (found.fate !== "refused") isLost = true;
+        next.copy.failOver();
+        await new Promise((resolve) => setTimeout(resolve, backoff.next()));
       }
-      yield { type: "error", error: found, mayFollow: isLost || inFlight.size > 0 };
-      // The caller continues only if it could not determine the outcome of this copy.
-      if (found.fate !== "refused") isLost = true;
-      next.copy.failOver();
-      await new Promise((resolve) => setTimeout(resolve, backoff.next()));
+      leftMs -= Math.min(performance.now() - began, nextCopyMs + backoff.delayMs);
     }
-    leftMs -= Math.min(performance.now() - began, NEXT_COPY_MS + backoff.delayMs);
+  } finally {
+    for (const copy of inFlight.keys()) copy.cancel?.();
   }
 }
 
@@ -80,13 +114,14 @@ function isFailure<Answer, F extends Failure>(found: Answer | F): found is F {
   return isError(found);
 }
 
-/** Returns the next reply, or `undefined` if none arrives within `NEXT_COPY_MS`. */
+/** Returns the next reply, or `undefined` if none arrives in time. */
 async function waitForReply<Answer, F extends Failure>(
-  inFlight: ReadonlySet<Copy<Answer, F>>,
+  inFlight: Iterable<Copy<Answer, F>>,
+  timeoutMs: number,
 ): Promise<{ readonly copy: Copy<Answer, F>; readonly found: Answer | F } | undefined> {
   let timer: NodeJS.Timeout | undefined;
   const silence = new Promise<undefined>((resolve) => {
-    timer = setTimeout(() => resolve(undefined), NEXT_COPY_MS);
+    timer = setTimeout(() => resolve(undefined), timeoutMs);
   });
   const replies = [...inFlight].map(async (copy) => ({ copy, found: await copy.reply }));
   try {

@@ -92,6 +92,8 @@ const unavailable = (detail: string) => ({
   detail: expect.stringContaining(detail),
 });
 
+const delay = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
+
 const isWrite = (request: unknown): boolean => ((request as TxnRequest).compare?.length ?? 0) > 0;
 
 test("a server that is closed while it campaigns leaves nothing behind", async () => {
@@ -178,6 +180,40 @@ test("reads that take longer than the lease cost no leadership", async () => {
   expect(epochOf(server)).toBe(epoch);
   expect(server.events.filter(({ role }) => role === "leader")).toHaveLength(1);
 });
+
+test.each([
+  [0, 1_200],
+  [0, 4_000],
+  [1_500, 1_500],
+])(
+  "with reads of %i ms and writes of %i ms, a server takes over and sends commits once",
+  async (readMs, writeMs) => {
+    let writes = 0;
+    const server = serve("slow", (member) => ({
+      call: async (method, request, options) => {
+        if (isWrite(request)) writes += 1;
+        const ms = isWrite(request) || method.path === METHODS.leaseGrant.path ? writeMs : readMs;
+        const answer = delay(ms).then(() => member.call(method, request, options));
+        if (ms < options.timeoutMs) return answer;
+        answer.catch(() => undefined);
+        await delay(options.timeoutMs);
+        throw EtcdError.lost(member.endpoint, "no response in time");
+      },
+    }));
+    const finish = async <T>(work: Promise<T>): Promise<T> => {
+      await Promise.all([work, vi.advanceTimersByTimeAsync(20_000)]);
+      return work;
+    };
+    await vi.advanceTimersByTimeAsync(20_000);
+    const epoch = epochOf(server);
+    await finish(server.store.open(epoch));
+    expect(await finish(server.store.confirm(epoch))).toBe(true);
+    expect(await finish(server.store.commit([], epoch))).toBe("committed");
+    writes = 0;
+    expect(await finish(server.store.commit([], epoch))).toBe("committed");
+    expect(writes).toBe(1);
+  },
+);
 
 test("a leadership that was denied by an old read continues", async () => {
   let old: unknown;

@@ -101,8 +101,11 @@ test("a login that hangs on one member does not hold up another", async () => {
   const member = guarded({ password: "p" });
   const hanging: Member = { ...member, call: () => new Promise(() => undefined) };
   const members = new Members([hanging, member], { name: "u", password: "p" });
-  void ask(members, 0);
+  vi.useFakeTimers();
+  const first = ask(members, 0).catch(String);
   await expect(ask(members, 1)).resolves.toEqual({});
+  await vi.advanceTimersByTimeAsync(1_000);
+  expect(await first).toContain("cannot log in");
 });
 
 test.each([
@@ -117,6 +120,38 @@ test.each([
     isTransient: true,
     message: expect.stringContaining(reason),
   });
+});
+
+test("a slow login outlives its caller, and serves the next one", async () => {
+  vi.useFakeTimers();
+  const password = vi.fn(() => new Promise<string>((resolve) => setTimeout(resolve, 3_000, "p")));
+  const members = new Members([guarded({ password: "p" })], { name: "u", password });
+  const first = ask(members).catch(String);
+  await vi.advanceTimersByTimeAsync(2_500);
+  expect(await first).toContain("cannot get the password");
+  await Promise.all([ask(members), vi.advanceTimersByTimeAsync(1_000)]);
+  expect(password).toHaveBeenCalledOnce();
+});
+
+test("a late response counts, and cancels the copies that were sent meanwhile", async () => {
+  vi.useFakeTimers();
+  const signals: (AbortSignal | undefined)[] = [];
+  const slow: Member = {
+    ...guarded({ password: undefined }),
+    call: (_method, _request, { timeoutMs, signal }) =>
+      new Promise((resolve, reject) => {
+        signals.push(signal);
+        setTimeout(() => resolve({} as never), 2_500);
+        setTimeout(reject, timeoutMs, EtcdError.lost("e:1", "no response in time"));
+      }),
+  };
+  const asking = new Members([slow], undefined).callWithRetry(
+    METHODS.status,
+    {},
+    { timeoutMs: 5_000 },
+  );
+  await Promise.all([asking, vi.advanceTimersByTimeAsync(5_000)]);
+  expect(signals.map((signal) => signal?.aborted)).toEqual([false, true, true]);
 });
 
 test("a learner is passed over", async () => {

@@ -66,7 +66,8 @@ const LIMITS: Used = {
  * that kept its entries would grow by over 400 MiB, which `replaceCache` writes after the warm-up.
  */
 const ENGINE_LIMITS: Readonly<Record<string, Used>> = {
-  wal: { ...LIMITS, disk: 128 * MIB },
+  // The next segment is open only part of the time.
+  wal: { ...LIMITS, disk: 128 * MIB, descriptors: 1.5 },
   rocksdb: { ...LIMITS, resident: 128 * MIB, disk: 256 * MIB, descriptors: 4.5 },
 };
 const FIGURES = Object.keys(LIMITS) as (keyof Used)[];

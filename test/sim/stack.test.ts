@@ -25,7 +25,7 @@ test.each(PROFILES)("keeps every guarantee in spite of faults: %s", async (profi
 
 test("limits are raised and claims forgotten in some runs, with old and new releases in one cluster", async () => {
   const seen = { raises: 0, repeated: 0, tooOld: 0 };
-  for (let seed = 1; seed <= 12; seed++) {
+  for (let seed = 1; seed <= 17; seed++) {
     const { raises, claims } = await simulateStack({ seed });
     seen.raises += raises;
     seen.repeated += claims.repeated;

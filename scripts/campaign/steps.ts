@@ -131,7 +131,8 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
         name: `soak on ${engine} and ${transport}`,
         args: [
           ...["bench/suites/soak.ts", "--storage", engine, "--peer-transport", transport],
-          ...["--minutes", perMinute(0.1, 2, 60)],
+          // In a short run, V8 is still compiling after the warm-up, and its code counts as heap.
+          ...["--minutes", perMinute(0.1, 10, 60)],
         ],
         lines: 41,
       })),

@@ -32,7 +32,8 @@ export interface ClientOptions {
    * another node, in ms (1 to 600000). A sequence request with neither a claim nor a session must
    * not be sent twice, so the client waits for its response until the deadline. The client
    * leaves a silent node earlier if another node answers as the leader. It checks for that at
-   * intervals of a twentieth of this time, and at least 100 ms.
+   * intervals of a twentieth of this time, and at least 100 ms. The time for a response doubles
+   * whenever a call has waited for twice as long, up to 16 times this value.
    * @defaultValue 2000
    */
   readonly attemptTimeoutMs?: number | undefined;

@@ -15,7 +15,7 @@ import type { Reply } from "./connection/transport.ts";
 import { DeadlineTimer } from "./deadline-timer.ts";
 import type { CallLimits } from "./limits.ts";
 import type { TimestampRange } from "./results.ts";
-import { type Attempt, attempt } from "./routing/attempt.ts";
+import { type Attempt, attempt, lengthen } from "./routing/attempt.ts";
 import { nextPass, type RetryContext, recordAbandoned } from "./routing/retry.ts";
 import type { Search } from "./routing/search.ts";
 import { classifyFailure, type Verdict } from "./routing/verdict.ts";
@@ -184,8 +184,9 @@ export class TimestampQueue {
       return { count: total };
     };
     metrics.set("tsoracle_client_in_flight", 1);
+    const context = lengthen(this.#context, timers.now() - search.startedAt);
     // The attempt has no deadline. Each caller has one, and the last to leave abandons the attempt.
-    this.#attempt = attempt(this.#context, endpoint, "getTs", request, Number.POSITIVE_INFINITY);
+    this.#attempt = attempt(context, endpoint, "getTs", request, Number.POSITIVE_INFINITY);
     watch.begin(this.#attempt, "getTs");
     const reply = await this.#attempt.reply;
     watch.end(this.#attempt, reply);

@@ -8,7 +8,7 @@ import { decodeValue } from "../../machine/encoding/plain-values.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import type { AppMessages, Messages, Reply } from "../connection/transport.ts";
 import type { ResolvedOptions } from "../options.ts";
-import { type Attempt, type AttemptContext, attempt } from "../routing/attempt.ts";
+import { type Attempt, type AttemptContext, attempt, lengthen } from "../routing/attempt.ts";
 import type { ClientWorld } from "../routing/retry.ts";
 import { Endpoints, type Visit } from "./endpoints.ts";
 
@@ -40,8 +40,6 @@ const FINAL_CODES = new Map<number, ErrorCode>([
 const SEARCHES = { baseMs: 1_000, maxMs: 30_000 };
 /** For this many attempt timeouts, any node that answers is tried before one that did not. */
 const SILENT_TIMEOUTS = 2;
-/** The longest attempt, as a multiple of the first. */
-const GROWTH_MAX = 16;
 
 export class Nodes {
   /** How long a node may wait before it answers a first attempt, in ms. */
@@ -83,9 +81,9 @@ export class Nodes {
     ageMs = 0,
   ): Promise<Exchanged<Messages[M]["response"]>> {
     const visit = this.#endpoints.find(method === "query" ? "queries" : "commands");
-    const growth = this.#findGrowth(ageMs);
-    const create = () => createRequest(growth * this.waitMs);
-    return this.#classify(await this.#send(visit.endpoint, method, create, growth), visit);
+    const context = lengthen(this.#context, ageMs);
+    const create = () => createRequest(Math.ceil(context.timeoutMs / 2));
+    return this.#classify(await this.#send(visit.endpoint, method, create, context), visit);
   }
 
   /**
@@ -129,22 +127,12 @@ export class Nodes {
     this.#world.transport.close();
   }
 
-  /**
-   * Returns the factor by which an attempt is longer than the first. It doubles with the caller's
-   * age, because a step that is slower than a fixed timeout would be abandoned on every node.
-   */
-  #findGrowth(ageMs: number): number {
-    const timeouts = Math.max(1, ageMs / this.#options.attemptTimeoutMs);
-    return Math.min(2 ** Math.floor(Math.log2(timeouts)), GROWTH_MAX);
-  }
-
   async #send<M extends AppMethod>(
     endpoint: Endpoint,
     method: M,
     createRequest: () => Messages[M]["request"],
-    growth = 1,
+    context = this.#context,
   ): Promise<Reply<Messages[M]["response"]>> {
-    const context = { ...this.#context, timeoutMs: growth * this.#context.timeoutMs };
     const running = attempt(context, endpoint, method, createRequest, Infinity);
     this.#attempts.add(running);
     const reply = await running.reply;

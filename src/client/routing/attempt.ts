@@ -37,6 +37,19 @@ export interface AttemptContext {
   readonly timeoutMs: number;
 }
 
+/** The longest timeout, as a multiple of the configured one. */
+const GROWTH_MAX = 16;
+
+/**
+ * Doubles the timeout with the time that a caller has waited. A step that is slower than a fixed
+ * timeout would be abandoned on every attempt.
+ */
+export function lengthen(context: AttemptContext, waitedMs: number): AttemptContext {
+  const doublings = Math.floor(Math.log2(Math.max(1, waitedMs / context.timeoutMs)));
+  if (doublings === 0) return context;
+  return { ...context, timeoutMs: context.timeoutMs * Math.min(2 ** doublings, GROWTH_MAX) };
+}
+
 /**
  * Sends one request to one node, once, connecting first if necessary. If connecting fails, the
  * request is never sent, so its outcome is known. `request` is called when the connection is ready.

@@ -9,7 +9,7 @@ import type { Endpoint } from "../../net/endpoint.ts";
 import type { Reading } from "../answers.ts";
 import type { Messages, Method, Reply } from "../connection/transport.ts";
 import { type CallLimits, limitsLeft } from "../limits.ts";
-import { type Attempt, attempt } from "./attempt.ts";
+import { type Attempt, attempt, lengthen } from "./attempt.ts";
 import { nextPass, type RetryContext, recordAbandoned } from "./retry.ts";
 import type { Search } from "./search.ts";
 import {
@@ -241,7 +241,8 @@ export class Call {
         throw this.#search.timeoutError(givenMs - leftMs);
       }
       attempts += 1;
-      const running = attempt(this.#context, endpoint, method, request, this.#expiresAt);
+      const context = lengthen(this.#context, deadlineMs - leftMs);
+      const running = attempt(context, endpoint, method, request, this.#expiresAt);
       this.#attempt = running;
       this.#context.watch.begin(running, method, this.#limits.heldMs);
       const reply = await running.reply;

@@ -33,6 +33,7 @@ export interface SearchContext {
 }
 
 export class Search {
+  readonly startedAt: number;
   readonly #context: SearchContext;
   /** Endpoints that this pass has not tried yet, in order. */
   #remaining: Endpoint[];
@@ -55,6 +56,7 @@ export class Search {
   #loss: string | undefined;
 
   constructor(context: SearchContext, now: number) {
+    this.startedAt = now;
     this.#context = context;
     this.#startAt = Math.floor(context.random() * context.endpoints.length);
     this.#remaining = this.#newPass(now);

@@ -1,11 +1,12 @@
 /** Whole application nodes under random failures, upgrades and membership changes. */
 import { setImmediate } from "node:timers/promises";
 import fc from "fast-check";
-import { expect } from "vitest";
+import { expect, test } from "vitest";
 import { OracleError } from "../../../src/base/errors.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { Builds, type Operation, type Row, Run, step } from "../../support/app-run.ts";
 import { property } from "../../support/property.ts";
+import { seedsUpTo } from "../../support/seeds.ts";
 
 /** Only a `getSeq` that failed can have taken a number that no caller received. */
 function checkNumbers(run: Run, records: readonly Row[], first: bigint, next: bigint): void {
@@ -172,4 +173,60 @@ property(
     },
   ),
   { runs: 40, timeoutMs: 300_000 },
+);
+
+/** The election timeout is one second. */
+const SLOW_WORLDS = [
+  { flushDelayMs: 3_000, linkDelayMs: 0 },
+  { flushDelayMs: 0, linkDelayMs: 1_500 },
+  { flushDelayMs: 700, linkDelayMs: 700 },
+];
+const SLOW_STEPS = ["call", "read", "timestamp", "number", "pass", "partition", "hand-over"];
+
+test.each(seedsUpTo(3).flatMap((seed) => SLOW_WORLDS.map((world) => ({ seed, ...world }))))(
+  "seed $seed: a majority serves with flushes of $flushDelayMs ms and links of $linkDelayMs ms",
+  async (world) => {
+    const builds = new Builds(true);
+    const deadlineMs = 110_000;
+    const expose = { ledger: ["issue"] };
+    await using cluster = await TestCluster.start({
+      ...world,
+      machines: builds.of(0),
+      expose,
+      deadlineMs,
+    });
+    const run = new Run(cluster, builds);
+    for (const each of fc.sample(step, { seed: world.seed, numRuns: 40 })) {
+      if (SLOW_STEPS.includes(each.type)) await run.take(each);
+    }
+    await run.settle();
+
+    cluster.kill(await cluster.serves());
+    const majority = cluster.ids.filter((id) => cluster.isRunning(id));
+    await cluster.serves();
+    for (const id of majority) {
+      run.call(id, {});
+      for (const type of ["read", "timestamp", "number"] as const) {
+        await run.take({ type, node: id - 1 });
+      }
+    }
+    await run.settle();
+    const last = [run.calls, run.reads, run.timestamps, run.numbers].flatMap(
+      (list: readonly Operation<unknown>[]) => list.slice(-majority.length),
+    );
+    expect(last.flatMap(({ error }) => error ?? [])).toEqual([]);
+
+    const records = await cluster
+      .node(await cluster.serves())
+      .read(({ ledger }) => ledger.records.entries());
+    checkHistory(run, records);
+    const [[next]] = await Promise.all([
+      cluster.connect({ deadlineMs }).machines.ledger.issue({ id: -1, fails: false }),
+      cluster.client({ deadlineMs }).getTs(),
+      cluster.client({ deadlineMs }).getSeq("other"),
+    ]);
+    const { state } = cluster.node(await cluster.serves()).parts.oracle;
+    checkNumbers(run, records, state.sequence("records")?.first ?? 0n, next);
+    expect(cluster.faults).toEqual([]);
+  },
 );

@@ -61,7 +61,7 @@ export const SLOWNESS_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/paxos/core/fetches.ts",
-        find: "now - fetch.sentAt >= transferTimeout(replica, fetch.from)",
+        find: "now - pending.sentAt >= transferTimeout(replica, pending.from)",
         replace: "true",
       },
     ],

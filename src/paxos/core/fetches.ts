@@ -27,21 +27,21 @@ export function createFetch(
  * Runs every round, and sends a probe every `retransmitTicks`.
  * @returns `failed` if the source has disconnected, or has not even answered a probe for too long.
  */
-export function probeFetch(replica: ReplicaState, fetch: Fetch): "pending" | "failed" {
+export function probeFetch(replica: ReplicaState, pending: Fetch): "pending" | "failed" {
   const { now, options } = replica;
-  if (now - fetch.probedAt < options.retransmitTicks) return "pending";
+  if (now - pending.probedAt < options.retransmitTicks) return "pending";
   if (replica.room === "none") return "failed"; // the reply could not be stored
   // A source that has never replied to a heartbeat may be distant, or not be known as a member.
-  const hasReplied = replica.election.replyTicks.has(fetch.from);
-  if (hasReplied && !isConnected(replica, fetch.from)) return "failed";
-  if (now - fetch.sentAt >= transferTimeout(replica, fetch.from)) {
+  const hasReplied = replica.election.replyTicks.has(pending.from);
+  if (hasReplied && !isConnected(replica, pending.from)) return "failed";
+  if (now - pending.sentAt >= transferTimeout(replica, pending.from)) {
     lengthenTransfers(replica);
     return "failed";
   }
-  fetch.probedAt = now;
-  replica.send(fetch.from, {
+  pending.probedAt = now;
+  replica.send(pending.from, {
     type: "fetch-request",
-    id: fetch.id,
+    id: pending.id,
     kind: "facts",
     ballot: replica.role.type === "candidate" ? replica.promised : undefined,
     after: PROBE_AFTER,
@@ -52,8 +52,8 @@ export function probeFetch(replica: ReplicaState, fetch: Fetch): "pending" | "fa
 }
 
 /** Whether `m` answers this fetch or one of its probes. */
-export function isReplyTo(fetch: Fetch, from: NodeId, m: FetchReplyMessage): boolean {
-  return fetch.from === from && sameRequest(fetch.id, m.id);
+export function isReplyTo(pending: Fetch, from: NodeId, m: FetchReplyMessage): boolean {
+  return pending.from === from && sameRequest(pending.id, m.id);
 }
 
 export function isProbeReply(m: FetchReplyMessage): boolean {

@@ -3,14 +3,16 @@
  */
 import { stat } from "node:fs/promises";
 import { kindOf } from "../../base/encoding/bytes.ts";
-import { U64_MAX } from "../../base/encoding/u64.ts";
 import { invalidOption, OracleError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
-import { integerOption } from "../../base/options.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
-import { DAY_MS, HOUR_MS } from "../../format.ts";
-import { LIMIT_RANGES } from "../../oracle/rules/limits.ts";
 import { StateFileReader } from "../../recovery/backup-file.ts";
+import {
+  LOST_GRANTS_ADVICE,
+  LOST_GRANTS_NAMES,
+  type LostGrants,
+  resolveLostGrants,
+} from "../../recovery/lost-grants.ts";
 import type { GrantedSince } from "../../recovery/plan.ts";
 import type { ApplicationBackup } from "../../recovery/restore-application.ts";
 import type { OptionNames } from "../../unknown-options.ts";
@@ -18,7 +20,7 @@ import { rethrowForApi } from "./backup.ts";
 import { parsePoint } from "./planning/points.ts";
 
 /** The options of {@link restoreBackup}. It requires `sequences`, `skip` or `drill`. */
-export interface RestoreOptions {
+export interface RestoreOptions extends LostGrants {
   /**
    * The path of a backup from `node.backup` or `tsoracle backup`. An archive that was written with
    * the option `archive` of `startNode` has its own backups, and needs no file.
@@ -42,29 +44,11 @@ export interface RestoreOptions {
   /** The data directory to create. If it exists, it must be empty. */
   readonly directory: string;
   /**
-   * The next value of each sequence, from your own records: one more than the highest value in use.
-   * Pass `{}` only if you are certain that nothing was allocated after the backup.
-   */
-  readonly sequences?: Readonly<Record<string, bigint>> | undefined;
-  /**
-   * Advances each sequence in the backup by at least this many values, which can leave a gap. Pass
-   * 0 only if you are certain that nothing was allocated after the backup.
-   */
-  readonly skip?: number | bigint | undefined;
-  /**
    * Marks the new cluster as a drill, which never writes to an archive and stops no other cluster.
    * A drill needs neither `sequences` nor `skip`, and issues the same numbers as production.
    * @defaultValue false
    */
   readonly drill?: boolean | undefined;
-  /** Accepts new keys that resemble stored ones, such as `Invoices`. @defaultValue false */
-  readonly allowSimilarKeys?: boolean | undefined;
-  /** The highest timestamp known to have been granted, if the old nodes' clocks were ahead. */
-  readonly above?: bigint | undefined;
-  /** The old nodes' `oracle.leaseTtlCeilingMs`. @defaultValue 300000 */
-  readonly leaseTtlCeilingMs?: number | undefined;
-  /** The old nodes' `oracle.windowAheadMs`. @defaultValue 3000 */
-  readonly windowAheadMs?: number | undefined;
 }
 
 /** The result of {@link restoreBackup}. */
@@ -134,20 +118,13 @@ async function readBackupFile(file: string) {
   );
 }
 
-const KEY_BYTES_MAX = LIMIT_RANGES.maxKeyBytes.through;
-
 const NAMES: OptionNames<RestoreOptions> = {
   file: true,
   archive: true,
   until: true,
   directory: true,
-  sequences: true,
-  skip: true,
   drill: true,
-  allowSimilarKeys: true,
-  above: true,
-  leaseTtlCeilingMs: true,
-  windowAheadMs: true,
+  ...LOST_GRANTS_NAMES,
 };
 
 function resolveRestoreOptions(options: RestoreOptions): GrantedSince {
@@ -175,51 +152,14 @@ function resolveRestoreOptions(options: RestoreOptions): GrantedSince {
   }
   // An unset variable would restore the very mistake that the caller wants to leave out.
   if (Object.hasOwn(options, "until") && source === "archive") parsePoint("until", options.until);
-  const { sequences, skip, above, leaseTtlCeilingMs = 300_000, windowAheadMs = 3_000 } = options;
-  const { drill = false } = options;
+  const { sequences, skip, drill = false } = options;
   if (typeof drill !== "boolean") {
     throw invalidOption(`drill is ${kindOf(drill)}, but must be true or false`);
   }
   if (sequences === undefined && skip === undefined && !drill) {
     throw invalidOption(
-      "a backup or an archive lacks the numbers that were allocated after it: pass sequences with the next value of each from your own records, or skip with more values than any can have allocated since, or both",
+      `a backup or an archive lacks the numbers that were allocated after it: ${LOST_GRANTS_ADVICE}`,
     );
   }
-  const upTo = (name: string, value: number, through: number): number =>
-    integerOption(name, value, { from: 1, through });
-  return {
-    list: sequences === undefined ? undefined : toList(sequences),
-    ...(skip !== undefined && { skip: toSkip(skip) }),
-    ...(above !== undefined && { above: checkU64("above", above) }),
-    drill,
-    allowSimilarKeys: options.allowSimilarKeys === true,
-    leaseTtlCeiling: upTo("leaseTtlCeilingMs", leaseTtlCeilingMs, 365 * DAY_MS),
-    windowAhead: upTo("windowAheadMs", windowAheadMs, HOUR_MS),
-  };
-}
-
-function toSkip(skip: number | bigint): number {
-  const value = typeof skip === "bigint" ? Number(skip) : skip;
-  return integerOption("skip", value, { from: 0, through: Number.MAX_SAFE_INTEGER });
-}
-
-function toList(sequences: Readonly<Record<string, bigint>>): GrantedSince["list"] {
-  // A Map or a promise has no entries here, and would silently count as an empty list.
-  if (Object.prototype.toString.call(sequences) !== "[object Object]") {
-    throw invalidOption("sequences must be a plain object, such as { invoices: 1043n }");
-  }
-  const lines = Object.entries(sequences).map(([key, next], at) => {
-    const name = `sequences[${JSON.stringify(key.slice(0, 200))}]`;
-    if (key === "" || !key.isWellFormed() || Buffer.byteLength(key) > KEY_BYTES_MAX) {
-      throw invalidOption(`the key of ${name} must have 1 to ${KEY_BYTES_MAX} bytes of UTF-8`);
-    }
-    return { line: at + 1, key, next: checkU64(name, next) };
-  });
-  return { name: "sequences", sequences: lines };
-}
-
-function checkU64(name: string, value: unknown): bigint {
-  if (typeof value === "bigint" && value >= 0n && value <= U64_MAX) return value;
-  const found = typeof value === "bigint" ? value : kindOf(value);
-  throw invalidOption(`${name} is ${found}, but must be a bigint from 0 to ${U64_MAX}`);
+  return { ...resolveLostGrants(options), drill };
 }

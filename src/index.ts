@@ -308,6 +308,8 @@ export type {
   PeerTransport,
   TransportReceiver,
 } from "./paxos/transport/transport.ts";
+export type { HostLogRecovery, HostLogRecoveryOptions } from "./recovery/host-log/options.ts";
+export { recoverHostLog } from "./recovery/host-log/recover.ts";
 export type { AccessRefusals } from "./server/access/control.ts";
 export {
   type AccessFile,

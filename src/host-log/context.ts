@@ -1,9 +1,12 @@
 /** The state that the parts of one node share, and their calls of the backend. */
+
+import { randomUUID } from "node:crypto";
 import { inspect } from "node:util";
 import { Aborts } from "../base/aborts.ts";
 import { invalidOption, messageOf, OracleError } from "../base/errors.ts";
-import type { Timers } from "../timers.ts";
+import { realTimers, type Timers } from "../timers.ts";
 import type { ResolvedOptions } from "./options.ts";
+import { formatWriter } from "./record.ts";
 import { Replica } from "./replica.ts";
 
 /** The environment of a node, which tests simulate. */
@@ -15,6 +18,23 @@ export interface World {
   readonly writer: string;
 }
 
+export function createWorld(): World {
+  return { timers: realTimers, random: Math.random, writer: randomUUID() };
+}
+
+/** The work whose failures a node reports, as its messages name it. */
+export type Operation =
+  | "append()"
+  | "read()"
+  | "loadSnapshot()"
+  | "trim()"
+  | "a snapshot"
+  | "a round trip";
+
+/** The advice of every error after which only a recovery helps. */
+export const RECOVERY_ADVICE =
+  "Check the backend's settings. If they are right, run recoverHostLog (docs/operations/own-log-recovery.md)";
+
 /** The minimum interval between two warnings about one operation. */
 const WARNING_MS = 10_000;
 
@@ -25,14 +45,21 @@ export class Context {
   readonly aborts = new Aborts();
   /** Aborted when the node stops, with the failure or with TSO_CLOSED. */
   readonly stopping = new AbortController();
-  /** The last failure of the backend, which explains a timeout. */
-  lastFailure: string | undefined;
+  /** The latest failure of each operation that has not succeeded since. */
+  readonly failures = new Map<Operation, string>();
+  /** Whether the node has stopped because the log no longer has its last applied entry. */
+  hasLostTail = false;
   readonly #warnedAt = new Map<string, number>();
 
   constructor(options: ResolvedOptions, world: World) {
     this.options = options;
     this.world = world;
     this.replica = new Replica(options);
+  }
+
+  /** This node's name in its records. */
+  get writer(): string {
+    return formatWriter(this.replica.progress.generation, this.world.writer);
   }
 
   get isStopped(): boolean {
@@ -45,24 +72,40 @@ export class Context {
     return this.aborts.until(signal, Promise.resolve(work()), () => Promise.reject(signal?.reason));
   }
 
-  /** Waits for an operation of the backend, until the node stops or `ms` have passed. */
-  async within<T>(ms: number, operation: string, work: () => Promise<T>): Promise<T> {
+  /** Waits for an operation of the backend, until `signal` is aborted or `ms` have passed. */
+  async within<T>(
+    ms: number,
+    operation: string,
+    work: () => Promise<T>,
+    signal: AbortSignal = this.stopping.signal,
+  ): Promise<T> {
     const late = new AbortController();
     const stopTimer = this.world.timers.afterKeepingAlive(ms, () =>
       late.abort(
         new OracleError("TSO_DEADLINE", `the backend's ${operation}() took over ${ms} ms`),
       ),
     );
-    return this.until(this.stopping.signal, () => this.until(late.signal, work)).finally(stopTimer);
+    return this.until(signal, () => this.until(late.signal, work)).finally(stopTimer);
   }
 
   /** Records a failure after which the operation is repeated. */
-  onFailure(operation: string, error: unknown): void {
+  onFailure(operation: Operation, error: unknown): void {
     const now = this.world.timers.now();
-    this.lastFailure = `${operation} failed: ${messageOf(error)}`;
+    const failure = `${operation} failed: ${messageOf(error)}`;
+    this.failures.set(operation, failure);
     if (this.isStopped || now < (this.#warnedAt.get(operation) ?? -WARNING_MS) + WARNING_MS) return;
     this.#warnedAt.set(operation, now);
-    this.options.logger.warn({ event: "host-log-retrying", operation }, this.lastFailure);
+    this.options.logger.warn({ event: "host-log-retrying", operation }, failure);
+  }
+
+  onSuccess(operation: Operation): void {
+    this.failures.delete(operation);
+  }
+
+  /** Returns the failure of the backend that explains why an entry was not read in time. */
+  explainTimeout(): string | undefined {
+    const { failures } = this;
+    return failures.get("append()") ?? failures.get("read()") ?? failures.get("loadSnapshot()");
   }
 }
 
@@ -77,6 +120,6 @@ export function checkPosition(operation: string, position: number): void {
 export function refuseChangedLog(evidence: string): OracleError {
   return new OracleError(
     "TSO_STORAGE",
-    `${evidence}. The log has lost or reordered entries, or is not the one of the snapshot. This node has stopped, because it could repeat numbers`,
+    `${evidence}. The log has lost or reordered entries, or is not the one of the snapshot. This node has stopped, because it could repeat numbers. ${RECOVERY_ADVICE}`,
   );
 }

@@ -1,5 +1,4 @@
 /** Derives this node's role from the log, and decides when it claims. Its clock affects only liveness. */
-import { epoch } from "../base/epoch.ts";
 import type { NodeId } from "../base/ids.ts";
 import type { Leadership } from "../log.ts";
 import type { Context } from "./context.ts";
@@ -22,11 +21,11 @@ export class Election {
   }
 
   get leadership(): Leadership {
-    const { replica, world, options } = this.#context;
+    const { replica, writer, options } = this.#context;
     const { leader, epoch: position } = replica.progress;
     if (leader === undefined || position === this.#resignedFrom) return { role: "unknown" };
-    const current = epoch(BigInt(position));
-    if (leader.writer === world.writer) return { role: "leader", epoch: current };
+    const current = replica.epoch;
+    if (leader.writer === writer) return { role: "leader", epoch: current };
     // An earlier start of this node must not be named to clients.
     if (leader.node === options.node) return { role: "unknown" };
     return { role: "follower", leader: { node: leader.node as NodeId, epoch: current } };

@@ -1,7 +1,7 @@
 /** A `ReplicatedLog` on top of an ordered log that the application already runs. */
-import { randomUUID } from "node:crypto";
 import type { ReplicatedLog } from "../log.ts";
-import { realTimers } from "../timers.ts";
+import type { LogStatus } from "../server/shared/log-status.ts";
+import { createWorld } from "./context.ts";
 import { HostLogNode } from "./node.ts";
 import type { HostLogOptions } from "./options.ts";
 
@@ -9,7 +9,8 @@ import type { HostLogOptions } from "./options.ts";
 export interface HostLog extends ReplicatedLog, AsyncDisposable {
   /**
    * Resolves after `close()`. It rejects if the node has stopped, because the machine has thrown or
-   * the log has lost entries. The process should then exit.
+   * the log has lost entries. The process should then exit, but not earlier, because the node
+   * first records a loss that it has noticed.
    */
   readonly done: Promise<void>;
   /**
@@ -20,9 +21,18 @@ export interface HostLog extends ReplicatedLog, AsyncDisposable {
   lead(): Promise<void>;
   /**
    * Saves a snapshot of everything that was decided before the call, and trims the log up to it.
+   * This also frees a full log, after `deadlineMs`.
    * @throws an error of the backend, or as `barrier`
    */
   compact(): Promise<void>;
+  /**
+   * Returns a snapshot of everything that was decided before the call, for `recoverHostLog`. It
+   * works on any node, and neither saves nor trims anything.
+   * @throws as `barrier`
+   */
+  backup(): Promise<Uint8Array>;
+  /** Returns this node's role and the backend's current failures, for a server's `logStatus`. */
+  status(): LogStatus;
   /** Stops immediately. Proposals in flight are `unknown`. It is safe to call this twice. */
   close(): Promise<void>;
 }
@@ -36,9 +46,5 @@ export interface HostLog extends ReplicatedLog, AsyncDisposable {
  * TSO_DEADLINE, or an error of the backend or the machine
  */
 export function openHostLog(options: HostLogOptions): Promise<HostLog> {
-  return HostLogNode.open(options, {
-    timers: realTimers,
-    random: Math.random,
-    writer: randomUUID(),
-  });
+  return HostLogNode.open(options, createWorld());
 }

@@ -8,18 +8,25 @@ import { LEFTOVER_INIT } from "../base/option-names.ts";
 import { withResolvers } from "../base/resolvers.ts";
 import { Watched } from "../base/watched.ts";
 import type { Leadership, ProposalOutcome, ReplicatedLog } from "../log.ts";
+import type { LogStatus } from "../server/shared/log-status.ts";
 import { Context, type World } from "./context.ts";
 import { Election } from "./election.ts";
+import { recordLostTail } from "./lost-tail.ts";
 import { type HostLogOptions, resolveOptions } from "./options.ts";
 import { Reader } from "./reader.ts";
 import type { Body } from "./record.ts";
 import { type Barrier, type Proposal, Requests } from "./requests.ts";
 import { Sender, type SendResult } from "./sender.ts";
 import { Snapshots } from "./snapshots.ts";
+import { describeNode } from "./status.ts";
 
 type WaitOptions = Parameters<ReplicatedLog["barrier"]>[0];
 
 const TICK_MS = 50;
+/** The minimum interval between the markers that empty reads cause. */
+const TAIL_CHECK_MS = 1_000;
+const BLOCKED_READ =
+  "check that read() returns what append() stores, and that no open transaction of another writer blocks the log";
 /**
  * The newest format that every release with `openHostLog` reads. The log has no list of members, so
  * a later format must not be added here without a way to learn that all of them read it.
@@ -41,6 +48,7 @@ export class HostLogNode implements ReplicatedLog {
   readonly #closed = new OracleError("TSO_CLOSED", "the log was closed");
   #stopTicks: (() => void) | undefined;
   #isScheduled = false;
+  #tailCheckedAt = Number.NEGATIVE_INFINITY;
 
   private constructor(context: Context) {
     this.#context = context;
@@ -55,20 +63,21 @@ export class HostLogNode implements ReplicatedLog {
         this.#updateRole();
         this.#sender.end({ status: "snapshot" });
       },
+      onEmptyRead: () => this.#checkTail(),
     });
     this.#sender = new Sender(context, this.#reader);
     this.#requests = new Requests(context);
     this.#election = new Election(context);
     this.done = this.#done.promise;
     this.done.catch(() => undefined); // The failure is logged, and later calls report it.
-    context.stopping.signal.addEventListener("abort", () => this.#onStopped());
+    context.stopping.signal.addEventListener("abort", () => void this.#onStopped());
   }
 
   static async open(options: HostLogOptions, world: World): Promise<HostLogNode> {
     const context = new Context(resolveOptions(options), world);
     const node = new HostLogNode(context);
     await node.#start().catch((error) => context.stopping.abort(error));
-    context.stopping.signal.throwIfAborted();
+    if (context.isStopped) await node.done;
     return node;
   }
 
@@ -93,7 +102,7 @@ export class HostLogNode implements ReplicatedLog {
 
   barrier({ signal }: WaitOptions = {}): Promise<void> {
     return this.#context.until(signal, () => {
-      this.#context.stopping.signal.throwIfAborted();
+      if (this.#context.isStopped) return this.done.then(() => Promise.reject(this.#closed));
       this.#schedule();
       return this.#requests.addBarrier();
     });
@@ -130,12 +139,22 @@ export class HostLogNode implements ReplicatedLog {
   }
 
   async compact(): Promise<void> {
-    await this.barrier();
+    await this.#retryAfterTrim(() => this.barrier());
     await this.#snapshots.take("new");
+  }
+
+  async backup(): Promise<Uint8Array> {
+    await this.barrier();
+    return this.#snapshots.encode();
+  }
+
+  status(): LogStatus {
+    return describeNode(this.#context, this.#leadership.value);
   }
 
   async close(): Promise<void> {
     this.#context.stopping.abort(this.#closed);
+    await this.done.catch(() => undefined);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -157,10 +176,26 @@ export class HostLogNode implements ReplicatedLog {
     }
     this.#reader.run().catch((error) => stopping.abort(error));
     this.#tick();
-    await this.#catchUp();
-    if (snapshot === undefined) await this.#snapshots.takeFirst();
+    if (snapshot === undefined) {
+      await this.#catchUp();
+      await this.#snapshots.takeFirst();
+    } else {
+      await this.#reader.verifySnapshot();
+      await this.#retryAfterTrim(() => this.#catchUp());
+    }
     this.#election.begin();
     this.#schedule();
+  }
+
+  /** A full log refuses the barrier that precedes a trim, so only a trim without one can free it. */
+  async #retryAfterTrim(barrier: () => Promise<void>): Promise<void> {
+    try {
+      await barrier();
+    } catch (error) {
+      if (this.#context.isStopped || !this.#context.failures.has("append()")) throw error;
+      await this.#snapshots.take("new").catch(() => Promise.reject(error));
+      await barrier();
+    }
   }
 
   /** Waits for a barrier, for as long as the reader is replaying entries from before it. */
@@ -177,10 +212,19 @@ export class HostLogNode implements ReplicatedLog {
     }
   }
 
+  /** Appends a marker, which reveals a lost tail before a follower that lacks it can take over. */
+  #checkTail(): void {
+    const now = this.#context.world.timers.now();
+    if (now - this.#tailCheckedAt < TAIL_CHECK_MS) return;
+    this.#tailCheckedAt = now;
+    this.barrier().catch(() => undefined);
+  }
+
   #tick(): void {
     const { timers } = this.#context.world;
     this.#stopTicks = timers.afterKeepingAlive(TICK_MS, () => this.#tick());
     this.#sender.onTick(timers.now());
+    this.#snapshots.retryIfDue();
     this.#sendNext();
   }
 
@@ -199,7 +243,9 @@ export class HostLogNode implements ReplicatedLog {
     const isLeader = this.#leadership.value.role === "leader";
     const claim = this.#election.takeClaim();
     const needsHeartbeat = isLeader && this.#election.needsHeartbeat;
-    if (claim !== undefined || needsHeartbeat || !this.#requests.isEmpty) {
+    // Only another record can show that the backend works again.
+    const hasFailed = this.#context.failures.has("a round trip");
+    if (claim !== undefined || needsHeartbeat || hasFailed || !this.#requests.isEmpty) {
       const proposals = this.#requests.takeProposals();
       const barrier = this.#requests.takeBarrier();
       const commands = proposals.map(({ command }) => command);
@@ -215,9 +261,9 @@ export class HostLogNode implements ReplicatedLog {
       else settle(result.outcomes[at] ?? { type: "not-applied", reason: "superseded" });
     }
     if (result.status === "deadline") {
-      const { options, lastFailure = "check that read() returns what append() stores" } =
-        this.#context;
-      const detail = `an entry was not read back within ${options.deadlineMs} ms: ${lastFailure}`;
+      const cause = this.#context.explainTimeout() ?? BLOCKED_READ;
+      const detail = `an entry was not read back within ${this.#context.options.deadlineMs} ms: ${cause}`;
+      this.#context.onFailure("a round trip", detail);
       barrier?.reject(new OracleError("TSO_DEADLINE", detail));
       this.#election.resign();
       this.#updateRole();
@@ -242,17 +288,24 @@ export class HostLogNode implements ReplicatedLog {
     options.logger.info(fields, "the leader has changed");
   }
 
-  #onStopped(): void {
+  async #onStopped(): Promise<void> {
     const { reason } = this.#context.stopping.signal;
     this.#stopTicks?.();
     this.#reader.interrupt();
     this.#sender.end({ status: "closed" });
     this.#requests.refuseProposals({ type: "not-applied", reason: "closed" });
-    this.#requests.takeBarrier()?.reject(reason);
+    if (reason !== this.#closed) {
+      this.#context.options.logger.error({ event: "host-log-failed" }, messageOf(reason));
+    }
+    // The application may exit as soon as a call fails, or a subscription ends.
+    if (this.#context.hasLostTail) {
+      this.#leadership.set({ role: "unknown" });
+      await recordLostTail(this.#context, this.#snapshots);
+    }
     this.#leadership.end();
-    if (reason === this.#closed) return this.#done.resolve();
-    this.#context.options.logger.error({ event: "host-log-failed" }, messageOf(reason));
-    this.#done.reject(reason);
+    if (reason === this.#closed) this.#done.resolve();
+    else this.#done.reject(reason);
+    this.#requests.takeBarrier()?.reject(reason);
   }
 }
 

@@ -4,16 +4,19 @@
  * the log, because a trim deletes only a prefix. Otherwise, the reader restores a snapshot or stops.
  */
 import { Backoff } from "../base/backoff.ts";
-import { isBytes } from "../base/encoding/bytes.ts";
-import { invalidOption, OracleError } from "../base/errors.ts";
-import { type Context, checkPosition, refuseChangedLog } from "./context.ts";
-import { decodeRecord, isRecord } from "./record.ts";
+import { OracleError } from "../base/errors.ts";
+import { withResolvers } from "../base/resolvers.ts";
+import { type Context, RECOVERY_ADVICE, refuseChangedLog } from "./context.ts";
+import { ReadFailure, readPages } from "./pages.ts";
+import { decodeRecord, isRecord, isSeal, STOP_EPOCH } from "./record.ts";
 import type { Applied, Entry } from "./replica.ts";
 import type { Snapshots } from "./snapshots.ts";
 
 export interface ReaderEvents {
   onApplied(applied: Applied): void;
   onRestored(): void;
+  /** A read has not even returned the last applied entry. It was stale, or the tail is lost. */
+  onEmptyRead(): void;
 }
 
 /** The reason why the log cannot be followed without a snapshot that includes `position`. */
@@ -26,9 +29,6 @@ interface Loss {
 const POLL = { baseMs: 2, maxMs: 50 };
 const RETRY = { baseMs: 50, maxMs: 1_000 };
 
-/** A failure of the backend, as opposed to one that stops the node. */
-class ReadFailure extends Error {}
-
 export class Reader {
   readonly #context: Context;
   readonly #snapshots: Snapshots;
@@ -39,6 +39,15 @@ export class Reader {
   #pausing = new AbortController();
   /** The position through which a first start has searched the history that it does not apply. */
   #searchedThrough = 0;
+  /**
+   * The progress of the check that the installed snapshot belongs to this log:
+   * - `reading`: its own entry has not been read yet.
+   * - `absent`: a read has ended without that entry. The read may have been stale.
+   * - `restoring`: a later snapshot is being loaded.
+   * - `matched`: the log has that entry, or the node began without a snapshot.
+   */
+  #check: "reading" | "absent" | "restoring" | "matched" = "matched";
+  readonly #firstMatch = withResolvers<void>();
 
   constructor(context: Context, snapshots: Snapshots, events: ReaderEvents) {
     this.#context = context;
@@ -51,9 +60,15 @@ export class Reader {
     return this.#isSearching ? this.#searchedThrough : this.#context.replica.progress.position;
   }
 
+  /** Whether this node's state is known to come from this log. */
+  get isMatched(): boolean {
+    return this.#check === "matched";
+  }
+
   /** Runs until the node stops. Rejects if the node must stop. */
   async run(): Promise<void> {
-    const { world } = this.#context;
+    const { world, replica } = this.#context;
+    if (replica.progress.crc !== undefined) this.#check = "reading";
     while (!this.#context.isStopped) {
       const { position } = this;
       this.#reading = new AbortController();
@@ -66,12 +81,38 @@ export class Reader {
       } catch (error) {
         if (!(error instanceof ReadFailure)) throw error;
         if (error.cause !== this.#reading.signal.reason) {
-          this.#context.onFailure(error.message, error.cause);
+          this.#context.onFailure(error.operation, error.cause);
         }
         backoff = this.#retry;
       }
       if (this.position > position) backoff.reset();
       await world.timers.wait(backoff.next(), this.#pausing.signal);
+    }
+  }
+
+  /**
+   * Waits until the log has shown the snapshot's own entry. A node must append nothing before that,
+   * because the epoch of another log's snapshot would stop every node on this one.
+   * @throws OracleError TSO_STORAGE or TSO_DEADLINE
+   */
+  async verifySnapshot(): Promise<void> {
+    const context = this.#context;
+    const { deadlineMs } = context.options;
+    for (;;) {
+      const { position } = this;
+      try {
+        return await context.within(deadlineMs, "read", () => this.#firstMatch.promise);
+      } catch (error) {
+        if (context.isStopped) throw error;
+        if (this.#check === "restoring" || this.position > position) continue;
+      }
+      const missing = `the snapshot's own entry, at position ${position}, was not read within ${deadlineMs} ms`;
+      const failure = context.explainTimeout();
+      if (failure === undefined && this.#check === "absent") throw refuseChangedLog(missing);
+      const cause =
+        failure ??
+        `read() is too slow for deadlineMs, or the log lacks that entry. ${RECOVERY_ADVICE}`;
+      throw new OracleError("TSO_DEADLINE", `${missing}: ${cause}`);
     }
   }
 
@@ -104,11 +145,18 @@ export class Reader {
   }
 
   async #follow(): Promise<Loss | undefined> {
-    for await (const page of this.#read(Math.max(1, this.#context.replica.progress.position))) {
+    const { position: last } = this.#context.replica.progress;
+    let isFirst = true;
+    for await (const page of this.#read(Math.max(1, last))) {
+      // A log that never reuses positions can continue without a gap although its tail is lost.
+      if (isFirst && page[0]?.position === last + 1) await this.#refuseLostTail();
+      isFirst &&= page.length === 0;
       const fresh = this.#omitApplied(page);
       const loss = (await this.#findGap(fresh)) ?? this.#apply(fresh);
       if (loss !== undefined) return loss;
     }
+    if (isFirst && this.isMatched && last > 0) this.#events.onEmptyRead();
+    if (this.#check === "reading") this.#check = "absent";
     return undefined;
   }
 
@@ -116,17 +164,31 @@ export class Reader {
     const { replica } = this.#context;
     return page.filter((entry) => {
       if (entry.position > replica.progress.position) return true;
-      if (replica.recognises(entry)) return false;
+      const isLast = entry.position === replica.progress.position;
+      if (replica.recognises(entry)) {
+        if (isLast) this.#onMatched();
+        return false;
+      }
+      // An earlier entry has arrived late, so this state is wrong, and must not be saved.
+      this.#context.hasLostTail = isLast && this.isMatched;
       throw refuseChangedLog(
         `the log has an entry at position ${entry.position} that was not there before`,
       );
     });
   }
 
+  #onMatched(): void {
+    this.#check = "matched";
+    this.#firstMatch.resolve();
+  }
+
   async #findGap(fresh: readonly Entry[]): Promise<Loss | undefined> {
     const { replica, options } = this.#context;
     const { position: last } = replica.progress;
     const [first] = fresh;
+    if (first !== undefined && !this.isMatched) {
+      return { position: last + 1, error: this.#explainGap(last - 1, first.position) };
+    }
     const gapAt = fresh.findIndex(({ position }, at) => position !== last + at + 1);
     if (first === undefined || gapAt < 0) return undefined;
     if (options.backend.isConsecutive !== true) {
@@ -139,11 +201,11 @@ export class Reader {
   }
 
   /** Whether the log still has an entry, so that no later one was trimmed before this call. */
-  async #reachesBackTo(position: number): Promise<boolean> {
-    for await (const [first] of this.#read(position)) {
+  async #reachesBackTo(position: number, from = position): Promise<boolean> {
+    for await (const [first] of this.#read(from)) {
       if (first !== undefined) return first.position <= position;
     }
-    throw new ReadFailure("read()", { cause: `it returned no entry from position ${position}` });
+    throw new ReadFailure("read()", { cause: `it returned no entry from position ${from}` });
   }
 
   #apply(fresh: readonly Entry[]): Loss | undefined {
@@ -151,7 +213,7 @@ export class Reader {
       if (this.#context.isStopped) break;
       const applied = this.#context.replica.apply(entry);
       if (applied.status === "diverged") {
-        return { position: entry.position, error: refuseDivergence(entry.position) };
+        return { position: entry.position, error: refuseDivergence(entry) };
       }
       this.#events.onApplied(applied);
     }
@@ -159,10 +221,31 @@ export class Reader {
   }
 
   async #restore({ position, error }: Loss): Promise<void> {
-    const snapshot = await this.#load(position);
+    await this.#refuseLostTail();
+    const before = this.#check;
+    this.#check = "restoring";
+    const snapshot = await this.#load(position).finally(() => {
+      this.#check = before;
+    });
     if (snapshot === undefined) throw error;
+    this.#check = "restoring";
     await this.#snapshots.install(snapshot);
+    this.#check = "reading";
     this.#events.onRestored();
+  }
+
+  /** A trim deletes a prefix, so an entry that is gone while an earlier one remains was lost. */
+  async #refuseLostTail(): Promise<void> {
+    const { position, crc } = this.#context.replica.progress;
+    if (!this.isMatched || crc === undefined) return;
+    if ((await this.#reachesBackTo(position)) || !(await this.#reachesBackTo(position - 1, 1)))
+      return;
+    // A backend may trim our records and keep those of other writers, but only behind a snapshot.
+    if (((await this.#load(0))?.progress.position ?? 0) > position) return;
+    this.#context.hasLostTail = true;
+    throw refuseChangedLog(
+      `the entry at position ${position} is gone, although earlier ones remain`,
+    );
   }
 
   /** Loads a snapshot that includes `position`. It waits for none if that is 0. */
@@ -174,36 +257,15 @@ export class Reader {
     });
   }
 
-  /** Yields validated pages. It never waits for the backend after an interruption. */
-  async *#read(from: number): AsyncGenerator<readonly Entry[]> {
-    const { backend } = this.#context.options;
-    const { signal } = this.#reading;
-    const ended = new AbortController();
-    const pages = (async function* () {
-      yield* backend.read(from, ended.signal);
-    })();
-    try {
-      for (;;) {
-        const next = await this.#context
-          .until(signal, () => pages.next())
-          .catch((cause: unknown) => {
-            throw new ReadFailure("read()", { cause });
-          });
-        if (next.done) return;
-        checkPage(next.value);
-        yield next.value;
-      }
-    } finally {
-      ended.abort();
-      pages.return().catch(() => undefined);
-    }
+  #read(from: number): AsyncGenerator<readonly Entry[]> {
+    return readPages(this.#context, from, this.#reading.signal);
   }
 
   #explainGap(last: number, next: number | undefined): OracleError {
     const advice =
       this.#context.replica.progress.crc === undefined
         ? "If this is the first start, load the state of all earlier entries into the machine, and set init.position to the position just before the next entry"
-        : "Only trim() may delete entries, and read() must include the entry at its first position";
+        : `Only trim() may delete entries, and read() must include the entry at its first position. ${RECOVERY_ADVICE}`;
     const gaps = this.#context.options.backend.isConsecutive
       ? ". If the positions of this log can have gaps, remove isConsecutive"
       : "";
@@ -228,28 +290,19 @@ function refuseSecondStart(position: number, initialPosition: number): OracleErr
   );
 }
 
-function refuseDivergence(position: number): OracleError {
-  return new OracleError(
-    "TSO_STORAGE",
-    `the writer of position ${position} had applied other commands than this node, which has stopped because it could repeat numbers. If this release has changed a check, run the previous one and call compact() first. Otherwise, the log has lost or reordered entries, or is not the one of the snapshot`,
-  );
-}
-
-/** @throws OracleError TSO_INVALID_OPTION */
-function checkPage(page: readonly Entry[]): void {
-  if (!Array.isArray(page) || !page.every((entry) => isBytes(entry?.bytes))) {
-    throw invalidOption(
-      "the backend's read() must yield arrays of { position, bytes }, where bytes is a Uint8Array",
+function refuseDivergence({ position, bytes }: Entry): OracleError {
+  const record = decodeRecord(bytes);
+  if (isSeal(record)) {
+    return new OracleError(
+      "TSO_STORAGE",
+      `recoverHostLog has sealed the log at position ${position}, so this node's snapshots are outdated. Start it with the snapshot storage of that recovery. If the recovery was interrupted, repeat it`,
     );
   }
-  let previous = 0;
-  for (const { position } of page) {
-    checkPosition("read", position);
-    if (position <= previous) {
-      throw invalidOption(
-        `the backend's read() returned position ${position} after ${previous}, but must keep the log's order`,
-      );
-    }
-    previous = position;
+  if (record.seen.epoch === STOP_EPOCH) {
+    return refuseChangedLog(`a node has reported at position ${position} that entries are gone`);
   }
+  return new OracleError(
+    "TSO_STORAGE",
+    `the writer of position ${position} had applied other commands than this node, which has stopped because it could repeat numbers. If this release has changed a check, run the previous one and call compact() first. Otherwise, the log has lost or reordered entries, or is not the one of the snapshot. ${RECOVERY_ADVICE}`,
+  );
 }

@@ -33,7 +33,7 @@ export type Body =
   | { readonly type: "commands"; readonly commands: readonly Uint8Array[] };
 
 export interface LogRecord {
-  /** A random ID of one start of one node. */
+  /** A random ID of one start of one node, preceded by its generation. See `formatWriter`. */
   readonly writer: string;
   /** A number that increases with each record of the writer. A copy has the same one. */
   readonly serial: number;
@@ -70,16 +70,46 @@ export function encodeRecord(value: LogRecord): Uint8Array {
   return entry;
 }
 
+/** An epoch that no claim has. Every release stops at a record whose writer has seen it. */
+export const STOP_EPOCH = Number.MAX_SAFE_INTEGER;
+
+/**
+ * The markers that no `Sender` writes:
+ * - `bookmark`: has no effect on any log. A recovery uses it to find the end.
+ * - `seal`: begins the generation of its writer, and stops the nodes of earlier ones.
+ * - `alarm`: stops the nodes of its generation, because the log has lost entries.
+ */
+export function encodeMarker(kind: "bookmark" | "seal" | "alarm", writer: string): Uint8Array {
+  const seen = { position: 0, digest: 0, epoch: kind === "bookmark" ? 0 : STOP_EPOCH };
+  return encodeRecord({ writer, serial: kind === "alarm" ? 1 : 0, seen, body: { type: "marker" } });
+}
+
+export function isSeal({ serial, seen }: LogRecord): boolean {
+  return seen.epoch === STOP_EPOCH && serial === 0;
+}
+
+/** The generation is a prefix of the writer, so that a recovery needs no new format of records. */
+export function formatWriter(generation: number, id: string): string {
+  return generation === 0 ? id : `${generation}:${id}`;
+}
+
+export function parseGeneration({ writer }: LogRecord): number {
+  return Number(/^(\d{1,16}):/.exec(writer)?.[1] ?? 0);
+}
+
 export function isRecord(entry: Uint8Array): boolean {
   return PREFIX.equals(entry.subarray(0, PREFIX.length));
 }
 
-/** Decodes an entry for which `isRecord` is true. @throws OracleError TSO_WRONG_FORMAT */
-export function decodeRecord(entry: Uint8Array): LogRecord {
+/** Whether the checksum matches, for an entry for which `isRecord` is true. */
+export function isIntact(entry: Uint8Array): boolean {
   const encoded = entry.subarray(HEAD_BYTES);
   const view = new DataView(entry.buffer, entry.byteOffset, entry.length);
-  if (encoded.length > 0 && view.getUint32(PREFIX.length) === crc32(encoded)) {
-    return codec.decode(encoded);
-  }
+  return encoded.length > 0 && view.getUint32(PREFIX.length) === crc32(encoded);
+}
+
+/** Decodes an entry for which `isRecord` is true. @throws OracleError TSO_WRONG_FORMAT */
+export function decodeRecord(entry: Uint8Array): LogRecord {
+  if (isIntact(entry)) return codec.decode(entry.subarray(HEAD_BYTES));
   throw new OracleError("TSO_WRONG_FORMAT", "an entry on the host's log is damaged or truncated");
 }

@@ -4,13 +4,20 @@
  */
 import { crc32 } from "node:zlib";
 import { encodeUtf8, isBytes, kindOf } from "../base/encoding/bytes.ts";
-import { epoch } from "../base/epoch.ts";
+import { type Epoch, epochFromParts } from "../base/epoch.ts";
 import { OracleError } from "../base/errors.ts";
 import { slot } from "../base/ids.ts";
 import { frameCodec, isAppliedOutcome } from "../envelope/frame.ts";
 import type { ProposalOutcome } from "../log.ts";
 import type { ResolvedOptions } from "./options.ts";
-import { decodeRecord, isRecord, type LogRecord, type Seen } from "./record.ts";
+import {
+  decodeRecord,
+  isRecord,
+  isSeal,
+  type LogRecord,
+  parseGeneration,
+  type Seen,
+} from "./record.ts";
 
 export interface Entry {
   readonly position: number;
@@ -32,6 +39,8 @@ export interface Progress extends Seen {
   /** The slot of the last command. An entry can have many, so slots are not positions. */
   readonly slot: number;
   readonly leader: Leader | undefined;
+  /** The upper half of every epoch. It is 0 until a recovery raises it. */
+  readonly generation: number;
 }
 
 export type Applied =
@@ -61,12 +70,25 @@ export class Replica {
   constructor(options: ResolvedOptions) {
     const position = options.initialPosition ?? 0;
     this.#options = options;
-    this.#progress = { position, crc: undefined, digest: 0, epoch: 0, slot: 0, leader: undefined };
+    this.#progress = {
+      position,
+      crc: undefined,
+      digest: 0,
+      epoch: 0,
+      slot: 0,
+      leader: undefined,
+      generation: 0,
+    };
     this.#digestsFrom = position + 1;
   }
 
   get progress(): Progress {
     return this.#progress;
+  }
+
+  /** The epoch that machines and clients see. Positions can recur after a recovery, but this cannot. */
+  get epoch(): Epoch {
+    return epochFromParts(BigInt(this.#progress.generation), BigInt(this.#progress.epoch));
   }
 
   /** Continues after a snapshot, whose state the machine has just installed. */
@@ -101,6 +123,12 @@ export class Replica {
 
   #applyRecord(record: LogRecord, position: number): Applied {
     const { writer, serial, seen, body } = record;
+    const generation = parseGeneration(record);
+    if (generation > this.#progress.generation) return { status: "diverged" };
+    // A record from before the last recovery, or a copy of its seal, can arrive at any time.
+    if (generation < this.#progress.generation || isSeal(record)) {
+      return { status: "record", record, outcomes: [] };
+    }
     if (seen.epoch > this.#progress.epoch) return { status: "diverged" };
     if (!this.#takesEffect(record)) return { status: "record", record, outcomes: [] };
     if (!this.#hasSeen(seen)) return { status: "diverged" };
@@ -121,6 +149,11 @@ export class Replica {
     };
   }
 
+  /**
+   * The log cannot fence a writer, so every reader does. A deposed leader's record names an old
+   * epoch, and a repeated append has an old serial. Applying either would take numbers that no
+   * caller receives.
+   */
   #takesEffect({ serial, seen, body }: LogRecord): boolean {
     const { epoch, leader } = this.#progress;
     if (body.type === "marker" || seen.epoch !== epoch) return false;
@@ -147,7 +180,7 @@ export class Replica {
   #run(command: Uint8Array, position: number): ProposalOutcome {
     // Counting from 0 would make slots depend on the position at which a node adopted the log.
     const next = slot(Math.max(this.#progress.slot + 1, position));
-    const current = epoch(BigInt(this.#progress.epoch));
+    const current = this.epoch;
     this.#progress = { ...this.#progress, slot: next };
     const { machine } = this.#options;
     const result = machine.apply(command, { slot: next, epoch: current, position, earlier: [] });

@@ -20,7 +20,7 @@ interface Sending {
   readonly bytes: Uint8Array;
   /** The last position that this node had read before it created the record. */
   readonly after: number;
-  readonly endsAt: number;
+  readonly sentAt: number;
   readonly settle: (result: SendResult) => void;
   /** The time of the next append, or Infinity once one is acknowledged. */
   appendAt: number;
@@ -30,8 +30,8 @@ interface Sending {
 
 /** The pause after a failed append. */
 const RETRY = { baseMs: 50, maxMs: 1_000 };
-/** The wait for an append or a read that is silent. It grows, so that a slow one can finish. */
-const SILENCE = { baseMs: 1_000, maxMs: 8_000 };
+/** The wait for an append or a read that is silent. It grows up to `deadlineMs`. */
+const SILENCE_MS = 1_000;
 
 export class Sender {
   /** The position of the last acknowledged append. */
@@ -39,13 +39,15 @@ export class Sender {
   readonly #context: Context;
   readonly #reader: Reader;
   readonly #retry = new Backoff(RETRY);
-  readonly #silence = new Backoff(SILENCE);
+  readonly #silence: Backoff;
   #serial = 0;
   #sending: Sending | undefined;
 
   constructor(context: Context, reader: Reader) {
     this.#context = context;
     this.#reader = reader;
+    const maxMs = Math.max(SILENCE_MS, context.options.deadlineMs);
+    this.#silence = new Backoff({ baseMs: SILENCE_MS, maxMs });
   }
 
   get isIdle(): boolean {
@@ -53,17 +55,16 @@ export class Sender {
   }
 
   send(body: Body, settle: Sending["settle"]): void {
-    const { replica, world, options } = this.#context;
+    const { replica, world } = this.#context;
     invariant(this.isIdle, "a node has one record in flight");
     const seen = replica.progress;
     const serial = ++this.#serial;
-    const bytes = encodeRecord({ writer: world.writer, serial, seen, body });
-    const endsAt = world.timers.now() + options.deadlineMs;
+    const bytes = encodeRecord({ writer: this.#context.writer, serial, seen, body });
     this.#sending = {
       serial,
       bytes,
       after: seen.position,
-      endsAt,
+      sentAt: world.timers.now(),
       settle,
       appendAt: 0,
       watch: this.#watch(),
@@ -72,10 +73,12 @@ export class Sender {
   }
 
   onRecord({ writer, serial }: LogRecord, outcomes: readonly ProposalOutcome[]): void {
-    if (writer !== this.#context.world.writer || serial !== this.#sending?.serial) return;
+    if (writer !== this.#context.writer || serial !== this.#sending?.serial) return;
     this.#retry.reset();
-    this.#silence.reset();
-    this.#context.lastFailure = undefined;
+    // A log that is still slow keeps its longer wait, or the next read would be interrupted too.
+    if (this.#context.world.timers.now() - this.#sending.sentAt < SILENCE_MS) this.#silence.reset();
+    this.#context.onSuccess("append()");
+    this.#context.onSuccess("a round trip");
     this.end({ status: "read", outcomes });
   }
 
@@ -83,7 +86,7 @@ export class Sender {
     const sending = this.#sending;
     if (sending === undefined) return;
     if (now >= sending.appendAt) this.#append(sending);
-    const isLate = now >= sending.endsAt;
+    const isLate = now >= sending.sentAt + this.#context.options.deadlineMs;
     if (!isLate && now < sending.watch.until) return;
     if (this.#reader.position === sending.watch.position) {
       this.#reader.interrupt();
@@ -112,7 +115,8 @@ export class Sender {
     sending.appendAt = world.timers.now() + this.#silence.delayMs;
     const append = async () => options.backend.append(sending.bytes);
     const onFailure = (error: unknown): void => {
-      this.#context.onFailure("append()", error);
+      // An idle follower appends nothing more, so it would report a late failure indefinitely.
+      if (!this.isIdle) this.#context.onFailure("append()", error);
       if (sending === this.#sending) sending.appendAt = world.timers.now() + this.#retry.next();
     };
     append()
@@ -123,12 +127,14 @@ export class Sender {
   #onAppended(sending: Sending, position: number): void {
     checkPosition("append", position);
     if (position <= sending.after) {
+      this.#context.hasLostTail = this.#reader.isMatched;
       throw refuseChangedLog(
         `a new entry received position ${position}, although the log had reached position ${sending.after}`,
       );
     }
     sending.appendAt = Number.POSITIVE_INFINITY;
     this.appendedAt = position;
+    this.#context.onSuccess("append()");
     this.#reader.wake();
   }
 }

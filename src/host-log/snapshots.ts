@@ -1,39 +1,16 @@
 /** Saves and restores one snapshot of the whole machine, and trims the log behind it. */
-import { isBytes, kindOf } from "../base/encoding/bytes.ts";
-import { createCodec, optional, record, text, whole } from "../base/encoding/shape.ts";
-import { invalidOption, messageOf, OracleError } from "../base/errors.ts";
+import { invalidOption } from "../base/errors.ts";
 import { failpoint } from "../base/failpoints.ts";
-import { encodeSnapshot, SnapshotReader } from "../disk/snapshot-format.ts";
 import type { SnapshotView } from "../log.ts";
-import type { Context } from "./context.ts";
-import type { Leader, Progress } from "./replica.ts";
-
-export interface Snapshot {
-  readonly progress: Progress;
-  readonly chunks: readonly Uint8Array[];
-}
-
-const progressCodec = createCodec(
-  "the head of a snapshot of a host's log",
-  1,
-  record<Progress>({
-    position: whole(),
-    digest: whole(),
-    epoch: whole(),
-    crc: optional(whole()),
-    slot: whole(),
-    leader: optional(
-      record<Leader>({ node: whole(), writer: text, serial: whole(), position: whole() }),
-    ),
-  }),
-);
+import type { Context, Operation } from "./context.ts";
+import { decodeSnapshot, encodeState, type Snapshot } from "./snapshot-format.ts";
 
 /** The size of the entries after which a snapshot is due, however few they are. */
 const SNAPSHOT_BYTES = 64 * 1024 * 1024;
 /** The time limit of an operation on a snapshot, as a multiple of `deadlineMs`. */
 const DEADLINES = 30;
-/** The time for which encoding may keep the event loop busy. */
-const SLICE_MS = 5;
+/** The pause before a failed snapshot or trim is repeated. */
+const RETRY_MS = 30_000;
 /** The reads of a snapshot that must exist, because a replica of the store can lag. */
 const READS = { count: 4, pauseMs: 250 };
 
@@ -44,6 +21,10 @@ export class Snapshots {
   /** The replica's totals at the last attempt. */
   #totals = { entries: 0, bytes: 0 };
   #running: Promise<unknown> | undefined;
+  /** The position of the last attempted trim. */
+  #trimsBefore = 0;
+  /** The time at which a failed snapshot or trim is repeated. */
+  #retryAt = 0;
 
   constructor(context: Context) {
     this.#context = context;
@@ -57,27 +38,47 @@ export class Snapshots {
       entries - this.#totals.entries >= options.snapshotEntries ||
       bytes - this.#totals.bytes >= SNAPSHOT_BYTES;
     if (!isDue || this.#running !== undefined) return;
-    this.take("previous").catch((error) => this.#context.onFailure("a snapshot", error));
+    this.take("previous").catch(() => undefined); // The failure is reported, and retried.
+  }
+
+  /** Repeats a failed snapshot or trim, even on a follower, so that its finding ends with its cause. */
+  retryIfDue(): void {
+    const { failures, world } = this.#context;
+    if (this.#running !== undefined || world.timers.now() < this.#retryAt) return;
+    if (failures.has("a snapshot")) this.take("previous").catch(() => undefined);
+    else if (failures.has("trim()")) this.#enqueue(() => this.#trim()).catch(() => undefined);
   }
 
   /** @param trimsTo the snapshot before which entries are deleted */
-  async take(trimsTo: "previous" | "new"): Promise<void> {
-    while (this.#running !== undefined) await this.#running;
-    const taking = this.#take(trimsTo).finally(() => {
-      this.#running = undefined;
+  take(trimsTo: "previous" | "new"): Promise<void> {
+    return this.#enqueue(async () => {
+      const previous = this.#position;
+      const position = await this.#report("a snapshot", () => this.#saveState());
+      this.#trimsBefore = trimsTo === "new" ? position : previous;
+      await this.#trim();
     });
-    this.#running = taking.catch(() => undefined);
-    return taking;
   }
 
   /**
-   * Takes the first snapshot, and then saves an older one as a paused node could. A backend that
-   * overwrites the newer one is thus found before any entry depends on it.
+   * Takes the first snapshot of a storage, and then saves an older one as a paused node could. A
+   * backend that overwrites the newer one is thus found before any entry depends on it.
    */
   async takeFirst(): Promise<void> {
-    await this.take("previous");
-    await this.#save(0, await this.#encode({ ...this.#context.replica.progress, position: 0 }, []));
-    await this.#checkSaved(this.#position);
+    const { replica, world, stopping } = this.#context;
+    const position = await this.#enqueue(() => this.#saveState());
+    const pacing = { timers: world.timers, signal: stopping.signal };
+    await this.save(0, await encodeState({ ...replica.progress, position: 0 }, [], pacing));
+    await this.#checkSaved(position);
+  }
+
+  /** Returns the current state as a snapshot, without saving it. */
+  encode(signal: AbortSignal = this.#context.stopping.signal): Promise<Uint8Array> {
+    return this.#enqueue(() => this.#encodeState(signal));
+  }
+
+  save(position: number, bytes: Uint8Array, signal?: AbortSignal): Promise<unknown> {
+    const { backend } = this.#context.options;
+    return this.#call("saveSnapshot", () => backend.saveSnapshot(position, bytes), signal);
   }
 
   /**
@@ -88,6 +89,7 @@ export class Snapshots {
     const bytes = await this.#call("loadSnapshot", () =>
       this.#context.options.backend.loadSnapshot(),
     );
+    this.#context.onSuccess("loadSnapshot()");
     const snapshot = bytes === undefined || bytes === null ? undefined : decodeSnapshot(bytes);
     return snapshot?.progress.position === 0 ? undefined : snapshot;
   }
@@ -125,25 +127,59 @@ export class Snapshots {
     );
   }
 
-  async #take(trimsTo: "previous" | "new"): Promise<void> {
-    const { replica, options, stopping } = this.#context;
-    stopping.signal.throwIfAborted();
-    const { progress } = replica;
-    const view = this.#capture();
-    this.#totals = { ...replica.totals };
-    let bytes: Uint8Array;
+  /** Runs one task at a time, because a machine may support only one capture. */
+  async #enqueue<T>(work: () => Promise<T>): Promise<T> {
+    while (this.#running !== undefined) await this.#running;
+    const running = work().finally(() => {
+      this.#running = undefined;
+    });
+    this.#running = running.catch(() => undefined);
+    return running;
+  }
+
+  async #report<T>(operation: Operation, work: () => Promise<T>): Promise<T> {
     try {
-      bytes = await this.#encode(progress, view.chunks());
+      const result = await work();
+      this.#context.onSuccess(operation);
+      return result;
+    } catch (error) {
+      this.#context.onFailure(operation, error);
+      this.#retryAt = this.#context.world.timers.now() + RETRY_MS;
+      throw error;
+    }
+  }
+
+  /** @returns the position of the snapshot */
+  async #saveState(): Promise<number> {
+    const { replica, stopping } = this.#context;
+    const { position } = replica.progress;
+    this.#totals = { ...replica.totals };
+    const bytes = await this.#encodeState(stopping.signal);
+    await failpoint("host-log/before-save");
+    await this.save(position, bytes);
+    await this.#checkSaved(position);
+    this.#position = Math.max(this.#position, position);
+    return position;
+  }
+
+  #trim(): Promise<void> {
+    const before = this.#trimsBefore;
+    return this.#report("trim()", async () => {
+      await failpoint("host-log/before-trim");
+      // No entry precedes position 1, and nats-server 2.10 takes that bound to mean all entries.
+      if (before > 1) await this.#call("trim", () => this.#context.options.backend.trim(before));
+    });
+  }
+
+  async #encodeState(signal: AbortSignal): Promise<Uint8Array> {
+    const { replica, world } = this.#context;
+    signal.throwIfAborted();
+    const view = this.#capture();
+    try {
+      return await encodeState(replica.progress, view.chunks(), { timers: world.timers, signal });
     } finally {
       view.release();
     }
-    await failpoint("host-log/before-save");
-    await this.#save(progress.position, bytes);
-    await this.#checkSaved(progress.position);
-    const before = trimsTo === "new" ? progress.position : this.#position;
-    this.#position = Math.max(this.#position, progress.position);
-    await failpoint("host-log/before-trim");
-    if (before > 0) await this.#call("trim", () => options.backend.trim(before));
   }
 
   #capture(): SnapshotView {
@@ -155,33 +191,6 @@ export class Snapshots {
     }
   }
 
-  async #encode(
-    progress: Progress,
-    chunks: ReturnType<SnapshotView["chunks"]>,
-  ): Promise<Uint8Array> {
-    const { world, stopping } = this.#context;
-    async function* withHead(): AsyncGenerator<Uint8Array> {
-      yield progressCodec.encode(progress);
-      yield* chunks;
-    }
-    const parts: Uint8Array[] = [];
-    let since = world.timers.now();
-    for await (const part of encodeSnapshot(withHead())) {
-      parts.push(Buffer.from(part)); // The machine may reuse its buffer.
-      if (world.timers.now() - since < SLICE_MS) continue;
-      await new Promise<void>((resolve) => world.timers.soon(resolve));
-      stopping.signal.throwIfAborted();
-      since = world.timers.now();
-    }
-    return Buffer.concat(parts);
-  }
-
-  #save(position: number, bytes: Uint8Array): Promise<unknown> {
-    return this.#call("saveSnapshot", () =>
-      this.#context.options.backend.saveSnapshot(position, bytes),
-    );
-  }
-
   /** Reads a snapshot back, because after a trim it is the only copy of the state. */
   async #checkSaved(position: number): Promise<void> {
     if ((await this.find(position)) !== undefined) return;
@@ -190,25 +199,12 @@ export class Snapshots {
     );
   }
 
-  #call<T>(operation: string, work: () => Promise<T>): Promise<T> {
-    return this.#context.within(DEADLINES * this.#context.options.deadlineMs, operation, work);
-  }
-}
-
-/** @throws OracleError TSO_WRONG_FORMAT */
-export function decodeSnapshot(bytes: Uint8Array): Snapshot {
-  try {
-    if (!isBytes(bytes)) throw new TypeError(`it is ${kindOf(bytes)} instead of a Uint8Array`);
-    const reader = new SnapshotReader();
-    const [head = new Uint8Array(), ...chunks] = reader.push(bytes);
-    reader.end();
-    return { progress: progressCodec.decode(head), chunks };
-  } catch (cause) {
-    const reason = cause instanceof OracleError ? cause.detail : messageOf(cause);
-    throw new OracleError(
-      "TSO_WRONG_FORMAT",
-      `cannot read the result of loadSnapshot(), which must be the exact bytes of a saved snapshot: ${reason}`,
-      { cause },
+  #call<T>(operation: string, work: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+    return this.#context.within(
+      DEADLINES * this.#context.options.deadlineMs,
+      operation,
+      work,
+      signal,
     );
   }
 }

@@ -97,7 +97,7 @@ const LAYERS: LayerRules = {
 
     envelope: { imports: JOINT, purity: "pure" },
     channels: { imports: [...API, "envelope"] },
-    "host-log": { imports: [...API, "disk", "envelope"] },
+    "host-log": { imports: [...API, "disk", "envelope", "server"] },
 
     "oracle/rules": { imports: JOINT, purity: "pure" },
     oracle: { imports: [...API, "disk", "oracle/rules"] },
@@ -165,6 +165,7 @@ const LAYERS: LayerRules = {
         "disk",
         ...PAXOS,
         "envelope",
+        "host-log",
         ...ORACLE,
         "stores/shared",
         "stores/etcd",
@@ -248,6 +249,7 @@ const LAYERS: LayerRules = {
         "envelope",
         "channels",
         "host-log",
+        "recovery",
         ...ORACLE,
         "server",
         "client",

@@ -1,6 +1,7 @@
 import type { Mutant } from "./mutant.ts";
 
 const property = ["test/sim/host-log.property.test.ts"] as const;
+const disasters = ["test/sim/host-log-recovery.property.test.ts"] as const;
 const examples = ["test/unit/host-log/host-log.test.ts"] as const;
 
 export const HOST_LOG_MUTANTS: readonly Mutant[] = [
@@ -72,7 +73,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
         file: "src/host-log/snapshots.ts",
         find: 'await failpoint("host-log/before-save");',
         replace:
-          'await options.backend.trim(progress.position); await failpoint("host-log/before-save");',
+          'await this.#context.options.backend.trim(position); await failpoint("host-log/before-save");',
       },
     ],
     tests: property,
@@ -112,5 +113,61 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: examples,
+  },
+  {
+    name: "a host appends before it has verified its snapshot",
+    breaks: ["host-log"],
+    edits: [
+      { file: "src/host-log/node.ts", find: "await this.#reader.verifySnapshot();", replace: "" },
+    ],
+    tests: examples,
+  },
+  {
+    name: "a host that witnesses a loss raises no alarm",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/lost-tail.ts",
+        find: 'encodeMarker("alarm"',
+        replace: 'encodeMarker("bookmark"',
+      },
+    ],
+    tests: disasters,
+  },
+  {
+    name: "a host that witnesses a loss saves no snapshot",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/lost-tail.ts",
+        find: "snapshots.save(position,",
+        replace: "snapshots.save(0,",
+      },
+    ],
+    tests: disasters,
+  },
+  {
+    name: "a host heeds the records of an earlier generation",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/replica.ts",
+        find: "generation < this.#progress.generation || ",
+        replace: "",
+      },
+    ],
+    tests: disasters,
+  },
+  {
+    name: "a host's recovery omits the entries of other writers",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/recovery/host-log/recover.ts",
+        find: "if (!isRecord(entry.bytes)) replica.apply(entry);",
+        replace: "",
+      },
+    ],
+    tests: disasters,
   },
 ];

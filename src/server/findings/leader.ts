@@ -1,10 +1,12 @@
 /** The current leader, as one node sees it. */
 import { type Epoch, epochParts } from "../../base/epoch.ts";
+import { isHostLogId } from "../../base/host-log-id.ts";
 import type { ReadinessFacts } from "./facts.ts";
 
 /** The connections of one node. */
 export interface Links {
   readonly node: number;
+  readonly clusterId?: string | undefined;
   readonly peers: readonly { readonly node: number; readonly connected: boolean }[];
 }
 
@@ -47,6 +49,8 @@ export function knownLeader(readings: ReadinessFacts): KnownLeader | undefined {
  * one.
  */
 export function reaches(from: Links, node: number | undefined): boolean {
+  // The nodes on a host's log have no connections, and reach each other through that log.
+  if (isHostLogId(from.clusterId)) return true;
   return from.node === node || from.peers.some((peer) => peer.node === node && peer.connected);
 }
 

@@ -1,4 +1,6 @@
 /** Explains why clients are not being served, from the view of one node or of several. */
+
+import { isHostLogId } from "../../base/host-log-id.ts";
 import { nameOption } from "../../base/option-names.ts";
 import type { ReadinessFacts } from "./facts.ts";
 import { type Finding, urgent } from "./finding.ts";
@@ -52,7 +54,7 @@ export function diagnoseOutage({ leader, logs, voters }: LeadershipView): Findin
     );
   }
   if (leader !== undefined) return undefined;
-  if (logs.length === 0) {
+  if (logs.every(({ clusterId }) => isHostLogId(clusterId))) {
     return urgent(
       "no-leader",
       "no leader is known",

@@ -1,5 +1,4 @@
 /** Hosts of a ledger and the oracle on one in-memory log, in virtual time. */
-import { createMemoryLog } from "../../../examples/bring-your-own-log/memory-log.ts";
 import { createPrng, type Prng } from "../../../src/base/prng.ts";
 import { channel } from "../../../src/channels/channel.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
@@ -7,10 +6,13 @@ import { HostLogNode } from "../../../src/host-log/node.ts";
 import type { HostLogOptions, LogBackend } from "../../../src/host-log/options.ts";
 import { blockStarts, logDriver, OracleMachine, takeBlocks } from "../../../src/index.ts";
 import type { AppliedAt, RestoreSink, StateMachine } from "../../../src/log.ts";
+import type { HostLogRecoveryOptions } from "../../../src/recovery/host-log/options.ts";
+import { recoverInWorld } from "../../../src/recovery/host-log/recover.ts";
 import { OracleServer } from "../../../src/server/server.ts";
 import { extendTimers, IdleTimers } from "../../../src/testing/failover/idle-timers.ts";
 import { SHORT_WINDOWS } from "../../../src/testing/failover/node.ts";
 import type { Timers } from "../../../src/timers.ts";
+import { LossyLog } from "./lossy-log.ts";
 
 export type Host = Awaited<ReturnType<Hosts["start"]>>;
 
@@ -63,7 +65,8 @@ export class Journal implements StateMachine {
 
 export class Hosts {
   readonly prng: Prng;
-  readonly backend: LogBackend;
+  readonly log: LossyLog;
+  backend: LogBackend;
   readonly #virtual = new IdleTimers();
   readonly timers = extendTimers(this.#virtual);
   #starts = 0;
@@ -71,7 +74,24 @@ export class Hosts {
   constructor({ seed = 1, isConsecutive = false } = {}) {
     this.prng = createPrng(seed);
     const step = () => (isConsecutive ? 1 : this.prng.pick([1, 2, 1_000]));
-    this.backend = { ...createMemoryLog(step), isConsecutive };
+    this.log = new LossyLog(step);
+    this.backend = this.log.connect(isConsecutive);
+  }
+
+  /** Gives later starts an empty storage for snapshots, and returns the newest of the old one. */
+  async replaceStorage(): Promise<Uint8Array> {
+    const newest = await this.backend.loadSnapshot();
+    this.backend = this.log.connect(this.backend.isConsecutive === true);
+    return newest ?? new Uint8Array();
+  }
+
+  recover(options: Partial<HostLogRecoveryOptions> & { snapshot: Uint8Array }) {
+    const oracle = new OracleMachine();
+    const machine = envelope({ oracle, journal: new Journal() });
+    return recoverInWorld(
+      { backend: this.backend, oracle, machine, hostChannel: "journal", ...options },
+      { timers: this.timers, random: () => 0, writer: `recovery-${++this.#starts}` },
+    );
   }
 
   async start(
@@ -92,7 +112,13 @@ export class Hosts {
     );
     const driver = logDriver({ log: channel(log, "oracle"), machine: oracle });
     const server = await OracleServer.inWorld(
-      { driver, clock: timers.wall, heartbeatMs: 0, ...SHORT_WINDOWS },
+      {
+        driver,
+        clock: timers.wall,
+        heartbeatMs: 0,
+        logStatus: () => log.status(),
+        ...SHORT_WINDOWS,
+      },
       timers,
     );
     const own = channel(log, "journal");

@@ -6,13 +6,14 @@ import type { CompoundOutcome } from "../../../src/channels/channel.ts";
 import { type Call, OracleCallers, sampleState } from "../../../src/testing/oracle-callers.ts";
 import { FaultyProcess } from "./faulty-process.ts";
 import { type Host, Hosts } from "./hosts.ts";
+import { LossyLog } from "./lossy-log.ts";
 
 const NODES = [1, 2, 3];
-const OPTIONS = { electionTimeoutMs: 400, deadlineMs: 1_500, snapshotEntries: 12 };
+export const OPTIONS = { electionTimeoutMs: 400, deadlineMs: 1_500, snapshotEntries: 12 };
 const SITES = ["before-save", "before-trim", "before-install"] as const;
 
 export const anyStep = fc.record({
-  fault: fc.constantFrom("kill", "pause", "cut", "lead", "compact", ...SITES),
+  fault: fc.constantFrom("kill", "pause", "cut", "lead", "compact", "stray", ...SITES),
   target: fc.constantFrom("leader" as const, "leader" as const, ...NODES),
   atSite: fc.constantFrom("throw", "stall", "kill"),
   ms: fc.constantFrom(50, 700, 2_500),
@@ -106,6 +107,7 @@ class Run {
     if (fault === "kill") void this.restart(node);
     if (fault === "pause" || fault === "cut") process[fault](ms);
     if (fault === "lead" || fault === "compact") host?.log[fault]().catch(() => undefined);
+    if (fault === "stray") await startStray(this.hosts);
     if (fault === "before-install") process.pause(300);
     let hits = 0;
     const disarm = armFailpoint(`host-log/${fault}`, async () => {
@@ -151,6 +153,19 @@ class Run {
   #pickHost(): Host | undefined {
     return this.running.get(this.#pickLeader())?.host;
   }
+}
+
+/** Starts a node with the snapshots of another log, whose epoch may be higher or lower. */
+export async function startStray(hosts: Hosts): Promise<void> {
+  const other = new LossyLog(() => 1);
+  other.last = hosts.prng.below(hosts.log.last + 10);
+  const storage = other.connect(false);
+  const { log } = await hosts.start({ backend: storage, init: true });
+  await log.lead();
+  await log.compact();
+  await log.close();
+  const backend = { ...hosts.backend, loadSnapshot: storage.loadSnapshot };
+  await expect(hosts.start({ ...OPTIONS, backend })).rejects.toThrow("TSO_STORAGE");
 }
 
 function checkBooks(run: Run, { journal, oracle }: Host): void {

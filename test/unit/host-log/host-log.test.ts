@@ -133,7 +133,8 @@ describe.each([true, false])("with consecutive positions: %s", (isConsecutive) =
     await (await startLeader(hosts)).log.compact();
     const other = new Hosts({ isConsecutive });
     const backend = { ...other.backend, loadSnapshot: hosts.backend.loadSnapshot };
-    await expect(hosts.start({ backend })).rejects.toThrow("a new entry received position");
+    await expect(hosts.start({ backend })).rejects.toThrow(/TSO_STORAGE.*own entry/);
+    expect(other.log.entries).toEqual([]);
     await other.write(..."abcdefghijklmnopqrstuvwxyz");
     await expect(hosts.start({ backend })).rejects.toThrow("TSO_STORAGE");
   });

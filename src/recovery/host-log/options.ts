@@ -1,0 +1,78 @@
+/** The options and the result of `recoverHostLog`. */
+import { invalidOption } from "../../base/errors.ts";
+import { integerOption } from "../../base/options.ts";
+import {
+  type HostLogOptions,
+  type ResolvedOptions,
+  resolveOptions,
+} from "../../host-log/options.ts";
+import type { OracleMachine } from "../../oracle/rules/machine.ts";
+import type { OptionNames } from "../../unknown-options.ts";
+import { LOST_GRANTS_NAMES, type LostGrants } from "../lost-grants.ts";
+
+/**
+ * The options of {@link recoverHostLog}. It requires `sequences` or `skip`. The `backend` has the
+ * old log or a new one, and an empty storage for snapshots.
+ */
+export interface HostLogRecoveryOptions
+  extends LostGrants,
+    Pick<
+      HostLogOptions,
+      "backend" | "machine" | "hostChannel" | "electionTimeoutMs" | "deadlineMs"
+    > {
+  /** The oracle in `machine`. */
+  readonly oracle: OracleMachine;
+  /** The newest snapshot of the old storage, or else the result of `log.backup()`. */
+  readonly snapshot: Uint8Array;
+  /**
+   * The position from which the snapshot lacks the entries of other writers. It is required if the
+   * log has such entries but does not continue the snapshot, and is ignored otherwise.
+   */
+  readonly hostEntriesFrom?: number | undefined;
+  /** Accepts stored sequences that are neither listed nor skipped. @defaultValue false */
+  readonly allowUnlistedKeys?: boolean | undefined;
+  /** Discards later commands that are in the log but cannot be replayed. @defaultValue false */
+  readonly allowOutdatedSnapshot?: boolean | undefined;
+}
+
+/** The result of {@link recoverHostLog}. */
+export interface HostLogRecovery {
+  /** The next value of every sequence. */
+  readonly sequences: Readonly<Record<string, bigint>>;
+  /** The time by which all lost leases have expired. If you use leases, start no node before it. */
+  readonly leasesEnd: Date;
+  /** The extent of the replay, the raised, new and unlisted keys, and warnings. */
+  readonly report: readonly string[];
+}
+
+const NAMES: OptionNames<HostLogRecoveryOptions> = {
+  backend: true,
+  machine: true,
+  oracle: true,
+  snapshot: true,
+  hostChannel: true,
+  hostEntriesFrom: true,
+  electionTimeoutMs: true,
+  deadlineMs: true,
+  allowUnlistedKeys: true,
+  allowOutdatedSnapshot: true,
+  ...LOST_GRANTS_NAMES,
+};
+
+/** Returns the options that a recovery shares with a node. @throws OracleError TSO_INVALID_OPTION */
+export function resolveRecoveryOptions(options: HostLogRecoveryOptions): ResolvedOptions {
+  const unknown = Object.keys(options ?? {}).find((name) => !Object.hasOwn(NAMES, name));
+  if (unknown !== undefined) {
+    throw invalidOption(
+      `recoverHostLog has no option ${unknown}. It has ${Object.keys(NAMES).join(", ")}`,
+    );
+  }
+  const { backend, machine, hostChannel, deadlineMs, hostEntriesFrom = 1 } = options ?? {};
+  integerOption("hostEntriesFrom", hostEntriesFrom, { from: 1, through: Number.MAX_SAFE_INTEGER });
+  // A recovery watches the log for one election timeout, which must therefore be finite.
+  const electionTimeoutMs =
+    options?.electionTimeoutMs === Number.POSITIVE_INFINITY
+      ? undefined
+      : options?.electionTimeoutMs;
+  return resolveOptions({ backend, machine, hostChannel, deadlineMs, electionTimeoutMs, node: 0 });
+}

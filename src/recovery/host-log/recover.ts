@@ -1,0 +1,182 @@
+/**
+ * Continues from a snapshot at the end of a host's log, in a new generation. The last step saves
+ * the snapshot on which nodes start, so a failure in any earlier step is safe to retry.
+ */
+import { crc32 } from "node:zlib";
+import { epochParts, leadershipAfterLoss } from "../../base/epoch.ts";
+import { invalidOption, OracleError } from "../../base/errors.ts";
+import { ExitError } from "../../base/exit-codes.ts";
+import { Context, createWorld, type World } from "../../host-log/context.ts";
+import { encodeMarker, formatWriter, isRecord } from "../../host-log/record.ts";
+import { decodeSnapshot } from "../../host-log/snapshot-format.ts";
+import { Snapshots } from "../../host-log/snapshots.ts";
+import { OracleTables } from "../../oracle/rules/state.ts";
+import { LOST_GRANTS_ADVICE, resolveLostGrants } from "../lost-grants.ts";
+import type { GrantedSince, Restored } from "../plan.ts";
+import { raiseBackup } from "../raise-backup.ts";
+import { buildRestoreReport } from "../report.ts";
+import {
+  type HostLogRecovery,
+  type HostLogRecoveryOptions,
+  resolveRecoveryOptions,
+} from "./options.ts";
+import { append, findQuietEnd, inspectRemainder, readRange, replay } from "./stopped-log.ts";
+
+/** The maximum number of sequences that an error lists. */
+const LISTED_MAX = 20;
+
+/**
+ * Recovers after a host's log has lost entries or was replaced, or restores a backup. It replays as
+ * much of the log as continues the snapshot, and raises sequences, timestamps and epochs above the
+ * lost ones. Stop every node first, and afterwards start them on `backend` with new machines.
+ *
+ * @throws OracleError TSO_INVALID_OPTION, TSO_INVALID_ARGUMENT if the state cannot be raised as
+ * requested, TSO_LOCKED if a node is running, TSO_WRONG_FORMAT, TSO_STORAGE or TSO_DEADLINE, or an
+ * error of the backend or the machine. It is safe to repeat the call with a new machine.
+ */
+export function recoverHostLog(options: HostLogRecoveryOptions): Promise<HostLogRecovery> {
+  return recoverInWorld(options, createWorld());
+}
+
+export async function recoverInWorld(
+  options: HostLogRecoveryOptions,
+  world: World,
+): Promise<HostLogRecovery> {
+  const context = new Context(resolveRecoveryOptions(options), world);
+  const since = {
+    ...resolveLostGrants(options),
+    allowUnlistedKeys: options.allowUnlistedKeys === true,
+  };
+  const snapshots = new Snapshots(context);
+  const tables = await installSnapshot(snapshots, options);
+
+  const end = await findQuietEnd(context);
+  const isContinued = await replay(context, end);
+  const { position } = context.replica.progress;
+  const extent = describeReplay(isContinued, position, end);
+  const remainder = await inspectRemainder(context, isContinued ? position + 1 : 1, end);
+  if (remainder.laterCommands !== undefined && options.allowOutdatedSnapshot !== true) {
+    throw invalidOption(
+      `${extent}, and the leader that wrote position ${remainder.laterCommands} had a later state. Use a newer snapshot. If there is none, pass allowOutdatedSnapshot, and make sure that sequences or skip covers the later numbers. Nothing was changed`,
+    );
+  }
+
+  const nowMs = world.timers.wall();
+  const restored = raise(tables, since, nowMs, extent);
+  let from = isContinued ? position + 1 : end;
+  if (remainder.hasHostEntries) checkHostChannel(options);
+  if (remainder.hasHostEntries && !isContinued) from = resolveFirstHostEntry(options, end);
+  // The raised fence would reject every leader of a lower generation.
+  const generation = Math.max(
+    remainder.generation + 1,
+    leadershipAfterLoss(context.replica.progress.generation, nowMs),
+    Number(epochParts(tables.fence).hi),
+  );
+  await seal(context, generation, from);
+  await snapshots.takeFirst();
+  return {
+    sequences: Object.fromEntries([...tables.sequences()].map(([key, { next }]) => [key, next])),
+    leasesEnd: new Date(restored.leasesEnd),
+    report: [extent, ...buildRestoreReport(restored, "the recovered state").lines],
+  };
+}
+
+/** @returns the tables of the oracle */
+async function installSnapshot(
+  snapshots: Snapshots,
+  { snapshot, oracle }: HostLogRecoveryOptions,
+): Promise<OracleTables> {
+  const decoded = decodeSnapshot(snapshot, "the option snapshot");
+  if (decoded.progress.position === 0) {
+    throw invalidOption(
+      "the snapshot at position 0 has no state: pass the one with the highest position",
+    );
+  }
+  const stored = await snapshots.load();
+  if (stored !== undefined) {
+    throw invalidOption(
+      `the backend already has a snapshot, at position ${stored.progress.position}, which could outrank the recovered one. Give it a new, empty storage for snapshots, and keep the old one. If this recovery has saved that snapshot, it is complete`,
+    );
+  }
+  const empty = oracle?.state;
+  await snapshots.install(decoded);
+  // Raising another instance would leave the saved sequences too low.
+  if (oracle?.state === empty) throw invalidOption("oracle must be the OracleMachine in machine");
+  return oracle.state;
+}
+
+function describeReplay(isContinued: boolean, position: number, end: number): string {
+  if (!isContinued) return `the log does not continue the snapshot of position ${position}`;
+  return position === end
+    ? `the log was replayed to its end, at position ${end}`
+    : `the log could be replayed only through position ${position} of ${end}`;
+}
+
+function raise(tables: OracleTables, since: GrantedSince, nowMs: number, extent: string): Restored {
+  if (since.list === undefined && since.skip === undefined) {
+    const known = [...tables.sequences()].map(
+      ([key, { next }]) => `${JSON.stringify(key)}: ${next}`,
+    );
+    if (known.length > LISTED_MAX) known.splice(LISTED_MAX, known.length, "...");
+    throw invalidOption(
+      `${extent}, where the next values are { ${known.join(", ")} }. Lost entries may have taken more: ${LOST_GRANTS_ADVICE}. Nothing was changed`,
+    );
+  }
+  try {
+    // A supervisor may be restarting the nodes, which then serve as soon as the snapshot exists.
+    return raiseBackup(tables, new OracleTables(), since, nowMs, { resumesImmediately: true });
+  } catch (cause) {
+    if (!(cause instanceof ExitError)) throw cause;
+    throw new OracleError("TSO_INVALID_ARGUMENT", nameOptions(cause.message), { cause });
+  }
+}
+
+/** Replaces the flags in a refusal of the plan with the options of the same names. */
+function nameOptions(message: string): string {
+  return message.replaceAll(/(?<!\S)--([a-z-]+)(?: FILE| N\b)?/g, (_, flag: string) =>
+    flag.replaceAll(/-(.)/g, (_match, letter: string) => letter.toUpperCase()),
+  );
+}
+
+function checkHostChannel({ hostChannel }: HostLogRecoveryOptions): void {
+  if (hostChannel !== undefined) return;
+  throw invalidOption(
+    "the log has entries of other writers: pass the same hostChannel as to openHostLog. Nothing was changed",
+  );
+}
+
+function resolveFirstHostEntry({ hostEntriesFrom }: HostLogRecoveryOptions, end: number): number {
+  if (hostEntriesFrom !== undefined && hostEntriesFrom <= end) return hostEntriesFrom;
+  throw invalidOption(
+    `the log does not continue the snapshot, so its positions do not show which entries of other writers are new. hostEntriesFrom is ${hostEntriesFrom}, but must be the first position that was written after the loss, from 1 to ${end}. For a new log, pass 1. Nothing was changed`,
+  );
+}
+
+/** Appends the seal, applies the other writers' entries before it, and begins its generation. */
+async function seal(context: Context, generation: number, from: number): Promise<void> {
+  const { replica, world } = context;
+  const bytes = encodeMarker("seal", formatWriter(generation, world.writer));
+  const position = await append(context, bytes);
+  const crc = crc32(bytes);
+  let isReadBack = false;
+  for await (const entry of readRange(context, from, position)) {
+    if (!isRecord(entry.bytes)) replica.apply(entry);
+    isReadBack = entry.position === position && crc32(entry.bytes) === crc;
+  }
+  if (!isReadBack) {
+    throw new OracleError(
+      "TSO_STORAGE",
+      `the log has lost the entry that was just appended at position ${position}. Repeat the recovery once the log is stable`,
+    );
+  }
+  const { slot } = replica.progress;
+  replica.restore({
+    generation,
+    position,
+    epoch: position,
+    digest: crc,
+    crc,
+    slot,
+    leader: undefined,
+  });
+}

@@ -1,0 +1,141 @@
+/** Reads a host's log on which no node runs. A failure of the backend ends the recovery. */
+import { OracleError } from "../../base/errors.ts";
+import { type Context, checkPosition } from "../../host-log/context.ts";
+import { readPages } from "../../host-log/pages.ts";
+import {
+  decodeRecord,
+  encodeMarker,
+  isIntact,
+  isRecord,
+  type LogRecord,
+  parseGeneration,
+} from "../../host-log/record.ts";
+import type { Entry } from "../../host-log/replica.ts";
+
+const POLL_MS = 50;
+
+/** The contents of the log that a replay has not applied. */
+export interface Remainder {
+  /** The highest generation of the state, or of any record. */
+  generation: number;
+  /** The position of a record whose leader was ahead of the state. */
+  laterCommands: number | undefined;
+  hasHostEntries: boolean;
+}
+
+/**
+ * Watches the log for an election timeout, in which a leader would append several heartbeats.
+ * @returns the position of the log's end
+ * @throws OracleError TSO_LOCKED if a node is running
+ */
+export async function findQuietEnd(context: Context): Promise<number> {
+  const bookmark = encodeMarker("bookmark", context.world.writer);
+  const from = await append(context, bookmark);
+  await pause(context, context.options.electionTimeoutMs);
+  const end = await append(context, bookmark);
+  for await (const entry of readRange(context, from, end)) {
+    const type = readRecord(entry)?.body.type;
+    if (type !== "commands" && type !== "claim") continue;
+    throw new OracleError(
+      "TSO_LOCKED",
+      `a node is still running on this log, and has just appended position ${entry.position}. Check that this is the right log, and stop every node. Nothing was changed`,
+    );
+  }
+  return end;
+}
+
+/**
+ * Applies the entries after the installed snapshot, until one is missing, damaged or diverges.
+ * @returns whether the log continues the resulting state, so that no later entry is part of it
+ */
+export async function replay(context: Context, end: number): Promise<boolean> {
+  const { replica, options } = context;
+  let isMatched = false;
+  for await (const entry of readRange(context, replica.progress.position, end)) {
+    const { position } = replica.progress;
+    if (!isMatched) {
+      isMatched = entry.position === position && replica.recognises(entry);
+      if (!isMatched) return false;
+      continue;
+    }
+    const isAfterGap = options.backend.isConsecutive === true && entry.position > position + 1;
+    const isDamaged = isRecord(entry.bytes) && readRecord(entry) === undefined;
+    if (isAfterGap || isDamaged || replica.apply(entry).status === "diverged") break;
+  }
+  return isMatched;
+}
+
+export async function inspectRemainder(
+  context: Context,
+  from: number,
+  end: number,
+): Promise<Remainder> {
+  const { generation, position } = context.replica.progress;
+  const found: Remainder = { generation, laterCommands: undefined, hasHostEntries: false };
+  for await (const entry of readRange(context, from, end)) {
+    found.hasHostEntries ||= !isRecord(entry.bytes);
+    const record = readRecord(entry);
+    if (record === undefined) continue;
+    const written = parseGeneration(record);
+    found.generation = Math.max(found.generation, written);
+    const isAhead = written === generation ? record.seen.position > position : written > generation;
+    if (isAhead && record.body.type === "commands") found.laterCommands = entry.position;
+  }
+  return found;
+}
+
+export async function append(context: Context, bytes: Uint8Array): Promise<number> {
+  const { backend, deadlineMs } = context.options;
+  const position = await context.within(deadlineMs, "append", () => backend.append(bytes));
+  checkPosition("append", position);
+  return position;
+}
+
+/**
+ * Yields each entry from `from` through `through` once. The log must have an entry at `through`.
+ * @throws OracleError TSO_DEADLINE if no further entry arrives for `deadlineMs`
+ */
+export async function* readRange(
+  context: Context,
+  from: number,
+  through: number,
+): AsyncGenerator<Entry> {
+  const { deadlineMs } = context.options;
+  const late = new AbortController();
+  const watch = () => context.world.timers.afterKeepingAlive(deadlineMs, () => late.abort());
+  let stopTimer = watch();
+  let next = from;
+  try {
+    while (next <= through) {
+      const before = next;
+      for await (const page of readPages(context, next, late.signal)) {
+        const fresh = page.filter(({ position }) => position >= next);
+        const last = fresh.at(-1);
+        if (last === undefined) continue;
+        stopTimer();
+        yield* fresh.filter(({ position }) => position <= through);
+        next = last.position + 1;
+        if (next > through) return;
+        stopTimer = watch();
+      }
+      if (next === before) await pause(context, POLL_MS);
+    }
+  } catch (error) {
+    if (!late.signal.aborted) throw error;
+    throw new OracleError(
+      "TSO_DEADLINE",
+      `the backend's read() returned nothing from position ${next} within ${deadlineMs} ms`,
+    );
+  } finally {
+    stopTimer();
+  }
+}
+
+/** Returns undefined for a damaged record, and for the entry of another writer. */
+function readRecord({ bytes }: Entry): LogRecord | undefined {
+  return isRecord(bytes) && isIntact(bytes) ? decodeRecord(bytes) : undefined;
+}
+
+function pause({ world }: Context, ms: number): Promise<void> {
+  return new Promise((resolve) => world.timers.afterKeepingAlive(ms, resolve));
+}

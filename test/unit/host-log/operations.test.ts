@@ -1,0 +1,165 @@
+/** Full, slow and failing logs, their status, and the mistakes of an operator in a recovery. */
+import { expect, test } from "vitest";
+import type { HostLogOptions, LogBackend } from "../../../src/host-log/options.ts";
+import { encodeMarker, formatWriter } from "../../../src/host-log/record.ts";
+import { OracleMachine } from "../../../src/index.ts";
+import { findOutage } from "../../../src/server/findings/outage.ts";
+import fixture from "../../fixtures/formats/host-log-recovered.json" with { type: "json" };
+import { fromHex, toHex } from "../../support/decoding.ts";
+import { Hosts } from "../../support/host-log/hosts.ts";
+
+async function issueTwo(hosts: Hosts, options: Partial<HostLogOptions> = {}) {
+  const host = await hosts.start({ init: true, ...options });
+  await host.log.lead();
+  await hosts.pass(100);
+  for (const order of "ab") expect(await host.issue(order)).toMatchObject({ type: "applied" });
+  return host;
+}
+
+test("no trim has the bound 1, which some servers take to mean everything", async () => {
+  using hosts = new Hosts({ isConsecutive: true });
+  const bounds: number[] = [];
+  const trim = async (before: number) => bounds.push(before);
+  await issueTwo(hosts, { backend: { ...hosts.backend, trim }, snapshotEntries: 2 });
+  await hosts.pass(5_000);
+  expect(bounds[0]).toBeGreaterThan(1);
+});
+
+test.each(["compact", "start"])("a full log is freed by %s", async (step) => {
+  using hosts = new Hosts();
+  const append = (bytes: Uint8Array) =>
+    hosts.log.entries.length < 20 ? hosts.backend.append(bytes) : Promise.reject(new Error("full"));
+  const backend = { ...hosts.backend, append };
+  const { log } = await issueTwo(hosts, { backend });
+  await hosts.write(..."0123456789".repeat(2));
+  if (step === "compact") await log.compact();
+  await log.close();
+  expect((await hosts.start({ backend })).journal.texts).toHaveLength(22);
+});
+
+test("a read that is slow to open may take all of deadlineMs", async () => {
+  using hosts = new Hosts();
+  await (await issueTwo(hosts)).log.close();
+  const backend: LogBackend = {
+    ...hosts.backend,
+    async *read(from, signal) {
+      await hosts.pass(9_000);
+      yield* hosts.backend.read(from, signal);
+    },
+  };
+  expect((await hosts.start({ backend, deadlineMs: 120_000 })).journal.texts).toEqual(["a", "b"]);
+});
+
+test.each([
+  ["append", "append()"],
+  ["read", "read()"],
+  ["saveSnapshot", "a snapshot"],
+  ["trim", "trim()"],
+] as const)("a failing %s is a problem until it works again", async (operation, name) => {
+  using hosts = new Hosts();
+  const backend = { ...hosts.backend };
+  const { log } = await issueTwo(hosts, { backend, snapshotEntries: 5 });
+  expect(log.status()).toMatchObject({ role: "leader", problems: [] });
+  backend[operation] = () => {
+    throw new Error("denied");
+  };
+  await hosts.pass(20_000);
+  expect(log.status().problems).toContain(`${name} failed: denied`);
+  Object.assign(backend, hosts.backend);
+  await hosts.pass(40_000);
+  expect(log.status()).toMatchObject({ role: "leader", problems: [] });
+});
+
+test("a follower needs no connection to its leader, and no cluster has to form", async () => {
+  using hosts = new Hosts();
+  const { epoch } = (await issueTwo(hosts)).log.status();
+  const log = (await hosts.start()).log.status();
+  const facts = {
+    serving: false,
+    leaderEndpoint: undefined,
+    oldestCommitMs: 0,
+    disk: undefined,
+    storeError: undefined,
+  };
+  expect(findOutage({ ...facts, role: "follower", epoch, log })).toBeUndefined();
+  expect(
+    findOutage({ ...facts, role: "unknown", epoch: undefined, log: { ...log, leader: undefined } }),
+  ).toMatchObject({ code: "no-leader" });
+});
+
+test.each(["append", "saveSnapshot"] as const)(
+  "a noticed loss is remembered although %s fails",
+  async (operation) => {
+    using hosts = new Hosts({ isConsecutive: true });
+    const backend = { ...hosts.backend };
+    const { log } = await issueTwo(hosts, { backend });
+    backend[operation] = () => Promise.reject(new Error("denied"));
+    hosts.log.loseAfter(hosts.log.last - 1);
+    await hosts.write("c", "d");
+    await expect(log.done).rejects.toThrow("TSO_STORAGE");
+    await expect(hosts.start()).rejects.toThrow("recoverHostLog");
+  },
+);
+
+test("a recovery beside a running node is refused, and harms nobody", async () => {
+  using hosts = new Hosts();
+  const { log, issue } = await issueTwo(hosts);
+  const options = { snapshot: await log.backup(), skip: 10 };
+  await expect(hosts.recover(options)).rejects.toThrow("already has a snapshot");
+  await hosts.replaceStorage();
+  await expect(hosts.recover(options)).rejects.toThrow("TSO_LOCKED");
+  expect(await issue("c")).toMatchObject({ type: "applied" });
+});
+
+test.each([
+  [{}, 'the next values are { "receipts": 2 }'],
+  [{ sequences: {} }, "specify allowUnlistedKeys"],
+  [{ skip: 0 }, "would not be raised"],
+  [{ sequences: { Receipts: 9n } }, "allowSimilarKeys"],
+  [{ sequences: { receipts: 9 } }, "must be a bigint"],
+  [{ sequence: { receipts: 9n } }, "has no option sequence"],
+  [{ skip: 5, oracle: new OracleMachine() }, "the OracleMachine in machine"],
+  [{ skip: 5, oracle: undefined }, "the OracleMachine in machine"],
+  [{ skip: 5, snapshot: "backup.bin" }, "the option snapshot"],
+  [{ skip: 5, hostChannel: undefined }, "the same hostChannel"],
+  [{ skip: 5 }, "hostEntriesFrom is undefined"],
+  [{ skip: 5, hostEntriesFrom: 1e9 }, "hostEntriesFrom is 1000000000"],
+])("a recovery with mistake %# is refused, and saves nothing", async (options: object, message) => {
+  using hosts = new Hosts();
+  const { log } = await issueTwo(hosts);
+  const snapshot = await log.backup();
+  await log.close();
+  await hosts.replaceStorage();
+  hosts.log.loseAfter(0);
+  await hosts.write("c");
+  await expect(hosts.recover({ snapshot, ...options })).rejects.toThrow(message);
+  expect(await hosts.backend.loadSnapshot()).toBeUndefined();
+});
+
+test("a list that is too low lowers nothing, and the old snapshots are then refused", async () => {
+  using hosts = new Hosts();
+  await (await issueTwo(hosts)).log.close();
+  const old = hosts.backend;
+  const options = { snapshot: await hosts.replaceStorage(), sequences: { receipts: 1n } };
+  expect((await hosts.recover(options)).sequences).toEqual({ receipts: 2n });
+  await expect(hosts.start({ backend: old })).rejects.toThrow("has sealed the log");
+
+  await (await issueTwo(hosts)).log.close();
+  await hosts.replaceStorage();
+  await expect(hosts.recover(options)).rejects.toThrow("Use a newer snapshot");
+});
+
+test("the frozen snapshot of a recovery is read, and its seal is written identically", async () => {
+  using hosts = new Hosts({ isConsecutive: true });
+  expect(toHex(encodeMarker("seal", formatWriter(fixture.generation, fixture.writer)))).toBe(
+    fixture.seal,
+  );
+  hosts.log.last = fixture.position - 1;
+  await hosts.backend.saveSnapshot(
+    await hosts.backend.append(fromHex(fixture.seal)),
+    fromHex(fixture.snapshot),
+  );
+  const { log, journal } = await issueTwo(hosts);
+  expect(journal.lines.map(({ number }) => number)).toEqual([0, 7, 8]);
+  expect((log.status().epoch ?? 0n) >> 64n).toBe(BigInt(fixture.generation));
+});

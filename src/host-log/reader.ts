@@ -238,8 +238,9 @@ export class Reader {
   async #refuseLostTail(): Promise<void> {
     const { position, crc } = this.#context.replica.progress;
     if (!this.isMatched || crc === undefined) return;
-    if ((await this.#reachesBackTo(position)) || !(await this.#reachesBackTo(position - 1, 1)))
+    if ((await this.#reachesBackTo(position)) || !(await this.#reachesBackTo(position - 1, 1))) {
       return;
+    }
     // A backend may trim our records and keep those of other writers, but only behind a snapshot.
     if (((await this.#load(0))?.progress.position ?? 0) > position) return;
     this.#context.hasLostTail = true;

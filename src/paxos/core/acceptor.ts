@@ -174,7 +174,7 @@ export function onAccept(replica: ReplicaState, from: NodeId, m: AcceptMessage):
     return replica.drop(from, "accept", "stale");
   }
   const hasGap = m.base > follower.match;
-  if (hasGap || replica.overfull) {
+  if (hasGap || (replica.overfull && m.entries.length > 0)) {
     mark(hasGap ? "accept-gap-nack" : "busy-nack");
     return replica.send(from, {
       type: "nack",

@@ -103,7 +103,9 @@ function bestSource(
   if (isUnknown && leader !== unresponsive && follower.hintDecided > replica.decidedThrough) {
     return leader;
   }
-  const behindLeader = follower.hintDecided > replica.log.last;
+  const behindLeader =
+    follower.hintDecided > replica.log.last ||
+    (follower.fetchThrough ?? 0) > replica.decidedThrough;
   if (leader !== undefined && isConnected(replica, leader)) {
     if (!behindLeader) return undefined;
     if (leader !== unresponsive) return leader;

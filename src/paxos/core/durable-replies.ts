@@ -36,8 +36,8 @@ export function sendDurableReplies(replica: ReplicaState): void {
   }
   if (role.leader === undefined || replica.now < role.syncRequestAt) return;
   // C4: a sync would repeat the entries that are being fetched.
-  if (replica.decidedThrough >= (role.fetchThrough ?? 0)) role.fetchThrough = undefined;
-  else if (replica.fetching !== undefined) return;
+  if (replica.decidedThrough < (role.fetchThrough ?? 0)) return;
+  role.fetchThrough = undefined;
   const { fromDecided } = role.owed;
   role.owed = undefined;
   role.syncRequestAt = replica.now + replica.options.heartbeatTicks;

@@ -211,7 +211,7 @@ function mayCampaign(replica: ReplicaState, connected: readonly NodeId[]): boole
   }
   const extraDelay =
     replica.room === "low" && othersHaveRoom(replica, connected)
-      ? LOW_DISK_WAITS * options.electionTicks
+      ? LOW_DISK_WAITS * extend(replica, options.electionTicks)
       : 0;
   return (
     now >= election.graceUntil &&
@@ -342,7 +342,7 @@ function superviseLeadership(replica: ReplicaState, role: Leader): void {
   if (
     !isPaused(role) &&
     role.stuckSince !== undefined &&
-    now - role.stuckSince >= options.rebidTicks &&
+    now - role.stuckSince >= extend(replica, options.rebidTicks) &&
     hasQuorum &&
     role.transfer === undefined
   ) {

@@ -18,7 +18,7 @@ import type {
   SyncRequestMessage,
 } from "./model/messages.ts";
 import { appendOwn, appendStart } from "./own-entries.ts";
-import { noteElectionStep } from "./pace.ts";
+import { extend, noteElectionStep } from "./pace.ts";
 import { findReached } from "./quorum.ts";
 import { newReads } from "./reads.ts";
 import {
@@ -64,7 +64,8 @@ export function becomeLeader(
     lastDecidedTick: replica.now,
     stuckSince: undefined,
     // Voters with more free space had their chance to campaign first, and did not win.
-    givesWayFrom: replica.room === "enough" ? 0 : replica.now + replica.options.progressTicks,
+    givesWayFrom:
+      replica.room === "enough" ? 0 : replica.now + extend(replica, replica.options.progressTicks),
     reads: newReads(),
     transferFrom: campaign.transferFrom,
     transfer: undefined,

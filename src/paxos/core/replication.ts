@@ -30,6 +30,7 @@ export function newPeer(id: NodeId, tick: number): Peer {
     isResending: false,
     lastSent: undefined,
     wasProbed: false,
+    hinted: slot(0),
     blocked: false,
     pausedUntil: 0,
     progressAt: tick,
@@ -209,9 +210,11 @@ function isPreferred(voter: Peer, to: Peer, now: number): boolean {
 
 function sendEntries(replica: ReplicaState, role: Leader, peer: Peer): void {
   const { log, options } = replica;
+  // F3: a peer with the same options would refuse more than `maxUnpersistedBytes`.
+  const windowBytes = Math.min(options.maxInflightBytes, options.maxUnpersistedBytes);
   while (peer.next <= log.last && replica.now >= peer.pausedUntil) {
     const window = peer.isResending ? 1 : options.maxInflightMessages;
-    if (peer.inflight.length >= window || peer.inflightBytes >= options.maxInflightBytes) return;
+    if (peer.inflight.length >= window || peer.inflightBytes >= windowBytes) return;
     const base = slot(peer.next - 1);
     const baseChain = log.chainAt(base);
     if (peer.next < log.cachedFrom || baseChain === undefined) {
@@ -219,7 +222,8 @@ function sendEntries(replica: ReplicaState, role: Leader, peer: Peer): void {
       if (peer.inflight.length === 0) switchToCatchup(replica, role, peer);
       return;
     }
-    const entries = log.slice(base, log.last, options.maxAcceptBytes);
+    // A peer that was busy may still be, so it gets a single entry until it acknowledges one.
+    const entries = log.slice(base, log.last, peer.pausedUntil > 0 ? 0 : options.maxAcceptBytes);
     noteSent(peer, entries, replica.now);
     if (options.decideTicks > 0) peer.batchesUntil = replica.now + 1;
     peer.sentDecided = replica.decidedThrough;
@@ -245,12 +249,15 @@ function switchToCatchup(replica: ReplicaState, role: Leader, peer: Peer): void 
   sendCatchupHint(replica, role, peer);
 }
 
-export function sendCatchupHint(replica: ReplicaState, role: Leader, peer: Peer): void {
-  replica.send(peer.id, {
-    type: "catchup-hint",
-    ballot: role.ballot,
-    decidedThrough: replica.decidedThrough,
-  });
+export function sendCatchupHint(
+  replica: ReplicaState,
+  role: Leader,
+  peer: Peer,
+  decidedThrough = replica.decidedThrough,
+): void {
+  peer.hinted = decidedThrough;
+  peer.progressAt = replica.now;
+  replica.send(peer.id, { type: "catchup-hint", ballot: role.ballot, decidedThrough });
 }
 
 function noteSent(peer: Peer, entries: readonly Entry[], tick: number): void {
@@ -273,6 +280,7 @@ export function noteAcknowledged(replica: ReplicaState, peer: Peer, through: Slo
   if (through > peer.match || peer.state !== "streaming") {
     peer.progressAt = replica.now;
     peer.isResending = false;
+    peer.pausedUntil = 0;
   }
   peer.match = through;
   if (peer.state === "catchup") peer.next = slot(through + 1);
@@ -316,6 +324,9 @@ export function retransmit(replica: ReplicaState, role: Leader): void {
     if (replica.now - peer.progressAt < replica.options.retransmitTicks) continue;
     if (peer.inflight.length > 0 && peer.lastSent !== undefined) {
       sendProbe(replica, role, peer, peer.lastSent);
+    } else if (peer.state === "catchup") {
+      // A later slot would start another fetch if this hint crossed the peer's sync-request.
+      sendCatchupHint(replica, role, peer, peer.hinted);
     } else if (peer.state === "streaming") {
       if (peer.inflight.length > 0) resendAfter(replica, peer, peer.match);
     } else if (peer.info !== undefined && !syncPeer(replica, role, peer, peer.info)) {

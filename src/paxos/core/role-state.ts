@@ -157,9 +157,11 @@ export interface Peer {
   lastSent: LogPoint | undefined;
   /** Whether a probe has been sent since the latest sync or resend. */
   wasProbed: boolean;
+  /** The slot of the latest `catchup-hint`. */
+  hinted: Slot;
   /** The transport's buffer towards this peer is full. */
   blocked: boolean;
-  /** Nothing is sent before this tick, because the peer was busy. */
+  /** Nothing is sent before this tick, because the peer was busy. Progress resets it to 0. */
   pausedUntil: number;
   /**
    * The tick from which `retransmitTicks` is measured: the last new acknowledgement, probe or

@@ -17,15 +17,15 @@ import { SimulatedDisk } from "./disk.ts";
 import { type ClusterEvent, EventQueue, type NodeEvent } from "./events.ts";
 import { StalledLanes } from "./lanes.ts";
 import type { RestorableMachine } from "./machine.ts";
-import { type Arrivals, Network } from "./network.ts";
+import { type Arrivals, Network, type NetworkSettings } from "./network.ts";
 import type { ClusterObserver } from "./observed.ts";
 import { SimulatedProcess } from "./process.ts";
+import type { CatchUpTraffic } from "./safety/traffic.ts";
 import { type ClusterSettings, diskOf } from "./settings.ts";
 import type { SnapshotStep } from "./snapshots.ts";
 import { TraceHash } from "./trace/hash.ts";
 import type { MessageFate, Trace } from "./trace/trace.ts";
 import { Tracer } from "./trace/tracer.ts";
-import { type CatchUpTraffic, estimateBytes } from "./traffic.ts";
 
 export interface SimulatedNode {
   readonly id: NodeId;
@@ -572,4 +572,18 @@ function storageIdOf(index: number): string {
 
 function split(prng: Prng): Prng {
   return createPrng(prng.below(2 ** 32));
+}
+
+const HEADER_BYTES = 60;
+
+/**
+ * Estimates the size of a message. Apart from the checkers, nothing else inspects messages.
+ * Headers do not count on slow lanes. The simulated limits make a full message only a few times as
+ * large as its header, whereas a real one is thousands of times as large.
+ */
+function estimateBytes(message: PaxosMessage, network: NetworkSettings): number {
+  let bytes = network.laneBytesPerMs === undefined ? HEADER_BYTES : 0;
+  if ("bytes" in message) bytes += message.bytes?.length ?? 0;
+  if ("entries" in message) for (const { record } of message.entries) bytes += record.length;
+  return bytes;
 }

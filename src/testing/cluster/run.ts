@@ -18,9 +18,9 @@ import type { SimulatedProcess } from "./process.ts";
 import { wentBack } from "./safety/disk.ts";
 import { drawQuorum } from "./safety/members.ts";
 import { SafetyChecker } from "./safety/safety.ts";
+import { CatchUpTraffic } from "./safety/traffic.ts";
 import type { ClusterSettings } from "./settings.ts";
 import type { Trace } from "./trace/trace.ts";
-import { CatchUpTraffic } from "./traffic.ts";
 
 /** The nodes' machines, the clients that send requests, and the checks on their responses. */
 export interface ClusterUsers

@@ -89,8 +89,9 @@ test.each(
   await stop(3);
   await apply(40);
   const hasWholeLog = (node: present.PaxosNode) => (node.status().compactedThrough ?? 0) < 20;
-  while (each.message === "snapshot-chunk" && [...running.values()].some(hasWholeLog))
+  while (each.message === "snapshot-chunk" && [...running.values()].some(hasWholeLog)) {
     await apply(10);
+  }
 
   toLose.add(each.message);
   const machine = await start(3);

@@ -126,8 +126,9 @@ class Run {
     }
     const firstNew = hosts.log.last + 1;
     const written: string[] = [];
-    for (let count = hosts.prng.pick([0, 2, 30]); count > 0; count--)
+    for (let count = hosts.prng.pick([0, 2, 30]); count > 0; count--) {
       written.push(await this.#write());
+    }
     if (loses !== "nothing" && witnesses !== "none") await this.#keepCalling();
     for (const { process } of this.nodes) process.pause(Number.POSITIVE_INFINITY);
     await hosts.pass(100);

@@ -93,7 +93,7 @@ test.each(["append", "saveSnapshot"] as const)(
     using hosts = new Hosts({ isConsecutive: true });
     const backend = { ...hosts.backend };
     const { log } = await issueTwo(hosts, { backend });
-    backend[operation] = () => Promise.reject(new Error("denied"));
+    backend[operation] = () => Promise.reject<never>(new Error("denied"));
     hosts.log.loseAfter(hosts.log.last - 1);
     await hosts.write("c", "d");
     await expect(log.done).rejects.toThrow("TSO_STORAGE");

@@ -1,25 +1,12 @@
-/** The sizes of simulated messages, and the check that a catch-up sends its data about once. */
-import type { NodeId, Slot } from "../../base/ids.ts";
-import { type Entry, RECORD_OVERHEAD } from "../../paxos/core/model/entry.ts";
-import type { PaxosMessage } from "../../paxos/core/model/messages.ts";
-import type { CoreOptions } from "../../paxos/core/model/options.ts";
-import type { NetworkSettings } from "./network.ts";
-import { Violation } from "./observed.ts";
+/** Checks that a catch-up sends its data about once. */
+import type { NodeId, Slot } from "../../../base/ids.ts";
+import { type Entry, RECORD_OVERHEAD } from "../../../paxos/core/model/entry.ts";
+import type { PaxosMessage } from "../../../paxos/core/model/messages.ts";
+import type { CoreOptions } from "../../../paxos/core/model/options.ts";
+import { Violation } from "../observed.ts";
 
-const HEADER_BYTES = 60;
 /** A catch-up may send this multiple of the missing bytes. */
 const SENT_PER_MISSING = 1.2;
-
-/**
- * Headers do not count on slow lanes. The simulated limits make a full message only a few times as
- * large as its header, whereas a real one is thousands of times as large.
- */
-export function estimateBytes(message: PaxosMessage, network: NetworkSettings): number {
-  let bytes = network.laneBytesPerMs === undefined ? HEADER_BYTES : 0;
-  if ("bytes" in message) bytes += message.bytes?.length ?? 0;
-  for (const { record } of entriesOf(message)) bytes += record.length;
-  return bytes;
-}
 
 /** Counts the entries and snapshot chunks that are sent to one node, on links that lose nothing. */
 export class CatchUpTraffic {

@@ -24,6 +24,7 @@ const FIRST_RELEASE: Release = { version: 1, hasC: false, isBRetired: false };
 /** Few ticks and heartbeats make a virtual second cheap. */
 const CORE = {
   tickMs: 125,
+  readTicks: 8,
   heartbeatTicks: 2,
   electionTicks: 9,
   checkQuorumTicks: 9,

@@ -26,6 +26,8 @@ export async function eraseRow(life: Deployment): Promise<void> {
   }
   while (cluster.now < dueAt) {
     await cluster.skip(Math.min(JUMP_MS, dueAt - cluster.now));
+    // A base takes several steps of the archiver. Each would otherwise cost a whole jump.
+    await cluster.pass(400);
     await cluster.until("every archive has noticed the jump", async () => {
       await cluster.pass(200);
       return PODS.every((pod) => Number(cluster.node(pod).status().archive?.lagMs) < JUMP_MS);

@@ -80,7 +80,12 @@ export function findIncluded(events: readonly Event[], readTable: ReadTable): re
   const puts = included.filter(({ kind }) => kind === "put");
   const lastMs = Math.max(...puts.map(({ fromMs }) => fromMs));
   const skipped = events.filter((each) => each.throughMs < lastMs && !included.includes(each));
-  assert.deepEqual(skipped, [], "all machines stop at one point");
+  // A migration has no timestamp, so the point is the next command of its machine.
+  assert.deepEqual(
+    skipped.filter(({ kind }) => kind !== "migration"),
+    [],
+    "all machines stop at one point",
+  );
   return events.filter((event) => included.includes(event));
 }
 

@@ -90,7 +90,7 @@ export const SLOWNESS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "slow C5: a download is abandoned because of the receiver's disk",
-    tests: SLOW_WORLDS,
+    tests: ["test/unit/paxos/snapshots/receiver.test.ts"],
     edits: [
       {
         file: "src/paxos/turn/snapshot-transfer.ts",

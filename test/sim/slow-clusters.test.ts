@@ -1,4 +1,4 @@
-/** Together, these seeds of the profile `slow` find every bug in `test/mutants/slowness.ts`. */
+/** Seeds of the profile `slow` that have found bugs, or find those in `test/mutants/slowness.ts`. */
 import { expect, test } from "vitest";
 import { simulateCluster } from "../../src/testing/cluster/simulation.ts";
 

@@ -14,7 +14,7 @@ import {
   logConformance,
 } from "tsoracle/testing";
 
-/** @param create returns a new, empty log for each test */
+/** @param create returns a new, empty log for each test, whose `trim` deletes entries */
 export function listBackendTests(create: () => Promise<LogBackend>) {
   return [
     ...logConformance(async (machineOf) => startLogs(await create(), machineOf)),

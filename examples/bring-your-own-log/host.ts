@@ -9,7 +9,7 @@ import {
   takeBlocks,
 } from "tsoracle";
 import { OracleServer } from "tsoracle/server";
-import { decode, encode, Ledger } from "./ledger.ts";
+import { decode, encode, Ledger, SEQUENCE } from "./ledger.ts";
 
 export type Host = Awaited<ReturnType<typeof startHost>>;
 
@@ -21,19 +21,30 @@ export async function startHost(options: Omit<HostLogOptions, "machine">, ledger
     ...options,
   });
   const driver = logDriver({ log: channel(log, "oracle"), machine: oracle });
-  const server = await OracleServer.start({ driver, heartbeatMs: 0 });
+  const server = await OracleServer.start({
+    driver,
+    heartbeatMs: 0,
+    logStatus: () => log.status(),
+  });
   const invoices = channel(log, "ledger");
-  const number = { channel: "oracle", command: takeBlocks({ key: "invoices", count: 1 }) };
+  const number = { channel: "oracle", command: takeBlocks({ key: SEQUENCE, count: 1 }) };
   return {
     log,
     ledger,
     oracle,
     server,
-    /** Returns the order's invoice number, or undefined if the caller must retry on the leader. */
-    async issue(id: string): Promise<number | undefined> {
-      const outcome = await invoices.proposeTogether([number], encode({ type: "invoice", id }));
-      const isRepeated = outcome.type === "refused" && outcome.channel === "ledger";
-      return outcome.type === "applied" || isRepeated ? decode(outcome.result).invoice : undefined;
+    /**
+     * Returns the order's invoice number, or undefined if the caller must retry on the leader. With
+     * `publishes`, the same entry puts the invoice into the outbox.
+     */
+    async issue(
+      id: string,
+      { publishes }: { publishes?: boolean } = {},
+    ): Promise<number | undefined> {
+      const command = encode({ type: "invoice", id, publishes });
+      const outcome = await invoices.proposeTogether([number], command);
+      const isRefused = outcome.type === "refused" && outcome.channel === "ledger";
+      return outcome.type === "applied" || isRefused ? decode(outcome.result).invoice : undefined;
     },
     async close(): Promise<void> {
       await server.close();

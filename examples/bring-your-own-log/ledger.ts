@@ -1,6 +1,6 @@
 /**
  * The application's state. An older service appends `order` entries directly to the log, as JSON.
- * An `invoice` comes from a host, in one entry with its number.
+ * An `invoice` comes from a host, in one entry with its number, and can wait in an outbox.
  */
 import {
   type AppliedAt,
@@ -14,30 +14,61 @@ import {
 export interface Order {
   readonly cents: number;
   readonly invoice?: number;
+  /** Set while the invoice is in the outbox, so that a snapshot of the orders includes the outbox. */
+  readonly isUnpublished?: true;
 }
+
+/** The message that consumers receive. They deduplicate by `sequence` and `number`. */
+export interface Invoice {
+  readonly sequence: string;
+  readonly number: number;
+  readonly order: string;
+  readonly cents: number;
+}
+
+export const SEQUENCE = "invoices";
+/** A rule of `check`, so it must be the same on every node and in every replay. */
+export const OUTBOX_LIMIT = 10_000;
 
 export const encode = (value: unknown): Uint8Array => Buffer.from(JSON.stringify(value));
 export const decode = (bytes: Uint8Array) => JSON.parse(Buffer.from(bytes).toString());
 
 export class Ledger implements StateMachine {
   orders = new SnapshotMap<string, Order>();
+  /** The unpublished invoices by order ID, in the order of their numbers. */
+  readonly outbox = new Map<string, Invoice>();
 
-  /** Refuses a second invoice for an order, so that a retry takes no number. */
+  get isOutboxFull(): boolean {
+    return this.outbox.size >= OUTBOX_LIMIT;
+  }
+
+  /** Refuses an order's second invoice, and one for a full outbox. Neither takes a number. */
   check(command: Uint8Array): Uint8Array | undefined {
-    const order = this.orders.get(decode(command).id);
-    return order?.invoice === undefined ? undefined : encode(order);
+    const { id, publishes } = decodeLeniently(command);
+    const order = this.orders.get(id);
+    if (order?.invoice !== undefined) return encode(order);
+    return publishes && this.isOutboxFull ? encode({ error: "the outbox is full" }) : undefined;
   }
 
   apply(command: Uint8Array, at: AppliedAt): Uint8Array {
-    const { type, id, cents = 0 } = decode(command);
-    if (type !== "order" && type !== "invoice") throw new Error(`unknown command: ${type}`);
+    const { type, id, ids, cents = 0, publishes } = decodeLeniently(command);
+    if (type === "outbox-sent" && Array.isArray(ids)) {
+      for (const each of ids) this.#removeFromOutbox(each);
+      return new Uint8Array();
+    }
     const [number] = blockStarts(at.earlier[0]);
-    const order = {
+    if ((type !== "order" && type !== "invoice") || typeof id !== "string") {
+      if (number !== undefined) throw new Error(`the unknown command ${type} has taken a number`);
+      return new Uint8Array(); // Throwing at another writer's entry would stop every start.
+    }
+    const order: Order = {
       cents,
       ...this.orders.get(id),
       ...(number !== undefined && { invoice: Number(number) }),
+      ...(number !== undefined && publishes && { isUnpublished: true }),
     };
     this.orders.set(id, order);
+    if (order.isUnpublished) this.#addToOutbox(id, order);
     return encode(order);
   }
 
@@ -53,17 +84,42 @@ export class Ledger implements StateMachine {
 
   stage(): RestoreSink {
     const orders = new SnapshotMap<string, Order>();
+    const unpublished: [string, Order][] = [];
     const install = (): void => {
       this.orders = orders;
+      this.outbox.clear();
+      unpublished.sort(([, one], [, other]) => Number(one.invoice) - Number(other.invoice));
+      for (const [id, order] of unpublished) this.#addToOutbox(id, order);
     };
     const discard = (): void => undefined;
     return {
       write(chunk) {
         const [id, order] = decode(chunk);
         orders.set(id, order);
+        if (order.isUnpublished) unpublished.push([id, order]);
       },
       finish: () => ({ install, discard }),
       discard,
     };
+  }
+
+  #addToOutbox(id: string, { invoice, cents }: Order): void {
+    this.outbox.set(id, { sequence: SEQUENCE, number: Number(invoice), order: id, cents });
+  }
+
+  #removeFromOutbox(id: string): void {
+    const invoice = this.outbox.get(id);
+    if (invoice === undefined) return;
+    this.outbox.delete(id);
+    this.orders.set(id, { cents: invoice.cents, invoice: invoice.number });
+  }
+}
+
+/** Another writer's entry need not be JSON, and then has no fields. */
+function decodeLeniently(bytes: Uint8Array) {
+  try {
+    return decode(bytes) ?? {};
+  } catch {
+    return {};
   }
 }

@@ -5,12 +5,23 @@ import type { NatsConnection } from "@nats-io/transport-node";
 import type { LogBackend } from "tsoracle";
 import { checkSettings } from "./settings.ts";
 
-/** Opens the stream `name`, which must have the subject `NAME.tsoracle`, and the bucket `name`. */
-export async function openJetStream(connection: NatsConnection, name: string): Promise<LogBackend> {
-  await checkSettings(connection, name);
+export interface JetStreamOptions {
+  /** Lets `trim` delete the entries that a snapshot covers, including those of other writers. */
+  readonly deletesEntries?: boolean;
+  /** The bucket for snapshots, which has the stream's name by default. */
+  readonly snapshots?: string;
+}
+
+/** Opens the stream `name`, which must have the subject `NAME.tsoracle`. */
+export async function openJetStream(
+  connection: NatsConnection,
+  name: string,
+  { deletesEntries = false, snapshots = name }: JetStreamOptions = {},
+): Promise<LogBackend> {
+  await checkSettings(connection, name, { deletesEntries, snapshots });
   const client = jetstream(connection);
   const { streams } = await client.jetstreamManager();
-  const bucket = await new Objm(client).open(name);
+  const bucket = await new Objm(client).open(snapshots);
   const listSnapshots = async () => (await bucket.list()).map((object) => Number(object.name));
   return {
     isConsecutive: true,
@@ -31,7 +42,8 @@ export async function openJetStream(connection: NatsConnection, name: string): P
       return bytes;
     },
     async trim(before) {
-      await streams.purge(name, { seq: before });
+      // nats-server 2.10 to 2.12 take `seq: 1` to mean the whole stream.
+      if (deletesEntries && before > 1) await streams.purge(name, { seq: before });
       for (const position of await listSnapshots()) {
         if (position < before) await bucket.delete(String(position));
       }

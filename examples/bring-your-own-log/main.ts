@@ -16,6 +16,8 @@ import { createMemoryLog } from "./memory-log.ts";
 const CLIENT = ["@nats-io/transport-node", "@nats-io/jetstream", "@nats-io/obj"];
 /** The time that an append to the log in this process takes. */
 const LATENCY_MS = 10;
+/** Nothing else reads this log, so the entries that a snapshot covers can be deleted. */
+const TRIMMED = { deletesEntries: true };
 
 const { backend, stop } = await startLog();
 const orders = Array.from({ length: 30 }, (_, index) => `order-${index}`);
@@ -80,7 +82,7 @@ async function startLog() {
   const missing = await findMissing();
   if (missing !== undefined) {
     console.log(`${missing} is not installed, so the log is in this process`);
-    const log = createMemoryLog();
+    const log = createMemoryLog(() => 1, TRIMMED);
     const append = (bytes: Uint8Array) => sleep(LATENCY_MS).then(() => log.append(bytes));
     return { backend: { ...log, append }, stop: async () => undefined };
   }
@@ -93,7 +95,7 @@ async function startLog() {
   await createStream(connection, "billing");
   console.log("the log is a stream on three JetStream servers");
   const stop = () => connection.close().finally(() => brokers.stop());
-  return { backend: await openJetStream(connection, "billing"), stop };
+  return { backend: await openJetStream(connection, "billing", TRIMMED), stop };
 }
 
 async function findMissing(): Promise<string | undefined> {

@@ -1,8 +1,11 @@
 /** A log in this process, for running the example without JetStream. It is not durable. */
 import type { LogBackend } from "tsoracle";
 
-/** @param step returns the distance to the next position */
-export function createMemoryLog(step = () => 1): LogBackend {
+/**
+ * With `deletesEntries`, `trim` deletes entries too, including those of other writers.
+ * @param step returns the distance to the next position
+ */
+export function createMemoryLog(step = () => 1, { deletesEntries = false } = {}): LogBackend {
   let entries: { position: number; bytes: Uint8Array }[] = [];
   let last = 0;
   const snapshots = new Map<number, Uint8Array>();
@@ -18,7 +21,7 @@ export function createMemoryLog(step = () => 1): LogBackend {
     saveSnapshot: async (position, bytes) => snapshots.set(position, bytes),
     loadSnapshot: async () => snapshots.get(Math.max(...snapshots.keys())),
     async trim(before) {
-      entries = entries.filter(({ position }) => position >= before);
+      if (deletesEntries) entries = entries.filter(({ position }) => position >= before);
       for (const position of snapshots.keys()) if (position < before) snapshots.delete(position);
     },
   };

@@ -10,17 +10,25 @@ const ENTRY_BYTES = 512 * 1024;
 
 type Rule = readonly [setting: keyof StreamConfig, isSafe: boolean, expected: string];
 
-export async function checkSettings(connection: NatsConnection, name: string): Promise<void> {
+export async function checkSettings(
+  connection: NatsConnection,
+  name: string,
+  { deletesEntries, snapshots }: { deletesEntries: boolean; snapshots: string },
+): Promise<void> {
   const { streams } = await jetstreamManager(connection);
   const { config: log } = await streams.info(name);
-  const { config: bucket } = await streams.info(`OBJ_${name}`);
+  const { config: bucket } = await streams.info(`OBJ_${snapshots}`);
   const problems = [
     ...listProblems(bucket, listDurabilityRules(bucket)),
     ...listProblems(log, [
       ...listDurabilityRules(log),
       ["allow_rollup_hdrs", !log.allow_rollup_hdrs, "false, or a writer can purge the stream"],
       ["deny_delete", log.deny_delete, "true, or a single entry can be deleted"],
-      ["deny_purge", !log.deny_purge, "false, so that the stream can be trimmed"],
+      [
+        "deny_purge",
+        !(deletesEntries && log.deny_purge),
+        "false, so that the stream can be trimmed",
+      ],
       [
         "max_msg_size",
         log.max_msg_size <= 0 || log.max_msg_size >= ENTRY_BYTES,

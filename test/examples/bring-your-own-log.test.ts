@@ -1,13 +1,15 @@
 /** The example's output, and its backend under both conformance suites on real JetStream. */
-import { jetstreamManager } from "@nats-io/jetstream";
+import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { Objm } from "@nats-io/obj";
 import type { NatsConnection } from "@nats-io/transport-node";
-import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from "vitest";
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { Brokers, createStream, dial } from "../../examples/bring-your-own-log/brokers.ts";
 import { listBackendTests } from "../../examples/bring-your-own-log/conformance.ts";
 import { openJetStream } from "../../examples/bring-your-own-log/log.ts";
 import { freePorts } from "../../examples/free-ports.ts";
+import { InvoiceService } from "../support/invoice-service.ts";
 import { exampleOutput } from "../support/processes/examples.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { isMissing, TOOLS_ENV } from "../support/tools.ts";
 
 const STORY = `
@@ -49,12 +51,48 @@ describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
     );
   });
 
-  const create = async () => {
+  const create = async (options: object = { deletesEntries: true }) => {
     const name = `test-${++count}`;
     await createStream(connection, name);
-    return openJetStream(connection, name);
+    return openJetStream(connection, name, options);
   };
   for (const { name, run } of listBackendTests(create)) test(name, run);
+
+  test.for([
+    { options: {}, before: 3, left: 3 },
+    { options: { deletesEntries: true }, before: 0, left: 3 },
+    { options: { deletesEntries: true }, before: 1, left: 3 },
+    { options: { deletesEntries: true }, before: 3, left: 1 },
+  ])("trim($before) with $options leaves $left of 3 entries", async ({ options, before, left }) => {
+    const backend = await create(options);
+    for (const byte of [1, 2, 3]) await backend.append(Uint8Array.of(byte));
+    await backend.trim(before);
+    const { streams } = await jetstreamManager(connection);
+    expect((await streams.info(`test-${count}`)).state.messages).toBe(left);
+  });
+
+  test("the service publishes every invoice, through automatic snapshots and a kill", {
+    timeout: 300_000,
+  }, async () => {
+    for (const name of ["billing", "invoices"]) await createStream(connection, name);
+    const messages: string[] = [];
+    const consumer = await jetstream(connection).consumers.get("invoices");
+    const reading = await consumer.consume({
+      callback: (message) => void messages.push(message.string()),
+    });
+    onTestFinished(() => reading.stop());
+    const service = new InvoiceService(await reservePorts(6), [`--jetstream=${brokers.servers}`]);
+    onTestFinished(() => service.stop());
+    await service.start();
+    await service.issueDuring();
+    await service.issueDuring(() => service.killLeader());
+    await service.audit(messages);
+    expect(await service.readMetrics()).toMatch(/^tsoracle_log_applied_slot [1-9]/m);
+    const { streams } = await jetstreamManager(connection);
+    await expect
+      .poll(async () => (await streams.info("billing")).state.first_seq)
+      .toBeGreaterThan(1);
+  });
 
   test("each setting that can lose an entry is refused", async () => {
     const unsafe = {
@@ -62,7 +100,7 @@ describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
       num_replicas: 1,
       retention: "interest",
       max_age: 3_600e9,
-      allow_msg_ttl: true,
+      ...(!connection.info?.version.startsWith("2.10.") && { allow_msg_ttl: true }),
       max_msgs_per_subject: 9,
       discard: "old",
       allow_rollup_hdrs: true,

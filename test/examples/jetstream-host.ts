@@ -7,7 +7,7 @@ process.on("disconnect", () => process.exit());
 const [node, servers = "", init] = process.argv.slice(2);
 const report = (message: object) => process.send?.(message);
 const host = await startHost({
-  backend: await openJetStream(await dial(servers.split(",")), "billing"),
+  backend: await openJetStream(await dial(servers.split(",")), "billing", { deletesEntries: true }),
   node: Number(node),
   init: init === "init",
   electionTimeoutMs: 1_500,

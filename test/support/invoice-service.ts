@@ -1,0 +1,129 @@
+/** Three processes of the service in examples/bring-your-own-log, with callers and an audit. */
+import assert from "node:assert/strict";
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
+
+const SERVICE = fileURLToPath(
+  new URL("../../examples/bring-your-own-log/service.ts", import.meta.url),
+);
+const WAIT_MS = 240_000;
+const POLL_MS = 100;
+const NODES = [1, 2, 3];
+
+export async function waitUntil(
+  subject: string,
+  isMet: () => boolean | Promise<boolean>,
+): Promise<void> {
+  const endsAt = performance.now() + WAIT_MS;
+  while (!(await isMet())) {
+    assert(performance.now() < endsAt, `waited ${WAIT_MS} ms for ${subject}`);
+    await sleep(POLL_MS);
+  }
+}
+
+export class InvoiceService {
+  /** The number that each order's caller has received. */
+  readonly numbers = new Map<string, number>();
+  readonly #addresses: readonly string[];
+  readonly #flags: readonly string[];
+  readonly #processes = new Map<number, ChildProcess>();
+  #leader = 0;
+  #orders = 0;
+  #output = "";
+
+  /** @param ports three for requests, and three for monitoring */
+  constructor(ports: readonly number[], flags: readonly string[]) {
+    this.#addresses = ports.map((port) => `127.0.0.1:${port}`);
+    this.#flags = [
+      ...flags,
+      `--peers=${this.#addresses.slice(0, 3)}`,
+      "--snapshot-entries=10",
+      "--delete-entries",
+    ];
+  }
+
+  async start(): Promise<void> {
+    await Promise.all(NODES.map((node) => this.#startNode(node, "--init")));
+  }
+
+  stop(): void {
+    for (const child of this.#processes.values()) child.kill("SIGKILL");
+  }
+
+  /** Kills the leader, and restarts it. */
+  async killLeader(): Promise<void> {
+    const node = this.#leader;
+    const child = this.#processes.get(node);
+    assert(child, "a process leads");
+    child.kill("SIGKILL");
+    await once(child, "exit");
+    await this.#startNode(node);
+  }
+
+  /** Sends 20 orders to each process, and causes a fault while some are in flight. */
+  async issueDuring(fault?: () => Promise<unknown>): Promise<void> {
+    const call = async (node: number): Promise<void> => {
+      for (let count = 0; count < 20; count++) {
+        await Promise.all([this.#issue(node), node === 1 && count === 5 && fault?.()]);
+      }
+    };
+    await Promise.all(NODES.map(call));
+  }
+
+  async readMetrics(): Promise<string> {
+    return (await fetch(`http://${this.#addresses[3]}/metrics`)).text();
+  }
+
+  /** @param messages the growing list of a consumer's messages */
+  async audit(messages: readonly string[]): Promise<void> {
+    await this.#waitUntil("every invoice", () => new Set(messages).size >= this.numbers.size);
+    const invoices = [...new Set(messages)].map((message) => JSON.parse(message));
+    assert.deepEqual(
+      invoices.map(({ number }) => number),
+      [...Array(this.#orders).keys()],
+    );
+    assert.deepEqual(new Map(invoices.map(({ order, number }) => [order, number])), this.numbers);
+  }
+
+  #issue(node: number): Promise<void> {
+    const order = `order-${this.#orders++}`;
+    return this.#waitUntil(`the invoice of ${order}`, async () => {
+      const reply = await fetch(`http://${this.#addresses[node - 1]}/invoices/${order}`, {
+        method: "PUT",
+      })
+        .then(async (response) => ({ status: response.status, body: await response.text() }))
+        .catch(() => undefined);
+      if (reply === undefined || reply.status === 503) return false;
+      assert.equal(reply.status, 200, reply.body);
+      this.numbers.set(order, JSON.parse(reply.body).number);
+      return true;
+    });
+  }
+
+  #startNode(node: number, ...flags: readonly string[]): Promise<void> {
+    const own = [`--node=${node}`, `--monitoring=${this.#addresses[node + 2]}`, ...flags];
+    const child = spawn(process.execPath, ["--import", "tsx", SERVICE, ...this.#flags, ...own]);
+    this.#processes.set(node, child);
+    let isListening = false;
+    child.stderr.on("data", (text) => {
+      this.#output += text;
+    });
+    createInterface(child.stdout).on("line", (line) => {
+      isListening ||= line.startsWith("listening");
+      if (line === "role: leader") this.#leader = node;
+    });
+    return this.#waitUntil(`the start of node ${node}`, () => isListening);
+  }
+
+  #waitUntil(subject: string, isMet: () => boolean | Promise<boolean>): Promise<void> {
+    return waitUntil(subject, () => {
+      for (const [node, { exitCode }] of this.#processes) {
+        assert.equal(exitCode, null, `node ${node} has exited:\n${this.#output}`);
+      }
+      return isMet();
+    });
+  }
+}

@@ -1,7 +1,8 @@
 /**
  * Runs the long test campaign: cluster simulations with new seeds on every core, followed by the
  * exhaustive scopes, elections, mutants, single nodes, fuzz targets, h2spec (which requires Go),
- * proxies and generated clients (nginx, HAProxy, Go, a JDK, Maven and Python), package managers,
+ * proxies and generated clients (nginx, HAProxy, Go, a JDK, Maven and Python), the examples on
+ * three Kafka brokers (a JDK and Maven) and on the oldest nats-server (Go), package managers,
  * other runtimes, a stress run on RocksDB with grpc-js, a soak on each engine and transport, a smoke
  * test for Windows (Wine) and property tests. Results are stored in `.nightly/<commit>/`, so the same
  * command resumes a stopped campaign. The report is written to `campaigns/`.

@@ -145,6 +145,8 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
     },
     { name: "h2spec", args: ["scripts/h2spec.ts"], lines: 4 },
     { name: "http clients", args: ["scripts/check-http-clients.ts"], lines: 10 },
+    { name: "kafka", args: ["scripts/check-kafka.ts"], lines: 16 },
+    { name: "oldest nats-server", args: ["scripts/check-oldest-nats.ts"], lines: 6 },
     { name: "installs", args: ["scripts/check-installs.ts"], lines: 40 },
     { name: "runtimes", args: ["scripts/check-runtimes.ts"], lines: 60 },
     { name: "windows", args: ["scripts/check-windows.ts"], lines: 20 },

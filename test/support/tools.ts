@@ -23,7 +23,7 @@ const POSTGRES_FOLDERS = (existsSync(POSTGRES_RELEASES) ? readdirSync(POSTGRES_R
 export const TOOLS_ENV = {
   ...process.env,
   PATH: [
-    fileURLToPath(NATS_FOLDER),
+    process.env["NATS_FOLDER"] ?? fileURLToPath(NATS_FOLDER),
     process.env["PATH"],
     fileURLToPath(HELM_FOLDER),
     ...POSTGRES_FOLDERS,

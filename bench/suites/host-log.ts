@@ -18,10 +18,12 @@ const MEASURED_MS = 3_000;
 
 const brokers = new Brokers(await freePorts(6));
 const connection = await dial(brokers.servers);
+const ratios: number[] = [];
 for (let round = 0; round < ROUNDS; round++) {
   await createStream(connection, `round-${round}`);
   const backend = await openJetStream(connection, `round-${round}`);
   const leader = await startHost({ backend, node: 1, init: true });
+  await leader.log.lead();
   for await (const { type } of leader.server.states()) if (type === "serving") break;
   const followers = await Promise.all([2, 3].map((node) => startHost({ backend, node })));
   const invoices = await measureRate(async (id) => {
@@ -29,8 +31,11 @@ for (let round = 0; round < ROUNDS; round++) {
   });
   for (const host of [leader, ...followers]) await host.close();
   const appends = await measureRate((id) => backend.append(encode({ type: "order", id })));
+  ratios.push(invoices / appends);
   console.log(`${invoices} invoices/s, ${appends} appends/s: ${(invoices / appends).toFixed(2)}`);
 }
+const median = ratios.sort((one, other) => one - other)[Math.floor(ROUNDS / 2)];
+console.log(`median of ${ROUNDS} rounds: ${median?.toFixed(2)}`);
 await connection.close();
 brokers.stop();
 

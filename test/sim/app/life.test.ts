@@ -99,6 +99,9 @@ test("an end that a fast clock has dated does not hide the commands of an outage
     "omit archives",
   ]));
 
+test("a discarded command in an unlisted segment does not make a later time ambiguous", () =>
+  simulateLife(940_700));
+
 const COMBINATIONS: readonly (readonly [string, readonly Action[]])[] = [
   ["a clock jump neither prunes nor prolongs a base", ["migrate", "turn a clock", "age"]],
   ["a restore follows one history, and repairs a copy", ["add a machine", "restore a point"]],

@@ -4,7 +4,13 @@ import { OracleError } from "../../../base/errors.ts";
 import { invariant } from "../../../base/invariant.ts";
 import { isoTime } from "../../../format.ts";
 import { type CommandItem, type Cursor, formatCursor } from "../../../machine/feed.ts";
-import { type Archive, type Base, type BaseMachine, CLOCK_STEP_MS } from "../files/bases.ts";
+import {
+  type Archive,
+  type Base,
+  type BaseMachine,
+  CLOCK_STEP_MS,
+  listSerials,
+} from "../files/bases.ts";
 import type { Step } from "../planning/plan.ts";
 import type { Point } from "../planning/points.ts";
 import { type ArchivedChange, listOwnSegments, readIntact } from "./chain.ts";
@@ -136,7 +142,10 @@ async function* readAfter(
   let from = head;
   for (const archive of folders) {
     const { disk, root } = archive;
-    const segments = await listOwnSegments(archive, machine, branch);
+    const firstSerial = findFirstSerial(archive, machine, branch);
+    const segments = (await listOwnSegments(archive, machine, branch)).filter(
+      ({ serial }) => serial >= firstSerial,
+    );
     for await (const change of readIntact({
       disk,
       directory: join(root, machine),
@@ -148,6 +157,16 @@ async function* readAfter(
       yield change;
     }
   }
+}
+
+/**
+ * A predecessor may have written a segment that no range file lists. Its commands continue the
+ * inherited feed, but were discarded, so a successor's segments begin with its first listed one.
+ */
+function findFirstSerial({ bases }: Archive, machine: string, branch: readonly Base[]): number {
+  if (branch.every(({ history }) => (history?.origins.length ?? 0) === 0)) return 0;
+  const own = bases.filter((base) => branch.includes(base));
+  return listSerials(own, machine).reduce((a, b) => Math.min(a, b), Number.POSITIVE_INFINITY);
 }
 
 export function compareCommands(a: NamedCommand, b: NamedCommand): number {

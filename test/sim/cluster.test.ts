@@ -23,6 +23,10 @@ test.each([
   simulateCluster({ seed, profile: "members" });
 });
 
+test.each([717_092, 717_152])("a candidate avoids a source with a stalled lane: %i", (seed) => {
+  simulateCluster({ seed, profile: "lanes" });
+});
+
 test.each(["partitions", "crash-storm"] as const)("leaders announce pauses (E7): %s", (profile) => {
   let pauses = 0;
   simulateCluster({

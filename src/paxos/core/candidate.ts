@@ -8,6 +8,7 @@ import { appendMissing } from "./acceptor.ts";
 import { fetchFacts, ingestFacts } from "./catchup.ts";
 import { logState } from "./durable-replies.ts";
 import { createFetch, isProbeReply, isReplyTo, probeFetch } from "./fetches.ts";
+import { isConnected } from "./heartbeat.ts";
 import { becomeLeader } from "./leader.ts";
 import { type Ballot, compareBallots, sameBallot } from "./model/ballot.ts";
 import { isVoter, quorumOf, votersOf } from "./model/configuration.ts";
@@ -132,12 +133,20 @@ export function onPromise(
 ): void {
   if (!sameBallot(m.ballot, role.ballot)) return replica.drop(from, "promise", "other-ballot");
   if (role.phase !== "preparing") return replica.drop(from, "promise", "recovering");
+  if (shouldAvoid(replica, from)) return replica.drop(from, "promise", "stale");
   const known = role.promises.size;
   role.promises.set(from, { ...m, ...sender });
   if (role.promises.size > known && reportsNewerConfiguration(replica, m)) {
     sendPrepares(replica, role);
   }
   evaluate(replica, role);
+}
+
+/** E5. A quorum without the source that has failed needs nothing from its log. */
+function shouldAvoid(replica: ReplicaState, promiser: NodeId): boolean {
+  if (promiser !== replica.election.failedSource) return false;
+  const others = replica.voters.filter((id) => id !== promiser && isConnected(replica, id));
+  return others.length + 1 >= replica.quorum;
 }
 
 function reportsNewerConfiguration(replica: ReplicaState, m: PromiseMessage): boolean {
@@ -392,7 +401,7 @@ export function onReject(
  * `campaignTicks` without progress.
  */
 export function superviseCampaign(replica: ReplicaState, role: Candidate): void {
-  if (replica.now > role.deadline) return endCampaign(replica, "campaign-timeout");
+  if (replica.now > role.deadline) return onCampaignTimeout(replica, role);
   const fetching = role.recovery?.fetching;
   if (
     role.recovery !== undefined &&
@@ -402,6 +411,14 @@ export function superviseCampaign(replica: ReplicaState, role: Candidate): void 
     fetchMore(replica, role.recovery, fetching.kind);
   }
   sendPrepares(replica, role);
+}
+
+function onCampaignTimeout(replica: ReplicaState, { recovery }: Candidate): void {
+  const { election, options } = replica;
+  endCampaign(replica, "campaign-timeout");
+  election.failedSource = recovery?.source;
+  // A quorum has promised this node, so there is no other candidate to allow time for.
+  if (recovery !== undefined) election.campaignDelay = options.electionTicks;
 }
 
 export function endCampaign(replica: ReplicaState, reason: RoleReason): void {

@@ -211,7 +211,7 @@ function mayCampaign(replica: ReplicaState, connected: readonly NodeId[]): boole
   }
   const extraDelay =
     replica.room === "low" && othersHaveRoom(replica, connected)
-      ? LOW_DISK_WAITS * extend(replica, options.electionTicks)
+      ? extend(replica, LOW_DISK_WAITS * options.electionTicks)
       : 0;
   return (
     now >= election.graceUntil &&

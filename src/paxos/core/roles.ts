@@ -51,11 +51,10 @@ export function becomeFollower(replica: ReplicaState, reason: RoleReason): Follo
  * candidate may need (E8).
  */
 export function restartCampaignDelay(replica: ReplicaState): void {
-  const { election, options } = replica;
-  const ticks =
-    election.contestedSince === undefined
-      ? options.electionTicks
-      : extend(replica, options.electionTicks);
+  const { election, options, role } = replica;
+  const hasSeenWinner = role.type === "follower" && role.leader !== undefined;
+  const isContested = election.contestedSince !== undefined && !hasSeenWinner;
+  const ticks = isContested ? extend(replica, options.electionTicks) : options.electionTicks;
   election.campaignDelayFrom = replica.now;
   election.campaignDelay = ticks + replica.random.below(ticks);
 }

@@ -106,6 +106,8 @@ export interface Election {
   leaderLoss: LeaderLoss | undefined;
   /** The tick of the latest heartbeat that this node's leader sent as the leader (rule C1). */
   leaderHeardAt: number | undefined;
+  /** The promiser whose log did not arrive in this node's previous campaign (rule E5). */
+  failedSource: NodeId | undefined;
   /** The ticks that are added to timeouts because disks or links are slow (rule E8). */
   allowance: number;
   /** The tick of this node's first campaign or promise since a leader last decided an entry. */
@@ -497,6 +499,7 @@ function newElection({
     leaderBlock: undefined,
     leaderLoss: undefined,
     leaderHeardAt: undefined,
+    failedSource: undefined,
     allowance: 0,
     contestedSince: undefined,
     awaited: { through: slot(0), since: 0 },

@@ -310,6 +310,7 @@ export type {
 } from "./paxos/transport/transport.ts";
 export type { HostLogRecovery, HostLogRecoveryOptions } from "./recovery/host-log/options.ts";
 export { recoverHostLog } from "./recovery/host-log/recover.ts";
+export type { LostGrants } from "./recovery/lost-grants.ts";
 export type { AccessRefusals } from "./server/access/control.ts";
 export {
   type AccessFile,

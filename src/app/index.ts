@@ -79,6 +79,7 @@ export type { PaxosNode } from "../paxos/node/node.ts";
 export type { JoinOptions, PaxosNodeOptions } from "../paxos/node/options.ts";
 export type { NodeStatus } from "../paxos/node/status.ts";
 export type { PeerTls } from "../paxos/transport/peer-certificate.ts";
+export type { LostGrants } from "../recovery/lost-grants.ts";
 export type { AccessFile, AccessRules, AccessUser } from "../server/access/rules.ts";
 export type { ListenOptions, OracleServer } from "../server/server.ts";
 export type { LogConsumerStatus } from "../server/shared/log-status.ts";

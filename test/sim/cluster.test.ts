@@ -23,9 +23,12 @@ test.each([
   simulateCluster({ seed, profile: "members" });
 });
 
-test.each([717_092, 717_152])("a candidate avoids a source with a stalled lane: %i", (seed) => {
-  simulateCluster({ seed, profile: "lanes" });
-});
+test.each([717_092, 717_152, 727_357, 727_501])(
+  "a log that cannot be copied prevents no election: %i",
+  (seed) => {
+    simulateCluster({ seed, profile: "lanes" });
+  },
+);
 
 test.each(["partitions", "crash-storm"] as const)("leaders announce pauses (E7): %s", (profile) => {
   let pauses = 0;

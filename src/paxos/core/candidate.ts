@@ -15,7 +15,7 @@ import { isVoter, quorumOf, votersOf } from "./model/configuration.ts";
 import type { RoleReason } from "./model/effects.ts";
 import type { Entry } from "./model/entry.ts";
 import type { FetchReplyMessage, PromiseMessage, RejectMessage } from "./model/messages.ts";
-import { extend, noteElectionStep } from "./pace.ts";
+import { computeLowDiskDelay, extend, noteElectionStep } from "./pace.ts";
 import { askForPromise } from "./replication.ts";
 import type { Candidate, Fetch, PromiseInfo, Recovery } from "./role-state.ts";
 import { advanceDecided, becomeFollower, coolDown } from "./roles.ts";
@@ -220,6 +220,7 @@ function evaluate(replica: ReplicaState, role: Candidate): void {
 function endToFetchSnapshot(replica: ReplicaState, source: NodeId): void {
   mark("adopt-needs-snapshot");
   endCampaign(replica, "needs-snapshot");
+  giveWay(replica);
   fetchFacts(replica, source);
 }
 
@@ -416,9 +417,22 @@ export function superviseCampaign(replica: ReplicaState, role: Candidate): void 
 function onCampaignTimeout(replica: ReplicaState, { recovery }: Candidate): void {
   const { election, options } = replica;
   endCampaign(replica, "campaign-timeout");
+  const hasFailedBefore = election.failedSource !== undefined;
   election.failedSource = recovery?.source;
+  if (recovery === undefined) return;
+  if (hasFailedBefore || !shouldAvoid(replica, recovery.source)) return giveWay(replica);
   // A quorum has promised this node, so there is no other candidate to allow time for.
-  if (recovery !== undefined) election.campaignDelay = options.electionTicks;
+  election.campaignDelay = options.electionTicks;
+}
+
+/**
+ * E5. A node that could not copy the best log lets the others campaign first. Each of its
+ * campaigns would restart their delays.
+ */
+function giveWay(replica: ReplicaState): void {
+  const { electionTicks } = replica.options;
+  const longestDelay = 2 * extend(replica, electionTicks) + computeLowDiskDelay(replica);
+  replica.election.cooldownUntil = replica.now + longestDelay + electionTicks;
 }
 
 export function endCampaign(replica: ReplicaState, reason: RoleReason): void {

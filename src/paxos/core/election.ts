@@ -12,7 +12,13 @@ import { knowsNewerConfiguration, superviseFetch } from "./catchup.ts";
 import { isConnected, openRound, sendHeartbeats } from "./heartbeat.ts";
 import { compareBallots, sameBallot } from "./model/ballot.ts";
 import type { DiskRoom } from "./model/effects.ts";
-import { extend, extendForLinks, forgetElection, measureDecision } from "./pace.ts";
+import {
+  computeLowDiskDelay,
+  extend,
+  extendForLinks,
+  forgetElection,
+  measureDecision,
+} from "./pace.ts";
 import { awaitsPauseOf, isPaused, noteLeaderBlocked, supervisePauses } from "./pause.ts";
 import { expireReads, superviseReads } from "./reads.ts";
 import { retransmit } from "./replication.ts";
@@ -26,12 +32,6 @@ import { nameSuccessor, superviseTransfer } from "./transfer.ts";
  * leader that detects the stall itself steps down earlier, after `progressTicks` (rule Q4).
  */
 const HELD_UP_FACTOR = 2;
-
-/**
- * The number of additional election timeouts that a node with little disk space waits, so that
- * other nodes campaign first (rule F6).
- */
-const LOW_DISK_WAITS = 4;
 
 /**
  * The time that a redialled lane has to deliver entries, as a multiple of `retransmitTicks`. The
@@ -210,9 +210,7 @@ function mayCampaign(replica: ReplicaState, connected: readonly NodeId[]): boole
     return mayCampaignAfterLoss(replica, connected, election.leaderLoss);
   }
   const extraDelay =
-    replica.room === "low" && othersHaveRoom(replica, connected)
-      ? extend(replica, LOW_DISK_WAITS * options.electionTicks)
-      : 0;
+    replica.room === "low" && othersHaveRoom(replica, connected) ? computeLowDiskDelay(replica) : 0;
   return (
     now >= election.graceUntil &&
     now - election.campaignDelayFrom >=

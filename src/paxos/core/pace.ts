@@ -10,6 +10,12 @@ import type { PeerReply, ReplicaState } from "./state.ts";
 /** The limit of the allowance, and of a usable round trip, as a multiple of `campaignTicks`. */
 const SLOWEST = 16;
 
+/**
+ * The number of additional election timeouts that a node with little disk space waits, so that
+ * other nodes campaign first (rule F6).
+ */
+const LOW_DISK_WAITS = 4;
+
 export function slowestTicks({ options }: ReplicaState): number {
   return SLOWEST * options.campaignTicks;
 }
@@ -29,6 +35,10 @@ export function extendForLinks(replica: ReplicaState, ticks: number): number {
     }
   }
   return ticks + 2 * longest;
+}
+
+export function computeLowDiskDelay(replica: ReplicaState): number {
+  return extend(replica, LOW_DISK_WAITS * replica.options.electionTicks);
 }
 
 /** E1. A reply is valid for longer after a long round trip, whose duration also varies more. */

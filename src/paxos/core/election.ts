@@ -24,6 +24,7 @@ import { expireReads, superviseReads } from "./reads.ts";
 import { retransmit } from "./replication.ts";
 import type { Follower, Leader } from "./role-state.ts";
 import { becomeFollower, coolDown, isHappyLeader, restartCampaignDelay } from "./roles.ts";
+import { needsSnapshot } from "./snapshots.ts";
 import type { LeaderLoss, ReplicaState } from "./state.ts";
 import { nameSuccessor, superviseTransfer } from "./transfer.ts";
 
@@ -174,15 +175,18 @@ function isOutvoted(
  * E3. Whether the leader has decided none of this node's undecided entries for a long time,
  * although a quorum is reachable without it. Such a leader does not step down, because a quorum
  * replies to its heartbeats, but a node of that quorum is far behind or has a stalled disk. This
- * follower must then stop protecting the leader.
+ * follower must then stop protecting the leader. The same holds if the facts that it was told to
+ * fetch do not arrive.
  */
 function isHeldUp(
   replica: ReplicaState,
-  { leader }: Follower,
+  { leader, fetchThrough }: Follower,
   connected: readonly NodeId[],
 ): boolean {
   const { election, log, decidedThrough, now, options } = replica;
-  if (log.last === decidedThrough || election.stalled?.decidedThrough !== decidedThrough) {
+  const awaitsFacts = (fetchThrough ?? 0) > decidedThrough && !needsSnapshot(replica);
+  const isWaiting = log.last > decidedThrough || awaitsFacts;
+  if (!isWaiting || election.stalled?.decidedThrough !== decidedThrough) {
     election.stalled = { decidedThrough, since: now };
   }
   const limit = HELD_UP_FACTOR * extend(replica, options.progressTicks);

@@ -119,8 +119,10 @@ function superviseFollower(replica: ReplicaState, follower: Follower): void {
     (hasLeader && isHeldUp(replica, follower, connected));
   election.happy = hasLeader && !follower.distrustsLeader;
   if (election.happy) election.leaderLoss = undefined;
+  const distrusted = follower.distrustsLeader ? follower.leader?.node : undefined;
   const leaderInReach =
-    election.happy || connected.some((id) => election.replies.get(id)?.happy === true);
+    election.happy ||
+    connected.some((id) => id !== distrusted && election.replies.get(id)?.happy === true);
   // The delay begins when the last reachable voter loses its leader. Otherwise a node that has had
   // no leader for a long time would campaign as soon as one of its peers misses a heartbeat.
   if (leaderInReach !== election.leaderInReach) restartCampaignDelay(replica);

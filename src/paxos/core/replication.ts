@@ -10,6 +10,7 @@ import { BALLOT_ZERO, compareBallots, sameBallot } from "./model/ballot.ts";
 import type { Entry } from "./model/entry.ts";
 import type { LogState } from "./model/messages.ts";
 import { type LogPoint, pointOf } from "./model/snapshot.ts";
+import { extendForLinks } from "./pace.ts";
 import type { Candidate, Leader, Peer } from "./role-state.ts";
 import { becomeFollower } from "./roles.ts";
 import type { ReplicaState } from "./state.ts";
@@ -341,6 +342,8 @@ export function retransmit(replica: ReplicaState, role: Leader): void {
  */
 function sendProbe(replica: ReplicaState, role: Leader, peer: Peer, after: LogPoint): void {
   const { decidedThrough, election } = replica;
+  // A late reply to a probe from before the last resend would be taken for the reply to this one.
+  if (!peer.wasProbed && replica.now - peer.progressAt < extendForLinks(replica, 0)) return;
   peer.progressAt = replica.now;
   // Facts take another lane, which may still work.
   const reported = election.replies.get(peer.id)?.decidedThrough ?? decidedThrough;

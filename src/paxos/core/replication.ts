@@ -323,7 +323,12 @@ export function retransmit(replica: ReplicaState, role: Leader): void {
       continue;
     }
     if (replica.now - peer.progressAt < replica.options.retransmitTicks) continue;
-    if (peer.inflight.length > 0 && peer.lastSent !== undefined) {
+    // F7: a stalled lane has lost its messages. A probe could end the stall by getting through on a
+    // path that drops only large packets. Facts take another lane, which may still work.
+    const isStalled = replica.election.laneStalledSince.has(peer.id);
+    const isBehind = reply !== undefined && reply.decidedThrough < replica.decidedThrough;
+    if (isStalled && isBehind && peer.inflight.length > 0) sendCatchupHint(replica, role, peer);
+    if (!isStalled && peer.inflight.length > 0 && peer.lastSent !== undefined) {
       sendProbe(replica, role, peer, peer.lastSent);
     } else if (peer.state === "catchup") {
       // A later slot would start another fetch if this hint crossed the peer's sync-request.
@@ -341,15 +346,10 @@ export function retransmit(replica: ReplicaState, role: Leader): void {
  * them on their lane, so the peer finds a gap only if one of them was lost.
  */
 function sendProbe(replica: ReplicaState, role: Leader, peer: Peer, after: LogPoint): void {
-  const { decidedThrough, election } = replica;
+  const { decidedThrough } = replica;
   // A late reply to a probe from before the last resend would be taken for the reply to this one.
   if (!peer.wasProbed && replica.now - peer.progressAt < extendForLinks(replica, 0)) return;
   peer.progressAt = replica.now;
-  // Facts take another lane, which may still work.
-  const reported = election.replies.get(peer.id)?.decidedThrough ?? decidedThrough;
-  if (election.laneStalledSince.has(peer.id) && reported < decidedThrough) {
-    sendCatchupHint(replica, role, peer);
-  }
   if (peer.blocked) return;
   peer.wasProbed = true;
   const probe = { ballot: role.ballot, base: after.slot, entries: [], decidedThrough };

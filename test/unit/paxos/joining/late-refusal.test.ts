@@ -10,10 +10,12 @@ const core = {
   snapshotChunkBytes: 64,
   snapshotWindowBytes: 256,
   cacheBytes: 0,
+  // A pull waits for its own disk, so it is given up only when the source deletes the snapshot.
+  maxRetainedBytes: 1,
 } as const;
 
 test.each([
-  ["newer", 20, 300],
+  ["newer", 40, 100],
   ["same", 3, 0],
 ])("the node continues with the %s snapshot that it pulls by then", async (_, later, pauseMs) => {
   world = new NodeWorld();

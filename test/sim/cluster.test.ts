@@ -23,7 +23,7 @@ test.each([
   simulateCluster({ seed, profile: "members" });
 });
 
-test.each([717_092, 717_152, 727_357, 727_501, 737_314, 741_306])(
+test.each([717_092, 717_152, 727_357, 727_501, 737_314, 741_306, 771_082])(
   "a log that cannot be copied prevents no election: %i",
   (seed) => {
     simulateCluster({ seed, profile: "lanes" });

@@ -186,7 +186,8 @@ function isHeldUp(
   connected: readonly NodeId[],
 ): boolean {
   const { election, log, decidedThrough, now, options } = replica;
-  const awaitsFacts = (fetchThrough ?? 0) > decidedThrough && !needsSnapshot(replica);
+  const seeksSnapshot = replica.snapshots.offers.size > 0 || needsSnapshot(replica);
+  const awaitsFacts = (fetchThrough ?? 0) > decidedThrough && !seeksSnapshot;
   const isWaiting = log.last > decidedThrough || awaitsFacts;
   if (!isWaiting || election.stalled?.decidedThrough !== decidedThrough) {
     election.stalled = { decidedThrough, since: now };

@@ -62,7 +62,9 @@ export function isProbeReply(m: FetchReplyMessage): boolean {
 
 /** The ticks that a fetch or a snapshot transfer from `source` may take without any progress. */
 export function transferTimeout(replica: ReplicaState, source: NodeId): number {
-  const factor = isConnected(replica, source) ? replica.transferBackoff : 1;
+  // S1: a snapshot that has been offered is better than a long wait for another source.
+  const hasOffer = [...replica.snapshots.offers.values()].some((meta) => meta !== undefined);
+  const factor = isConnected(replica, source) && !hasOffer ? replica.transferBackoff : 1;
   return extendForLinks(replica, factor * replica.options.snapshotTicks);
 }
 

@@ -176,7 +176,7 @@ describe("a cluster's status", () => {
     expect(report.nodes[paused]).toEqual({
       endpoint: endpoints[paused],
       node: paused + 1,
-      problem: expect.stringMatching(/^no (connection|answer) within 10s$/),
+      problem: expect.stringMatching(/^no (connection|answer) within 10s( \(waiting for .+\))?$/),
     });
     expect(code).toBe(1);
   });

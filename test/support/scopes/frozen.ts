@@ -245,11 +245,13 @@ function remembered(value: object, text: () => string): string {
 }
 
 function recordText(value: object): string {
-  const fields: string[] = [];
-  for (const [key, item] of Object.entries(value)) {
-    if (item !== undefined) fields.push(`${key}:${textOf(item)}`);
+  let text = "(";
+  // Sorting the keys is much cheaper than sorting the texts, which repeats at every level.
+  for (const key of Object.keys(value).sort()) {
+    const item = Reflect.get(value, key);
+    if (item !== undefined) text += `${key}:${textOf(item)},`;
   }
-  return `(${fields.sort().join()})`;
+  return `${text})`;
 }
 
 /** The text of all values of a frozen replica. */

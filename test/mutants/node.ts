@@ -43,6 +43,54 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     tests: ["test/sim/cluster.test.ts"],
   },
   {
+    name: "E9: silence does not count towards the election timeout",
+    breaks: ["election"],
+    edits: [
+      {
+        file: `${PAXOS}core/leader-loss.ts`,
+        find: "if (leftTicks > options.heartbeatTicks) return;",
+        replace: "if (replica.node > 0) return;",
+      },
+    ],
+    tests: ["test/unit/paxos/election-timeout.test.ts"],
+  },
+  {
+    name: "E9: a slow link has no more time than a fast one",
+    breaks: ["election"],
+    edits: [
+      {
+        file: `${PAXOS}core/leader-loss.ts`,
+        find: " + 2 * roundTripTicks - now",
+        replace: " - now",
+      },
+    ],
+    tests: ["test/unit/paxos/election-timeout.test.ts"],
+  },
+  {
+    name: "E9: the silence of an announced pause counts",
+    breaks: ["election"],
+    edits: [
+      {
+        file: `${PAXOS}core/leader-loss.ts`,
+        find: "election.leaderSilentSince = now; // E7",
+        replace: "// E7",
+      },
+    ],
+    tests: ["test/sim/scenarios.test.ts"],
+  },
+  {
+    name: "E9: a leader's message does not end the poll",
+    breaks: ["election"],
+    edits: [
+      {
+        file: `${PAXOS}core/leader-loss.ts`,
+        find: 'election.leaderLoss?.cause === "silence"',
+        replace: "now < 0",
+      },
+    ],
+    tests: ["test/sim/scenarios.test.ts"],
+  },
+  {
     name: "E7: a minority that waits for a pause prevents an election",
     breaks: ["election"],
     edits: [

@@ -74,7 +74,7 @@ test.each(CASES)(
     const servedAt = Math.max(...(await Promise.all(endings)));
 
     expect(servedAt - electedAt).toBeLessThanOrEqual(AFTER_ELECTION_MS);
-    if (electionMs === 300) expect(servedAt - pausedAt).toBeLessThan(1_000);
+    expect(electedAt - pausedAt).toBeLessThan(electionMs + 200);
 
     // The old leader now reads the requests that were also sent to its successor.
     await cluster.heal();

@@ -89,7 +89,7 @@ server:
   failoverAdvance: 1s
   logLevel: info
   shutdownGrace: 10s # +
-  # + The --election-timeout of a cluster, such as 300ms. Empty for the server's default.
+  # + The --election-timeout of a cluster, such as 500ms. Empty for the server's default.
   electionTimeout: ""
 
 persistence:

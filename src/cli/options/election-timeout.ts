@@ -8,6 +8,6 @@ export function electionTimeout(): Option {
   const { from, through } = ELECTION_TIMEOUT_MS_RANGE;
   return option(
     "--election-timeout <time>",
-    "a node starts an election after one to two times this long without a leader; the other timeouts between nodes are derived from it (default: 1s)",
+    "a node starts an election when its leader has been silent for this long; the other timeouts between nodes are derived from it (default: 1s)",
   ).argParser(parseDurationBetween(formatDuration(from), formatDuration(through)));
 }

@@ -10,6 +10,7 @@ import { mark } from "../../base/marks.ts";
 import { canCampaign, startCampaign, superviseCampaign } from "./candidate.ts";
 import { knowsNewerConfiguration, superviseFetch } from "./catchup.ts";
 import { isConnected, openRound, sendHeartbeats } from "./heartbeat.ts";
+import { mayCampaignAfterLoss, noteLeaderLoss, superviseSilence } from "./leader-loss.ts";
 import { compareBallots, sameBallot } from "./model/ballot.ts";
 import type { DiskRoom } from "./model/effects.ts";
 import {
@@ -25,7 +26,7 @@ import { retransmit } from "./replication.ts";
 import type { Follower, Leader } from "./role-state.ts";
 import { becomeFollower, coolDown, isHappyLeader, restartCampaignDelay } from "./roles.ts";
 import { needsSnapshot } from "./snapshots.ts";
-import type { LeaderLoss, ReplicaState } from "./state.ts";
+import type { ReplicaState } from "./state.ts";
 import { nameSuccessor, superviseTransfer } from "./transfer.ts";
 
 /**
@@ -119,6 +120,7 @@ function superviseFollower(replica: ReplicaState, follower: Follower): void {
     (hasLeader && isHeldUp(replica, follower, connected));
   election.happy = hasLeader && !follower.distrustsLeader;
   if (election.happy) election.leaderLoss = undefined;
+  superviseSilence(replica, follower);
   const distrusted = follower.distrustsLeader ? follower.leader?.node : undefined;
   const leaderInReach =
     election.happy ||
@@ -201,8 +203,7 @@ function isHeldUp(
 }
 
 /**
- * E4, or E6 after the connection to the leader was lost. The caller has checked that no reachable
- * voter is happy.
+ * E4, or E6 after the leader was lost. The caller has checked that no reachable voter is happy.
  */
 function mayCampaign(replica: ReplicaState, connected: readonly NodeId[]): boolean {
   const { election, images, options, now } = replica;
@@ -244,33 +245,11 @@ function othersHaveRoom({ election }: ReplicaState, connected: readonly NodeId[]
 }
 
 /**
- * E6. Whether a quorum has replied since the connection to the leader was lost. The caller has
- * checked that none of these voters has a working leader either.
- */
-function mayCampaignAfterLoss(
-  replica: ReplicaState,
-  connected: readonly NodeId[],
-  { campaignFrom, fromRound }: LeaderLoss,
-): boolean {
-  const { election, options, now } = replica;
-  // This is long enough for a candidate that was just promised to win and show that it leads.
-  const shortGrace = Math.min(
-    election.graceUntil,
-    election.graceSince + Math.ceil(1.5 * options.heartbeatTicks),
-  );
-  if (now < campaignFrom || (election.graceFor !== undefined && now < shortGrace)) return false;
-  const agreeing = connected.filter(
-    (id) => (election.replies.get(id)?.round ?? 0) >= fromRound,
-  ).length;
-  return agreeing + 1 >= replica.quorum;
-}
-
-/**
  * E6. Handles the unexpected loss of a session with `peer`, which invalidates that peer's earlier
  * replies.
  */
 export function onConnectionLost(replica: ReplicaState, peer: NodeId, boot: number): void {
-  const { election, role, options } = replica;
+  const { election, role } = replica;
   // Ignore a report about an earlier process if a later one has already sent a message.
   if (boot < (replica.boots.get(peer) ?? 0)) return;
   // E7: the connections to a blocked process break when it misses their pings.
@@ -284,13 +263,7 @@ export function onConnectionLost(replica: ReplicaState, peer: NodeId, boot: numb
   election.happy = false;
   // If the report is false, the leader replies within this time and nothing happens. A follower
   // must not mistake its own broken link for the death of its leader.
-  const replyTicks = election.replyTicks.get(peer) ?? 0;
-  const campaignFrom = replica.now + Math.ceil(3 * replyTicks) + replica.random.below(3);
-  election.leaderLoss = {
-    until: campaignFrom + options.hintTicks,
-    fromRound: election.heartbeatRound + 1,
-    campaignFrom,
-  };
+  noteLeaderLoss(replica, "connection", Math.ceil(3 * (election.replyTicks.get(peer) ?? 0)));
   closeRound(replica);
 }
 

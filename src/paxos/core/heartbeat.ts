@@ -23,7 +23,7 @@ export function openRound(replica: ReplicaState): void {
   }
   election.nextRoundAt =
     replica.now +
-    // E6: rounds are five times as frequent after the connection to the leader was lost
+    // E6: rounds are five times as frequent after the leader was lost
     (election.leaderLoss === undefined
       ? options.heartbeatTicks
       : Math.max(1, Math.floor(options.heartbeatTicks / 5)));

@@ -36,6 +36,7 @@ import {
   onPropose,
   onSyncRequest,
 } from "./leader.ts";
+import { noteMessageFrom } from "./leader-loss.ts";
 import { onConfigure } from "./membership.ts";
 import type { Ballot } from "./model/ballot.ts";
 import type { Effects, Input, OriginRun, Recovered } from "./model/effects.ts";
@@ -252,6 +253,7 @@ function onMessage(replica: ReplicaState, input: MessageInput): void {
   if (sender === undefined) return;
   if (sender === "member") learnRound(replica, input.message);
   dispatch(replica, input);
+  noteMessageFrom(replica, input.from);
 }
 
 /**

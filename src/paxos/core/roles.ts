@@ -61,8 +61,8 @@ export function restartCampaignDelay(replica: ReplicaState): void {
 
 /**
  * E5. Sets the earliest tick for the next campaign. The limit of the random delay doubles with each
- * failure, up to eight election timeouts. Soon after a lost connection to the leader it is only one
- * heartbeat interval (E6).
+ * failure, up to eight election timeouts. Soon after the leader was lost, it is only one heartbeat
+ * interval (E6).
  */
 export function coolDown(replica: ReplicaState): void {
   const { election, options } = replica;

@@ -88,7 +88,7 @@ export interface Election {
   backoff: number;
   /**
    * Between these ticks, this node does not campaign, and promises no candidate except `graceFor`
-   * (rule P1). Both are allowed earlier after the connection to the leader was lost (rule E6).
+   * (rule P1). Both are allowed earlier after the leader was lost (rule E6).
    */
   graceSince: number;
   graceUntil: number;
@@ -102,8 +102,13 @@ export interface Election {
   leaderBlock:
     | { readonly fromMs: number; readonly untilMs: number; readonly tick: number }
     | undefined;
-  /** Set after the connection to the leader was lost (rule E6). */
+  /** Set after the leader's connection has closed, or its silence has timed out (rules E6, E9). */
   leaderLoss: LeaderLoss | undefined;
+  /**
+   * The tick of the latest message of any kind from this node's leader, or the end of its pause.
+   * Undefined once that silence has timed out (rule E9).
+   */
+  leaderSilentSince: number | undefined;
   /** The tick of the latest heartbeat that this node's leader sent as the leader (rule C1). */
   leaderHeardAt: number | undefined;
   /** The promiser whose log did not arrive in this node's previous campaign (rule E5). */
@@ -117,9 +122,10 @@ export interface Election {
 }
 
 export interface LeaderLoss {
+  readonly cause: "connection" | "silence";
   /** The tick at which this state expires. */
   readonly until: number;
-  /** The first heartbeat round that was opened after the connection was lost. */
+  /** The first heartbeat round that was opened after the leader was lost. */
   readonly fromRound: number;
   /** The earliest tick for a campaign. */
   readonly campaignFrom: number;
@@ -498,6 +504,7 @@ function newElection({
     stalled: undefined,
     leaderBlock: undefined,
     leaderLoss: undefined,
+    leaderSilentSince: undefined,
     leaderHeardAt: undefined,
     failedSource: undefined,
     allowance: 0,

@@ -70,10 +70,10 @@ export interface PaxosNodeOptions {
    */
   readonly init?: boolean | undefined;
   /**
-   * The election timeout in milliseconds, from 100 to 60000. A follower campaigns after one to two
-   * times this long without a leader. The other timeouts of the protocol and of `grpcTransport` are
-   * derived from it, unless they are set explicitly. Nodes may have different values. It cannot be
-   * combined with `core.tickMs` or `core.electionTicks`.
+   * The election timeout in milliseconds, from 100 to 60000. A follower campaigns when its
+   * leader has been silent for this long. The other timeouts of the protocol and of `grpcTransport`
+   * are derived from it, unless they are set explicitly. Nodes may have different values. It cannot
+   * be combined with `core.tickMs` or `core.electionTicks`.
    * @defaultValue 1000
    */
   readonly electionTimeoutMs?: number | undefined;

@@ -69,6 +69,7 @@ const TICK_MS = 10;
 const TIMES: Partial<CoreOptions> = {
   heartbeatTicks: 2,
   electionTicks: 12,
+  hintTicks: 6,
   checkQuorumTicks: 12,
   graceTicks: 12,
   retransmitTicks: 6,

@@ -339,7 +339,11 @@ export class PaxosWorld {
   #hurry(node: ClusterNode, isThere: (node: ClusterNode) => boolean, otherwise: string): void {
     for (let tick = 0; tick < 400; tick++) {
       if (tick % 3 === 0) {
-        for (const other of this.#cluster.nodes) if (other !== node) this.#cluster.tick(other);
+        for (const other of this.#cluster.nodes) {
+          // A node that has lost its leader would campaign at its next tick (E6, E9).
+          const isRival = other.turn?.replica.state.election.leaderLoss !== undefined;
+          if (other !== node && !isRival) this.#cluster.tick(other);
+        }
       }
       this.#cluster.tick(node);
       if (isThere(node)) return;

@@ -71,18 +71,48 @@ describe("a cluster", () => {
     expect(node.status().epoch).toBe(epoch);
   }
 
-  test.each([100, 300, 4_000])("replaces a silent leader in proportion to %i ms", async (ms) => {
-    await startWith([ms, ms, ms]);
-    await expectStableFor(2 * ms);
-    const { node: leader } = (await world.leader()).node;
+  /** Suspends or resumes the leader's links. @returns the other nodes */
+  function holdLinksOf(leader: number, isHeld: boolean) {
     const others = world.ids.filter((id) => id !== leader);
-    for (const id of others) world.network.hold(`node-${leader}:7000`, `node-${id}:7000`, true);
+    for (const id of others) world.network.hold(`node-${leader}:7000`, `node-${id}:7000`, isHeld);
+    return others;
+  }
+
+  test.each([
+    [100, 3],
+    [300, 3],
+    [500, 3],
+    [1_000, 3],
+    [1_000, 5],
+    [4_000, 3],
+  ])("E9: replaces a silent leader after one timeout of %i ms, on %i nodes", async (ms, nodes) => {
+    await startWith(Array.from({ length: nodes }, () => ms));
+    await expectStableFor(2 * ms);
+    const others = holdLinksOf((await world.leader()).node.node, true);
     const began = world.timers.now();
     await world.until("another node leads", () =>
       others.some((id) => world.running(id).node.status().epoch !== undefined),
     );
-    expect(world.timers.now() - began).toBeGreaterThan(ms);
-    expect(world.timers.now() - began).toBeLessThan(3 * ms);
+    // The leader's last heartbeat was up to a tenth of the timeout before the links were held.
+    expect(world.timers.now() - began).toBeGreaterThan(0.9 * ms);
+    expect(world.timers.now() - began).toBeLessThan(ms + 100);
+  });
+
+  test.each([
+    { link: "fast", delayMaxMs: 2, stallMs: 850 },
+    { link: "slow", delayMaxMs: 400, stallMs: 1_200 },
+  ])("E9: keeps a leader that stalls for $stallMs ms on a $link link", async (each) => {
+    await startWith([1_000, 1_000, 1_000], each.delayMaxMs);
+    await world.pass(5_000);
+    const { node } = await world.leader();
+    const { epoch } = node.status();
+    for (let stall = 0; stall < 5; stall++) {
+      holdLinksOf(node.node, true);
+      await world.pass(each.stallMs);
+      holdLinksOf(node.node, false);
+      await world.pass(3_030);
+      expect(node.status().epoch).toBe(epoch);
+    }
   });
 
   test("closes a silent connection later if the timeout is long", async () => {

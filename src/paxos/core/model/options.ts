@@ -21,8 +21,9 @@ const DEFAULTS = {
    */
   heartbeatSlack: 3,
   /**
-   * The election timeout. A node without a leader campaigns after a random time between this value
-   * and twice this value.
+   * The election timeout. A follower campaigns when its leader has been silent for this long. Any
+   * other node without a leader campaigns after a random time between this value and twice this
+   * value.
    * @defaultValue 100
    */
   electionTicks: 100,
@@ -82,8 +83,7 @@ const DEFAULTS = {
   /** A read or confirmation fails after this long. @defaultValue 100 */
   readTicks: 100,
   /**
-   * The period during which a node may campaign early after losing its leader's connection (rule
-   * E6).
+   * The period during which a node may campaign early after losing its leader (rules E6 and E9).
    * @defaultValue 50
    */
   hintTicks: 50,

@@ -132,10 +132,14 @@ export class Calls {
   #schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    process.nextTick(() => {
+    const flush = (): void => {
       this.#isScheduled = false;
       runDetached(() => this.#flush());
-    });
+    };
+    // A server receives each request in a separate callback. Under load, the calls of one event loop
+    // iteration therefore wait for each other, and share a batch. A single call does not wait.
+    if (this.size > 1) this.#parts.timers.soon(flush);
+    else process.nextTick(flush);
   }
 
   #flush(): void {

@@ -3,6 +3,7 @@ import type { Mutant } from "./mutant.ts";
 
 const INVARIANTS = ["test/sim/app/client-invariants.test.ts"] as const;
 const SESSIONS = ["test/sim/app/client-sessions.test.ts"] as const;
+const SILENT_NODES = ["test/sim/app/silent-nodes.test.ts"] as const;
 
 const CLIENT = "src/client/app/machine-session.ts";
 const NODE = "src/app/remote/session-calls.ts";
@@ -140,6 +141,39 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: SESSIONS,
+  },
+  {
+    name: "connect: an attempt waits for a leader that has been replaced",
+    edits: [
+      {
+        file: "src/client/app/nodes.ts",
+        find: "this.#watch.begin(running, method);",
+        replace: "void method;",
+      },
+    ],
+    tests: SILENT_NODES,
+  },
+  {
+    name: "connect: a slow follower is left for the leader",
+    edits: [
+      {
+        file: "src/client/app/nodes.ts",
+        find: "this.#roles.refresh(endpoint);",
+        replace: "void endpoint;",
+      },
+    ],
+    tests: SILENT_NODES,
+  },
+  {
+    name: "connect: a moved request is abandoned again",
+    edits: [
+      {
+        file: "src/client/app/nodes.ts",
+        find: "this.#findSuccessor() === undefined",
+        replace: "true",
+      },
+    ],
+    tests: SILENT_NODES,
   },
   {
     name: "connect: the wall clock is ignored",

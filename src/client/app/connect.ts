@@ -37,7 +37,8 @@ export interface ConnectOptions
    * Time limit for connecting to a node, and again for its response, before the client tries
    * another node, in ms (1 to 600000). It does not limit a command. A node stops a query or a
    * schema after three quarters of this time, but not before 1500 ms. The time for a response
-   * doubles whenever a call has waited for twice as long, up to 16 times this value.
+   * doubles whenever a call has waited for twice as long, up to 16 times this value. The client
+   * leaves a silent leader earlier if another endpoint answers as its successor.
    * @defaultValue 2000
    */
   readonly attemptTimeoutMs?: number | undefined;

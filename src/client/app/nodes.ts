@@ -9,6 +9,9 @@ import type { Endpoint } from "../../net/endpoint.ts";
 import type { AppMessages, Messages, Reply } from "../connection/transport.ts";
 import type { ResolvedOptions } from "../options.ts";
 import { type Attempt, type AttemptContext, attempt, lengthen } from "../routing/attempt.ts";
+import { LeaderCache } from "../routing/leader-cache.ts";
+import { LeaderWatch } from "../routing/leader-watch.ts";
+import { NodeRoles } from "../routing/node-roles.ts";
 import type { ClientWorld } from "../routing/retry.ts";
 import { Endpoints, type Visit } from "./endpoints.ts";
 
@@ -51,6 +54,10 @@ export class Nodes {
   /** The nodes that have said, since the last answer of any, that they expose nothing. */
   readonly #withoutService = new Set<Endpoint>();
   readonly #endpoints: Endpoints;
+  readonly #roles: NodeRoles;
+  /** Holds a leader for one attempt timeout after the watch has ended attempts in its favour. */
+  readonly #successors: LeaderCache;
+  readonly #watch: LeaderWatch;
   readonly #searches = new Backoff(SEARCHES);
   #nextSearchAt = Number.NEGATIVE_INFINITY;
   #lastProblem = "no node has answered yet";
@@ -63,6 +70,20 @@ export class Nodes {
     this.waitMs = Math.ceil(timeoutMs / 2);
     // Any node can serve, so clients spread over them.
     this.#endpoints = new Endpoints(endpoints, Math.floor(world.random() * endpoints.length));
+    this.#roles = new NodeRoles(this.#context);
+    this.#successors = new LeaderCache({
+      configured: endpoints,
+      ttlMs: timeoutMs,
+      onChange: () => undefined,
+      onAnswer: () => undefined,
+    });
+    this.#watch = new LeaderWatch({
+      ...this.#context,
+      endpoints,
+      secure: options.tls !== undefined,
+      leaders: this.#successors,
+      roles: this.#roles,
+    });
   }
 
   /** Why the latest request has failed, or that none has since the last answer. */
@@ -83,7 +104,16 @@ export class Nodes {
     const visit = this.#endpoints.find(method === "query" ? "queries" : "commands");
     const context = lengthen(this.#context, ageMs);
     const create = () => createRequest(Math.ceil(context.timeoutMs / 2));
-    return this.#classify(await this.#send(visit.endpoint, method, create, context), visit);
+    const { endpoint } = visit;
+    if (this.#options.endpoints.length > 1) this.#roles.refresh(endpoint);
+    const running = attempt(context, endpoint, method, create, Infinity);
+    // A moved request gets a full attempt. A query that stalls a leader until it is replaced would
+    // otherwise be abandoned on one leader after another.
+    if (this.#findSuccessor() === undefined) this.#watch.begin(running, method);
+    const reply = await this.#awaitReply(running);
+    this.#watch.end(running, reply);
+    if (reply.type !== "answer") this.#roles.stopProbe(endpoint);
+    return this.#classify(reply, visit);
   }
 
   /**
@@ -104,7 +134,8 @@ export class Nodes {
     if (now < this.#nextSearchAt) return;
     this.#nextSearchAt = now + this.#searches.next();
     for (const endpoint of this.#endpoints.listAlternatives(now)) {
-      void this.#send(endpoint, "callInSession", () => probe).then((reply) => {
+      const running = attempt(this.#context, endpoint, "callInSession", () => probe, Infinity);
+      void this.#awaitReply(running).then((reply) => {
         if (reply.type !== "answer" || !reply.value.isConfirmed || reply.value.isFollower) return;
         this.#endpoints.prefer(endpoint);
         this.#searches.reset();
@@ -124,20 +155,19 @@ export class Nodes {
 
   close(): void {
     for (const running of this.#attempts) running.abandon("the client was closed", "keep");
+    for (const endpoint of this.#options.endpoints) this.#roles.stopProbe(endpoint);
     this.#world.transport.close();
   }
 
-  async #send<M extends AppMethod>(
-    endpoint: Endpoint,
-    method: M,
-    createRequest: () => Messages[M]["request"],
-    context = this.#context,
-  ): Promise<Reply<Messages[M]["response"]>> {
-    const running = attempt(context, endpoint, method, createRequest, Infinity);
+  async #awaitReply<T>(running: Attempt<T>): Promise<Reply<T>> {
     this.#attempts.add(running);
     const reply = await running.reply;
     this.#attempts.delete(running);
     return reply;
+  }
+
+  #findSuccessor(): Endpoint | undefined {
+    return this.#successors.leader(this.#world.timers.now())?.endpoint;
   }
 
   /** Returns false if another request has already ended the visit. */
@@ -158,6 +188,9 @@ export class Nodes {
     if (reply.type === "lost") {
       // A connection that has failed or timed out is already closed.
       this.#moveOn(visit, reply.details, SILENT_TIMEOUTS * this.#options.attemptTimeoutMs);
+      const successor = this.#findSuccessor();
+      if (successor !== undefined && successor !== visit.endpoint)
+        this.#endpoints.prefer(successor);
       return { status: "failed", mayBeApplied: reply.sent, problem: this.#lastProblem };
     }
     const code = FINAL_CODES.get(reply.code);

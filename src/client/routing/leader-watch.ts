@@ -6,14 +6,17 @@
  * and every user may call. The attempt ends only when another node answers as the leader. A call
  * therefore still has one attempt at a time, and its responses cannot race.
  *
+ * A follower can serve an application's requests, so another node's leadership is no reason to leave
+ * it. For such a client, `NodeRoles` tells a replaced leader from a slow follower.
+ *
  * One timer serves all attempts, and it runs only while there are any.
  */
 import type { Epoch } from "../../base/epoch.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
-import { readBound } from "../answers.ts";
 import type { Method, Reply } from "../connection/transport.ts";
-import { type Attempt, type AttemptContext, attempt } from "./attempt.ts";
+import type { Attempt, AttemptContext } from "./attempt.ts";
 import type { Leader, LeaderCache } from "./leader-cache.ts";
+import { type NodeRoles, readRole, sendProbe } from "./node-roles.ts";
 import { readHint } from "./search.ts";
 import { REPEATS } from "./verdict.ts";
 
@@ -27,6 +30,8 @@ export interface LeaderWatchContext extends AttemptContext {
   /** Whether connections are encrypted. */
   readonly secure: boolean;
   readonly leaders: LeaderCache;
+  /** Present if any node serves the requests. Such a client follows no hints. */
+  readonly roles?: NodeRoles;
 }
 
 interface Watched {
@@ -94,7 +99,8 @@ export class LeaderWatch {
     for (const watched of this.#watched.values()) {
       const { endpoint } = watched.attempt;
       watched.checksLeft -= 1;
-      if (watched.checksLeft <= 0 && !this.#heard.has(endpoint)) silent.add(endpoint);
+      if (watched.checksLeft > 0 || this.#heard.has(endpoint)) continue;
+      if (this.#context.roles?.roleOf(endpoint).status !== "follower") silent.add(endpoint);
     }
     this.#heard.clear();
     if (this.#watched.size > 0) this.#schedule();
@@ -106,16 +112,15 @@ export class LeaderWatch {
   /** Asks a node whether it leads. The hint of a configured node is followed for one hop. */
   async #probe(endpoint: Endpoint): Promise<void> {
     if (this.#silent.has(endpoint) || this.#probes.has(endpoint)) return;
-    const { endpoints, secure, metrics } = this.#context;
-    const noDeadline = Number.POSITIVE_INFINITY;
-    const probe = attempt(this.#context, endpoint, "getCurrentMaxSafe", () => ({}), noDeadline);
+    const { endpoints, secure, metrics, roles } = this.#context;
+    const probe = sendProbe(this.#context, endpoint);
     this.#probes.set(endpoint, probe);
     const reply = await probe.reply;
     this.#probes.delete(endpoint);
-    if (reply.type !== "answer") return;
-    const { maxSafePhysicalMs, epochHi, epochLo } = reply.value;
-    const reading = readBound(maxSafePhysicalMs, epochHi, epochLo);
-    if (reading.type === "value") return this.#onLeader(endpoint, reading.value.epoch);
+    roles?.record(endpoint, reply);
+    const role = readRole(reply);
+    if (role.status === "leader") return this.#onLeader(endpoint, role.epoch);
+    if (reply.type !== "answer" || roles !== undefined) return;
     const hint = readHint(reply.hint, secure, metrics);
     if (hint === undefined || !endpoints.includes(endpoint) || endpoints.includes(hint.endpoint)) {
       return;
@@ -141,11 +146,14 @@ export class LeaderWatch {
    * later epoch or, failing that, a separate entry in the configured endpoints.
    */
   #findMisdirected(leader: Leader): Watched[] {
-    const { endpoints } = this.#context;
+    const { endpoints, roles } = this.#context;
     return [...this.#watched.values()].filter(({ attempt: { endpoint, isSent }, epoch }) => {
       if (endpoint === leader.endpoint || !this.#silent.has(endpoint)) return false;
       if (!isSent) return true;
-      if (epoch !== undefined) return leader.epoch !== undefined && leader.epoch > epoch;
+      const role = roles?.roleOf(endpoint);
+      if (role?.status === "follower") return false;
+      const ledIn = role?.status === "leader" ? role.epoch : epoch;
+      if (ledIn !== undefined) return leader.epoch !== undefined && leader.epoch > ledIn;
       return endpoints.includes(endpoint) && endpoints.includes(leader.endpoint);
     });
   }

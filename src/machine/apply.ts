@@ -1,5 +1,6 @@
 /** Changes the tables of a replica, together with their indexes and the feed. */
 
+import { joined } from "../base/encoding/pieces.ts";
 import { isAttributed } from "./attribution.ts";
 import { isBookkeeping } from "./built-ins/built-ins.ts";
 import {
@@ -86,6 +87,8 @@ export function applyWrites(
 function publish(state: MachineState, item: FeedItem): void {
   const { feed } = state.catalog;
   if (feed !== undefined) {
-    appendItem(openRows(state, FEED_TABLE), itemCodec.encode(item), feed.retentionBytes);
+    // `encode` would allocate a buffer, which is unnecessary because the feed copies the bytes.
+    const bytes = joined(itemCodec.encodePieces(item));
+    appendItem(openRows(state, FEED_TABLE), bytes, feed.retentionBytes);
   }
 }

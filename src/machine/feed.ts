@@ -24,6 +24,7 @@ import {
 import { OracleError } from "../base/errors.ts";
 import { type Attribution, attributionFields, type Cursor, isAttributed } from "./attribution.ts";
 import { type Allocated, allocatedShape } from "./numbers.ts";
+import type { Position } from "./tables/keys.ts";
 import { Rows, toRowBytes, toStoredRow } from "./tables/rows.ts";
 import { decodeWrites, type Write } from "./tables/writes.ts";
 
@@ -139,7 +140,7 @@ export function trimThrough(rows: Rows, cursor: Cursor): void {
 }
 
 function dropOldest(rows: Rows): void {
-  const { position } = toCursor(rows.entries());
+  const { position } = findOldest(rows);
   const next = rows.get(position + 1) ?? "";
   const mark = isSilentRow(next) ? READER_MARK + formatCursor(findOldestVisible(rows)) : "";
   rows.set(position, undefined);
@@ -165,7 +166,7 @@ export function hasCursor(rows: Rows, cursor: Cursor): boolean {
 
 /** Returns the oldest cursor from which the feed can continue. */
 export function findOldest(rows: Rows): Cursor {
-  return toCursor(rows.entries());
+  return findCursor(rows, rows.firstKey);
 }
 
 /** Returns the cursor of the item `bytes` if it follows `cursor`. */
@@ -175,13 +176,13 @@ export function advanceCursor({ position, hash }: Cursor, bytes: Uint8Array): Cu
 
 /** Returns the cursor of the newest item. */
 export function findHead(rows: Rows): Cursor {
-  return toCursor(rows.entriesReversed());
+  return findCursor(rows, rows.lastKey);
 }
 
 /** Returns the cursor at which a reader is after the newest item. */
 export function findVisibleHead(rows: Rows): Cursor {
   for (const [position, row] of rows.entriesReversed()) {
-    if (hasItem(row) && !isSilentRow(row)) return toCursor([[position, row]]);
+    if (hasItem(row) && !isSilentRow(row)) return toCursor(position, row);
   }
   return findOldestVisible(rows);
 }
@@ -215,7 +216,7 @@ export function readItem(rows: Rows, after: Cursor): StoredItem | undefined {
   const row = rows.get(after.position + 1);
   if (row === undefined) return undefined;
   return {
-    cursor: toCursor([[after.position + 1, row]]),
+    cursor: toCursor(after.position + 1, row),
     bytes: toRowBytes(row).subarray(HASH_LENGTH),
   };
 }
@@ -241,7 +242,7 @@ export function findCommand(rows: Rows, timestamp: bigint): Cursor | undefined {
   for (const [position, row] of rows.entriesReversed()) {
     if (!hasItem(row)) break;
     const item = itemCodec.decode(toRowBytes(row).subarray(HASH_LENGTH));
-    if (item.type === "command" && item.timestamp === timestamp) return toCursor([[position, row]]);
+    if (item.type === "command" && item.timestamp === timestamp) return toCursor(position, row);
   }
   return undefined;
 }
@@ -274,8 +275,12 @@ function isSilentRow(row: string): boolean {
   return row.charCodeAt(HASH_LENGTH + FORMAT_AT) === SILENT_FORMAT;
 }
 
-function toCursor([first]: ReturnType<Rows["entries"]>): Cursor {
-  const [position, row = ""] = first ?? [];
+/** @param position a key of `rows`, or undefined if there is none, which is malformed */
+function findCursor(rows: Rows, position: Position | undefined): Cursor {
+  return toCursor(position, position === undefined ? undefined : rows.get(position));
+}
+
+function toCursor(position: Position | undefined, row = ""): Cursor {
   const hash = Number.parseInt(row.slice(0, HASH_LENGTH), 16);
   if (typeof position === "number" && hash >= 0) return { position, hash };
   throw new OracleError("TSO_WRONG_FORMAT", "a change feed is malformed");

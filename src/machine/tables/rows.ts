@@ -19,6 +19,8 @@ interface Tree {
   delete(key: Position): unknown;
   entries(lowest?: Position): Iterable<Pair>;
   entriesReversed(highest: Position | undefined, _: undefined, skipHighest: true): Iterable<Pair>;
+  minKey(): Position | undefined;
+  maxKey(): Position | undefined;
   clone(): Tree;
 }
 
@@ -45,6 +47,14 @@ export class Rows {
 
   get size(): number {
     return this.#tree.size;
+  }
+
+  get firstKey(): Position | undefined {
+    return this.#tree.minKey();
+  }
+
+  get lastKey(): Position | undefined {
+    return this.#tree.maxKey();
   }
 
   /** The total length of the encoded rows. */

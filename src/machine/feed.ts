@@ -25,7 +25,7 @@ import { OracleError } from "../base/errors.ts";
 import { type Attribution, attributionFields, type Cursor, isAttributed } from "./attribution.ts";
 import { type Allocated, allocatedShape } from "./numbers.ts";
 import type { Position } from "./tables/keys.ts";
-import { Rows, toRowBytes, toStoredRow } from "./tables/rows.ts";
+import { Rows, toRowBytes } from "./tables/rows.ts";
 import { decodeWrites, type Write } from "./tables/writes.ts";
 
 export interface CommandItem extends Attribution {
@@ -124,8 +124,7 @@ export function createFeed(seed: number): Rows {
 export function appendItem(rows: Rows, bytes: Uint8Array, retentionBytes: number): void {
   const { position, hash } = advanceCursor(findHead(rows), bytes);
   const isKept = bytes.length <= Math.min(retentionBytes, ITEM_BYTES_MAX);
-  const prefix = Buffer.from(toHex(hash));
-  rows.set(position, toStoredRow(isKept ? Buffer.concat([prefix, bytes]) : prefix));
+  rows.set(position, isKept ? createRow(hash, bytes) : toHex(hash));
   trimFeed(rows, isKept ? retentionBytes : 0);
 }
 
@@ -265,6 +264,14 @@ export function parseCursor(given: unknown): Cursor | undefined {
     position: Number.parseInt(given, 10),
     hash: Number.parseInt(given.slice(-HASH_LENGTH), 16),
   };
+}
+
+/** Joins the parts in a buffer, because concatenated strings would occupy more of the heap. */
+function createRow(hash: number, item: Uint8Array): string {
+  const row = Buffer.allocUnsafe(HASH_LENGTH + item.length);
+  row.write(toHex(hash), "latin1");
+  row.set(item, HASH_LENGTH);
+  return row.toString("latin1");
 }
 
 function hasItem(row: string): boolean {

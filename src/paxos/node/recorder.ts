@@ -29,17 +29,28 @@ interface Step {
   readonly nowMs: number;
 }
 
-/** Everything that happened since a checkpoint. */
+/**
+ * Everything that happened since a checkpoint. A segment lives long enough to reach the old
+ * generation of the heap, so it has a few flat arrays instead of objects for each step.
+ */
 interface Segment {
   readonly checkpoint: Checkpoint;
-  readonly steps: Step[];
-  /** Random numbers, in the order in which they were drawn. */
+  /** The inputs of all steps. */
+  readonly inputs: Input[];
+  /** For each step, the index of its first input. */
+  readonly starts: number[];
+  /** For each step, its `nowMs`. */
+  readonly times: number[];
   readonly draws: number[];
 }
 
 /** A run that can be replayed. */
-export interface RecordedRun extends Segment {
+export interface RecordedRun {
   readonly options: CoreOptions;
+  readonly checkpoint: Checkpoint;
+  readonly steps: Step[];
+  /** Random numbers, in the order in which they were drawn. */
+  readonly draws: number[];
 }
 
 export class InputRecorder {
@@ -48,8 +59,7 @@ export class InputRecorder {
   #current: Segment | undefined;
   /** Kept so that a fault right after a checkpoint still has a history. */
   #previous: Segment | undefined;
-  /** The number of inputs in `#current`; `#bytes` is the size of their payloads and records. */
-  #inputs = 0;
+  /** The size of the payloads and records in `#current`. */
   #bytes = 0;
   /** The generator to pass to the replica. It records every number that is drawn. */
   readonly random: Prng;
@@ -68,18 +78,26 @@ export class InputRecorder {
     let segment = this.#current;
     if (
       segment === undefined ||
-      this.#inputs > this.#limits.inputsMax ||
+      segment.inputs.length > this.#limits.inputsMax ||
       this.#bytes > this.#limits.bytesMax
     ) {
       this.#previous = segment;
-      segment = { checkpoint: takeCheckpoint(replica), steps: [], draws: [] };
+      segment = {
+        checkpoint: takeCheckpoint(replica),
+        inputs: [],
+        starts: [],
+        times: [],
+        draws: [],
+      };
       this.#current = segment;
-      this.#inputs = 0;
       this.#bytes = 0;
     }
-    segment.steps.push({ inputs, nowMs });
-    this.#inputs += inputs.length;
-    for (const input of inputs) this.#bytes += bytesOfInput(input);
+    segment.starts.push(segment.inputs.length);
+    segment.times.push(nowMs);
+    for (const input of inputs) {
+      segment.inputs.push(input);
+      this.#bytes += bytesOfInput(input);
+    }
   };
 
   /** Returns the recording so far, or undefined before the first step. */
@@ -90,10 +108,17 @@ export class InputRecorder {
     return {
       options: this.#options,
       checkpoint,
-      steps: segments.flatMap(({ steps }) => steps),
+      steps: segments.flatMap(listSteps),
       draws: segments.flatMap(({ draws }) => draws),
     };
   }
+}
+
+function listSteps({ inputs, starts, times }: Segment): Step[] {
+  return times.map((nowMs, step) => ({
+    inputs: inputs.slice(starts[step], starts[step + 1]),
+    nowMs,
+  }));
 }
 
 const MAGIC = "tsoracle paxos run 1\n";

@@ -75,7 +75,8 @@ export class CatalogPlanner {
    * so writes cannot outrun it.
    */
   onRound({ batches }: Round, { indexes }: Catalog): void {
-    this.#written.clear();
+    // Even for an empty map, `clear` allocates a table in the old generation.
+    if (this.#written.size > 0) this.#written.clear();
     if (!indexes.some(({ build }) => build !== undefined && build.problem === undefined)) return;
     for (const { writes } of batches.flatMap(({ calls }) => calls)) {
       for (const { table, row } of decodeWrites(writes)) {

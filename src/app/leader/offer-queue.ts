@@ -2,6 +2,7 @@
  * The offers that wait for the leader. Sessions take turns. The queue may drop an offer at any time,
  * because callers resend.
  */
+import { TransientSet } from "../../base/collections/transient.ts";
 import { CALLS_IN_FLIGHT_MAX } from "../../machine/encoding/limits.ts";
 import { QUEUED_MS_MAX } from "../../server/requests/pending-requests.ts";
 import type { Offer } from "../calls/offer.ts";
@@ -22,7 +23,7 @@ export class OfferQueue {
   /** An offer stays until all of its calls have run, or a later copy replaces it. */
   readonly #offers = new FairQueue<string, QueuedOffer>();
   /** The offers whose last calls are in a round that has no outcome yet. */
-  readonly #inFlight = new Set<QueuedOffer>();
+  readonly #inFlight = new TransientSet<QueuedOffer>();
   #bytes = 0;
 
   /** Whether no offer is waiting for a round. */

@@ -3,6 +3,7 @@
  * if they had been applied, and its `base` makes it void if one of them is not.
  */
 
+import { TransientSet } from "../../base/collections/transient.ts";
 import type { Round } from "../../machine/round.ts";
 import { sizeOfResult } from "../../machine/sessions/call-sessions.ts";
 import type { Catalog } from "../../machine/tables/catalog.ts";
@@ -40,7 +41,7 @@ const FORGETTING_MS = 0.01;
 export class Pipeline {
   readonly #timers: PeerTimers;
   /** The rounds in flight, oldest first. */
-  readonly #inFlight = new Set<RoundInFlight>();
+  readonly #inFlight = new TransientSet<RoundInFlight>();
   /**
    * Whether new rounds may build on those in flight. After a round was void or lost, the others in
    * flight are void too, and a lost one may yet be applied. Rounds then run alone until one of them
@@ -116,7 +117,9 @@ export class Pipeline {
   }
 
   async drain(): Promise<void> {
-    for (const { outcome } of this.#inFlight) await outcome;
+    while (!this.isEmpty) {
+      for (const { outcome } of this.#inFlight) await outcome;
+    }
   }
 }
 

@@ -1,7 +1,9 @@
+import { TransientMap } from "../../base/collections/transient.ts";
+
 /** A queue in which callers take turns, and the items of each caller keep their order. */
 export class FairQueue<Caller, Item> {
   /** The items of each caller that has any. The caller whose turn it is comes first. */
-  readonly #items = new Map<Caller, Set<Item>>();
+  readonly #items = new TransientMap<Caller, Set<Item>>();
   #size = 0;
 
   get size(): number {

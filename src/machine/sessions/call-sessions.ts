@@ -50,7 +50,7 @@ export interface CallSession {
   /** The serial of the last call that took effect. */
   applied: number;
   /** The results that the node may still be waiting for, by ascending serial. */
-  readonly results: Map<number, CallResult>;
+  results: Map<number, CallResult>;
 }
 
 /**
@@ -89,11 +89,14 @@ export function admitCall(session: Pick<CallSession, "applied">, serial: number)
   return true;
 }
 
-export function dropResults({ results }: CallSession, waitingFrom: number): void {
+export function dropResults(session: CallSession, waitingFrom: number): void {
+  const { results } = session;
   for (const serial of results.keys()) {
     if (serial >= waitingFrom) break;
     results.delete(serial);
   }
+  // A new map keeps its table out of the old generation, as in `TransientMap`.
+  if (results.size === 0) session.results = new Map();
 }
 
 export function sizeOfResult(result: CallResult): number {

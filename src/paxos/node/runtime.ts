@@ -6,6 +6,7 @@
  */
 
 import { Aborts } from "../../base/aborts.ts";
+import { TransientMap } from "../../base/collections/transient.ts";
 import type { Epoch } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import type { FailpointName } from "../../base/failpoint-sites.ts";
@@ -93,7 +94,7 @@ export class Runtime {
   readonly dropped = new Map<string, number>();
   readonly #parts: RuntimeParts;
   readonly #aborts = new Aborts();
-  readonly #proposals = new Map<RequestNumber, (outcome: ProposalOutcome) => void>();
+  readonly #proposals = new TransientMap<RequestNumber, (outcome: ProposalOutcome) => void>();
   /** The callers of `proposalsSettled` that are waiting. */
   readonly #whenSettled: (() => void)[] = [];
   readonly #reads = new Map<RequestNumber, (answer: Answered) => void>();

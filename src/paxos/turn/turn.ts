@@ -7,6 +7,7 @@
  * Only one write is in flight at a time. Batches that the replica produces in the meantime are
  * merged into the following writes, which provides batching without a timer.
  */
+import { TransientMap, TransientSet } from "../../base/collections/transient.ts";
 import type { Epoch } from "../../base/epoch.ts";
 import type { NodeId, Slot } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
@@ -64,9 +65,9 @@ export class Turn {
   /** The latest fetch of each peer, until the entries that are read from the disk have been sent. */
   readonly #serving = new Map<NodeId, RequestId>();
   /** Proposals without an outcome. */
-  readonly #open = new Set<RequestNumber>();
+  readonly #open = new TransientSet<RequestNumber>();
   /** Decided proposals by slot, until the slot is applied. */
-  readonly #decided = new Map<Slot, RequestNumber>();
+  readonly #decided = new TransientMap<Slot, RequestNumber>();
   #settled: Settled[] = [];
   /** Ticks since the start. */
   #ticks = 0;

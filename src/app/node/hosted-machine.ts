@@ -298,7 +298,8 @@ export class HostedMachine implements CallableMachine, RepairableMachine {
     if (holdsCalls()) return false;
     if (members.isRetiredByLeader(name)) return false;
     if (isDropped("app/before-forward")) return true;
-    return members.sendToLeader({ ...offer, type: this.switchover.offerType, machine: name });
+    // On Node 20, fields that are added after a spread create hidden classes for each object.
+    return members.sendToLeader({ type: this.switchover.offerType, machine: name, ...offer });
   }
 
   #checkKnownToMembers(): void {

@@ -189,8 +189,9 @@ export class Nodes {
       // A connection that has failed or timed out is already closed.
       this.#moveOn(visit, reply.details, SILENT_TIMEOUTS * this.#options.attemptTimeoutMs);
       const successor = this.#findSuccessor();
-      if (successor !== undefined && successor !== visit.endpoint)
+      if (successor !== undefined && successor !== visit.endpoint) {
         this.#endpoints.prefer(successor);
+      }
       return { status: "failed", mayBeApplied: reply.sent, problem: this.#lastProblem };
     }
     const code = FINAL_CODES.get(reply.code);

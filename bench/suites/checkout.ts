@@ -4,11 +4,12 @@
  * `bench/README.md` explains them.
  *
  *     npm run bench -- checkout DIRECTORY [--only seq]
+ *     npm run bench -- checkout . --only heap   # this build with a larger initial heap, and without
  */
 
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { connectedSide, inProcessSide, startNodes } from "../support/cluster-sides.ts";
+import { connectedSide, httpSide, inProcessSide, startNodes } from "../support/cluster-sides.ts";
 import {
   servedBy,
   startOracleCluster,
@@ -18,7 +19,6 @@ import {
 import { startPostgres } from "../support/postgres.ts";
 import { type Bench, type Place, runBenches } from "../support/rounds.ts";
 import { remoteSide, type Side } from "../support/sides.ts";
-import { RATES } from "../support/table/latency-rows.ts";
 
 type Subject =
   | `${"" | "cluster-"}${"ts" | "seq"}`
@@ -26,9 +26,18 @@ type Subject =
   | "postgres-seq"
   | `app-${"leader" | "follower"}${"" | "-invoice" | "-read"}`
   | `connect-${"invoice" | "balance"}`
+  /** Puts that arrive at an HTTP server in the process of the leader. */
+  | "http-put"
+  /** Invoices with an archive on every node: on a single node, or on a follower of three. */
+  | `archive-${"single" | "follower"}-invoice`
   /** Invoices on the leader, with a delay between the nodes. */
   | `app-${1 | 10}ms`;
-type SideName = `${"other" | "this"}-${Subject}`;
+/** `heap` is this build with `HEAP_FLAG`. */
+type SideName = `${"other" | "this" | "heap"}-${Subject}`;
+
+const RATES = [10, 200, 2_000];
+/** NODE_OPTIONS does not accept it. */
+const HEAP_FLAG = "--initial-old-space-size=512";
 
 const [given = ""] = process.argv.splice(2, 1);
 // npm runs scripts in the package folder. INIT_CWD is the folder in which npm was invoked.
@@ -45,7 +54,6 @@ const benches = (subject: Subject, counts: readonly number[]): Bench<SideName>[]
       { side: `other-${subject}`, callers },
       { side: `this-${subject}`, callers },
     ],
-    warmSeconds: 2,
   }));
 
 const atRates = (subject: Subject): Bench<SideName>[] =>
@@ -55,8 +63,15 @@ const atRates = (subject: Subject): Bench<SideName>[] =>
       { side: `other-${subject}`, callers: 1, perSecond },
       { side: `this-${subject}`, callers: 1, perSecond },
     ],
-    warmSeconds: 2,
   }));
+
+const HEAP: Bench<SideName> = {
+  name: "heap-app-leader-2000",
+  parts: [
+    { side: "this-app-leader", callers: 1, perSecond: 2_000 },
+    { side: "heap-app-leader", callers: 1, perSecond: 2_000 },
+  ],
+};
 
 await runBenches(
   [
@@ -72,34 +87,18 @@ await runBenches(
     ...benches("app-follower-read", [1, 256]),
     ...benches("connect-invoice", [1, 64]),
     ...benches("connect-balance", [1, 64]),
-    ...(["app-leader-invoice", "app-1ms", "app-10ms"] as const).flatMap(atRates),
+    ...benches("http-put", [256]),
+    ...benches("archive-single-invoice", [64]),
+    ...benches("archive-follower-invoice", [64]),
+    ...(["app-leader", "app-leader-invoice", "app-1ms", "app-10ms"] as const).flatMap(atRates),
+    HEAP,
   ],
   openSide,
 );
 
 async function openSide(side: SideName, place: Place): Promise<Side> {
   const checkout = side.startsWith("other") ? other : undefined;
-  const [, caller] = side.split("connect-");
-  if (caller !== undefined) {
-    return connectedSide(
-      await startNodes("app-node.ts", place, 0, checkout),
-      caller,
-      place,
-      checkout,
-    );
-  }
-  if (side.includes("app")) {
-    const script =
-      checkout === undefined ? "app-node.ts" : join(checkout, "bench/support/app-node.ts");
-    const delayMs = Number(/(\d+)ms$/.exec(side)?.[1] ?? 0);
-    const nodes = await startNodes(script, place, delayMs);
-    const call = delayMs > 0 ? "invoice" : (/invoice|read/.exec(side)?.[0] ?? "put");
-    const role = side.includes("follower") ? "follower" : "leader";
-    const opened = await inProcessSide("commands", nodes, role, { call });
-    // Most code runs once per round, and is compiled only after thousands of them.
-    await opened.measure({ callers: 1, perSecond: 1_000, seconds: 12 });
-    return opened;
-  }
+  if (/app|archive|connect|http/.test(side)) return openApplication(side, place, checkout);
   const options = { ...place, checkout };
   const cluster = await (side.includes("postgres")
     ? startOraclesOnPostgres(options, (await startPostgres()) ?? "")
@@ -111,4 +110,31 @@ async function openSide(side: SideName, place: Place): Promise<Side> {
   return side.endsWith("ts")
     ? remoteSide("timestamps", server, "client", checkout)
     : remoteSide("numbers", server, "shared", checkout);
+}
+
+async function openApplication(
+  side: SideName,
+  place: Place,
+  checkout: string | undefined,
+): Promise<Side> {
+  const delayMs = Number(/(\d+)ms$/.exec(side)?.[1] ?? 0);
+  const nodes = await startNodes("app-node.ts", place, {
+    checkout,
+    delayMs,
+    hasArchive: side.includes("archive"),
+    isAlone: side.includes("single"),
+    nodeFlags: side.startsWith("heap") ? [HEAP_FLAG] : [],
+  });
+  const [, caller] = side.split("connect-");
+  if (caller !== undefined) return connectedSide(nodes, caller, place, checkout);
+  if (side.includes("http")) {
+    const opened = await httpSide(nodes);
+    const close = async (): Promise<void> => {
+      for (const each of [opened, ...nodes]) await each.close();
+    };
+    return { ...opened, close };
+  }
+  const call = delayMs > 0 ? "invoice" : (/invoice|read/.exec(side)?.[0] ?? "put");
+  const role = side.includes("follower") ? "follower" : "leader";
+  return inProcessSide("commands", nodes, role, { call });
 }

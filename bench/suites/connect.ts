@@ -17,7 +17,6 @@ const compareWith = (side: SideName, atLeast: number): Bench<SideName> => ({
     { side, callers: 64 },
     { side: "connect", callers: 64 },
   ],
-  warmSeconds: 3,
   aim: { figure: "perSecond", atLeast },
 });
 
@@ -27,7 +26,6 @@ const DELAYED: Bench<SideName> = {
     { side: "leader-10ms", callers: 1, perSecond: 200 },
     { side: "connect-10ms", callers: 1, perSecond: 200 },
   ],
-  warmSeconds: 3,
   aim: { figure: "p50Us", atMost: 1.15 },
 };
 
@@ -38,7 +36,7 @@ async function openSide(side: SideName, place: Place): Promise<Side> {
     const { url, close } = await startReplicated();
     return { ...(await postgresSide("invoice", url, place.directory)), close };
   }
-  const nodes = await startNodes("app-node.ts", place, side.endsWith("10ms") ? 10 : 0);
+  const nodes = await startNodes("app-node.ts", place, { delayMs: side.endsWith("10ms") ? 10 : 0 });
   if (side.startsWith("connect")) return connectedSide(nodes, "invoice", place);
   const role = side === "follower" ? side : "leader";
   return inProcessSide("commands", nodes, role, { call: "invoice" });

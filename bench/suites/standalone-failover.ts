@@ -3,12 +3,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { parseArgs } from "node:util";
-import { Client, credentials, type ServiceError } from "@grpc/grpc-js";
 import { OracleClient } from "tsoracle/client";
-import { messageOf } from "../../src/base/errors.ts";
 import { parseDuration } from "../../src/cli/options/values.ts";
 import type { PeerLinks } from "../../test/support/processes/peer-links.ts";
 import { type BenchCluster, startEtcd } from "../support/clusters.ts";
+import { Caller, follows } from "../support/failover.ts";
 import { median } from "../support/figures.ts";
 import {
   startOracleCluster,
@@ -28,51 +27,6 @@ const REST_MS = 1_500;
 /** The aims for a paused leader: after the election, and in all if the election timeout is short. */
 const PAUSE_AIM = { afterElectionMs: 300, ms: 1_000, electionTimeoutMs: 300 };
 const STALL_AIM_MS = 2_000;
-
-/** Makes one call after another, each of which returns the epoch that served it. */
-class Caller {
-  readonly #calls: Promise<void>;
-  #epoch = -1n;
-  #onAnswer: (began: number, isNewEpoch: boolean) => void = () => undefined;
-  #ended = false;
-
-  constructor(call: () => Promise<{ readonly epoch: bigint }>) {
-    this.#calls = this.#repeat(call);
-  }
-
-  /** Resolves with the first answer from a new epoch. */
-  nextEpoch(): Promise<void> {
-    return new Promise((resolve) => {
-      this.#onAnswer = (_, isNewEpoch) => isNewEpoch && resolve();
-    });
-  }
-
-  /** Resolves with the first answer to a call that begins after now. */
-  nextCall(): Promise<void> {
-    const now = performance.now();
-    return new Promise((resolve) => {
-      this.#onAnswer = (began) => began > now && resolve();
-    });
-  }
-
-  async close(): Promise<void> {
-    this.#ended = true;
-    await this.#calls;
-  }
-
-  async #repeat(call: () => Promise<{ readonly epoch: bigint }>): Promise<void> {
-    while (!this.#ended) {
-      const began = performance.now();
-      const answer = await call().catch((error: unknown) =>
-        print({ line: "failed-call", error: messageOf(error) }),
-      );
-      if (answer === undefined) continue;
-      const { epoch } = answer;
-      this.#onAnswer(began, epoch !== this.#epoch);
-      this.#epoch = epoch;
-    }
-  }
-}
 
 const { values } = parseArgs({
   options: {
@@ -116,10 +70,10 @@ try {
   await makeSequences(cluster, Number(values.sequences));
   const client = OracleClient.connect(cluster.nodes.map(({ endpoint }) => endpoint));
   // Timestamps need no replication while their window lasts, so they would not notice a stall.
-  const caller = new Caller(() =>
+  const caller = new Caller<Answer>(() =>
     stall === undefined ? client.getTsRange(1) : client.getSeq("failover", 1),
   );
-  await caller.nextEpoch(); // the first leader
+  await caller.nextCall(); // the first leader
   const results: Failover[] = [];
   for (let round = 1; round <= rounds; round++) {
     await delay(REST_MS);
@@ -138,6 +92,10 @@ try {
   rmSync(directory, { recursive: true });
 }
 
+interface Answer {
+  readonly epoch: bigint;
+}
+
 interface Failover {
   /** From the fault to the caller's next answer. */
   readonly ms: number;
@@ -145,8 +103,12 @@ interface Failover {
   readonly electionMs: number | undefined;
 }
 
-async function disturb(index: number, caller: Caller): Promise<Failover> {
-  const answered = stall === undefined ? caller.nextEpoch() : caller.nextCall();
+async function disturb(index: number, caller: Caller<Answer>): Promise<Failover> {
+  const before = await caller.nextCall();
+  const answered =
+    stall === undefined
+      ? caller.nextAnswer(({ epoch }) => epoch !== before.epoch)
+      : caller.nextCall();
   const began = performance.now();
   if (stall === undefined) cluster.nodes[index]?.signal(signal);
   else cluster.links?.stall(index + 1, "bulk", { isLasting: stall === "lasting" });
@@ -231,26 +193,4 @@ async function makeSequences(nodes: BenchCluster, count: number): Promise<void> 
     await client.getSeqBatch(keys.map((key) => ({ key, count: 1 })));
   }
   await client.close();
-}
-
-/** Resolves once the node at `address` redirects callers to a leader. */
-async function follows(address: string): Promise<void> {
-  const client = new Client(address, credentials.createInsecure(), {
-    "grpc.max_reconnect_backoff_ms": 100,
-  });
-  const bytes = (buffer: Buffer): Buffer => buffer;
-  const hint = (): Promise<number> =>
-    new Promise((resolve) => {
-      client.makeUnaryRequest(
-        "/tsoracle.v1.TsoService/GetTs",
-        bytes,
-        bytes,
-        Buffer.of(0x08, 1),
-        (error: ServiceError | null) => {
-          resolve(error?.metadata.get("tsoracle-leader-hint-bin")[0]?.length ?? 0);
-        },
-      );
-    });
-  while ((await hint()) === 0) await delay(20);
-  client.close();
 }

@@ -1,9 +1,10 @@
 /**
- * Measures the tables of `docs/reference/benchmarks.md`: the throughput and the latency of this
- * project, compared with Rust tsoracle, etcd and PostgreSQL. Prints JSON lines, and then the tables
- * on stderr. `bench/README.md` explains the rows and the prerequisites.
+ * Measures the tables of `docs/reference/benchmarks.md`: the throughput, latency and failover of
+ * this project, compared with Rust tsoracle, etcd and PostgreSQL. Prints JSON lines, and then the
+ * tables on stderr. `bench/README.md` explains the rows and the prerequisites.
  *
  *     npm run bench -- table --write > results.jsonl      # also writes the page and its charts
+ *     npm run bench -- table --skip single --skip cluster --write
  *     npm run bench -- table --only cluster-seq --rounds 9
  *     npm run bench -- table --only latency
  *     npm run bench -- table --write --from results.jsonl # measures nothing
@@ -17,29 +18,33 @@ import { join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
-import { describeMachine, type Settings, select } from "../support/rounds.ts";
+import { describeMachine, ROUND_SECONDS, type Settings, select } from "../support/rounds.ts";
 import { buildRustPrograms, requireTools } from "../support/rust/programs.ts";
 import { drawChart } from "../support/table/chart.ts";
+import { FAILOVER_ROWS } from "../support/table/failover-rows.ts";
 import { drawLatencyChart } from "../support/table/latency-chart.ts";
-import { formatLatencyTable, formatSnapshotTable } from "../support/table/latency-results.ts";
 import { LATENCY_ROWS, SNAPSHOT_ROW } from "../support/table/latency-rows.ts";
 import type { Task } from "../support/table/measure.ts";
-import { formatConditions, formatTable, parseLines, resultsOf } from "../support/table/results.ts";
+import { parseLines } from "../support/table/results.ts";
 import { ROWS } from "../support/table/rows.ts";
+import { findRun, isPublishable, SECTIONS, writeSections } from "../support/table/sections.ts";
+import { WARM_UP_CALLS } from "../support/warm-up.ts";
 
 const MEASURE = fileURLToPath(new URL("../support/table/measure.ts", import.meta.url));
 const PAGE = new URL("../../docs/reference/benchmarks.md", import.meta.url);
 const IMAGES = new URL("../../docs/images/", import.meta.url);
-/** Each is written to the page between `<!-- NAME:start -->` and `<!-- NAME:end -->`. */
-const SECTIONS = ["conditions", "invoice", "put", "snapshot", "table"] as const;
-const ALL = [...ROWS, ...LATENCY_ROWS, SNAPSHOT_ROW];
+/** In the order in which they are measured. */
+const ALL = [...ROWS, ...LATENCY_ROWS, SNAPSHOT_ROW, ...FAILOVER_ROWS];
 /** How long a process may take to stop PostgreSQL before it is killed. */
 const STOP_MS = 5_000;
 
 const { values: flags } = parseArgs({
   options: {
-    seconds: { type: "string", default: "1" },
-    rounds: { type: "string", default: "5" },
+    seconds: { type: "string", default: String(ROUND_SECONDS) },
+    "warm-up": { type: "string", default: String(WARM_UP_CALLS) },
+    "node-flag": { type: "string", multiple: true, default: [] },
+    skip: { type: "string", multiple: true, default: [] },
+    rounds: { type: "string", default: "3" },
     only: { type: "string", multiple: true, default: [] },
     write: { type: "boolean", default: false },
     from: { type: "string" },
@@ -49,22 +54,31 @@ const settings: Settings = {
   seconds: Number(flags.seconds),
   rounds: Number(flags.rounds),
   quiet: false,
+  warmUp: Number(flags["warm-up"]),
+  nodeFlags: flags["node-flag"],
 };
-const rows = select(ALL, flags.only);
-const throughputRows = select(ROWS, flags.only);
-if (!(settings.seconds > 0) || !(settings.rounds >= 1) || rows.length === 0) {
+const skipped = flags.skip.length === 0 ? [] : select(ALL, flags.skip);
+const rows = select(ALL, flags.only).filter((row) => !skipped.includes(row));
+const throughputRows = ROWS.filter((row) => rows.includes(row));
+const isSelected = (name: string): boolean => rows.some((row) => row.name === name);
+const complete = SECTIONS.filter((section) => section.rows.every(isSelected));
+if (
+  !(settings.seconds > 0) ||
+  !(settings.rounds >= 1) ||
+  !(settings.warmUp >= 0) ||
+  rows.length === 0
+) {
   refuse(
     `nothing to measure with ${process.argv.slice(2).join(" ")}: the rows are ${ALL.map(({ name }) => name).join(", ")}`,
   );
 }
-if (flags.write && rows.length < ALL.length) {
-  refuse("--write replaces all tables, so it cannot be combined with --only");
-}
-for (const name of SECTIONS) {
-  if (!flags.write || toPattern(name).test(readFileSync(PAGE, "utf8"))) continue;
+if (flags.write && !isPublishable(settings)) {
   refuse(
-    `${fileURLToPath(PAGE)} lacks the markers <!-- ${name}:start --> and <!-- ${name}:end -->`,
+    `--write needs at least --seconds ${ROUND_SECONDS} and --warm-up ${WARM_UP_CALLS}, not ${settings.seconds} and ${settings.warmUp}`,
   );
+}
+if (flags.write && complete.length === 0) {
+  refuse("--write replaces whole tables, so select all rows of at least one table");
 }
 
 let output = "";
@@ -74,29 +88,17 @@ if (flags.from === undefined) await measureAll();
 else output = readFileSync(resolve(process.env["INIT_CWD"] ?? "", flags.from), "utf8");
 
 const lines = parseLines(output);
-const results = resultsOf(lines).filter(({ row }) => throughputRows.includes(row));
-const missing = rows
-  .map(({ name }) => name)
-  .filter((name) => !lines.some(({ line, bench }) => line === "ratio" && bench === name));
-const sections = {
-  conditions: formatConditions(lines),
-  invoice: formatLatencyTable(lines, "invoice"),
-  put: formatLatencyTable(lines, "put"),
-  snapshot: formatSnapshotTable(lines),
-  table: formatTable(results),
-};
-if (throughputRows.length > 0) console.error(sections.table);
-if (throughputRows.length < rows.length) {
-  console.error([sections.invoice, sections.put, sections.snapshot].join("\n\n"));
+const missing = rows.map(({ name }) => name).filter((name) => findRun(lines, name) === undefined);
+for (const section of SECTIONS) {
+  if (section.rows.some(isSelected)) console.error(`\n${section.name}\n\n${section.format(lines)}`);
 }
-if (flags.write && !interrupted.signal.aborted && missing.length < rows.length) {
-  writeFileSync(new URL("benchmarks.svg", IMAGES), drawChart(results));
-  writeFileSync(new URL("latency.svg", IMAGES), drawLatencyChart(lines));
-  let page = readFileSync(PAGE, "utf8");
-  for (const name of SECTIONS) {
-    page = page.replace(toPattern(name), () => `\n${sections[name]}\n\n`);
-  }
+if (flags.write) {
+  const { page, kept } = writeSections(readFileSync(PAGE, "utf8"), complete, lines);
   writeFileSync(PAGE, page);
+  writeFileSync(new URL("benchmarks.svg", IMAGES), drawChart(page));
+  writeFileSync(new URL("latency.svg", IMAGES), drawLatencyChart(page));
+  for (const { name, reason } of kept) console.error(`the table ${name} is unchanged: ${reason}`);
+  if (kept.length > 0) process.exitCode = 1;
 }
 if (missing.length > 0) {
   console.error(`not measured: ${missing.join(", ")}`);
@@ -146,7 +148,7 @@ async function runTask(task: Task): Promise<number> {
     killer ??= setTimeout(() => signalGroup("SIGKILL"), STOP_MS);
   };
   let measured = 0;
-  const limitSeconds = 120 + (60 + 30 * settings.rounds) * settings.seconds;
+  const limitSeconds = 120 + settings.warmUp / 100 + settings.rounds * (60 + 15 * settings.seconds);
   const deadline = setTimeout(() => {
     console.error(`${task.names[measured]} did not finish within ${limitSeconds} s`);
     stop();
@@ -164,10 +166,6 @@ async function runTask(task: Task): Promise<number> {
   clearTimeout(killer);
   interrupted.signal.removeEventListener("abort", stop);
   return measured;
-}
-
-function toPattern(section: string): RegExp {
-  return new RegExp(`(?<=<!-- ${section}:start -->\n).*(?=<!-- ${section}:end -->)`, "s");
 }
 
 function record(line: string): void {

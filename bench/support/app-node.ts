@@ -1,26 +1,43 @@
 /**
  * An application node that calls commands from its own process. Runs as a child process of the
- * benchmark. Once there is a leader, reports whether this node is the leader, and its address for
+ * benchmark. Once there is a leader, reports whether this node is the leader, and its addresses for
  * clients. Replies to each task with its results.
  *
- *     node --import tsx bench/support/app-node.ts NODE PEERS DIRECTORY LISTEN [CHECKOUT]
+ *     node --import tsx bench/support/app-node.ts NODE PEERS DIRECTORY LISTEN OPTIONS
+ *
+ * OPTIONS is `AppOptions` as JSON. If PEERS is empty, the node runs alone.
  */
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
-import { silentLogger } from "tsoracle";
 import type * as App from "tsoracle/app";
 import { readClock } from "./arrivals/alarm.ts";
 import { runArrivals } from "./arrivals/arrivals.ts";
 import { processCpuUs } from "./figures.ts";
+import { COUNTERS, createOrder, type Order } from "./orders.ts";
 import { type Load, type RunFigures, runCalls } from "./sides.ts";
 
 export type CallName = keyof typeof CALLS;
+
+export interface AppOptions {
+  /** The built checkout whose library the node uses. @defaultValue this checkout */
+  readonly checkout?: string | undefined;
+  /** Whether the node writes an archive, to a directory that no other node uses. */
+  readonly hasArchive?: boolean | undefined;
+  readonly electionTimeoutMs?: number | undefined;
+  /** The address for clients. @defaultValue a free port */
+  readonly listen?: string | undefined;
+}
 
 export type Task =
   | (Load & { readonly call?: CallName })
   /** Returns the CPU time of this process. */
   | { readonly counters: true }
+  /** Returns the resident memory of this process in bytes. */
+  | { readonly memory: true }
   /** Stores this many rows. */
   | { readonly fill: number }
   /** Waits until this node is not writing a snapshot. */
@@ -34,7 +51,9 @@ export interface SnapshotFigures {
   readonly outsideUs: readonly number[];
 }
 
-const [id = "", peers = "", directory = "", peerListen, checkout] = process.argv.slice(2);
+const [id = "", peers = "", directory = "", peerListen, json = "{}"] = process.argv.slice(2);
+const options: AppOptions = JSON.parse(json);
+const { checkout, hasArchive, electionTimeoutMs, listen = "127.0.0.1:0" } = options;
 const library = checkout ? pathToFileURL(join(checkout, "dist/app/index.js")).href : "tsoracle/app";
 const app: typeof App = await import(library);
 const { defineMachine, startNode, table } = app;
@@ -58,20 +77,18 @@ const store = defineMachine({
   },
 });
 
-type Order = { id: string; customer: string; cents: number };
-
-/** The machine of `docs/guides/application.md`. */
+/** The machine of `docs/guides/application.md`, in which an order may also name its sequence. */
 const ledger = defineMachine({
   state: {
     invoices: table<string, Order & { number: bigint; issuedAt: Date }>(),
     balances: table<string, number>(),
   },
   commands: {
-    issue({ invoices, balances }, order: Order, tx) {
+    issue({ invoices, balances }, order: Order & { readonly series?: string }, tx) {
       const known = invoices.get(order.id);
       if (known !== undefined) return known;
       if (!(order.cents > 0)) throw tx.refuse("the amount must be positive");
-      const number = tx.nextNumber("invoices", { first: 1n });
+      const number = tx.nextNumber(order.series ?? "invoices", { first: 1n });
       const invoice = { ...order, number, issuedAt: tx.now };
       invoices.set(order.id, invoice);
       balances.set(order.customer, (balances.get(order.customer) ?? 0) + order.cents);
@@ -83,24 +100,32 @@ const ledger = defineMachine({
 
 export type Ledger = typeof ledger;
 
+const isAlone = peers === "";
+const ignore = (): void => undefined;
 const node = await startNode({
-  id: Number(id),
-  peers,
+  init: isAlone,
+  id: isAlone ? undefined : Number(id),
+  peers: isAlone ? undefined : peers,
   directory,
   machines: { store, ledger },
   deadlineMs: 60_000,
-  logger: silentLogger,
-  oracle: { listen: "127.0.0.1:0" },
+  logger: { debug: ignore, info: announceLeadership, warn: ignore, error: ignore },
+  oracle: { listen },
   expose: { ledger: ["issue", "balance"] },
-  peerListen,
+  peerListen: isAlone ? undefined : peerListen,
+  archive: hasArchive ? { directory: `${directory}-archive` } : undefined,
+  electionTimeoutMs,
 });
 let calls = 0;
-const random = (before: number): string => String(Math.floor(Math.random() * before));
 const CALLS = {
   put,
   read: () => node.read(({ store }) => store.rows.get("k0")),
-  invoice: () =>
-    node.machines.ledger.issue({ id: random(1e15), customer: random(1_000), cents: 1_200 }),
+  invoice: () => node.machines.ledger.issue(createOrder()),
+  /** Each customer has a separate sequence. */
+  invoices: () => {
+    const { id, customer, cents } = createOrder(COUNTERS);
+    return node.machines.ledger.issue({ id, customer, cents, series: customer });
+  },
 };
 
 process.on("message", async (task: Task) => {
@@ -110,15 +135,16 @@ process.on("disconnect", () => process.exit());
 
 await put();
 const leads = node.status().role === "leader";
-process.send?.({ leads, address: node.server.address });
+process.send?.({ leads, address: node.server.address, httpAddress: await serveHttp() });
 
-async function run(task: Task): Promise<RunFigures | SnapshotFigures | object> {
+async function run(task: Task): Promise<RunFigures | SnapshotFigures | object | number> {
   if ("aroundSnapshot" in task) return runAroundSnapshot(task.aroundSnapshot);
   if ("settle" in task) {
     while (node.status().work.length > 0) await delay(POLL_MS);
     return {};
   }
   if ("counters" in task) return { cpuUs: processCpuUs() };
+  if ("memory" in task) return process.memoryUsage.rss();
   if ("fill" in task) {
     for (let from = 0; from < task.fill; from += FILL_ROWS) await node.machines.store.fill(from);
     return {};
@@ -127,7 +153,32 @@ async function run(task: Task): Promise<RunFigures | SnapshotFigures | object> {
   if ((node.status().role === "leader") !== leads) {
     throw new Error("leadership changed during a measurement: run the benchmark again");
   }
+  const problem = node.status().archive?.problem;
+  if (problem !== undefined) throw new Error(`the archive failed during a measurement: ${problem}`);
   return figures;
+}
+
+/** Makes a put for each request, in that request's callback. Returns the server's address. */
+async function serveHttp(): Promise<string> {
+  const server = createServer((request, response) => {
+    request.resume();
+    put().then(
+      () => response.end("{}"),
+      (error: unknown) => {
+        response.statusCode = 500;
+        response.end(String(error));
+      },
+    );
+  });
+  // The connections are idle while the other side is measured.
+  server.keepAliveTimeout = 0;
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  return `127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+/** Without a message channel, the benchmark finds the leader by this line. */
+function announceLeadership(fields: { readonly event?: unknown }): void {
+  if (process.send === undefined && fields.event === "serving") console.log("leads");
 }
 
 function put(): Promise<void> {

@@ -14,6 +14,7 @@ import { AwaitingCaller } from "./awaiting-caller.ts";
 import { EtcdCounter } from "./etcd-counter.ts";
 import { http1Caller } from "./http1-caller.ts";
 import { http2Caller } from "./http2-caller.ts";
+import { COUNTERS, createOrder, drawKey } from "./orders.ts";
 import { ETCD_GET, ETCD_PUT } from "./puts.ts";
 import { type Caller, type Load, runCaller } from "./sides.ts";
 import { TOKEN } from "./token.ts";
@@ -70,12 +71,8 @@ function callerOf(name: string): Caller {
     }
     case "invoice": {
       const app = connect<{ ledger: Ledger }>({ endpoints: address, deadlineMs: 60_000 });
-      const random = (before: number): string => String(Math.floor(Math.random() * before));
       return new AwaitingCaller(
-        async () => {
-          const order = { id: random(1e15), customer: random(1_000), cents: 1_200 };
-          return (await app.machines.ledger.issue(order)).number;
-        },
+        async () => (await app.machines.ledger.issue(createOrder())).number,
         () => app.close(),
       );
     }
@@ -87,6 +84,16 @@ function callerOf(name: string): Caller {
         () => app.close(),
       );
     }
+    case "sequences": {
+      const client = OracleClient.connect(address.split(","));
+      let answers = 0n;
+      return new AwaitingCaller(
+        () => client.getSeq(drawKey(COUNTERS), 1).then(() => ++answers),
+        () => client.close(),
+      );
+    }
+    case "http-put":
+      return http1Caller(address, "/", "{}");
     case "http":
       return http1Caller(address, "/v1/timestamps", '{"count":1}');
     case "get-ts":

@@ -3,6 +3,7 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { freePorts } from "../../examples/free-ports.ts";
+import type { AppOptions } from "./app-node.ts";
 import { startLinks } from "./arrivals/links.ts";
 import { type BenchCluster, clusterCpuUs } from "./clusters.ts";
 import { type Method, RawCaller } from "./raw-caller.ts";
@@ -14,11 +15,23 @@ import {
   remoteSide,
   type Side,
   servedSide,
-  toWarmUp,
+  toLeadIn,
 } from "./sides.ts";
 
 /** A node that replies to each load with its results. */
-export type LoadedNode = Child<{ readonly leads: boolean; readonly address?: string }>;
+export type LoadedNode = Child<{
+  readonly leads: boolean;
+  readonly address?: string;
+  readonly httpAddress?: string;
+}>;
+
+export interface NodesOptions extends AppOptions {
+  /** Between the nodes, in each direction. */
+  readonly delayMs?: number | undefined;
+  /** Starts a single node instead of three. */
+  readonly isAlone?: boolean | undefined;
+  readonly nodeFlags?: readonly string[] | undefined;
+}
 
 /** Calls the leader from this process. */
 export async function clusterSide(cluster: BenchCluster, method: Method): Promise<Side> {
@@ -31,26 +44,27 @@ export async function clusterSide(cluster: BenchCluster, method: Method): Promis
   return servedSide("rpc", served, (address) => new RawCaller(address, method));
 }
 
-/**
- * Starts three processes of `script`, with the arguments NODE PEERS DIRECTORY LISTEN CHECKOUT.
- * @param delayMs between the nodes, in each direction
- * @param checkout the built checkout whose library the nodes use; this checkout by default
- */
+/** Starts processes of `script`, with the arguments NODE PEERS DIRECTORY LISTEN OPTIONS. */
 export async function startNodes(
   script: string,
   { directory, profile }: Place,
-  delayMs = 0,
-  checkout = "",
+  { delayMs = 0, isAlone = false, nodeFlags, ...options }: NodesOptions = {},
 ): Promise<readonly LoadedNode[]> {
-  const ports = await freePorts(3);
+  const ports = await freePorts(isAlone ? 1 : 3);
   const links = await startLinks(ports, delayMs);
   const peers = links.ports.map((port, index) => `${index + 1}=127.0.0.1:${port}`).join(",");
   mkdirSync(directory);
   return Promise.all(
     ports.map(async (port, index): Promise<LoadedNode> => {
       const id = String(index + 1);
-      const args = [id, peers, join(directory, id), `127.0.0.1:${port}`, checkout];
-      const node: LoadedNode = await startChild({ script, args, profile });
+      const args = [
+        id,
+        isAlone ? "" : peers,
+        join(directory, id),
+        `127.0.0.1:${port}`,
+        JSON.stringify(options),
+      ];
+      const node: LoadedNode = await startChild({ script, args, profile, nodeFlags });
       return { ...node, close: () => node.close().then(() => links.close()) };
     }),
   );
@@ -86,7 +100,14 @@ export function connectedSide(
   return remoteSide(name === "balance" ? "rpc" : "commands", served, name, checkout);
 }
 
-/** Runs the callers in the process of the leader or of a follower. Returns once it is warm. */
+/** Sends puts from another process to the leader's HTTP server. Closing the side leaves the nodes. */
+export function httpSide(nodes: readonly LoadedNode[]): Promise<Side> {
+  const address = nodes.find(({ first }) => first.leads)?.first.httpAddress ?? "";
+  const served = { ...servedByNodes(nodes), address, close: async () => undefined };
+  return remoteSide("commands", served, "http-put");
+}
+
+/** Runs the callers in the process of the leader or of a follower. */
 export async function inProcessSide(
   unit: Side["unit"],
   nodes: readonly LoadedNode[],
@@ -98,13 +119,15 @@ export async function inProcessSide(
     throw new Error("leadership changed while the nodes started: run the benchmark again");
   }
   const load = (asked: Load): Promise<RunFigures> => node.ask<RunFigures>({ ...asked, ...task });
-  await load({ callers: 64, seconds: 2 });
   return {
     unit,
     measure: async (asked) => {
-      await load(toWarmUp(asked));
+      const leadIn = await load(toLeadIn(asked));
       const { calls, seconds, p50Us, p99Us, latenciesUs } = await load(asked);
+      const resident = await Promise.all(nodes.map((each) => each.ask<number>({ memory: true })));
       return {
+        calls: leadIn.calls + calls,
+        serverRssMib: Math.max(...resident) / 2 ** 20,
         perSecond: calls / seconds,
         p50Us,
         p99Us,

@@ -7,8 +7,10 @@ import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { freePorts } from "../../examples/free-ports.ts";
 import { ManagedNode } from "../../test/support/processes/node-group.ts";
+import { reservePorts } from "../../test/support/processes/ports.ts";
 import { Running } from "../../test/support/processes/server-process.ts";
 import { until } from "../../test/support/until.ts";
+import type { AppOptions } from "./app-node.ts";
 import { startLinks } from "./arrivals/links.ts";
 import { programsOf } from "./installed.ts";
 
@@ -43,16 +45,45 @@ export async function startMap(directory: string): Promise<BenchCluster> {
   });
 }
 
+/** Three processes of `app-node.ts` with archives, which keep their addresses when they restart. */
+export async function startApplication(
+  directory: string,
+  electionTimeoutMs: number,
+  nodeFlags: readonly string[] = [],
+): Promise<BenchCluster> {
+  const addresses = (await reservePorts(6)).map((port) => `127.0.0.1:${port}`);
+  const peers = NODES.map((index) => `${index + 1}=${addresses[index]}`).join(",");
+  return startCluster("application", {
+    directory,
+    endpoints: addresses.slice(3),
+    spawn: (index, listen) => {
+      const id = String(index + 1);
+      const options: AppOptions = { listen, electionTimeoutMs, hasArchive: true };
+      const args = [
+        ...[...nodeFlags, "--import", "tsx", "bench/support/app-node.ts"],
+        ...[id, peers, join(directory, id), addresses[index] ?? "", JSON.stringify(options)],
+      ];
+      return new Running(args, { program: process.execPath, cwd: ROOT });
+    },
+    leader: /^leads$/,
+  });
+}
+
 /**
- * Starts three nodes of Debian's etcd, or of the binary in ETCD, with default settings.
+ * Starts three nodes of Debian's etcd, or of the binary in ETCD.
  * @param delayMs between the nodes, in each direction
+ * @param flags replace default settings
  * @returns undefined, after printing the reason, if etcd cannot be installed.
  */
-export async function startEtcd(directory: string, delayMs = 0): Promise<BenchCluster | undefined> {
+export async function startEtcd(
+  directory: string,
+  delayMs = 0,
+  flags: readonly string[] = [],
+): Promise<BenchCluster | undefined> {
   if (programsOf("etcd", ["etcd", "etcdctl"], ["etcd-server", "etcd-client"]) === undefined) {
     return undefined;
   }
-  const ports = await freePorts(6);
+  const ports = await reservePorts(6);
   const links = await startLinks(ports.slice(0, 3), delayMs);
   const advertised = links.ports.map((port) => `http://127.0.0.1:${port}`);
   const cluster = advertised.map((url, index) => `etcd-${index + 1}=${url}`).join(",");
@@ -67,6 +98,7 @@ export async function startEtcd(directory: string, delayMs = 0): Promise<BenchCl
       ...["--listen-client-urls", client, "--advertise-client-urls", client],
       ...["--initial-cluster", cluster],
       ...["--initial-cluster-state", isNew.delete(index) ? "new" : "existing"],
+      ...flags,
     ];
     return new Running(args, { program: process.env["ETCD"] ?? "etcd" });
   };

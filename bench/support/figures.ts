@@ -2,6 +2,8 @@
 import { cpus } from "node:os";
 
 export interface Measurement {
+  /** All calls that were made, including those before the timing began. */
+  readonly calls: number;
   readonly perSecond: number;
   readonly p50Us: number;
   readonly p99Us: number;
@@ -10,6 +12,8 @@ export interface Measurement {
   /** The CPU time per call, if the client and the server are separate processes. */
   readonly clientCpuUs?: number;
   readonly serverCpuUs?: number;
+  /** The resident memory of the largest node afterwards, if the callers are in a node. */
+  readonly serverRssMib?: number;
   readonly flushesPerRequest: number;
   /** Cores used by other processes during the measurement. */
   readonly otherCores: number;
@@ -41,11 +45,13 @@ export function median(values: readonly number[]): number {
 export function medians(list: readonly Measurement[]): Measurement {
   const of = (name: Figure): number => median(list.map((each) => each[name] ?? Number.NaN));
   return {
+    calls: of("calls"),
     perSecond: of("perSecond"),
     p50Us: of("p50Us"),
     p99Us: of("p99Us"),
     clientCpuUs: of("clientCpuUs"),
     serverCpuUs: of("serverCpuUs"),
+    serverRssMib: of("serverRssMib"),
     flushesPerRequest: of("flushesPerRequest"),
     otherCores: of("otherCores"),
   };

@@ -47,6 +47,7 @@ export async function floorSide({ echoes, hasFlush }: Floor, directory: string):
   await runCalls(call, { callers: 1, seconds: 0.5 });
   return {
     unit: "rpc",
+    kind: "floor",
     measure: async (load) => {
       // So little code needs less time than the side that it is compared with.
       const { calls, seconds, p50Us, p99Us } = await runCalls(call, {
@@ -54,6 +55,7 @@ export async function floorSide({ echoes, hasFlush }: Floor, directory: string):
         seconds: load.seconds / 4,
       });
       return {
+        calls,
         perSecond: calls / seconds,
         p50Us,
         p99Us,

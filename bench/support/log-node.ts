@@ -33,8 +33,8 @@ const node = await PaxosNode.start({
   transport: grpcTransport({ listen: own }),
 });
 
-process.on("message", async (load: Load) => {
-  process.send?.(await runCalls(propose, load));
+process.on("message", async (task: Load | { readonly memory: true }) => {
+  process.send?.("memory" in task ? process.memoryUsage.rss() : await runCalls(propose, task));
 });
 process.on("disconnect", () => process.exit());
 

@@ -13,39 +13,72 @@ import { PostgresServer } from "../../test/support/postgres/postgres-server.ts";
 import { startLinks } from "./arrivals/links.ts";
 import { type Measurement, percentiles } from "./figures.ts";
 import { programsOf } from "./installed.ts";
+import { COUNTERS, CUSTOMERS } from "./orders.ts";
 import type { Load, Side } from "./sides.ts";
+
+const COUNTERS_SCHEMA =
+  "CREATE TABLE IF NOT EXISTS counters (key text PRIMARY KEY, value bigint NOT NULL);";
+/** The command of the guide. As a function, it holds its locks across no round trip. */
+const LEDGER_SCHEMA = `${COUNTERS_SCHEMA}
+  CREATE TABLE IF NOT EXISTS invoices
+    (id text PRIMARY KEY, customer text, cents int, number bigint, at timestamptz);
+  CREATE TABLE IF NOT EXISTS balances (customer text PRIMARY KEY, cents bigint);
+  CREATE OR REPLACE FUNCTION issue(text, text, int, text) RETURNS invoices LANGUAGE plpgsql AS $$
+  DECLARE invoice invoices; n bigint;
+  BEGIN
+    SELECT * INTO invoice FROM invoices WHERE id = $1;
+    IF FOUND THEN RETURN invoice; END IF;
+    INSERT INTO balances VALUES ($2, $3)
+      ON CONFLICT (customer) DO UPDATE SET cents = balances.cents + $3;
+    UPDATE counters SET value = value + 1 WHERE key = $4 RETURNING value INTO STRICT n;
+    INSERT INTO invoices VALUES ($1, $2, $3, n, now()) RETURNING * INTO invoice;
+    RETURN invoice;
+  END $$;`;
+const ONE_COUNTER = "INSERT INTO counters VALUES ('k', 0)";
+const MANY_COUNTERS = `INSERT INTO counters SELECT generate_series(1, ${COUNTERS}), 0`;
+const DRAW_ID = "\\set id random(1, 1000000000000000)";
 
 const WORKLOADS = {
   counter: {
-    schema:
-      "CREATE TABLE counters (key text PRIMARY KEY, value bigint NOT NULL); INSERT INTO counters VALUES ('k', 0)",
-    script: "UPDATE counters SET value = value + 1 WHERE key = 'k' RETURNING value;\n",
+    kind: "contended",
+    schema: COUNTERS_SCHEMA + ONE_COUNTER,
+    script: ["UPDATE counters SET value = value + 1 WHERE key = 'k' RETURNING value;"],
   },
-  /** The command of the guide. As a function, it holds its locks across no round trip. */
+  counters: {
+    kind: undefined,
+    schema: COUNTERS_SCHEMA + MANY_COUNTERS,
+    script: [
+      `\\set key random(1, ${COUNTERS})`,
+      "UPDATE counters SET value = value + 1 WHERE key = :key RETURNING value;",
+    ],
+  },
   invoice: {
-    schema: `CREATE TABLE series (key text PRIMARY KEY, value bigint NOT NULL);
-      INSERT INTO series VALUES ('invoices', 0);
-      CREATE TABLE invoices (id text PRIMARY KEY, customer text, cents int, number bigint, at timestamptz);
-      CREATE TABLE balances (customer text PRIMARY KEY, cents bigint);
-      CREATE FUNCTION issue(text, text, int) RETURNS invoices LANGUAGE plpgsql AS $$
-      DECLARE invoice invoices; n bigint;
-      BEGIN
-        SELECT * INTO invoice FROM invoices WHERE id = $1;
-        IF FOUND THEN RETURN invoice; END IF;
-        INSERT INTO balances VALUES ($2, $3)
-          ON CONFLICT (customer) DO UPDATE SET cents = balances.cents + $3;
-        UPDATE series SET value = value + 1 WHERE key = 'invoices' RETURNING value INTO n;
-        INSERT INTO invoices VALUES ($1, $2, $3, n, now()) RETURNING * INTO invoice;
-        RETURN invoice;
-      END $$`,
-    script:
-      "\\set id random(1, 1000000000000000)\n\\set customer random(1, 1000)\nSELECT issue(:id, :customer, 1200);\n",
+    kind: "contended",
+    schema: LEDGER_SCHEMA + ONE_COUNTER,
+    script: [
+      DRAW_ID,
+      `\\set customer random(1, ${CUSTOMERS})`,
+      "SELECT issue(:id, :customer, 1200, 'k');",
+    ],
   },
-};
+  /** Each customer has a separate counter, so the callers share no row. */
+  invoices: {
+    kind: undefined,
+    schema: LEDGER_SCHEMA + MANY_COUNTERS,
+    script: [
+      DRAW_ID,
+      `\\set customer random(1, ${COUNTERS})`,
+      "SELECT issue(:id, :customer, 1200, :customer);",
+    ],
+  },
+} as const;
+
+export type Workload = keyof typeof WORKLOADS;
+
 const SCRIPT = "next.sql";
 const CONNECTIONS_MAX = 300;
 /** The duration of a run includes the time to connect, so this much is added for each caller. */
-const CONNECT_SECONDS = 0.01;
+const CONNECT_SECONDS = 0.02;
 
 const findPrograms = () => programsOf("PostgreSQL", ["psql", "pgbench", "pg_ctl"], ["postgresql"]);
 
@@ -89,18 +122,23 @@ export async function startReplicated(
 
 /** Creates the tables in the database at `url`. pgbench keeps its files in `directory`. */
 export async function postgresSide(
-  workload: keyof typeof WORKLOADS,
+  workload: Workload,
   url: string,
   directory: string,
 ): Promise<Side> {
-  const { schema, script } = WORKLOADS[workload];
+  const { kind, schema, script } = WORKLOADS[workload];
   const [psql = "", pgbench = ""] = findPrograms() ?? [];
-  execFileSync(psql, ["--no-psqlrc", "--quiet", "--command", schema, url]);
+  execFileSync(psql, [
+    "--no-psqlrc",
+    "--quiet",
+    "--command",
+    `SET client_min_messages = warning; ${schema}`,
+    url,
+  ]);
   mkdirSync(directory, { recursive: true });
-  writeFileSync(join(directory, SCRIPT), script);
+  writeFileSync(join(directory, SCRIPT), `${script.join("\n")}\n`);
   const measure = (load: Load): Promise<Measurement> => runPgbench(pgbench, url, directory, load);
-  await measure({ callers: 64, seconds: 2 });
-  return { unit: "numbers", measure, close: async () => undefined };
+  return { unit: "numbers", kind, measure, close: async () => undefined };
 }
 
 /**
@@ -154,6 +192,7 @@ async function runPgbench(
     throw new Error(`pgbench needed too long to connect to measure for ${seconds} s: ${printed}`);
   }
   return {
+    calls: all.length,
     perSecond: counted.length / (last - from),
     ...percentiles(Float64Array.from(latenciesUs)),
     latenciesUs: perSecond === undefined ? undefined : latenciesUs,

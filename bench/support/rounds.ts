@@ -2,7 +2,7 @@
  * Runs benchmarks in rounds that alternate between the two sides, and prints JSON lines.
  * `bench/README.md` explains the lines and the flags.
  */
-import { mkdtempSync, rmSync, statfsSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, statfsSync } from "node:fs";
 import { cpus, loadavg, tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
@@ -17,6 +17,7 @@ import {
   round3,
 } from "./figures.ts";
 import type { Side } from "./sides.ts";
+import { WARM_UP_CALLS, warmUp } from "./warm-up.ts";
 
 /** One side under the load of `callers`. */
 export interface Part<SideName extends string> {
@@ -30,12 +31,13 @@ export interface Bench<SideName extends string> {
   readonly name: string;
   /** The baseline, the side that is compared with it, and any that are shown for reference. */
   readonly parts: readonly [Part<SideName>, ...Part<SideName>[]];
-  /** The warm-up for each part before the first round, for code that is otherwise still cold. */
+  /** The duration of an additional round that is not counted, after the warm-up. */
   readonly warmSeconds?: number;
   /** The target for the ratio of the second part to the first. */
   readonly aim?:
     | { readonly figure: Figure; readonly atMost: number }
-    | { readonly figure: Figure; readonly atLeast: number };
+    | { readonly figure: Figure; readonly atLeast: number }
+    | undefined;
 }
 
 /** The directories that a side may use during the benchmarks. */
@@ -54,7 +56,14 @@ export interface Settings {
   readonly seconds: number;
   readonly rounds: number;
   readonly quiet: boolean;
+  /** The number of calls that warm a side up. See `warm-up.ts`. */
+  readonly warmUp: number;
+  /** The options of Node for the nodes of an application in `table`. */
+  readonly nodeFlags?: readonly string[] | undefined;
 }
+
+/** The default of `--seconds`, and the least with which results are published. */
+export const ROUND_SECONDS = 2;
 
 /**
  * Runs the benchmarks selected on the command line. `open` creates each side that they need.
@@ -66,7 +75,8 @@ export async function runBenches<SideName extends string>(
 ): Promise<void> {
   const { values: flags } = parseArgs({
     options: {
-      seconds: { type: "string", default: "1" },
+      seconds: { type: "string", default: String(ROUND_SECONDS) },
+      "warm-up": { type: "string", default: String(WARM_UP_CALLS) },
       rounds: { type: "string", default: "9" },
       only: { type: "string", multiple: true, default: [] },
       quiet: { type: "boolean", default: false },
@@ -77,10 +87,11 @@ export async function runBenches<SideName extends string>(
     seconds: Number(flags.seconds),
     rounds: Number(flags.rounds),
     quiet: flags.quiet,
+    warmUp: Number(flags["warm-up"]),
   };
   const { seconds, rounds } = settings;
   const benches = select(all, flags.only);
-  if (!(seconds > 0) || !(rounds >= 1) || benches.length === 0) {
+  if (!(seconds > 0) || !(rounds >= 1) || !(settings.warmUp >= 0) || benches.length === 0) {
     throw new RangeError(`nothing to measure with ${process.argv.slice(2).join(" ")}`);
   }
 
@@ -127,7 +138,7 @@ export function select<Named extends { readonly name: string }>(
 }
 
 /** Returns the first line of a run that stores its data in `directory`. */
-export function describeMachine(directory: string, { seconds, rounds }: Settings): object {
+export function describeMachine(directory: string, settings: Settings): object {
   return {
     line: "machine",
     date: new Date().toISOString().slice(0, 10),
@@ -135,17 +146,28 @@ export function describeMachine(directory: string, { seconds, rounds }: Settings
     cpu: cpus()[0]?.model,
     node: process.version,
     fileSystem: `0x${statfsSync(directory).type.toString(16)}`,
-    seconds,
-    rounds,
+    build: describeBuild(),
+    seconds: settings.seconds,
+    rounds: settings.rounds,
+    warmUp: settings.warmUp,
+    nodeFlags: settings.nodeFlags,
   };
+}
+
+function describeBuild(): string {
+  const read = (name: string) => readFileSync(new URL(`../../${name}`, import.meta.url), "utf8");
+  const { version } = JSON.parse(read("package.json"));
+  const isReleased = !/^## .*Unreleased/m.test(read("CHANGELOG.md"));
+  return isReleased ? `release ${version}` : `a development build after ${version}`;
 }
 
 /** Measures each part once per round, in turn. */
 async function measureRounds<SideName extends string>(
   { name, parts, warmSeconds = 0 }: Bench<SideName>,
   sides: ReadonlyMap<SideName, Side>,
-  { seconds, rounds, quiet }: Settings,
+  { seconds, rounds, quiet, warmUp: calls }: Settings,
 ): Promise<Measurement[][]> {
+  for (const part of parts) await warmUp(sideOf(sides, part.side), part, calls);
   if (warmSeconds > 0) {
     for (const { side, ...load } of parts) {
       await sideOf(sides, side).measure({ ...load, seconds: warmSeconds });
@@ -215,6 +237,9 @@ function conclude<SideName extends string>(
     highest: round3(Math.max(...ratios("perSecond", measured))),
     p50: ratio("p50Us"),
     p99: ratio("p99Us"),
+    p99Lowest: round3(Math.min(...ratios("p99Us", measured))),
+    p99Highest: round3(Math.max(...ratios("p99Us", measured))),
+    serverRss: ratio("serverRssMib"),
     clientCpu: ratio("clientCpuUs"),
     serverCpu: ratio("serverCpuUs"),
     aim,
@@ -238,11 +263,12 @@ function shown({ unit }: Side, figures: Measurement | undefined): object {
     p99Us: Math.round(p99Us),
     clientCpuUs: round3(clientCpuUs),
     serverCpuUs: round3(serverCpuUs),
+    serverRssMib: round3(figures.serverRssMib),
     flushesPerRequest: round3(flushesPerRequest),
     otherCores: round3(otherCores),
   };
 }
 
-function print(line: object): void {
+export function print(line: object): void {
   console.log(JSON.stringify(line));
 }

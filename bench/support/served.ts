@@ -34,6 +34,8 @@ export interface ChildProgram {
   readonly args?: readonly string[];
   /** A directory for a CPU profile, which is written when the process exits. */
   readonly profile?: string | undefined;
+  /** Additional options of Node. */
+  readonly nodeFlags?: readonly string[] | undefined;
   /** Runs the process at idle priority, to approximate a separate machine (Linux only). */
   readonly isBackground?: boolean;
 }
@@ -55,12 +57,11 @@ export async function startChild<First>({
   script,
   args = [],
   profile,
+  nodeFlags = [],
   isBackground = false,
 }: ChildProgram): Promise<Child<First>> {
-  const execArgv =
-    profile === undefined
-      ? process.execArgv
-      : [...process.execArgv, "--cpu-prof", `--cpu-prof-dir=${profile}`];
+  const profiling = profile === undefined ? [] : ["--cpu-prof", `--cpu-prof-dir=${profile}`];
+  const execArgv = [...process.execArgv, ...nodeFlags, ...profiling];
   const node = isBackground
     ? { execPath: "chrt", execArgv: ["--idle", "0", process.execPath, ...execArgv] }
     : { execArgv };

@@ -44,14 +44,13 @@ export interface Caller {
 export interface Side {
   /** The unit that `perSecond` counts. */
   readonly unit: "rpc" | "timestamps" | "numbers" | "records" | "entries" | "commands";
+  /** Shortens the warm-up. The callers of a contended side queue for one key in another system. */
+  readonly kind?: "contended" | "floor" | undefined;
   measure(load: Load): Promise<Measurement>;
   close(): Promise<void>;
 }
 
-/** The load before the first measurement, which warms up the JIT compilers of both processes. */
-const WARM: Load = { callers: 64, seconds: 2 };
-
-/** Starts a server and calls it from this process. Returns once both are warm. */
+/** Starts a server and calls it from this process. */
 export async function servedSide(
   unit: Side["unit"],
   server: ChildProgram | Served,
@@ -115,8 +114,7 @@ export async function runCalls(call: () => Promise<unknown>, load: Load): Promis
 }
 
 /**
- * Starts a server, and the named caller of `caller.ts` in another process. Returns once both are
- * warm.
+ * Starts a server, and the named caller of `caller.ts` in another process.
  * @param checkout the built checkout whose client is used; this checkout by default
  */
 export async function remoteSide(
@@ -136,24 +134,24 @@ export async function remoteSide(
   });
 }
 
-/** Connects a client to a running server. Returns once both are warm. */
+/** Connects a client to a running server. */
 export async function openSide(
   unit: Side["unit"],
   served: Served,
   connect: (address: string) => Promise<Runner>,
 ): Promise<Side> {
   const caller = await connect(served.address);
-  await caller.run(WARM);
   return {
     unit,
     measure: async (load) => {
       // The other side's turn has evicted the caches.
-      await caller.run(toWarmUp(load));
+      const leadIn = await caller.run(toLeadIn(load));
       const before = { server: await served.counters(), machineUs: machineCpuUs() };
       const { calls, seconds, cpuUs: clientUs, p50Us, p99Us, latenciesUs } = await caller.run(load);
       const after = { machineUs: machineCpuUs(), server: await served.counters() };
       const serverUs = after.server.cpuUs - before.server.cpuUs;
       return {
+        calls: leadIn.calls + calls,
         perSecond: calls / seconds,
         p50Us,
         p99Us,
@@ -172,7 +170,7 @@ export async function openSide(
 }
 
 /** Returns the load that precedes a measurement. */
-export function toWarmUp(load: Load): Load {
+export function toLeadIn(load: Load): Load {
   return { ...load, seconds: Math.min(1, load.seconds / 4) };
 }
 

@@ -1,5 +1,7 @@
-/** Draws the ratios of the table as bars on a logarithmic scale, in SVG. */
-import { formatNumber, formatRatio, type Result, startsGroup } from "./results.ts";
+/** Draws the ratios of the page's tables as bars on a logarithmic scale, in SVG. */
+import { formatNumber, formatRatio, parseNumbers } from "./results.ts";
+import { COMPARISONS } from "./rows.ts";
+import { readTable } from "./sections.ts";
 
 export const WIDTH = 760;
 const MARGIN = 20;
@@ -18,19 +20,27 @@ export const COLOURS = {
   slower: "#fb8f44",
 };
 
-export function drawChart(results: readonly Result[]): string {
-  const ends = results.flatMap(({ figures }) => (figures ? [figures.lowest, figures.highest] : []));
+export function drawChart(page: string): string {
+  const groups = COMPARISONS.map(({ name, title }) => ({
+    title,
+    body: readTable(page, name).body,
+  }));
+  const ends = groups.flatMap(({ body }) => body.flatMap(readRatios));
   const from = Math.log10(Math.min(0.1, ...ends));
   const to = Math.log10(Math.max(10, ...ends));
   const xOf = (ratio: number): number =>
     Math.round(PLOT.left + ((Math.log10(ratio) - from) / (to - from)) * (PLOT.right - PLOT.left));
 
   let y = PLOT.top;
-  const rows = results.flatMap((result, index) => {
-    const heading = startsGroup(results, index) ? drawHeading(result.row.group, y) : [];
-    y += (heading.length > 0 ? GROUP_HEIGHT : 0) + ROW_HEIGHT;
-    return [...heading, ...drawRow(result, y - ROW_HEIGHT / 2, xOf)];
-  });
+  const rows: string[] = [];
+  for (const { title, body } of groups) {
+    rows.push(...drawHeading(title, y));
+    y += GROUP_HEIGHT;
+    for (const cells of body) {
+      rows.push(...drawRow(cells, y + ROW_HEIGHT / 2, xOf));
+      y += ROW_HEIGHT;
+    }
+  }
   const grid: string[] = [];
   for (let power = Math.ceil(from); power <= to; power++) {
     const x = xOf(10 ** power);
@@ -74,16 +84,22 @@ function drawHeading(title: string, top: number): string[] {
   ];
 }
 
-function drawRow({ row, figures }: Result, y: number, xOf: (ratio: number) => number): string[] {
+/** Returns the median, the lowest and the highest ratio, or nothing if the row was not measured. */
+function readRatios(cells: readonly string[]): readonly number[] {
+  return parseNumbers(cells[4]);
+}
+
+function drawRow(cells: readonly string[], y: number, xOf: (ratio: number) => number): string[] {
+  const [label = "", callers = ""] = cells;
+  const [ratio, lowest = 1, highest = 1] = readRatios(cells);
   const baseline = y + 4;
   const labels = [
-    text(MARGIN, baseline, row.label.replaceAll("`", "")),
-    text(CALLERS_X, baseline, formatNumber(row.callers, 9), "end"),
+    text(MARGIN, baseline, label.replaceAll("`", "")),
+    text(CALLERS_X, baseline, callers, "end"),
   ];
-  if (figures === undefined) {
+  if (ratio === undefined) {
     return [...labels, text(xOf(1) + 6, baseline, "not measured", "start", COLOURS.muted)];
   }
-  const { ratio, lowest, highest } = figures;
   const left = xOf(Math.min(1, ratio));
   const right = xOf(Math.max(1, ratio));
   const value = `${formatRatio(ratio)}×`;

@@ -77,6 +77,7 @@ export function h2loadSide(method: "ts" | "seq", target: H2loadTarget, directory
         throw new Error(`the server granted ${grants} of ${calls} calls of ${name}`);
       }
       return {
+        calls,
         perSecond: rates.get(load.callers) ?? Number.NaN,
         p50Us: Number.NaN,
         p99Us: Number.NaN,

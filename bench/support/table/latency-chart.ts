@@ -1,13 +1,13 @@
 /** Draws the 99th percentile of an invoice against the arrival rate, for each delay, in SVG. */
 import { COLOURS, drawFrame, text, WIDTH } from "./chart.ts";
-import { findLatency, isOverloaded } from "./latency-results.ts";
-import { DELAYS_MS, LATENCY_ROWS, RATES, SIDE_LABELS } from "./latency-rows.ts";
-import { formatNumber, type Line } from "./results.ts";
+import { DELAYS_MS, RATES, SIDE_LABELS } from "./latency-rows.ts";
+import { formatNumber, parseNumbers } from "./results.ts";
 import type { SideName } from "./rows.ts";
+import { readTable, type Table } from "./sections.ts";
 
 const HEIGHT = 350;
-const PLOT = { left: 76, top: 104, bottom: 296, gap: 36, inset: 24 };
-const PANEL_WIDTH = (WIDTH - PLOT.left - 20 - 2 * PLOT.gap) / DELAYS_MS.length;
+const PLOT = { left: 76, top: 104, bottom: 296, gap: 36, inset: 60 };
+const PANEL_WIDTH = (WIDTH - PLOT.left - 20 - (DELAYS_MS.length - 1) * PLOT.gap) / DELAYS_MS.length;
 /** The scale is logarithmic, from 1 ms to this power of ten. Its top means "overloaded". */
 const DECADES = 3;
 
@@ -17,11 +17,12 @@ const SERIES: readonly {
   readonly dash: string;
 }[] = [
   { side: "replicated/invoice", colour: "#bc4c00", dash: "6 4" },
-  { side: "app/leader-invoice", colour: "#0969da", dash: "none" },
-  { side: "app/follower-invoice", colour: "#1a7f37", dash: "2 3" },
+  { side: "archived/leader-invoice", colour: "#0969da", dash: "none" },
+  { side: "archived/follower-invoice", colour: "#1a7f37", dash: "2 3" },
 ];
 
-export function drawLatencyChart(lines: readonly Line[]): string {
+export function drawLatencyChart(page: string): string {
+  const table = readTable(page, "latency-invoice");
   const legend = SERIES.flatMap(({ side, colour, dash }, index) => {
     const x = 20 + 170 * index;
     return [
@@ -43,31 +44,33 @@ export function drawLatencyChart(lines: readonly Line[]): string {
     text(530, 54, "× cannot sustain the rate", "start", COLOURS.muted),
     ...scale,
     ...DELAYS_MS.flatMap((delayMs, index) =>
-      drawPanel(lines, delayMs, PLOT.left + index * (PANEL_WIDTH + PLOT.gap)),
+      drawPanel(table, delayMs, PLOT.left + index * (PANEL_WIDTH + PLOT.gap)),
     ),
     text((PLOT.left + WIDTH) / 2, HEIGHT - 14, "Calls per second", "middle", COLOURS.muted),
   ]);
 }
 
-function drawPanel(lines: readonly Line[], delayMs: number, left: number): readonly string[] {
+function drawPanel({ head, body }: Table, delayMs: number, left: number): readonly string[] {
   const [lowest = 1] = RATES;
   const span = Math.log10(Math.max(...RATES) / lowest);
   const toX = (rate: number): number =>
     Math.round(
       left + PLOT.inset + (Math.log10(rate / lowest) / span) * (PANEL_WIDTH - 2 * PLOT.inset),
     );
-  const rows = LATENCY_ROWS.filter((row) => row.call === "invoice" && row.delayMs === delayMs);
+  const rows = body.filter(([delay]) => parseNumbers(delay)[0] === delayMs);
   const grid = Array.from(
     { length: DECADES + 1 },
     (_, power) =>
       `<path d="M${left} ${toY(10 ** power)}h${PANEL_WIDTH}" stroke="${COLOURS.grid}"/>`,
   );
   const curves = SERIES.flatMap(({ side, colour, dash }) => {
-    const points = rows.flatMap((row) => {
-      const latency = findLatency(lines, row.name, side);
-      if (latency === undefined) return [];
-      const isOver = isOverloaded(row, latency);
-      return { x: toX(row.perSecond), y: isOver ? PLOT.top : toY(latency.p99Us / 1_000), isOver };
+    const column = head.indexOf(SIDE_LABELS[side] ?? side);
+    const points = rows.flatMap((cells) => {
+      const [perSecond = 1] = parseNumbers(cells[1]);
+      const x = toX(perSecond);
+      if (cells[column]?.startsWith("overloaded")) return { x, y: PLOT.top, isOver: true };
+      const [, p99Ms] = parseNumbers(cells[column]);
+      return p99Ms === undefined ? [] : { x, y: toY(p99Ms), isOver: false };
     });
     const path = points.map(({ x, y }) => `${x},${y}`).join(" ");
     return [

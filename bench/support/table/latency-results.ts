@@ -1,8 +1,8 @@
 /** Formats the rows with a fixed arrival rate, from the JSON lines of a run. */
 import { LATENCY_ROWS, type LatencyRow, SIDE_LABELS, SNAPSHOT_ROW } from "./latency-rows.ts";
-import { formatNumber, type Line } from "./results.ts";
+import { formatNumber, formatRows, type Line, NOT_MEASURED } from "./results.ts";
 
-export interface Latency {
+interface Latency {
   readonly calls: number;
   readonly completedPerSecond: number;
   readonly p50Us: number;
@@ -13,11 +13,7 @@ export interface Latency {
 /** A side that completes less than this share of the calls has a queue that keeps growing. */
 const KEEPING_UP = 0.85;
 
-export function findLatency(
-  lines: readonly Line[],
-  bench: string,
-  side: string,
-): Latency | undefined {
+function findLatency(lines: readonly Line[], bench: string, side: string): Latency | undefined {
   const found = lines.findLast(
     (each) => each["line"] === "latency" && each["bench"] === bench && each["side"] === side,
   );
@@ -25,7 +21,7 @@ export function findLatency(
 }
 
 /** At a low rate, the count of calls varies by chance, so the wait must be long too. */
-export function isOverloaded({ perSecond }: LatencyRow, latency: Latency): boolean {
+function isOverloaded({ perSecond }: LatencyRow, latency: Latency): boolean {
   return latency.completedPerSecond < KEEPING_UP * perSecond && latency.p50Us > 100_000;
 }
 
@@ -59,12 +55,7 @@ export function formatSnapshotTable(lines: readonly Line[]): string {
 }
 
 function formatPercentiles(latency: Latency | undefined): string {
-  if (latency === undefined) return "not measured";
+  if (latency === undefined) return NOT_MEASURED;
   const { p50Us, p99Us, p999Us } = latency;
   return [p50Us, p99Us, p999Us].map((us) => formatNumber(us / 1_000, 2)).join("\u00a0/\u00a0");
-}
-
-function formatRows(head: readonly string[], body: readonly (readonly string[])[]): string {
-  const format = (cells: readonly string[]): string => `| ${cells.join(" | ")} |`;
-  return [format(head), `|${"--:|".repeat(head.length)}`, ...body.map(format)].join("\n");
 }

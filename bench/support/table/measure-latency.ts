@@ -1,10 +1,11 @@
 /** Measures the rows with a fixed arrival rate, and prints JSON lines. */
 import type { SnapshotFigures, Task } from "../app-node.ts";
-import { startNodes } from "../cluster-sides.ts";
+import { inProcessSide, startNodes } from "../cluster-sides.ts";
 import { findPercentile, median } from "../figures.ts";
 import type { Settings } from "../rounds.ts";
 import type { Side } from "../sides.ts";
-import { type LatencyRow, SNAPSHOT_ROW } from "./latency-rows.ts";
+import { warmUp } from "../warm-up.ts";
+import { LATENCY_LENGTH, type LatencyRow, SNAPSHOT_ROW } from "./latency-rows.ts";
 import type { SideName } from "./rows.ts";
 
 /** The connections of pgbench. The other callers need only one. */
@@ -12,11 +13,12 @@ const CONNECTIONS = 64;
 
 /** The sides alternate. The percentiles are those of all rounds together. */
 export async function measureLatency(
-  { name, perSecond, length }: LatencyRow,
+  { name, perSecond }: LatencyRow,
   sides: ReadonlyMap<SideName, Side>,
-  { seconds, rounds }: Settings,
+  { seconds, rounds, warmUp: calls }: Settings,
 ): Promise<void> {
-  const load = { callers: CONNECTIONS, seconds: length * seconds, perSecond };
+  const load = { callers: CONNECTIONS, seconds: LATENCY_LENGTH * seconds, perSecond };
+  for (const side of sides.values()) await warmUp(side, load, calls);
   const found = [...sides].map(([label, side]) => ({
     label,
     side,
@@ -38,15 +40,17 @@ export async function measureLatency(
   );
 }
 
-export async function measureSnapshot(directory: string, { seconds }: Settings): Promise<void> {
+export async function measureSnapshot(directory: string, settings: Settings): Promise<void> {
   const { name, rows, perSecond } = SNAPSHOT_ROW;
-  const nodes = await startNodes("app-node.ts", { directory, profile: undefined });
+  const { seconds, nodeFlags } = settings;
+  const nodes = await startNodes("app-node.ts", { directory, profile: undefined }, { nodeFlags });
   const leader = nodes.find(({ first }) => first.leads);
   if (leader === undefined) throw new Error("leadership changed while the nodes started");
   await leader.ask({ fill: rows } satisfies Task);
-  await leader.ask({ callers: 1, perSecond, seconds: 5 * seconds } satisfies Task);
+  const side = await inProcessSide("commands", nodes, "leader");
+  await warmUp(side, { callers: 1, perSecond }, settings.warmUp);
   for (const node of nodes) await node.ask({ settle: true } satisfies Task);
-  const task: Task = { aroundSnapshot: { perSecond, seconds: 8 * seconds } };
+  const task: Task = { aroundSnapshot: { perSecond, seconds: LATENCY_LENGTH * seconds } };
   const { duringUs, outsideUs } = await leader.ask<SnapshotFigures>(task);
   for (const node of nodes) await node.close();
   printLines(name, [

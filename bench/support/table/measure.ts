@@ -7,12 +7,14 @@
 
 import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
-import { floorSide } from "../floor.ts";
-import { runBench, type Settings } from "../rounds.ts";
-import type { Load, Side } from "../sides.ts";
+import { type Floor, floorSide } from "../floor.ts";
+import { type Part, runBench, type Settings } from "../rounds.ts";
+import type { Side } from "../sides.ts";
+import { FAILOVER_ROWS } from "./failover-rows.ts";
 import { LATENCY_ROWS, SNAPSHOT_ROW } from "./latency-rows.ts";
+import { measureFailover } from "./measure-failover.ts";
 import { measureLatency, measureSnapshot } from "./measure-latency.ts";
-import { ROWS, type Row, type SideName } from "./rows.ts";
+import { ROWS, type SideName } from "./rows.ts";
 import { type System, type SystemName, startSystem } from "./systems.ts";
 
 export interface Task {
@@ -20,13 +22,6 @@ export interface Task {
   readonly settings: Settings;
   readonly directory: string;
 }
-
-/**
- * How long each new side on Node is called before it is measured, in durations of a measurement.
- * Most code runs once per batch of callers, so a single caller warms it up fastest. A cluster is
- * still well below its steady rate after 4 s.
- */
-const WARM_UP = 20;
 
 const { names, settings, directory }: Task = JSON.parse(process.argv[2] ?? "");
 const running = new Map<SystemName, { system: System; sides: Map<SideName, Side> }>();
@@ -36,18 +31,20 @@ let delayMs = 0;
 
 for (const row of ROWS.filter(({ name }) => names.includes(name))) {
   await stopSystems([systemOf(row.other), systemOf(row.ours)]);
-  const { name, callers } = row;
-  const sides = new Map([
+  const { name, callers, aim } = row;
+  const sides = new Map<string, Side>([
     [row.other, await openSide(row.other)],
-    [row.ours, await openSide(row.ours, { callers: 1, seconds: WARM_UP * settings.seconds })],
-    ["floor", await openFloor(row)],
+    [row.ours, await openSide(row.ours)],
   ]);
-  const parts = [
+  const parts: [Part<string>, ...Part<string>[]] = [
     { side: row.other, callers },
     { side: row.ours, callers },
-    { side: "floor", callers: 1 },
-  ] as const;
-  await runBench({ name, parts, warmSeconds: settings.seconds }, sides, settings);
+  ];
+  if (callers === 1) {
+    sides.set("floor", await openFloor(row.floor));
+    parts.push({ side: "floor", callers });
+  }
+  await runBench({ name, parts, aim }, sides, settings);
 }
 for (const floor of floors.values()) await floor.close();
 await stopSystems([]);
@@ -55,15 +52,14 @@ for (const row of LATENCY_ROWS.filter(({ name }) => names.includes(name))) {
   await stopSystems(row.delayMs === delayMs ? row.sides.map(systemOf) : []);
   delayMs = row.delayMs;
   const sides = new Map<SideName, Side>();
-  // With a delay, a single caller would need too long to warm a side up.
-  const warmUp = { callers: 1, perSecond: 1_000, seconds: (WARM_UP / 3) * settings.seconds };
-  for (const name of row.sides) {
-    sides.set(name, await openSide(name, systemOf(name) === "app" ? warmUp : undefined));
-  }
+  for (const name of row.sides) sides.set(name, await openSide(name));
   await measureLatency(row, sides, settings);
 }
 await stopSystems([]);
 if (names.includes(SNAPSHOT_ROW.name)) await measureSnapshot(newDirectory(), settings);
+for (const row of FAILOVER_ROWS.filter(({ name }) => names.includes(name))) {
+  await measureFailover(row, newDirectory(), settings);
+}
 
 /** Idle servers still send heartbeats and compact their logs, so only those of one row run. */
 async function stopSystems(except: readonly SystemName[]): Promise<void> {
@@ -75,10 +71,13 @@ async function stopSystems(except: readonly SystemName[]): Promise<void> {
   }
 }
 
-async function openSide(name: SideName, warmUp?: Load): Promise<Side> {
+async function openSide(name: SideName): Promise<Side> {
   const systemName = systemOf(name);
   const { system, sides } = running.get(systemName) ?? {
-    system: await startSystem(systemName, newDirectory(), delayMs),
+    system: await startSystem(systemName, newDirectory(), {
+      delayMs,
+      nodeFlags: settings.nodeFlags,
+    }),
     sides: new Map<SideName, Side>(),
   };
   running.set(systemName, { system, sides });
@@ -86,12 +85,11 @@ async function openSide(name: SideName, warmUp?: Load): Promise<Side> {
   if (side === undefined) {
     side = await system.open(name.slice(systemName.length + 1));
     sides.set(name, side);
-    if (warmUp !== undefined) await side.measure(warmUp);
   }
   return side;
 }
 
-async function openFloor({ floor }: Row): Promise<Side> {
+async function openFloor(floor: Floor): Promise<Side> {
   const key = JSON.stringify(floor);
   const side = floors.get(key) ?? (await floorSide(floor, newDirectory()));
   floors.set(key, side);

@@ -1,24 +1,10 @@
-/** Reads the JSON lines of a run, and formats them as the table of the benchmark page. */
+/** Reads the JSON lines of a run, and formats them as the tables of the benchmark page. */
 import type { Floor } from "../floor.ts";
-import { ROWS, type Row } from "./rows.ts";
-
-export interface Figures {
-  readonly otherPerSecond: number;
-  readonly oursPerSecond: number;
-  readonly floorPerSecond: number;
-  /** The median, the lowest and the highest of the per-round ratios. */
-  readonly ratio: number;
-  readonly lowest: number;
-  readonly highest: number;
-}
-
-export interface Result {
-  readonly row: Row;
-  /** Undefined if the row was not measured. */
-  readonly figures: Figures | undefined;
-}
+import type { Comparison, Row } from "./rows.ts";
 
 export type Line = Readonly<Record<string, unknown>>;
+
+export const NOT_MEASURED = "not measured";
 
 /** Ignores lines that are not JSON. If a row was measured twice, the later result counts. */
 export function parseLines(text: string): readonly Line[] {
@@ -28,72 +14,58 @@ export function parseLines(text: string): readonly Line[] {
     .map((line): Line => JSON.parse(line));
 }
 
-export function resultsOf(lines: readonly Line[]): readonly Result[] {
-  return ROWS.map((row) => {
-    const own = lines.filter(({ bench }) => bench === row.name).reverse();
-    const ratio = own.find(({ line }) => line === "ratio");
-    if (ratio === undefined) return { row, figures: undefined };
-    const rateOf = (name: string): number => {
-      const median = own.find(({ line, side }) => line === "median" && side === name) ?? {};
-      return Number(Object.entries(median).find(([key]) => key.endsWith("PerSecond"))?.[1]);
-    };
-    const figures = {
-      otherPerSecond: rateOf(row.other),
-      oursPerSecond: rateOf(row.ours),
-      floorPerSecond: rateOf("floor"),
-      ratio: Number(ratio["perSecond"]),
-      lowest: Number(ratio["lowest"]),
-      highest: Number(ratio["highest"]),
-    };
-    return { row, figures };
-  });
+export function formatComparison({ sides, rows }: Comparison, lines: readonly Line[]): string {
+  const head = ["Call", "Callers", ...sides, "Ratio (range)"];
+  const hasFloor = rows.some(({ callers }) => callers === 1);
+  if (hasFloor) head.push("Time (floor)");
+  const body = rows.map((row) => formatCells(row, lines));
+  return formatRows(head, body, 1);
 }
 
-export function formatConditions(lines: readonly Line[]): string {
-  const { date, cores, cpu, node, rounds, seconds } =
-    lines.find(({ line }) => line === "machine") ?? {};
-  return (
-    `Measured on ${date} with Node ${node}, on ${cores} cores (${cpu}),\n` +
-    `in ${rounds} rounds of ${seconds} s per side.`
-  );
-}
-
-export function formatTable(results: readonly Result[]): string {
-  const rows = results.flatMap((result, index) => [
-    ...(startsGroup(results, index) ? [[`**${result.row.group}**`, "", "", "", "", "", ""]] : []),
-    cellsOf(result),
-  ]);
-  return [
-    "| Call | Callers | Other, per second | tsoracle, per second | Ratio (range) | Time per call | Floor |",
-    "|---|--:|--:|--:|--:|--:|--:|",
-    ...rows.map((cells) => `| ${cells.join(" | ")} |`),
-  ].join("\n");
-}
-
-export function startsGroup(results: readonly Result[], index: number): boolean {
-  return results[index]?.row.group !== results[index - 1]?.row.group;
+/** @param textColumns how many columns are aligned left. Short rows are filled with empty cells. */
+export function formatRows(
+  head: readonly string[],
+  body: readonly (readonly string[])[],
+  textColumns = 0,
+): string {
+  const format = (cells: readonly string[]): string =>
+    `| ${head.map((_, index) => cells[index] ?? "").join(" | ")} |`;
+  const rule = `|${"---|".repeat(textColumns)}${"--:|".repeat(head.length - textColumns)}`;
+  return [format(head), rule, ...body.map(format)].join("\n");
 }
 
 export function formatNumber(value: number, digits: number): string {
   return value.toLocaleString("en-GB", { maximumSignificantDigits: digits });
 }
 
+/** Returns the numbers in a cell, in order. */
+export function parseNumbers(cell = ""): readonly number[] {
+  return (cell.match(/\d[\d,.]*/g) ?? []).map((each) => Number(each.replaceAll(",", "")));
+}
+
 export function formatRatio(ratio: number): string {
   return ratio < 9.95 ? ratio.toFixed(ratio < 0.995 ? 2 : 1) : formatNumber(ratio, 2);
 }
 
-function cellsOf({ row, figures }: Result): readonly string[] {
+function formatCells(row: Row, lines: readonly Line[]): readonly string[] {
   const head = [row.label, formatNumber(row.callers, 9)];
-  if (figures === undefined) return [...head, "", "", "not measured", "", ""];
-  const { otherPerSecond, oursPerSecond, floorPerSecond, ratio, lowest, highest } = figures;
-  return [
+  const own = lines.filter(({ bench }) => bench === row.name);
+  const ratios = own.findLast(({ line }) => line === "ratio");
+  if (ratios === undefined) return [...head, "", "", NOT_MEASURED];
+  const findRate = (name: string): number => {
+    const median = own.findLast(({ line, side }) => line === "median" && side === name) ?? {};
+    return Number(Object.entries(median).find(([key]) => key.endsWith("PerSecond"))?.[1]);
+  };
+  const show = (field: string): string => formatRatio(Number(ratios[field]));
+  const cells = [
     ...head,
-    formatNumber(otherPerSecond, 3),
-    formatNumber(oursPerSecond, 3),
-    `**${formatRatio(ratio)}** (${formatRatio(lowest)}–${formatRatio(highest)})`,
-    formatTime(row.callers / oursPerSecond),
-    `${formatTime(1 / floorPerSecond)} (${formatFloor(row.floor)})`,
+    formatNumber(findRate(row.other), 3),
+    formatNumber(findRate(row.ours), 3),
+    `**${show("perSecond")}** (${show("lowest")}–${show("highest")})`,
   ];
+  if (row.callers > 1) return cells;
+  const floor = `${formatTime(1 / findRate("floor"))}\u00a0${formatFloor(row.floor)}`;
+  return [...cells, `${formatTime(1 / findRate(row.ours))} (${floor})`];
 }
 
 /** The space does not break. */

@@ -1,5 +1,6 @@
 /** The rows of the table, in the order in which they are measured and shown. */
 import type { Floor } from "../floor.ts";
+import type { Bench } from "../rounds.ts";
 import { RUST_VERSION } from "../rust/programs.ts";
 import type { Clients, SystemName } from "./systems.ts";
 
@@ -8,7 +9,6 @@ export type SideName = { [S in SystemName]: `${S}/${Clients[S]}` }[SystemName];
 
 export interface Row {
   readonly name: string;
-  readonly group: string;
   /** Markdown. */
   readonly label: string;
   readonly callers: number;
@@ -16,6 +16,18 @@ export interface Row {
   readonly ours: SideName;
   /** The minimum cost of a call on our side. */
   readonly floor: Floor;
+  readonly aim: Bench<SideName>["aim"];
+}
+
+/** One table of the page. */
+export interface Comparison {
+  /** The name of its section. */
+  readonly name: string;
+  /** Its heading in the chart. */
+  readonly title: string;
+  /** The headings of the columns with the rates. */
+  readonly sides: readonly [other: string, ours: string];
+  readonly rows: readonly Row[];
 }
 
 type Case = readonly [
@@ -25,6 +37,7 @@ type Case = readonly [
   ours: SideName,
   floor: Floor,
   callers: readonly number[],
+  ratioAtLeast?: number,
 ];
 
 const ECHO: Floor = { echoes: 1, hasFlush: false };
@@ -34,52 +47,69 @@ const ECHOES: Floor = { echoes: 2, hasFlush: false };
 const ECHOES_FLUSH: Floor = { echoes: 2, hasFlush: true };
 
 // biome-ignore format: one case per line
-export const ROWS: readonly Row[] = [
-  ...group(`One server, compared with Rust tsoracle ${RUST_VERSION}`, [
+export const COMPARISONS: readonly Comparison[] = [
+  compare("rust-single", `One server, compared with Rust tsoracle ${RUST_VERSION}`, ["Rust", "tsoracle"], [
     ["single-ts", "`getTs`", "rust-file/rust-ts", "file/ts", ECHO, [1, 1_024]],
     ["single-seq", "`getSeq`", "rust-file/rust-seq", "file/seq", ECHO_FLUSH, [1, 256]],
     ["single-h2load-ts", "`GetTs` from h2load", "rust-file/h2load-ts", "file/h2load-ts", ECHO, [1, 256]],
     ["single-h2load-seq", "`GetSeq` from h2load", "rust-file/h2load-seq", "file/h2load-seq", ECHO_FLUSH, [1, 256]],
   ]),
-  ...group("Three nodes, compared with Rust tsoracle on openraft", [
+  compare("rust-cluster", "Three nodes, compared with Rust tsoracle on openraft", ["Rust", "tsoracle"], [
     ["cluster-ts", "`getTs`", "rust-raft/rust-ts", "paxos/ts", ECHOES, [1, 1_024]],
     ["cluster-seq", "`getSeq`", "rust-raft/rust-seq", "paxos/seq", ECHOES_FLUSH, [1, 64, 256]],
     ["cluster-rust-client-seq", "`get_seq` from the Rust client", "rust-raft/rust-seq", "paxos/rust-seq", ECHOES_FLUSH, [1, 64, 256]],
     ["cluster-h2load-ts", "`GetTs` from h2load", "rust-raft/h2load-ts", "paxos/h2load-ts", ECHOES, [1, 256]],
   ]),
-  ...group("Three nodes, compared with three members of etcd", [
+  compare("postgres", "Sequences, compared with counter rows in one PostgreSQL server", ["PostgreSQL", "tsoracle"], [
+    ["postgres-store", "`serve postgres`, one counter", "postgres/counter", "store/seq", ECHOES_FLUSH, [1, 64]],
+    ["postgres-store-many", "`serve postgres`, 10,000 counters", "postgres/counters", "store/sequences", ECHOES_FLUSH, [64]],
+    ["postgres-cluster", "Three nodes, one counter", "postgres/counter", "paxos/seq", ECHOES_FLUSH, [1, 64]],
+    ["postgres-cluster-many", "Three nodes, 10,000 counters", "postgres/counters", "paxos/sequences", ECHOES_FLUSH, [64]],
+  ]),
+  compare("etcd", "Sequences on three nodes, compared with three members of etcd", ["etcd", "tsoracle"], [
     ["etcd-put", "`getSeq` against a `put`", "etcd/put", "paxos/seq", ECHOES_FLUSH, [1, 64]],
-    ["etcd-counter", "`getSeq` against compare-and-swap", "etcd/counter", "paxos/seq", ECHOES_FLUSH, [1, 64]],
+    ["etcd-counter", "`getSeq` against compare-and-swap", "etcd/counter", "paxos/seq", ECHOES_FLUSH, [64]],
   ]),
-  ...group("Compared with a counter row in one PostgreSQL server", [
-    ["postgres-cluster", "`getSeq` on three nodes", "postgres/row", "paxos/seq", ECHOES_FLUSH, [1, 64]],
-    ["postgres-store", "`getSeq` on `serve postgres`", "postgres/row", "store/seq", ECHOES_FLUSH, [1, 64]],
-  ]),
-  ...group("An application on three nodes, compared with a put or a read in etcd", [
+  compare("app", "An application on three nodes, compared with a put or a read in etcd", ["etcd", "tsoracle"], [
     ["app-leader", "A command on the leader", "etcd/put", "app/leader-put", ECHO_FLUSH, [1, 256]],
     ["app-follower", "A command on a follower", "etcd/put", "app/follower-put", ECHOES_FLUSH, [1, 256]],
+    ["app-http", "A command behind an HTTP server", "etcd/put", "app/http-put", ECHOES_FLUSH, [256]],
     ["app-read", "A linearizable read on the leader", "etcd/get", "app/leader-read", ECHO, [1, 256]],
-    ["app-read-follower", "A linearizable read on a follower", "etcd/get", "app/follower-read", ECHOES, [1, 256]],
+    ["app-read-follower", "A linearizable read on a follower", "etcd/get", "app/follower-read", ECHOES, [256]],
   ]),
-  ...group("An application, compared with PostgreSQL and a synchronous replica", [
-    ["app-invoice", "An invoice on a follower", "replicated/invoice", "app/follower-invoice", ECHOES_FLUSH, [1, 64]],
-    ["app-connect", "An invoice through `connect`", "replicated/invoice", "app/connect-invoice", ECHOES_FLUSH, [64]],
+  compare("archive", "An application with an archive on every node, compared with none", ["No archive", "Archive"], [
+    ["archive-invoice", "An invoice on a follower", "app/follower-invoice", "archived/follower-invoice", ECHOES_FLUSH, [64], 0.85],
   ]),
-  ...group("This project's gRPC server (listen), compared with grpc-js (attach)", [
-    ["grpc-server", "`GetTs`, one request for each call", "memory/attach", "memory/listen", ECHO, [1, 64]],
+  compare("invoice", "Invoices, compared with PostgreSQL and a synchronous replica", ["PostgreSQL", "tsoracle"], [
+    ["invoice-follower", "On a follower, one counter", "replicated/invoice", "archived/follower-invoice", ECHOES_FLUSH, [1, 64]],
+    ["invoice-connect", "Through `connect`, one counter", "replicated/invoice", "archived/connect-invoice", ECHOES_FLUSH, [64]],
+    ["invoice-many", "On a follower, 10,000 counters", "replicated/invoices", "archived/follower-invoices", ECHOES_FLUSH, [64]],
+  ]),
+  compare("grpc", "This project's gRPC server (listen), compared with grpc-js (attach)", ["grpc-js", "tsoracle"], [
+    ["grpc-server", "`GetTs`, one request for each call", "memory/attach", "memory/listen", ECHO, [64]],
   ]),
 ];
 
-function group(title: string, cases: readonly Case[]): Row[] {
-  return cases.flatMap(([name, label, other, ours, floor, counts]) =>
-    counts.map((callers) => ({
-      name: `${name}-${callers}`,
-      group: title,
-      label,
-      callers,
-      other,
-      ours,
-      floor,
-    })),
+export const ROWS: readonly Row[] = COMPARISONS.flatMap(({ rows }) => rows);
+
+function compare(
+  name: string,
+  title: string,
+  sides: Comparison["sides"],
+  cases: readonly Case[],
+): Comparison {
+  const rows = cases.flatMap(([prefix, label, other, ours, floor, counts, atLeast]) =>
+    counts.map(
+      (callers): Row => ({
+        name: `${prefix}-${callers}`,
+        label,
+        callers,
+        other,
+        ours,
+        floor,
+        aim: atLeast === undefined ? undefined : { figure: "perSecond", atLeast },
+      }),
+    ),
   );
+  return { name, title, sides, rows };
 }

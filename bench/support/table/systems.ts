@@ -1,7 +1,13 @@
 /** The systems that the table compares, and the clients that can call each. */
 import { join } from "node:path";
 import type { CallName } from "../app-node.ts";
-import { inProcessSide, servedByNodes, startNodes } from "../cluster-sides.ts";
+import {
+  httpSide,
+  inProcessSide,
+  type NodesOptions,
+  servedByNodes,
+  startNodes,
+} from "../cluster-sides.ts";
 import { type BenchCluster, startEtcd } from "../clusters.ts";
 import {
   type OracleNodesOptions,
@@ -10,28 +16,32 @@ import {
   startOraclesOnPostgres,
   startSingleOracle,
 } from "../oracle-nodes.ts";
-import { postgresSide, startPostgres, startReplicated } from "../postgres.ts";
+import { postgresSide, startPostgres, startReplicated, type Workload } from "../postgres.ts";
 import { rustClientSide } from "../rust/client-side.ts";
 import { startRustCluster, startRustServer } from "../rust/nodes.ts";
 import type { Served } from "../served.ts";
 import { remoteSide, type Side } from "../sides.ts";
 import { h2loadSide } from "./h2load.ts";
 
-type OracleClientName = `${"" | "rust-" | "h2load-"}${"ts" | "seq"}`;
+/** `sequences` calls `getSeq` on many keys. */
+type OracleClientName = `${"" | "rust-" | "h2load-"}${"ts" | "seq"}` | "sequences";
+type AppClientName = `${"leader" | "follower"}-${CallName}` | "connect-invoice" | "http-put";
 
 export interface Clients {
   readonly file: OracleClientName;
   readonly paxos: OracleClientName;
   /** `serve postgres`, on the same database as the counter row. */
   readonly store: OracleClientName;
-  readonly app: `${"leader" | "follower"}-${CallName}` | "connect-invoice";
+  readonly app: AppClientName;
+  /** The same application with an archive on every node. */
+  readonly archived: AppClientName;
   /** One server in memory, on this project's gRPC server or attached to one of grpc-js. */
   readonly memory: "listen" | "attach";
   readonly "rust-file": OracleClientName;
   readonly "rust-raft": OracleClientName;
   readonly etcd: "put" | "get" | "counter";
-  readonly postgres: "row";
-  readonly replicated: "invoice";
+  readonly postgres: "counter" | "counters";
+  readonly replicated: "invoice" | "invoices";
 }
 
 export type SystemName = keyof Clients;
@@ -48,11 +58,11 @@ const FLAGS = ["--no-metrics", "--heartbeat-interval", "100ms"];
 /** Runs until this process exits, and uses no processor time while it is idle. */
 let database: Promise<string> | undefined;
 
-/** @param delayMs between the nodes of `app`, `etcd` and `replicated`, in each direction */
+/** The delay applies to applications, `etcd` and `replicated`, and the flags to applications. */
 export async function startSystem(
   name: SystemName,
   directory: string,
-  delayMs: number,
+  { delayMs, nodeFlags }: Pick<NodesOptions, "delayMs" | "nodeFlags">,
 ): Promise<System> {
   switch (name) {
     case "file":
@@ -67,25 +77,9 @@ export async function startSystem(
       return startOracle(startRustServer, directory);
     case "rust-raft":
       return startOracle(startRustCluster, directory);
-    case "app": {
-      const nodes = await startNodes("app-node.ts", { directory, profile: undefined }, delayMs);
-      return {
-        open: (client) => {
-          const [role, call = ""] = client.split("-");
-          if (role === "connect") {
-            const endpoints = nodes.map(({ first }) => first.address).join(",");
-            const served = {
-              ...servedByNodes(nodes),
-              address: endpoints,
-              close: async () => undefined,
-            };
-            return remoteSide("commands", served, call);
-          }
-          return inProcessSide("commands", nodes, role === "leader" ? role : "follower", { call });
-        },
-        close: async () => void (await Promise.all(nodes.map((node) => node.close()))),
-      };
-    }
+    case "app":
+    case "archived":
+      return startApp(directory, { delayMs, nodeFlags, hasArchive: name === "archived" });
     case "memory":
       return {
         open: (client) =>
@@ -95,21 +89,45 @@ export async function startSystem(
     case "etcd": {
       const members = required("etcd", await startEtcd(directory, delayMs));
       return {
-        open: async (client) => remoteSide("rpc", await leaderOf(members), `etcd-${client}`),
+        open: async (client) => {
+          const side = await remoteSide("rpc", await leaderOf(members), `etcd-${client}`);
+          return { ...side, kind: client === "counter" ? "contended" : undefined };
+        },
         close: () => members.close(),
       };
     }
     case "postgres": {
       const url = await openDatabase();
-      return { open: () => postgresSide("counter", url, directory), close: async () => undefined };
+      return { open: openPgbench(url, directory), close: async () => undefined };
     }
     case "replicated": {
       const { url, close } = await startReplicated(delayMs);
-      return { open: () => postgresSide("invoice", url, directory), close };
+      return { open: openPgbench(url, directory), close };
     }
     default:
       throw new RangeError(`unknown system "${name satisfies never}"`);
   }
+}
+
+async function startApp(directory: string, options: NodesOptions): Promise<System> {
+  const nodes = await startNodes("app-node.ts", { directory, profile: undefined }, options);
+  return {
+    open: (client) => {
+      const [role, call = ""] = client.split("-");
+      if (role === "http") return httpSide(nodes);
+      if (role === "connect") {
+        const address = nodes.map(({ first }) => first.address).join(",");
+        const served = { ...servedByNodes(nodes), address, close: async () => undefined };
+        return remoteSide("commands", served, call);
+      }
+      return inProcessSide("commands", nodes, role === "leader" ? role : "follower", { call });
+    },
+    close: async () => void (await Promise.all(nodes.map((node) => node.close()))),
+  };
+}
+
+function openPgbench(url: string, directory: string): System["open"] {
+  return (client) => postgresSide(client as Workload, url, join(directory, client));
 }
 
 async function startOracle(
@@ -125,6 +143,7 @@ async function startOracle(
       const method = client.endsWith("ts") ? "ts" : "seq";
       if (client === "ts") return remoteSide("timestamps", leader, "client");
       if (client === "seq") return remoteSide("numbers", leader, "shared");
+      if (client === "sequences") return remoteSide("numbers", leader, client);
       if (client.startsWith("rust-")) return rustClientSide(method, leader);
       const log = logs[await nodes.leader()];
       const timestampsIssued = async () => (await log?.timestampsIssued()) ?? Number.NaN;

@@ -91,6 +91,18 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     tests: ["test/sim/scenarios.test.ts"],
   },
   {
+    name: "E8: followers wait for a candidate that has vanished",
+    breaks: ["election"],
+    edits: [
+      {
+        file: `${PAXOS}core/election.ts`,
+        find: "promised.node === replica.node || isConnected(replica, promised.node)",
+        replace: "promised.node >= 0",
+      },
+    ],
+    tests: ["test/sim/scenarios.test.ts"],
+  },
+  {
     name: "E7: a minority that waits for a pause prevents an election",
     breaks: ["election"],
     edits: [

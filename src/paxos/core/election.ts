@@ -221,9 +221,23 @@ function mayCampaign(replica: ReplicaState, connected: readonly NodeId[]): boole
     replica.room === "low" && othersHaveRoom(replica, connected) ? computeLowDiskDelay(replica) : 0;
   return (
     now >= election.graceUntil &&
-    now - election.campaignDelayFrom >=
-      extraDelay + (replica.voters.length === 1 ? 0 : election.campaignDelay)
+    now - election.campaignDelayFrom >= extraDelay + findCampaignDelay(replica)
   );
+}
+
+/**
+ * E4, E8. The delay includes time for another node's campaign only while that node is connected.
+ * Otherwise, nodes with unreliable links could take turns at failing, and each of their campaigns
+ * would restart the long delays of a working majority.
+ */
+function findCampaignDelay(replica: ReplicaState): number {
+  const { election, options, promised } = replica;
+  if (replica.voters.length === 1) return 0;
+  if (promised.node === replica.node || isConnected(replica, promised.node)) {
+    return election.campaignDelay;
+  }
+  // The remainder keeps the delay random.
+  return options.electionTicks + (election.campaignDelay % options.electionTicks);
 }
 
 /**

@@ -127,7 +127,7 @@ async function repair(index: number): Promise<void> {
     await node.process.ended;
     node.launch();
   }
-  await follows(node.endpoint);
+  await follows(node);
 }
 
 function summarise(results: readonly Failover[]): void {

@@ -1,7 +1,8 @@
 /** The clients of the failover benchmarks. */
-import { setTimeout as delay } from "node:timers/promises";
 import { Client, credentials, type ServiceError } from "@grpc/grpc-js";
 import { messageOf } from "../../src/base/errors.ts";
+import type { ManagedNode } from "../../test/support/processes/node-group.ts";
+import { until } from "../../test/support/until.ts";
 import { ETCD_PUT } from "./puts.ts";
 import type { Method } from "./raw-caller.ts";
 import { print } from "./rounds.ts";
@@ -73,15 +74,23 @@ export function connectToEtcd(endpoints: readonly string[]) {
   };
 }
 
-/** Resolves once the node at `address` redirects callers to a leader, or has become the leader. */
-export async function follows(address: string): Promise<void> {
-  const client = createClient(address);
-  for (;;) {
+/**
+ * Resolves once `node` redirects callers to a leader, or has become the leader.
+ * @throws Error if the node exits, or does neither within a minute
+ */
+export async function follows(node: ManagedNode): Promise<void> {
+  const client = createClient(node.endpoint);
+  const probe = async (): Promise<true | undefined> => {
+    node.check();
     const error = await attempt(client, GET_TS, PROBE_MS);
-    if (error === undefined || error.metadata.get("tsoracle-leader-hint-bin")[0]?.length) break;
-    await delay(20);
+    if (error === undefined) return true;
+    return error.metadata.get("tsoracle-leader-hint-bin")[0]?.length ? true : undefined;
+  };
+  try {
+    await until(`${node.endpoint} has a leader`, probe, 20);
+  } finally {
+    client.close();
   }
-  client.close();
 }
 
 function createClient(address: string): Client {

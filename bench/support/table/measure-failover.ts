@@ -74,7 +74,7 @@ async function measureFault(
     leader.launch();
   }
   // etcd's leader is only reported once all members answer.
-  await (side === "etcd" ? cluster.leader() : follows(leader.endpoint));
+  await (side === "etcd" ? cluster.leader() : follows(leader));
   return ms;
 }
 

@@ -32,7 +32,7 @@ export interface LogDriverOptions {
   readonly machine: OracleMachine;
   /**
    * Returns the client endpoint of a node, as `host:port` without a scheme, or `undefined` if it is
-   * unknown.
+   * unknown. It is called whenever a follower redirects a client, so it must be cheap.
    * @defaultValue No endpoints are known.
    */
   readonly endpointOf?: ((node: NodeId) => string | undefined) | undefined;
@@ -257,9 +257,16 @@ class LogDriver implements ConsensusDriver {
   #withEndpoint(leadership: Leadership): ServedLeadership {
     if (leadership.role !== "follower") return leadership;
     const { leader } = leadership;
+    const endpointOf = this.#endpointOf;
     return {
       role: "follower",
-      leader: leader && { epoch: leader.epoch, endpoint: this.#endpointOf(leader.node) },
+      leader: leader && {
+        epoch: leader.epoch,
+        // A node can hear of its leader from a peer before the leader has advertised its endpoint.
+        get endpoint() {
+          return endpointOf(leader.node);
+        },
+      },
     };
   }
 }

@@ -101,7 +101,7 @@ async function onNodes(count: number): Promise<DriverUnderTest> {
 }
 
 describe("a node that follows", () => {
-  test("tells clients the leader's endpoint and epoch; no endpoint if that is unknown", async () => {
+  test("tells clients the leader's endpoint and epoch; no endpoint while that is unknown", async () => {
     const world = new NodeWorld();
     try {
       const machine = new OracleMachine();
@@ -126,6 +126,13 @@ describe("a node that follows", () => {
         role: "follower",
         leader: { epoch },
       });
+
+      // A restarted node can hear of the leader from another follower before it meets the leader.
+      const endpoints = new Map<number, string>();
+      const driver = logDriver({ log, machine, endpointOf: (id) => endpoints.get(id) });
+      const early = await first(driver, ({ role }) => role === "follower");
+      endpoints.set(leader.node, endpointOf(leader.node));
+      expect(early).toEqual(leadership);
     } finally {
       await world.end();
     }

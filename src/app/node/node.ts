@@ -1,15 +1,11 @@
-/** A node of a replicated application. */
+/** The public interface of a node of a replicated application. */
 
 import { kindOf } from "../../base/encoding/bytes.ts";
-import { messageOf, OracleError } from "../../base/errors.ts";
-import { InvariantViolation } from "../../base/invariant.ts";
+import { OracleError } from "../../base/errors.ts";
 import { withResolvers } from "../../base/resolvers.ts";
 import { type Channel, channel } from "../../channels/channel.ts";
 import {
-  COMMAND_OPTIONS,
   type CommandCall,
-  type CommandOptions,
-  createNamespace,
   type MachineQueries,
   resolveLimits,
 } from "../../client/app/call-types.ts";
@@ -25,7 +21,6 @@ import type { Machine, ReadonlyState } from "../../machine/definition.ts";
 import { isSilentItem } from "../../machine/feed.ts";
 import type { Scope } from "../../machine/tables/scope.ts";
 import { checkSynchronous } from "../../machine/transaction.ts";
-import { handOver } from "../../paxos/node/hand-over.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
 import type { NodeStatus } from "../../paxos/node/status.ts";
 import type { OracleServer } from "../../server/server.ts";
@@ -34,7 +29,6 @@ import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { BACKUP_LIMITS, type BackupResult, writeBackup } from "../archive/backup.ts";
 import type { ArchiveStatus } from "../archive/writing/keeper.ts";
 import type { ArchiveOptions } from "../archive/writing/writer.ts";
-import { rethrowWithCause } from "../calls/inputs.ts";
 import type { ConsumeOptions, Consumer, ConsumerHandler } from "../consumers/options.ts";
 import {
   type Change,
@@ -52,8 +46,10 @@ import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { RowCorrection } from "../revert/corrected-rows.ts";
 import type { CorrectOptions, CorrectResult } from "../revert/corrections.ts";
 import type { RevertOptions, RevertResult } from "../revert/result.ts";
-import type { HostedMachine, MachineStatus } from "./hosted-machine.ts";
+import type { MachineStatus } from "./hosted-machine.ts";
+import { LifeCycle } from "./life-cycle.ts";
 import { checkMayStart } from "./loading.ts";
+import { createCalls, createQueries } from "./machine-methods.ts";
 import { type NodeParts, openParts, readStatus, type World } from "./open.ts";
 import {
   type Machines,
@@ -86,31 +82,7 @@ export interface AppNodeStatus extends NodeStatus {
   readonly archive?: ArchiveStatus | undefined;
 }
 
-/** The life cycle of a node, in order. The node refuses work with `error`. */
-type Phase =
-  | { readonly status: "running" }
-  /** The node is closing, but accepts calls until the handlers of its consumers have finished. */
-  | { readonly status: "finishing"; readonly error: OracleError }
-  /**
-   * The node is closing. Reads still work, because a caller whose read fails might repeat its
-   * command.
-   */
-  | { readonly status: "draining"; readonly error: OracleError }
-  | { readonly status: "closed"; readonly error: OracleError }
-  | { readonly status: "failed"; readonly error: OracleError };
-
-/** The time limit for each of the waits in `close()`, in ms. */
-const CLOSING_MS = 5_000;
-/** The time limit for reads in `close()`. It is shorter, because new reads can keep arriving. */
-const CLOSING_READS_MS = 1_000;
-/**
- * The time after the call of `close()` by which its snapshot must finish. The later waits add up to
- * 11 s, so closing takes 25 s at most.
- */
-const CLOSING_SNAPSHOT_UNTIL_MS = 14_000;
-export const CLOSE_MS_MAX = 25_000;
 const FEED_WAIT_MS = 5_000;
-const POLL_MS = 10;
 
 /**
  * Starts a node of a replicated application, with its log and its oracle. The promise resolves once
@@ -150,39 +122,29 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
   readonly done: Promise<void>;
   /** @internal */
   readonly parts: NodeParts;
-  readonly #options: ResolvedOptions;
-  readonly #world: World;
   readonly #defaults: CallLimits;
-  readonly #done = withResolvers<void>();
-  /** Settles when the ports and the storage have been closed. */
-  readonly #released = withResolvers<void>();
-  #phase: Phase = { status: "running" };
-  #readsInFlight = 0;
+  readonly #life: LifeCycle;
 
   private constructor(options: ResolvedOptions, world: World, parts: NodeParts) {
     this.parts = parts;
-    this.#options = options;
-    this.#world = world;
+    this.#life = new LifeCycle(parts, { timers: world.timers, logger: options.logger });
     this.#defaults = { deadlineMs: options.deadlineMs, signal: undefined };
     this.oracle = parts.application.oracle;
     this.log = parts.log;
     this.server = parts.server;
     this.monitoringAddress = parts.monitoring?.address;
+    const context = { life: this.#life, defaults: this.#defaults };
     const calls = Object.keys(parts.machines).map((name) => {
       const hosted = parts.application.machines.get(name);
-      return [name, hosted === undefined ? channel(parts.log, name) : this.#createCalls(hosted)];
+      return [name, hosted === undefined ? channel(parts.log, name) : createCalls(hosted, context)];
     });
     this.machines = Object.fromEntries(calls);
     const queries = [...parts.application.machines].map(([name, hosted]) => [
       name,
-      this.#createQueries(hosted),
+      createQueries(hosted, context),
     ]);
     this.queries = Object.fromEntries(queries);
-    this.done = this.#done.promise;
-    this.done.catch(() => undefined); // The failure is logged, and later calls report it.
-    parts.log.done.catch((error) => this.abort(error));
-    // The server also stops when the log fails, and the log's error has the cause.
-    parts.server.done.catch((error) => parts.log.status().lastFault ?? this.abort(error));
+    this.done = this.#life.done;
   }
 
   /** @internal */
@@ -209,10 +171,10 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
    * @throws OracleError TSO_NO_LEADER at the deadline, TSO_OVERLOADED or TSO_CLOSED
    */
   async read<T>(read: (machines: MachineViews<M>) => T, options?: CallOptions): Promise<T> {
-    this.#checkReadable();
+    this.#life.checkReadable();
     const limits = this.#resolveLimits("read", options);
     const evaluate = () => this.#read(read);
-    return this.#countRead(this.parts.application.reads.until(evaluate, () => true, limits));
+    return this.#life.countRead(this.parts.application.reads.until(evaluate, () => true, limits));
   }
 
   /**
@@ -220,7 +182,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
    * but can be arbitrarily far behind the cluster, and is empty at first after a restart.
    */
   readStale<T>(read: (machines: MachineViews<M>) => T): T {
-    this.#checkReadable();
+    this.#life.checkReadable();
     return this.#read(read);
   }
 
@@ -234,7 +196,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     read: (machines: MachineViews<M>) => T | undefined | null | false,
     options?: CallOptions,
   ): Promise<T> {
-    this.#checkRunning();
+    this.#life.checkRunning();
     const limits = this.#resolveLimits("waitFor", options);
     const isFound = (value: unknown) => value !== undefined && value !== null && value !== false;
     return this.parts.application.reads.until(() => this.#read(read) as T, isFound, limits);
@@ -267,7 +229,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     handler: M[Name] extends Machine<infer S> ? ConsumerHandler<S> : never,
     options: M[Name] extends Machine<infer S> ? ConsumeOptions<S> : never,
   ): Consumer {
-    if (this.#phase.status !== "running") throw this.#phase.error;
+    this.#life.checkNotClosing();
     const { consumers } = this.parts.application.findMachine(machine);
     return consumers.start(name, handler as ConsumerHandler, options as ConsumeOptions);
   }
@@ -279,7 +241,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
    * @throws OracleError TSO_LEASE_HELD if a node still runs it, or as a call
    */
   async removeConsumer(machine: keyof M & string, name: string): Promise<boolean> {
-    this.#checkRunning();
+    this.#life.checkRunning();
     return this.parts.application.findMachine(machine).consumers.remove(name);
   }
 
@@ -292,7 +254,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     machine: Name,
     options?: CallOptions,
   ): Promise<M[Name] extends Machine<infer S> ? Scan<S> : never> {
-    this.#checkRunning();
+    this.#life.checkRunning();
     const limits = this.#resolveLimits("scan", options);
     const defined = this.#findDefined(machine);
     const { reads } = this.parts.application;
@@ -310,7 +272,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
    * `read`
    */
   async backup(file: string, options?: CallOptions): Promise<BackupResult> {
-    this.#checkRunning();
+    this.#life.checkRunning();
     const limits = this.#resolveLimits("backup", options);
     // A restore derives its epochs from the stored fence, so the oracle must have served.
     await this.oracle.getTs(limits);
@@ -328,7 +290,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
    * @deprecated Use the option `archive` of `startNode`, which also takes and prunes the backups.
    */
   async archive(machine: keyof M & string, options: ArchiveOptions): Promise<void> {
-    this.#checkRunning();
+    this.#life.checkRunning();
     if (typeof options?.directory !== "string" || options.directory === "") {
       throw new OracleError(
         "TSO_INVALID_ARGUMENT",
@@ -356,7 +318,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     cursor: string,
     options?: RevertOptions,
   ): Promise<RevertResult> {
-    this.#checkRunning();
+    this.#life.checkRunning();
     return this.parts.application.reverts.revert(
       this.parts.application.findMachine(machine),
       cursor,
@@ -377,7 +339,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     rows: M[Name] extends Machine<infer S> ? readonly RowCorrection<S>[] : never,
     options?: CorrectOptions,
   ): Promise<CorrectResult> {
-    this.#checkRunning();
+    this.#life.checkRunning();
     const { application } = this.parts;
     return application.corrections.correct(application.findMachine(machine), rows, options);
   }
@@ -395,19 +357,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
    * seconds at most. It is safe to call this method more than once.
    */
   close(): Promise<void> {
-    if (this.#phase.status === "running") {
-      const detail = "the node was closed, which does not undo commands that have already returned";
-      const error = new OracleError("TSO_CLOSED", detail);
-      const { application } = this.parts;
-      this.#phase = { status: application.isHandling ? "finishing" : "draining", error };
-      runDetached(() => application.drain(error));
-      // Draining calls the abort listeners of lease holders, which must not run inside this call.
-      Promise.resolve()
-        .then(() => runDetached(() => this.#drain()))
-        .then(this.#released.resolve, this.#released.reject);
-    }
-    this.parts.monitoring?.stopping();
-    return this.#released.promise;
+    return this.#life.close();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -416,19 +366,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
 
   /** Stops the node after a failure. @internal */
   abort(error: unknown): void {
-    const before = this.#phase.status;
-    if (before === "failed") return;
-    // The envelope reports every exception of a machine as a bug, including a malformed entry.
-    const isWrapped = error instanceof InvariantViolation && error.cause instanceof OracleError;
-    const fault = isWrapped ? error.cause : error;
-    const message = `the node has stopped: ${messageOf(fault)}`;
-    this.#options.logger.error({ event: "app-failed" }, message);
-    this.#stop("failed", new OracleError("TSO_CLOSED", message, { cause: fault }));
-    this.#done.reject(fault);
-    // In any other phase, `close()` is about to close the parts, or has done so.
-    if (before !== "running") return;
-    const release = (): void => this.#released.resolve();
-    this.#closeParts().then(release, release);
+    this.#life.abort(error);
   }
 
   /**
@@ -451,7 +389,7 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
     ended: AbortSignal,
   ): AsyncGenerator<Change, void> {
     if (options?.signal?.aborted) return;
-    this.#checkRunning();
+    this.#life.checkRunning();
     const limits = this.#resolveLimits("changes", options, CHANGES_OPTIONS);
     checkChangesOptions(options);
     const { reads } = this.parts.application;
@@ -466,53 +404,6 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
 
   #findDefined(name: string): DefinedMachine {
     return this.parts.application.findMachine(name).machine;
-  }
-
-  #createCalls(hosted: HostedMachine): object {
-    const calls = hosted.meters.map((meter) => [
-      meter.command,
-      (input: unknown, options?: CommandOptions) => {
-        try {
-          this.#checkRunning();
-          const limits = this.#resolveLimits(meter.command, options, COMMAND_OPTIONS);
-          return hosted.call(meter, input, limits, { requires: options?.requires });
-        } catch (error) {
-          meter.countFailure(0, error);
-          return rethrowWithCause(error);
-        }
-      },
-    ]);
-    return rejectOtherNames(Object.fromEntries(calls), hosted.machine.name, "command");
-  }
-
-  #createQueries({ machine, queries }: HostedMachine): object {
-    const calls = Object.keys(machine.definition.queries).map((name) => [
-      name,
-      async (input: unknown, options?: CallOptions) => {
-        this.#checkReadable();
-        const limits = this.#resolveLimits(name, options);
-        return this.#countRead(queries.run(name, input, limits));
-      },
-    ]);
-    return rejectOtherNames(Object.fromEntries(calls), machine.name, "query");
-  }
-
-  async #countRead<T>(read: Promise<T>): Promise<T> {
-    this.#readsInFlight += 1;
-    try {
-      return await read;
-    } finally {
-      this.#readsInFlight -= 1;
-    }
-  }
-
-  #checkRunning(): void {
-    if (this.#phase.status === "running" || this.#phase.status === "finishing") return;
-    throw this.#phase.error;
-  }
-
-  #checkReadable(): void {
-    if (this.#phase.status === "closed" || this.#phase.status === "failed") throw this.#phase.error;
   }
 
   #resolveLimits(method: string, options?: CallOptions, names = CALL_OPTIONS): CallLimits {
@@ -536,88 +427,4 @@ export class AppNode<M extends Machines = Machines> implements AsyncDisposable {
       for (const scope of scopes) scope.close();
     }
   }
-
-  async #drain(): Promise<void> {
-    await this.#finishWork();
-    if (this.#phase.status === "draining") this.#stop("closed", this.#phase.error);
-    await this.#closeParts();
-  }
-
-  #stop(status: "closed" | "failed", error: OracleError): void {
-    this.#phase = { status, error };
-    this.parts.application.stop(error);
-  }
-
-  async #finishWork(): Promise<void> {
-    const { timers } = this.#world;
-    const snapshotUntil = timers.now() + CLOSING_SNAPSHOT_UNTIL_MS;
-    const finished = new AbortController();
-    const wait = (ms: number): Promise<void> => timers.wait(ms, finished.signal);
-    const poll = async (isDone: () => boolean, ms: number): Promise<void> => {
-      const endsAt = timers.now() + ms;
-      while (this.#phase.status === "draining" && !isDone() && timers.now() < endsAt) {
-        await wait(POLL_MS);
-      }
-    };
-    // The consumers abandon their handlers in time, which bounds this wait.
-    while (this.#phase.status === "finishing") {
-      if (this.parts.application.isHandling) await wait(POLL_MS);
-      else this.#phase = { status: "draining", error: this.#phase.error };
-    }
-    await Promise.all([
-      Promise.race([this.oracle.close(), this.done.catch(() => undefined)]),
-      poll(() => this.parts.application.settle(), CLOSING_MS),
-    ]);
-    const { archives } = this.parts.application;
-    archives.finish();
-    await poll(() => archives.isIdle, CLOSING_MS);
-    const resign = () => Promise.race([handOver(this.log, this.#options.logger), wait(CLOSING_MS)]);
-    await resign();
-    const deadlineMs = Math.floor(snapshotUntil - timers.now());
-    if (deadlineMs > 0 && this.#isSnapshotUseful()) {
-      await this.log.snapshot({ deadlineMs }).catch((error: unknown) => {
-        const fields = { event: "close-snapshot-failed", error: messageOf(error) };
-        this.#options.logger.info(fields, "the next start replays the log instead of a snapshot");
-      });
-      await resign(); // This node may have been elected in the meantime.
-    }
-    await poll(() => this.#readsInFlight === 0, CLOSING_READS_MS);
-    finished.abort();
-  }
-
-  /**
-   * Whether to take a snapshot before closing. A snapshot of a replica that has failed or differs
-   * would preserve what a replay may repair.
-   */
-  #isSnapshotUseful(): boolean {
-    if (this.#phase.status !== "draining" || !this.log.isSnapshotWorthTaking) return false;
-    return this.status().machines.every(({ differsFrom }) => differsFrom.length === 0);
-  }
-
-  async #closeParts(): Promise<void> {
-    const { server, driver, log, monitoring } = this.parts;
-    // After a failure, the holders of leases are signalled, but not awaited.
-    this.oracle.close().catch(() => undefined);
-    try {
-      await server.close({ graceMs: this.#phase.status === "failed" ? 0 : CLOSING_MS });
-      await driver.close();
-      await log.close();
-      this.#done.resolve();
-    } catch (error) {
-      this.#done.reject(error);
-      throw error;
-    } finally {
-      monitoring?.close();
-    }
-  }
-}
-
-/** Makes every other name of `calls` a function that rejects. */
-function rejectOtherNames(calls: object, machine: string, kind: string): object {
-  const known = Object.keys(calls).join(", ") || "none";
-  const others = createNamespace((name) => async () => {
-    const detail = `machine ${machine} has no ${kind} ${name}. It has ${known}`;
-    throw new OracleError("TSO_INVALID_ARGUMENT", detail);
-  });
-  return Object.setPrototypeOf(calls, others);
 }

@@ -1,7 +1,8 @@
 /** Runs a node of an application for `tsoracle serve paxos --app`. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { ApplicationOptions } from "../../app/node/define-application.ts";
-import { AppNode, CLOSE_MS_MAX } from "../../app/node/node.ts";
+import { CLOSE_MS_MAX } from "../../app/node/life-cycle.ts";
+import { AppNode } from "../../app/node/node.ts";
 import type { NodeOptions } from "../../app/node/options.ts";
 import { kindOf } from "../../base/encoding/bytes.ts";
 import { messageOf } from "../../base/errors.ts";

@@ -1,0 +1,61 @@
+/** Builds a machine's objects in `node.machines` and `node.queries`, with a method for each name. */
+
+import { OracleError } from "../../base/errors.ts";
+import {
+  COMMAND_OPTIONS,
+  type CommandOptions,
+  createNamespace,
+  resolveLimits,
+} from "../../client/app/call-types.ts";
+import { CALL_OPTIONS, type CallLimits, type CallOptions } from "../../client/limits.ts";
+import { rethrowWithCause } from "../calls/inputs.ts";
+import type { HostedMachine } from "./hosted-machine.ts";
+import type { LifeCycle } from "./life-cycle.ts";
+
+interface MethodContext {
+  readonly life: LifeCycle;
+  /** The limits of a call that has no options. */
+  readonly defaults: CallLimits;
+}
+
+export function createCalls(hosted: HostedMachine, { life, defaults }: MethodContext): object {
+  const calls = hosted.meters.map((meter) => [
+    meter.command,
+    (input: unknown, options?: CommandOptions) => {
+      try {
+        life.checkRunning();
+        const limits = resolveLimits(meter.command, options, defaults, COMMAND_OPTIONS);
+        return hosted.call(meter, input, limits, { requires: options?.requires });
+      } catch (error) {
+        meter.countFailure(0, error);
+        return rethrowWithCause(error);
+      }
+    },
+  ]);
+  return rejectOtherNames(Object.fromEntries(calls), hosted.machine.name, "command");
+}
+
+export function createQueries(
+  { machine, queries }: HostedMachine,
+  { life, defaults }: MethodContext,
+): object {
+  const calls = Object.keys(machine.definition.queries).map((name) => [
+    name,
+    async (input: unknown, options?: CallOptions) => {
+      life.checkReadable();
+      const limits = resolveLimits(name, options, defaults, CALL_OPTIONS);
+      return life.countRead(queries.run(name, input, limits));
+    },
+  ]);
+  return rejectOtherNames(Object.fromEntries(calls), machine.name, "query");
+}
+
+/** Makes every other name of `calls` a function that rejects. */
+function rejectOtherNames(calls: object, machine: string, kind: string): object {
+  const known = Object.keys(calls).join(", ") || "none";
+  const others = createNamespace((name) => async () => {
+    const detail = `machine ${machine} has no ${kind} ${name}. It has ${known}`;
+    throw new OracleError("TSO_INVALID_ARGUMENT", detail);
+  });
+  return Object.setPrototypeOf(calls, others);
+}

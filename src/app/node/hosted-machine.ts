@@ -17,7 +17,7 @@ import {
 } from "../../machine/sessions/client-draft.ts";
 import { isInactive } from "../../machine/transaction.ts";
 import type { Serving } from "../../server/requests/serving.ts";
-import { type CodedProblem, withCode } from "../../server/shared/log-status.ts";
+import { type CodedProblem, type LogMachineStatus, withCode } from "../../server/shared/log-status.ts";
 import type { Timers } from "../../timers.ts";
 import { Calls } from "../calls/calls.ts";
 import { ClientBatches } from "../calls/client-batches.ts";
@@ -51,39 +51,18 @@ import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { RepairableMachine } from "../revert/repair.ts";
 
 /** The state of a defined machine on one node. */
-export interface MachineStatus {
-  /** The machine's name in the option `machines`. */
-  readonly name: string;
-  /** The active version, or 0 before the first activation. */
-  readonly version: number;
-  /** The version that this node's release defines. */
-  readonly releaseVersion: number;
-  /**
-   * The commands of this node's release that cannot be called yet, and such features as `+name`.
-   */
-  readonly inactiveCommands: readonly string[];
-  /** The members whose upgrade the inactive version or commands are waiting for. */
-  readonly waitingFor: readonly number[];
-  /**
-   * Whether the definition has a `previous` version that no member needs, even after a restart. It
-   * can then be deleted from the next release.
-   */
-  readonly canDropPrevious: boolean;
+export interface MachineStatus extends LogMachineStatus {
   /**
    * Whether no member will run the commands of old calls again. It is false only for data that
    * began as a log of inputs, until every member has switched to effects and taken its snapshots.
    */
   readonly canEditCommands: boolean;
-  /** The number of rows in each table. */
-  readonly rows: Readonly<Record<string, number>>;
   /** The declared indexes that are still being built, as `table.index`. */
   readonly building: readonly string[];
   /**
    * The estimated memory of each table with its indexes, and of the feed as `#changes`, in bytes.
    */
   readonly bytes: Readonly<Record<string, number>>;
-  /** The members that have applied other effects than this node. Rows are not compared. */
-  readonly differsFrom: readonly number[];
   /** The consumers of the feed, whichever node runs them. */
   readonly consumers: readonly ConsumerStatus[];
   /**

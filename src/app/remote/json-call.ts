@@ -2,7 +2,8 @@
 import { type ErrorCode, OracleError } from "../../base/errors.ts";
 import { toFailureTrailers } from "../../client/connection/call-failure.ts";
 import { type CallRequest, CallResponse } from "../../gen/tsoracle/app/v1/app.ts";
-import type { Caller, Field, UnaryCall } from "../../grpc/core/service.ts";
+import { ForwardingCall } from "../../grpc/core/forwarding-call.ts";
+import type { Field } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
 import { formatValue } from "../../machine/json/format.ts";
 import { parseValue } from "../../machine/json/parse.ts";
@@ -66,30 +67,12 @@ export function createCallMethod(
 }
 
 /** Gives a code to the failures that `unary` reports itself: early refusals, and bugs. */
-class CallWithCodes implements UnaryCall {
-  readonly #call: UnaryCall;
-
-  constructor(call: UnaryCall) {
-    this.#call = call;
-  }
-
-  get caller(): Caller {
-    return this.#call.caller;
-  }
-
-  get isAwaited(): boolean {
-    return this.#call.isAwaited;
-  }
-
-  reply(message: Uint8Array, trailers?: readonly Field[]): void {
-    this.#call.reply(message, trailers);
-  }
-
-  fail(status: Status, details: string, trailers?: readonly Field[]): void {
-    if (trailers !== undefined) return this.#call.fail(status, details, trailers);
+class CallWithCodes extends ForwardingCall {
+  override fail(status: Status, details: string, trailers?: readonly Field[]): void {
+    if (trailers !== undefined) return super.fail(status, details, trailers);
     const code = EARLY_CODES.get(status) ?? "TSO_OUTCOME_UNKNOWN";
     const { failure } = toRefused(new OracleError(code, details));
-    this.#call.fail(failure.code, failure.details, failure.trailers);
+    super.fail(failure.code, failure.details, failure.trailers);
   }
 }
 

@@ -1,6 +1,7 @@
 /** Failpoints that drop a request or its answer, around every method of `TsoService`. */
 import { failpointsArmed, isDropped } from "../../base/failpoints.ts";
-import type { Caller, UnaryCall } from "../../grpc/core/service.ts";
+import { ForwardingCall } from "../../grpc/core/forwarding-call.ts";
+import type { UnaryCall } from "../../grpc/core/service.ts";
 import type { RuledUnaryMethod } from "../access/method-rules.ts";
 
 export function withFailpoints(method: RuledUnaryMethod): RuledUnaryMethod {
@@ -13,26 +14,12 @@ export function withFailpoints(method: RuledUnaryMethod): RuledUnaryMethod {
   };
 }
 
-class BreakableCall implements UnaryCall {
-  readonly #call: UnaryCall;
-
-  constructor(call: UnaryCall) {
-    this.#call = call;
+class BreakableCall extends ForwardingCall {
+  override reply(...answer: Parameters<UnaryCall["reply"]>): void {
+    if (!isDropped("server/before-answer")) super.reply(...answer);
   }
 
-  get caller(): Caller {
-    return this.#call.caller;
-  }
-
-  get isAwaited(): boolean {
-    return this.#call.isAwaited;
-  }
-
-  reply(...answer: Parameters<UnaryCall["reply"]>): void {
-    if (!isDropped("server/before-answer")) this.#call.reply(...answer);
-  }
-
-  fail(...failure: Parameters<UnaryCall["fail"]>): void {
-    if (!isDropped("server/before-refusal")) this.#call.fail(...failure);
+  override fail(...failure: Parameters<UnaryCall["fail"]>): void {
+    if (!isDropped("server/before-refusal")) super.fail(...failure);
   }
 }

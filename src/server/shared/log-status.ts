@@ -118,17 +118,22 @@ export interface LogMachineStatus {
   readonly version: number;
   /** The version that this node's release defines. */
   readonly releaseVersion: number;
-  /** The commands of this node's release that cannot be called yet. */
+  /**
+   * The commands of this node's release that cannot be called yet, and such features as `+name`.
+   */
   readonly inactiveCommands: readonly string[];
   /** The members whose upgrade the inactive version or commands are waiting for. */
   readonly waitingFor: readonly number[];
-  /** Whether the next release can delete the definition's `previous` version. */
+  /**
+   * Whether the definition has a `previous` version that no member needs, even after a restart. It
+   * can then be deleted from the next release.
+   */
   readonly canDropPrevious: boolean;
   /** The number of rows in each table. */
   readonly rows: Readonly<Record<string, number>>;
   /** The estimated memory of each table, in bytes. */
   readonly bytes?: Readonly<Record<string, number>> | undefined;
-  /** The members whose replica differs from this node's. */
+  /** The members that have applied other effects than this node. Rows are not compared. */
   readonly differsFrom: readonly number[];
   readonly consumers?: readonly LogConsumerStatus[] | undefined;
   /**

@@ -42,6 +42,26 @@ export interface HostLog extends ReplicatedLog, AsyncDisposable {
  * table. It elects a leader, fences former ones, skips duplicates, takes snapshots and trims the log.
  * The promise resolves once this node has applied every existing entry.
  *
+ * @example
+ * Serve the oracle from your log. Each process passes its own `node`, and `init` only on the first
+ * start of a new log.
+ *
+ * ```ts
+ * import { channel, envelope, type LogBackend, logDriver, OracleMachine, openHostLog } from "tsoracle";
+ * import { OracleServer } from "tsoracle/server";
+ *
+ * export async function serve(backend: LogBackend, node: number, init: boolean) {
+ *   const oracle = new OracleMachine();
+ *   const log = await openHostLog({ backend, machine: envelope({ oracle }), node, init });
+ *   log.done.catch((error: unknown) => {
+ *     console.error(error);
+ *     process.exit(1);
+ *   });
+ *   const driver = logDriver({ log: channel(log, "oracle"), machine: oracle });
+ *   return OracleServer.start({ driver, listen: "127.0.0.1:50551", logStatus: () => log.status() });
+ * }
+ * ```
+ *
  * @throws OracleError TSO_INVALID_OPTION, TSO_STORAGE if entries are missing, TSO_WRONG_FORMAT or
  * TSO_DEADLINE, or an error of the backend or the machine
  */

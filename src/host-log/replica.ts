@@ -153,6 +153,10 @@ export class Replica {
    * The log cannot fence a writer, so every reader does. A deposed leader's record names an old
    * epoch, and a repeated append has an old serial. Applying either would take numbers that no
    * caller receives.
+   *
+   * A claim counts only if its writer had read the leader's latest record, unless it is forced.
+   * Otherwise, a follower that merely lags would depose a working leader. Of two concurrent claims,
+   * the first changes the epoch, so the second names an old one.
    */
   #takesEffect({ serial, seen, body }: LogRecord): boolean {
     const { epoch, leader } = this.#progress;

@@ -13,8 +13,10 @@ const DEFAULT_ADDRESS = "127.0.0.1:50551";
 const entryPoints = [...readFile("package.json").matchAll(/"default": "\.\/dist\/(.*)\.js"/g)].map(
   ([, path]) => `src/${path}.ts`,
 );
-const samples = [...PAGES, ...entryPoints].flatMap((path) =>
-  findSamples(path.endsWith(".md") ? readFile(path) : openingComment(path)).map(
+/** Files whose exports have complete programs as examples. */
+const DOCUMENTED = ["src/app/node/define-application.ts", "src/host-log/host-log.ts"];
+const samples = [...PAGES, ...entryPoints, ...DOCUMENTED].flatMap((path) =>
+  findSamples(path.endsWith(".md") ? readFile(path) : readComments(path)).map(
     (sample, index) => ({
       ...sample,
       path,
@@ -61,7 +63,7 @@ test("every sample compiles", () => {
 test("the README and every entry point have a sample", () => {
   expect(entryPoints).toContain("src/client/index.ts");
   expect(samples.map(({ path }) => path)).toEqual(
-    expect.arrayContaining(["README.md", ...entryPoints]),
+    expect.arrayContaining(["README.md", ...entryPoints, ...DOCUMENTED]),
   );
 });
 
@@ -106,7 +108,9 @@ function maskTimes(text: string): string {
   return text.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, "DATE").replace(/\d{10,}/g, "TIME");
 }
 
-function openingComment(path: string): string {
-  const [, comment = ""] = /^\/\*\*(.*?)\*\//s.exec(readFile(path)) ?? [];
+/** Returns the opening comment of an entry point, or all comments of another file. */
+function readComments(path: string): string {
+  const all = [...readFile(path).matchAll(/^\/\*\*(.*?)\*\//gms)].map(([, text]) => text);
+  const comment = (DOCUMENTED.includes(path) ? all : all.slice(0, 1)).join("\n");
   return comment.replace(/^ \* ?/gm, "");
 }

@@ -28,27 +28,7 @@ const DEPLOYMENT_OPTIONS = {
 
 /** The options of `startNode` that belong to the code, and the application's own work. */
 export interface ApplicationOptions<M extends Machines = Machines>
-  extends Omit<
-    NodeOptions<M>,
-    | "directory"
-    | "init"
-    | "storage"
-    | "id"
-    | "peers"
-    | "join"
-    | "peerListen"
-    | "peerTls"
-    | "peerTransport"
-    | "allowInsecurePeer"
-    | "oracle"
-    | "access"
-    | "archive"
-    | "allowRemoteCorrections"
-    | "eraseWithinDays"
-    | "monitoring"
-    | "electionTimeoutMs"
-    | "logger"
-  > {
+  extends Omit<NodeOptions<M>, keyof typeof DEPLOYMENT_OPTIONS> {
   /**
    * Starts the application's servers and consumers. There may be no leader yet. The node is not
    * ready until this callback has finished, and the process exits if it fails.
@@ -76,6 +56,28 @@ export class ApplicationDefinition<M extends Machines = Machines> {
  * Defines the default export of the module that `tsoracle serve paxos --app MODULE` runs. The
  * command starts the node with the server's flags, variables and configuration file, and stops it
  * on SIGTERM.
+ *
+ * @example
+ * Save this module as `app.mjs`, and run `tsoracle serve paxos --app app.mjs --data-dir data --init`.
+ * `tsoracle call tickets take` then returns the next number.
+ *
+ * ```ts
+ * import { defineApplication, defineMachine } from "tsoracle/app";
+ *
+ * const tickets = defineMachine({
+ *   state: {},
+ *   commands: { take: (_tables, _input, tx) => tx.nextNumber("tickets") },
+ * });
+ *
+ * export default defineApplication({
+ *   machines: { tickets },
+ *   expose: { tickets: ["take"] },
+ *   start(node) {
+ *     const timer = setInterval(() => console.log(node.status().role), 60_000);
+ *     return () => clearInterval(timer);
+ *   },
+ * });
+ * ```
  *
  * @throws OracleError TSO_INVALID_OPTION for an option that belongs to the deployment
  */

@@ -17,9 +17,10 @@ const readme = readFile("README.md");
 export const CHECKS: ReadonlyMap<string, Check> = new Map<string, Check>([
   ["npm install && npm run demo", checkDemo],
   ["npm test", checkTests],
-  ["npx tsx examples/paxos-piggyback.ts", checkPiggyback],
+  ["npm run demo", checkDemo],
   ["npx tsx examples/bring-your-own-log/main.ts", checkOwnLog],
   ["npm run cluster", (clone, command) => checkServer(clone, command, /--endpoints (\S+)\n/)],
+  ["npx tsx examples/paxos-piggyback.ts", checkPiggyback],
   ["npm run properties", checkProperties],
   ["npx tsx ledger.mts --init", checkLedger],
   ["npx tsx ledger.mts", checkLedger],

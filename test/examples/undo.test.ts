@@ -1,4 +1,4 @@
-/** Follows "Back up and undo": every shell command of the page runs against a real incident. */
+/** Runs the commands of the pages on repairs and archives against a real incident. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
@@ -47,7 +47,10 @@ test("the page's commands find, revert and restore a mistaken delete", async () 
   await expect.poll(findArchivedMs).toBeGreaterThan(endedMs);
   writeFileSync(join(cwd, "next.csv"), "key,next\ninvoices,3\n");
 
-  const page = readFile("docs/operations/undo.md").replace(/\\\n +/g, "");
+  const archives = readFile("docs/operations/backup.md")
+    .split(/^##+ /m)
+    .filter((section) => /^(Verify it|Take a single backup)/.test(section));
+  const page = [readFile("docs/operations/undo.md"), ...archives].join("\n").replace(/\\\n +/g, "");
   const commands = findCommands(page);
   let cursor = "";
   /** Runs the page's next command, which must contain `part`. */

@@ -10,7 +10,7 @@ function readSections() {
   const [, ...sections] = read("docs/README.md").split(/^## /m);
   return sections.map((section) => ({
     text: section.split("\n")[0],
-    collapsed: false,
+    collapsed: /^(Platforms|Further tasks|Reference|Internals)\n/.test(section),
     items: [...section.matchAll(/^- \[(.+?)\]\((.+?)\.md\)/gm)].map(([, text, path]) => ({
       text,
       link: join("/docs", path),

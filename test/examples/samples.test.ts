@@ -16,14 +16,12 @@ const entryPoints = [...readFile("package.json").matchAll(/"default": "\.\/dist\
 /** Files whose exports have complete programs as examples. */
 const DOCUMENTED = ["src/app/node/define-application.ts", "src/host-log/host-log.ts"];
 const samples = [...PAGES, ...entryPoints, ...DOCUMENTED].flatMap((path) =>
-  findSamples(path.endsWith(".md") ? readFile(path) : readComments(path)).map(
-    (sample, index) => ({
-      ...sample,
-      path,
-      name: `${path}, sample ${index + 1}`,
-      file: `${path.replaceAll("/", "_")}-${index + 1}`,
-    }),
-  ),
+  findSamples(path.endsWith(".md") ? readFile(path) : readComments(path)).map((sample, index) => ({
+    ...sample,
+    path,
+    name: `${path}, sample ${index + 1}`,
+    file: `${path.replaceAll("/", "_")}-${index + 1}`,
+  })),
 );
 
 const workspace = new Processes();

@@ -17,7 +17,11 @@ import {
 } from "../../machine/sessions/client-draft.ts";
 import { isInactive } from "../../machine/transaction.ts";
 import type { Serving } from "../../server/requests/serving.ts";
-import { type CodedProblem, type LogMachineStatus, withCode } from "../../server/shared/log-status.ts";
+import {
+  type CodedProblem,
+  type LogMachineStatus,
+  withCode,
+} from "../../server/shared/log-status.ts";
 import type { Timers } from "../../timers.ts";
 import { Calls } from "../calls/calls.ts";
 import { ClientBatches } from "../calls/client-batches.ts";

@@ -36,6 +36,7 @@ test("limits are raised and claims forgotten in some runs, with old and new rele
 
 describe("seeds that failed once", () => {
   test.each<[string, number, Profile]>([
+    ["clients compete for four proposals on a slow link", 863033, "slow"],
     [
       "proposals of a replaced leader stayed open until its successor decided something (D4)",
       172,

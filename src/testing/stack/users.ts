@@ -364,6 +364,7 @@ export class StackUsers implements ClusterUsers {
   async #probe(home: number, patienceUs: number): Promise<void> {
     this.#probes += 1;
     const isSlow = this.#cluster.settings.slow !== undefined;
+    const served = { timestamp: false, command: false };
     let node = home;
     for (;;) {
       let answer: unknown;
@@ -374,7 +375,7 @@ export class StackUsers implements ClusterUsers {
           return result;
         }),
       );
-      if (isOk(answer) && (!isSlow || (await this.#probeOthers(node, patienceUs)))) break;
+      if (isOk(answer) && (!isSlow || (await this.#probeOthers(node, patienceUs, served)))) break;
       await this.#tasks.sleep(drawBetween(this.#prng, this.#cluster.settings.workload.retryUs));
       // A node that rejects the call without a leader hint may be partitioned, so a random node is
       // tried next. A node that did not respond is paused, so the client returns to its home node,
@@ -394,20 +395,29 @@ export class StackUsers implements ClusterUsers {
     this.#probes -= 1;
   }
 
-  /** Returns whether a node also grants a timestamp and applies a command, which need other steps. */
-  async #probeOthers(node: number, patienceUs: number): Promise<boolean> {
-    const served = { timestamp: false, command: false };
+  /**
+   * Returns whether a client has also received a timestamp and had a command applied, which need
+   * other steps. As a real client does, it repeats only a request that has failed.
+   */
+  async #probeOthers(
+    node: number,
+    patienceUs: number,
+    served: { timestamp: boolean; command: boolean },
+  ): Promise<boolean> {
     const call: Call = async (request) => {
       const result = await this.#call(node, ({ serving }) => request(serving));
-      served.timestamp = isOk(result.answer);
+      served.timestamp ||= isOk(result.answer);
       return result;
     };
-    await this.#waitAtMost(patienceUs, () => this.callers.getTimestamps(call, 1));
-    await this.#waitAtMost(patienceUs, async () => {
+    const propose = async (): Promise<void> => {
       const command = ledgerCommandCodec.encode({ type: "customer", customer: 0 });
       const { answer } = await this.#hosts.send(node, ({ ledger }) => ledger.propose(command));
-      served.command = answer?.type === "applied";
-    });
+      served.command ||= answer?.type === "applied";
+    };
+    if (!served.timestamp) {
+      await this.#waitAtMost(patienceUs, () => this.callers.getTimestamps(call, 1));
+    }
+    if (!served.command) await this.#waitAtMost(patienceUs, propose);
     return served.timestamp && served.command;
   }
 

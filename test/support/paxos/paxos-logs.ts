@@ -46,10 +46,10 @@ export function paxosLogs({
     const world = new NodeWorld(nodes);
     const start = async (node: number): Promise<ReplicatedLog> => {
       const machine = machineOf(witnessOf(node), node);
-      return logOf(
-        (await world.start(node + 1, { machine, core: CORE, init: nodes === 1 })).node,
-        node,
-      );
+      // With equal timeouts, all followers campaign together. An isolated leader that rejoins then
+      // reads a prepare on every link, which deposes it before any delayed reply has an effect.
+      const core = { ...CORE, electionTicks: CORE.electionTicks + 4 * (nodes - 1 - node) };
+      return logOf((await world.start(node + 1, { machine, core, init: nodes === 1 })).node, node);
     };
     const isolated = new Set<number>();
     const hold = (node: number, held: boolean): void => {

@@ -6,14 +6,13 @@
  *     npx tsx examples/bring-your-own-log/main.ts
  */
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
 import { setTimeout as sleep, setImmediate as turn } from "node:timers/promises";
 import { freePorts } from "../free-ports.ts";
 import { type Host, startHost } from "./host.ts";
 import { encode } from "./ledger.ts";
 import { createMemoryLog } from "./memory-log.ts";
+import { findMissing } from "./requirements.ts";
 
-const CLIENT = ["@nats-io/transport-node", "@nats-io/jetstream", "@nats-io/obj"];
 /** The time that an append to the log in this process takes. */
 const LATENCY_MS = 10;
 /** Nothing else reads this log, so the entries that a snapshot covers can be deleted. */
@@ -96,14 +95,4 @@ async function startLog() {
   console.log("the log is a stream on three JetStream servers");
   const stop = () => connection.close().finally(() => brokers.stop());
   return { backend: await openJetStream(connection, "billing", TRIMMED), stop };
-}
-
-async function findMissing(): Promise<string | undefined> {
-  const { stdout } = spawnSync("nats-server", ["--version"], { encoding: "utf8" });
-  // Earlier releases cannot flush every entry.
-  if (!/v(2\.\d\d|[3-9]\.)/.test(stdout ?? "")) return "nats-server 2.10 or later";
-  return Promise.all(CLIENT.map((name) => import(name))).then(
-    () => undefined,
-    () => `the client (npm install ${CLIENT.join(" ")})`,
-  );
 }

@@ -5,8 +5,9 @@
  *     --peers A,B,C          the HTTP addresses of all processes, in the same order on each
  *     --node N               this process's place in that list, from 1
  *     --jetstream A,B,C      the JetStream servers, or
- *     --kafka A,B,C          the Kafka brokers, with
- *     --snapshots DIRECTORY  a directory that all processes share
+ *     --kafka A,B,C          the Kafka brokers
+ *     --snapshots NAME       on Kafka, a directory that all processes share; on JetStream, a
+ *                            bucket, `billing` by default
  *     --init                 allows the first start on this log
  *     --monitoring ADDRESS   serves the status, health checks and metrics
  *     --snapshot-entries N   the entries between snapshots, 10000 by default
@@ -74,12 +75,12 @@ function findLeader(): string | undefined {
 /** Imports only the chosen client, so that the other need not be installed. */
 function connect() {
   const { jetstream, kafka, snapshots } = flags;
-  if (jetstream && !kafka) return connectJetStream(jetstream.split(","));
+  if (jetstream && !kafka) return connectJetStream(jetstream.split(","), snapshots);
   if (kafka && snapshots && !jetstream) return connectKafka(kafka.split(","), snapshots);
   throw new Error("pass either --jetstream, or --kafka and --snapshots");
 }
 
-async function connectJetStream(servers: string[]) {
+async function connectJetStream(servers: string[], snapshots = "billing") {
   const { jetstream } = await import("@nats-io/jetstream");
   const { dial } = await import("./brokers.ts");
   const { openJetStream } = await import("./log.ts");
@@ -88,7 +89,8 @@ async function connectJetStream(servers: string[]) {
   const publish: Publish = async (invoices) => {
     for (const invoice of invoices) await client.publish("invoices.issued", encode(invoice));
   };
-  return { backend: await openJetStream(connection, "billing", { deletesEntries }), publish };
+  const backend = await openJetStream(connection, "billing", { deletesEntries, snapshots });
+  return { backend, publish };
 }
 
 async function connectKafka(bootstrapBrokers: string[], directory: string) {

@@ -1,0 +1,23 @@
+/**
+ * Runs three JetStream servers on loopback, with the streams that service.ts needs. Ctrl-C stops
+ * them, and deletes their data.
+ *
+ *     npx tsx examples/bring-your-own-log/local-brokers.ts
+ */
+import { freePorts } from "../free-ports.ts";
+import { findMissing } from "./requirements.ts";
+
+const missing = await findMissing();
+if (missing !== undefined) {
+  console.error(`${missing} is not installed`);
+  process.exit(2);
+}
+
+const { Brokers, createStream, dial } = await import("./brokers.ts");
+process.on("SIGINT", () => process.exit(130));
+process.on("SIGTERM", () => process.exit(143));
+const brokers = new Brokers(await freePorts(6));
+const connection = await dial(brokers.servers);
+for (const stream of ["billing", "invoices"]) await createStream(connection, stream);
+await connection.close();
+console.log(`export BROKERS=${brokers.servers.join(",")}`);

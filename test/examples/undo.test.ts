@@ -6,6 +6,7 @@ import { defineMachine, startNode, table } from "../../src/app/index.ts";
 import { silentLogger } from "../../src/base/logger.ts";
 import { runInProcess } from "../support/in-process.ts";
 import { findCommands, readFile } from "../support/manual.ts";
+import { reservePorts } from "../support/processes/ports.ts";
 import { Processes } from "../support/processes/server-process.ts";
 
 const CURSOR = /\d{15}-[\da-f]{8}/;
@@ -51,14 +52,14 @@ test("the page's commands find, revert and restore a mistaken delete", async () 
     .split(/^##+ /m)
     .filter((section) => /^(Verify it|Take a single backup)/.test(section));
   const page = [readFile("docs/operations/undo.md"), ...archives].join("\n").replace(/\\\n +/g, "");
-  const commands = findCommands(page);
+  const commands = findCommands(page).flatMap((line) => line.split(" && "));
   let cursor = "";
   /** Runs the page's next command, which must contain `part`. */
-  async function follow(part: string): Promise<string> {
+  async function follow(part: string, server = node.server): Promise<string> {
     const command = commands.shift() ?? "";
     expect(command).toContain(part);
     const args = command.replace(CURSOR, cursor).replace(TIME, began).split(" ").slice(1);
-    const env = { TSORACLE_ENDPOINTS: `${node.server.address}` };
+    const env = { TSORACLE_ENDPOINTS: `${server.address}` };
     const { code, stdout, stderr } = await runInProcess(args, { cwd, env });
     expect(code, `${command}\n${stderr}`).toBe(0);
     return stdout;
@@ -68,6 +69,29 @@ test("the page's commands find, revert and restore a mistaken delete", async () 
     await using restored = await startNode({ ...options, directory: join(cwd, directory) });
     await restored.machines.ledger.issue("order-3");
     return Object.fromEntries(await restored.read(({ ledger }) => ledger.invoices.entries()));
+  }
+  async function growRestored() {
+    const [through, ...addresses] = (await reservePorts(3)).map((port) => `127.0.0.1:${port}`);
+    const start = (directory: string, membership: object) =>
+      startNode({
+        ...options,
+        ...membership,
+        directory: join(cwd, directory),
+        oracle: { listen: "127.0.0.1:0" },
+      });
+    await using first = await start("restored", { id: 1, peers: `1=${through}` });
+    await using second = await start("second", { join: { through, address: addresses[0] } });
+    await using third = await start("third", { join: { through, address: addresses[1] } });
+    const list = ["admin", "members", "--endpoints", `${first.server.address}`];
+    await expect
+      .poll(async () => (await runInProcess(list)).stdout.match(/has the whole log/g))
+      .toHaveLength(2);
+    expect(await follow("admin members", first.server)).toMatch(/learner.*learner/s);
+    await follow("admin promote", first.server);
+    await follow("admin promote", first.server);
+    await first.close();
+    await second.machines.ledger.issue("order-4");
+    expect(await third.read(({ ledger }) => ledger.invoices.get("order-4"))).toBe(4n);
   }
 
   expect(await follow("--since")).toMatch(/issue.*purge.*issue/s);
@@ -92,6 +116,7 @@ test("the page's commands find, revert and restore a mistaken delete", async () 
 
   await follow("./restored");
   expect(await issueOn("restored")).toEqual({ "order-1": 1n, "order-3": 3n });
+  await growRestored();
   await follow("archive verify");
   await follow("./drill");
   await follow("tsoracle backup");

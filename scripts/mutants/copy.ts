@@ -23,6 +23,7 @@ const COPIED = [
   "test",
   "examples",
   "docs",
+  "deploy",
   "fuzz",
   "proto",
   "bin",

@@ -67,6 +67,26 @@ export const SLOWNESS_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: "slow C5: a source that has failed is asked first again",
+    edits: [
+      {
+        file: "src/paxos/core/fetches.ts",
+        find: "  replica.failedSources.add(source);\n",
+        replace: "",
+      },
+    ],
+  },
+  {
+    name: "slow C5: a source that has failed is never asked again",
+    edits: [
+      {
+        file: "src/paxos/core/catchup.ts",
+        find: "=== undefined) failedSources.clear();",
+        replace: "=== undefined) return undefined;",
+      },
+    ],
+  },
+  {
     name: "slow C5: a probe overtakes the read from the disk",
     tests: SLOW_WORLDS,
     edits: [

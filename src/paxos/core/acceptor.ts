@@ -153,6 +153,7 @@ export function onSync(replica: ReplicaState, from: NodeId, m: SyncMessage): voi
   follower.owed = undefined;
   follower.fetchThrough = undefined;
   replica.transferBackoff = 1;
+  replica.failedSources.clear();
   follower.ackDue = true;
   advanceDecided(replica, minSlot(m.decidedThrough, follower.match));
 }

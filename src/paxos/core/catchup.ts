@@ -37,7 +37,8 @@ export function onCatchupHint(replica: ReplicaState, from: NodeId, m: CatchupHin
   if (replica.decidedThrough >= role.fetchThrough) return requestSync(role);
   // No sync is in flight, so the request after the fetch need not wait for one.
   role.syncRequestAt = replica.now;
-  if (replica.fetching === undefined) fetchFacts(replica, from);
+  // C5: if this leader has failed as a source, the next round chooses one.
+  if (replica.fetching === undefined && !replica.failedSources.has(from)) fetchFacts(replica, from);
 }
 
 /** C1. Runs every round. Fetches missing entries, unless a fetch is already pending. */
@@ -59,8 +60,23 @@ function restartFetch(replica: ReplicaState, follower: Follower): void {
   }
   if (snapshots.missing) return requestOffer(replica);
   if (isSuppliedByLeader(replica, follower)) return;
-  const source = bestSource(replica, follower, fetching?.from);
+  const source = chooseSource(replica, follower, fetching === undefined ? [] : [fetching.from]);
   if (source !== undefined) fetchFacts(replica, source);
+}
+
+/**
+ * C5. Returns to a source that has failed only when no other one is left. Otherwise, a leader that
+ * cannot send entries would be asked first after each success elsewhere, with a longer timeout.
+ * @param abandoned the source of the fetch that has just been abandoned, if there was one
+ */
+function chooseSource(
+  replica: ReplicaState,
+  follower: Follower,
+  abandoned: readonly NodeId[],
+): NodeId | undefined {
+  const { failedSources } = replica;
+  if (bestSource(replica, follower, [...failedSources]) === undefined) failedSources.clear();
+  return bestSource(replica, follower, [...failedSources, ...abandoned]);
 }
 
 /**
@@ -82,25 +98,25 @@ function isSuppliedByLeader(replica: ReplicaState, { leader, fetchThrough }: Fol
  * Otherwise, no fetch is needed while the leader is connected and has reported nothing decided
  * beyond the end of this log, because the leader pushes the rest. If a fetch is needed, the source
  * is the leader if it is connected, or else the connected peer with the highest `decidedThrough`,
- * provided that it is ahead of this node. The `unresponsive` peer did not reply to the last fetch
- * and is skipped. If no peer remains, an unknown leader that has reported more than this log holds
- * is used anyway.
+ * provided that it is ahead of this node. The peers in `skipped` are not considered. If no peer
+ * remains, an unknown leader that has reported more than this log holds is used anyway.
  */
 function bestSource(
   replica: ReplicaState,
   follower: Follower,
-  unresponsive: NodeId | undefined,
+  skipped: readonly NodeId[],
 ): NodeId | undefined {
   const { election } = replica;
   const informed = replica.others.find(
-    (id) => id !== unresponsive && isConnected(replica, id) && knowsNewerConfiguration(replica, id),
+    (id) =>
+      !skipped.includes(id) && isConnected(replica, id) && knowsNewerConfiguration(replica, id),
   );
   if (informed !== undefined) return informed;
   const leader = follower.leader?.node;
   // A leader that this node does not know as a member was added by a configuration that this node
   // lacks. All the members that this node knows may have been removed since.
   const isUnknown = leader !== undefined && !replica.others.includes(leader);
-  if (isUnknown && leader !== unresponsive && follower.hintDecided > replica.decidedThrough) {
+  if (isUnknown && !skipped.includes(leader) && follower.hintDecided > replica.decidedThrough) {
     return leader;
   }
   const behindLeader =
@@ -108,14 +124,14 @@ function bestSource(
     (follower.fetchThrough ?? 0) > replica.decidedThrough;
   if (leader !== undefined && isConnected(replica, leader)) {
     if (!behindLeader) return undefined;
-    if (leader !== unresponsive) return leader;
+    if (!skipped.includes(leader)) return leader;
   }
   let best: NodeId | undefined;
   let most = replica.decidedThrough;
   for (const id of replica.others) {
     const reply = election.replies.get(id);
     if (
-      id === unresponsive ||
+      skipped.includes(id) ||
       reply === undefined ||
       !isConnected(replica, id) ||
       reply.decidedThrough <= most

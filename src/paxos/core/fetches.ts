@@ -35,7 +35,7 @@ export function probeFetch(replica: ReplicaState, pending: Fetch): "pending" | "
   const hasReplied = replica.election.replyTicks.has(pending.from);
   if (hasReplied && !isConnected(replica, pending.from)) return "failed";
   if (now - pending.sentAt >= transferTimeout(replica, pending.from)) {
-    lengthenTransfers(replica);
+    noteFailedTransfer(replica, pending.from);
     return "failed";
   }
   pending.probedAt = now;
@@ -68,7 +68,8 @@ export function transferTimeout(replica: ReplicaState, source: NodeId): number {
   return extendForLinks(replica, factor * replica.options.snapshotTicks);
 }
 
-/** Doubles `transferTimeout` after a failure, in case a single message takes longer than that. */
-export function lengthenTransfers(replica: ReplicaState): void {
+/** Remembers the source, and doubles `transferTimeout` in case a single message takes longer. */
+export function noteFailedTransfer(replica: ReplicaState, source: NodeId): void {
+  replica.failedSources.add(source);
   replica.transferBackoff = Math.min(BACKOFF_MAX, 2 * replica.transferBackoff);
 }

@@ -6,7 +6,7 @@
 import { maxSlot, minSlot, type NodeId, type Slot, slot } from "../../base/ids.ts";
 import { InvariantViolation } from "../../base/invariant.ts";
 import { mark } from "../../base/marks.ts";
-import { lengthenTransfers } from "./fetches.ts";
+import { noteFailedTransfer } from "./fetches.ts";
 import { sameBallot } from "./model/ballot.ts";
 import type { Effects, Input } from "./model/effects.ts";
 import { type LogPoint, pointOf, type SnapshotMeta } from "./model/snapshot.ts";
@@ -82,7 +82,7 @@ export function onSnapshotFailed(
   const { pulling } = snapshots;
   if (pulling?.meta.id !== id) return;
   mark("snapshot-restart");
-  lengthenTransfers(replica);
+  noteFailedTransfer(replica, pulling.from);
   snapshots.pulling = undefined;
   if (isRefused === true) {
     snapshots.refused.set(pulling.from, { id, until: now + options.snapshotTicks });

@@ -212,6 +212,8 @@ export class ReplicaState {
   fetching: Fetch | undefined;
   /** The factor of the timeout for fetches and snapshots. A sync resets it to 1 (rule C5). */
   transferBackoff = 1;
+  /** The peers from which a fetch or a snapshot has failed. Others are tried first (rule C5). */
+  readonly failedSources = new Set<NodeId>();
   /** The highest claims that each node has made about its disk (rule I3). */
   readonly claims = new Map<NodeId, DiskClaims>();
   /** The highest boot number seen in a message from each member. */

@@ -43,6 +43,17 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     tests: ["test/sim/cluster.test.ts"],
   },
   {
+    name: "E6: the loss of a replaced leader starts a poll",
+    breaks: ["election"],
+    edits: [
+      {
+        file: `${PAXOS}core/election.ts`,
+        find: "if (followed !== peer || wasReplaced) return;",
+        replace: "if (followed !== peer) return;",
+      },
+    ],
+  },
+  {
     name: "E9: silence does not count towards the election timeout",
     breaks: ["election"],
     edits: [

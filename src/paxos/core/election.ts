@@ -268,17 +268,31 @@ export function onConnectionLost(replica: ReplicaState, peer: NodeId, boot: numb
   if (boot < (replica.boots.get(peer) ?? 0)) return;
   // E7: the connections to a blocked process break when it misses their pings.
   if (awaitsPauseOf(replica, peer)) return;
+  const wasReplaced = knowsSuccessorOf(replica, peer);
   election.replies.delete(peer);
   election.repliesValidFrom.set(peer, election.heartbeatRound + 1);
   if (election.graceFor === peer) election.graceUntil = replica.now;
   // A leader may die before its first heartbeat, when this node knows it only from its promise.
   const followed = role.type === "follower" ? (role.leader?.node ?? election.graceFor) : undefined;
-  if (followed !== peer) return;
+  if (followed !== peer || wasReplaced) return;
   election.happy = false;
   // If the report is false, the leader replies within this time and nothing happens. A follower
   // must not mistake its own broken link for the death of its leader.
   noteLeaderLoss(replica, "connection", Math.ceil(3 * (election.replyTicks.get(peer) ?? 0)));
   closeRound(replica);
+}
+
+/**
+ * E6. Whether a connected voter works under a later leader than `peer`. A node that cannot reach
+ * that leader still names `peer` as its own. A poll would find no failure, but would let the node
+ * campaign during any brief doubt of that voter.
+ */
+function knowsSuccessorOf(replica: ReplicaState, peer: NodeId): boolean {
+  return connectedVoters(replica).some((id) => {
+    const reply = replica.election.replies.get(id);
+    if (reply?.happy !== true || reply.leader === undefined) return false;
+    return reply.leader.node !== peer && compareBallots(reply.leader, replica.promised) > 0;
+  });
 }
 
 /** E7. Stops waiting for a paused leader whose process is gone, and continues as in E6. */

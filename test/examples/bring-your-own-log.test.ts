@@ -1,4 +1,7 @@
 /** The example's output, and its backend under both conformance suites on real JetStream. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { createInterface } from "node:readline";
 import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { Objm } from "@nats-io/obj";
 import type { NatsConnection } from "@nats-io/transport-node";
@@ -51,6 +54,18 @@ describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
     );
   });
 
+  test("the local brokers of the guide have the service's streams, and stop on SIGTERM", async () => {
+    const args = ["--import", "tsx", "examples/bring-your-own-log/local-brokers.ts"];
+    const child = spawn(process.execPath, args, { env: TOOLS_ENV });
+    onTestFinished(() => void child.kill());
+    const [line] = await once(createInterface(child.stdout), "line");
+    const local = await dial(line.replace("export BROKERS=", "").split(","));
+    for (const name of ["billing", "invoices"]) await openJetStream(local, name);
+    await local.close();
+    child.kill();
+    expect(await once(child, "exit")).toEqual([143, null]);
+  });
+
   const create = async (options: object = { deletesEntries: true }) => {
     const name = `test-${++count}`;
     await createStream(connection, name);
@@ -74,14 +89,15 @@ describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
   test("the service publishes every invoice, through automatic snapshots and a kill", {
     timeout: 300_000,
   }, async () => {
-    for (const name of ["billing", "invoices"]) await createStream(connection, name);
+    for (const name of ["billing", "invoices", "saved"]) await createStream(connection, name);
     const messages: string[] = [];
     const consumer = await jetstream(connection).consumers.get("invoices");
     const reading = await consumer.consume({
       callback: (message) => void messages.push(message.string()),
     });
     onTestFinished(() => reading.stop());
-    const service = new InvoiceService(await reservePorts(6), [`--jetstream=${brokers.servers}`]);
+    const flags = [`--jetstream=${brokers.servers}`, "--snapshots=saved"];
+    const service = new InvoiceService(await reservePorts(6), flags);
     onTestFinished(() => service.stop());
     await service.start();
     await service.issueDuring();
@@ -92,6 +108,7 @@ describe.skipIf(isMissing("nats-server"))("on JetStream", () => {
     await expect
       .poll(async () => (await streams.info("billing")).state.first_seq)
       .toBeGreaterThan(1);
+    expect((await streams.info("OBJ_billing")).state.messages).toBe(0);
   });
 
   test("each setting that can lose an entry is refused", async () => {

@@ -109,6 +109,17 @@ export const SLOWNESS_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: "slow S1: a download is abandoned while its chunks wait for the disk",
+    tests: ["test/unit/paxos/snapshots/receiver.test.ts"],
+    edits: [
+      {
+        file: "src/paxos/turn/snapshot-transfer.ts",
+        find: 'pull.stored < pull.received ? undefined : "gone"',
+        replace: '"gone"',
+      },
+    ],
+  },
+  {
     name: "slow C5: a download is abandoned because of the receiver's disk",
     tests: ["test/unit/paxos/snapshots/receiver.test.ts"],
     edits: [

@@ -150,7 +150,7 @@ export class SnapshotReceiver {
     this.#finishIfComplete(this.#pull, work);
   }
 
-  /** @returns "gone" if the sender no longer has the snapshot. */
+  /** @returns "gone" if the transfer must end, because the sender no longer has the snapshot. */
   onChunk(
     from: NodeId,
     { snapshot, position, bytes, crc }: SnapshotChunkMessage,
@@ -167,7 +167,9 @@ export class SnapshotReceiver {
     ) {
       return undefined;
     }
-    if (bytes === undefined) return "gone";
+    // S1: chunks that still wait for the disk may complete the snapshot, and the next transfer would
+    // only queue behind them. If more are needed, a later request receives this reply again.
+    if (bytes === undefined) return pull.stored < pull.received ? undefined : "gone";
     if (bytes.length === 1 && position > pull.received) {
       // The reply to a probe has overtaken a chunk, so that chunk or its request was lost.
       if (position === pull.probed) {

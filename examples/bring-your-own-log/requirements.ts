@@ -1,4 +1,7 @@
-/** What the examples on JetStream need. This file does not import the client, which may be missing. */
+/**
+ * Checks that nats-server and its client are installed. The client is imported dynamically, so that
+ * an example can report a missing package instead of failing to load.
+ */
 import { spawnSync } from "node:child_process";
 
 const CLIENT = ["@nats-io/transport-node", "@nats-io/jetstream", "@nats-io/obj"];

@@ -56,9 +56,19 @@ export interface SegmentStart {
   readonly before: { readonly seq: number; readonly bodyCrc: number };
   readonly kind: Frame["kind"];
   readonly content: FrameContent;
-  /** Length of the file, unless the first frame needs more. */
-  readonly bytes: number;
+  /**
+   * The room to provide even if it has not been preallocated, up to `segmentBytes`.
+   * @defaultValue that of a short segment
+   */
+  readonly wantedBytes?: number;
 }
+
+/**
+ * The length of a short segment, such as the first of each process. It is small because writing it
+ * delays startup, and because every startup adds one, which remains until neither it nor any older
+ * segment is needed.
+ */
+const SHORT_SEGMENT_BYTES = 256 * 1024;
 
 /** The segment that frames are appended to. */
 interface OpenSegment {
@@ -81,7 +91,7 @@ export class Journal {
   readonly torn: boolean;
   readonly #disk: Disk;
   readonly #directory: string;
-  /** Length of a segment's file, unless its first frames need more. */
+  /** The maximum length of a segment's file, unless its first frames need more. */
   readonly segmentBytes: number;
   readonly #lock: DirectoryLock;
   #segment: OpenSegment | undefined;
@@ -193,7 +203,9 @@ export class Journal {
           before: this.#last,
           kind: "batch",
           content,
-          bytes: this.segmentBytes,
+          // The frame may have to wait for these zeros, so they are in proportion to recent writes.
+          // Doubling keeps a sustained burst from producing many short files.
+          wantedBytes: 2 * (segment.end + encoded.bytes.length),
         });
       } else {
         if (failpointsArmed()) await failpoint("journal/before-write");
@@ -306,13 +318,17 @@ export class Journal {
     before,
     kind,
     content,
-    bytes: least,
+    wantedBytes = 0,
   }: SegmentStart): Promise<OpenSegment> {
     const nonce = randomBytes(16);
     this.#last = before;
     const encoded = this.#encode(nonce, { kind, firstSegment, content });
     const filled = SECTOR + encoded.bytes.length;
-    const fileBytes = Math.max(least, filled);
+    const room = Math.min(this.segmentBytes, Math.max(SHORT_SEGMENT_BYTES, wantedBytes));
+    const bytesMin = Math.max(room, filled);
+    if (failpointsArmed()) await failpoint("journal/before-roll");
+    const spare = await this.#spare.take(bytesMin);
+    const fileBytes = spare?.bytes ?? bytesMin;
     const { storageId } = this;
     const header = encodeSegmentHeader({
       number,
@@ -322,9 +338,7 @@ export class Journal {
       prevBodyCrc: before.bodyCrc,
       fileBytes,
     });
-    if (failpointsArmed()) await failpoint("journal/before-roll");
     // A spare file is already zero-filled.
-    const spare = await this.#spare.take(fileBytes);
     const bytes = new Uint8Array(spare === undefined ? fileBytes : filled);
     bytes.set(header, 0);
     bytes.set(encoded.bytes, SECTOR);

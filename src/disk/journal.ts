@@ -17,8 +17,8 @@ export interface JournalOptions {
   readonly disk: Disk;
   readonly directory: string;
   /**
-   * Length of a segment's file. The file is filled with zeros before use, so that a flush need not
-   * extend it.
+   * The full length of a segment's file. The file is filled with zeros before use, so that a flush
+   * need not extend it.
    * @defaultValue 8 MiB
    */
   readonly segmentBytes?: number | undefined;
@@ -49,12 +49,6 @@ export interface JournalOpening extends JournalOptions {
 }
 
 const SEGMENT_BYTES = 8 * 1024 * 1024;
-/**
- * The length of the first segment of each process. It is small because writing it delays startup,
- * and because every startup adds one, which remains until neither it nor any older segment is
- * needed.
- */
-const FIRST_SEGMENT_BYTES = 256 * 1024;
 
 /**
  * Creates the directory and a journal with one frame.
@@ -86,14 +80,12 @@ export async function createJournal(
         firstSegment: 1,
         torn: false,
       });
-      const bytes = Math.min(segmentBytes, FIRST_SEGMENT_BYTES);
       await journal.beginSegment({
         number: 1,
         firstSegment: 1,
         before: { seq: 0, bodyCrc: 0 },
         kind: "batch",
         content: first,
-        bytes,
       });
       return journal;
     });
@@ -150,7 +142,6 @@ export async function openJournal(options: JournalOpening): Promise<Journal> {
         number: lastSegment + 1,
         firstSegment: newest.firstSegment,
         before,
-        bytes: Math.min(segmentBytes, FIRST_SEGMENT_BYTES),
         kind: "recover",
         content: { meta: revive(newest.meta), ops: newest.ops },
       });

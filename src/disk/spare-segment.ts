@@ -1,6 +1,7 @@
 /**
  * The preallocated, zero-filled file for the next segment. With it, beginning a segment needs only
- * one small write.
+ * one small write. Filling the file takes many flushes, so a caller that needs it earlier ends the
+ * filling, and receives a shorter file.
  */
 import { join } from "node:path";
 import type { Disk, DurableFile } from "./disk.ts";
@@ -10,6 +11,11 @@ import { unfinishedName } from "./recovery.ts";
 export interface UnfinishedFile {
   readonly file: DurableFile;
   readonly path: string;
+}
+
+interface FilledFile extends UnfinishedFile {
+  /** The length of the file. All of its zeros are durable. */
+  readonly bytes: number;
 }
 
 /** Zeros are written in small sequential blocks, so that a frame waits for at most one block. */
@@ -24,7 +30,9 @@ export interface SpareOptions {
 export class SpareSegment {
   readonly #options: SpareOptions;
   /** Resolves to undefined if the file could not be created. */
-  #spare: Promise<UnfinishedFile | undefined> | undefined;
+  #spare: Promise<FilledFile | undefined> | undefined;
+  /** The minimum length that a waiting caller needs. Undefined while no caller waits. */
+  #awaitedBytes: number | undefined;
 
   constructor(options: SpareOptions) {
     this.#options = options;
@@ -35,20 +43,24 @@ export class SpareSegment {
     this.#spare ??= this.#fill(number);
   }
 
-  /** Returns the preallocated file, if it has this length. */
-  async take(fileBytes: number): Promise<UnfinishedFile | undefined> {
-    if (fileBytes === this.#options.segmentBytes) {
-      const spare = await this.#spare;
-      this.#spare = undefined;
-      return spare;
+  /**
+   * Returns the preallocated file with at least `bytesMin` zeros, after at most two more writes.
+   * @returns undefined if there is no such file, or if `bytesMin` exceeds a segment.
+   */
+  async take(bytesMin: number): Promise<FilledFile | undefined> {
+    if (bytesMin > this.#options.segmentBytes) {
+      await this.drop();
+      return undefined;
     }
-    await this.drop();
-    return undefined;
+    this.#awaitedBytes = bytesMin;
+    const spare = await this.#spare;
+    this.#spare = undefined;
+    this.#awaitedBytes = undefined;
+    return spare;
   }
 
   async drop(): Promise<void> {
-    const spare = await this.#spare;
-    this.#spare = undefined;
+    const spare = await this.take(0);
     if (spare !== undefined) await this.discard(spare);
   }
 
@@ -68,19 +80,30 @@ export class SpareSegment {
     await this.#options.disk.remove(path).catch(() => undefined);
   }
 
-  async #fill(number: number): Promise<UnfinishedFile | undefined> {
+  async #fill(number: number): Promise<FilledFile | undefined> {
     let spare: UnfinishedFile | undefined;
     try {
       spare = await this.create(number);
-      const { segmentBytes } = this.#options;
-      for (let at = 0; at < segmentBytes; at += ZEROS.length) {
-        await spare.file.write(ZEROS.subarray(0, segmentBytes - at), at);
-      }
-      return spare;
+      return { ...spare, bytes: await this.#writeZeros(spare.file) };
     } catch {
       // A failing disk is reported by the next frame or segment.
       if (spare !== undefined) await this.discard(spare);
       return undefined;
     }
+  }
+
+  /** Returns the length of the file. */
+  async #writeZeros(file: DurableFile): Promise<number> {
+    const { segmentBytes } = this.#options;
+    let bytes = 0;
+    while (bytes < (this.#awaitedBytes ?? segmentBytes)) {
+      const zeros =
+        this.#awaitedBytes === undefined
+          ? ZEROS.subarray(0, segmentBytes - bytes)
+          : new Uint8Array(this.#awaitedBytes - bytes);
+      await file.write(zeros, bytes);
+      bytes += zeros.length;
+    }
+    return bytes;
   }
 }

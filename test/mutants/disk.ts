@@ -3,6 +3,7 @@ import type { Mutant } from "./mutant.ts";
 
 const CRASHES = ["test/sim/journal-crashes.test.ts"] as const;
 const DAMAGE = ["test/sim/journal-damage.test.ts"] as const;
+const GROWTH = ["test/sim/journal-growth.property.test.ts"] as const;
 const JOURNAL = ["test/sim/journal.test.ts"] as const;
 const STRACE = ["test/process/disk/durability-strace.test.ts"] as const;
 const LOCK_INSIDE = ["test/process/disk/lock-inside.test.ts"] as const;
@@ -76,6 +77,18 @@ setTimeout(() => segment.file.datasync().catch(() => {}), 1000);`,
       },
     ],
     tests: ["test/process/data/set-addresses-killed.test.ts"],
+  },
+  {
+    name: "disk: the header of a short segment has the full length",
+    breaks: ["durability"],
+    edits: [
+      {
+        file: "src/disk/journal-writer.ts",
+        find: "spare?.bytes ?? bytesMin",
+        replace: "spare === undefined ? bytesMin : this.segmentBytes",
+      },
+    ],
+    tests: GROWTH,
   },
   {
     name: "disk: recovery drops the newest frame",

@@ -79,7 +79,7 @@ export class BaseWriter {
     }
   }
 
-  /** Also preallocates space, or the next commit would have to zero-fill an entire segment. */
+  /** Also preallocates space, or the next commit would have to create another segment. */
   async #append(successor: Successor, changes: Iterable<OracleChange>): Promise<void> {
     let part: OracleChange[] = [];
     for (const change of changes) {

@@ -34,7 +34,7 @@ export interface FileDriverOptions {
    * @defaultValue true
    */
   readonly create?: boolean | undefined;
-  /** The size of a journal segment in bytes, at least 4096. @defaultValue 8 MiB */
+  /** The full size of a journal segment in bytes, at least 4096. @defaultValue 8 MiB */
   readonly segmentBytes?: number | undefined;
   /** @defaultValue the file system of this machine */
   readonly disk?: Disk | undefined;

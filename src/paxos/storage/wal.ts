@@ -35,7 +35,7 @@ import { SnapshotFiles } from "./snapshot-files.ts";
 export interface WalOptions extends NodeIdOptions {
   /** A dedicated directory for this node's files. It is created if it does not exist. */
   readonly directory: string;
-  /** The size of a segment file in bytes, from 4096 to 1 GiB. @defaultValue 32 MiB */
+  /** The full size of a segment file in bytes, from 4096 to 1 GiB. @defaultValue 32 MiB */
   readonly segmentBytes?: number | undefined;
   /**
    * The file system to use. Tests can pass a faulty disk.

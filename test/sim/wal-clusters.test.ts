@@ -19,3 +19,8 @@ test.each(PROFILES.filter((profile) => profile !== "calm"))(
     }
   },
 );
+
+test("the WAL recovers no compacted entry if the log is compacted through its last decided one", async () => {
+  const { starts } = await playRun(798_696_144, "slow-disk");
+  expect(starts).toBeGreaterThanOrEqual(2);
+});

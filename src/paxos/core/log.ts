@@ -29,13 +29,15 @@ export class EntryLog {
       chain: image.compactedChain,
     };
     this.#runs = [...runs];
-    this.#cache = [...tail];
-    this.#cachedFrom = tail[0]?.slot ?? slot(image.last + 1);
+    // A storage may return compacted entries. A sync from one of them would need the origin of the
+    // slot before it, which is no longer known.
+    this.#cache = tail.filter((entry) => entry.slot > image.compactedThrough);
+    this.#cachedFrom = this.#cache[0]?.slot ?? slot(image.last + 1);
     this.#last = image.last;
-    for (const entry of tail) this.#cachedBytes += entry.record.length;
+    for (const entry of this.#cache) this.#cachedBytes += entry.record.length;
     const isComplete =
       this.#cachedFrom <= Math.max(image.decidedThrough, image.compactedThrough + 1) &&
-      this.#cachedFrom + tail.length - 1 === image.last;
+      this.#cachedFrom + this.#cache.length - 1 === image.last;
     if (!isComplete) {
       throw new InvariantViolation("a recovered log has every entry from the last decided one on", {
         from: this.#cachedFrom,

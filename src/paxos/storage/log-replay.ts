@@ -86,7 +86,8 @@ export class LogReplay {
       throw inconsistent(`decided entry ${image.decidedThrough} is missing`);
     }
     const run = this.#runs.findLastIndex(({ from }) => from <= first);
-    return { runs: this.#runs.slice(Math.max(0, run)), tail: this.#tail.map(ownedEntry) };
+    const tail = this.#tail.filter((entry) => entry.slot >= first).map(ownedEntry);
+    return { runs: this.#runs.slice(Math.max(0, run)), tail };
   }
 
   #append(entry: Entry): void {

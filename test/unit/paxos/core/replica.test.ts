@@ -301,6 +301,48 @@ describe("the input campaign", () => {
   });
 });
 
+test("a peer that lacks only a compacted entry must catch up, even if the storage returned it (A1)", () => {
+  const origin = ballot(1, 3);
+  const log = extend(genesis.entries, origin, "shared", "compacted");
+  const chain = log.at(-1)?.chain ?? 0;
+  const image = {
+    ...genesis.image,
+    promised: origin,
+    accepted: origin,
+    last: slot(3),
+    lastOrigin: origin,
+    lastChain: chain,
+    decidedThrough: slot(3),
+    compactedThrough: slot(3),
+    compactedOrigin: origin,
+    compactedChain: chain,
+  };
+  const { configuration } = image;
+  const snapshot = { id: "a", slot: slot(3), origin, chain, configuration, bytes: 1, sha256: "" };
+  const disk = { node: 1 as NodeId, storageId: "disk-1", boot: 1, image, snapshot };
+  const options = resolveCoreOptions();
+  const node = new PaxosReplica({ ...disk, runs: [], tail: log.slice(2) }, options, createPrng(1));
+  for (let tick = 0; tick < options.probationTicks; tick++) node.step([{ type: "tick" }], 0);
+  const { persist } = node.step([{ type: "campaign" }], 0);
+  if (persist === undefined) throw new TypeError("a candidate stores its ballot");
+  node.step([{ type: "persisted", seq: persist.seq }], 0);
+
+  const promise = from(2, {
+    type: "promise",
+    ballot: ballot(2, 1),
+    accepted: origin,
+    last: slot(2),
+    lastOrigin: origin,
+    decidedThrough: slot(2),
+    decidedOrigin: origin,
+    cut: 0,
+    compactedThrough: slot(0),
+    configuration,
+  });
+  const { sends } = node.step([promise], 0);
+  expect(sends.find(({ to }) => to === 2)?.message).toMatchObject({ type: "catchup-hint" });
+});
+
 test("a proposal whose slot is replaced by a snapshot has an unknown outcome (D4)", () => {
   const node = replica({
     log: [...genesis.entries],

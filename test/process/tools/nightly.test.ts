@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, expect, test } from "vitest";
+import { selectProfiles } from "../../../scripts/sim/options.ts";
 import { isNightly } from "../../support/seeds.ts";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
@@ -50,6 +51,6 @@ test.runIf(isNightly)(
 
     expect(nightly("--seeds", "2").stdout).toContain("aimed: seeds 1 to 2\n");
     expect(report()).toMatch(/\n\| partitions \| 1 to 2 \| 2 \| [\d,]+ \|/);
-    expect(report()).toMatch(/14 runs of clusters/);
+    expect(report()).toContain(` ${2 * selectProfiles(undefined).length} runs of clusters`);
   },
 );

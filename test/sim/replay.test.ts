@@ -42,7 +42,12 @@ const SIMULATORS: Record<string, (seed: number) => unknown> = {
     });
     return hash.digest("hex");
   },
-  elections: (seed) => runElection({ seed, links: randomLinks(seed), falseHints: 0.01 }),
+  elections: (seed) => {
+    const hash = createHash("sha256");
+    const trace = (line: string) => hash.update(line);
+    const report = runElection({ seed, links: randomLinks(seed), falseHints: 0.01, trace });
+    return { report, messages: hash.digest("hex") };
+  },
   "failover on a log": (seed) => traceFailover(seed, "log"),
   "failover on a file": (seed) => traceFailover(seed, "file"),
   leases: (seed) => traceTimers(() => simulateLeases(seed, isNightly ? "log" : "file")),

@@ -68,6 +68,8 @@ export interface ElectionRun {
    * Chance, per node and heartbeat round, of a false report that the leader's process has ended.
    */
   readonly falseHints?: number | undefined;
+  /** Receives one line for each message that a node sends. */
+  readonly trace?: (line: string) => void;
 }
 
 const CHAOS = 1_500;
@@ -222,6 +224,7 @@ class ElectionWorld {
       for (const event of actions.events) if (event.type === "role") this.#note(event.role);
       for (const { to, message } of actions.sends) {
         const at = this.#now + 1 + this.#prng.below(3);
+        this.#run.trace?.(`${at} ${node.id} ${to} ${message.type}\n`);
         const arriving = this.#arriving.get(at) ?? [];
         arriving.push({ from: node, boot: node.boot, to: to - 1, message });
         this.#arriving.set(at, arriving);

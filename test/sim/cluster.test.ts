@@ -85,3 +85,7 @@ test("a violation found by an observer ends the run, with the command that repro
   expect(run).toThrow(SimulationFailure);
   expect(run).toThrow('planted; again: simulateCluster({ seed: 3, profile: "calm" })');
 });
+
+test("a member with a failed campaign returns after a slow decision, and the cluster stays calm", () => {
+  expect(() => simulateCluster({ seed: 880_355, profile: "members" })).not.toThrow();
+});

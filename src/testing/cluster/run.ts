@@ -5,6 +5,7 @@
  * announces pauses loses its quorum, and the others must elect a new one. `ClusterUsers`
  * provides the nodes' machines and their clients.
  */
+import { isDeepStrictEqual } from "node:util";
 import type { NodeId } from "../../base/ids.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
 import { resolveCoreOptions } from "../../paxos/core/model/options.ts";
@@ -342,6 +343,7 @@ export class Run<Users extends ClusterUsers> {
   *#requireCalm(): Steps {
     const cluster = this.#cluster;
     yield* this.#stepUntil(cluster.now + SETTLING * this.#electionUs);
+    yield* this.#requireOneBallot();
     const { campaigns } = cluster.counts;
     yield* this.#stepUntil(cluster.now + CALM * this.#electionUs);
     if (cluster.counts.campaigns > campaigns) {
@@ -350,6 +352,23 @@ export class Run<Users extends ClusterUsers> {
         "no node campaigns while the cluster is healthy",
         this.#state(),
       );
+    }
+  }
+
+  /**
+   * Q3. A member whose campaign has failed can fetch every entry, but cannot vote for the current
+   * leader. The cluster is healthy only once another campaign has brought that member back.
+   */
+  *#requireOneBallot(): Steps {
+    const cluster = this.#cluster;
+    const endsAt = cluster.now + CONVERGES_WITHIN * this.#electionUs;
+    for (;;) {
+      const promises = this.processes.map(({ disk }) => disk.image.promised);
+      if (promises.every((promised) => isDeepStrictEqual(promised, promises[0]))) return;
+      if (cluster.now > endsAt) {
+        throw new Violation("liveness", "healed members promise the same ballot", this.#state());
+      }
+      yield* this.#stepUntil(cluster.now + CHECK_EVERY_US);
     }
   }
 

@@ -43,7 +43,7 @@ test.runIf(isNightly)(
   () => {
     const first = nightly("--seeds", "1");
     expect(first.stdout).toContain("aimed: seeds 1 to 1\n");
-    expect(first.stdout).toMatch(/FAILED: marks that were not reached: .*adopt-tail-mismatch/);
+    expect(first.stdout).toMatch(/FAILED: marks that were not reached: .*snapshot-resume/);
     expect(first.status).toBe(1);
     expect(report()).toMatch(/\n\| partitions \| 1 to 1 \| 1 \| [\d,]+ \|/);
 

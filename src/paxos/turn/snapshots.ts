@@ -85,7 +85,17 @@ export class TurnSnapshots {
     readonly receiving: SnapshotProgress | undefined;
     readonly sending: readonly SnapshotProgress[];
   } {
-    return { receiving: this.#receiver.progress, sending: this.#server.progress };
+    const sending = this.#server.progress.filter((each) => !this.#isDelivered(each));
+    return { receiving: this.#receiver.progress, sending };
+  }
+
+  /**
+   * No message ends a transfer, so the server tracks it until it times out. The peer's heartbeat
+   * replies show earlier that its log has reached the snapshot.
+   */
+  #isDelivered({ peer, slot, bytes, of }: SnapshotProgress): boolean {
+    const reply = this.#context.replica.state.election.replies.get(peer);
+    return bytes >= of && reply !== undefined && reply.decidedThrough >= slot;
   }
 
   get hasWork(): boolean {

@@ -159,6 +159,25 @@ describe("a node that was away while the log was compacted", () => {
     );
   });
 
+  test("is not shown as loading it once it is installed, although the source still keeps it", async () => {
+    const core = { ...SMALL, snapshotTicks: 1_000_000 };
+    await startAll(core);
+    await applyMany(20);
+    const { node } = await follower();
+    world.crash(node.node);
+    await applyMany(60, "later");
+    await world.start(node.node, { core });
+    const listWork = () => world.ids.flatMap((id) => world.running(id).node.status().work);
+    await world.until("a peer sends", () => listWork().some(({ type }) => type === "sending"));
+    await world.until("it is over", () => world.running(node.node).machine.commands.length === 80);
+    await world.until("all know that", () =>
+      world.ids
+        .flatMap((id) => world.running(id).node.status().peers)
+        .every(({ lag }) => lag === 0),
+    );
+    expect(listWork().filter(({ type }) => type === "sending")).toEqual([]);
+  });
+
   test("asks another node when the sender dies, and begins again", async () => {
     const core = { ...SMALL, snapshotChunkBytes: 16, snapshotWindowBytes: 16, snapshotTicks: 100 };
     world = new NodeWorld(5, 3);

@@ -27,6 +27,10 @@ import {
 import { ARCHIVE, copyArchive, restore } from "../../support/disk/archives.ts";
 import { property } from "../../support/property.ts";
 
+const REQUEST_DELAY_MAX_MS = 1_500;
+/** The default `deadlineMs` of a node, which limits the opening of a session. */
+const NODE_DEADLINE_MS = 10_000;
+
 interface Row {
   readonly id: number;
   readonly user: string | undefined;
@@ -199,6 +203,8 @@ class Run {
     expect(this.#violations).toEqual([]);
     expect(new Set(await cluster.states()).size, "all replicas are equal").toBe(1);
 
+    // An abandoned request can still open a session, which would be too young to expire.
+    await cluster.pass(REQUEST_DELAY_MAX_MS + NODE_DEADLINE_MS);
     ageSessions(cluster.node(await cluster.serves()), "a");
     const hasNone = (id: number) => findClients(cluster.node(id), "a").bytes === 0;
     await cluster.until("no session is left", () => cluster.ids.every(hasNone));
@@ -276,7 +282,7 @@ class Run {
         this.#calls[Number(decodeValue(input))]?.sessions.add(inSession?.session ?? "");
       }
       let isAwaited = true;
-      timers.after(this.#isFaulty(0.08) ? this.#prng.below(1_500) : 0, () => {
+      timers.after(this.#isFaulty(0.08) ? this.#prng.below(REQUEST_DELAY_MAX_MS) : 0, () => {
         transport.send(endpoint, method, request, (reply) => {
           const isLost = !isAwaited || this.#network === "loses replies" || this.#isFaulty(0.12);
           if (!isLost) done(reply);

@@ -138,6 +138,8 @@ export class ArchiveKeeper {
   #observed: HistoryEnd | undefined;
   /** Whether the data directory records that this archive has had a base. */
   #isRemembered = false;
+  /** Whether a run of this process has begun to follow the feeds. */
+  #hasOpened = false;
 
   constructor({ directory, keepDays = KEEP_DAYS }: NodeArchiveOptions, parts: KeeperParts) {
     this.#root = directory;
@@ -165,6 +167,11 @@ export class ArchiveKeeper {
       lagMs: Math.max(0, lagMs),
       problem: describeHang(this.#parts.disk) ?? problem ?? this.#describeLag(lagMs),
     };
+  }
+
+  /** Whether this process does not follow the feeds yet, and nothing has gone wrong. */
+  get isOpening(): boolean {
+    return !this.#hasOpened && this.#access.type === "continue" && this.#problems.size === 0;
   }
 
   /** Whether the first base of this history is being taken, and nothing has gone wrong. */
@@ -333,6 +340,8 @@ export class ArchiveKeeper {
     });
     try {
       await run.open();
+      this.#hasOpened = true;
+      this.#parts.onChange();
       return await this.#runSteps(run, lock);
     } finally {
       this.#currentMs = undefined;

@@ -112,6 +112,8 @@ export class ScriptedWorld implements ClientWorld {
   #sessions = 0;
   /** By session and serial, or by claim. */
   readonly #answers = new Map<string, { key: string; start: bigint; count: number }[]>();
+  /** By session, the serial through which its client needs no answer any more. */
+  readonly #doneThrough = new Map<bigint, bigint>();
   readonly #events = new Agenda();
   #order = 0;
   #now = 0;
@@ -209,6 +211,7 @@ export class ScriptedWorld implements ClientWorld {
   forgetSessions(): void {
     this.#sessions = 0;
     this.#answers.clear();
+    this.#doneThrough.clear();
   }
 
   /** Moves a sequence back, as a restore can. Returns its next value. */
@@ -406,6 +409,15 @@ export class ScriptedWorld implements ClientWorld {
       case "claimSeq": {
         const { requests } = request as Messages["claimSeq"]["request"];
         const answers = requests.map(({ blocks, claim, session }) => {
+          if (session !== undefined) {
+            const doneThrough = this.#doneThrough.get(session.id) ?? 0n;
+            // Like the oracle, it refuses a late copy of a request whose answer it has discarded.
+            if (session.serial <= doneThrough) {
+              const refusal = { code: status.OUT_OF_RANGE, message: "the serial is done" };
+              return { starts: [], wasKnown: false, refusal };
+            }
+            if (session.done > doneThrough) this.#doneThrough.set(session.id, session.done);
+          }
           const { id: of, serial, done = 0n } = session ?? {};
           for (const name of this.#answers.keys()) {
             const [other, earlier = 0] = name.split("/").map(Number);

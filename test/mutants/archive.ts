@@ -193,6 +193,30 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
     tests: examples,
   },
   {
+    name: "an opening archive forgets the buffered changes",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/writing/feed-buffer.ts",
+        find: "if (!needsClones) this.clear();",
+        replace: "this.clear();",
+      },
+    ],
+    tests: examples,
+  },
+  {
+    name: "an opening archive overlooks a gap in the buffered changes",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/writing/feed-buffer.ts",
+        find: "if (!hasCursor(rows, cursor)) return false;",
+        replace: "",
+      },
+    ],
+    tests: ["test/unit/app/archive/feed-buffer.property.test.ts"],
+  },
+  {
     name: "an archive's backlog ignores the heap",
     breaks: ["archive"],
     edits: [

@@ -2,7 +2,7 @@
 import type { Cursor } from "../../machine/feed.ts";
 import { EMPTY_ROUND } from "../../machine/round.ts";
 import type { Serving } from "../../server/requests/serving.ts";
-import type { ArchivedMachine } from "../archive/writing/feed-copier.ts";
+import type { ArchivedMachine } from "../archive/writing/feed-buffer.ts";
 import { Appender, type PartSizes } from "../leader/appender.ts";
 import { Pauses } from "../leader/pauses.ts";
 import type { Proposer } from "../leader/proposer.ts";

@@ -16,7 +16,7 @@ export interface ArchivesParts extends KeeperParts {
   readonly deadlineMs: number;
 }
 
-/** The longest time for which calls wait for the archive. */
+/** The longest time for which calls wait for the first base. */
 const HOLD_MS = 2_000;
 /** The retention of a feed that exists only for the archive. It covers a restart of this node. */
 const RETENTION = { minBytes: 1_024, maxBytes: 16 * 1024 * 1024, share: 1 / 16 };
@@ -34,7 +34,7 @@ export class Archives {
   readonly #finishing = new AbortController();
   /** Why `node.archive` has stopped, by machine, until it is called again. */
   readonly #failures = new Map<string, string>();
-  /** The wait for the archive in the history that has this number of origins. */
+  /** The wait for the first base of the history that has this number of origins. */
   #hold: { readonly origins: number; readonly until: number; isOver: boolean } | undefined;
   #isHangLogged = false;
 
@@ -50,9 +50,8 @@ export class Archives {
   }
 
   /**
-   * Whether calls should wait briefly for the archive. In a history without calls, they wait for
-   * the first base, so that even the first command can be undone. After a restart, they wait until
-   * the archive follows the feeds, from which a burst could otherwise evict unarchived changes.
+   * Whether calls should wait for the first base, so that even the first command can be undone.
+   * They wait only in a history that has had no call yet, and only briefly.
    */
   get holdsCalls(): boolean {
     if (this.#keeper === undefined) return false;
@@ -66,8 +65,7 @@ export class Archives {
     const isNew =
       machines.every(({ state }) => state.sessions.size === 0) ||
       machines.some(({ state }) => isAtOrigin(state));
-    const isPending = this.#keeper.isOpening || (isNew && this.#keeper.isStarting);
-    hold.isOver = !isPending || timers.now() >= hold.until;
+    hold.isOver = !isNew || !this.#keeper.isStarting || timers.now() >= hold.until;
     return !hold.isOver;
   }
 

@@ -32,7 +32,9 @@ import {
   toHistoryEnd,
 } from "../planning/histories.ts";
 import { adviseOnRefusal, describeRefusal } from "../reading/refusals.ts";
+import type { Backlog } from "./backlog.ts";
 import { DataCheck, type DataCheckParts } from "./data-check.ts";
+import { FeedBuffer } from "./feed-buffer.ts";
 import { Inventory } from "./inventory.ts";
 import { ArchiveRun, type ArchiveRunParts } from "./run.ts";
 import { lockForWriting } from "./segment-writer.ts";
@@ -75,10 +77,18 @@ export interface ArchiveStatus {
 export interface KeeperParts
   extends Omit<
       ArchiveRunParts,
-      "log" | "finishing" | "keepMs" | "inventory" | "origins" | "onSaved" | "onBaseFailed"
+      | "log"
+      | "finishing"
+      | "keepMs"
+      | "inventory"
+      | "buffers"
+      | "origins"
+      | "onSaved"
+      | "onBaseFailed"
     >,
     Omit<DataCheckParts, "finishing"> {
   readonly disk: QueuedDisk;
+  readonly backlog: Backlog;
   readonly dataDirectory: DataDirectory;
   /** The schedule of the option `eraseWithinDays`, under which no old file may remain. */
   readonly erasure: { readonly keepDays: number } | undefined;
@@ -119,6 +129,7 @@ export class ArchiveKeeper {
   readonly #keepMs: number;
   readonly #parts: KeeperParts;
   readonly #inventory: Inventory;
+  readonly #buffers: readonly FeedBuffer[];
   readonly #dataCheck: DataCheck;
   readonly #finishing = new AbortController();
   readonly #stopped = new AbortController();
@@ -138,8 +149,6 @@ export class ArchiveKeeper {
   #observed: HistoryEnd | undefined;
   /** Whether the data directory records that this archive has had a base. */
   #isRemembered = false;
-  /** Whether a run of this process has begun to follow the feeds. */
-  #hasOpened = false;
 
   constructor({ directory, keepDays = KEEP_DAYS }: NodeArchiveOptions, parts: KeeperParts) {
     this.#root = directory;
@@ -148,7 +157,12 @@ export class ArchiveKeeper {
     this.#inventory = new Inventory(directory, parts);
     this.#dataCheck = new DataCheck({ ...parts, finishing: this.#finishing.signal });
     this.#startedMs = parts.clock();
-    this.done = this.#keep();
+    this.#buffers = [...parts.machines, ...parts.retired].map(
+      (machine) => new FeedBuffer(machine, parts.backlog),
+    );
+    this.done = this.#keep().finally(() => {
+      for (const buffer of this.#buffers) buffer.close();
+    });
   }
 
   status(): ArchiveStatus {
@@ -167,11 +181,6 @@ export class ArchiveKeeper {
       lagMs: Math.max(0, lagMs),
       problem: describeHang(this.#parts.disk) ?? problem ?? this.#describeLag(lagMs),
     };
-  }
-
-  /** Whether this process does not follow the feeds yet, and nothing has gone wrong. */
-  get isOpening(): boolean {
-    return !this.#hasOpened && this.#access.type === "continue" && this.#problems.size === 0;
   }
 
   /** Whether the first base of this history is being taken, and nothing has gone wrong. */
@@ -313,7 +322,13 @@ export class ArchiveKeeper {
     this.#report("refusal", problem);
   }
 
+  /** Frees the backlog, which would otherwise stay full for as long as this node cannot write. */
+  #clearBuffers(): void {
+    for (const buffer of this.#buffers) buffer.clear();
+  }
+
   #onDenied(): "denied" {
+    this.#clearBuffers();
     this.#report("failure", undefined);
     this.#report("base", undefined);
     this.#parts.onChange();
@@ -331,6 +346,7 @@ export class ArchiveKeeper {
       finishing: this.#finishing.signal,
       keepMs: this.#keepMs,
       inventory: this.#inventory,
+      buffers: this.#buffers,
       origins,
       onSaved: (base) => this.#onSaved(base),
       onBaseFailed: (error) => {
@@ -340,8 +356,6 @@ export class ArchiveKeeper {
     });
     try {
       await run.open();
-      this.#hasOpened = true;
-      this.#parts.onChange();
       return await this.#runSteps(run, lock);
     } finally {
       this.#currentMs = undefined;
@@ -414,6 +428,7 @@ export class ArchiveKeeper {
   }
 
   async #onFailure(error: unknown): Promise<void> {
+    this.#clearBuffers();
     this.#report("failure", this.#describeFailure("has stopped", error));
     // No leader should wait for an archive that cannot be read.
     this.#parts.losses.setOwnCheck({ isFinished: true });

@@ -10,7 +10,7 @@ import { invariant } from "../../../base/invariant.ts";
 import type { Logger } from "../../../base/logger.ts";
 import { withResolvers } from "../../../base/resolvers.ts";
 import { listCursors } from "../../../machine/built-ins/cursors.ts";
-import { type Cursor, findHead, hasCursor } from "../../../machine/feed.ts";
+import { type Cursor, findHead } from "../../../machine/feed.ts";
 import { countOrigins, type Origin } from "../../../machine/origins.ts";
 import type { Reads } from "../../calls/reads.ts";
 import { openStoredFeed } from "../../replica/stored-feed.ts";
@@ -23,7 +23,6 @@ import {
 } from "../files/bases.ts";
 import type { SegmentFile } from "../files/segments.ts";
 import { isOfHistory } from "../planning/histories.ts";
-import type { Backlog } from "./backlog.ts";
 import { BARRIER_MS, readAfterBarrier } from "./barrier.ts";
 import { BaseClock, type Moment } from "./base-clock.ts";
 import {
@@ -32,7 +31,8 @@ import {
   countUnfedRounds,
   type WrittenBackup,
 } from "./base-store.ts";
-import { type ArchivedMachine, FeedCopier } from "./feed-copier.ts";
+import type { ArchivedMachine, FeedBuffer } from "./feed-buffer.ts";
+import { FeedCopier } from "./feed-copier.ts";
 import type { Inventory } from "./inventory.ts";
 import { SegmentWriter, type SegmentWriterParts } from "./segment-writer.ts";
 import { isLate } from "./writer.ts";
@@ -43,7 +43,8 @@ export interface ArchiveRunParts extends Omit<SegmentWriterParts, "disk">, BaseS
   readonly retired: readonly ArchivedMachine[];
   readonly origins: readonly Origin[];
   readonly inventory: Inventory;
-  readonly backlog: Backlog;
+  /** One for each defined or retired machine. */
+  readonly buffers: readonly FeedBuffer[];
   readonly reads: Reads;
   /** Aborted when the node begins to close. */
   readonly finishing: AbortSignal;
@@ -152,7 +153,7 @@ export class ArchiveRun {
    * @throws as `step`, or OracleError TSO_NOT_ACTIVE or TSO_NO_LEADER until all feeds can be read
    */
   async open(): Promise<void> {
-    const { inventory, backlog } = this.#parts;
+    const { inventory, buffers } = this.#parts;
     const newest = await inventory.findIntactNewest();
     await this.#store.removeUnfinished();
     const machines = await readAfterBarrier(this.#parts, () =>
@@ -168,14 +169,20 @@ export class ArchiveRun {
         archivedEnds.set(machine, await writer.findEnd().catch(ignoreDamage));
       }
       this.#base = newest !== undefined && this.#canContinue(newest) ? newest : undefined;
-      for (const [machine, writer] of writers) {
+      for (const buffer of buffers) {
+        const { machine } = buffer;
+        const writer = writers.get(machine);
+        if (writer === undefined) {
+          buffer.clear();
+          continue;
+        }
         const { rows, seed } = openStoredFeed(machine);
         // Records after `through` are not part of the base, so they are written again.
         const listed = this.#base?.machines.find(({ name }) => name === machine.name);
         // A new base does not need the changes before it, but a backup of the user's may.
         const end = archivedEnds.get(machine);
-        const start = end !== undefined && hasCursor(rows, end) ? end : findHead(rows);
-        const copier = new FeedCopier(machine, writer, listed?.through ?? start, backlog);
+        const start = end !== undefined && buffer.hasAllAfter(end) ? end : findHead(rows);
+        const copier = new FeedCopier(buffer, writer, listed?.through ?? start);
         this.#streams.push({ machine, seed, writer, copier });
         writers.delete(machine);
       }
@@ -216,7 +223,6 @@ export class ArchiveRun {
   async close(): Promise<void> {
     this.#closed.abort();
     await this.#next?.finished;
-    for (const { copier } of this.#streams) copier.stop();
     await Promise.allSettled(this.#streams.map(({ writer }) => writer.close()));
   }
 
@@ -314,11 +320,11 @@ export class ArchiveRun {
   }
 
   #canContinue(base: Base): boolean {
-    const { log, origins } = this.#parts;
+    const { log, origins, buffers } = this.#parts;
     if (!isOfHistory(base, { clusterId: log.status().clusterId ?? "", origins })) return false;
     if (!this.#hasSameFeeds(base.machines) || isBroken(base, this.#findBreaks())) return false;
-    return this.#listFeeds().every(({ machine, rows }) =>
-      base.machines.some(({ name, through }) => name === machine.name && hasCursor(rows, through)),
+    return base.machines.every(({ name, through }) =>
+      buffers.some((buffer) => buffer.machine.name === name && buffer.hasAllAfter(through)),
     );
   }
 

@@ -8,6 +8,7 @@ import type { PaxosNode } from "../../../paxos/node/node.ts";
 import type { Reads } from "../../calls/reads.ts";
 import type { DefinedMachine } from "../../replica/defined-machine.ts";
 import type { Backlog } from "./backlog.ts";
+import { FeedBuffer } from "./feed-buffer.ts";
 import { FeedCopier } from "./feed-copier.ts";
 import { SegmentWriter, type SegmentWriterParts } from "./segment-writer.ts";
 
@@ -37,21 +38,29 @@ export function writeArchive(root: string, parts: ArchiveParts): Promise<void> {
     // A node that is still joining does not know yet whether its cluster is a drill.
     if (parts.log.status().clusterId === undefined) await catchUp(parts);
     if (isDrill(parts.log.status().clusterId ?? "")) return skipInDrill(directory, parts);
-    const writer = await SegmentWriter.open(directory, parts);
-    try {
-      const end = await writer.findEnd();
-      await catchUp(parts);
-      const copier = new FeedCopier(parts.machine, writer, end, parts.backlog);
-      await copy(copier, writer.directory, parts).finally(() => copier.stop());
-      await writer.check();
-    } catch (cause) {
-      if (!(cause instanceof OracleError && cause.code === "TSO_CURSOR_LOST")) throw cause;
-      const advice = "Archive into a new directory, and then take a new backup";
-      throw new OracleError(cause.code, `${cause.detail}. ${advice}`, { cause });
-    } finally {
-      await writer.close();
-    }
+    const buffer = new FeedBuffer(parts.machine, parts.backlog);
+    await continueArchive(directory, buffer, parts).finally(() => buffer.close());
   });
+}
+
+async function continueArchive(
+  directory: string,
+  buffer: FeedBuffer,
+  parts: ArchiveParts,
+): Promise<void> {
+  const writer = await SegmentWriter.open(directory, parts);
+  try {
+    const end = await writer.findEnd();
+    await catchUp(parts);
+    await copy(new FeedCopier(buffer, writer, end), writer.directory, parts);
+    await writer.check();
+  } catch (cause) {
+    if (!(cause instanceof OracleError && cause.code === "TSO_CURSOR_LOST")) throw cause;
+    const advice = "Archive into a new directory, and then take a new backup";
+    throw new OracleError(cause.code, `${cause.detail}. ${advice}`, { cause });
+  } finally {
+    await writer.close();
+  }
 }
 
 /** Lasts as long as archiving would, so that a drill can run the unchanged program. */

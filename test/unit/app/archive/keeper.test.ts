@@ -82,6 +82,16 @@ async function restoreKeys(...[disk, ...rest]: Parameters<typeof restore>) {
   return ["a", "b"].map((name) => [...readTable(name, "rows").keys()]);
 }
 
+/** Makes the disk wait, and returns the function that lets it continue. */
+function stall(disk: FaultyDisk) {
+  const resumes: (() => void)[] = [];
+  disk.before = () => new Promise((resume) => resumes.push(resume));
+  return () => {
+    disk.before = undefined;
+    for (const resume of resumes) resume();
+  };
+}
+
 const DAMAGE = {
   removed: (disk: FaultyDisk, path: string) => disk.remove(path),
   truncated: async (disk: FaultyDisk, path: string) => disk.truncate(path, 100),
@@ -152,6 +162,48 @@ describe("a new base", () => {
     await run.put("a", 4);
     expect(await run.listSerials()).toHaveLength(1);
     expect(await restoreKeys(run.disk)).toEqual([[1, 2, 3, 4], []]);
+  });
+});
+
+describe.each([
+  ["many commands", feed.retentionBytes / 4],
+  ["large commands", 2 * feed.retentionBytes],
+])("%s that exceed the retention while the archive opens", (_, bytes) => {
+  const keys = Array.from({ length: 12 }, (_, index) => index + 1);
+
+  test.each([1, 3])("can each be undone after a restart of one of %i nodes", async (nodes) => {
+    await using run = await start({ nodes });
+    const { cluster, disk } = run;
+    await cluster.until("there is a base", () => cluster.node(1).status().archive?.ranges[0]);
+    await run.put("a", 0);
+    await cluster.node(1).close();
+    const resume = stall(disk);
+    await cluster.deploy(1, machines);
+    for (const key of keys) await cluster.node(nodes).machines.a.put([key, bytes]);
+    await cluster.pass(500);
+    resume();
+    await cluster.pass(3_000);
+
+    const cursors = (await listChanges(disk)).map(({ cursor }) => formatCursor(cursor));
+    expect(cursors).toHaveLength(1 + keys.length);
+    for (const key of keys) {
+      expect(await restoreKeys(disk, cursors[key])).toEqual([[0, ...keys].slice(0, key), []]);
+    }
+    expect(await run.listSerials()).toHaveLength(1);
+  });
+
+  test("are kept by node.archive", async () => {
+    await using run = await start({ archivers: [] });
+    const node = run.cluster.node(1);
+    await run.put("a", 0);
+    const backup = await run.backUp();
+    await node.archive("a", { directory: ARCHIVE, signal: AbortSignal.abort() });
+    const resume = stall(run.disk);
+    const running = node.archive("a", { directory: ARCHIVE, signal: AbortSignal.abort() });
+    for (const key of keys) await run.put("a", key, bytes);
+    resume();
+    await running;
+    expect(await restoreKeys(run.disk, undefined, backup())).toEqual([[0, ...keys], []]);
   });
 });
 

@@ -214,6 +214,8 @@ test("the command line passes over a node whose archive begins too late or has a
   copy("whole-archive", "gap-archive");
   const { node } = await startOwn("whole");
   for (let count = 0; count < 3; count++) await node.machines.shop.fill({ key: 1, bytes: 200_000 });
+  // A backup takes a snapshot. Without one, the replay of the log would fill the gap.
+  await node.backup(join(root, "backup"));
   await node.close();
   // Copies of one node stand in for the members of a cluster.
   const endpoints: string[] = [];

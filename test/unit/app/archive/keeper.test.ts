@@ -192,6 +192,22 @@ describe.each([
     expect(await run.listSerials()).toHaveLength(1);
   });
 
+  test("are recovered from the log if the node is killed first", async () => {
+    await using run = await start();
+    const { cluster, disk } = run;
+    await run.put("a", 0);
+    await cluster.node(1).close();
+    stall(disk);
+    await cluster.deploy(1, machines);
+    for (const key of keys) await run.put("a", key, bytes);
+    cluster.kill(1);
+    disk.before = undefined;
+    await cluster.deploy(1, machines);
+    await cluster.pass(3_000);
+    expect(await listChanges(disk)).toHaveLength(1 + keys.length);
+    expect(await restoreKeys(disk)).toEqual([[0, ...keys], []]);
+  });
+
   test("are kept by node.archive", async () => {
     await using run = await start({ archivers: [] });
     const node = run.cluster.node(1);

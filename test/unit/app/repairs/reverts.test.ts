@@ -67,7 +67,7 @@ test("a revert can be reverted, but one of its batches only with skipConflicts",
   expect(await node.revert("a", batch, { skipConflicts: true })).toMatchObject({ restored: 100 });
 });
 
-test("a revert is refused if its archive has a gap after the command", async () => {
+test("a member that has caught up from the log can revert an earlier command", async () => {
   await using run = await startBank();
   const { cluster } = run;
   const mistake = await run.set({ x: 90 });
@@ -75,6 +75,20 @@ test("a revert is refused if its archive has a gap after the command", async () 
   cluster.kill(2);
   await cluster.node(1).machines.a.note([0, LARGER_THAN_THE_FEED]);
   await cluster.heal();
+  expect(await cluster.node(2).revert("a", mistake)).toMatchObject({ restored: 1 });
+});
+
+test("a revert is refused if its archive has a gap after the command", async () => {
+  await using run = await startBank();
+  const { cluster } = run;
+  const mistake = await run.set({ x: 90 });
+  await cluster.pass(1_000);
+  const volume = run.archives.get(2) ?? expect.fail("no archive");
+  volume.capacityBytes = 0;
+  await cluster.node(1).machines.a.note([0, LARGER_THAN_THE_FEED]);
+  await cluster.until("the archive fails", () => cluster.node(2).status().archive?.problem);
+  volume.capacityBytes = Number.POSITIVE_INFINITY;
+  await cluster.until("there is a gap", () => cluster.node(2).status().archive?.ranges[1]);
   await expect(cluster.node(2).revert("a", mistake, { skipConflicts: true })).rejects.toMatchObject(
     { refusal: { code: "history" } },
   );

@@ -71,7 +71,7 @@ export const SLOWNESS_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/paxos/core/fetches.ts",
-        find: "  replica.failedSources.add(source);\n",
+        find: "  sourceFailures.set(source, failures + 1);\n",
         replace: "",
       },
     ],
@@ -81,8 +81,8 @@ export const SLOWNESS_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/paxos/core/catchup.ts",
-        find: "=== undefined) failedSources.clear();",
-        replace: "=== undefined) return undefined;",
+        find: "rankSource(replica, id) === lowest",
+        replace: "rankSource(replica, id) === 0",
       },
     ],
   },

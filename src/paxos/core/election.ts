@@ -9,7 +9,7 @@ import type { NodeId } from "../../base/ids.ts";
 import { mark } from "../../base/marks.ts";
 import { canCampaign, startCampaign, superviseCampaign } from "./candidate.ts";
 import { knowsNewerConfiguration, superviseFetch } from "./catchup.ts";
-import { isConnected, openRound, sendHeartbeats } from "./heartbeat.ts";
+import { connectedVoters, isConnected, openRound, sendHeartbeats } from "./heartbeat.ts";
 import { mayCampaignAfterLoss, noteLeaderLoss, superviseSilence } from "./leader-loss.ts";
 import { compareBallots, sameBallot } from "./model/ballot.ts";
 import type { DiskRoom } from "./model/effects.ts";
@@ -131,10 +131,6 @@ function superviseFollower(replica: ReplicaState, follower: Follower): void {
   election.leaderInReach = leaderInReach;
   if (!leaderInReach && mayCampaign(replica, connected)) startCampaign(replica, "campaign");
   else superviseFetch(replica, follower);
-}
-
-function connectedVoters(replica: ReplicaState): readonly NodeId[] {
-  return replica.voters.filter((id) => id !== replica.node && isConnected(replica, id));
 }
 
 /**

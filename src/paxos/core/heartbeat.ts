@@ -119,3 +119,7 @@ export function isConnected(replica: ReplicaState, peer: NodeId): boolean {
   const reply = replica.election.replies.get(peer);
   return reply !== undefined && isRecent(replica, reply);
 }
+
+export function connectedVoters(replica: ReplicaState): readonly NodeId[] {
+  return replica.voters.filter((id) => id !== replica.node && isConnected(replica, id));
+}

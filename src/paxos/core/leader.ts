@@ -73,6 +73,7 @@ export function becomeLeader(
   };
   replica.role = role;
   noteElectionStep(replica);
+  replica.sourceFailures.clear();
   replica.election.backoff = 1;
   replica.election.happy = true;
   replica.events.push({ type: "role", role: "leader", ballot: campaign.ballot, reason: "elected" });

@@ -89,14 +89,10 @@ export function onSnapshotFailed(
   }
 }
 
-/** Whether a pull from this peer recently failed because of its snapshot. */
-export function hasRefused({ snapshots, now }: ReplicaState, from: NodeId): boolean {
-  return now < (snapshots.refused.get(from)?.until ?? 0);
-}
-
 /** Whether a pull of exactly this snapshot from this peer recently failed. */
 export function isRefused(replica: ReplicaState, from: NodeId, { id }: SnapshotMeta): boolean {
-  return hasRefused(replica, from) && replica.snapshots.refused.get(from)?.id === id;
+  const refused = replica.snapshots.refused.get(from);
+  return refused?.id === id && replica.now < refused.until;
 }
 
 /**

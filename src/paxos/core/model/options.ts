@@ -187,7 +187,7 @@ const DEFAULTS = {
   snapshotBytesPerSecond: 32 * MIB,
   /**
    * A fetch or snapshot transfer without progress is abandoned after this long, and another source
-   * is tried. The time doubles with each failure, up to eight times this value.
+   * is tried. The time doubles whenever all sources have failed, up to eight times this value.
    * @defaultValue 500
    */
   snapshotTicks: 500,

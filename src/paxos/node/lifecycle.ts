@@ -101,8 +101,8 @@ export class Lifecycle {
       onFault: (fault) => this.#onFault(fault),
     });
     const defaults = this.#options.transportDefaults;
-    this.#transport = await this.#options.transport(this.#claim, receiver, defaults);
     this.#allowExit = this.#options.timers.keepAlive?.();
+    this.#transport = await this.#options.transport(this.#claim, receiver, defaults);
     this.#bootstrap.start(this.#transport);
   }
 

@@ -10,7 +10,6 @@ import type { Leadership, ProposalOutcome, ReplicatedLog } from "../../log.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { Configuration, Member, MemberChange } from "../core/model/configuration.ts";
 import type { ChangeOutcome } from "../joining/admission.ts";
-import { concealClusterId } from "../transport/peer-admission.ts";
 import type { ReadFailure } from "../turn/actions.ts";
 import { checkAddress } from "./address-check.ts";
 import { findLeaderAfter, type TransferOutcome } from "./hand-over.ts";
@@ -18,6 +17,7 @@ import { Holds } from "./holds.ts";
 import { Lifecycle } from "./lifecycle.ts";
 import { membersOf } from "./member-addresses.ts";
 import { type PaxosNodeOptions, type ResolvedNodeOptions, resolveNodeOptions } from "./options.ts";
+import { hasReplaced } from "./predecessors.ts";
 import { Questions } from "./questions.ts";
 import { createReceiver } from "./receiver.ts";
 import type { Runtime } from "./runtime.ts";
@@ -83,7 +83,8 @@ export class PaxosNode implements ReplicatedLog {
    * to wait for the first leader. A running node keeps the process alive.
    *
    * @throws OracleError TSO_INVALID_OPTION if an option is out of range, the peer list cannot form
-   * a cluster, or the listen address is not available. The storage is closed if the start fails.
+   * a cluster, the listen address is not available, or the data was restored from a cluster that is
+   * still running. The storage is closed if the start fails.
    */
   static start(options: PaxosNodeOptions): Promise<PaxosNode> {
     return runDetached(() => PaxosNode.#open(options));
@@ -332,9 +333,7 @@ export class PaxosNode implements ReplicatedLog {
 
   /** Whether this cluster was recovered or restored in place of another (rule M10). @internal */
   hasReplaced(clusterId: string): boolean {
-    const known =
-      this.#options.storage.lineage?.predecessorsOf(this.status().clusterId ?? "") ?? [];
-    return known.includes(clusterId) || known.includes(concealClusterId(clusterId));
+    return hasReplaced(this.#options.storage, clusterId);
   }
 
   /** Sends a message, which may be lost, to the host application of another node. @internal */

@@ -120,6 +120,11 @@ export interface PaxosNodeOptions {
    * @internal
    */
   readonly access?: (() => PeerAccessRules | undefined) | undefined;
+  /**
+   * The operator's list, if the host passes another as `peers`. A restored node probes it (rule M10).
+   * @internal
+   */
+  readonly configuredPeers?: PeerList | undefined;
 }
 
 /** Options for joining a running cluster. */
@@ -151,6 +156,7 @@ export interface ResolvedNodeOptions {
   readonly machine: StateMachine;
   /** Sorted by id. Empty for a node that can only join. */
   readonly peers: readonly ListedNode[];
+  readonly configuredPeers: readonly ListedNode[];
   readonly join: ResolvedJoin | undefined;
   readonly endpoint: string | undefined;
   readonly init: boolean | undefined;
@@ -181,6 +187,7 @@ const NAMES: Readonly<Record<keyof PaxosNodeOptions, true>> = {
   random: true,
   host: true,
   access: true,
+  configuredPeers: true,
 };
 
 /**
@@ -239,6 +246,7 @@ export function resolveNodeOptions(options: PaxosNodeOptions): ResolvedNodeOptio
     logger: detachLogger(logger),
     timers,
     peers,
+    configuredPeers: resolvePeerList(options.configuredPeers ?? peers, undefined),
     host: options.host,
     access: options.access ?? (() => undefined),
     join: options.join && resolveJoin(options.join, peers, storage),

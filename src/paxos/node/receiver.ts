@@ -5,6 +5,7 @@ import type { FormingMessage } from "../forming/messages.ts";
 import type { PeerIdentity, TransportReceiver } from "../transport/transport.ts";
 import type { Lifecycle } from "./lifecycle.ts";
 import type { ResolvedNodeOptions } from "./options.ts";
+import { isNewlyRestored, refuseRunningPredecessors } from "./predecessors.ts";
 import type { Questions } from "./questions.ts";
 
 export function createReceiver(
@@ -13,6 +14,9 @@ export function createReceiver(
   options: ResolvedNodeOptions,
 ): TransportReceiver {
   return {
+    beforeListening: isNewlyRestored(options.storage)
+      ? (probe) => refuseRunningPredecessors(options, probe)
+      : undefined,
     onMessage: (from, message) => {
       // This precedes counting the vote: a leader must know which channels its voters can apply.
       lifecycle.channels.noteClaim(from);

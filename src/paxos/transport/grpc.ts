@@ -5,9 +5,10 @@ import { invalidOption } from "../../base/errors.ts";
 import { checkChoice } from "../../base/options.ts";
 import { contextOptions, findFlaw, loadRenewal } from "../../net/certificates.ts";
 import { forgetCertificates, recordCertificates } from "../../net/expiry.ts";
+import { realTimers } from "../../timers.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { Acceptor, type Serve } from "./http2/acceptor.ts";
-import { type DialSecurity, Http2Dial } from "./http2/dial.ts";
+import { Http2Dial } from "./http2/dial.ts";
 import { Http2Listener } from "./http2/listener.ts";
 import { PEER_TRANSPORTS } from "./implementations.ts";
 import {
@@ -15,12 +16,12 @@ import {
   type PeerTransportSettings,
   resolvePeerTransportOptions,
 } from "./options.ts";
-import { isPortOpen } from "./outside.ts";
+import { createProbe, isPortOpen } from "./outside.ts";
 import { PEER_USE, type PeerTls, peerContext } from "./peer-certificate.ts";
 import { openPort } from "./port.ts";
 import { StreamTransport } from "./stream-transport.ts";
 import type { OpenTransport } from "./transport.ts";
-import type { PeerStream, StreamHandler } from "./wire.ts";
+import type { Wire } from "./wire.ts";
 
 /** Options of `grpcTransport`. */
 export interface GrpcPeerOptions extends PeerTransportOptions {
@@ -99,6 +100,19 @@ export function grpcTransport({
   const open: OpenTransport = async (claim, receiver, defaults) => {
     const settings = resolvePeerTransportOptions(options, defaults);
     const grpcJs = implementation === "grpc-js" ? await import("./grpc-js/grpc-js.ts") : undefined;
+    const createDial = (notice: (detail: string) => void): Wire["dial"] => {
+      return (address, _, handler) => {
+        if (grpcJs !== undefined) {
+          return grpcJs.dialPeer({ settings, credentials }, address, security, handler);
+        }
+        const onPlain = (reason: string) =>
+          notice(`connected to ${address} without TLS: ${reason}`);
+        return new Http2Dial({ address, security, settings, handler, onPlain });
+      };
+    };
+    await receiver.beforeListening?.(
+      createProbe({ dial: createDial(() => undefined), timers: realTimers }),
+    );
     const { server, address } = await openPort(listen);
     const transport: StreamTransport = new StreamTransport({
       claim,
@@ -106,7 +120,7 @@ export function grpcTransport({
       settings,
       wire: {
         address,
-        dial: (peer, _, handler) => peers.dial(peer, security, handler),
+        dial: createDial((detail) => transport.notice(detail)),
         isOpen: isPortOpen,
         close: () => {
           listeners.delete(listener);
@@ -151,28 +165,16 @@ export function grpcTransport({
   return Object.assign(open, { renewTls });
 }
 
-/** A gRPC implementation. `Acceptor` owns the port and the accepted sockets. */
+/** The accepting side of a gRPC implementation. `Acceptor` owns the port and the sockets. */
 interface Peers {
-  dial(address: string, security: DialSecurity | undefined, handler: StreamHandler): PeerStream;
   readonly serve: Serve;
   close?(): void;
 }
 
 function createBuiltinPeers(settings: PeerTransportSettings, transport: StreamTransport): Peers {
-  const listener = new Http2Listener({
+  return new Http2Listener({
     settings,
     accept: transport.accept,
     onRefused: (host, reason) => transport.notice(`${host} refused this node: ${reason}`),
   });
-  return {
-    dial: (address, security, handler) =>
-      new Http2Dial({
-        address,
-        security,
-        settings,
-        handler,
-        onPlain: (reason) => transport.notice(`connected to ${address} without TLS: ${reason}`),
-      }),
-    serve: (socket, authentication) => listener.serve(socket, authentication),
-  };
 }

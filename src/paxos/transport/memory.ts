@@ -7,6 +7,7 @@ import { createPrng, type Prng } from "../../base/prng.ts";
 import { type PeerTimers, realTimers } from "../../timers.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { type PeerTransportOptions, resolvePeerTransportOptions } from "./options.ts";
+import { createProbe } from "./outside.ts";
 import { StreamTransport } from "./stream-transport.ts";
 import type { OpenTransport, PeerIdentity, PeerTransport, TransportReceiver } from "./transport.ts";
 import type { Accept, PeerStream, StreamEnd, StreamHandler, Wire } from "./wire.ts";
@@ -44,11 +45,15 @@ export interface MemoryTransportOptions extends PeerTransportOptions {
   readonly address: string;
 }
 
-/** The listening end of one process. */
-interface Place {
+/** One process, which need not be listening. */
+interface Party {
   readonly address: string;
-  readonly accept: Accept;
   isDead: boolean;
+}
+
+/** The listening end of one process. */
+interface Place extends Party {
+  readonly accept: Accept;
 }
 
 /**
@@ -104,8 +109,14 @@ export class MemoryNetwork {
    * @param address the node's address in the peer list. It can be any string.
    */
   transport(address: string): OpenTransport {
-    return async (claim, receiver, defaults) =>
-      this.open({ ...defaults, claim, receiver, address });
+    return async (claim, receiver, defaults) => {
+      if (receiver.beforeListening !== undefined) {
+        const from = { address, isDead: false };
+        const dial: Wire["dial"] = (to, _, handler) => this.#dial(from, to, handler);
+        await receiver.beforeListening(createProbe({ dial, timers: this.#timers }));
+      }
+      return this.open({ ...defaults, claim, receiver, address });
+    };
   }
 
   /**
@@ -193,7 +204,7 @@ export class MemoryNetwork {
     for (const connection of this.#connections) if (connection.isOf(place)) connection.break();
   }
 
-  #dial(from: Place, to: string, dialler: StreamHandler): PeerStream {
+  #dial(from: Party, to: string, dialler: StreamHandler): PeerStream {
     const pair = pairOf(from.address, to);
     const connection: Connection = new Connection(pair, from, dialler, {
       timers: this.#timers,
@@ -239,12 +250,12 @@ interface Pipe {
 class Connection {
   readonly pair: string;
   readonly #context: ConnectionContext;
-  readonly #places: Place[];
+  readonly #places: Party[];
   readonly #pipes: { readonly [D in Direction]: Pipe };
   #isSilent = false;
   #hasEnded = false;
 
-  constructor(pair: string, from: Place, dialler: StreamHandler, context: ConnectionContext) {
+  constructor(pair: string, from: Party, dialler: StreamHandler, context: ConnectionContext) {
     this.pair = pair;
     this.#places = [from];
     this.#context = context;

@@ -8,7 +8,12 @@ import type { NodeId } from "../../base/ids.ts";
 import { dial } from "../../net/dial.ts";
 import { type DialStep, withStep } from "../../net/overdue.ts";
 import { type PeerTimers, realTimers } from "../../timers.ts";
-import { decodeResponse, encodeRequest, PEER_PROTOCOL_VERSION } from "./frames.ts";
+import {
+  decodeResponse,
+  encodeRequest,
+  PEER_PROTOCOL_VERSION,
+  type RequestFrame,
+} from "./frames.ts";
 import { Http2Dial } from "./http2/dial.ts";
 import { resolvePeerTransportOptions } from "./options.ts";
 import { type PeerTls, peerContext } from "./peer-certificate.ts";
@@ -18,6 +23,7 @@ import {
   type Listener,
   type PeerIdentity,
   type PeerQuestion,
+  type Probe,
 } from "./transport.ts";
 import type { PeerStream, StreamHandler, Wire } from "./wire.ts";
 
@@ -132,11 +138,28 @@ interface IdentifyContext {
 
 /** Like `whoListens`, but over any wire. */
 export async function identify(
-  context: IdentifyContext,
+  { wire, timers }: IdentifyContext,
   address: string,
   asked: DiskIdentity,
 ): Promise<Listener> {
-  return (await context.wire.isOpen(address)) ? ask(context, address, asked) : { type: "nobody" };
+  if (!(await wire.isOpen(address))) return { type: "nobody" };
+  const result = await sendProbe({ dial: wire.dial, timers }, address, {
+    type: "hello",
+    version: PEER_PROTOCOL_VERSION,
+    claim: ANONYMOUS,
+    toNode: asked.node,
+    lane: "transfer", // the end of a control stream could be mistaken for the death of a process
+  });
+  return result.type === "frame" ? listenerFrom(result.bytes, asked) : result;
+}
+
+/** Creates the probe of a transport that is not listening yet. */
+export function createProbe(context: QuestionContext): Probe {
+  return async (address, bytes) => {
+    const result = await sendProbe(context, address, { type: "question", bytes });
+    const frame = result.type === "frame" ? decodeResponse(result.bytes) : undefined;
+    return frame?.type === "answer" ? frame.bytes : undefined;
+  };
 }
 
 /** Implements `Wire.isOpen` for TCP. */
@@ -160,15 +183,19 @@ export function isPortOpen(address: string): Promise<boolean> {
   });
 }
 
-function ask(
-  { wire, timers }: IdentifyContext,
+type ProbeResult =
+  | { readonly type: "frame"; readonly bytes: Uint8Array }
+  | { readonly type: "unknown"; readonly reason: string };
+
+function sendProbe(
+  { dial, timers }: QuestionContext,
   address: string,
-  asked: DiskIdentity,
-): Promise<Listener> {
+  request: RequestFrame,
+): Promise<ProbeResult> {
   return new Promise((resolve) => {
-    const finish = (listener: Listener): void => {
+    const finish = (result: ProbeResult): void => {
       cancel();
-      resolve(listener);
+      resolve(result);
       stream.destroy();
     };
     const startTimer = (step?: DialStep): (() => void) => {
@@ -176,22 +203,15 @@ function ask(
       return timers.after(PROBE_TIMEOUT_MS, () => finish({ type: "unknown", reason }));
     };
     let cancel = startTimer();
-    const stream = wire.dial(address, "transfer", {
+    const stream = dial(address, "transfer", {
       onStep: (step) => {
         cancel();
         if (step !== "lookup") cancel = startTimer(step);
       },
-      onFrame: (bytes) => finish(listenerFrom(bytes, asked)),
+      onFrame: (bytes) => finish({ type: "frame", bytes }),
       onEnd: ({ detail }) => finish({ type: "unknown", reason: detail }),
     });
-    const hello = {
-      type: "hello",
-      version: PEER_PROTOCOL_VERSION,
-      claim: ANONYMOUS,
-      toNode: asked.node,
-      lane: "transfer", // the end of a control stream could be mistaken for the death of a process
-    } as const;
-    stream.write([encodeRequest(hello)], () => undefined);
+    stream.write([encodeRequest(request)], () => undefined);
   });
 }
 

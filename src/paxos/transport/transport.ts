@@ -97,6 +97,11 @@ export interface PeerProblem {
  * never from within one of the transport's own methods.
  */
 export interface TransportReceiver {
+  /**
+   * Awaited before the transport listens. If it rejects, the transport is not opened (rule M10).
+   * @internal
+   */
+  readonly beforeListening?: ((probe: Probe) => Promise<void>) | undefined;
   /** @param from a process that was admitted (rule I2) and belongs to this node's cluster. */
   onMessage(from: PeerIdentity, message: PaxosMessage): void;
   onForming(from: PeerIdentity, message: FormingMessage): void;
@@ -293,6 +298,12 @@ export type Listener =
   | { readonly type: "another"; readonly who: string }
   /** A process accepts connections, but does not identify itself. */
   | { readonly type: "unknown"; readonly reason: string };
+
+/**
+ * Sends a request as `PeerTransport.ask` does, but with the timeouts of `whoListens`.
+ * @returns the response, or undefined if there is none
+ */
+export type Probe = (address: string, question: Uint8Array) => Promise<Uint8Array | undefined>;
 
 /** A request for `PeerTransport.ask`. */
 export interface PeerQuestion {

@@ -1,4 +1,7 @@
 /** What a restored application and a drill do to the cluster whose data they have. */
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { createServer } from "node:net";
 import { join } from "node:path";
 import { afterAll, expect, onTestFinished, test } from "vitest";
 import {
@@ -10,6 +13,9 @@ import {
 } from "../../../src/app/index.ts";
 import { isDrill } from "../../../src/base/drills.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
+import { envelope, grpcTransport, OracleMachine, openWal, PaxosNode } from "../../../src/index.ts";
+import { PEER_TRANSPORTS } from "../../../src/paxos/transport/implementations.ts";
+import { isPortOpen } from "../../../src/paxos/transport/outside.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { Processes } from "../../support/processes/server-process.ts";
@@ -26,16 +32,26 @@ const board = defineMachine({
   },
 });
 
+const readFixture = (file: string) =>
+  readFileSync(new URL(`../../fixtures/tls/nodes/${file}`, import.meta.url));
+const TLS = {
+  cert: readFixture("node.pem"),
+  key: readFixture("node.key"),
+  ca: readFixture("authority.pem"),
+};
+
 /** Founds a cluster of two nodes that use no sequences, backs it up, and stops node 1. */
-async function prepare() {
+async function prepare(peerPort: Pick<NodeOptions, "peerTls" | "peerTransport"> = {}) {
   const cwd = processes.directory();
   const at = (name: string) => join(cwd, name);
   const [first, second] = await reservePorts(2);
-  const peers = `1=127.0.0.1:${first},2=127.0.0.1:${second}`;
+  const own = `127.0.0.1:${first}`;
+  const other = `127.0.0.1:${second}`;
+  const peers = `1=${own},2=${other}`;
   const faults: unknown[] = [];
   const start = async (name: string, options: Omit<NodeOptions, "machines" | "directory">) => {
     const common = { machines: { board }, logger: silentLogger, deadlineMs: 60_000 };
-    const node = await startNode({ ...common, directory: at(name), ...options });
+    const node = await startNode({ ...common, ...peerPort, directory: at(name), ...options });
     onTestFinished(() => node.close());
     return node;
   };
@@ -48,15 +64,59 @@ async function prepare() {
   await lost.backup(at("backup"));
   await lost.close();
   const run = (line: string) => runInProcess(line.split(" "), { cwd });
-  return { at, run, old, faults, startFirst: (name: string) => start(name, { id: 1, peers }) };
+  const startFirst = (name: string) => start(name, { id: 1, peers });
+  const refusal = { code: "TSO_INVALID_OPTION", message: expect.stringContaining(other) };
+  return { at, run, old, faults, own, other, peers, refusal, start, startFirst };
 }
 
-test("M10: an old node stops when the restored node answers at a member's address", async () => {
-  const { run, old, startFirst } = await prepare();
-  const { stdout, stderr } = await run("import backup --data-dir new --skip 10");
-  expect(stdout, stderr).toContain("empty their data directories");
-  await Promise.all([expect(old.done).rejects.toThrow("SUPERSEDED"), startFirst("new")]);
-});
+test.each(
+  PEER_TRANSPORTS.flatMap((peerTransport) => [
+    { peerTransport, security: "plaintext", peerTls: undefined },
+    { peerTransport, security: "TLS", peerTls: TLS },
+  ]),
+)(
+  "M10: a restored node yields to a running old node, over $peerTransport with $security",
+  async ({ peerTransport, peerTls }) => {
+    const { at, old, own, other, peers, refusal, start, startFirst } = await prepare({
+      peerTransport,
+      peerTls,
+    });
+    await restoreBackup({ file: at("backup"), directory: at("new"), skip: 10 });
+    await expect(startFirst("new")).rejects.toMatchObject(refusal);
+    const joining = start("new", { join: { through: other, address: own } });
+    await expect(joining).rejects.toMatchObject(refusal);
+    const embedded = PaxosNode.start({
+      storage: await openWal({ directory: at("new"), node: 1 }),
+      transport: grpcTransport({ listen: own, tls: peerTls, implementation: peerTransport }),
+      machine: envelope({ oracle: new OracleMachine() }),
+      peers,
+    });
+    await expect(embedded).rejects.toMatchObject(refusal);
+    await startFirst("1");
+    await old.machines.board.pin("b");
+  },
+);
+
+test.each(PEER_TRANSPORTS)(
+  "M10: a silent address does not block a restored node, and a later old node stops, over %s",
+  async (peerTransport) => {
+    const { run, old, own, peers, start } = await prepare({ peerTransport });
+    await old.close();
+    const { stdout, stderr } = await run("import backup --data-dir new --skip 10");
+    expect(stdout, stderr).toContain("empty their data directories");
+    const [port] = await reservePorts(1);
+    const silent = createServer((socket) => socket.on("error", () => undefined).resume());
+    onTestFinished(() => void silent.close());
+    await once(silent.listen(port, "127.0.0.1"), "listening");
+    const starting = start("new", { id: 1, peers: `${peers},3=127.0.0.1:${port}` });
+    await once(silent, "connection");
+    expect(await isPortOpen(own), "the peer port is closed during the probe").toBe(false);
+    const restored = await starting;
+    const ended = start("2", { id: 2, peers }).then(({ done }) => done);
+    await expect(ended).rejects.toThrow("SUPERSEDED");
+    await restored.machines.board.pin("b");
+  },
+);
 
 test("a drill stops nobody at a member's address, and becomes production only with a list", async () => {
   const { at, run, old, faults, startFirst } = await prepare();

@@ -31,26 +31,28 @@ export interface GrpcJsOptions {
   readonly accept: Accept;
 }
 
+export function dialPeer(
+  { credentials, settings }: Omit<GrpcJsOptions, "accept">,
+  address: string,
+  security: DialSecurity | undefined,
+  handler: StreamHandler,
+): PeerStream {
+  const chosen = credentials?.dial ?? createCredentials(address, security?.context);
+  return dialCall(address, chosen, channelOptions(settings), handler);
+}
+
 export class GrpcJsPeers {
-  readonly #options: GrpcJsOptions;
   readonly #server: Server;
   readonly #injector: ConnectionInjector;
   /** By the other end's ADDRESS:PORT, which is all that grpc-js reveals of a call's connection. */
   readonly #connections = new Map<string, AcceptedConnection>();
 
   constructor(options: GrpcJsOptions) {
-    this.#options = options;
     this.#server = new Server(serverOptions(options.settings));
     this.#injector = this.#server.createConnectionInjector(
       options.credentials?.accept ?? ServerCredentials.createInsecure(),
     );
     acceptCalls(this.#server, options.accept, (peer) => this.#connections.get(peer));
-  }
-
-  dial(address: string, security: DialSecurity | undefined, handler: StreamHandler): PeerStream {
-    const { credentials, settings } = this.#options;
-    const chosen = credentials?.dial ?? createCredentials(address, security?.context);
-    return dialCall(address, chosen, channelOptions(settings), handler);
   }
 
   serve(socket: Socket, authentication: Authentication): void {

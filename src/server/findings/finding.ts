@@ -9,6 +9,7 @@ export const FINDING_CODES = [
   "certificate-expiry",
   "channel-missing",
   "claims-limit",
+  "clocks-differ",
   "commit-waiting",
   "connections-refused",
   "consumer-stalled",

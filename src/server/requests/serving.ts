@@ -359,6 +359,15 @@ export class Serving {
     return this.#gate.leadership?.window.safePoint(0) ?? 0;
   }
 
+  /** Reads the clock that timestamps follow while this node leads, for `status`. */
+  readWallClock(): number | undefined {
+    try {
+      return this.#options.clock();
+    } catch {
+      return undefined; // The status must stay available when a custom clock fails.
+    }
+  }
+
   getBlocks(group: SequenceGroup): Promise<Answer<GrantedBlocks>> {
     const meter = this.measures.meterOf("GetSeqBatch");
     return new Promise((settle) => {

@@ -21,6 +21,8 @@ import type { StoreStatus } from "../../oracle/store-status.ts";
 export interface LogStatus {
   readonly node: number;
   readonly clusterId: string | undefined;
+  /** Whether the disk already belongs to a cluster. @internal */
+  readonly founding?: "unformed" | "pledged" | "formed" | undefined;
   readonly role: keyof typeof ROLES;
   /** The ballot under which this node is leading, campaigning or following. */
   readonly ballot: string | undefined;

@@ -12,7 +12,8 @@
  *     --minutes N     the duration, 60 by default; cluster simulations get half of it
  *     --only A,B      only the parts with these name prefixes: `seeds`, or a name in
  *                     scripts/campaign/steps.ts; `seeds` then gets all of the time
- *     --from SEED     the first seed, 100001 by default
+ *     --from SEED     the first seed of every part; by default, that of the campaign that is
+ *                     resumed, or else one that is derived from the date
  *     --seeds N       at most N seeds of each profile
  *     --profile P     simulates only one cluster profile; `members` has membership changes
  *     --executions N  gives each fuzz target N inputs, however long they take
@@ -41,7 +42,7 @@ const { values } = parseArgs({
   options: {
     minutes: { type: "string", default: "60" },
     only: { type: "string" },
-    from: { type: "string", default: "100001" },
+    from: { type: "string" },
     seeds: { type: "string", default: "Infinity" },
     profile: { type: "string" },
     executions: { type: "string" },
@@ -62,14 +63,14 @@ const out = values.out ?? root;
 const resultsFolder = join(out, ".nightly", commit);
 if (values.fresh) rmSync(resultsFolder, { recursive: true, force: true });
 const results = new Results(resultsFolder);
+const firstSeed = results.chooseFirstSeed(numberOption("from", values.from), new Date());
+console.log(`to repeat this campaign's seeds: --from ${firstSeed}`);
 
 /** The first part that failed. No further part starts after a failure. */
 let failure: string | undefined;
 if (isWanted("seeds")) await simulateSeeds();
 const finished = new Set(results.steps().map(({ name }) => name));
-// Some steps accept seeds of at most nine digits.
-const seed = String(Math.floor(Date.now() / 1000) % 1e9);
-for (const step of campaignSteps(minutes, seed, values.executions)) {
+for (const step of campaignSteps(minutes, String(firstSeed), values.executions)) {
   if (failure === undefined && isWanted(step.name) && !finished.has(step.name)) await run(step);
 }
 writeReport();
@@ -100,7 +101,7 @@ async function simulateSeeds(): Promise<void> {
  * Chunks start at fixed seeds regardless of `--from`, so chunks of two invocations never overlap.
  */
 function* missingChunks(): Generator<ChunkName> {
-  const first = Math.floor((numberOption("from", values.from) - 1) / CHUNK) * CHUNK + 1;
+  const first = Math.floor((firstSeed - 1) / CHUNK) * CHUNK + 1;
   const end = first + numberOption("seeds", values.seeds);
   for (let from = first; from < end; from += CHUNK) {
     for (const profile of selectProfiles(values.profile)) {
@@ -125,7 +126,8 @@ async function simulateChunk(chunk: ChunkName): Promise<void> {
 }
 
 async function run({ name, args, env, lines }: Step): Promise<void> {
-  const command = args.join(" ");
+  const variables = Object.entries(env ?? {}).map(([key, value]) => `${key}=${value}`);
+  const command = [...variables, ...args].join(" ");
   console.log(`${name}: ${command}`);
   const startedAt = performance.now();
   const { status, output } = await runNode(args, env);
@@ -171,6 +173,7 @@ function writeReport(): void {
   const page = campaignPage({
     date,
     commit,
+    firstSeed,
     command: `npm run nightly -- ${process.argv.slice(2).join(" ")}`.trim(),
     machine: `Node ${process.versions.node}, ${values.jobs} cores (${cpus()[0]?.model ?? "unknown"})`,
     chunks,

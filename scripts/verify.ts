@@ -23,8 +23,8 @@ const propertyReport = join(scratch, "properties.json");
 /** The JSON report of each test run. */
 const reports = [propertyReport];
 
-/** The same source gets the same seeds on every machine, and a change to it gets other ones. */
-const firstSeed = seedOfSource();
+/** Every commit gets the same seeds on every machine. `nightly` tries new ones. */
+const FIRST_SEED = "1000001";
 
 const step = (name: string, command: string, ...args: readonly string[]): Step => ({
   name,
@@ -62,8 +62,9 @@ const PARTS = new Map<string, readonly Step[]>(
     unit: [
       build,
       step("the README, with the properties", "tsx", "scripts/check-readme.ts"),
-      simulation("simulation", "scripts/sim.ts", 40),
-      simulation("whole stack", "scripts/stack.ts", 20),
+      simulation("simulated single nodes", 100, "scripts/sim.ts", "--single-node"),
+      simulation("simulated clusters", 15, "scripts/sim.ts"),
+      simulation("whole stack", 5, "scripts/stack.ts"),
       tests("unit, simulation and smoke tests", vitest("unit", "sim", "smoke")),
     ],
     process: [build, tests("process tests", vitest("process"))],
@@ -94,9 +95,9 @@ function refuse(part: string): never {
   process.exit(2);
 }
 
-function simulation(name: string, script: string, seconds: number): Step {
-  const args = [script, "--from", String(firstSeed), "--seconds", String(seconds)];
-  return step(`${name}, from seed ${firstSeed}`, "tsx", ...args);
+/** Runs a number of seeds, because a faster machine would reach other seeds within a time limit. */
+function simulation(name: string, seeds: number, ...command: readonly string[]): Step {
+  return step(name, "tsx", ...command, "--from", FIRST_SEED, "--seeds", String(seeds));
 }
 
 function tests(name: string, [command = "", ...args]: readonly string[]): Step {
@@ -104,12 +105,6 @@ function tests(name: string, [command = "", ...args]: readonly string[]): Step {
   reports.push(path);
   const reporters = ["--reporter=default", "--reporter=json", `--outputFile.json=${path}`];
   return step(name, command, ...args, ...reporters);
-}
-
-/** Outside a git checkout, a fixed one. No test of test/sim begins as high as either. */
-function seedOfSource(): number {
-  const { stdout } = spawnSync("git", ["rev-parse", "HEAD:src"], { cwd: root, encoding: "utf8" });
-  return 1_000_000 + (Number.parseInt((stdout ?? "").slice(0, 7), 16) || 0);
 }
 
 function passes({ name, command, args: listArgs }: Step): boolean {
@@ -123,7 +118,7 @@ function passes({ name, command, args: listArgs }: Step): boolean {
       PATH: [join(root, "node_modules/.bin"), process.env["PATH"]].join(delimiter),
       NO_COLOR: "1",
       TEST_REPORT: propertyReport,
-      SEED: String(firstSeed),
+      SEED: FIRST_SEED,
     },
     encoding: "utf8",
     stdio: ["ignore", "pipe", "pipe"],

@@ -8,6 +8,7 @@ import type { Chunk, StepResult } from "./results.ts";
 export interface Campaign {
   readonly date: string;
   readonly commit: string;
+  readonly firstSeed: number;
   readonly command: string;
   readonly machine: string;
   readonly chunks: readonly Chunk[];
@@ -18,12 +19,12 @@ export interface Campaign {
 }
 
 export function campaignPage(campaign: Campaign): string {
-  const { date, commit, command, machine, chunks, failure } = campaign;
+  const { date, commit, firstSeed, command, machine, chunks, failure } = campaign;
   const runs = chunks.reduce((sum, chunk) => sum + chunk.runs.length, 0);
   return [
     `# Campaign of ${date}`,
     "",
-    `Commit ${commit}, \`${command}\`, ${machine}. ${runs.toLocaleString("en")} runs of clusters, ${failure === undefined ? "no violation" : `**stopped by: ${failure}**`}. Every ${REPEAT_EVERY}th seed was run twice and produced the same trace.`,
+    `Commit ${commit}, first seed ${firstSeed}, \`${command}\`, ${machine}. ${runs.toLocaleString("en")} runs of clusters, ${failure === undefined ? "no violation" : `**stopped by: ${failure}**`}. Every ${REPEAT_EVERY}th seed was run twice and produced the same trace.`,
     "",
     ...seedTable(chunks),
     "",

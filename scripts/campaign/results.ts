@@ -1,6 +1,6 @@
 /**
  * Stores the results of a campaign in a folder, with one file for each finished part. A restarted
- * campaign skips those parts.
+ * campaign skips those parts, and keeps its seeds.
  */
 import {
   existsSync,
@@ -12,6 +12,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import type { Mark } from "../../src/base/marks.ts";
+import { DAY_MS } from "../../src/format.ts";
 import type { Profile } from "../../src/testing/cluster/settings.ts";
 import type { RunFigures } from "../sim/cluster-run.ts";
 
@@ -42,12 +43,23 @@ export interface StepResult {
   readonly output: string;
 }
 
+/** More seeds than a night's campaign simulates of one profile. */
+const SEEDS_PER_DAY = 100_000;
+
 export class Results {
   readonly #folder: string;
 
   constructor(folder: string) {
     mkdirSync(folder, { recursive: true });
     this.#folder = folder;
+  }
+
+  /** Returns the given seed, or else the stored one, or else that of the date, and stores it. */
+  chooseFirstSeed(given: number | undefined, date: Date): number {
+    const [stored] = this.#read<number>("first-seed");
+    const seed = given ?? stored ?? deriveSeed(date);
+    writeWhole(join(this.#folder, "first-seed.json"), seed);
+    return seed;
   }
 
   chunkFile({ profile, from, count }: ChunkName): string {
@@ -91,8 +103,14 @@ export class Results {
   }
 }
 
+/** Returns a seed of nine digits, which is the most that some steps accept. */
+function deriveSeed(date: Date): number {
+  const day = Math.floor(date.getTime() / DAY_MS);
+  return (1_000 + (day % 9_000)) * SEEDS_PER_DAY + 1;
+}
+
 /** Writes the file atomically, so that a campaign can be killed at any time. */
-export function writeWhole(file: string, content: Chunk | StepResult): void {
+export function writeWhole(file: string, content: Chunk | StepResult | number): void {
   writeFileSync(`${file}.part`, JSON.stringify(content));
   renameSync(`${file}.part`, file);
 }

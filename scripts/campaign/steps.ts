@@ -54,7 +54,7 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
     },
     {
       name: "elections",
-      args: ["scripts/elections.ts", "--seeds", perMinute(10, 0, 2_000)],
+      args: ["scripts/elections.ts", "--from", seed, "--seeds", perMinute(10, 0, 2_000)],
       lines: 20,
     },
     {
@@ -140,7 +140,7 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
     {
       name: "repetitions",
       args: vitest(...listTestsThatImport("seeds.ts")),
-      env: { ALL_REPETITIONS: "true" },
+      env: { ALL_REPETITIONS: "true", SEED: seed },
       lines: 6,
     },
     { name: "h2spec", args: ["scripts/h2spec.ts"], lines: 4 },

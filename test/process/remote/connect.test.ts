@@ -1,11 +1,11 @@
 /** `connect` against application nodes that are separate processes. */
-import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { afterEach, expect, onTestFinished, test } from "vitest";
+import { createPrng } from "../../../src/base/prng.ts";
 import { createToken } from "../../../src/server/access/rules.ts";
 import {
   checkEffects,
@@ -38,8 +38,9 @@ test("each resolved call is applied once, and no refused call is, while nodes ar
   await Promise.all([0, 1, 2].map((index) => start(index)));
   const patient = startCalls(open(), "patient");
   const hasty = startCalls(open({ deadlineMs: 500 }), "hasty");
-  const first = randomInt(3);
-  for (const victims of [...nightlyOnly([0], [1], [randomInt(3)]), [2], [0, 1]]) {
+  const prng = createPrng(Number(process.env["SEED"] ?? 1));
+  const first = prng.below(3);
+  for (const victims of [...nightlyOnly([0], [1], [prng.below(3)]), [2], [0, 1]]) {
     await Promise.all([patient.progress(), hasty.progress()]);
     const indexes = victims.map((each) => (first + each) % 3);
     const refused = listRefused(hasty).length;

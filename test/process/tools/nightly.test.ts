@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, expect, test } from "vitest";
+import { Results } from "../../../scripts/campaign/results.ts";
 import { selectProfiles } from "../../../scripts/sim/options.ts";
 import { isNightly } from "../../support/seeds.ts";
 
@@ -37,6 +38,18 @@ function report(): string {
   const [name = ""] = readdirSync(join(out, "campaigns"));
   return readFileSync(join(out, "campaigns", name), "utf8");
 }
+
+test("each day has new seeds, and a resumed campaign keeps its own", () => {
+  const choose = (campaign: string, date: string, given?: number) =>
+    new Results(join(out, campaign)).chooseFirstSeed(given, new Date(date));
+  const first = choose("a", "2027-01-01T02:00Z");
+  expect(String(first)).toHaveLength(9);
+  expect(choose("b", "2027-01-01T23:00Z")).toBe(first);
+  expect(choose("c", "2027-01-02T02:00Z")).toBe(first + 100_000);
+  expect(choose("a", "2027-01-02T02:00Z")).toBe(first);
+  expect(choose("a", "2027-01-02T02:00Z", 7)).toBe(7);
+  expect(choose("a", "2027-01-03T02:00Z")).toBe(7);
+});
 
 test.runIf(isNightly)(
   "a campaign skips finished seeds, replaces shorter runs by longer ones, and fails for marks that were not reached",

@@ -26,6 +26,11 @@ export interface Disk {
    * moved or deleted.
    */
   identify?(path: string): Promise<string | undefined>;
+  /**
+   * Returns the absolute path without symbolic links. A part that cannot be resolved, for example
+   * because it does not exist yet, is kept. Without this method, paths are used as they are given.
+   */
+  resolvePath?(path: string): Promise<string>;
   /** Creates a file for writing. Fails with EEXIST if the file exists. */
   create(path: string): Promise<DiskFile>;
   /** Like `create`, for a file whose writes are durable when they return. */
@@ -108,6 +113,12 @@ export const LOCK_NAME = "LOCK";
 /** Whether `error` is a system error with this `code`, such as ENOENT. */
 export function isErrno(error: unknown, code: string): boolean {
   return isError(error) && "code" in error && error.code === code;
+}
+
+/** Returns a path that keeps leading to a directory while a deploy changes the links to it. */
+export async function resolveDirectory(disk: Disk, directory: string): Promise<string> {
+  if (directory === "") return directory; // An unset variable must not select the working directory.
+  return (await disk.resolvePath?.(directory)) ?? directory;
 }
 
 /** Returns the sorted names in a directory without system files, or none if it does not exist. */

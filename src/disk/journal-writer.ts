@@ -3,7 +3,7 @@
  * current one is full.
  */
 import { randomBytes } from "node:crypto";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { OracleError } from "../base/errors.ts";
 import { failpoint, failpointsArmed } from "../base/failpoints.ts";
 import { invariant } from "../base/invariant.ts";
@@ -14,7 +14,7 @@ import {
   isErrno,
   type RemoveOptions,
 } from "./disk.ts";
-import { FileGuard } from "./file-guard.ts";
+import { type ConfiguredDirectory, FileGuard } from "./file-guard.ts";
 import {
   type EncodedFrame,
   encodeFrame,
@@ -24,7 +24,7 @@ import {
   type FrameContent,
   SECTOR,
 } from "./frame.ts";
-import { segmentName } from "./recovery.ts";
+import { isSegmentName, segmentName } from "./recovery.ts";
 import { SpareSegment } from "./spare-segment.ts";
 import { storageError } from "./storage-error.ts";
 import { Successor } from "./successor.ts";
@@ -39,6 +39,7 @@ export interface AppendOptions {
 export interface JournalParts {
   readonly disk: Disk;
   readonly directory: string;
+  readonly configuredPath: string | undefined;
   readonly segmentBytes: number;
   readonly storageId: Uint8Array;
   readonly lock: DirectoryLock;
@@ -91,6 +92,7 @@ export class Journal {
   readonly torn: boolean;
   readonly #disk: Disk;
   readonly #directory: string;
+  readonly #configured: ConfiguredDirectory;
   /** The maximum length of a segment's file, unless its first frames need more. */
   readonly segmentBytes: number;
   readonly #lock: DirectoryLock;
@@ -116,6 +118,10 @@ export class Journal {
   constructor(parts: JournalParts) {
     this.#disk = parts.disk;
     this.#directory = parts.directory;
+    this.#configured = {
+      path: resolve(parts.configuredPath ?? parts.directory),
+      isData: isSegmentName,
+    };
     this.segmentBytes = parts.segmentBytes;
     this.#spare = new SpareSegment(parts);
     this.#lock = parts.lock;
@@ -379,7 +385,7 @@ export class Journal {
     }
     await this.#disk.remove(unfinished);
     await this.#disk.syncDirectory(this.#directory);
-    return FileGuard.create(this.#disk, path);
+    return FileGuard.create(this.#disk, path, this.#configured);
   }
 
   #encode(

@@ -17,6 +17,11 @@ export interface JournalOptions {
   readonly disk: Disk;
   readonly directory: string;
   /**
+   * The path from which `directory` was resolved. Writes fail once it leads to another journal.
+   * @defaultValue `directory`
+   */
+  readonly configuredPath?: string | undefined;
+  /**
    * The full length of a segment's file. The file is filled with zeros before use, so that a flush
    * need not extend it.
    * @defaultValue 8 MiB
@@ -74,6 +79,7 @@ export async function createJournal(
       const journal = new Journal({
         disk,
         directory,
+        configuredPath: options.configuredPath,
         segmentBytes,
         storageId,
         lock,
@@ -132,6 +138,7 @@ export async function openJournal(options: JournalOpening): Promise<Journal> {
       const journal = new Journal({
         disk,
         directory,
+        configuredPath: options.configuredPath,
         segmentBytes,
         storageId,
         lock,

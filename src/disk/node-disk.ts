@@ -5,13 +5,14 @@ import {
   open,
   readdir,
   readFile,
+  realpath,
   rename,
   rmdir,
   stat,
   statfs,
   unlink,
 } from "node:fs/promises";
-import { dirname, resolve } from "node:path";
+import { basename, dirname, join, resolve } from "node:path";
 import { type DiskFile, type DurableFile, isErrno, type ReplacingDisk } from "./disk.ts";
 import { flushAll, flushData } from "./flush.ts";
 import { lockDirectory } from "./lock.ts";
@@ -63,6 +64,7 @@ export const nodeDisk: ReplacingDisk = {
       throw error;
     }
   },
+  resolvePath,
   create: (path) => openFile(path, "wx"),
   createDurable,
   open: (path) => openFile(path, "r+"),
@@ -100,6 +102,17 @@ export function countFreeBytes(stats: {
   // An unlimited tmpfs and some FUSE file systems report zero blocks.
   if (stats.blocks === 0) return Number.POSITIVE_INFINITY;
   return stats.bavail * (stats.frsize || stats.bsize);
+}
+
+async function resolvePath(path: string): Promise<string> {
+  const absolute = resolve(path);
+  try {
+    return await realpath(absolute);
+  } catch {
+    // If the path is unusable, the first operation on it reports why.
+    const parent = dirname(absolute);
+    return parent === absolute ? absolute : join(await resolvePath(parent), basename(absolute));
+  }
 }
 
 /**

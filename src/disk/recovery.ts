@@ -30,6 +30,10 @@ export function segmentName(number: number): string {
   return `wal-${number.toString(16).padStart(16, "0")}.seg`;
 }
 
+export function isSegmentName(name: string): boolean {
+  return SEGMENT_NAME.test(name);
+}
+
 /** The name of a segment's file until its first frame is durable. */
 export function unfinishedName(number: number): string {
   return `wal-${number.toString(16).padStart(16, "0")}.tmp`;

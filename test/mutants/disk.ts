@@ -10,6 +10,14 @@ const LOCK_INSIDE = ["test/process/disk/lock-inside.test.ts"] as const;
 
 export const DISK_MUTANTS: readonly Mutant[] = [
   {
+    name: "disk: the configured path may lead to a copy",
+    breaks: ["sequences"],
+    edits: [
+      { file: "src/disk/file-guard.ts", find: "if (path === own) return;", replace: "return;" },
+    ],
+    tests: ["test/process/disk/deploys.test.ts"],
+  },
+  {
     name: "disk: frames are not flushed",
     breaks: ["durability", "sequences"],
     edits: [{ file: "src/disk/spare-segment.ts", find: ".createDurable(", replace: ".create(" }],

@@ -4,7 +4,8 @@ import { ExitError } from "../../base/exit-codes.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { Logger } from "../../base/logger.ts";
 import { channel } from "../../channels/channel.ts";
-import { isErrno } from "../../disk/disk.ts";
+import { isErrno, resolveDirectory } from "../../disk/disk.ts";
+import { nodeDisk } from "../../disk/node-disk.ts";
 import { envelope } from "../../envelope/envelope.ts";
 import { logDriver } from "../../oracle/drivers/log.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
@@ -51,7 +52,7 @@ async function openNode(
     init: flags.init,
     electionTimeoutMs: flags.electionTimeout,
     core: { tickMs: flags.tickInterval },
-    dumpDirectory: dataDir,
+    dumpDirectory: await resolveDirectory(nodeDisk, dataDir),
     access,
     logger,
   }).catch((error: unknown) => {

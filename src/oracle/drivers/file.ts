@@ -2,7 +2,7 @@ import { type Epoch, epoch as epochOf } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
 import { type Logger, silentLogger } from "../../base/logger.ts";
 import { integerOption } from "../../base/options.ts";
-import type { Disk } from "../../disk/disk.ts";
+import { type Disk, resolveDirectory } from "../../disk/disk.ts";
 import {
   createJournal,
   hasJournal,
@@ -187,14 +187,16 @@ export async function readImportTarget(options: FileDriverOptions): Promise<Orac
 }
 
 async function openFileStore(options: FileDriverOptions): Promise<FileStore> {
-  const { directory, create = true, logger = silentLogger } = options;
-  const place = await journalPlace(options);
-  const parts = { disk: place.disk, directory, logger };
+  const { disk = nodeDisk, create = true, logger = silentLogger } = options;
+  const configured = await journalPlace(options);
+  const directory = await resolveDirectory(disk, options.directory);
+  const place = { ...configured, directory, configuredPath: options.directory };
+  const parts = { disk, directory, logger };
   if (!(await hasJournal(place))) {
     if (!create) {
       throw new OracleError(
         "TSO_WRONG_FORMAT",
-        `${directory} contains no data: mount the missing disk, or initialize the directory with \`tsoracle init\``,
+        `${options.directory} contains no data: mount the missing disk, or initialize the directory with \`tsoracle init\``,
       );
     }
     logger.info(

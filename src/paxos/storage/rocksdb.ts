@@ -35,11 +35,11 @@ import "../../base/requires-newer-node.ts";
 
 import { randomBytes } from "node:crypto";
 import { mkdir } from "node:fs/promises";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { OracleError } from "../../base/errors.ts";
 import { minSlot, type Slot } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
-import type { DirectoryLock } from "../../disk/disk.ts";
+import { type DirectoryLock, resolveDirectory } from "../../disk/disk.ts";
 import { FileGuard } from "../../disk/file-guard.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { storageError } from "../../disk/storage-error.ts";
@@ -47,7 +47,7 @@ import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { Recovered } from "../core/model/effects.ts";
 import type { Entry } from "../core/model/entry.ts";
 import type { Image, PersistBatch } from "../core/model/image.ts";
-import { DATABASE, prepareDirectory } from "./directory.ts";
+import { DATABASE, prepareDirectory, resolveLayout } from "./directory.ts";
 import { checkDirectoryOption, DiskStorage, type OpenedDirectory } from "./disk-storage.ts";
 import { readLineage, refuseSuperseded } from "./lineage.ts";
 import type { EntryRange, LogStorage } from "./log-storage.ts";
@@ -94,10 +94,14 @@ const RESERVE_BYTES = 64 * 1024 * 1024;
  */
 export async function openRocksdb(options: RocksdbOptions): Promise<LogStorage> {
   warnOfUnknownOptions("openRocksdb", options, { directory: true, node: true, join: true });
-  const { directory } = options;
-  checkDirectoryOption(directory);
+  checkDirectoryOption(options.directory);
   const wanted = resolveNodeId(options);
   const binding = await findRocksBinding();
+  const directory = await resolveDirectory(nodeDisk, options.directory);
+  const configured = {
+    path: resolve(resolveLayout(options.directory).log, DATABASE),
+    isData: (name: string) => name === "CURRENT",
+  };
   await refuseSuperseded(nodeDisk, directory);
   const parts = await prepareDirectory(nodeDisk, directory, "rocksdb");
   await mkdir(parts.log, { recursive: true });
@@ -116,7 +120,7 @@ export async function openRocksdb(options: RocksdbOptions): Promise<LogStorage> 
       rocks,
       lock,
       // RocksDB keeps this file open, and never replaces it.
-      guard: await FileGuard.create(nodeDisk, join(parts.log, DATABASE, "LOCK")),
+      guard: await FileGuard.create(nodeDisk, join(parts.log, DATABASE, "LOCK"), configured),
       dataDirectory: directory,
       directory: parts.log,
       snapshots: files,

@@ -9,7 +9,7 @@
 import { slot } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
 import { integerOption } from "../../base/options.ts";
-import type { Disk } from "../../disk/disk.ts";
+import { type Disk, resolveDirectory } from "../../disk/disk.ts";
 import type { Frame, FrameContent } from "../../disk/frame.ts";
 import { createJournal, hasJournal, type JournalOptions, openJournal } from "../../disk/journal.ts";
 import type { Journal } from "../../disk/journal-writer.ts";
@@ -18,7 +18,7 @@ import { guardStorage } from "../../disk/storage-error.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { Entry } from "../core/model/entry.ts";
 import type { PersistBatch } from "../core/model/image.ts";
-import { type LogDirectory, prepareDirectory } from "./directory.ts";
+import { type LogDirectory, prepareDirectory, resolveLayout } from "./directory.ts";
 import { checkDirectoryOption, DiskStorage, type OpenedDirectory } from "./disk-storage.ts";
 import type { Extents } from "./extents.ts";
 import { DAMAGE_REMEDY, JournalReader, readEntries, stateCodec } from "./journal-reader.ts";
@@ -67,17 +67,25 @@ export async function openWal(options: WalOptions): Promise<LogStorage> {
     segmentBytes: true,
     disk: true,
   });
-  const { directory, disk = nodeDisk } = options;
-  checkDirectoryOption(directory);
+  const { disk = nodeDisk } = options;
+  checkDirectoryOption(options.directory);
   const wanted = resolveNodeId(options);
   const segmentBytes = integerOption("segmentBytes", options.segmentBytes ?? SEGMENT_BYTES, {
     from: 4096,
     through: 1024 * 1024 * 1024,
   });
+  const directory = await resolveDirectory(disk, options.directory);
+  const configuredPath = resolveLayout(options.directory).log;
   return guardStorage(directory, async () => {
     await refuseSuperseded(disk, directory);
     const parts = await prepareDirectory(disk, directory, "wal");
-    const place = { disk, directory: parts.log, segmentBytes, remedy: DAMAGE_REMEDY };
+    const place = {
+      disk,
+      directory: parts.log,
+      configuredPath,
+      segmentBytes,
+      remedy: DAMAGE_REMEDY,
+    };
     const { journal, state, replay } = (await hasJournal(place))
       ? await reopen(place, wanted)
       : await create(place, wanted);

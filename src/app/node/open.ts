@@ -291,6 +291,7 @@ async function openLog(
     diskRoom: world.diskRoom,
     // Without a list of founders, a node can only join.
     peers: foundingObstacle === undefined ? peers : undefined,
+    configuredPeers,
     dumpDirectory: world.storage === undefined ? directory : undefined,
   });
   return { log, foundingObstacle };

@@ -5,11 +5,12 @@ import type { Reply } from "../../client/connection/transport.ts";
 import { NO_METRICS } from "../../client/metrics.ts";
 import { resolveClientOptions } from "../../client/options.ts";
 import { attempt } from "../../client/routing/attempt.ts";
-import { DAY_MS } from "../../format.ts";
 import type { CallRequest } from "../../gen/tsoracle/app/v1/app.ts";
 import { Status, statusName } from "../../grpc/core/status.ts";
 import { realTimers } from "../../timers.ts";
+import { formatDuration } from "../options/values.ts";
 import { type ConnectionFlags, readCredentials } from "./connection.ts";
+import { orderEndpoints } from "./endpoint-order.ts";
 import { openTransport } from "./leader-calls.ts";
 
 /** The longest deadline that a node accepts, in ms. */
@@ -31,15 +32,23 @@ export async function callOnce(
   const endsAt = realTimers.now() + flags.timeout;
   const findLeftMs = () => Math.max(1, Math.ceil(endsAt - realTimers.now()));
   const createRequest = () => ({ ...call, deadlineMs: Math.min(findLeftMs(), DEADLINE_MS_MAX) });
-  // A connection attempt alone would let the process exit.
-  const release = realTimers.afterKeepingAlive(DAY_MS, () => undefined);
   try {
     for (;;) {
       const errors: OracleError[] = [];
-      for (const endpoint of options.endpoints) {
+      const ordered = await orderEndpoints(
+        { ...credentials, endpoints: options.endpoints },
+        findLeftMs(),
+      );
+      for (const endpoint of ordered) {
         const timeoutMs = findLeftMs() + GRACE_MS;
         const context = { transport, timers: realTimers, metrics: NO_METRICS, timeoutMs };
-        const reply = await attempt(context, endpoint, "call", createRequest, endsAt).reply;
+        const calling = attempt(context, endpoint, "call", createRequest, endsAt);
+        // An attempt does not end by itself at the deadline, and the node may have fallen silent.
+        const stopTimer = realTimers.afterKeepingAlive(timeoutMs, () =>
+          calling.timeOut(`no answer within ${formatDuration(flags.timeout)}`),
+        );
+        const reply = await calling.reply;
+        stopTimer();
         if (reply.type === "answer") return reply.value.result;
         const error = toError(reply, endpoint);
         const isLacking = reply.type === "status" && reply.code === Status.UNIMPLEMENTED;
@@ -52,7 +61,6 @@ export async function callOnce(
       await sleep(PAUSE_MS);
     }
   } finally {
-    release();
     transport.close();
   }
 }

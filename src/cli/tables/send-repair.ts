@@ -7,6 +7,7 @@ import { Status } from "../../grpc/core/status.ts";
 import { exitCodeOfStatus } from "../io/exit-codes.ts";
 import { escapeControls } from "../io/print.ts";
 import { type ConnectionFlags, errorOfCall, readCredentials } from "../remote/connection.ts";
+import { orderEndpoints } from "../remote/endpoint-order.ts";
 import { callNode, describeFailure, fetchStatus } from "../remote/leader-calls.ts";
 
 /** A node must answer within this time before it is sent the repair, in ms. */
@@ -42,7 +43,7 @@ export async function sendRepair<Method extends keyof typeof MESSAGES>(
   const timeoutMs = flags.timeout + GRACE_MS;
   const problems: string[] = [];
   let exitCode: ExitCode = EXIT.notApplied;
-  for (const endpoint of flags.endpoints) {
+  for (const endpoint of await orderEndpoints(credentials, flags.timeout)) {
     const probe = await fetchStatus(endpoint, credentials, Math.min(flags.timeout, PROBE_MS));
     if (probe.type === "unreachable") {
       problems.push(`${endpoint}: ${probe.problem}`);

@@ -1,7 +1,7 @@
 /** Liveness and readiness checks, for supervisors and load balancers. */
 
 import { type Finding, OUT_OF_SYNC, urgent, warning } from "../server/findings/finding.ts";
-import { formatUnreachable } from "../server/findings/members.ts";
+import { findInitialLoad, formatUnreachable } from "../server/findings/members.ts";
 import { NOT_FORMED } from "../server/findings/outage.ts";
 import { readinessOf } from "../server/findings/readiness.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
@@ -83,7 +83,7 @@ function causes({ log, lastFault, store }: ServerReadings): readonly string[] {
   }
   const restoring = log.work.find(({ type }) => type === "restoring" || type === "receiving");
   return [
-    ...(log.role === "forming" ? [NOT_FORMED] : []),
+    ...(log.role === "forming" && findInitialLoad(log) === undefined ? [NOT_FORMED] : []),
     ...log.problems,
     ...log.peers
       .filter(({ connected }) => !connected)

@@ -5,6 +5,7 @@
 import { epochFromParts } from "../../base/epoch.ts";
 import {
   type LogStatus as LogMessage,
+  SnapshotWork_Type,
   type StatusResponse,
   StatusResponse_Role,
   type StoreWarning_Severity,
@@ -67,6 +68,10 @@ function toLogStatus(log: LogMessage): LogStatus {
   return {
     node: log.node,
     clusterId: log.clusterId,
+    // Only a member has a snapshot to restore.
+    founding: log.work.some(({ type }) => type === SnapshotWork_Type.TYPE_RESTORING)
+      ? "formed"
+      : undefined,
     role: findName(ROLES, log.role) ?? "follower",
     ballot: log.ballot,
     epoch: undefined,

@@ -24,6 +24,8 @@ export function checkMembers(
   isServing: boolean,
   dueThrough: number,
 ): readonly Finding[] {
+  // `findOutage` reports the load, during which the node does not use its links.
+  if (findInitialLoad(log) !== undefined) return [];
   const { node, decidedThrough = 0, appliedThrough = 0, application } = log;
   // Only the leader receives regular progress reports from its peers.
   const followers = isServing ? log.peers.filter(({ connected }) => connected) : [];
@@ -112,13 +114,29 @@ function checkSnapshots(log: LogStatus): readonly Finding[] {
     .map(({ type, peer, bytes, of }) => {
       const node = type === "sending" ? peer : log.node;
       const share = of ? `, and has ${Math.floor((100 * bytes) / of)} %` : "";
-      return warning(
-        "loading-snapshot",
-        `node ${node} is loading a snapshot${share}`,
-        "Wait until it has finished.",
-        { node, isOutOfSync: true },
-      );
+      return reportLoading(node, share);
     });
+}
+
+/**
+ * Returns the finding of a node that knows neither the members nor the leader, only because it is
+ * still loading its data.
+ */
+export function findInitialLoad(log: LogStatus): Finding | undefined {
+  if (log.role !== "forming" || log.members.length > 0) return undefined;
+  // The node also deletes obsolete snapshots, which is not listed as work.
+  return (
+    checkSnapshots(log)[0] ?? (log.founding === "formed" ? reportLoading(log.node) : undefined)
+  );
+}
+
+function reportLoading(node: number | undefined, share = ""): Finding {
+  return warning(
+    "loading-snapshot",
+    `node ${node} is loading a snapshot${share}`,
+    "Wait until it has finished.",
+    { node, isOutOfSync: true },
+  );
 }
 
 /** One or two voters can be a choice, but learners beside them suggest a forgotten promotion. */

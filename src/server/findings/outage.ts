@@ -5,6 +5,7 @@ import { nameOption } from "../../base/option-names.ts";
 import type { ReadinessFacts } from "./facts.ts";
 import { type Finding, urgent } from "./finding.ts";
 import { knownLeader, type Links, reaches } from "./leader.ts";
+import { findInitialLoad } from "./members.ts";
 import { checkLeader, reportStoreError } from "./readiness.ts";
 import { countMajority } from "./verdict.ts";
 
@@ -23,6 +24,8 @@ export function findOutage(facts: ReadinessFacts): Finding | undefined {
       { node: log.node },
     );
   }
+  const loading = log && findInitialLoad(log);
+  if (loading !== undefined) return loading;
   const leader = knownLeader(facts);
   const isTakingOver = role === "leader";
   const isFollowing = checkLeader(facts).isReady && (log === undefined || leader !== undefined);

@@ -298,3 +298,26 @@ property(
   ),
   { runs: 2_000 },
 );
+
+test("a node that loads its data reports only that, unlike one whose cluster has not formed", () => {
+  const read = (changes: Parameters<typeof logStatus>[0]) => {
+    const log = logStatus({ role: "forming", leader: undefined, members: [], ...changes });
+    return serverReadings({ serving: false, role: "unknown", epoch: undefined, log });
+  };
+  const restoring = { type: "restoring", peer: undefined, slot: 9, bytes: 5, of: 10 } as const;
+  for (const work of [[restoring], []]) {
+    const readings = read({ founding: "formed", work });
+    expect(warnings({ server: readings })).toMatchObject([
+      { code: "loading-snapshot", severity: "warning", isOutOfSync: true },
+    ]);
+    expect(
+      readiness({ readings, fault: undefined, isStopping: false }, { mustLead: false }),
+    ).toEqual({
+      isHealthy: false,
+      text: expect.not.stringContaining("formed"),
+    });
+  }
+  for (const founding of ["unformed", "pledged"] as const) {
+    expect(warnings({ server: read({ founding }) })).toMatchObject([{ code: "not-formed" }]);
+  }
+});

@@ -136,7 +136,13 @@ export class LeaderCalls {
 
 /** A node's status, or the reason why it could not be fetched. */
 export type NodeResponse =
-  | { readonly type: "responded"; readonly endpoint: string; readonly status: StatusResponse }
+  | {
+      readonly type: "responded";
+      readonly endpoint: string;
+      readonly status: StatusResponse;
+      /** When the request began and ended, in ms on the monotonic clock. */
+      readonly timing?: { readonly askedAt: number; readonly answeredAt: number };
+    }
   | {
       readonly type: "unreachable";
       readonly endpoint: string;
@@ -155,8 +161,12 @@ export async function fetchStatus(
   timeoutMs: number,
   signal?: AbortSignal,
 ): Promise<NodeResponse> {
+  const askedAt = performance.now();
   const reply = await callNode({ endpoint, credentials, timeoutMs, signal }, "status", {});
-  if (reply.type === "answer") return { type: "responded", endpoint, status: reply.value };
+  if (reply.type === "answer") {
+    const timing = { askedAt, answeredAt: performance.now() };
+    return { type: "responded", endpoint, status: reply.value, timing };
+  }
   const isRefused = reply.type === "status" && reply.code in ACCESS_CODES;
   return { type: "unreachable", endpoint, problem: describeFailure(reply, timeoutMs), isRefused };
 }

@@ -32,6 +32,7 @@ import {
 } from "../../server/findings/verdict.ts";
 import { qualifySummary } from "../../server/rpc/machine-diagnosis.ts";
 import type { NodeResponse } from "../remote/leader-calls.ts";
+import { checkClock } from "./clocks.ts";
 import { mergeFindings, type ReportedFinding } from "./merge-findings.ts";
 import { readFindings } from "./node-findings.ts";
 
@@ -131,7 +132,7 @@ export function readCluster(
   const cluster = combine(responded, unreachable);
   const store = selectStore(cluster);
   const reported = responded.flatMap((response) => listReported(cluster, response, stalled));
-  const outage = findOutage(cluster) ?? findStop(reported);
+  const outage = findOutage(cluster, reported) ?? findStop(reported);
   const shown = reported
     .filter(({ code }) => outage === undefined || !LEADERLESS.includes(code))
     .filter(({ code, by }) => code !== "store-problem" || by === store?.seenBy);
@@ -218,6 +219,7 @@ function listReported(
     added.push(...checkLag(node, lagOf(cluster, node) ?? 0));
     if (stalled.includes(node)) added.push(reportNotStoring(node));
   }
+  added.push(...checkClock(response, cluster.responded));
   return [...added, ...readFindings(status)].map((finding) => ({ ...finding, by, status }));
 }
 
@@ -307,7 +309,7 @@ function isLeaderPartitioned(logs: readonly LogStatus[], leader: Leader | undefi
 }
 
 /** Returns the reason why clients of these nodes are not served, or `undefined` if they are. */
-function findOutage(cluster: Cluster): string | undefined {
+function findOutage(cluster: Cluster, reported: readonly ReportedFinding[]): string | undefined {
   const { responded, unreachable, leader, leaderResponse, logs, members } = cluster;
   if (responded.length === 0) {
     return unreachable.length === 1
@@ -325,6 +327,9 @@ function findOutage(cluster: Cluster): string | undefined {
       ? responded.flatMap(({ status }) => status.storeError ?? [])[0]
       : leaderResponse?.status.storeError;
   if (storeError !== undefined) return describeStoreError(responded, storeError);
+  // A node lists no members until it has loaded its data.
+  const loading = reported.find(({ code }) => code === "loading-snapshot");
+  if (loading !== undefined && members.length === 0) return loading.problem;
   return diagnoseOutage({
     leader: leader && {
       name: nameOfLeader(leader),

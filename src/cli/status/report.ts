@@ -13,6 +13,8 @@ import {
 } from "../../gen/tsoracle/node/v1/node.ts";
 import type { Finding, FindingCode } from "../../server/findings/finding.ts";
 import { formatColumns } from "../io/columns.ts";
+import type { NodeResponse } from "../remote/leader-calls.ts";
+import { checkClock } from "./clocks.ts";
 import { type ClusterReport, isWaiting, type NodeReport, type SeenStore } from "./health.ts";
 import { formatArchives, formatMachines, formatMemory, selectMachines } from "./machines.ts";
 import { readFindings } from "./node-findings.ts";
@@ -32,12 +34,13 @@ export function reportDocument({
   findings,
   nodes,
 }: ClusterReport): object {
+  const responses = nodes.map(({ response }) => response);
   return {
     health,
     summary,
     mayFail,
     findings: findings.map(formatFinding),
-    nodes: nodes.map(nodeDocument),
+    nodes: nodes.map((node) => nodeDocument(node, responses)),
   };
 }
 
@@ -45,11 +48,14 @@ function formatFinding({ problem, advice }: Finding<string>): string {
   return advice === "" ? problem : `${problem}. ${advice}`;
 }
 
-function nodeDocument({ response, node, leads, lag }: NodeReport): object {
+function nodeDocument(
+  { response, node, leads, lag }: NodeReport,
+  responses: readonly NodeResponse[],
+): object {
   const { endpoint } = response;
   if (response.type === "unreachable") return { endpoint, node, problem: response.problem };
   const { role, log, store, certificates, ...status } = response.status;
-  const findings = readFindings(response.status);
+  const findings = [...readFindings(response.status), ...checkClock(response, responses)];
   return {
     endpoint,
     node,

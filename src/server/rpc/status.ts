@@ -33,6 +33,7 @@ export function buildStatus(serving: Serving, { version, startedAtMs }: NodeInfo
   const { claims } = view;
   const readings = readingsOf({ serving, version, startedAtMs });
   const { epoch, log, store, certificates = [], findings = [] } = readings;
+  const wallClockMs = serving.readWallClock();
   return {
     version,
     role: ROLES[readings.role],
@@ -41,6 +42,7 @@ export function buildStatus(serving: Serving, { version, startedAtMs }: NodeInfo
     leaderEndpoint: readings.leaderEndpoint,
     highWaterMs: BigInt(view.highWater),
     clockMs: BigInt(view.clock),
+    wallClockMs: wallClockMs === undefined ? undefined : BigInt(wallClockMs),
     frontierMs: BigInt(view.frontier),
     safePointMs: BigInt(serving.unconfirmedSafePoint()),
     sequences: view.sequenceCount,

@@ -263,6 +263,7 @@ describe.concurrent("client commands", () => {
       epoch: { hi: "0", lo: "1" },
       highWaterMs: ms,
       clockMs: ms,
+      wallClockMs: ms,
       frontierMs: ms,
       safePointMs: ms,
       sequences: expect.any(Number),

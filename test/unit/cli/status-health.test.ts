@@ -1,6 +1,8 @@
+import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { epochParts } from "../../../src/base/epoch.ts";
 import type { NodeId } from "../../../src/base/ids.ts";
+import { reachesLeader } from "../../../src/cli/remote/endpoint-order.ts";
 import type { NodeResponse } from "../../../src/cli/remote/leader-calls.ts";
 import { readCluster } from "../../../src/cli/status/health.ts";
 import { reportLines } from "../../../src/cli/status/report.ts";
@@ -8,11 +10,13 @@ import {
   type LogStatus,
   LogStatus_DiskRoom,
   LogStatus_Role,
+  SnapshotWork_Type,
   type StatusResponse,
   StatusResponse_Role,
 } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import { epochOf } from "../../../src/paxos/core/model/ballot.ts";
 import { CATCHING_UP, describeBehind } from "../../../src/server/shared/log-status.ts";
+import { property } from "../../support/property.ts";
 
 const NODES = [1, 2, 3];
 const endpointOf = (node: number): string => `10.0.0.${node}:50551`;
@@ -436,4 +440,71 @@ test("a node that an upgrade has left behind is named, and the cluster stays hea
   expect(reportLines(report).at(-1)).toBe(
     "mixed versions: 0.2.0 on node 1, node 2; 0.1.0 on node 3",
   );
+});
+
+test("a node that loads its data is out of sync, but does not claim that the cluster is unformed", () => {
+  const work = [{ type: SnapshotWork_Type.TYPE_RESTORING, slot: 9n, bytes: 5n }];
+  const loading = node(3, { log: { role: LogStatus_Role.ROLE_FORMING, members: [], work } });
+  expect(readCluster([node(1, { leader: 1 }), node(2, { leader: 1 }), loading])).toMatchObject({
+    mayFail: 0,
+    findings: [{ code: "loading-snapshot", severity: "warning" }],
+  });
+  expect(readCluster([loading]).summary).toBe("down: node 3 is loading a snapshot");
+});
+
+property(
+  "clocks are noted if they clearly differ, and never because of a slow reply or an older node",
+  fc.property(
+    fc.array(
+      fc.record({
+        offsetMs: fc.oneof(fc.nat(1_000), fc.integer({ min: -7_200_000, max: 7_200_000 })),
+        askedAt: fc.nat(5_000),
+        requestMs: fc.nat(5_000),
+        replyMs: fc.nat(5_000),
+        isOlder: fc.boolean(),
+      }),
+      { minLength: 3, maxLength: 3 },
+    ),
+    (clocks) => {
+      const responses = clocks.map(({ offsetMs, askedAt, requestMs, replyMs, isOlder }, at) => {
+        const readAt = askedAt + requestMs;
+        const wallClockMs = isOlder ? undefined : BigInt(1_797_531_320_000 + readAt + offsetMs);
+        const timing = { askedAt, answeredAt: readAt + replyMs };
+        return { ...node(at + 1, { leader: 1, wallClockMs }), timing };
+      });
+      const { health, notes } = readCluster(responses);
+      const offsets = clocks.filter(({ isOlder }) => !isOlder).map(({ offsetMs }) => offsetMs);
+      const spreadMs = Math.max(...offsets) - Math.min(...offsets);
+      expect(health).toBe("ok");
+      if (spreadMs <= 1_000) expect(notes).toEqual([]);
+      if (spreadMs > 11_000) expect(notes[0]?.code).toBe("clocks-differ");
+    },
+  ),
+  { runs: 500 },
+);
+
+describe("the nodes that a call prefers", () => {
+  const follows = { leader: 1 };
+  const lost = { leader: 1, cut: { 1: REFUSED } };
+  const moved = { leader: 2, round: 2 };
+  test.each<readonly [what: string, options: readonly NodeOptions[], preferred: readonly number[]]>(
+    [
+      ["all is well", [follows, follows, follows], [1, 2, 3]],
+      ["a node knows no leader", [follows, {}, follows], [1, 3]],
+      ["a follower cannot reach the leader", [follows, lost, follows], [1, 3]],
+      [
+        "the leader cannot reach a follower",
+        [{ leader: 1, cut: { 2: REFUSED } }, follows, follows],
+        [1, 3],
+      ],
+      ["the leader has lost its majority", [follows, lost, lost], []],
+      ["the leader has been replaced", [follows, moved, moved], [2, 3]],
+    ],
+  )("%s", (_, options, preferred) => {
+    const all = options
+      .map((each, at) => node(at + 1, each))
+      .flatMap((response) => (response.type === "responded" ? response.status : []));
+    const found = all.filter((status) => reachesLeader(status, all));
+    expect(found.map(({ log }) => log?.node)).toEqual(preferred);
+  });
 });

@@ -77,7 +77,14 @@ export interface StatusResponse {
   /** For each use, the certificate in this process that expires first. The earliest comes first. */
   certificates: CertificateExpiry[];
   /** Absent in releases up to 0.4.0. */
-  findings?: Findings | undefined;
+  findings?:
+    | Findings
+    | undefined;
+  /**
+   * This node's wall clock, in ms since the Unix epoch. Absent in releases up to 0.5.0, and if a
+   * custom clock fails.
+   */
+  wallClockMs?: bigint | undefined;
 }
 
 export const StatusResponse_Role = {
@@ -864,6 +871,7 @@ function createBaseStatusResponse(): StatusResponse {
     storeError: undefined,
     certificates: [],
     findings: undefined,
+    wallClockMs: undefined,
   };
 }
 
@@ -946,6 +954,12 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     }
     if (message.findings !== undefined) {
       Findings.encode(message.findings, writer.uint32(178).fork()).join();
+    }
+    if (message.wallClockMs !== undefined) {
+      if (BigInt.asUintN(64, message.wallClockMs) !== message.wallClockMs) {
+        throw new globalThis.Error("value provided for field message.wallClockMs of type uint64 too large");
+      }
+      writer.uint32(184).uint64(message.wallClockMs);
     }
     return writer;
   },
@@ -1137,6 +1151,14 @@ export const StatusResponse: MessageFns<StatusResponse> = {
             }
 
             message.findings = Findings.decode(reader, reader.uint32());
+            continue;
+          }
+          case 23: {
+            if (tag !== 184) {
+              break;
+            }
+
+            message.wallClockMs = reader.uint64() as bigint;
             continue;
           }
         }

@@ -99,6 +99,7 @@ export type { ConsumerStatus } from "./consumers/status.ts";
 export type { Change, ChangedRow, ChangesOptions } from "./feed/changes.ts";
 export type { Scan } from "./feed/scan.ts";
 export type { MemoryStatus } from "./members/memory.ts";
+export type { PeerTlsFiles, TlsFiles } from "./node/certificates.ts";
 export {
   type ApplicationDefinition,
   type ApplicationOptions,

@@ -8,13 +8,13 @@ const APPLICATION_OPTIONS = {
   "--election-timeout": "electionTimeoutMs",
   "--init": "init: true",
   "--join": "join",
-  "--peer-tls-ca": "peerTls.ca",
-  "--peer-tls-cert": "peerTls.cert",
-  "--peer-tls-key": "peerTls.key",
+  "--peer-tls-ca": "peerTls.caFile",
+  "--peer-tls-cert": "peerTls.certFile",
+  "--peer-tls-key": "peerTls.keyFile",
   "--peers": "peers",
   "--sessions-max": "oracle.claims.maxSessions",
-  "--tls-cert": "oracle.tls.cert",
-  "--tls-client-ca": "oracle.tls.clientCa",
+  "--tls-cert": "oracle.tls.certFile",
+  "--tls-client-ca": "oracle.tls.clientCaFile",
 } as const;
 
 /** Returns a flag of `tsoracle serve` together with the corresponding option of `startNode`. */

@@ -8,3 +8,8 @@ export function hostPort({ host, port }: { readonly host: string; readonly port:
   const bare = bareHost(host);
   return `${bare.includes(":") ? `[${bare}]` : bare}:${port}`;
 }
+
+/** Returns the host of HOST:PORT, without the brackets of an IPv6 address. */
+export function hostOf(address: string): string {
+  return bareHost(address.slice(0, address.lastIndexOf(":")));
+}

@@ -181,6 +181,7 @@ export class LifeCycle {
 
   async #closeParts(): Promise<void> {
     const { server, driver, log, monitoring } = this.#parts;
+    this.#parts.stopReloading();
     // After a failure, the holders of leases are signalled, but not awaited.
     this.#parts.application.oracle.close().catch(() => undefined);
     try {

@@ -44,6 +44,7 @@ import { createApplicationService } from "../remote/service.ts";
 import { DefinedMachine } from "../replica/defined-machine.ts";
 import { describeMissingMachine, RetiredMachine } from "../replica/retired-machine.ts";
 import { Application } from "./application.ts";
+import { readOracleTls, readPeerTls } from "./certificates.ts";
 import { checkPeerPort, type Machines, type ResolvedOptions } from "./options.ts";
 
 /** The environment of a node, which the test cluster simulates, and the command partly provides. */
@@ -68,6 +69,20 @@ export interface NodeParts extends Instances {
   readonly server: OracleServer;
   readonly application: Application;
   readonly monitoring: MonitoringPort | undefined;
+  /** Stops watching the files of the certificates. */
+  readonly stopReloading: () => void;
+}
+
+interface PeerPort {
+  readonly transport: OpenTransport;
+  /** Watches the certificate's files, if there are any. Returns a function that stops that. */
+  readonly reloadOnChange?: () => (() => void) | undefined;
+}
+
+interface OpenedLog {
+  readonly log: PaxosNode;
+  readonly peerPort: PeerPort;
+  readonly foundingObstacle: string | undefined;
 }
 
 /** The state machines of one node, in their initial state. */
@@ -95,7 +110,11 @@ export async function openParts(
   const { logger, deadlineMs } = options;
   const { timers, random } = world;
   const { exposed } = options;
-  if (exposed.size > 0 && world.transport === undefined) checkExposedPorts(options);
+  const oracleTls =
+    options.oracle?.listen === undefined ? {} : await readOracleTls(options.oracle.tls);
+  const { advertise: _, ...given } = options.oracle ?? {};
+  const oracle = { ...given, tls: oracleTls.tls };
+  if (exposed.size > 0 && world.transport === undefined) checkExposedPorts({ ...options, oracle });
   const instances = instantiate(options.machines);
   const defined = Object.values(instances.machines).filter(
     (each) => each instanceof DefinedMachine,
@@ -131,7 +150,7 @@ export async function openParts(
     const monitoring = await openMonitoring(options);
     if (monitoring !== undefined) opened.push(monitoring);
     const archiveDisk = createQueuedDisk(world.archiveDisk ?? nodeDisk, timers);
-    const { log, foundingObstacle } = await openLog(
+    const { log, peerPort, foundingObstacle } = await openLog(
       options,
       { ...world, archiveDisk },
       { machine, host, access },
@@ -144,7 +163,6 @@ export async function openParts(
       endpointOf,
     });
     opened.push(driver);
-    const { advertise: _, ...oracle } = options.oracle ?? {};
     const logStatus = (): LogStatus => ({
       ...readStatus(log, application, memory),
       channels: machine.channels?.filter((name) => !Object.hasOwn(retired, name)),
@@ -199,7 +217,11 @@ export async function openParts(
       serving: server.serving,
       random: () => random?.next() ?? Math.random(),
     });
-    return { ...instances, retired, log, driver, server, application, monitoring };
+    const stops = [peerPort.reloadOnChange?.(), oracleTls.reloadOnChange?.(server, logger)];
+    const stopReloading = (): void => {
+      for (const stop of stops) stop?.();
+    };
+    return { ...instances, retired, log, driver, server, application, monitoring, stopReloading };
   } catch (error) {
     for (const each of opened.reverse()) await Promise.allSettled([each.close()]);
     throw error;
@@ -249,7 +271,7 @@ async function openLog(
   options: ResolvedOptions,
   world: World,
   parts: Pick<PaxosNodeOptions, "machine" | "host" | "access">,
-): Promise<{ readonly log: PaxosNode; readonly foundingObstacle: string | undefined }> {
+): Promise<OpenedLog> {
   const { directory, address, join, init, electionTimeoutMs, endpoint, logger } = options;
   const cacheBytes =
     options.core?.cacheBytes ?? Math.min(resolveCore(options).cacheBytes, findCacheLimit());
@@ -262,11 +284,14 @@ async function openLog(
   const storage = await openStorage(options, world, { node, join: join !== undefined });
   for (const repair of storage.repairs) logger.warn({ event: "storage-opened", directory }, repair);
   let foundingObstacle: string | undefined;
-  let transport: OpenTransport;
+  let peerPort: PeerPort;
   try {
     checkStorage(storage, options);
     foundingObstacle = await checkNewCluster(storage, options, world);
-    transport = world.transport ?? (await createTransport(storage, options, world));
+    peerPort =
+      world.transport === undefined
+        ? await createPeerPort(storage, options, world)
+        : { transport: world.transport };
   } catch (error) {
     await storage.close();
     throw error;
@@ -279,7 +304,7 @@ async function openLog(
   const log = await PaxosNode.start({
     ...parts,
     storage,
-    transport,
+    transport: peerPort.transport,
     join: join && foundingObstacle ? { ...join, address } : join,
     init,
     electionTimeoutMs,
@@ -294,7 +319,7 @@ async function openLog(
     configuredPeers,
     dumpDirectory: world.storage === undefined ? directory : undefined,
   });
-  return { log, foundingObstacle };
+  return { log, peerPort, foundingObstacle };
 }
 
 function openStorage(
@@ -340,22 +365,28 @@ async function checkNewCluster(
   return obstacle;
 }
 
-async function createTransport(
+async function createPeerPort(
   storage: LogStorage,
   options: ResolvedOptions,
   world: World,
-): Promise<OpenTransport> {
-  if (options.address === undefined) return new MemoryNetwork().transport(ALONE.address);
+): Promise<PeerPort> {
+  if (options.address === undefined) {
+    return { transport: new MemoryNetwork().transport(ALONE.address) };
+  }
   const members = membersOn(storage) ?? [];
   const stored = members.length > 1 ? members.find(({ id }) => id === storage.node) : undefined;
   const address = stored?.address ?? options.address;
-  if (world.createTransport !== undefined) return world.createTransport(address);
+  if (world.createTransport !== undefined) {
+    return { transport: await world.createTransport(address) };
+  }
   const listen = options.peerListen ?? address;
   checkPeerPort(listen, options);
   if (options.access !== undefined && options.peerTls === undefined) {
     warnOfUnprotectedPeers(options.logger, "set peerTls");
   }
-  return grpcTransport({ listen, tls: options.peerTls, implementation: options.peerTransport });
+  const { tls, reloadOnChange } = await readPeerTls(options.peerTls, address);
+  const transport = grpcTransport({ listen, tls, implementation: options.peerTransport });
+  return { transport, reloadOnChange: () => reloadOnChange?.(transport, options.logger) };
 }
 
 function warnOfUnarchived(handWritten: readonly string[], logger: Logger): void {

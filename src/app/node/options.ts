@@ -18,13 +18,14 @@ import { isLoopback, isUnspecified } from "../../paxos/transport/address-kinds.t
 import { PEER_TRANSPORTS } from "../../paxos/transport/implementations.ts";
 import type { PeerTls } from "../../paxos/transport/peer-certificate.ts";
 import { type AccessFile, AccessRules } from "../../server/access/rules.ts";
-import type { ListenOptions } from "../../server/server.ts";
+import type { ListenOptions, TlsOptions } from "../../server/server.ts";
 import type { OracleServerOptions } from "../../server/shared/options.ts";
 import type { OptionNames } from "../../unknown-options.ts";
 import type { NodeArchiveOptions } from "../archive/writing/keeper.ts";
 import { type ErasureSchedule, resolveErasure } from "../erasure/schedule.ts";
 import { type ExposedNames, resolveExposed } from "../remote/expose.ts";
 import { checkRemoteCorrections } from "../remote/repair-handlers.ts";
+import type { PeerTlsFiles, TlsFiles } from "./certificates.ts";
 
 /** An application's machines, by name. A name has 1 to 32 characters of a-z, 0-9 and -. */
 export type Machines = Readonly<Record<string, Machine | StateMachine>>;
@@ -35,7 +36,13 @@ export interface AppOracleOptions
       OracleServerOptions,
       "access" | "driver" | "logger" | "logStatus" | "readBackup" | "repairs"
     >,
-    ListenOptions {
+    Omit<ListenOptions, "tls"> {
+  /**
+   * Enables TLS on the gRPC and HTTP ports. Files are reloaded when they change, whereas contents
+   * stay in use until `node.server.renewTls` replaces them.
+   * @defaultValue connections are not encrypted
+   */
+  readonly tls?: TlsFiles | TlsOptions | undefined;
   /** The HOST:PORT at which clients reach this node's gRPC port. @defaultValue `listen` */
   readonly advertise?: string | undefined;
 }
@@ -80,8 +87,11 @@ export interface NodeOptions<M extends Machines = Machines> {
   readonly join?: JoinOptions | undefined;
   /** The HOST:PORT to listen on for peers. @defaultValue this node's address in the cluster */
   readonly peerListen?: string | undefined;
-  /** Encrypts and authenticates the connections between nodes. */
-  readonly peerTls?: PeerTls | undefined;
+  /**
+   * Encrypts and authenticates the connections between nodes. Files are reloaded when they change,
+   * whereas contents stay in use until the node is restarted.
+   */
+  readonly peerTls?: PeerTlsFiles | PeerTls | undefined;
   /**
    * The gRPC implementation for the connections between nodes. It may differ from node to node.
    * @defaultValue "builtin"

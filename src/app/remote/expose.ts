@@ -9,7 +9,7 @@ export interface ExposeOptions {
   readonly machines: Readonly<Record<string, unknown>>;
   readonly expose?: Readonly<Record<string, readonly string[] | undefined>> | undefined;
   readonly allowUnauthenticatedCalls?: boolean | undefined;
-  readonly oracle?: ListenOptions | undefined;
+  readonly oracle?: Omit<ListenOptions, "tls"> | undefined;
   readonly access?: unknown;
   readonly replication?: string | undefined;
 }
@@ -40,7 +40,9 @@ export function resolveExposed(options: ExposeOptions): ExposedNames {
 }
 
 /** @throws OracleError TSO_INVALID_OPTION if there is no port, or one that is open to all */
-export function checkExposedPorts(options: ExposeOptions): void {
+export function checkExposedPorts(
+  options: ExposeOptions & { readonly oracle?: ListenOptions | undefined },
+): void {
   const { listen, httpListen, tls } = options.oracle ?? {};
   if (listen === undefined) {
     throw invalidOption(

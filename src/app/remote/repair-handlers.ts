@@ -31,7 +31,7 @@ export interface RepairOptions {
   readonly archive?: unknown;
   readonly allowRemoteCorrections?: boolean | undefined;
   readonly access?: unknown;
-  readonly oracle?: ListenOptions | undefined;
+  readonly oracle?: Omit<ListenOptions, "tls"> | undefined;
 }
 
 type Repair<Request, Result> = (

@@ -186,7 +186,7 @@ function offlineOptions(
     dataDir,
     oldMachinesAreOff: flags.oldMachinesAreOff === true,
     readTls: async (address) => {
-      const { hostOf } = await import("../options/node-addresses.ts");
+      const { hostOf } = await import("../../net/host.ts");
       const { readPeerTls } = await import("../options/peer-tls.ts");
       return (await readPeerTls(flags, hostOf(address)))?.tls;
     },

@@ -4,12 +4,12 @@ import type { Command, Option } from "commander";
 import { usageError } from "../../base/exit-codes.ts";
 import type { Logger } from "../../base/logger.ts";
 import { loadRenewal, loadTls } from "../../net/certificates.ts";
+import { watchRenewals } from "../../net/renewal.ts";
 import type { ClientTls } from "../../net/tls.ts";
+import { readPem } from "../../net/tls-files.ts";
 import type { EtcdAccess } from "../../stores/etcd/options.ts";
 import { option } from "./config.ts";
 import { readPasswordFile } from "./password-file.ts";
-import { watchRenewals } from "./renewal.ts";
-import { describeFiles, readPem } from "./tls.ts";
 
 export interface EtcdLocation extends EtcdAccess {
   readonly prefix: string;
@@ -124,7 +124,12 @@ function tlsOf(
   const [ca, cert, key] = [etcdCa, etcdCert, etcdKey].map((path) => path && contentsOf(path));
   check(
     { ca, cert, key },
-    describeFiles("client", "--etcd", { ca: etcdCa, cert: etcdCert, key: etcdKey }),
+    {
+      role: "client",
+      ca: `--etcd-ca ${etcdCa}`,
+      cert: `--etcd-cert ${etcdCert}`,
+      key: `--etcd-key ${etcdKey}`,
+    },
   );
   return { ca, cert, key };
 }

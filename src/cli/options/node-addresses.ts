@@ -2,7 +2,6 @@
 import { messageOf } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import type { NodeId } from "../../base/ids.ts";
-import { bareHost } from "../../net/host.ts";
 import { resolvePeerList } from "../../paxos/forming/member-list.ts";
 import type { ListedNode } from "../../paxos/forming/messages.ts";
 import { isLoopback, isUnspecified } from "../../paxos/transport/address-kinds.ts";
@@ -32,11 +31,6 @@ export function readNodeList(flag: string, text: string, node: NodeId): readonly
 
 export function addressOf(list: readonly ListedNode[], node: NodeId): string {
   return list.find(({ id }) => id === node)?.address ?? "";
-}
-
-/** Returns the host of HOST:PORT, without the brackets of an IPv6 address. */
-export function hostOf(address: string): string {
-  return bareHost(address.slice(0, address.lastIndexOf(":")));
 }
 
 /** @throws ExitError if an unauthenticated host could connect and impersonate a node. */

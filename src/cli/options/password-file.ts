@@ -2,9 +2,9 @@
 import { stat } from "node:fs/promises";
 import { usageError } from "../../base/exit-codes.ts";
 import type { Logger } from "../../base/logger.ts";
+import { watchRenewals } from "../../net/renewal.ts";
 import { decodeText } from "../../recovery/lists/text-encoding.ts";
 import { readInput } from "../io/input-files.ts";
-import { watchRenewals } from "./renewal.ts";
 
 const PASSWORD_MAX = 4_096;
 

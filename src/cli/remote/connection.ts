@@ -226,7 +226,7 @@ async function readClientTls({
       "--client-tls-cert and --client-tls-key must be used together",
     );
   }
-  const { readPem } = await import("../options/tls.ts");
+  const { readPem } = await import("../../net/tls-files.ts");
   const read = async (flag: string, path: string | undefined) =>
     path === undefined ? undefined : await readPem(flag, path);
   const [ca, key, cert] = await Promise.all([

@@ -3,11 +3,11 @@ import { stat } from "node:fs/promises";
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import type { Logger } from "../../base/logger.ts";
+import { watchRenewals } from "../../net/renewal.ts";
 import { decodeText } from "../../recovery/lists/text-encoding.ts";
 import { type AccessRules, parseAccess } from "../../server/access/rules.ts";
 import type { OracleServer } from "../../server/server.ts";
 import { readInput } from "../io/input-files.ts";
-import { watchRenewals } from "../options/renewal.ts";
 
 const FILE_BYTES_MAX = 16 * 1024 * 1024;
 

@@ -1,11 +1,12 @@
 /** Derives a node's transport to its peers from the flags of `tsoracle serve paxos`. */
 import type { Logger } from "../../base/logger.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
+import { hostOf } from "../../net/host.ts";
 import { warnOfUnprotectedPeers } from "../../paxos/joining/peer-access.ts";
 import { isLogDirectory } from "../../paxos/storage/directory.ts";
 import { type GrpcTransport, grpcTransport } from "../../paxos/transport/grpc.ts";
-import { checkPeerListen, hostOf } from "../options/node-addresses.ts";
-import { readPeerTls, reloadPeerTlsOnChange } from "../options/peer-tls.ts";
+import { checkPeerListen } from "../options/node-addresses.ts";
+import { readPeerTls } from "../options/peer-tls.ts";
 import type { Membership } from "./membership.ts";
 import type { ServePaxosFlags } from "./options.ts";
 
@@ -17,7 +18,7 @@ export interface PeerPort {
 
 /**
  * Validates the flags before a first start, so that invalid flags do not create a directory.
- * @throws ExitError as `createPeerPort`
+ * @throws as `createPeerPort`
  */
 export async function checkPeerPort(
   flags: ServePaxosFlags,
@@ -28,7 +29,7 @@ export async function checkPeerPort(
 
 /**
  * @param address the node's peer address in the cluster
- * @throws ExitError if peers would reject the certificate, or the port would be unprotected.
+ * @throws ExitError or OracleError if peers would reject the certificate, or the port would be unprotected.
  */
 export async function createPeerPort(
   flags: ServePaxosFlags,
@@ -48,7 +49,7 @@ export async function createPeerPort(
     tlsOptional: flags.peerTlsOptional,
     implementation: flags.peerTransport,
   });
-  return { transport, reloadOnChange: () => tls && reloadPeerTlsOnChange(tls, transport, logger) };
+  return { transport, reloadOnChange: () => tls?.reloadOnChange(transport, logger) };
 }
 
 async function resolvePeerPort(flags: ServePaxosFlags, address: string) {

@@ -8,6 +8,9 @@ import { invalidOption, messageOf } from "../../base/errors.ts";
 import { EXIT, ExitError } from "../../base/exit-codes.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { MonitoringPort } from "../../monitoring/port.ts";
+import { hostOf } from "../../net/host.ts";
+import { reloadCertificates } from "../../net/renewal.ts";
+import type { ReloadableTls } from "../../net/tls-files.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import type { AccessRules } from "../../server/access/rules.ts";
 import { type ListenOptions, OracleServer, type TlsOptions } from "../../server/server.ts";
@@ -17,9 +20,7 @@ import { exitCodeOf } from "../io/exit-codes.ts";
 import { createLogger } from "../io/logger.ts";
 import { exitBy, exitWhenFinished, onReloadSignal, onStopSignals } from "../io/signals.ts";
 import { droppedLogLines, printLine } from "../io/standard-streams.ts";
-import { hostOf } from "../options/node-addresses.ts";
-import { reloadCertificates } from "../options/renewal.ts";
-import { readTls, reloadTlsOnChange } from "../options/tls.ts";
+import { readTls } from "../options/tls.ts";
 import { type WatchedAccess, watchAccessFile } from "./access-file.ts";
 import { enableFailpoints } from "./failpoints.ts";
 import { tuneHeapGrowth } from "./heap.ts";
@@ -49,7 +50,7 @@ interface DirectoryFlags {
 /** What a process has prepared from its flags before it opens its data. */
 export interface Setup {
   readonly flags: ServeFlags;
-  readonly tls: TlsOptions | undefined;
+  readonly tls: ReloadableTls<TlsOptions> | undefined;
   readonly access: WatchedAccess | undefined;
   readonly monitoring: Monitoring | undefined;
   readonly logger: Logger;
@@ -142,7 +143,7 @@ export function toServerOptions({
     listen: flags.listen,
     httpListen: flags.httpListen,
     reflection: flags.reflection,
-    tls,
+    tls: tls?.tls,
     allowTokensWithoutTls: flags.allowTokensWithoutTls,
     windowAheadMs: flags.windowAhead,
     failoverAdvanceMs: flags.failoverAdvance,
@@ -167,7 +168,7 @@ export function toServerOptions({
  */
 export function attachServer(
   server: OracleServer,
-  { flags, tls, access, monitoring, logger }: Setup,
+  { tls, access, monitoring, logger }: Setup,
 ): (() => void) | undefined {
   access?.applyTo(server);
   monitoring?.watch(server);
@@ -178,7 +179,7 @@ export function attachServer(
       `HTTP API on ${tls === undefined ? "http" : "https"}://${httpAddress}/`,
     );
   }
-  return tls === undefined ? undefined : reloadTlsOnChange(flags, tls, server, logger);
+  return tls?.reloadOnChange(server, logger);
 }
 
 export function logShutdown(signal: NodeJS.Signals, { flags, logger }: Setup): void {

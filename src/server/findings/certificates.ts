@@ -24,7 +24,7 @@ export function checkCertificate(
     (leftMs > 0 ? warning : urgent)(
       "certificate-expiry",
       `the ${use} certificate ${subject} ${leftMs > 0 ? "expires" : "expired"} at ${date}`,
-      `Renew it in ${CERTIFICATE_OPTIONS[use] ?? "its file"}, or remove it if it is no longer needed. New connections that depend on it fail once it has expired.`,
+      `Renew it in ${CERTIFICATE_OPTIONS[use] ?? "its file"}, or remove it if it is no longer needed. New connections that depend on it fail once it has expired. A node reloads its files, but restart any program that passes their contents instead, and any client whose files change.`,
     ),
   ];
 }

@@ -8,13 +8,13 @@ import { join } from "node:path";
 import { Registry } from "prom-client";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { type Logger, silentLogger } from "../../../src/base/logger.ts";
-import { reloadCertificates } from "../../../src/cli/options/renewal.ts";
-import { readTls, reloadTlsOnChange } from "../../../src/cli/options/tls.ts";
+import { readTls } from "../../../src/cli/options/tls.ts";
 import { OracleClient } from "../../../src/client/index.ts";
 import { createChannel } from "../../../src/grpc/create-channel.ts";
 import { memoryDriver } from "../../../src/index.ts";
 import { registerMetrics, serveMonitoring } from "../../../src/monitoring/index.ts";
 import { listExpiries } from "../../../src/net/expiry.ts";
+import { reloadCertificates } from "../../../src/net/renewal.ts";
 import { type ClientTls, clientSecurity } from "../../../src/net/tls.ts";
 import { grpcTransport } from "../../../src/paxos/transport/grpc.ts";
 import { OracleServer, type TlsOptions } from "../../../src/server/server.ts";
@@ -217,10 +217,10 @@ test("a renewal that is not valid yet is refused, and used once it is valid", as
     tlsKey: write("key", node.key),
     tlsClientCa: `${write("a", stranger.cert.subarray(0, -1))},${write("b", middle.cert)}`,
   };
-  const tls = await readTls(flags);
-  if (tls === undefined) throw new Error("TLS is enabled");
-  const { server, address, logger, logged } = await start(tls);
-  onTestFinished(reloadTlsOnChange(flags, tls, server, logger));
+  const files = await readTls(flags);
+  if (files === undefined) throw new Error("TLS is enabled");
+  const { server, address, logger, logged } = await start(files.tls);
+  onTestFinished(files.reloadOnChange(server, logger));
   const next = issue("next", { by: root, days: [1, 2] });
   write("cert", next.cert);
   write("key", next.key);

@@ -1,7 +1,7 @@
 import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { expiryWarning } from "../../../src/cli/options/renewal.ts";
+import { expiryWarning } from "../../../src/net/renewal.ts";
 
 const DAY_MS = 86_400_000;
 const cert = readFileSync(new URL("../../fixtures/tls/nodes/node.pem", import.meta.url));

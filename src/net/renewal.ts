@@ -1,9 +1,9 @@
 /** Reloads renewed certificates and passwords while a server runs, and warns before a certificate expires. */
 
-import type { Logger } from "../../base/logger.ts";
-import { DAY_MS } from "../../format.ts";
-import { findFirstToExpire } from "../../net/expiry.ts";
-import { WatchedFiles, type WatchedFilesOptions } from "../../net/watched-files.ts";
+import type { Logger } from "../base/logger.ts";
+import { DAY_MS } from "../format.ts";
+import { findFirstToExpire } from "./expiry.ts";
+import { WatchedFiles, type WatchedFilesOptions } from "./watched-files.ts";
 
 /** How often the files are checked for changes, in ms. */
 const CHECK_MS = 10_000;
@@ -25,7 +25,7 @@ export interface Renewal extends Pick<WatchedFilesOptions, "files"> {
 /** The credentials that this process is using, with their files. */
 const inUse = new Set<{ readonly path: string; readonly files: WatchedFiles }>();
 
-/** Reloads the credentials immediately and logs the result. Called on SIGHUP. */
+/** Reloads the credentials immediately and logs the result. Only the command calls this, on SIGHUP. */
 export async function reloadCertificates(logger: Logger): Promise<void> {
   const checks = await Promise.all(
     [...inUse].map(async ({ path, files }) => ({ path, check: await files.checkAgain() })),
@@ -65,7 +65,8 @@ export function watchRenewals(renewal: Renewal): () => void {
       current = new Map([...files.keys()].map((each) => [each, contentsOf(each)]));
       logger.info({ event: `${event}-renewed`, [option]: path }, renewed);
     },
-    onProblem: (details) => logger.warn({ event: `${event}-renewal-failed`, details }, refused),
+    onProblem: (details) =>
+      logger.warn({ event: `${event}-renewal-failed`, details }, `${refused}: ${details}`),
   });
   const used = { path, files: watched };
   inUse.add(used);

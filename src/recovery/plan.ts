@@ -17,13 +17,14 @@ import {
 } from "../oracle/rules/limits.ts";
 import type { Lease, OracleState, SequenceState } from "../oracle/rules/state.ts";
 import { physicalMsOf, timestamp } from "../oracle/rules/timestamp.ts";
+import { type GrantReach, type HighWaterPlan, planHighWater } from "./high-water.ts";
 import type { Issued } from "./issued.ts";
 import { refuseGarbledKeys, refuseSimilarKeys } from "./lists/keys.ts";
 import type { NamedLines } from "./lists/lines.ts";
 import { CLOCK_JUMP_MS, EARLIEST_MS } from "./times.ts";
 
 /** What the operator knows about the lost servers. Each field has a flag of the same name. */
-export interface GrantedSince {
+export interface GrantedSince extends GrantReach {
   /** The contents of `--sequences`. */
   readonly list?: NamedLines | undefined;
   readonly skip?: number;
@@ -32,10 +33,6 @@ export interface GrantedSince {
   readonly above?: bigint;
   /** Whether the servers are not lost, and the result is a drill. */
   readonly drill?: boolean;
-  /** The maximum lease TTL of the lost servers, in ms. */
-  readonly leaseTtlCeiling: number;
-  /** How far ahead the lost servers reserved timestamps, in ms. */
-  readonly windowAhead: number;
 }
 
 /** The facts about a source and a target on which the guards depend. */
@@ -71,7 +68,7 @@ export interface PlannedSequence extends SequenceState {
   readonly key: string;
 }
 
-export interface RestorePlan {
+export interface RestorePlan extends HighWaterPlan {
   /** Stored sequences that resume at a higher value. `from` is the stored next value. */
   readonly raised: readonly (PlannedSequence & { readonly from: bigint })[];
   /** Sequences that are in the list but not stored. */
@@ -80,12 +77,6 @@ export interface RestorePlan {
   readonly unlisted: readonly (PlannedSequence & { readonly isSkipped: boolean })[];
   /** Limits that fit all sequences, because the lost servers may have raised theirs. */
   readonly limits: OracleLimits;
-  /** No timestamp at or below this time, in ms, will be issued. */
-  readonly highWater: number;
-  /** The longest possible TTL of a lost lease, in ms. */
-  readonly leaseTtlMs: number;
-  /** The time, in ms, by which all lost leases have expired. */
-  readonly leasesEnd: number;
 }
 
 /** Numbers that were issued after the restored point. They will not be issued again. */
@@ -99,6 +90,8 @@ export interface Unrecorded {
 export interface Archived {
   /** The physical time of the newest command, in ms. */
   readonly highWater: number;
+  /** The time of the base backup that was used, in ms. A backup file replaces the base. */
+  readonly baseMs?: number | undefined;
   readonly unrecorded: readonly Unrecorded[];
   /** The ends of the histories in the archives, for the origin of the new cluster. */
   readonly seen: readonly HistoryEnd[];
@@ -110,6 +103,8 @@ export interface Restored extends RestorePlan {
   /** Whether the result is an application's directory, which accepts no second import. */
   readonly isApplication?: boolean;
   readonly isDrill?: boolean;
+  /** The `--skip` with which an application was restored. */
+  readonly skip?: number | undefined;
   /** Where the feed of each machine continues, and its consumers. */
   readonly feeds?: readonly OriginRow[];
   /** Lines that name the last command of each feed, if no archive was applied. */
@@ -134,17 +129,13 @@ export function planRestore(state: OutdatedState, since: GrantedSince, nowMs: nu
   if (since.list === undefined) refuseLostStore(state);
   if (state.resumesImmediately === true) refuseUnlistedKeys(sequences.unlisted, since);
   if (since.list === undefined) refuseUselessSkip(state, since);
-  let leaseTtlMs = since.leaseTtlCeiling;
-  for (const { ttlMs } of state.tables.leases()) leaseTtlMs = Math.max(leaseTtlMs, ttlMs);
-  const leasesEnd = nowMs + leaseTtlMs;
-  const highWater = Math.max(
+  const knownMs = Math.max(
     state.tables.highWater,
     state.issued?.highWater ?? 0,
-    leasesEnd + since.windowAhead,
     checkTimes(state, since.above, nowMs),
   );
   const limits = limitsFor(state, sequences.created);
-  return { ...sequences, limits, highWater, leaseTtlMs, leasesEnd };
+  return { ...sequences, limits, ...planHighWater(state.tables, since, { nowMs, knownMs }) };
 }
 
 /**

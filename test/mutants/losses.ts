@@ -1,6 +1,7 @@
 import type { Mutant } from "./mutant.ts";
 
 const tests = ["test/unit/app/archive/outdated.test.ts"] as const;
+const floorTests = ["test/sim/app/outdated-grants.test.ts"] as const;
 
 export const LOSS_MUTANTS: readonly Mutant[] = [
   {
@@ -76,6 +77,91 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests,
+  },
+  {
+    name: "floor: grants do not wait for the archives",
+    breaks: ["outdated"],
+    edits: [
+      {
+        file: "src/server/leader/floor.ts",
+        find: "this.source?.pending === undefined",
+        replace: "true",
+      },
+    ],
+    tests: floorTests,
+  },
+  {
+    name: "floor: the window is not skipped",
+    breaks: ["outdated"],
+    edits: [
+      { file: "src/server/leader/floor.ts", find: "window.skipThrough(floorMs);", replace: "" },
+    ],
+    tests: floorTests,
+  },
+  {
+    name: "floor: a lease ignores it",
+    breaks: ["outdated"],
+    edits: [{ file: "src/server/requests/leases.ts", find: "floor.apply()", replace: "0" }],
+    tests: floorTests,
+  },
+  {
+    name: "floor: lost leases do not count",
+    breaks: ["outdated"],
+    edits: [
+      {
+        file: "src/recovery/high-water.ts",
+        find: "leasesEnd + windowAhead",
+        replace: "nowMs + windowAhead",
+      },
+    ],
+    tests: floorTests,
+  },
+  {
+    name: "floor: the archives' times do not count",
+    breaks: ["outdated"],
+    edits: [
+      {
+        file: "src/app/losses/guard.ts",
+        find: "this.#floorMs, this.#lostHighWater",
+        replace: "this.#floorMs",
+      },
+    ],
+    tests: floorTests,
+  },
+  {
+    name: "floor: each restart adds to it",
+    breaks: ["outdated"],
+    edits: [
+      {
+        file: "src/app/losses/guard.ts",
+        find: "serving.clockToRecord()",
+        replace: "Math.max(serving.clockToRecord() ?? 0, oracleMachine.state.highWater)",
+      },
+    ],
+    tests: floorTests,
+  },
+  {
+    name: "floor: it is stored only with a grant",
+    breaks: ["outdated"],
+    edits: [
+      {
+        file: "src/app/leader/proposer.ts",
+        find: "if (losses.isStopped) await serving.floor.store();",
+        replace: "",
+      },
+      {
+        file: "src/app/losses/guard.ts",
+        find: "state.highWater < this.findFloor()",
+        replace: "state.highWater < 0",
+      },
+    ],
+    tests: floorTests,
+  },
+  {
+    name: "floor: it counts from each election",
+    breaks: ["outdated"],
+    edits: [{ file: "src/app/losses/guard.ts", find: "    this.#measureStop();\n", replace: "" }],
+    tests: floorTests,
   },
   {
     name: "the first command after a restore precedes its base",

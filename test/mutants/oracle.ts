@@ -473,9 +473,9 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
         file: "src/server/requests/timestamp-batcher.ts",
         find: `    const batch = this.#waiting;
     this.#waiting = [];
-    const leadership = await this.#gate.confirmed();
+    const leadership = await this.#confirm();
 `,
-        replace: `    const leadership = await this.#gate.confirmed();
+        replace: `    const leadership = await this.#confirm();
     const batch = this.#waiting;
     this.#waiting = [];
 `,

@@ -309,6 +309,9 @@ const FORMATS: Readonly<Record<string, Rows>> = {
       { "snapshot with an index and a feed": chunksOfDerivedRows() },
     ),
   },
+  losses: codecRows(messageCodec, {
+    "lost high water": { type: "lost-high-water", highWater: MS },
+  }),
   application: {
     ...codecRows(entryCodec, {
       calls: { type: "calls", batch, timestamp: 2n ** 60n },

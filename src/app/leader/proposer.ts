@@ -169,11 +169,12 @@ export class Proposer {
   }
 
   async #keepUp(epoch: Epoch): Promise<void> {
-    const { machine, writer, members } = this.#parts;
+    const { machine, writer, members, losses, serving } = this.#parts;
     this.#keptUpIn = epoch;
     await writer.beginUpkeep(epoch);
     await this.#activate(epoch);
     await this.#updateCatalog(epoch);
+    if (losses.isStopped) await serving.floor.store();
     await writer.updateLosses(epoch);
     const expiry = this.#expiry;
     this.#expiry = undefined;

@@ -1,6 +1,7 @@
 /**
- * Decides whether the cluster may run callers' commands and issue numbers, from what its members
- * have found in their archives. Every node has the same view, so a failover repeats no check.
+ * Decides whether the cluster may run callers' commands and issue numbers, and where its timestamps
+ * continue, from what its members have found in their archives. Every node has the same view, so a
+ * failover repeats no check.
  */
 import type { NodeId } from "../../base/ids.ts";
 import { withResolvers } from "../../base/resolvers.ts";
@@ -16,6 +17,9 @@ import { listOrigins } from "../../machine/origins.ts";
 import type { Round } from "../../machine/round.ts";
 import { LOSSES_TABLE } from "../../machine/tables/catalog.ts";
 import type { OracleMachine } from "../../oracle/rules/machine.ts";
+import { planHighWater } from "../../recovery/high-water.ts";
+import type { FloorSource } from "../../server/leader/floor.ts";
+import type { Serving } from "../../server/requests/serving.ts";
 import { type CodedProblem, withCode } from "../../server/shared/log-status.ts";
 import type { Timers } from "../../timers.ts";
 import type { Members } from "../members/members.ts";
@@ -30,6 +34,7 @@ export interface LossGuardParts {
   readonly machines: readonly DefinedMachine[];
   readonly retired: readonly RetiredMachine[];
   readonly oracleMachine: OracleMachine;
+  readonly serving: Serving;
   readonly hasArchive: boolean;
   readonly timers: Timers;
   /** Called when a leader may have calls to run, or a round to append. */
@@ -41,6 +46,8 @@ export interface OwnCheck {
   /** Whether the archive has been read, or cannot be. */
   readonly isFinished: boolean;
   readonly losses: readonly Loss[];
+  /** The latest physical time in the files that were compared, in ms. */
+  readonly highWater: number;
   /** Whether `tsoracle archive assign` has been run on the archive since its newest base began. */
   readonly isAssigned: boolean;
 }
@@ -51,7 +58,7 @@ export interface OwnCheck {
  */
 const WAIT = { tickMs: 100, ticks: 50 };
 
-export class LossGuard {
+export class LossGuard implements FloorSource {
   readonly #parts: LossGuardParts;
   /** The latest report of each member, including this node. */
   readonly #reports = new Map<NodeId, ArchiveReport>();
@@ -60,13 +67,18 @@ export class LossGuard {
   #phase: "starting" | "waiting" | "checked" = "starting";
   readonly #checked = withResolvers<void>();
   #stopTicks: (() => void) | undefined;
+  /** The latest physical time in any archive with a loss, in ms. */
+  #lostHighWater = 0;
+  /** When this node first saw the present stop, by its timers. Nothing was lost after that. */
+  #stoppedAt: number | undefined;
+  #floorMs = 0;
 
   constructor(parts: LossGuardParts) {
     this.#parts = parts;
-    this.#own = { isFinished: !parts.hasArchive, losses: [], isAssigned: false };
+    this.#own = { isFinished: !parts.hasArchive, losses: [], highWater: 0, isAssigned: false };
   }
 
-  /** While a leader must hold commands and numbers back, a promise for the end of that wait. */
+  /** While a leader must hold commands and grants back, a promise for the end of that wait. */
   get pending(): Promise<void> | undefined {
     return this.#phase === "checked" ? undefined : this.#checked.promise;
   }
@@ -90,6 +102,19 @@ export class LossGuard {
       origins: listOrigins([...machines, ...retired]),
       oracle: oracleMachine.state,
     };
+  }
+
+  /** Returns the high water that a restore would have chosen at the last stop, or else 0. */
+  findFloor(): number {
+    const { serving, oracleMachine } = this.#parts;
+    const ageMs = this.#measureStop();
+    if (ageMs === undefined) return this.#floorMs;
+    const clockMs = serving.clockToRecord();
+    if (clockMs === undefined) return this.#floorMs;
+    const nowMs = clockMs - ageMs;
+    const knownMs = Math.max(this.#floorMs, this.#lostHighWater);
+    this.#floorMs = planHighWater(oracleMachine.state, serving.reach, { nowMs, knownMs }).highWater;
+    return this.#floorMs;
   }
 
   /** Lists the open losses that are stored, or that any member has reported. */
@@ -128,9 +153,10 @@ export class LossGuard {
 
   /** Tells all members about this node's archive. Call it periodically, because reports get lost. */
   sendReport(): void {
-    const { isFinished, losses, isAssigned } = this.#own;
+    const { isFinished, losses, highWater, isAssigned } = this.#own;
     const open = this.#selectOpen(losses);
     const [loss, later] = open.filter((each) => !this.#isStored(each));
+    if (open.length > 0) this.#parts.members.broadcast({ type: "lost-high-water", highWater });
     this.#parts.members.broadcast({
       type: "archive",
       isFinished: isFinished && (later === undefined || !this.isEnforced),
@@ -141,13 +167,22 @@ export class LossGuard {
 
   onReport(from: NodeId, report: ArchiveReport): void {
     this.#reports.set(from, report);
+    this.#measureStop();
     this.#endWaitIfChecked();
     if (report.loss !== undefined || report.accepts !== undefined) this.#parts.onWork();
+  }
+
+  onLostHighWater(highWater: number): void {
+    this.#lostHighWater = Math.max(this.#lostHighWater, highWater);
   }
 
   /** Returns the round with which a leader stores or accepts the losses in a machine, if one is due. */
   planRound(machine: DefinedMachine): Round | undefined {
     if (!this.#hasEvidence) return undefined;
+    // A later leader may lack the witness, or find the loss accepted, and would not know the floor.
+    if (this.isStopped && this.#parts.oracleMachine.state.highWater < this.findFloor()) {
+      return undefined;
+    }
     const open = this.isStopped ? this.listOpen() : [];
     const isRequested = [...this.#reports.values()].some(({ accepts }) =>
       open.some(({ id }) => id === accepts),
@@ -169,6 +204,20 @@ export class LossGuard {
   get #hasEvidence(): boolean {
     for (const { loss } of this.#reports.values()) if (loss !== undefined) return true;
     return this.#parts.machines.some(({ state }) => state.tables.get(LOSSES_TABLE)?.size);
+  }
+
+  /**
+   * Returns for how many ms this node has known of the present stop. Followers measure it too, or
+   * the elections of a shutdown would take timestamps beyond those of the restore that follows.
+   */
+  #measureStop(): number | undefined {
+    if (!this.isStopped) {
+      this.#stoppedAt = undefined;
+      return undefined;
+    }
+    const now = this.#parts.timers.now();
+    this.#stoppedAt ??= now;
+    return Math.floor(now - this.#stoppedAt);
   }
 
   #selectOpen(losses: readonly Loss[]): readonly Loss[] {

@@ -13,6 +13,7 @@ import type { ReportedChecks } from "./divergence.ts";
 import {
   type AppMessage,
   type ArchiveReport,
+  type LostHighWater,
   messageCodec,
   type Profile,
   type Release,
@@ -97,7 +98,7 @@ export class Members {
   }
 
   /** Sends a report to every member, and forgets the reports of former members. */
-  broadcast(report: Report | Profile | ArchiveReport): void {
+  broadcast(report: Report | Profile | ArchiveReport | LostHighWater): void {
     const ids = this.log.hosts().map(({ id }) => id);
     for (const known of [this.#reports, this.#profiles, this.#heardAt]) {
       for (const id of known.keys()) if (!ids.includes(id)) known.delete(id);

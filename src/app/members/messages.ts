@@ -74,8 +74,16 @@ export interface ArchiveReport {
   readonly accepts?: string | undefined;
 }
 
+/** Precedes the report of an archive with an open loss. 0.5.0 could not read a longer report. */
+export interface LostHighWater {
+  readonly type: "lost-high-water";
+  /** The latest physical time in that archive, in ms. */
+  readonly highWater: number;
+}
+
 export type AppMessage =
   | ArchiveReport
+  | LostHighWater
   | Profile
   | ({ readonly type: "offer"; readonly machine: string } & Offer)
   /** Whether the sender agrees to the switch from inputs to effects. */
@@ -117,6 +125,7 @@ export const messageCodec = createCodec(
       8,
       record({ isFinished: boolean, loss: optional(lossShape), accepts: optional(text) }),
     ],
+    "lost-high-water": [9, record({ highWater: whole() })],
     consent: [6, record({ machine: text, isGiven: boolean })],
     profile: [
       7,

@@ -123,6 +123,7 @@ export class Application {
     const onWork = () => this.#wakeProposers();
     this.losses = new LossGuard({ ...parts, members, hasArchive, onWork });
     const { reads, oracle, losses } = this;
+    serving.floor.source = losses;
     serving.holdBlocksUntil(losses.pending).catch(onFault);
     const holdsCalls = () => this.#startup === "replaying" || this.archives.holdsCalls;
     const stopped = this.#stopped.signal;
@@ -273,6 +274,8 @@ export class Application {
         return this.#members.onProfile(from, message);
       case "archive":
         return this.losses.onReport(from, message);
+      case "lost-high-water":
+        return this.losses.onLostHighWater(message.highWater);
       case "report":
         this.#members.onReport(from, message);
         // `waitFor` may be watching `status()`, which depends on the reports.

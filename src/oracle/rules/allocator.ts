@@ -106,6 +106,14 @@ export class Allocator {
     return { type: "granted", grant: { physicalMs, logicalStart, count } };
   }
 
+  /** Skips all timestamps through `physicalMs`, which can exhaust the window. */
+  skipThrough(physicalMs: number): void {
+    const window = this.#window;
+    if (window === undefined || window.nextPhysicalMs > physicalMs) return;
+    window.nextPhysicalMs = physicalMs + 1;
+    window.nextLogical = 0;
+  }
+
   /**
    * Extends the window to a high water that `epoch` has made durable. Returns false and does
    * nothing if the epoch is not current or the high water does not increase.

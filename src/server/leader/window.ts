@@ -133,13 +133,18 @@ export class Window {
     });
   }
 
+  /** Makes every later grant exceed `physicalMs`, also for requests that await an extension. */
+  skipThrough(physicalMs: number): void {
+    this.#allocator.skipThrough(physicalMs);
+  }
+
   /** Raises the window to a high water that a lease command of this leadership made durable. */
   raise(highWater: number): void {
     this.#allocator.extend(this.#options.epoch, highWater);
   }
 
   /**
-   * Raises the durable high water to at least `physicalMs`, the bound that a new lease needs.
+   * Raises the durable high water to at least `physicalMs`, such as the bound of a new lease.
    * Reserves an extra `windowAheadMs`, so that the next leases need no separate extension.
    */
   async reach(physicalMs: number, now: number): Promise<Answer<void>> {

@@ -8,6 +8,7 @@ import type { OracleCommand } from "../../oracle/rules/command.ts";
 import { isExpired } from "../../oracle/rules/lease.ts";
 import type { Lease } from "../../oracle/rules/state.ts";
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
+import type { Floor } from "../leader/floor.ts";
 import type { ActiveLeadership } from "../leader/gate.ts";
 import { type Answer, failed, isNotLeader, ok, type Refused, refusedBy } from "../shared/answer.ts";
 import type { ServingOptions } from "../shared/options.ts";
@@ -45,6 +46,7 @@ export interface ExclusiveLease extends GrantedLease {
 
 interface LeasesParts extends CommandsParts {
   readonly commands: Commands;
+  readonly floor: Floor;
   readonly options: ServingOptions;
 }
 
@@ -184,11 +186,18 @@ export class Leases {
   }
 
   /** @param checkedAt The reading of the lease clock at which the other leases had expired. */
-  #acquire(
+  async #acquire(
     leadership: ActiveLeadership,
     { holder, holderEpoch, ttlMs }: LeaseRequest,
     checkedAt?: number,
   ): Promise<Answer<GrantedLease>> {
+    const { gate, floor, pending, commands } = this.#parts;
+    // A renewal does not wait for the floor: it creates no token, and its lease could expire.
+    if (!floor.isKnown) {
+      const waited = await pending.run(() => floor.waitUntilKnown());
+      if (typeof waited === "object") return commands.notApplied(waited, PREFIX);
+      if (!waited || gate.leadership !== leadership) return gate.refuse();
+    }
     return this.#grant(leadership, Number(ttlMs), (now) => ({
       type: "lease-acquire",
       epoch: leadership.epoch,
@@ -201,19 +210,21 @@ export class Leases {
 
   /**
    * A lease's bound extends `ttlMs` beyond the lease clock in its command. Timestamps follow the
-   * wall clock, so if the lease clock is behind it, the high water is raised first.
+   * wall clock, so if the lease clock is behind it, the high water is raised first. A high water
+   * below the floor is raised too, because the lease's token follows it.
    */
   async #grant(
     { epoch, window, leaseClock }: ActiveLeadership,
     ttlMs: number,
     command: (now: number) => OracleCommand,
   ): Promise<Answer<GrantedLease>> {
-    const { gate, pending, commands } = this.#parts;
+    const { gate, floor, pending, commands } = this.#parts;
     const now = gate.clockToRecord();
     if (now === undefined) return gate.refuse();
     const behindMs = leaseClock.behind(now);
-    if (behindMs > 0) {
-      const reached = await pending.run(() => window.reach(now + ttlMs, now));
+    const floorMs = floor.apply();
+    if (behindMs > 0 || window.highWater < floorMs) {
+      const reached = await pending.run(() => window.reach(Math.max(now + ttlMs, floorMs), now));
       if ("type" in reached) return commands.notApplied(reached, PREFIX);
       // Unlike the window, the gate may know the new leader.
       if (!reached.ok) return isNotLeader(reached.failure) ? gate.refuse() : reached;

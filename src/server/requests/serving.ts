@@ -21,6 +21,7 @@ import { realTimers, type ServerTimers } from "../../timers.ts";
 import { AccessControl } from "../access/control.ts";
 import { SessionOwners } from "../access/session-owners.ts";
 import { FindingWatch } from "../findings/watch.ts";
+import { Floor } from "../leader/floor.ts";
 import { type ActiveLeadership, Gate, type ServingState } from "../leader/gate.ts";
 import { LimitRaiser } from "../leader/limit-raiser.ts";
 import {
@@ -98,6 +99,8 @@ export class Serving {
   readonly claims: Claims;
   readonly access: AccessControl;
   readonly watch: FindingWatch;
+  /** @internal */
+  readonly floor: Floor;
   /** Used only if there are access rules. */
   readonly sessionOwners: SessionOwners = new SessionOwners(this);
 
@@ -110,7 +113,9 @@ export class Serving {
     this.watch = new FindingWatch(options.logger);
     this.#gate = new Gate({ ...options, driver }, timers, this.measures);
     this.#pending = new PendingRequests(options.pendingMax);
+    this.floor = new Floor(this.#gate);
     this.#timestamps = new TimestampBatcher({
+      floor: this.floor,
       gate: this.#gate,
       pending: this.#pending,
       reportBug: (error) => this.reportBug(error),
@@ -139,6 +144,7 @@ export class Serving {
       driver,
       pending: this.#pending,
       commands: this.#commands,
+      floor: this.floor,
       timers,
       options,
     });
@@ -154,6 +160,17 @@ export class Serving {
 
   get deployment(): Deployment {
     return this.#options.deployment;
+  }
+
+  /** How far ahead of its clock this server can grant, in ms. @internal */
+  get reach(): { readonly leaseTtlCeiling: number; readonly windowAhead: number } {
+    const { leaseTtlCeilingMs, windowAheadMs } = this.#options;
+    return { leaseTtlCeiling: leaseTtlCeilingMs, windowAhead: windowAheadMs };
+  }
+
+  /** See `Gate.clockToRecord`. @internal */
+  clockToRecord(): number | undefined {
+    return this.#gate.clockToRecord();
   }
 
   get counters(): Counters {
@@ -312,6 +329,7 @@ export class Serving {
     const now = this.#gate.now();
     if (leadership === undefined || now === undefined) return this.#gate.refuse();
     const { window, epoch } = leadership;
+    this.floor.apply();
     const ready = window.take(count, now);
     const taken = ready === "exhausted" ? await window.extendAndTake(count, now) : ready;
     return taken.ok ? ok({ grant: taken.value, epoch }) : taken;

@@ -1,6 +1,7 @@
 /** Answers requests for timestamps from the window of the current leadership. */
 import { Status } from "../../grpc/core/status.ts";
 import type { Grant } from "../../oracle/rules/allocator.ts";
+import type { Floor } from "../leader/floor.ts";
 import type { ActiveLeadership, Gate } from "../leader/gate.ts";
 import { type Answer, type Failure, isNotLeader, notApplied } from "../shared/answer.ts";
 import type { PendingRequests } from "./pending-requests.ts";
@@ -14,6 +15,7 @@ export interface TimestampRequest {
 
 export interface TimestampBatcherOptions {
   readonly gate: Gate;
+  readonly floor: Floor;
   readonly pending: PendingRequests;
   /** Reports an unexpected error; returns the details that the client receives. */
   readonly reportBug: (error: unknown) => string;
@@ -26,13 +28,15 @@ export interface TimestampBatcherOptions {
  */
 export class TimestampBatcher {
   readonly #gate: Gate;
+  readonly #floor: Floor;
   readonly #pending: PendingRequests;
   readonly #reportBug: (error: unknown) => string;
   /** Requests whose confirmation has not begun yet. */
   #waiting: TimestampRequest[] = [];
 
-  constructor({ gate, pending, reportBug }: TimestampBatcherOptions) {
+  constructor({ gate, floor, pending, reportBug }: TimestampBatcherOptions) {
     this.#gate = gate;
+    this.#floor = floor;
     this.#pending = pending;
     this.#reportBug = reportBug;
   }
@@ -48,7 +52,8 @@ export class TimestampBatcher {
     await undefined; // a confirmation is valid only for requests that arrived before it began
     const batch = this.#waiting;
     this.#waiting = [];
-    const leadership = await this.#gate.confirmed();
+    const leadership = await this.#confirm();
+    this.#floor.apply();
     this.#pending.remove(batch.length);
     // read once, so that every decision about this batch uses the same time
     const now = leadership === undefined ? undefined : this.#gate.now();
@@ -63,6 +68,13 @@ export class TimestampBatcher {
         request.failed({ code: Status.INTERNAL, details: this.#reportBug(error) });
       }
     }
+  }
+
+  #confirm(): Promise<ActiveLeadership | undefined> {
+    if (this.#floor.isKnown) return this.#gate.confirmed();
+    return this.#floor
+      .waitUntilKnown()
+      .then((isKnown) => (isKnown ? this.#gate.confirmed() : undefined));
   }
 
   #grant(request: TimestampRequest, leadership: ActiveLeadership, now: number): void {

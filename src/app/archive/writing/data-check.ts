@@ -20,13 +20,20 @@ export interface DataCheckParts
   readonly losses: LossGuard;
 }
 
+interface ReadNumbers {
+  /** Identifies the files that were read. */
+  readonly source: string;
+  readonly sequences: readonly IssuedSequence[];
+  readonly highWater: number;
+}
+
 /** The number of sequences in one loss, which must fit into a message between nodes. */
 const SEQUENCES_MAX = 500;
 
 export class DataCheck {
   readonly #parts: DataCheckParts;
   /** The last numbers read of each cluster. A node without access checks again every second. */
-  readonly #read = new Map<string, { source: string; sequences: readonly IssuedSequence[] }>();
+  readonly #read = new Map<string, ReadNumbers>();
   #open: readonly Loss[] = [];
 
   constructor(parts: DataCheckParts) {
@@ -43,6 +50,7 @@ export class DataCheck {
       listWitnesses(archive.bases, this.#readData(archive)),
     );
     const found: Loss[] = [];
+    let highWater = 0;
     for (const witness of witnesses) {
       const loss = this.#createLoss(archive, witness);
       // Reading the numbers of a large archive can outlast the leader's wait.
@@ -51,18 +59,19 @@ export class DataCheck {
         guard.setOwnCheck({ isFinished: false, losses: this.#open });
       }
       const issued = await this.#readNumbers(archive, witness);
+      highWater = Math.max(highWater, issued.highWater);
       // Another member that writes to the same directory may have extended the segments.
       const facts = witness.isKnown
         ? guard.facts
         : await readAfterBarrier(this.#parts, () => guard.facts);
-      for (let at = 0; at === 0 || at < issued.length; at += SEQUENCES_MAX) {
-        const sequences = listUnpassed(issued.slice(at, at + SEQUENCES_MAX), facts);
+      for (let at = 0; at === 0 || at < issued.sequences.length; at += SEQUENCES_MAX) {
+        const sequences = listUnpassed(issued.sequences.slice(at, at + SEQUENCES_MAX), facts);
         found.push({ ...loss, id: `${loss.id}/${at}`, sequences });
       }
     }
     const { facts } = guard;
     this.#open = found.filter((loss) => isOpen(loss, facts));
-    guard.setOwnCheck({ isFinished: true, losses: this.#open });
+    guard.setOwnCheck({ isFinished: true, losses: this.#open, highWater });
     return this.#open.length > 0;
   }
 
@@ -98,13 +107,14 @@ export class DataCheck {
   async #readNumbers(archive: Archive, { base, isKnown, needsAllFiles }: Witness) {
     const source = JSON.stringify([base.serial, base.entry, isKnown || base.machines]);
     const earlier = this.#read.get(base.clusterId);
-    if (earlier?.source === source) return earlier.sequences;
+    if (earlier?.source === source) return earlier;
     const names = base.machines.map(({ name }) => name);
     const issued = needsAllFiles
       ? await readFolderIssued(archive, names)
       : await readIssued(archive, [base], { skipsSegments: isKnown });
     const sequences = Array.from(issued.sequences, ([key, state]) => ({ key, ...state }));
-    this.#read.set(base.clusterId, { source, sequences });
-    return sequences;
+    const read = { source, sequences, highWater: issued.highWater };
+    this.#read.set(base.clusterId, read);
+    return read;
   }
 }

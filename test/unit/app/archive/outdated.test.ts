@@ -1,96 +1,13 @@
 /** Clusters that start on old copies of their data directories, next to their newer archives. */
 import { expect, test } from "vitest";
-import { assignArchive } from "../../../../src/app/archive/writing/assign.ts";
-import { defineMachine, table } from "../../../../src/app/index.ts";
 import { withResolvers } from "../../../../src/base/resolvers.ts";
-import { DAY_MS } from "../../../../src/format.ts";
-import { LOSSES_FORMAT } from "../../../../src/machine/losses.ts";
-import { FORMATS } from "../../../../src/paxos/transport/transport.ts";
 import { restoreApplication } from "../../../../src/recovery/restore-application.ts";
 import { DIRECTORY } from "../../../../src/testing/failover/node.ts";
 import { FaultyDisk, systemError } from "../../../../src/testing/faulty-disk.ts";
-import { TestCluster } from "../../../../src/testing/index.ts";
-import {
-  ARCHIVE,
-  copyArchive,
-  listChanges,
-  listPaths,
-  restore,
-} from "../../../support/disk/archives.ts";
+import { copyArchive, listChanges, listPaths, restore } from "../../../support/disk/archives.ts";
+import { STOPPED, start } from "../../../support/disk/rollbacks.ts";
 
-const books = defineMachine({
-  state: { rows: table<number, string>() },
-  feed: { retentionBytes: 4_000 },
-  commands: {
-    issue: (_, key: string, tx) => tx.nextNumber(key, { first: 1n }),
-    issueEach(_, keys: string[], tx) {
-      for (const key of keys) tx.nextNumber(key, { first: 1n });
-    },
-    note: ({ rows }, text: string) => void rows.set(rows.size, text),
-  },
-});
 const ignore = () => undefined;
-const handWritten = {
-  apply: () => new Uint8Array(),
-  capture: () => ({ chunks: () => [], release: ignore }),
-  stage: () => ({
-    write: ignore,
-    finish: () => ({ install: ignore, discard: ignore }),
-    discard: ignore,
-  }),
-};
-const STOPPED = /has stopped issuing/;
-
-async function start({ nodes = 3, archivers = [1, 2, 3], keepMs = DAY_MS } = {}) {
-  const volumes = new Map([1, 2, 3].map((id) => [id, new FaultyDisk()]));
-  const volumeOf = (id: number) => volumes.get(id) ?? expect.fail(`no volume ${id}`);
-  const older = new Set<number>();
-  const cluster = await TestCluster.start({
-    machines: () => ({ a: books, b: books, raw: { ...handWritten } }),
-    expose: { a: ["issue"] },
-    nodes,
-    formats: (id) => FORMATS.filter((format) => !older.has(id) || format < LOSSES_FORMAT),
-    archive(id, onEnd) {
-      onEnd(() => void volumes.set(id, volumeOf(id).kill()));
-      const options = { directory: ARCHIVE, keepDays: keepMs / DAY_MS };
-      return { disk: volumeOf(id), ...(archivers.includes(id) && { options }) };
-    },
-  });
-  const boot = async (ids = cluster.ids) => {
-    for (const id of ids) cluster.restart(id);
-    await cluster.until("the nodes run", () => ids.every((id) => cluster.isRunning(id)));
-  };
-  const issue = (key = "invoices") => cluster.node(1).machines.a.issue(key);
-  await issue();
-  await cluster.pass(3_000);
-  return {
-    cluster,
-    volumeOf,
-    older,
-    boot,
-    issue,
-    /** Copies all data directories. The result kills the nodes, and puts the copies back. */
-    async copyData() {
-      const copies = cluster.ids.map((id) => {
-        const disk = cluster.swapDisk(id, new FaultyDisk()) ?? expect.fail("no disk");
-        cluster.swapDisk(id, disk.powerCut());
-        return { id, disk };
-      });
-      await boot();
-      return async () => {
-        await cluster.pass(3_000);
-        for (const { id, disk } of copies) cluster.swapDisk(id, disk.powerCut());
-      };
-    },
-    async assign(id: number) {
-      await assignArchive(volumeOf(id), ARCHIVE, cluster.node(id).status().clusterId ?? "");
-      await cluster.pass(10_000);
-    },
-    listCodes: (id: number) =>
-      cluster.node(id).server.serving.log?.application?.problems?.map(({ code }) => code),
-    [Symbol.asyncDispose]: () => cluster.end(),
-  };
-}
 
 /** Returns a cluster that is down, whose archives have the invoices 1 to 3, and whose data has 1. */
 async function startRolledBack(options?: Parameters<typeof start>[0]) {
@@ -126,7 +43,7 @@ test("only commands and numbers are refused, from the first call, and the archiv
   expect(await node.read(({ b }) => b.rows.size)).toBe(0);
   expect(await node.oracle.getTs()).toBeGreaterThan(0n);
   expect(node.parts.application.isReady).toBe(true);
-  expect(node.status().problems.join()).toMatch(/2 to 3 of "invoices".*restore.*archive assign/);
+  expect(node.status().problems.join()).toMatch(/2 to 3 of "invoices".*restore/);
   await cluster.pass(20_000);
   expect(await readFiles()).toEqual(before);
 });

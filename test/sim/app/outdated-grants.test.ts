@@ -1,0 +1,181 @@
+/** Timestamps and fencing tokens of a cluster whose data has returned to an old copy. */
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { withResolvers } from "../../../src/base/resolvers.ts";
+import { HOUR_MS } from "../../../src/format.ts";
+import { physicalMsOf } from "../../../src/oracle/rules/timestamp.ts";
+import { restoreApplication } from "../../../src/recovery/restore-application.ts";
+import { DIRECTORY, SHORT_WINDOWS } from "../../../src/testing/failover/node.ts";
+import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
+import { restore } from "../../support/disk/archives.ts";
+import { start } from "../../support/disk/rollbacks.ts";
+import { property } from "../../support/property.ts";
+
+const LONGEST_TTL_MS = 300_000;
+/** Covers the windows that the leaders of one case reserve. */
+const WINDOWS_MS = 10_000;
+const STEPS = ["timestamp", "lease", "election", "restart", "acceptance"] as const;
+
+type Run = Awaited<ReturnType<typeof start>>;
+
+interface Incident {
+  readonly seed: number;
+  readonly nodes: number;
+  /** The TTL of a lease that the rollback loses. */
+  readonly ttlMs: number;
+  /** How far the clocks go back together with the data. */
+  readonly clockStepMs: number;
+  /** The duration of each operation on the archive after the rollback. */
+  readonly archiveDelayMs: number;
+  readonly steps: readonly (typeof STEPS)[number][];
+}
+
+test.each<Partial<Incident>>([
+  { steps: ["timestamp", "restart", "restart", "timestamp"] },
+  { steps: ["lease"] },
+  { steps: ["acceptance", "restart"] },
+  { steps: ["timestamp"], nodes: 3, clockStepMs: HOUR_MS },
+])("timestamps and tokens rise after the loss of the longest lease: %j", (incident) =>
+  checkIncident({
+    seed: 1,
+    nodes: 1,
+    ttlMs: LONGEST_TTL_MS,
+    clockStepMs: 0,
+    archiveDelayMs: 40,
+    steps: [],
+    ...incident,
+  }),
+);
+
+test("a restore continues above a stopped cluster that has just changed its leader", async () => {
+  await using run = await start();
+  const { cluster } = run;
+  const rollBack = await run.copyData();
+  await run.issue();
+  await rollBack();
+  await run.boot();
+  await cluster.pass(10_000);
+  const leader = await cluster.serves();
+  await cluster.node(leader).log.transferLeadership();
+  const { id } = await cluster.node(1).oracle.acquireLease("worker");
+  const since = {
+    skip: 0,
+    leaseTtlCeiling: LONGEST_TTL_MS,
+    windowAhead: SHORT_WINDOWS.windowAheadMs,
+  };
+  const world = { disk: new FaultyDisk(), nowMs: cluster.date.getTime() };
+  const restored = await restoreApplication(
+    DIRECTORY,
+    await restore(run.volumeOf(1)),
+    since,
+    world,
+  );
+  expect(restored.highWater).toBeGreaterThan(id);
+});
+
+test("a restart with a hung archive delays no renewal, and raises nothing", async () => {
+  await using run = await start({ nodes: 1 });
+  const { cluster } = run;
+  const { id } = await cluster.node(1).oracle.acquireLease("worker", { ttlMs: 5_000 });
+  cluster.kill(1);
+  run.volumeOf(1).before = () => withResolvers<void>().promise;
+  await run.boot();
+  await cluster.serves();
+  const began = cluster.now;
+  const client = cluster.client();
+  const held = Promise.all([client.getTs(), client.acquireLease("other", { ttlMs: 5_000 })]);
+  await client.renewLease(id);
+  expect(cluster.now - began).toBeLessThan(500);
+  const [granted] = await held;
+  expect(cluster.now - began).toBeLessThan(6_000);
+  expect(physicalMsOf(granted)).toBeLessThan(cluster.date.getTime() + WINDOWS_MS);
+});
+
+property(
+  "timestamps and tokens rise through a rollback, and stay within one lease of the clock",
+  fc.asyncProperty(
+    fc.record({
+      seed: fc.integer({ min: 1, max: 1_000_000 }),
+      nodes: fc.constantFrom(1, 3),
+      ttlMs: fc.constantFrom(5_000, 100_000, LONGEST_TTL_MS),
+      clockStepMs: fc.constantFrom(0, HOUR_MS),
+      archiveDelayMs: fc.integer({ min: 0, max: 40 }),
+      steps: fc.array(fc.constantFrom(...STEPS), { maxLength: 6 }),
+    }),
+    checkIncident,
+  ),
+  { runs: 12 },
+);
+
+async function checkIncident(incident: Incident): Promise<void> {
+  const { seed, nodes, ttlMs, clockStepMs, archiveDelayMs, steps } = incident;
+  await using run = await start({ seed, nodes, archivers: [nodes] });
+  const { cluster } = run;
+  const actions = createActions(run, nodes);
+  const rollBack = await run.copyData();
+  await run.issue();
+  await actions.lease(ttlMs);
+  await actions.election();
+  await actions.lease();
+  await actions.timestamp();
+  if (clockStepMs > 0) {
+    // Without the clocks, only a command from a later leader can show how far the tokens have got.
+    await actions.election();
+    await actions.command();
+  }
+  await rollBack();
+  for (const id of cluster.ids) cluster.turnClock(id, -clockStepMs);
+  run.volumeOf(nodes).before = () =>
+    new Promise<void>((done) => cluster.timers.after(archiveDelayMs, done));
+  await run.boot();
+  for (const step of steps) await actions[step]();
+  await actions.acceptance();
+  await actions.command();
+  await actions.timestamp();
+  await actions.lease();
+}
+
+/** Returns what users do. Each grant is checked against all that they have received before. */
+function createActions(run: Run, witness: number) {
+  const { cluster } = run;
+  const highest = { timestamp: 0n, token: 0n };
+  let isAccepted = false;
+  const receive = (kind: keyof typeof highest, value: bigint, ms: number): void => {
+    expect(value, kind).toBeGreaterThan(highest[kind]);
+    expect(ms - cluster.date.getTime(), kind).toBeLessThan(LONGEST_TTL_MS + WINDOWS_MS);
+    highest[kind] = value;
+  };
+  return {
+    async timestamp() {
+      const granted = await cluster.node(1).oracle.getTs();
+      receive("timestamp", granted, physicalMsOf(granted));
+    },
+    async command() {
+      const granted = await cluster.node(1).machines.a.stamp(undefined);
+      receive("timestamp", granted, physicalMsOf(granted));
+    },
+    async lease(ttlMs = 5_000) {
+      const { id } = await cluster.node(1).oracle.acquireLease(`after-${highest.token}`, { ttlMs });
+      receive("token", id, Number(id));
+    },
+    async election() {
+      const leader = await cluster.serves();
+      // The witness must have reported before it goes down.
+      for (const id of cluster.ids) await cluster.node(id).parts.application.losses.pending;
+      cluster.kill(leader);
+      await cluster.pass(3_000);
+      await run.boot([leader]);
+    },
+    async restart() {
+      for (const id of cluster.ids) cluster.kill(id);
+      await run.boot();
+      await cluster.serves();
+    },
+    async acceptance() {
+      if (isAccepted) return;
+      isAccepted = true;
+      await cluster.until("the cluster stops", () => run.listCodes(1)?.includes("data-outdated"));
+      await run.assign(witness);
+    },
+  };
+}

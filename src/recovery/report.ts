@@ -80,6 +80,7 @@ function collectWarnings(restored: Restored, source: string): readonly string[] 
           `consumer ${name} of machine ${from.machine} may have handled changes after change ${from.position}, which are gone. With the option rebuild, it rebuilds its copy. Otherwise, check what it did with them`,
       ),
     ),
+    ...describeSkip(restored, repeat),
     ...(unraised === 0
       ? []
       : [
@@ -88,5 +89,21 @@ function collectWarnings(restored: Restored, source: string): readonly string[] 
     `a sequence that was created after ${source} and is not in the list${archived ? " or the archive" : ""} restarts at 0`,
     `claims that were made after ${source} are lost: a request that repeats one gets a second number. Check those requests against your own records`,
     `if you use leases, wait until ${isoTime(leasesEnd)} before you start the server: leases that were granted or renewed after ${source} may be live until then`,
+  ];
+}
+
+/** An archive that has every command can still lack days of numbers from `getSeq`. */
+function describeSkip({ skip, archived, isDrill }: Restored, repeat: string): readonly string[] {
+  if (skip === undefined || isDrill) return [];
+  const backup =
+    archived?.baseMs === undefined
+      ? "the backup file"
+      : `the base backup of ${isoTime(archived.baseMs)}`;
+  const start =
+    archived === undefined
+      ? backup
+      : `the end of the archive for the numbers of archived commands, but from ${backup} for all others, such as those from getSeq`;
+  return [
+    `--skip ${skip} counts from ${start}. If a sequence can have issued more since then, ${repeat} with a higher value or a complete list`,
   ];
 }

@@ -78,6 +78,7 @@ export async function restoreApplication(
     lastCommands,
     isApplication: true,
     isDrill: drill,
+    skip: since.skip,
   };
 }
 

@@ -51,7 +51,16 @@ test("the page's commands find, revert and restore a mistaken delete", async () 
   const archives = readFile("docs/operations/backup.md")
     .split(/^##+ /m)
     .filter((section) => /^(Verify it|Take a single backup)/.test(section));
-  const page = [readFile("docs/operations/undo.md"), ...archives].join("\n").replace(/\\\n +/g, "");
+  const recovery = readFile("docs/operations/application-recovery.md");
+  // This incident has one archive, and its node keeps running on ./data.
+  const restore = [/^## Restore an earlier point.*?^## /ms, /^8\. .*?^9\. /ms].map((part) =>
+    (part.exec(recovery)?.[0] ?? "")
+      .replace("./data", "./restored")
+      .replace(/archive-1.*/, "archive"),
+  );
+  const page = [readFile("docs/operations/undo.md"), ...restore, ...archives]
+    .join("\n")
+    .replace(/\\\n +/g, "");
   const commands = findCommands(page).flatMap((line) => line.split(" && "));
   let cursor = "";
   /** Runs the page's next command, which must contain `part`. */

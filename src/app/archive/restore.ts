@@ -28,8 +28,9 @@ export interface RestoreOptions extends LostGrants {
   readonly file?: string | undefined;
   /**
    * The directory of the option `archive` or of `node.archive`, whose commands are applied on top
-   * of a backup. An archive can lag, so `sequences` or `skip` is still required, and `skip` counts
-   * from its end.
+   * of a backup. An archive can lag, so `sequences` or `skip` is still required. `skip` counts from
+   * its end only for the numbers of archived commands. For all others, such as those from `getSeq`,
+   * it counts from the last base backup, which can be `keepDays` old, or from `file`.
    *
    * Pass the archives of all members as a list. The freshest one of the newest history is used.
    */

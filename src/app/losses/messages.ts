@@ -38,5 +38,5 @@ export function describeLosses(
   if (!isStopped) {
     return `${fact}. The cluster still serves, because a member runs 0.4.0 or earlier. Stop it, and restore with all archives: see ${PAGE}`;
   }
-  return `commands and numbers are refused, because ${fact}. To keep what the archives have, restore them: see ${PAGE}. To accept its loss, and continue after their numbers, run \`tsoracle archive assign ${directory} ${facts.clusterId}\` on node ${node}`;
+  return `commands and numbers are refused, because ${fact}. Stop cluster ${facts.clusterId} and restore all archives, unless a copy of a data directory has written to one: see ${PAGE}`;
 }

@@ -19,9 +19,10 @@ its own lacks. This command gives those commands up: later restores follow the
 assigned cluster, and the other one's files are pruned after keepDays. Stop the
 other cluster first. The refusing node needs no restart.
 
-A cluster whose data is older than an archive issues nothing. Run this command
-on the archive of one running member to accept that loss. Within seconds, every
-sequence continues after the numbers in the archives of all running members.`;
+Deprecated: if the cluster reports data-outdated, this command accepts that
+loss, and every sequence continues after the numbers in the archives of all
+running members. Numbers from getSeq can then repeat, epochs can go back, and
+clients need a restart. Restore the archives instead.`;
 
 export function addArchive(program: Command): void {
   const archive = program
@@ -51,7 +52,7 @@ export function addArchive(program: Command): void {
     );
   archive
     .command("assign")
-    .description("let a cluster continue an archive that its node refuses, and accept the loss")
+    .description("let a cluster continue an archive that its node refuses")
     .argument("<dir>", "directory of the archive")
     .argument("<cluster>", "ID of the cluster, as in the node's problem")
     .option("--json", "print JSON")

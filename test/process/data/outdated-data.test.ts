@@ -1,10 +1,11 @@
-/** Both ways out for a node that starts on an old copy of its data, through the command. */
+/** The commands and procedures for nodes that start on a copy of their data. */
 import { cpSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { defineMachine, startNode, table } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
 import { runInProcess } from "../../support/in-process.ts";
+import { findCommands, readFile } from "../../support/manual.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 
 const shop = defineMachine({
@@ -51,13 +52,16 @@ beforeEach(async () => {
 });
 afterEach(() => processes.end());
 
-test("the status is down until the command that it prints accepts the loss", async () => {
+test("the status advises the restore, and an acceptance prints its limits", async () => {
   await using node = await start("old");
   await expect(node.machines.shop.buy("c")).rejects.toMatchObject({ code: "TSO_NOT_ACTIVE" });
   const { stdout } = await run(`status --endpoints ${node.server.address}`);
   expect(stdout).toMatch(/^down: the data is outdated/);
-  const [, command = ""] = /`tsoracle (archive assign .*?)`/s.exec(stdout) ?? [];
-  expect(await run(command.replace(/\s+/g, " "))).toMatchObject({ code: 0 });
+  expect(stdout).toContain("restore");
+  expect(stdout).not.toContain("assign");
+  const assigned = await run(`archive assign archive ${/[\da-f]{32}/.exec(stdout)}`);
+  expect(assigned.code).toBe(0);
+  expect(assigned.stdout).toMatch(/deprecated.*getSeq.*epochs.*clients/s);
   await node.waitFor(() => node.status().problems.length === 0);
   expect(await node.machines.shop.buy("c")).toBe(3n);
 });
@@ -91,4 +95,39 @@ test("a drill from the old copy runs next to the archive, and does not stop prod
     expect(await drill.waitFor(() => drill.status().archive?.problem)).toContain("drill");
   }
   expect(await buy("data", "c")).toBe(3n);
+});
+
+test("the report of a restore names the backup from which --skip counts", async () => {
+  const { stdout } = await run("import --archive archive --data-dir new --skip 100");
+  const [, time] = /\.backup of (\S+)/.exec(stdout) ?? [];
+  expect(stdout).toMatch(new RegExp(`--skip 100 .*${time}.*getSeq`));
+  const fromFile = await run("import first-backup --data-dir other --skip 0");
+  expect(fromFile.stdout).toMatch(/--skip 0 .*backup file/);
+});
+
+test("the manual's staging system leaves production alone, even with its archive", async () => {
+  {
+    await using production = await start("data");
+    await production.waitFor(() => true);
+    const env = { TSORACLE_ENDPOINTS: `${production.server.address}` };
+    for (const command of findCommands(readFile("docs/operations/staging.md"))) {
+      const args = command.split(" ").slice(1);
+      expect(await runInProcess(args, { cwd, env })).toMatchObject({ code: 0 });
+    }
+  }
+  await using staging = await start("staging");
+  expect(await staging.machines.shop.buy("test")).toBe(3n);
+  await staging.waitFor(() => staging.status().archive?.problem);
+  expect(await buy("data", "c")).toBe(3n);
+});
+
+test("production that a copy has stopped resumes without the copy's rows", async () => {
+  cpSync(join(cwd, "data"), join(cwd, "copy"), { recursive: true });
+  await buy("copy", "test");
+  await using node = await start("data");
+  await expect(node.machines.shop.buy("c")).rejects.toMatchObject({ code: "TSO_NOT_ACTIVE" });
+  await run(`archive assign archive ${node.status().clusterId}`);
+  await node.waitFor(() => node.status().problems.length === 0);
+  expect(await node.machines.shop.buy("c")).toBe(4n);
+  expect(await node.read(({ shop }) => shop.orders.keys())).toEqual(["a", "b", "c"]);
 });

@@ -52,7 +52,10 @@ export async function applyFreshest(
     ];
     const lines = [...(facts.archives.length > 1 ? choice : []), ...result.archived.lines];
     const highWater = Math.max(plan.issued.highWater, result.archived.highWater);
-    return { ...result, archived: { ...reserved, highWater, seen: plan.seen, lines, warnings } };
+    return {
+      ...result,
+      archived: { ...result.archived, ...reserved, highWater, seen: plan.seen, lines, warnings },
+    };
   } catch (error) {
     const isRefusal = error instanceof OracleError && error.code === "TSO_INVALID_ARGUMENT";
     if (!isRefusal || until.type !== "time") throw error;

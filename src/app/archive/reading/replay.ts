@@ -146,6 +146,7 @@ class ArchiveReplay {
       lastCommandMs: this.#lastCommandMs,
       archived: {
         highWater,
+        baseMs: base?.fromMs,
         unrecorded: [],
         seen: [],
         lines: notes.lines,

@@ -130,6 +130,7 @@ export class Runtime {
       recovered,
       options,
       machine,
+      listSnapshots: () => parts.storage.snapshots(),
       random: this.recorder.random,
       beforeStep: this.recorder.beforeStep,
     });

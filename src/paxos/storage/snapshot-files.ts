@@ -33,9 +33,10 @@ export class SnapshotFiles {
   readonly #directory: string;
   #usable: SnapshotMeta[] = [];
   /**
-   * The ids of snapshots with an unreadable `.meta` file. They are kept until a new one is written.
+   * The ids of snapshots whose `.meta` file is unreadable, or whose deletion has failed. They are
+   * deleted when a new one is written.
    */
-  #unreadable: readonly string[] = [];
+  #leftovers = new Set<string>();
   /** Snapshots that are neither finished nor discarded, by id. */
   readonly #staged = new Map<string, StagedSnapshot>();
   /** The number of reads in flight. A file must not be truncated while it is being read. */
@@ -62,7 +63,7 @@ export class SnapshotFiles {
     const { usable, unusable, unreadable, leftovers } = await readMetas(disk, directory);
     for (const name of leftovers) await disk.remove(join(directory, name));
     files.#usable = [...usable];
-    files.#unreadable = unreadable;
+    files.#leftovers = new Set(unreadable);
     return { files, unusable };
   }
 
@@ -137,10 +138,16 @@ export class SnapshotFiles {
   /** Deletes the `.meta` file first: after a crash, `open` deletes a `.data` file without one. */
   async drop(id: string): Promise<void> {
     this.#usable = this.#usable.filter((meta) => meta.id !== id);
-    await guardStorage(this.#directory, async () => {
-      await this.#remove(metaPath(this.#directory, id));
-      await this.#remove(dataPath(this.#directory, id), { gradually: this.#reads === 0 });
-    });
+    this.#leftovers.delete(id);
+    try {
+      await guardStorage(this.#directory, async () => {
+        await this.#remove(metaPath(this.#directory, id));
+        await this.#remove(dataPath(this.#directory, id), { gradually: this.#reads === 0 });
+      });
+    } catch (error) {
+      this.#leftovers.add(id);
+      throw error;
+    }
   }
 
   /** Closes the files of snapshots that were not finished. The next `open` deletes them. */
@@ -164,9 +171,8 @@ export class SnapshotFiles {
     await this.#disk.remove(unfinished);
     await this.#disk.syncDirectory(this.#directory);
     this.#usable = [...this.#usable, meta].sort((a, b) => a.slot - b.slot);
-    // The new snapshot is usable even if the unreadable ones cannot be deleted.
-    for (const id of this.#unreadable) await this.drop(id).catch(() => undefined);
-    this.#unreadable = [];
+    // The new snapshot is usable even if the leftovers cannot be deleted.
+    for (const id of [...this.#leftovers]) await this.drop(id).catch(() => undefined);
   }
 
   async #remove(path: string, options?: RemoveOptions): Promise<void> {

@@ -61,6 +61,10 @@ export class SnapshotServer {
     this.#own.set(meta.id, meta);
   }
 
+  has(id: string): boolean {
+    return this.#own.has(id);
+  }
+
   get progress(): readonly SnapshotProgress[] {
     return [...this.#serving].flatMap(([peer, { snapshot, bytes }]) => {
       const meta = this.#own.get(snapshot);

@@ -36,6 +36,8 @@ export interface TurnSnapshotsContext {
   readonly newest: SnapshotMeta | undefined;
   /** The snapshot before `newest`, if it is on the disk. */
   readonly older: SnapshotMeta | undefined;
+  /** Lists the finished snapshots on the disk. */
+  readonly listStored: () => readonly SnapshotMeta[];
   /** Queues an input for the next step. */
   readonly put: (input: Input) => void;
   readonly send: (message: Outgoing<PaxosMessage>) => void;
@@ -282,6 +284,7 @@ export class TurnSnapshots {
     if (newest === this.#newest && this.#expiredAt === this.#tick) return;
     if (newest !== this.#newest) {
       this.#server.add(newest);
+      this.#dropUnused(newest);
       if (this.#damagedFallback !== undefined && this.#damagedFallback !== newest.id) {
         this.#work.push({ type: "drop", id: this.#damagedFallback });
       }
@@ -297,6 +300,16 @@ export class TurnSnapshots {
     for (const { id } of expired) this.#work.push({ type: "drop", id });
     const { leftover } = this.#receiver;
     if (leftover !== undefined && leftover.slot <= replica.decidedThrough) this.#discard(leftover);
+  }
+
+  /**
+   * S4. Deletes older snapshots that never became the newest, because the start could not use them
+   * or a later one overtook them. They would otherwise keep erased values until the next restart.
+   */
+  #dropUnused(newest: SnapshotMeta): void {
+    for (const { id, slot } of this.#context.listStored()) {
+      if (slot < newest.slot && !this.#server.has(id)) this.#work.push({ type: "drop", id });
+    }
   }
 
   #discard({ id }: SnapshotMeta): void {

@@ -45,6 +45,8 @@ export interface TurnOptions {
   readonly random: Prng;
   /** Restored from `recovered.snapshot`; empty if there is none. */
   readonly machine: StateMachine;
+  /** Lists the finished snapshots on the disk, from memory. */
+  readonly listSnapshots?: (() => readonly SnapshotMeta[]) | undefined;
   /** Called before every step, so that a run can be recorded and replayed from a checkpoint. */
   readonly beforeStep?: StepObserver | undefined;
 }
@@ -83,7 +85,7 @@ export class Turn {
   /** The effects of the step that `begin` ran, which `finish` consumes. */
   #effects: Effects | undefined;
 
-  constructor({ recovered, options, random, machine, beforeStep }: TurnOptions) {
+  constructor({ recovered, options, random, machine, listSnapshots, beforeStep }: TurnOptions) {
     const { image, snapshot, olderSnapshot } = recovered;
     this.replica = new PaxosReplica(recovered, options, random);
     this.#options = options;
@@ -95,6 +97,7 @@ export class Turn {
       machine,
       newest: snapshot,
       older: olderSnapshot,
+      listStored: () => listSnapshots?.() ?? [],
       put: (input) => this.#inbox.push(input),
       send: (message) => this.#sends.push(message),
     });

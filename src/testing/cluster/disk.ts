@@ -75,6 +75,11 @@ export class SimulatedDisk implements ObservedDisk {
     return this.#entries[at - this.#compactedThrough - 1];
   }
 
+  /** All finished snapshots, including damaged ones. */
+  get snapshots(): readonly SnapshotMeta[] {
+    return [...this.#snapshots.values()].map(({ meta }) => meta);
+  }
+
   /** The newest snapshot with which a process could start. */
   get snapshot(): SnapshotMeta | undefined {
     return this.#fitting.find(({ isRotten }) => !isRotten)?.meta;
@@ -244,7 +249,8 @@ export class SimulatedDisk implements ObservedDisk {
     const olderSnapshot = this.#fitting.find(
       ({ meta }) => snapshot !== undefined && meta.slot < snapshot.slot,
     )?.meta;
-    for (const { meta } of [...this.#snapshots.values()]) {
+    // Like a real node, a process that restores no snapshot deletes none.
+    for (const meta of snapshot === undefined ? [] : this.snapshots) {
       if (meta !== snapshot && meta !== olderSnapshot) this.#snapshots.delete(meta.id);
     }
     if (this.lacksSnapshot) this.#lostSnapshots = true; // must be bit rot: `#checkSnapshot` passed

@@ -112,7 +112,13 @@ export class SimulatedProcess implements ObservedProcess {
       capture: () => machine.capture(),
       stage: () => machine.stage(),
     };
-    this.turn = new Turn({ recovered, options, random, machine: observed });
+    this.turn = new Turn({
+      recovered,
+      options,
+      random,
+      machine: observed,
+      listSnapshots: () => this.disk.snapshots,
+    });
   }
 
   put(input: TurnInput): void {

@@ -175,6 +175,7 @@ export class Run<Users extends ClusterUsers> {
     const earlier = nodes.map(({ disk }) => disk.copy());
     const coreSettledMs = yield* this.#requireProgress();
     const convergedMs = yield* this.#requireConvergence(this.#started);
+    yield* this.#requireErasure();
     if (this.#settings.founders !== undefined) yield* this.#requireCalm();
     yield* this.#requireElection();
     if (this.#settings.slow !== undefined) yield* this.#requireCatchUp();
@@ -334,6 +335,21 @@ export class Run<Users extends ClusterUsers> {
     cluster.traffic = undefined;
     traffic.check(cluster.options, cluster.counts.campaigns - campaigns);
     yield* this.#requireConvergence(this.#started);
+  }
+
+  /** S4. A value that has left a node's log and state does not stay in an old snapshot. */
+  *#requireErasure(): Steps {
+    const cluster = this.#cluster;
+    const endsAt = cluster.now + CONVERGES_WITHIN * this.#electionUs;
+    for (const { node, disk } of this.processes) {
+      while (disk.snapshots.some(({ slot }) => slot < disk.image.compactedThrough)) {
+        if (cluster.now > endsAt) {
+          const details = { node, slots: disk.snapshots.map(({ slot }) => slot) };
+          throw new Violation("disk", "a settled node has no snapshot older than its log", details);
+        }
+        yield* this.#stepUntil(cluster.now + CHECK_EVERY_US);
+      }
+    }
   }
 
   /**

@@ -156,7 +156,7 @@ tests:
             exp_annotations:
               summary: tsoracle runs on data that is older than one of its archives
               description: It refuses commands and numbers, or can repeat numbers if a member runs 0.4.0.
-                `tsoracle status` names the archive, and how to restore it or accept the loss.
+                `tsoracle status` names the archive, and how to restore it.
   - name: learners that are not promoted raise one alert, and other findings do not
     interval: 1m
     input_series:

@@ -62,7 +62,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} runs on data that is older than one of its archives"
           description: It refuses commands and numbers, or can repeat numbers if a member runs 0.4.0.
-            `tsoracle status` names the archive, and how to restore it or accept the loss.
+            `tsoracle status` names the archive, and how to restore it.
       - alert: TsoracleTooFewVoters
         expr: max by (cluster, namespace, job) (tsoracle_finding{finding_code="too-few-voters"}) > 0
         for: 15m

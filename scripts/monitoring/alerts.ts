@@ -103,7 +103,7 @@ export const ALERTS: readonly Alert[] = [
     summary: "{{ $labels.job }} runs on data that is older than one of its archives",
     description:
       "It refuses commands and numbers, or can repeat numbers if a member runs 0.4.0. " +
-      "`tsoracle status` names the archive, and how to restore it or accept the loss.",
+      "`tsoracle status` names the archive, and how to restore it.",
   },
   {
     name: "TsoracleTooFewVoters",

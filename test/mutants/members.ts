@@ -2,6 +2,10 @@
 import type { Mutant } from "./mutant.ts";
 
 const CORE = "src/paxos/core/";
+const PREDECESSORS = "src/paxos/node/predecessors.ts";
+const GRPC = "src/paxos/transport/grpc.ts";
+const RESTORED_MEMBER = "test/sim/app/restored-member.test.ts";
+const RESTORED_SUCCESSOR = "test/process/data/restored-successor.test.ts";
 
 export const MEMBER_MUTANTS: readonly Mutant[] = [
   {
@@ -91,5 +95,88 @@ export const MEMBER_MUTANTS: readonly Mutant[] = [
   const image = isLate ? { ...replica.image(), decidedThrough, configuration } : replica.image();`,
       },
     ],
+  },
+  {
+    name: "a restored node starts alongside its running predecessor (M10)",
+    breaks: ["retired-files"],
+    edits: [{ file: PREDECESSORS, find: "running.length > 0", replace: "running.length < 0" }],
+    tests: [RESTORED_MEMBER],
+  },
+  {
+    name: "a restored node probes only at its first attempt to start (M10)",
+    breaks: ["retired-files"],
+    edits: [
+      {
+        file: PREDECESSORS,
+        find: "self?.address === ALONE.address",
+        replace: "self?.address === ALONE.address && storage.boot === 1",
+      },
+    ],
+    tests: [RESTORED_MEMBER],
+  },
+  {
+    name: "a restored node yields to old nodes after it has served (M10)",
+    edits: [
+      {
+        file: PREDECESSORS,
+        find: "self?.address === ALONE.address",
+        replace: "self !== undefined",
+      },
+    ],
+    tests: [RESTORED_MEMBER],
+  },
+  {
+    name: "a restored node yields to any cluster (M10)",
+    edits: [{ file: PREDECESSORS, find: " && hasReplaced(storage, clusterId)", replace: "" }],
+    tests: [RESTORED_MEMBER],
+  },
+  {
+    name: "a restored node yields to a silent address (M10)",
+    edits: [
+      {
+        file: PREDECESSORS,
+        find: "clusterId !== undefined && hasReplaced",
+        replace: "clusterId === undefined || hasReplaced",
+      },
+    ],
+    tests: [RESTORED_MEMBER],
+  },
+  {
+    name: "a restored node probes its stored members instead of its configured peers (M10)",
+    breaks: ["retired-files"],
+    edits: [
+      {
+        file: "src/paxos/node/options.ts",
+        find: "options.configuredPeers ?? peers",
+        replace: "peers",
+      },
+    ],
+    tests: [RESTORED_MEMBER],
+  },
+  {
+    name: "a restored node does not probe the addresses in join (M10)",
+    breaks: ["retired-files"],
+    edits: [
+      { file: PREDECESSORS, find: "[...listed, ...(join?.through ?? [])]", replace: "listed" },
+    ],
+    tests: [RESTORED_SUCCESSOR],
+  },
+  {
+    name: "a restored node opens its peer port before it probes (M10)",
+    breaks: ["retired-files"],
+    edits: [
+      {
+        file: GRPC,
+        find: "    const { server, address } = await openPort(listen);\n",
+        replace: "",
+      },
+      {
+        file: GRPC,
+        find: "    await receiver.beforeListening",
+        replace:
+          "    const { server, address } = await openPort(listen);\n    await receiver.beforeListening",
+      },
+    ],
+    tests: [RESTORED_SUCCESSOR],
   },
 ];

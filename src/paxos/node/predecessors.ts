@@ -13,9 +13,9 @@ import { clusterIdOf } from "./identity.ts";
 import type { ResolvedNodeOptions } from "./options.ts";
 
 /**
- * Whether a restore created this disk, and its node has never served at a peer address. The node
- * stores its address when it first leads there, so neither a refused start nor a start without
- * peers changes the result. A drill has no predecessors.
+ * Whether a restore created this disk, and its node has not stored a peer address yet, which an
+ * application does once it leads there. Neither a refused start nor a trial without peers changes
+ * that, although both write to the disk. A drill has no predecessors.
  */
 export function isNewlyRestored(storage: LogStorage): boolean {
   const self = storage.configuration?.members.find(({ id }) => id === storage.node);

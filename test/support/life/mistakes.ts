@@ -1,6 +1,7 @@
 /** What a less careful operator does in a disaster. */
 import assert from "node:assert/strict";
 import { OracleError } from "../../../src/base/errors.ts";
+import { copyArchive, restore } from "../disk/archives.ts";
 import { notePromises, waitForArchives, waitForBase } from "./checks.ts";
 import { type Deployment, PODS } from "./deployment.ts";
 import { loseOneDisk, recoverFrom } from "./disasters.ts";
@@ -35,6 +36,30 @@ export async function rollBackOneVolume(life: Deployment, pod: number): Promise<
   await life.deploy(pod);
   await life.call();
   // Its peers refuse such a node, so the operator replaces it.
+  await loseOneDisk(life, pod);
+}
+
+/** Restores a pod that has lost its disk, instead of letting it join. The others must not notice. */
+export async function restoreOneMember(life: Deployment, pod: number): Promise<void> {
+  const { cluster } = life;
+  const restored = await restore(await copyArchive(life.volumeOf(pod).disk));
+  life.crash(pod);
+  cluster.swapDisk(pod, await createDataDisk(life, restored, drawRecords(life)));
+  await life.call();
+  assert.deepEqual(cluster.faults, []);
+  const others = PODS.filter((id) => id !== pod);
+  for (const starter of ["the operator", "a supervisor"]) {
+    cluster.restart(pod);
+    await cluster.pass(OLD_NODES_MS);
+    assert.deepEqual(
+      life.runningPods,
+      others,
+      `only the majority runs after a start by ${starter}`,
+    );
+    assert.equal(cluster.faults.splice(0).length, 1, "the restored pod reports its refusal");
+    await life.call();
+  }
+  // The refusal advises joining on an empty directory.
   await loseOneDisk(life, pod);
 }
 

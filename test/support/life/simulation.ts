@@ -40,6 +40,7 @@ const ACTIONS = {
   "omit archives": mistakes.omitArchives,
   "recover a stale disk": mistakes.recoverStaleDisk,
   "start old nodes": mistakes.startOldNodes,
+  "restore one member": mistakes.restoreOneMember,
   "erase a row": eraseRow,
   "run a bulk job": load.runBulkJob,
   "query slowly": load.querySlowly,

@@ -24,6 +24,8 @@ const RECOVERY = [
   "test/unit/paxos/joining/lost-majority.test.ts",
 ] as const;
 const PAUSES = ["test/unit/paxos/pauses.test.ts"] as const;
+const SLOW_LINKS = ["test/unit/paxos/slow-links.test.ts"] as const;
+const UNUSED_SNAPSHOTS = ["test/unit/paxos/snapshots/unused-snapshots.test.ts"] as const;
 const TRANSPORT = ["test/unit/paxos/transport-conformance.test.ts"] as const;
 
 export const NODE_MUTANTS: readonly Mutant[] = [
@@ -728,5 +730,100 @@ export const NODE_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: ["test/unit/paxos/recorder.test.ts"],
+  },
+  {
+    name: "S4: a snapshot that never became the newest is kept",
+    breaks: ["erasure"],
+    edits: [{ file: `${PAXOS}turn/snapshots.ts`, find: "this.#dropUnused(newest);", replace: "" }],
+    tests: UNUSED_SNAPSHOTS,
+  },
+  {
+    name: "S4: a failed deletion of a snapshot is not repeated",
+    breaks: ["erasure"],
+    edits: [
+      { file: `${PAXOS}storage/snapshot-files.ts`, find: "this.#leftovers.add(id);", replace: "" },
+    ],
+    tests: UNUSED_SNAPSHOTS,
+  },
+  {
+    name: "T4: a slow leader keeps leading",
+    breaks: ["election"],
+    edits: [{ file: `${PAXOS}turn/turn.ts`, find: "this.#transferIfSlow();", replace: "" }],
+  },
+  {
+    name: "T4: a new leader forgets the transfers of its predecessors",
+    edits: [
+      {
+        file: `${PAXOS}turn/slow-links.ts`,
+        find: "isCounted ? this.#attempts : this.#attempts + 1",
+        replace: "this.#attempts",
+      },
+    ],
+    tests: SLOW_LINKS,
+  },
+  {
+    name: "T4: a lasting leader counts as a failed transfer",
+    edits: [
+      { file: `${PAXOS}turn/slow-links.ts`, find: "hasLasted ? 0 : attempts", replace: "attempts" },
+    ],
+    tests: SLOW_LINKS,
+  },
+  {
+    name: "T4: a leader hands over before it serves",
+    edits: [
+      {
+        file: `${PAXOS}turn/slow-links.ts`,
+        find: "if (this.#leader !== node) return undefined;",
+        replace: "",
+      },
+    ],
+    tests: SLOW_LINKS,
+  },
+  {
+    name: "T4: the first voter is always the successor",
+    breaks: ["election"],
+    edits: [
+      {
+        file: `${PAXOS}turn/slow-links.ts`,
+        find: "id > (this.#asked ?? replica.node)",
+        replace: "true",
+      },
+    ],
+    tests: SLOW_LINKS,
+  },
+  {
+    name: "T4: the successor need not be caught up",
+    edits: [
+      {
+        file: `${PAXOS}turn/slow-links.ts`,
+        find: " && peer.match >= this.#dueThrough",
+        replace: "",
+      },
+    ],
+    tests: SLOW_LINKS,
+  },
+  {
+    name: "T4: one slow follower causes a transfer",
+    breaks: ["election"],
+    edits: [{ file: `${PAXOS}turn/slow-links.ts`, find: "[quorum - 1]", replace: ".at(-1)" }],
+    tests: SLOW_LINKS,
+  },
+  {
+    name: "T4: brief congestions add up",
+    breaks: ["election"],
+    edits: [{ file: `${PAXOS}turn/slow-links.ts`, find: "this.#slowTicks -= 1;", replace: "" }],
+    tests: SLOW_LINKS,
+  },
+  {
+    name: "T4: round trips below the election timeout are slow",
+    breaks: ["election"],
+    edits: [
+      {
+        file: `${PAXOS}turn/slow-links.ts`,
+        find: "ticks > electionTicks",
+        replace: "ticks > electionTicks / 2",
+      },
+    ],
+    tests: SLOW_LINKS,
   },
 ];

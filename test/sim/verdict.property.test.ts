@@ -154,6 +154,13 @@ test.each([
   await waitUntilOk(cluster);
 });
 
+test("round trips above the election timeout are reported", async () => {
+  await using cluster = await TestCluster.start({ seed: 1, machines: {}, linkDelayMs: 600 });
+  await cluster.pass(2 * LASTED_MS);
+  for (const id of cluster.ids) expect(listCodes(cluster, id)).toContain("links-slow");
+  expect(readStatus(cluster).health).toBe("degraded");
+});
+
 test("disks that become slow when the leader dies are reported, also without a leader", async () => {
   await using cluster = await start(1, 3);
   const [leader = 0, first = 0, second = 0] = listLeaderFirst(cluster);

@@ -133,6 +133,7 @@ export class Runtime {
       listSnapshots: () => parts.storage.snapshots(),
       random: this.recorder.random,
       beforeStep: this.recorder.beforeStep,
+      onSlowLeader: (successor) => this.#warnOfSlowLeader(successor),
     });
     this.#tickedAt = timers.now();
     this.#disk = new DiskMeter(() => timers.now());
@@ -462,6 +463,14 @@ export class Runtime {
     this.#parts.logger.info(
       { event: "role-changed", role, ballot: formatBallot(ballot), reason },
       "the role of this node changed",
+    );
+  }
+
+  #warnOfSlowLeader(successor: NodeId): void {
+    const roundTripMs = this.turn.slowRoundTripMs;
+    this.#parts.logger.warn(
+      { event: "leader-slow", successor, roundTripMs },
+      `round trips to a majority take ${roundTripMs} ms, which exceeds the election timeout, so this node asks node ${successor} to lead. Check this node's network`,
     );
   }
 

@@ -70,6 +70,8 @@ export interface NodeStatus {
   readonly lastFault: string | undefined;
   /** The time within which an election must finish, in ms. @internal */
   readonly campaignMs?: number | undefined;
+  /** The round trip to a quorum, while it persistently exceeds the election timeout. @internal */
+  readonly slowRoundTripMs?: number | undefined;
   /** The entry formats that this node can read. */
   readonly formats?: readonly number[] | undefined;
   /** The channels of this node's state machine. Empty unless it is an envelope. */
@@ -249,6 +251,7 @@ export function buildStatus({
     dropped: Object.fromEntries(runtime?.dropped ?? []),
     lastFault: fault === undefined ? undefined : messageOf(fault),
     campaignMs: options && options.campaignTicks * options.tickMs,
+    slowRoundTripMs: runtime?.turn.slowRoundTripMs,
     formats: FORMATS,
     channels: channels.own,
     readings: runtime &&

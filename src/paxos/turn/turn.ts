@@ -34,10 +34,14 @@ import type { SnapshotMeta } from "../core/model/snapshot.ts";
 import { PaxosReplica } from "../core/replica.ts";
 import type { Actions, Begun, Finished, Settled, TurnInput } from "./actions.ts";
 import { Applier } from "./applier.ts";
+import { SlowLinks } from "./slow-links.ts";
 import type { SnapshotProgress } from "./snapshot-transfer.ts";
 import { TurnSnapshots } from "./snapshots.ts";
 import { WaitingReads } from "./waiting-reads.ts";
 import { WriteQueue } from "./write-queue.ts";
+
+/** The number of the transfers that no caller waits for. The runtime's requests start at 1. */
+const OWN_REQUEST = 0 as RequestNumber;
 
 export interface TurnOptions {
   readonly recovered: Recovered;
@@ -49,6 +53,8 @@ export interface TurnOptions {
   readonly listSnapshots?: (() => readonly SnapshotMeta[]) | undefined;
   /** Called before every step, so that a run can be recorded and replayed from a checkpoint. */
   readonly beforeStep?: StepObserver | undefined;
+  /** Called when this node begins a transfer because its links are slow (rule T4). */
+  readonly onSlowLeader?: ((successor: NodeId) => void) | undefined;
 }
 
 export type StepObserver = (replica: PaxosReplica, inputs: readonly Input[], nowMs: number) => void;
@@ -57,6 +63,8 @@ export class Turn {
   readonly replica: PaxosReplica;
   readonly #options: CoreOptions;
   readonly #beforeStep: StepObserver | undefined;
+  readonly #onSlowLeader: TurnOptions["onSlowLeader"];
+  readonly #slowLinks: SlowLinks;
   readonly #applier: Applier;
   readonly #snapshots: TurnSnapshots;
   readonly #reads: WaitingReads;
@@ -85,11 +93,21 @@ export class Turn {
   /** The effects of the step that `begin` ran, which `finish` consumes. */
   #effects: Effects | undefined;
 
-  constructor({ recovered, options, random, machine, listSnapshots, beforeStep }: TurnOptions) {
+  constructor({
+    recovered,
+    options,
+    random,
+    machine,
+    listSnapshots,
+    beforeStep,
+    onSlowLeader,
+  }: TurnOptions) {
     const { image, snapshot, olderSnapshot } = recovered;
     this.replica = new PaxosReplica(recovered, options, random);
     this.#options = options;
     this.#beforeStep = beforeStep;
+    this.#onSlowLeader = onSlowLeader;
+    this.#slowLinks = new SlowLinks(this.replica.state);
     this.#applier = new Applier(this.replica, machine, snapshot);
     this.#snapshots = new TurnSnapshots({
       options,
@@ -116,6 +134,11 @@ export class Turn {
     readonly sending: readonly SnapshotProgress[];
   } {
     return this.#snapshots.progress;
+  }
+
+  /** The round trip to a quorum, while it persistently exceeds the election timeout (rule T4). */
+  get slowRoundTripMs(): number | undefined {
+    return this.#slowLinks.roundTripMs;
   }
 
   /** Whether a turn would do anything. */
@@ -149,6 +172,7 @@ export class Turn {
       case "tick":
         this.#ticks += 1;
         this.#snapshots.onTick(this.#ticks);
+        this.#transferIfSlow();
         this.#inbox.push(input);
         return;
       case "write-failed":
@@ -326,6 +350,13 @@ export class Turn {
     return all;
   }
 
+  #transferIfSlow(): void {
+    const to = this.#slowLinks.onTick();
+    if (to === undefined) return;
+    this.#inbox.push({ type: "transfer", id: OWN_REQUEST, to });
+    this.#onSlowLeader?.(to);
+  }
+
   #abandon(id: RequestNumber): void {
     if (!this.#open.delete(id)) return;
     const place = this.#inbox.findIndex((input) => input.type === "propose" && input.id === id);
@@ -406,6 +437,7 @@ export class Turn {
     this.#reported = { role, ballot };
     if (ballot === undefined) return { role: "unknown" };
     this.#newestReported = ballot;
+    this.#slowLinks.onLeader(ballot.node);
     const epoch = epochOf(ballot);
     return leads
       ? { role: "leader", epoch }

@@ -25,6 +25,7 @@ export const FINDING_CODES = [
   "event-loop-stalled",
   "last-fault",
   "limits-waiting",
+  "links-slow",
   "loading-snapshot",
   "log-lines-dropped",
   "log-problem",

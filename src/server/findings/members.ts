@@ -1,5 +1,6 @@
 /** The rules about the members of a cluster: their roles, their links and their progress. */
-import { counted, formatCount } from "../../format.ts";
+import { nameOption } from "../../base/option-names.ts";
+import { counted, formatCount, formatElapsed } from "../../format.ts";
 import {
   CATCHING_UP,
   describeBehind,
@@ -36,6 +37,7 @@ export function checkMembers(
     ...checkLag(node, decidedThrough - appliedThrough),
     ...(application?.isReady === false ? [reportCatchingUp()] : []),
     ...checkVoters(log),
+    ...checkRoundTrip(log),
   ];
 }
 
@@ -67,6 +69,18 @@ function checkLink(
     );
   }
   return found;
+}
+
+function checkRoundTrip({ node, slowRoundTripMs }: LogStatus): readonly Finding[] {
+  if (slowRoundTripMs === undefined) return [];
+  return [
+    warning(
+      "links-slow",
+      `round trips from node ${node} to a majority take ${formatElapsed(slowRoundTripMs)}, which exceeds the election timeout`,
+      `Check the network of node ${node}, which hands over if it leads. If such round trips are normal between your nodes, raise ${nameOption("--election-timeout")}.`,
+      { node },
+    ),
+  ];
 }
 
 /** The lag in entries is not enough: a quiet cluster needs many minutes to reach its limit. */

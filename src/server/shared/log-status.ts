@@ -48,6 +48,8 @@ export interface LogStatus {
   readonly readings?: LogReadings | undefined;
   /** The time within which an election must finish, in ms. @internal */
   readonly campaignMs?: number | undefined;
+  /** The round trip to a quorum, while it persistently exceeds the election timeout. @internal */
+  readonly slowRoundTripMs?: number | undefined;
   /** The entry formats that this node can read. */
   readonly formats?: readonly number[] | undefined;
   /** The channels of this node's state machine, including the oracle's. */

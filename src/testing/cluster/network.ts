@@ -38,6 +38,8 @@ interface LinkState {
   cut: boolean;
   /** Whether the link is healed: it has no loss, duplication, reordering or tail latency. */
   clean: boolean;
+  /** Added to the latency of every message. */
+  delayUs: number;
   /** Without `laneBytesPerMs`, all messages share the queue of the control lane. */
   readonly queues: Record<Lane, Queue>;
 }
@@ -71,6 +73,7 @@ export class Network {
     this.#links = Array.from({ length: size * size }, () => ({
       cut: false,
       clean: false,
+      delayUs: 0,
       queues: { control: createQueue(), bulk: createQueue(), transfer: createQueue() },
     }));
   }
@@ -81,7 +84,7 @@ export class Network {
     if (link.cut || (!link.clean && loss > 0 && this.#prng.chance(loss))) return this.lose();
     this.sent += 1;
     const queue = link.queues[laneBytesPerMs === undefined ? "control" : lane];
-    let at = this.#transmit(now, queue, bytes) + this.#latency(link);
+    let at = this.#transmit(now, queue, bytes) + this.#latency(link) + link.delayUs;
     if (link.clean || reordering === 0 || !this.#prng.chance(reordering)) {
       at = Math.max(at, queue.lastAt);
       queue.lastAt = at;
@@ -114,6 +117,15 @@ export class Network {
         const link = this.#link(from, to);
         link.cut = false;
         link.clean = true;
+      }
+    }
+  }
+
+  /** Delays the messages between these nodes and the others, and ends all earlier delays. */
+  delay(nodes: readonly number[], delayUs: number): void {
+    for (let from = 0; from < this.#size; from++) {
+      for (let to = 0; to < this.#size; to++) {
+        this.#link(from, to).delayUs = nodes.includes(from) === nodes.includes(to) ? 0 : delayUs;
       }
     }
   }

@@ -21,6 +21,7 @@ import { drawQuorum } from "./safety/members.ts";
 import { SafetyChecker } from "./safety/safety.ts";
 import { CatchUpTraffic } from "./safety/traffic.ts";
 import type { ClusterSettings } from "./settings.ts";
+import { requireFastMajority } from "./slow-minority.ts";
 import type { Trace } from "./trace/trace.ts";
 
 /** The nodes' machines, the clients that send requests, and the checks on their responses. */
@@ -179,6 +180,7 @@ export class Run<Users extends ClusterUsers> {
     if (this.#settings.founders !== undefined) yield* this.#requireCalm();
     yield* this.#requireElection();
     if (this.#settings.slow !== undefined) yield* this.#requireCatchUp();
+    if (this.#settings.slowMinority === true) yield* this.#slowDownMinority();
     if (this.#settings.lostDisk !== "none") yield* this.#loseDisk(this.#settings.lostDisk, earlier);
     this.#safety.checkBallots(this.#faults.struck.length);
     return this.#report(coreSettledMs, convergedMs);
@@ -334,6 +336,17 @@ export class Run<Users extends ClusterUsers> {
     yield* this.#requireConvergence(running);
     cluster.traffic = undefined;
     traffic.check(cluster.options, cluster.counts.campaigns - campaigns);
+    yield* this.#requireConvergence(this.#started);
+  }
+
+  *#slowDownMinority(): Steps {
+    yield* requireFastMajority({
+      cluster: this.#cluster,
+      prng: createPrng(this.#seed ^ 0x510e),
+      electionUs: this.#electionUs,
+      stepUntil: (time) => this.#stepUntil(time),
+      requireDecisions: (nodes) => this.#requireDecisions(nodes),
+    });
     yield* this.#requireConvergence(this.#started);
   }
 

@@ -85,6 +85,8 @@ export interface ClusterSettings {
    * (rule F6).
    */
   readonly nearlyFull?: boolean | undefined;
+  /** Whether the links of a minority, including the leader, become slow at the end (rule T4). */
+  readonly slowMinority?: boolean | undefined;
   /** Set if disks or links stay slow when they are healed. The run then measures a catch-up. */
   readonly slow?:
     | {
@@ -175,6 +177,7 @@ export function drawSettings(seed: number, profile: Profile): ClusterSettings {
   const complete: ClusterSettings = {
     ...settings,
     nearlyFull,
+    slowMinority: profile === "lanes" && seed % 4 === 2,
     core: { ...core, ...snapshots, transferTicks, maxWriteBytes, lowDiskEntryBytes },
     faults: { ...settings.faults, fullDisk, lostSnapshots, rottenSnapshots, transfers, ...lanes },
   };

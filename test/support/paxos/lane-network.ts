@@ -31,6 +31,8 @@ const ENDED = { detail: "the connection ended", refused: false, malformed: false
 export class LaneNetwork {
   readonly connections: LaneConnection[] = [];
   fate: (frame: LaneFrame) => Fate = () => 0;
+  /** The time that a frame then travels, in ms. It does not hold up the frames after it. */
+  latency: (connection: LaneConnection) => number = () => 0;
   readonly #timers: PeerTimers;
   readonly #transports = new Map<number, StreamTransport>();
 
@@ -72,11 +74,18 @@ export class LaneNetwork {
     };
     const streamOf = (side: number): PeerStream => {
       const queue: { readonly ms: number; readonly arrive: () => void }[] = [];
+      const travelling: (() => void)[] = [];
+      const travel = (arrive: () => void): void => {
+        const ms = this.latency(connection);
+        if (ms === 0 && travelling.length === 0) return arrive();
+        travelling.push(arrive);
+        timers.after(ms, () => travelling.shift()?.());
+      };
       const move = (): void => {
         const [next] = queue;
         if (next === undefined || next.ms === Number.POSITIVE_INFINITY) return;
         timers.after(next.ms, () => {
-          next.arrive();
+          travel(next.arrive);
           queue.shift();
           move();
         });

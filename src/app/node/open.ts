@@ -6,7 +6,7 @@ import type { Logger } from "../../base/logger.ts";
 import { INIT_WARNING } from "../../base/option-names.ts";
 import type { Prng } from "../../base/prng.ts";
 import { channel } from "../../channels/channel.ts";
-import type { ReplacingDisk } from "../../disk/disk.ts";
+import { type ReplacingDisk, resolveDirectory } from "../../disk/disk.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { envelopeWithAdvice } from "../../envelope/envelope.ts";
 import type { StateMachine } from "../../log.ts";
@@ -21,6 +21,7 @@ import { warnOfUnprotectedPeers } from "../../paxos/joining/peer-access.ts";
 import { membersOn } from "../../paxos/node/member-addresses.ts";
 import { PaxosNode } from "../../paxos/node/node.ts";
 import { type PaxosNodeOptions, resolveCore } from "../../paxos/node/options.ts";
+import { checkDirectoryOption } from "../../paxos/storage/disk-storage.ts";
 import { openEngine } from "../../paxos/storage/engines.ts";
 import type { LogStorage } from "../../paxos/storage/log-storage.ts";
 import type { NodeIdOptions } from "../../paxos/storage/node-id.ts";
@@ -149,6 +150,9 @@ export async function openParts(
   try {
     const monitoring = await openMonitoring(options);
     if (monitoring !== undefined) opened.push(monitoring);
+    const disk = world.storage?.disk ?? nodeDisk;
+    checkDirectoryOption(options.directory);
+    const dataDirectory = { disk, path: await resolveDirectory(disk, options.directory) };
     const archiveDisk = createQueuedDisk(world.archiveDisk ?? nodeDisk, timers);
     const { log, peerPort, foundingObstacle } = await openLog(
       options,
@@ -205,7 +209,7 @@ export async function openParts(
       archive: options.archive,
       erasure: options.erasure,
       archiveDisk,
-      dataDirectory: { disk: world.storage?.disk ?? nodeDisk, path: options.directory },
+      dataDirectory,
       foundingObstacle,
       memory,
       clock: oracle.clock ?? timers.wall,
@@ -317,7 +321,8 @@ async function openLog(
     // Without a list of founders, a node can only join.
     peers: foundingObstacle === undefined ? peers : undefined,
     configuredPeers,
-    dumpDirectory: world.storage === undefined ? directory : undefined,
+    dumpDirectory:
+      world.storage === undefined ? await resolveDirectory(nodeDisk, directory) : undefined,
   });
   return { log, peerPort, foundingObstacle };
 }

@@ -128,6 +128,26 @@ describe.skipIf(isMissing("helm"))(
       await restartAndCheck([2, 3]);
     });
 
+    test("after the restore of one data volume, while the other pods serve", async () => {
+      await issueWhileOneIsDown();
+      await pods.loseVolume(0);
+      const paths = ["--archive", pods.archiveOf(0), "--data-dir", resolveMount("/data")];
+      expect(await processes.run(["import", ...paths, "--skip", "1"])).toMatchObject({ code: 0 });
+      expect(await pods.start(0, 3).ended).toMatchObject({
+        code: 2,
+        stderr: expect.stringContaining("tsoracle admin replace"),
+      });
+      expect(await issue(1, 4)).toBe(4);
+
+      await pods.loseVolume(0);
+      pods.start(0, 3);
+      await expect.poll(() => pods.readiness(0)).toContain("admin replace");
+      expect(await pods.exec(3, "admin", "replace", "1", "4")).toMatchObject({ code: 0 });
+      await waitUntilReady(ALL);
+      for (const order of [2, 5]) expect(await issue(0, order)).toBe(order);
+      await waitUntilArchived(0, 5);
+    });
+
     test("after the loss of two data volumes, if the third is current", async () => {
       for (const order of [1, 2, 3]) await issue(0, order);
       for (const pod of ALL) await waitUntilArchived(pod, 3);

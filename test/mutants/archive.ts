@@ -3,6 +3,8 @@ import type { Mutant } from "./mutant.ts";
 const tests = ["test/unit/app/archive/archive.property.test.ts"] as const;
 const model = ["test/sim/app/life.test.ts"] as const;
 const examples = ["test/unit/app/archive/keeper.test.ts"] as const;
+const clocks = ["test/unit/app/archive/clocks.test.ts"] as const;
+const histories = ["test/unit/app/archive/histories.test.ts"] as const;
 
 export const ARCHIVE_MUTANTS: readonly Mutant[] = [
   {
@@ -39,7 +41,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
         replace: "combineIssued([])",
       },
     ],
-    tests: model,
+    tests: examples,
   },
   {
     name: "a restore to a point stops only the machine that has the cursor",
@@ -51,7 +53,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
         replace: "let cut: bigint | undefined;",
       },
     ],
-    tests: model,
+    tests: examples,
   },
   {
     name: "an archive prunes a base that keepDays still needs",
@@ -63,7 +65,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
         replace: "this.runningMs",
       },
     ],
-    tests: model,
+    tests: clocks,
   },
   {
     name: "an archive lists a record that is not durable",
@@ -99,7 +101,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
         replace: "base.throughMs >= this.#parts.clock() - keepMs",
       },
     ],
-    tests: model,
+    tests: clocks,
   },
   {
     name: "a node continues the archive of another cluster",
@@ -154,7 +156,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
         replace: "compareEnds(a.newest, b.newest)",
       },
     ],
-    tests: model,
+    tests: examples,
   },
   {
     name: "a recovery ignores a fresher archive",
@@ -178,7 +180,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
         replace: "false",
       },
     ],
-    tests: model,
+    tests: histories,
   },
   {
     name: "an archive runs file operations concurrently",
@@ -227,5 +229,133 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: ["test/process/data/archive-budget.test.ts"],
+  },
+  {
+    name: "archive: the status reports an end that a fast clock has dated",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/writing/keeper.ts",
+        find: "this.#trimRanges(ranges)",
+        replace: "ranges",
+      },
+    ],
+    tests: clocks,
+  },
+  {
+    name: "archive: a restarted node trusts an end in the future",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/writing/keeper.ts",
+        find: "newest.throughMs > nowMs",
+        replace: "false",
+      },
+    ],
+    tests: clocks,
+  },
+  {
+    name: "archive: a restore trusts a misdated end",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/reading/replay.ts",
+        find: "cut === undefined || this.#hasReachedMigration",
+        replace: "false",
+      },
+    ],
+    tests: clocks,
+  },
+  {
+    name: "archive: a time just after a correction counts as skew",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/reading/omissions.ts",
+        find: "Math.max(until.ms, first.item.nowMs)",
+        replace: "until.ms",
+      },
+    ],
+    tests: clocks,
+  },
+  {
+    name: "archive: a slow clock hides the commands in a backup's feed",
+    breaks: ["archive"],
+    edits: [
+      { file: "src/app/archive/reading/times.ts", find: "item.nowMs <= endMs", replace: "false" },
+    ],
+    tests: clocks,
+  },
+  {
+    name: "archive: a slow clock hides the commands that a backup's feed lacks",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/reading/times.ts",
+        find: "Math.max(latestMs, droppedMs)",
+        replace: "latestMs",
+      },
+    ],
+    tests: clocks,
+  },
+  {
+    name: "archive: a range stands still after the clock is corrected",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/writing/base-clock.ts",
+        find: "this.steppedAt = undefined;",
+        replace: "",
+      },
+    ],
+    tests: clocks,
+  },
+  {
+    name: "archive: a node without a quorum begins a base",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/writing/run.ts",
+        find: "confirmed !== undefined && this.#needsBase(confirmed)",
+        replace: "this.#needsBase({ wallMs: 0, at: this.#parts.timers.now() })",
+      },
+    ],
+    tests: examples,
+  },
+  {
+    name: "archive: a damaged backup becomes a base",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/writing/base-store.ts",
+        find: "lost !== undefined",
+        replace: "false",
+      },
+    ],
+    tests: examples,
+  },
+  {
+    name: "archive: a predecessor's unlisted segment makes a time ambiguous",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/reading/omissions.ts",
+        find: "serial >= firstSerial",
+        replace: "true",
+      },
+    ],
+    tests: examples,
+  },
+  {
+    name: "archive: a branch that was given up hides later commands",
+    breaks: ["archive"],
+    edits: [
+      {
+        file: "src/app/archive/planning/histories.ts",
+        find: "isDeepStrictEqual(each, end)",
+        replace: "false",
+      },
+    ],
+    tests: histories,
   },
 ];

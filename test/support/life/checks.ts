@@ -16,17 +16,15 @@ export type Restored = Awaited<ReturnType<typeof restore>>;
 /** Records what each node without a problem reports about its archive. */
 export function notePromises(life: Deployment): void {
   for (const pod of life.runningPods) {
-    const { ranges = [], problem, lagMs = 0 } = life.cluster.node(pod).status().archive ?? {};
+    const { ranges = [], problem } = life.cluster.node(pod).status().archive ?? {};
     if (problem !== undefined) continue;
     const { promisedTimes, promisedEvents } = life.volumeOf(pod);
     const inner = life.model.allEvents.flatMap(({ fromMs }) => [fromMs - 1, fromMs]);
     for (const range of ranges) {
       const from = range.from.getTime();
       const through = range.through.getTime();
-      // If a fast clock has dated the end, only the lag tells how far the archive reaches.
-      const endMs = through > life.nowMs ? life.nowMs - lagMs : through;
       for (const ms of [from, through, ...inner]) {
-        if (from <= ms && ms <= endMs) promisedTimes.add(ms);
+        if (from <= ms && ms <= through && ms <= life.nowMs) promisedTimes.add(ms);
       }
     }
     const throughMs = ranges.at(-1)?.through.getTime() ?? 0;

@@ -10,7 +10,7 @@ import { storageError } from "../../../disk/storage-error.ts";
 import { DAY_MS } from "../../../format.ts";
 import type { HistoryEnd } from "../../../machine/origins.ts";
 import type { Timers } from "../../../timers.ts";
-import { BASES_FOLDER, type Base, listRanges } from "../files/bases.ts";
+import { BASES_FOLDER, type Base, listRanges, type TimeRange } from "../files/bases.ts";
 import {
   type DataDirectory,
   findVanished,
@@ -174,7 +174,7 @@ export class ArchiveKeeper {
     return {
       directory: this.#root,
       isStandby: this.#access.type === "stand-by",
-      ranges: ranges.map((each) => ({
+      ranges: this.#trimRanges(ranges).map((each) => ({
         from: new Date(each.fromMs),
         through: new Date(each.throughMs),
       })),
@@ -201,6 +201,20 @@ export class ArchiveKeeper {
   stop(): void {
     this.#finishing.abort();
     this.#stopped.abort();
+  }
+
+  /** Omits the times that a fast clock has put in a range, and that the archive has not reached. */
+  #trimRanges(ranges: readonly TimeRange[]): readonly TimeRange[] {
+    const newest = this.#inventory.bases.at(-1);
+    // A standby's clock says nothing about the writer's progress.
+    if (newest === undefined || this.#access.type === "stand-by") return ranges;
+    const nowMs = this.#parts.clock();
+    // If the stored end is in the future, only a run can tell how far the base reaches.
+    const storedMs = newest.throughMs > nowMs ? Math.min(newest.fromMs, nowMs) : newest.throughMs;
+    const endMs = this.#currentMs ?? storedMs;
+    return ranges
+      .filter(({ fromMs }) => fromMs <= endMs)
+      .map(({ fromMs, throughMs }) => ({ fromMs, throughMs: Math.min(throughMs, endMs) }));
   }
 
   /** Whether this cluster has written the newest base. */

@@ -7,9 +7,9 @@ import { type NodeOptions, resolveOptions } from "../../../../src/app/node/optio
 import { DAY_MS } from "../../../../src/format.ts";
 import { listConsumers } from "../../../../src/machine/built-ins/cursors.ts";
 import { formatCursor } from "../../../../src/machine/feed.ts";
-import { encodeBackup, StateFileReader } from "../../../../src/recovery/backup-file.ts";
+import { restoreApplication } from "../../../../src/recovery/restore-application.ts";
+import { DIRECTORY } from "../../../../src/testing/failover/node.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
-import { TestCluster } from "../../../../src/testing/index.ts";
 import {
   ARCHIVE,
   copyArchive,
@@ -19,78 +19,15 @@ import {
   restoreFreshest,
   writeFile,
 } from "../../../support/disk/archives.ts";
-
-const feed = { retentionBytes: 10_000 };
-const plain = defineMachine({
-  state: { rows: table<number, string>() },
-  commands: {
-    put({ rows }, [key, bytes = 1]: [number, number?], tx) {
-      rows.set(key, "x".repeat(bytes));
-      return tx.nextNumber("shared", { first: 1n });
-    },
-  },
-});
-const { state, commands } = plain;
-const fed = defineMachine({ state, commands, feed });
-const migrated = defineMachine({ state, commands, feed, version: 2, previous: fed });
-const machines = { a: fed, b: plain };
-
-/** Starts a cluster whose nodes share the archive's disk. */
-async function start({ disk = new FaultyDisk(), nodes = 1, seed = 0, archivers = [1] } = {}) {
-  const options = { directory: ARCHIVE, keepDays: 2 };
-  const cluster = await TestCluster.start({
-    machines,
-    nodes,
-    seed,
-    archive: (id) => ({ disk, ...(archivers.includes(id) && { options }) }),
-  });
-  const put = async (name: "a" | "b", key: number, bytes?: number) => {
-    await cluster.node(cluster.leader ?? 1).machines[name].put([key, bytes ?? 1]);
-    await cluster.pass(500);
-  };
-  const backUp = async () => {
-    const { slot: entry, chunks } = await cluster.node(1).log.snapshot({ deadlineMs: 1_000 });
-    const exportedAtMs = cluster.date.getTime();
-    const { clusterId = "" } = cluster.node(1).status();
-    const file: Uint8Array[] = [];
-    for await (const bytes of encodeBackup({ entry, exportedAtMs, clusterId }, chunks)) {
-      file.push(bytes);
-    }
-    return () => {
-      const reader = new StateFileReader({ keepsMachines: true });
-      for (const bytes of file) reader.push(bytes);
-      const { tables, application = expect.fail("no machines") } = reader.finish();
-      return { tables, application, exportedAtMs };
-    };
-  };
-  return {
-    cluster,
-    disk,
-    archivers,
-    put,
-    backUp,
-    listSerials: async () => (await listBases(disk, ARCHIVE)).bases.map(({ serial }) => serial),
-    findSegment: async () =>
-      (await listPaths(disk)).findLast((path) => path.includes("/a/")) ?? expect.fail("no segment"),
-    [Symbol.asyncDispose]: () => cluster.end(),
-  };
-}
-
-/** Returns the restored keys of `a` and of `b`. */
-async function restoreKeys(...[disk, ...rest]: Parameters<typeof restore>) {
-  const { readTable } = await restore(await copyArchive(disk), ...rest);
-  return ["a", "b"].map((name) => [...readTable(name, "rows").keys()]);
-}
-
-/** Makes the disk wait, and returns the function that lets it continue. */
-function stall(disk: FaultyDisk) {
-  const resumes: (() => void)[] = [];
-  disk.before = () => new Promise((resume) => resumes.push(resume));
-  return () => {
-    disk.before = undefined;
-    for (const resume of resumes) resume();
-  };
-}
+import {
+  feed,
+  machines,
+  migrated,
+  plain,
+  restoreKeys,
+  stall,
+  start,
+} from "../../../support/disk/archiving-cluster.ts";
 
 const DAMAGE = {
   removed: (disk: FaultyDisk, path: string) => disk.remove(path),
@@ -153,6 +90,42 @@ describe("a new base", () => {
     expect(await run.listSerials()).toHaveLength(2);
     expect(await restoreKeys(run.disk)).toEqual([[1, 2], []]);
     expect(run.cluster.node(1).status()).toMatchObject({ problems: [], archive: { ranges: [{}] } });
+  });
+
+  test("is not begun by a node that is cut off, whose data is older than the date", async () => {
+    await using run = await start({ nodes: 3 });
+    const { cluster, disk } = run;
+    await cluster.until("there is a base", () => cluster.node(1).status().archive?.ranges[0]);
+    const repairs = [2, 3].map((id) => cluster.cutLink(1, id));
+    await cluster.node(2).machines.a.put([1]);
+    await cluster.skip(3 * DAY_MS);
+    await cluster.pass(5_000);
+    const repairedMs = cluster.date.getTime();
+    for (const repair of repairs) repair();
+    await cluster.pass(5_000);
+    const [, second] = (await listBases(disk, ARCHIVE)).bases;
+    expect(second?.fromMs).toBeGreaterThanOrEqual(repairedMs);
+    expect(second?.machines[0]).toMatchObject({ name: "a", from: { position: 1 } });
+  });
+
+  test("is not saved if its backup was damaged in the meantime", async () => {
+    await using run = await start();
+    const { cluster, disk } = run;
+    await run.put("a", 1);
+    const [first = 0] = await run.listSerials();
+    const backup = toBasePath(ARCHIVE, first + 1, "backup");
+    const range = toBasePath(ARCHIVE, first + 1, "range");
+    disk.before = ({ path }) => {
+      if (path !== range) return;
+      disk.before = undefined;
+      disk.truncate(backup, 100);
+    };
+    await cluster.skip(3 * DAY_MS);
+    await cluster.until("the backup is damaged", () => disk.before === undefined);
+    await cluster.pass(100);
+    expect(await run.listSerials()).toEqual([first]);
+    await run.put("a", 2);
+    expect(await restoreKeys(disk)).toEqual([[1, 2], []]);
   });
 
   test("does not follow a command that is larger than the feed's retention", async () => {
@@ -328,86 +301,6 @@ describe("the directory", () => {
   });
 });
 
-describe("a step of the clock", () => {
-  test.each([DAY_MS, -DAY_MS])("by %i ms loses no command, and causes one new base", async (ms) => {
-    await using run = await start();
-    await run.put("a", 1);
-    const [before] = (await listBases(run.disk, ARCHIVE)).bases;
-    run.cluster.turnClock(1, ms);
-    await run.put("a", 2);
-    expect(await restoreKeys(run.disk)).toEqual([[1, 2], []]);
-    await run.cluster.skip(60_000);
-    await run.cluster.pass(1_000);
-    const { bases } = await listBases(run.disk, ARCHIVE);
-    expect(bases).toMatchObject([{ fromMs: before?.fromMs, throughMs: before?.throughMs }, {}]);
-    expect(await restoreKeys(run.disk)).toEqual([[1, 2], []]);
-  });
-
-  test("that is soon taken back causes no base, and withdraws no later time", async () => {
-    await using run = await start();
-    await run.put("a", 1);
-    run.cluster.turnClock(1, DAY_MS);
-    await run.cluster.pass(6_000);
-    run.cluster.turnClock(1, -DAY_MS);
-    await run.cluster.pass(500);
-    expect(await run.listSerials()).toHaveLength(1);
-    await run.cluster.deploy(1, { ...machines, c: plain });
-    await run.cluster.pass(3_000);
-    await run.put("a", 2);
-    const time = run.cluster.date;
-    await run.cluster.skip(1.5 * DAY_MS);
-    await run.put("a", 3);
-    expect(await restoreKeys(run.disk, time)).toEqual([[1, 2], []]);
-  });
-
-  test("causes at most one base a minute", async () => {
-    await using run = await start();
-    for (let step = 0; step < 10; step++) {
-      run.cluster.turnClock(1, 5_000);
-      await run.put("a", step);
-      await run.cluster.skip(15_000);
-      await run.cluster.pass(500);
-    }
-    expect(await run.listSerials()).toHaveLength(3);
-  });
-
-  test("makes a time ambiguous, which is refused with the cursors to choose from", async () => {
-    await using run = await start();
-    await run.put("a", 1);
-    run.cluster.turnClock(1, 600_000);
-    await run.put("a", 2);
-    run.cluster.turnClock(1, -600_000);
-    await run.put("a", 3);
-    await run.cluster.pass(2_000);
-    const time = new Date(run.cluster.date.getTime() - 100);
-    await run.put("a", 4);
-    const refusal = await restore(run.disk, time).then(() => "", String);
-    const choices = refusal.split("such as")[1]?.match(/\d{15}-\w{8}/g) ?? [];
-    const restored = await Promise.all(choices.map((cursor) => restoreKeys(run.disk, cursor)));
-    expect(restored.map(([keys]) => keys)).toEqual([[1], [1, 2, 3]]);
-  });
-
-  test.each(["running", "down"])(
-    "after a slow first base, while the node is %s, restores no later command",
-    async (when) => {
-      await using run = await start({ archivers: [] });
-      await run.put("b", 1);
-      const time = run.cluster.date;
-      await run.cluster.pass(5_000);
-      await run.put("b", 2);
-      run.archivers.push(1);
-      run.cluster.turnClock(1, -600_000);
-      const node = await run.cluster.deploy(1, machines);
-      await run.cluster.until("there is a base", () => node.status().archive?.ranges[0]);
-      run.cluster.turnClock(1, 600_000);
-      if (when === "down") await run.cluster.deploy(1, machines);
-      await run.cluster.pass(3_000);
-      await run.put("a", 3);
-      await expect(restore(run.disk, time)).rejects.toThrow("Use an earlier backup");
-    },
-  );
-});
-
 describe("a hung volume", () => {
   test("gets one operation, is reported, and delays neither commands nor a revert's deadline", async () => {
     await using run = await start();
@@ -534,6 +427,47 @@ describe("a restore", () => {
     await (await fresh.open(await run.findSegment())).write(new Uint8Array(9).fill(7), 512);
     const { tables, readTable } = await restoreFreshest([stale, fresh]);
     expect([readTable("a", "rows").size, tables.sequence("shared")?.next]).toEqual([1, 4n]);
+  });
+
+  test("of several archives follows the freshest, in either order", async () => {
+    await using run = await start();
+    await run.put("a", 1);
+    const disks = [await copyArchive(run.disk), run.disk];
+    await run.put("a", 2);
+    for (const given of [disks, disks.toReversed()]) {
+      expect((await restoreFreshest(given)).readTable("a", "rows").size).toBe(2);
+    }
+  });
+
+  test("to a time ignores a discarded command in a predecessor's unlisted segment", async () => {
+    await using run = await start();
+    const { cluster, disk } = run;
+    await run.put("a", 1);
+    await cluster.deploy(1, machines);
+    await cluster.pass(1_000);
+    const listed = await run.findSegment();
+    // The node writes the next segment, but never the range file that would list it.
+    disk.before = ({ path }) => {
+      if (path.endsWith(".range.tmp")) throw new Error("the volume has failed");
+    };
+    await run.put("a", 2);
+    await cluster.node(1).close();
+    disk.before = undefined;
+    expect(await run.findSegment()).not.toBe(listed);
+
+    const world = { disk: new FaultyDisk(), nowMs: cluster.date.getTime() };
+    const since = { skip: 10, leaseTtlCeiling: 1_000, windowAhead: 400 };
+    await restoreApplication(DIRECTORY, await restore(disk), since, world);
+    cluster.replaceDisks(world.disk);
+    await cluster.deploy(1, machines);
+    await cluster.pass(15_000);
+    const time = cluster.date;
+    await cluster.pass(100);
+    // In this copy, no segment of the successor replaces the unlisted one.
+    const lagging = await copyArchive(disk);
+    await run.put("a", 3);
+    const { readTable } = await restoreFreshest([lagging, disk], time);
+    expect([...readTable("a", "rows").keys()]).toEqual([1]);
   });
 
   test("refuses a time before its backup", async () => {

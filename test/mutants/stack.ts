@@ -341,4 +341,26 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     ],
     simulation: "stack",
   },
+  {
+    name: "D4: a replaced leader's proposals stay open until their slots are decided",
+    edits: [
+      {
+        file: "src/paxos/core/roles.ts",
+        find: "dropOvertaken(replica, log.originAt(through));",
+        replace: "",
+      },
+    ],
+    tests: ["test/sim/scenarios.test.ts"],
+  },
+  {
+    name: "S1: a chunk is read again while the disk is reading it",
+    edits: [
+      {
+        file: "src/paxos/turn/snapshot-server.ts",
+        find: "serving.reads.has(position)",
+        replace: "false",
+      },
+    ],
+    tests: ["test/unit/paxos/snapshots/snapshot-server.test.ts"],
+  },
 ];

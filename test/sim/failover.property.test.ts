@@ -32,23 +32,13 @@ for (const keeps of ["log", "file"] as const) {
   );
 }
 
-test("reporting the failure that stopped the only node to a caller is not a violation", async () => {
-  const steps =
-    "ask timestamp; pass 1; kill leader; ask timestamp; pass 300; ask timestamp; pass 5; release; " +
-    "restart; ask timestamp; pass 1; kill leader; ask timestamp; pass 300; ask timestamp; pass 5; " +
-    "clock leader 72000000; leader journal/before-write=throw@1; ask timestamp; pass 1; " +
-    "clock leader 72000000; kill leader; ask timestamp; pass 300; ask timestamp; pass 5";
-  const { violations } = await simulateFailover(steps, { seed: 0, keeps: "file" });
-  expect(violations).toEqual([]);
-});
-
-test("reporting the disk error that stopped the only node to a caller is not a violation", async () => {
-  const steps =
-    "ask timestamp; pass 2; kill leader; ask timestamp; ask block; pass 2500; ask timestamp; " +
-    "pass 5; clock leader 72000000; release; restart; ask timestamp; ask batch; pass 1; " +
-    "kill leader; ask timestamp; pass 300; ask timestamp; ask batch; ask bounds; pass 2500; " +
-    "clock leader 72000000; leader journal/after-write=error@1; leader journal/before-roll=kill@1; " +
-    "ask timestamp; pass 2; kill leader; ask timestamp; pass 300; ask timestamp; pass 5";
-  const { violations } = await simulateFailover(steps, { seed: 37, keeps: "file" });
-  expect(violations).toEqual([]);
-});
+test.each(["throw", "error"])(
+  "reporting the injected %s that stopped the only node to a caller is not a violation",
+  async (action) => {
+    // The step of the clock makes the timestamp wait for a write.
+    const steps = `ask timestamp; pass 300; clock leader 72000000; leader journal/before-write=${action}@1; ask timestamp; pass 5`;
+    const report = await simulateFailover(steps, { keeps: "file" });
+    expect(report.happened.get("journal/before-write")).toBe(1);
+    expect(report).toMatchObject({ violations: [], calls: { refused: 1 } });
+  },
+);

@@ -3,8 +3,8 @@
  * find.
  */
 
-import { describe, expect, test } from "vitest";
-import { PROFILES, type Profile } from "../../src/testing/cluster/settings.ts";
+import { expect, test } from "vitest";
+import { PROFILES } from "../../src/testing/cluster/settings.ts";
 import { simulateStack } from "../../src/testing/stack/simulation.ts";
 
 test.each(PROFILES)("keeps every guarantee in spite of faults: %s", async (profile) => {
@@ -34,18 +34,9 @@ test("limits are raised and claims forgotten in some runs, with old and new rele
   expect(Math.min(...Object.values(seen)), JSON.stringify(seen)).toBeGreaterThan(0);
 });
 
-describe("seeds that failed once", () => {
-  test.each<[string, number, Profile]>([
-    ["clients compete for four proposals on a slow link", 863033, "slow"],
-    [
-      "proposals of a replaced leader stayed open until its successor decided something (D4)",
-      172,
-      "partitions",
-    ],
-    ["the same, in another run", 14, "aimed"],
-    ["a slow disk read the same pieces of a snapshot again and again (S1)", 54718949, "default"],
-    ["a clock was called late after the timers that record it had ended", 1018, "aimed"],
-  ])("%s", async (_, seed, profile) => {
-    await simulateStack({ seed, profile });
-  });
+test("every client is served on a slow link, although the log has room for few proposals", async () => {
+  const { settings } = await simulateStack({ seed: 863_033, profile: "slow" });
+  expect(settings.slow).toBeDefined();
+  expect(settings.core.maxProposals).toBe(4);
+  expect(settings.workload.clients).toBeGreaterThan(4);
 });

@@ -20,12 +20,14 @@ import { STACK_MUTANTS } from "./stack.ts";
 import { STATUS_MUTANTS } from "./status.ts";
 import { STORE_MUTANTS } from "./stores.ts";
 import { TEST_KIT_MUTANTS } from "./test-kit.ts";
+import { TIMING_MUTANTS } from "./timing.ts";
 import { TURN_MUTANTS } from "./turns.ts";
 
 /** The mutants, by the name of their file. */
 export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   protocol: PROTOCOL_MUTANTS,
   slowness: SLOWNESS_MUTANTS,
+  timing: TIMING_MUTANTS,
   members: MEMBER_MUTANTS,
   node: NODE_MUTANTS,
   oracle: ORACLE_MUTANTS,

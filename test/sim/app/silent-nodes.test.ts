@@ -112,6 +112,22 @@ describe.each([
     },
   );
 
+  test("leaves a silent leader that was a follower when it was last used", async () => {
+    await using cluster = await TestCluster.start(options);
+    const { leader, first, second } = await findRoles(cluster);
+    const atFirst = connectTo(cluster, [first, second, leader]).app;
+    const atSecond = connectTo(cluster, [second, first, leader]).app;
+    // A command would move its client to the leader.
+    for (const app of [atFirst, atSecond]) await app.queries.shop.count();
+    cluster.handOver();
+    await cluster.pass(21_000);
+    const successor = await cluster.serves();
+    expect(successor).not.toBe(leader);
+    cluster.sleep(successor, 6_000);
+    const calling = call(successor === first ? atFirst : atSecond);
+    expect(await measureLag(cluster, successor, calling)).toBeLessThan(NOTICE_MS);
+  });
+
   test("leaves a silent leader that was replaced before the call", async () => {
     await using cluster = await TestCluster.start(options);
     const { leader, first, second } = await findRoles(cluster);

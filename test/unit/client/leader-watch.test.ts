@@ -198,3 +198,13 @@ test("closing the client ends its probes", async () => {
   await world.run(world.now);
   expect(network.open).toBe(0);
 });
+
+test.each([
+  ["a timestamp", (client: OracleClient) => client.getTs({ deadlineMs: 60_000 })],
+  ["a block", (client: OracleClient) => client.getSeq("slow", 1, { deadlineMs: 60_000 })],
+])("the attempts for %s grow until they outlast a slow leader", async (_, call) => {
+  const { world, client, network } = await createWorld();
+  network.delays.set("a:1", 5_000);
+  const [result] = await Promise.allSettled([call(client), world.run(world.now + 61_000)]);
+  expect(result).toMatchObject({ status: "fulfilled" });
+});

@@ -101,6 +101,30 @@ test.each(["append", "saveSnapshot"] as const)(
   },
 );
 
+test("a noticed loss is remembered although the backend fails for a second", async () => {
+  using hosts = new Hosts({ isConsecutive: true });
+  const backend = { ...hosts.backend };
+  const { log } = await issueTwo(hosts, { backend });
+  const fail = () => Promise.reject<never>(new Error("failing over"));
+  Object.assign(backend, { append: fail, saveSnapshot: fail });
+  hosts.log.loseAfter(hosts.log.last - 1);
+  await hosts.write("c", "d");
+  await hosts.pass(1_000);
+  Object.assign(backend, hosts.backend);
+  await expect(log.done).rejects.toThrow("TSO_STORAGE");
+  await expect(hosts.start()).rejects.toThrow("recoverHostLog");
+});
+
+test("an idle follower notices a lost tail although nobody else appends", async () => {
+  using hosts = new Hosts({ isConsecutive: true });
+  const leader = await issueTwo(hosts);
+  const { log } = await hosts.start();
+  await leader.log.close();
+  await hosts.pass(100);
+  hosts.log.loseAfter(hosts.log.last - 1);
+  await expect(Promise.race([log.done, hosts.pass(1_000)])).rejects.toThrow("TSO_STORAGE");
+});
+
 test("a recovery beside a running node is refused, and harms nobody", async () => {
   using hosts = new Hosts();
   const { log, issue } = await issueTwo(hosts);

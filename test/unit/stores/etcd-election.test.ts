@@ -181,6 +181,31 @@ test("reads that take longer than the lease cost no leadership", async () => {
   expect(server.events.filter(({ role }) => role === "leader")).toHaveLength(1);
 });
 
+/** Starts a server whose requests to etcd take the time that `findMs` returns. */
+function serveSlowly(findMs: (path: string, request: unknown) => number) {
+  return serve("slow", (member) => ({
+    call: async (method, request, options) => {
+      const ms = findMs(method.path, request);
+      const answer = delay(ms).then(() => member.call(method, request, options));
+      if (ms < options.timeoutMs) return answer;
+      answer.catch(() => undefined);
+      await delay(options.timeoutMs);
+      throw EtcdError.lost(member.endpoint, "no response in time");
+    },
+  }));
+}
+
+test("a server takes over although etcd is slow to read the head, and slower to read a page", async () => {
+  const server = serveSlowly((path, request) => {
+    if (path === METHODS.range.path && Object(request).limit > 1n) return 20_000;
+    return path === METHODS.txn.path && !isWrite(request) ? 2_500 : 0;
+  });
+  await vi.advanceTimersByTimeAsync(20_000);
+  const opening = server.store.open(epochOf(server));
+  const [opened] = await Promise.allSettled([opening, vi.advanceTimersByTimeAsync(120_000)]);
+  expect(opened).toMatchObject({ status: "fulfilled" });
+});
+
 test.each([
   [0, 1_200],
   [0, 4_000],
@@ -189,17 +214,10 @@ test.each([
   "with reads of %i ms and writes of %i ms, a server takes over and sends commits once",
   async (readMs, writeMs) => {
     let writes = 0;
-    const server = serve("slow", (member) => ({
-      call: async (method, request, options) => {
-        if (isWrite(request)) writes += 1;
-        const ms = isWrite(request) || method.path === METHODS.leaseGrant.path ? writeMs : readMs;
-        const answer = delay(ms).then(() => member.call(method, request, options));
-        if (ms < options.timeoutMs) return answer;
-        answer.catch(() => undefined);
-        await delay(options.timeoutMs);
-        throw EtcdError.lost(member.endpoint, "no response in time");
-      },
-    }));
+    const server = serveSlowly((path, request) => {
+      if (isWrite(request)) writes += 1;
+      return isWrite(request) || path === METHODS.leaseGrant.path ? writeMs : readMs;
+    });
     const finish = async <T>(work: Promise<T>): Promise<T> => {
       await Promise.all([work, vi.advanceTimersByTimeAsync(20_000)]);
       return work;

@@ -150,7 +150,7 @@ test("a late response counts, and cancels the copies that were sent meanwhile", 
     {},
     { timeoutMs: 5_000 },
   );
-  await Promise.all([asking, vi.advanceTimersByTimeAsync(5_000)]);
+  await Promise.all([asking, vi.advanceTimersByTimeAsync(10_000)]);
   expect(signals.map((signal) => signal?.aborted)).toEqual([false, true, true]);
 });
 

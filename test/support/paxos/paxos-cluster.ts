@@ -11,8 +11,9 @@ import type { Entry } from "../../../src/paxos/core/model/entry.ts";
 import type { Image, PersistBatch } from "../../../src/paxos/core/model/image.ts";
 import type { PaxosMessage } from "../../../src/paxos/core/model/messages.ts";
 import { type CoreOptions, resolveCoreOptions } from "../../../src/paxos/core/model/options.ts";
-import type { SnapshotMeta } from "../../../src/paxos/core/model/snapshot.ts";
+import type { LogPoint, SnapshotMeta } from "../../../src/paxos/core/model/snapshot.ts";
 import { genesisOf } from "../../../src/paxos/forming/genesis.ts";
+import { type Lane, laneOf } from "../../../src/paxos/transport/transport.ts";
 import type { Actions, TurnInput } from "../../../src/paxos/turn/actions.ts";
 import { Turn } from "../../../src/paxos/turn/turn.ts";
 import type { RestorableMachine } from "../../../src/testing/cluster/machine.ts";
@@ -39,6 +40,12 @@ export interface ClusterNode {
   writing: PersistBatch | undefined;
   /** Whether `flow` leaves its writes in flight. */
   held: boolean;
+  /** How many of its ticks a write takes, and how many are left for the write in flight. */
+  readonly writeTicks: { each: number; left: number };
+  /** How many of the receiver's ticks its messages take on each lane. */
+  readonly delays: Map<Lane, number>;
+  /** The lanes on which its messages are lost. */
+  stalled: readonly string[];
   /** The payloads that the running process has applied. */
   readonly applied: string[];
 }
@@ -53,7 +60,7 @@ export interface Waiting {
 }
 
 export interface ClusterObserver {
-  /** Called when a message is sent. `lost`: its link is cut, or its type is being lost. */
+  /** Called when a message is sent. `lost`: its link is cut, or its type or lane is lost. */
   sent?(waiting: Waiting, lost: boolean): void;
   turned?(node: ClusterNode, actions: Actions): void;
 }
@@ -82,6 +89,8 @@ export class PaxosCluster {
   wires: Waiting[] = [];
   /** Messages of these types are lost when they are sent. */
   losing: ReadonlySet<string> = new Set();
+  /** Messages on slow links, which join `wires` when their ticks have passed. */
+  readonly #delayed = new Map<Waiting, number>();
   readonly #cuts = new Set<string>();
   readonly #options: CoreOptions;
   readonly #observer: ClusterObserver;
@@ -98,6 +107,9 @@ export class PaxosCluster {
       work: undefined,
       writing: undefined,
       held: false,
+      writeTicks: { each: 0, left: 0 },
+      delays: new Map(),
+      stalled: [],
       applied: [],
     }));
     for (const node of this.nodes) this.start(node);
@@ -146,7 +158,7 @@ export class PaxosCluster {
 
   /** Ends the process. The write in flight is lost, or has reached the disk (`kept`). */
   crash(node: ClusterNode, write: "lost" | "kept"): void {
-    if (write === "kept") writeTo(node);
+    if (write === "kept") writeTo(node, this.nodes);
     node.writing = undefined;
     node.turn = undefined;
   }
@@ -191,9 +203,15 @@ export class PaxosCluster {
       };
       const lost = this.#isCut(waiting);
       this.#observer.sent?.(waiting, lost);
-      if (!lost) this.wires.push(waiting);
+      if (lost) continue;
+      const delay = node.delays.get(laneOf(message)) ?? 0;
+      if (delay > 0) this.#delayed.set(waiting, delay);
+      else this.wires.push(waiting);
     }
-    if (actions.write !== undefined) node.writing = actions.write;
+    if (actions.write !== undefined) {
+      node.writing = actions.write;
+      node.writeTicks.left = node.writeTicks.each;
+    }
     const { entries } = node.disk;
     for (const request of actions.serve) {
       this.put(node, {
@@ -223,18 +241,28 @@ export class PaxosCluster {
 
   tick(node: ClusterNode): void {
     this.#nowMs += TICK_MS / this.nodes.length;
+    node.writeTicks.left -= 1;
+    for (const [waiting, left] of this.#delayed) {
+      if (waiting.to !== node.id) continue;
+      if (left > 1) {
+        this.#delayed.set(waiting, left - 1);
+      } else {
+        this.#delayed.delete(waiting);
+        if (!this.#isCut(waiting)) this.wires.push(waiting);
+      }
+    }
     this.put(node, { type: "tick" });
   }
 
-  deliver({ from, boot, storageId, to, message }: Waiting): void {
-    const node = this.nodes[to - 1];
-    if (node !== undefined) this.put(node, { type: "message", from, storageId, boot, message });
+  deliver(waiting: Waiting): void {
+    const node = this.nodes[waiting.to - 1];
+    if (node !== undefined) this.put(node, inputOf(waiting));
   }
 
   /** Completes the write in flight. */
   persist(node: ClusterNode): void {
     if (node.writing === undefined) return;
-    writeTo(node);
+    writeTo(node, this.nodes);
     this.put(node, { type: "written" });
   }
 
@@ -248,7 +276,9 @@ export class PaxosCluster {
         this.deliver(waiting);
         continue;
       }
-      const writer = this.nodes.find((node) => node.writing !== undefined && !node.held);
+      const writer = this.nodes.find(
+        (node) => node.writing !== undefined && !node.held && node.writeTicks.left <= 0,
+      );
       if (writer === undefined) return;
       this.persist(writer);
     }
@@ -271,8 +301,13 @@ export class PaxosCluster {
   }
 
   #isCut({ from, to, message }: Waiting): boolean {
+    if (this.nodes[from - 1]?.stalled.includes(laneOf(message))) return true;
     return this.#cuts.has(`${from} ${to}`) || this.losing.has(message.type);
   }
+}
+
+export function inputOf({ from, storageId, boot, message }: Waiting): TurnInput {
+  return { type: "message", from, storageId, boot, message };
 }
 
 function formatted(ids: readonly NodeId[], storageId: string): Disk {
@@ -282,16 +317,23 @@ function formatted(ids: readonly NodeId[], storageId: string): Disk {
   return { storageId, boot: 0, image, entries: [...entries], snapshots: new Map() };
 }
 
-function writeTo(node: ClusterNode): void {
+function writeTo(node: ClusterNode, nodes: readonly ClusterNode[]): void {
   const { writing, disk } = node;
   if (writing === undefined) return;
   for (const op of writing.ops) {
-    if (op.type === "install") throw new TypeError("no snapshot replaces entries here");
     if (op.type === "truncate") disk.entries.length = op.from - 1;
-    else disk.entries.push(...op.entries);
+    else if (op.type === "append") disk.entries.push(...op.entries);
+    else if (!op.keepTail) disk.entries = findEntriesThrough(op.point, nodes);
   }
   disk.image = writing.image;
   node.writing = undefined;
+}
+
+/** Copies the entries that a snapshot covers from another disk, so that `entries` has no holes. */
+function findEntriesThrough({ slot, chain }: LogPoint, nodes: readonly ClusterNode[]): Entry[] {
+  const source = nodes.find(({ disk }) => disk.entries[slot - 1]?.chain === chain);
+  invariant(source !== undefined, "a snapshot comes from a node's log", { slot });
+  return source.disk.entries.slice(0, slot);
 }
 
 /** The first entries, up to `maxBytes` but at least one. */

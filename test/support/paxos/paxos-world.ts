@@ -8,8 +8,15 @@ import { invariant } from "../../../src/base/invariant.ts";
 import { epochOf } from "../../../src/paxos/core/model/ballot.ts";
 import type { DiskRoom, RequestNumber } from "../../../src/paxos/core/model/effects.ts";
 import type { CoreOptions } from "../../../src/paxos/core/model/options.ts";
+import { LANES } from "../../../src/paxos/transport/transport.ts";
 import type { Actions, TurnInput } from "../../../src/paxos/turn/actions.ts";
-import { type ClusterNode, type Disk, PaxosCluster, type Waiting } from "./paxos-cluster.ts";
+import {
+  type ClusterNode,
+  type Disk,
+  inputOf,
+  PaxosCluster,
+  type Waiting,
+} from "./paxos-cluster.ts";
 import { ballotOf, describe, entryText, messageText } from "./paxos-text.ts";
 
 const QUIET = new Set(["heartbeat", "heartbeat-reply"]);
@@ -23,7 +30,7 @@ export class PaxosWorld {
   readonly #kept = new Map<string, readonly Waiting[]>();
   #saved: Disk | undefined;
   #output: string[] = [];
-  #tracing = "off";
+  #tracing: readonly string[] = [];
 
   /** Runs one command. @returns the output for the scenario */
   run([name = "", ...args]: readonly string[]): string {
@@ -42,11 +49,11 @@ export class PaxosWorld {
     /** cluster N [option=value ...]: makes a new cluster, which replaces the current one. */
     cluster: (count = "3", ...options) => this.#create(Number(count), options),
     /**
-     * trace on|all|off: prints every message when it is sent and every one that is dropped.
-     * Includes heartbeats with `all`.
+     * trace on|all|off|TYPE ...: prints every message, or those of these types, when it is sent or
+     * dropped. Includes heartbeats with `all`.
      */
-    trace: (how = "on") => {
-      this.#tracing = how;
+    trace: (...what) => {
+      this.#tracing = what.length === 0 ? ["on"] : what;
     },
 
     // Time.
@@ -90,6 +97,9 @@ export class PaxosWorld {
     deliver: (from, to, type) => {
       for (const waiting of this.#take(from, to, type)) this.#cluster.deliver(waiting);
     },
+    /** batch FROM TO [TYPE]: like `deliver`, but the receiver handles them all in one turn. */
+    batch: (from, to, type) =>
+      this.#put(this.#node(to), ...this.#take(from, to, type).map(inputOf)),
     /** drop FROM TO [TYPE]: loses the waiting messages of a link. */
     drop: (from, to, type) => {
       this.#take(from, to, type);
@@ -97,6 +107,23 @@ export class PaxosWorld {
     /** lose TYPE ...: from now on loses all messages of these types, and no others. */
     lose: (...types) => {
       this.#cluster.losing = new Set(types);
+    },
+    /**
+     * stall NODE [LANE ...]: from now on loses its messages on these lanes, and no others. The node
+     * is told whether its bulk lanes have stalled (F7).
+     */
+    stall: (node, ...lanes) => {
+      const sender = this.#node(node);
+      sender.stalled = lanes;
+      for (const { id } of this.#cluster.nodes.filter((peer) => peer !== sender)) {
+        this.#put(sender, { type: "lane-stalled", peer: id, stalled: lanes.includes("bulk") });
+      }
+    },
+    /** delay NODE TICKS [LANE]: its later messages take this long, on one lane or on all. */
+    delay: (node, ticks, only) => {
+      for (const lane of LANES) {
+        if (only === undefined || only === lane) this.#node(node).delays.set(lane, Number(ticks));
+      }
     },
     /** keep NAME FROM TO [TYPE]: copies the waiting messages of a link for `replay`. */
     keep: (name = "", from, to, type) => {
@@ -152,6 +179,10 @@ export class PaxosWorld {
     },
     release: (node) => {
       this.#node(node).held = false;
+    },
+    /** slow NODE TICKS: each of its later writes takes this long. */
+    slow: (node, ticks) => {
+      this.#node(node).writeTicks.each = Number(ticks);
     },
     /** room NODE enough|low|none: how much space its disk has left. */
     room: (node, room) =>
@@ -276,7 +307,9 @@ export class PaxosWorld {
   }
 
   #tells(type: string): boolean {
-    return this.#tracing === "all" || (this.#tracing === "on" && !QUIET.has(type));
+    return this.#tracing.some(
+      (what) => what === "all" || what === type || (what === "on" && !QUIET.has(type)),
+    );
   }
 
   #tell({ id: node }: ClusterNode, actions: Actions): void {

@@ -4,6 +4,7 @@ import { joined } from "../../../src/base/encoding/pieces.ts";
 import type { NodeId } from "../../../src/base/ids.ts";
 import { resolvePeerTransportOptions } from "../../../src/paxos/transport/options.ts";
 import { StreamTransport } from "../../../src/paxos/transport/stream-transport.ts";
+import type { Lane } from "../../../src/paxos/transport/transport.ts";
 import type { PeerStream, StreamHandler } from "../../../src/paxos/transport/wire.ts";
 import { IdleTimers } from "../../../src/testing/failover/idle-timers.ts";
 import { bulk, claimOf, heartbeat, ReceivedLog } from "../../support/wire/peer-raw.ts";
@@ -20,7 +21,15 @@ class Link {
   bytesPerMs = 100_000;
   /** Whether the link drops everything. A connection that has lost a packet stays silent. */
   isCut = false;
+  /** A lane whose connections are cut in the same way. */
+  cutLane: Lane | undefined;
   dials = 0;
+  /** The dialling side of every connection so far. */
+  readonly dialled: {
+    readonly node: Node;
+    readonly lane: Lane;
+    readonly handler: StreamHandler;
+  }[] = [];
   readonly #freeAt = { 1: 0, 2: 0 };
 
   get openLanes(): number {
@@ -54,21 +63,22 @@ class Link {
       random: () => 0.5,
       wire: {
         address: `${node}`,
-        dial: (_address, _lane, handler) => this.#dial(node, peer, handler),
+        dial: (_address, lane, handler) => this.#dial(node, peer, lane, handler),
         isOpen: async () => true,
         close: () => undefined,
       },
     });
   }
 
-  #dial(dialler: Node, listener: Node, handler: StreamHandler): PeerStream {
+  #dial(dialler: Node, listener: Node, lane: Lane, handler: StreamHandler): PeerStream {
     const { timers } = this;
     this.dials += 1;
+    this.dialled.push({ node: dialler, lane, handler });
     const handlers = new Map([[dialler, handler]]);
     const bytesRead = { 1: 0, 2: 0 };
     let isSilent = false;
     const carry = (from: Node, bytes: number, arrive: () => void): void => {
-      isSilent ||= this.isCut;
+      isSilent ||= this.isCut || lane === this.cutLane;
       if (isSilent) return;
       this.#freeAt[from] = Math.max(this.#freeAt[from], timers.now()) + bytes / this.bytesPerMs;
       timers.after(this.#freeAt[from] - timers.now() + this.roundTripMs / 2, arrive);
@@ -149,4 +159,50 @@ test("a link that was slow earlier detects a partition and its end as quickly as
   await link.run(20_000);
   link.isCut = false;
   await link.connect(3_200);
+});
+
+test("a lane that is delivering data is kept when the control lane falls silent", async () => {
+  link = new Link();
+  await link.connect(1_000);
+  link.cutLane = "control";
+  for (let base = 0; base < 20; base++) {
+    await link.run(200);
+    link.transports[1].send(2 as NodeId, bulk(base, 100));
+  }
+  const redialled = link.dialled.slice(6).filter(({ node }) => node === 1);
+  expect(new Set(redialled.map(({ lane }) => lane))).toEqual(new Set(["control", "transfer"]));
+});
+
+test("the timeout of an attempt begins after its lookup", async () => {
+  link = new Link();
+  link.isCut = true;
+  link.transports[1].setPeers(new Map([[2 as NodeId, "2"]]));
+  await link.run(100);
+  link.dials = 0;
+  for (const { handler } of link.dialled) handler.onStep?.("lookup");
+  await link.run(10_000);
+  for (const { handler } of link.dialled) handler.onStep?.("tcp");
+  await link.run(1_900);
+  expect(link.dials).toBe(0);
+  await link.run(1_000);
+  expect(link.dials).toBeGreaterThan(0);
+});
+
+test("a listener waits for a hello as long as an overdue attempt lasts", async () => {
+  link = new Link();
+  let isRefused = false;
+  const end = (): void =>
+    link.timers.soon(() => handler.onEnd({ detail: "ended", refused: false, malformed: false }));
+  const handler = link.transports[1].accept({
+    write: (_refusal, done) => {
+      isRefused = true;
+      link.timers.soon(done);
+    },
+    end,
+    destroy: end,
+  });
+  await link.run(29_000);
+  expect(isRefused).toBe(false);
+  await link.run(2_000);
+  expect(isRefused).toBe(true);
 });

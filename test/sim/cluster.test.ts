@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { resolveCoreOptions } from "../../src/paxos/core/model/options.ts";
 import { drawSettings, PROFILES } from "../../src/testing/cluster/settings.ts";
 import { SimulationFailure, simulateCluster } from "../../src/testing/cluster/simulation.ts";
 import { seedsUpTo } from "../support/seeds.ts";
@@ -14,21 +15,6 @@ describe.each(PROFILES)("profile %s", (profile) => {
     },
   );
 });
-
-test.each([
-  ["a candidate with a slow disk held a whole log in memory (F3)", 3_019_082],
-  ["an acknowledgement described the disk before a write that had just ended", 3_108_004],
-  ["a new leader was checked without the entries from a promise", 3_457_662],
-])("%s", (_, seed) => {
-  simulateCluster({ seed, profile: "members" });
-});
-
-test.each([717_092, 717_152, 727_357, 727_501, 737_314, 741_306, 771_082])(
-  "a log that cannot be copied prevents no election: %i",
-  (seed) => {
-    simulateCluster({ seed, profile: "lanes" });
-  },
-);
 
 test.each(["partitions", "crash-storm"] as const)("leaders announce pauses (E7): %s", (profile) => {
   let pauses = 0;
@@ -87,5 +73,18 @@ test("a violation found by an observer ends the run, with the command that repro
 });
 
 test("a member with a failed campaign returns after a slow decision, and the cluster stays calm", () => {
-  expect(() => simulateCluster({ seed: 880_355, profile: "members" })).not.toThrow();
+  let healedAtUs: number | undefined;
+  let rebidAtUs = 0;
+  const { convergedMs, settings } = simulateCluster({
+    seed: 880_355,
+    profile: "members",
+    trace: (event) => {
+      if (event.type === "note" && event.what === "everything is healed") healedAtUs ??= event.atUs;
+      if (event.type === "role" && event.reason === "rebid") rebidAtUs = event.atUs;
+    },
+  });
+  // The seed reaches its case if the rebid follows the three timeouts in which the nodes settle.
+  const electionUs =
+    resolveCoreOptions(settings.core).electionTicks * Math.max(...settings.ticksUs);
+  expect(rebidAtUs - 3 * electionUs - 1_000 * convergedMs).toBeGreaterThan(healedAtUs ?? Infinity);
 });

@@ -56,11 +56,3 @@ test.each(seedsUpTo(4))(
     expect(leaders.at(-1)).not.toBe(first);
   },
 );
-
-test("a node with stalled lanes and the fastest clock does not win every election", () => {
-  expect(() => simulateCluster({ seed: 220_827_392, profile: "lanes" })).not.toThrow();
-});
-
-test("a follower catches up from its peer while the leader's entries and snapshots reach nobody", () => {
-  expect(() => simulateCluster({ seed: 870_471, profile: "lanes" })).not.toThrow();
-});

@@ -15,6 +15,7 @@ import {
   type ObservedVotes,
   Violation,
 } from "../../../src/testing/cluster/observed.ts";
+import { assertSizes } from "../../../src/testing/cluster/safety/limits.ts";
 import { SafetyChecker } from "../../../src/testing/cluster/safety/safety.ts";
 
 const node = (id: number): NodeId => id as NodeId;
@@ -528,4 +529,31 @@ describe("safety: snapshots", () => {
     expect(checkOf(() => plant(offered(), false))).toBe("none");
     expect(checkOf(() => plant(offered(), true))).toBe(check);
   });
+});
+
+test("an acknowledgement may describe the disk before its latest write, but no earlier state", () => {
+  const { copy, flush, ack, two } = cluster();
+  copy(two);
+  two.image = { ...two.image, cut: 1 };
+  flush(two);
+  expect(checkOf(() => ack(two))).toBe("none");
+  two.image = { ...two.image, cut: 2 };
+  flush(two);
+  expect(checkOf(() => ack(two))).toBe("ack-durable");
+});
+
+test("only a leader may have the entries of a promise waiting for its disk", () => {
+  const options = resolveCoreOptions({
+    maxEntryBytes: 100,
+    maxUncommittedBytes: 100,
+    maxUnpersistedBytes: 100,
+    maxAcceptBytes: 100,
+    maxFetchBytes: 100,
+    maxSyncBytes: 10_000,
+  });
+  const process = new Fake(1);
+  process.sizes = { ...SIZES, unpersistedBytes: options.promiseInlineBytes };
+  expect(() => assertSizes(process.view(), options)).toThrow(Violation);
+  process.role = "leader";
+  expect(() => assertSizes(process.view(), options)).not.toThrow();
 });

@@ -3,12 +3,13 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { withResolvers } from "../../../src/base/resolvers.ts";
 import { HOUR_MS } from "../../../src/format.ts";
+import { listStoredLosses } from "../../../src/machine/losses.ts";
 import { physicalMsOf } from "../../../src/oracle/rules/timestamp.ts";
 import { restoreApplication } from "../../../src/recovery/restore-application.ts";
 import { DIRECTORY, SHORT_WINDOWS } from "../../../src/testing/failover/node.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { restore } from "../../support/disk/archives.ts";
-import { start } from "../../support/disk/rollbacks.ts";
+import { handWritten, start } from "../../support/disk/rollbacks.ts";
 import { property } from "../../support/property.ts";
 
 const LONGEST_TTL_MS = 300_000;
@@ -46,6 +47,35 @@ test.each<Partial<Incident>>([
     ...incident,
   }),
 );
+
+test("without any grant, the raise precedes the stored loss, and outlasts its acceptance", async () => {
+  await using run = await start({ archivers: [3] });
+  const actions = await loseLongestLease(run, 3);
+  // The evidence arrives after the entries of the nodes' starts, which take timestamps.
+  const hang = withResolvers<void>();
+  run.volumeOf(3).before = () => hang.promise;
+  await run.boot();
+  await run.cluster.pass(10_000);
+  const node = run.cluster.node(await run.cluster.serves());
+  const { machine } = node.parts.application.findMachine("a");
+  const highWaterWhenStored = node.waitFor(
+    () => listStoredLosses(machine.state).length > 0 && node.parts.oracle.state.highWater,
+  );
+  const stoppedMs = run.cluster.date.getTime();
+  hang.resolve();
+  expect(await highWaterWhenStored).toBeGreaterThan(stoppedMs + LONGEST_TTL_MS);
+  await actions.acceptance();
+  await actions.restart();
+  await actions.lease();
+});
+
+test("tokens also rise if all machines are hand-written", async () => {
+  await using run = await start({ nodes: 1 });
+  const actions = await loseLongestLease(run, 1);
+  const release = () => ({ raw: { ...handWritten } });
+  await run.cluster.deploy(1, release, { retired: ["a", "b"], expose: {} });
+  await actions.lease();
+});
 
 test("a restore continues above a stopped cluster that has just changed its leader", async () => {
   await using run = await start();
@@ -133,6 +163,16 @@ async function checkIncident(incident: Incident): Promise<void> {
   await actions.command();
   await actions.timestamp();
   await actions.lease();
+}
+
+/** Leaves the cluster down, on data that lacks a command and a lease. */
+async function loseLongestLease(run: Run, witness: number) {
+  const actions = createActions(run, witness);
+  const rollBack = await run.copyData();
+  await run.issue();
+  await actions.lease(LONGEST_TTL_MS);
+  await rollBack();
+  return actions;
 }
 
 /** Returns what users do. Each grant is checked against all that they have received before. */

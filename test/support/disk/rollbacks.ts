@@ -25,7 +25,7 @@ const books = defineMachine({
   },
 });
 const ignore = () => undefined;
-const handWritten = {
+export const handWritten = {
   apply: () => new Uint8Array(),
   capture: () => ({ chunks: () => [], release: ignore }),
   stage: () => ({

@@ -159,7 +159,7 @@ function resolveRestoreOptions(options: RestoreOptions): GrantedSince {
   }
   if (sequences === undefined && skip === undefined && !drill) {
     throw invalidOption(
-      `a backup or an archive lacks the numbers that were allocated after it: ${LOST_GRANTS_ADVICE}`,
+      `a backup or an archive lacks the numbers that were allocated after it: ${LOST_GRANTS_ADVICE}. In an archive, numbers from getSeq count from the last base backup`,
     );
   }
   return { ...resolveLostGrants(options), drill };

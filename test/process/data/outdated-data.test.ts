@@ -98,6 +98,7 @@ test("a drill from the old copy runs next to the archive, and does not stop prod
 });
 
 test("the report of a restore names the backup from which --skip counts", async () => {
+  expect((await run("import --archive archive --data-dir new")).stderr).toContain("getSeq");
   const { stdout } = await run("import --archive archive --data-dir new --skip 100");
   const [, time] = /\.backup of (\S+)/.exec(stdout) ?? [];
   expect(stdout).toMatch(new RegExp(`--skip 100 .*${time}.*getSeq`));

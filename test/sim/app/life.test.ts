@@ -27,6 +27,7 @@ const COMBINATIONS: readonly (readonly [string, readonly Action[]])[] = [
   ["a restore repeats no number of an omitted archive whose member joins", ["omit archives"]],
   ["a recovery repeats no archived number from getSeq", ["recover a stale disk"]],
   ["old nodes issue nothing alongside their restored successor", ["start old nodes"]],
+  ["a healthy majority keeps serving when one member is restored", ["restore one member"]],
   ["a deleted value leaves every disk", ["erase a row"]],
   ["a restore agrees with the model after a wrong clock", ["turn a clock", "migrate"]],
 ];

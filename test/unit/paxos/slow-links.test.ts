@@ -12,8 +12,9 @@ afterEach(() => world.end());
 async function start(size: number, options: Partial<PaxosNodeOptions> = {}): Promise<number> {
   world = new NodeWorld(size);
   network = new LaneNetwork(world.timers);
-  for (const id of world.ids)
+  for (const id of world.ids) {
     await world.start(id, { transport: network.transport(id), ...options });
+  }
   await world.apply("first");
   await pass(500);
   return findLeader();

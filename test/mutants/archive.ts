@@ -126,7 +126,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
           "const own = archive.bases.filter((base) => base.clusterId === clusterId); if (own.length > 0) return { disk, directory, seed, from, segments: await listOwnSegments(archive, machine, own) }; let end = from;",
       },
     ],
-    tests: model,
+    tests: examples,
   },
   {
     name: "a restored consumer keeps its copy",

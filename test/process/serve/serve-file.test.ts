@@ -212,11 +212,13 @@ describe.concurrent("one directory, one server", () => {
     symlinkSync(directory, alias);
     for (const path of [directory, alias]) {
       for (const args of [["--listen", "127.0.0.1:0"], ["init"]]) {
+        // A server resolves the links in its path.
+        const named = args.includes("init") ? path : directory;
         expect(await run([...args, "--state-dir", path])).toEqual({
           code: 1,
           signal: undefined,
           stdout: "",
-          stderr: expect.stringMatching(`^error: TSO_LOCKED: ${path} .*\n$`),
+          stderr: expect.stringMatching(`^error: TSO_LOCKED: ${named} .*\n$`),
         });
       }
     }

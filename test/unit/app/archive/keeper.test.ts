@@ -393,6 +393,28 @@ describe("node.archive", () => {
 });
 
 describe("a restore", () => {
+  /** Replaces the cluster with a restore of its archive. */
+  async function startRestored({ cluster, disk }: Awaited<ReturnType<typeof start>>, until?: Date) {
+    const world = { disk: new FaultyDisk(), nowMs: cluster.date.getTime() };
+    const since = { skip: 10, leaseTtlCeiling: 1_000, windowAhead: 400 };
+    await restoreApplication(DIRECTORY, await restore(disk, until), since, world);
+    cluster.replaceDisks(world.disk);
+    await cluster.deploy(1, machines);
+  }
+
+  test("from a backup file follows the history that replaced the file's own", async () => {
+    await using run = await start();
+    await run.put("a", 1);
+    const backup = await run.backUp();
+    const time = run.cluster.date;
+    await run.cluster.pass(100);
+    await run.put("a", 2);
+    await run.cluster.node(1).close();
+    await startRestored(run, time);
+    await run.put("a", 3);
+    expect(await restoreKeys(run.disk, undefined, backup())).toEqual([[1, 3], []]);
+  });
+
   test("leaves out everything from a cursor on, and issues none of its numbers again", async () => {
     await using run = await start();
     for (const [key, name] of (["a", "b", "a", "b"] as const).entries()) await run.put(name, key);
@@ -455,11 +477,7 @@ describe("a restore", () => {
     disk.before = undefined;
     expect(await run.findSegment()).not.toBe(listed);
 
-    const world = { disk: new FaultyDisk(), nowMs: cluster.date.getTime() };
-    const since = { skip: 10, leaseTtlCeiling: 1_000, windowAhead: 400 };
-    await restoreApplication(DIRECTORY, await restore(disk), since, world);
-    cluster.replaceDisks(world.disk);
-    await cluster.deploy(1, machines);
+    await startRestored(run);
     await cluster.pass(15_000);
     const time = cluster.date;
     await cluster.pass(100);

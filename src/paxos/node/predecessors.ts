@@ -66,10 +66,12 @@ async function findClusterAt(address: string, probe: Probe): Promise<string | un
 function describeRefusal(addresses: readonly string[]): string {
   return [
     `this node has restored data, but the cluster that it would replace is still running at ${addresses.join(", ")}`,
-    "Keep this node stopped, move its data directory aside, and keep its archive",
+    "If this node has already served production, keep its data, and only stop those nodes",
+    "Otherwise, keep this node stopped, move its data directory aside, and keep its archive",
     `If a majority of that cluster's disks is intact, nothing needs a restore: start this node on an empty directory with ${nameOption("--join")}, and run \`tsoracle admin replace OLD NEW\` with the IDs from \`tsoracle admin members\``,
     "To replace that cluster instead, stop all its nodes and then restore again, because they may have issued numbers since this restore",
-    "For a drill, restore with the option drill (--drill) (docs/operations/application-recovery.md)",
+    "For a drill, restore with the option drill (--drill)",
+    "See docs/operations/recovery.md",
   ].join(". ");
 }
 

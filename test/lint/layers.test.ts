@@ -98,6 +98,16 @@ const LAYERS: LayerRules = {
     envelope: { imports: JOINT, purity: "pure" },
     channels: { imports: [...API, "envelope"] },
     "host-log": { imports: [...API, "disk", "envelope", "server"] },
+    logs: { imports: ["base"] },
+    "logs/kafka": {
+      imports: [...API, "disk", "host-log", "logs"],
+      packages: ["@platformatic/kafka"],
+    },
+    "logs/jetstream": {
+      imports: [...API, "host-log", "logs"],
+      packages: ["@nats-io/jetstream", "@nats-io/obj", "@nats-io/transport-node"],
+    },
+    "logs/postgres": { imports: [...API, "host-log", "logs"], packages: ["pg"] },
 
     "oracle/rules": { imports: JOINT, purity: "pure" },
     oracle: { imports: [...API, "disk", "oracle/rules"] },

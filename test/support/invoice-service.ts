@@ -11,6 +11,7 @@ const SERVICE = fileURLToPath(
 );
 const WAIT_MS = 240_000;
 const POLL_MS = 100;
+const ORDER_INTERVAL_MS = 50;
 const NODES = [1, 2, 3];
 
 export async function waitUntil(
@@ -33,6 +34,7 @@ export class InvoiceService {
   #leader = 0;
   #orders = 0;
   #output = "";
+  #isStopped = false;
 
   /** @param ports three for requests, and three for monitoring */
   constructor(ports: readonly number[], flags: readonly string[]) {
@@ -45,11 +47,17 @@ export class InvoiceService {
     ];
   }
 
+  /** What the processes have written to their standard error. */
+  get output(): string {
+    return this.#output;
+  }
+
   async start(): Promise<void> {
     await Promise.all(NODES.map((node) => this.#startNode(node, "--init")));
   }
 
   stop(): void {
+    this.#isStopped = true;
     for (const child of this.#processes.values()) child.kill("SIGKILL");
   }
 
@@ -63,14 +71,27 @@ export class InvoiceService {
     await this.#startNode(node);
   }
 
-  /** Sends 20 orders to each process, and causes a fault while some are in flight. */
-  async issueDuring(fault?: () => Promise<unknown>): Promise<void> {
+  /** Sends at least 20 orders to each process. `faults` begins and ends while orders arrive. */
+  async issueDuring(faults?: () => Promise<unknown>): Promise<void> {
+    for (let count = 0; count < 5; count++) await this.issueOnEach();
+    let hasEnded = false;
     const call = async (node: number): Promise<void> => {
-      for (let count = 0; count < 20; count++) {
-        await Promise.all([this.#issue(node), node === 1 && count === 5 && fault?.()]);
+      while (!hasEnded) await Promise.all([this.#issue(node), sleep(ORDER_INTERVAL_MS)]);
+    };
+    const causeFaults = async (): Promise<void> => {
+      try {
+        await faults?.();
+      } finally {
+        hasEnded = true;
       }
     };
-    await Promise.all(NODES.map(call));
+    await Promise.all([...NODES.map(call), causeFaults()]);
+    for (let count = 0; count < 15; count++) await this.issueOnEach();
+  }
+
+  /** Sends a new order to each process, and repeats it until it has a number. */
+  async issueOnEach(): Promise<void> {
+    await Promise.all(NODES.map((node) => this.#issue(node)));
   }
 
   async readMetrics(): Promise<string> {
@@ -120,6 +141,7 @@ export class InvoiceService {
 
   #waitUntil(subject: string, isMet: () => boolean | Promise<boolean>): Promise<void> {
     return waitUntil(subject, () => {
+      assert(!this.#isStopped, `the service was stopped before ${subject}`);
       for (const [node, { exitCode }] of this.#processes) {
         assert.equal(exitCode, null, `node ${node} has exited:\n${this.#output}`);
       }

@@ -179,6 +179,45 @@ tests:
               summary: tsoracle has learners, but too few voters to survive a failure
               description: Learners do not count towards a majority, so the service stops if one voter fails.
                 `tsoracle status` prints the commands that promote them.
+  - name: TsoracleFindingPersists
+    interval: 1m
+    input_series:
+      - series: tsoracle_finding{job="tsoracle",instance="a:9551",finding_code="log-problem"}
+        values: _x5 1+0x20 2+0x20
+    alert_rule_test:
+      - eval_time: 34m
+        alertname: TsoracleFindingPersists
+      - eval_time: 36m
+        alertname: TsoracleFindingPersists
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: tsoracle
+              instance: a:9551
+              finding_code: log-problem
+            exp_annotations:
+              summary: a:9551 has reported log-problem for 30 minutes
+              description: "`tsoracle status` and the status page show the problem and what to do. This alert
+                covers every warning and urgent finding, including those without a specific alert,
+                such as failing snapshots on your own log."
+  - name: a lasting note, and the findings of a slow rolling restart
+    interval: 1m
+    input_series:
+      - series: tsoracle_finding{job="tsoracle",instance="a:9551",finding_code="last-fault"}
+        values: 0+0x60
+      - series: tsoracle_finding{job="tsoracle",instance="a:9551",finding_code="catching-up"}
+        values: 1+0x20 stale
+      - series: tsoracle_finding{job="tsoracle",instance="b:9551",finding_code="catching-up"}
+        values: _x20 1+0x20 stale
+      - series: tsoracle_finding{job="tsoracle",instance="c:9551",finding_code="catching-up"}
+        values: _x40 1+0x20 stale
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: TsoracleFindingPersists
+      - eval_time: 40m
+        alertname: TsoracleFindingPersists
+      - eval_time: 60m
+        alertname: TsoracleFindingPersists
   - name: TsoraclePeerLags
     interval: 1m
     input_series:
@@ -477,6 +516,8 @@ tests:
       - eval_time: 14m
         alertname: TsoracleTooFewVoters
       - eval_time: 14m
+        alertname: TsoracleFindingPersists
+      - eval_time: 14m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 14m
         alertname: TsoracleCallsFail
@@ -679,6 +720,8 @@ tests:
       - eval_time: 8m
         alertname: TsoracleTooFewVoters
       - eval_time: 8m
+        alertname: TsoracleFindingPersists
+      - eval_time: 8m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 8m
         alertname: TsoracleCallsFail
@@ -746,6 +789,8 @@ tests:
         alertname: TsoracleDataOutdated
       - eval_time: 17m
         alertname: TsoracleTooFewVoters
+      - eval_time: 17m
+        alertname: TsoracleFindingPersists
       - eval_time: 17m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 17m
@@ -834,6 +879,8 @@ tests:
       - eval_time: 7m
         alertname: TsoracleTooFewVoters
       - eval_time: 7m
+        alertname: TsoracleFindingPersists
+      - eval_time: 7m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 7m
         alertname: TsoracleCallsFail
@@ -902,6 +949,8 @@ tests:
       - eval_time: 9m
         alertname: TsoracleTooFewVoters
       - eval_time: 9m
+        alertname: TsoracleFindingPersists
+      - eval_time: 9m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 9m
         alertname: TsoracleCallsFail
@@ -969,6 +1018,8 @@ tests:
         alertname: TsoracleDataOutdated
       - eval_time: 12m
         alertname: TsoracleTooFewVoters
+      - eval_time: 12m
+        alertname: TsoracleFindingPersists
       - eval_time: 12m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 12m
@@ -1047,6 +1098,8 @@ tests:
         alertname: TsoracleDataOutdated
       - eval_time: 18m
         alertname: TsoracleTooFewVoters
+      - eval_time: 18m
+        alertname: TsoracleFindingPersists
       - eval_time: 18m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 18m
@@ -1134,6 +1187,8 @@ tests:
         alertname: TsoracleDataOutdated
       - eval_time: 5m
         alertname: TsoracleTooFewVoters
+      - eval_time: 5m
+        alertname: TsoracleFindingPersists
       - eval_time: 5m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 5m
@@ -1377,6 +1432,8 @@ tests:
       - eval_time: 30m
         alertname: TsoracleTooFewVoters
       - eval_time: 30m
+        alertname: TsoracleFindingPersists
+      - eval_time: 30m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 30m
         alertname: TsoracleCallsFail
@@ -1496,6 +1553,8 @@ tests:
       - eval_time: 10m
         alertname: TsoracleTooFewVoters
       - eval_time: 10m
+        alertname: TsoracleFindingPersists
+      - eval_time: 10m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 10m
         alertname: TsoracleCallsFail
@@ -1564,6 +1623,8 @@ tests:
       - eval_time: 39m
         alertname: TsoracleTooFewVoters
       - eval_time: 39m
+        alertname: TsoracleFindingPersists
+      - eval_time: 39m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 39m
         alertname: TsoracleCallsFail
@@ -1631,6 +1692,8 @@ tests:
         alertname: TsoracleDataOutdated
       - eval_time: 70m
         alertname: TsoracleTooFewVoters
+      - eval_time: 70m
+        alertname: TsoracleFindingPersists
       - eval_time: 70m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 70m
@@ -1894,6 +1957,8 @@ tests:
       - eval_time: 1m
         alertname: TsoracleTooFewVoters
       - eval_time: 1m
+        alertname: TsoracleFindingPersists
+      - eval_time: 1m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 1m
         alertname: TsoracleCallsFail
@@ -1962,6 +2027,8 @@ tests:
       - eval_time: 3m
         alertname: TsoracleTooFewVoters
       - eval_time: 3m
+        alertname: TsoracleFindingPersists
+      - eval_time: 3m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 3m
         alertname: TsoracleCallsFail
@@ -2030,6 +2097,8 @@ tests:
       - eval_time: 10m
         alertname: TsoracleTooFewVoters
       - eval_time: 10m
+        alertname: TsoracleFindingPersists
+      - eval_time: 10m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 10m
         alertname: TsoracleCallsFail
@@ -2098,6 +2167,8 @@ tests:
       - eval_time: 16m
         alertname: TsoracleTooFewVoters
       - eval_time: 16m
+        alertname: TsoracleFindingPersists
+      - eval_time: 16m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 16m
         alertname: TsoracleCallsFail
@@ -2166,6 +2237,8 @@ tests:
       - eval_time: 17m
         alertname: TsoracleTooFewVoters
       - eval_time: 17m
+        alertname: TsoracleFindingPersists
+      - eval_time: 17m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 17m
         alertname: TsoracleCallsFail
@@ -2234,6 +2307,8 @@ tests:
       - eval_time: 21m
         alertname: TsoracleTooFewVoters
       - eval_time: 21m
+        alertname: TsoracleFindingPersists
+      - eval_time: 21m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 21m
         alertname: TsoracleCallsFail
@@ -2302,6 +2377,8 @@ tests:
       - eval_time: 22m
         alertname: TsoracleTooFewVoters
       - eval_time: 22m
+        alertname: TsoracleFindingPersists
+      - eval_time: 22m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 22m
         alertname: TsoracleCallsFail
@@ -2369,6 +2446,8 @@ tests:
         alertname: TsoracleDataOutdated
       - eval_time: 26m
         alertname: TsoracleTooFewVoters
+      - eval_time: 26m
+        alertname: TsoracleFindingPersists
       - eval_time: 26m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 26m
@@ -2437,6 +2516,8 @@ tests:
         alertname: TsoracleDataOutdated
       - eval_time: 27m
         alertname: TsoracleTooFewVoters
+      - eval_time: 27m
+        alertname: TsoracleFindingPersists
       - eval_time: 27m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 27m
@@ -2505,6 +2586,8 @@ tests:
         alertname: TsoracleDataOutdated
       - eval_time: 30m
         alertname: TsoracleTooFewVoters
+      - eval_time: 30m
+        alertname: TsoracleFindingPersists
       - eval_time: 30m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 30m
@@ -2573,6 +2656,8 @@ tests:
         alertname: TsoracleDataOutdated
       - eval_time: 40m
         alertname: TsoracleTooFewVoters
+      - eval_time: 40m
+        alertname: TsoracleFindingPersists
       - eval_time: 40m
         alertname: TsoracleLeaderChangesOften
       - eval_time: 40m

@@ -72,6 +72,16 @@ groups:
           summary: "{{ $labels.job }} has learners, but too few voters to survive a failure"
           description: Learners do not count towards a majority, so the service stops if one voter fails.
             `tsoracle status` prints the commands that promote them.
+      - alert: TsoracleFindingPersists
+        expr: tsoracle_finding > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has reported {{ $labels.finding_code }} for 30 minutes"
+          description: "`tsoracle status` and the status page show the problem and what to do. This alert
+            covers every warning and urgent finding, including those without a specific alert, such
+            as failing snapshots on your own log."
       - alert: TsoracleLeaderChangesOften
         expr: max by (cluster, namespace, job) (changes((tsoracle_epoch > 0)[30m:])) > 5
         for: 1m

@@ -111,6 +111,22 @@ export const ALERT_CASES: readonly AlertCase[] = [
     fires: { alert: "TsoracleTooFewVoters", at: "21m", labels: CLUSTER },
   },
   fires(
+    "TsoracleFindingPersists",
+    // A change of severity does not restart the wait.
+    { [`tsoracle_finding{${A},finding_code="log-problem"}`]: "_x5 1+0x20 2+0x20" },
+    { quietAt: "34m", at: "36m", labels: { finding_code: "log-problem" } },
+  ),
+  {
+    title: "a lasting note, and the findings of a slow rolling restart",
+    series: {
+      [`tsoracle_finding{${A},finding_code="last-fault"}`]: "0+0x60",
+      [`tsoracle_finding{${A},finding_code="catching-up"}`]: "1+0x20 stale",
+      [`tsoracle_finding{${B},finding_code="catching-up"}`]: "_x20 1+0x20 stale",
+      [`tsoracle_finding{${C},finding_code="catching-up"}`]: "_x40 1+0x20 stale",
+    },
+    quiet: { at: ["20m", "40m", "60m"], alerts: ["TsoracleFindingPersists"] },
+  },
+  fires(
     "TsoraclePeerLags",
     {
       [`tsoracle_serving{${A}}`]: "1+0x30",

@@ -116,6 +116,19 @@ export const ALERTS: readonly Alert[] = [
       "`tsoracle status` prints the commands that promote them.",
   },
   {
+    name: "TsoracleFindingPersists",
+    severity: "warning",
+    // The specific alerts fire earlier, and a restart with a large snapshot has time to finish.
+    for: "30m",
+    // Not aggregated, because a rolling restart passes one finding from node to node.
+    query: "tsoracle_finding > 0",
+    summary: "{{ $labels.instance }} has reported {{ $labels.finding_code }} for 30 minutes",
+    description:
+      "`tsoracle status` and the status page show the problem and what to do. This alert covers " +
+      "every warning and urgent finding, including those without a specific alert, such as " +
+      "failing snapshots on your own log.",
+  },
+  {
     name: "TsoracleLeaderChangesOften",
     severity: "warning",
     for: "1m",

@@ -26,6 +26,9 @@ export interface LogBackend {
    * Yields pages of the entries at and after `from`, in order. It may wait for more until `signal`
    * is aborted, or end after a page that has room for at least two entries. It may silently skip
    * trimmed entries.
+   *
+   * A read must end or throw when its connection ends, or when another server takes over the log.
+   * A read that resumed by itself would hide the entries that a failover has lost or replaced.
    */
   read(
     from: number,

@@ -70,6 +70,42 @@ test.each([
   expect(log.status()).toMatchObject({ role: "leader", problems: [] });
 });
 
+test("a snapshot that cannot be loaded is read again, and no other is saved until then", async () => {
+  using hosts = new Hosts();
+  const backend = { ...hosts.backend };
+  const { log } = await issueTwo(hosts, { backend, snapshotEntries: 5 });
+  let saves = 0;
+  backend.saveSnapshot = (position, bytes) => {
+    saves += 1;
+    return hosts.backend.saveSnapshot(position, bytes);
+  };
+  backend.loadSnapshot = () => Promise.reject(new Error("denied"));
+  await hosts.pass(70_000);
+  expect(saves).toBe(1);
+  expect(log.status().problems).toEqual(["a snapshot failed: denied"]);
+  await expect(log.compact()).rejects.toThrow("denied");
+  expect(saves).toBe(2);
+
+  const { last } = hosts.log;
+  backend.loadSnapshot = hosts.backend.loadSnapshot;
+  await hosts.pass(45_000);
+  expect(log.status().problems).toEqual([]);
+  expect(hosts.log.entries[0]?.position).toBeGreaterThan(last);
+});
+
+test.each(["dropped", "damaged"])("a snapshot that was %s is saved again", async (fate) => {
+  using hosts = new Hosts();
+  const backend = { ...hosts.backend };
+  const { log } = await issueTwo(hosts, { backend });
+  backend.saveSnapshot = async (position, bytes) => {
+    if (fate === "damaged") await hosts.backend.saveSnapshot(position, bytes.subarray(1));
+  };
+  await expect(log.compact()).rejects.toThrow("loadSnapshot()");
+  backend.saveSnapshot = hosts.backend.saveSnapshot;
+  await hosts.pass(31_000);
+  expect(log.status().problems).toEqual([]);
+});
+
 test("a follower needs no connection to its leader, and no cluster has to form", async () => {
   using hosts = new Hosts();
   const { epoch } = (await issueTwo(hosts)).log.status();

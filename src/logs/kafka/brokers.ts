@@ -40,7 +40,7 @@ export class Brokers {
       await connection.connect(host, port);
       return ask(connection);
     };
-
+    const ended = new AbortController();
     try {
       for (const address of this.#rotateAddresses()) {
         attempts.push(attempt(address));
@@ -48,11 +48,12 @@ export class Brokers {
           () => true,
           () => false,
         );
-        const headStart = this.#timers.wait(HEAD_START_MS).then(() => false);
+        const headStart = this.#timers.wait(HEAD_START_MS, ended.signal).then(() => false);
         if (await Promise.race([isAnswered, headStart])) break;
       }
       return await Promise.any(attempts);
     } finally {
+      ended.abort();
       for (const connection of opened) this.disconnect(connection);
     }
   }

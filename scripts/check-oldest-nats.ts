@@ -1,5 +1,5 @@
 /**
- * Runs the JetStream example's tests on the oldest nats-server that the guide names. It needs Go.
+ * Runs the JetStream backend's tests on the oldest nats-server that the guide names. It needs Go.
  *
  *     npx tsx scripts/check-oldest-nats.ts [OPTIONS OF VITEST]
  */
@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 const root = fileURLToPath(new URL("../", import.meta.url));
-const guide = readFileSync(join(root, "docs/guides/your-own-log.md"), "utf8");
+const guide = readFileSync(join(root, "docs/guides/jetstream.md"), "utf8");
 const [, version] = /is tested with (2\.\d+\.\d+)/.exec(guide) ?? [];
 assert(version, "the guide names the oldest tested nats-server");
 
@@ -21,6 +21,7 @@ execFileSync("go", ["install", `github.com/nats-io/nats-server/v2@v${version}`],
 const vitest = [
   "node_modules/vitest/vitest.mjs",
   "run",
+  "test/process/logs/jetstream.test.ts",
   "test/examples/bring-your-own-log.test.ts",
 ];
 execFileSync(process.execPath, [...vitest, ...process.argv.slice(2)], options);

@@ -34,6 +34,20 @@ for (const specifier of process.argv.slice(2)) {
 }
 `;
 
+/** No optional client is installed, so each backend must say which package it needs. */
+const BACKENDS = `
+import { rejects } from "node:assert/strict";
+import { createJetStreamLog } from "tsoracle/logs/jetstream";
+import { createKafkaLog } from "tsoracle/logs/kafka";
+import { createPostgresLog } from "tsoracle/logs/postgres";
+
+const servers = ["127.0.0.1:0"];
+const client = { clientId: "user", bootstrapBrokers: servers };
+await rejects(createJetStreamLog({ connection: { servers }, stream: "a" }), /npm install @nats-io/);
+await rejects(createKafkaLog({ client, topic: "a", snapshots: "." }), /npm install @platformatic/);
+await rejects(createPostgresLog({ connection: { host: process.cwd() } }), /npm install pg/);
+`;
+
 /** The kinds of file that users need. The archive must contain no others. */
 const NEEDED: readonly RegExp[] = [
   /^(LICENSE|package\.json|(README|CHANGELOG|SECURITY)\.md|bin\/tsoracle\.js)$/,
@@ -71,12 +85,14 @@ try {
   writeFiles(folder, {
     "package.json": JSON.stringify({ name: "user", private: true, type: "module" }),
     "imports.js": IMPORTS,
+    "backends.js": BACKENDS,
   });
   run(folder, "npm", ["install", "--ignore-scripts", "--prefer-offline", tarball, ...TOOLS]);
   run(folder, process.execPath, [
     "imports.js",
     ...subpaths(files).map((subpath) => manifest.name + subpath.slice(1)),
   ]);
+  run(folder, process.execPath, ["backends.js"]);
 
   const version = run(folder, "npx", ["--no", "--", manifest.name, "--version"]).trim();
   if (version !== manifest.version) {

@@ -4,6 +4,8 @@
  */
 import * as root from "tsoracle";
 import { OracleClient, OracleError, Timestamps } from "tsoracle/client";
+import type { KafkaLogOptions } from "tsoracle/logs/kafka";
+import type { PostgresLogOptions } from "tsoracle/logs/postgres";
 import type { MonitoringOptions } from "tsoracle/monitoring";
 import { OracleServer } from "tsoracle/server";
 import type { RocksdbOptions } from "tsoracle/storage/rocksdb";
@@ -14,13 +16,15 @@ import type { SimulationOptions } from "tsoracle/testing";
 /** Fails to compile if one of the types is `any`, which happens when no declarations are found. */
 type Typed<T> = 0 extends 1 & T ? never : true;
 export const typed: readonly [
+  Typed<KafkaLogOptions>,
+  Typed<PostgresLogOptions>,
   Typed<MonitoringOptions>,
   Typed<RocksdbOptions>,
   Typed<EtcdStoreOptions>,
   Typed<PostgresStoreOptions>,
   Typed<SimulationOptions>,
   Typed<typeof OracleClient>,
-] = [true, true, true, true, true, true];
+] = [true, true, true, true, true, true, true, true];
 
 /** Settles when the program has finished. */
 export const done: Promise<void> = main();

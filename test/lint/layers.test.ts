@@ -105,7 +105,7 @@ const LAYERS: LayerRules = {
     },
     "logs/jetstream": {
       imports: [...API, "host-log", "logs"],
-      packages: ["@nats-io/jetstream", "@nats-io/obj", "@nats-io/transport-node"],
+      packages: ["@nats-io/jetstream", "@nats-io/transport-node"],
     },
     "logs/postgres": { imports: [...API, "host-log", "logs"], packages: ["pg"] },
 

@@ -1,0 +1,2 @@
+// @ts-ignore: TypeScript before 5.8 does not know that Node can require ES modules
+export * from "../dist/logs/postgres/index.js";

@@ -1,0 +1,81 @@
+/**
+ * A connection that leaves a silent server within seconds, and never stops reconnecting. With the
+ * client's defaults, it would wait for minutes, and close permanently after ten attempts.
+ */
+import type { JetStreamClient, JetStreamManager } from "@nats-io/jetstream";
+import type { MsgHdrs, NatsConnection } from "@nats-io/transport-node";
+import { invalidOption } from "../../base/errors.ts";
+import type { ResolvedOptions } from "./options.ts";
+
+export interface Connection {
+  readonly nats: NatsConnection;
+  readonly client: JetStreamClient;
+  readonly streams: JetStreamManager["streams"];
+  /** A manager with a shorter time limit, because a new consumer can be placed on a silent server. */
+  readonly readManager: JetStreamManager;
+  /** The interval between pings, and between the heartbeats of a consumer. */
+  readonly heartbeatMs: number;
+  /** The functions that are called whenever the connection to a server ends. */
+  readonly disconnectListeners: Set<() => void>;
+  createHeaders(): MsgHdrs;
+}
+
+const HEARTBEATS_PER_TIMEOUT = 5;
+/** The number of missed heartbeats after which a server counts as silent. */
+const MISSED_MAX = 2;
+const RECONNECT_MS = 250;
+
+/** @throws OracleError TSO_INVALID_OPTION if the client is not installed, or an error of the client */
+export async function openConnection(options: ResolvedOptions): Promise<Connection> {
+  // In this form, a bundler includes a package if it is installed, and otherwise skips it.
+  const { connect, headers } = await import("@nats-io/transport-node").catch(refuseMissingClient);
+  const { jetstreamManager } = await import("@nats-io/jetstream").catch(refuseMissingClient);
+  const heartbeatMs = Math.round(options.timeoutMs / HEARTBEATS_PER_TIMEOUT);
+  const silenceMs = MISSED_MAX * heartbeatMs;
+  const nats = await connect({
+    ...options.connection,
+    timeout: silenceMs,
+    pingInterval: heartbeatMs,
+    maxPingOut: MISSED_MAX,
+    reconnect: true,
+    maxReconnectAttempts: -1,
+    reconnectTimeWait: RECONNECT_MS,
+    ignoreAuthErrorAbort: true,
+    waitOnFirstConnect: false,
+  });
+  const disconnectListeners = new Set<() => void>();
+  void watch(nats, disconnectListeners);
+  const manager = await jetstreamManager(nats, { timeout: options.timeoutMs, checkAPI: false });
+  return {
+    nats,
+    client: manager.jetstream(),
+    streams: manager.streams,
+    readManager: await jetstreamManager(nats, { timeout: silenceMs, checkAPI: false }),
+    heartbeatMs,
+    disconnectListeners,
+    createHeaders: headers,
+  };
+}
+
+async function watch(nats: NatsConnection, listeners: ReadonlySet<() => void>): Promise<void> {
+  for await (const { type } of nats.status()) {
+    if (type === "staleConnection") destroySocket(nats);
+    if (type !== "disconnect" && type !== "close") continue;
+    for (const listener of listeners) listener();
+  }
+}
+
+/**
+ * The client flushes a stale socket before it reconnects, which never ends if the socket's buffer is
+ * full. It has no public method that skips the flush.
+ */
+function destroySocket(nats: NatsConnection): void {
+  Reflect.get(nats, "protocol")?.transport?.socket?.destroy();
+}
+
+function refuseMissingClient(cause: unknown): never {
+  throw invalidOption(
+    "the JetStream log needs the NATS client, which could not be loaded: run `npm install @nats-io/transport-node @nats-io/jetstream`",
+    { cause },
+  );
+}

@@ -1,0 +1,41 @@
+/** The operations of a log on a JetStream stream. An entry's position is its sequence number. */
+import type { LogBackend } from "../../host-log/options.ts";
+import { openConnection } from "./connection.ts";
+import { type JetStreamLogOptions, resolveOptions } from "./options.ts";
+import { readStream } from "./read.ts";
+import { checkSettings } from "./settings.ts";
+import { SnapshotBucket } from "./snapshots.ts";
+
+/**
+ * Opens an existing stream and bucket as the `backend` of `openHostLog`. Call `close()` after you
+ * have closed the log. A write that fails may still take effect, which `openHostLog` allows for.
+ * @throws OracleError TSO_INVALID_OPTION if the client, the stream or the bucket is missing, or if a
+ * setting can lose an entry. Throws an error of the client if JetStream cannot be reached.
+ */
+export async function createJetStreamLog(
+  options: JetStreamLogOptions,
+): Promise<LogBackend & { close(): Promise<void> }> {
+  const resolved = resolveOptions(options);
+  const { stream, subject, deletesEntries } = resolved;
+  const connection = await openConnection(resolved);
+  const bucket = new SnapshotBucket(connection, resolved.snapshots);
+  try {
+    await checkSettings(connection, resolved, bucket.stream);
+  } catch (error) {
+    await connection.nats.close();
+    throw error;
+  }
+  return {
+    isConsecutive: true,
+    append: async (bytes) => (await connection.client.publish(subject, bytes)).seq,
+    read: (from, signal) => readStream(connection, stream, from, signal),
+    saveSnapshot: (position, bytes) => bucket.save(position, bytes),
+    loadSnapshot: () => bucket.load(),
+    async trim(before) {
+      // nats-server 2.10 to 2.12 take `seq: 1` to mean the whole stream.
+      if (deletesEntries && before > 1) await connection.streams.purge(stream, { seq: before });
+      await bucket.trim(before);
+    },
+    close: () => connection.nats.close(),
+  };
+}

@@ -1,0 +1,9 @@
+import { readFileSync } from "node:fs";
+
+const guide = readFileSync(
+  new URL("../../../docs/guides/postgres-log.md", import.meta.url),
+  "utf8",
+);
+
+/** The SQL with which the guide creates the tables of a PostgreSQL log. */
+export const LOG_SCHEMA: string = /^```sql\n([^`]+)```/m.exec(guide)?.[1] ?? "";

@@ -15,14 +15,19 @@ export class Brokers {
   readonly processes: ChildProcess[] = [];
   readonly #routes: readonly string[];
   readonly #env: NodeJS.ProcessEnv;
+  readonly #settings: object;
   readonly #directory = mkdtempSync(join(tmpdir(), "tsoracle-jetstream-"));
 
-  /** @param ports three for clients, and three for the cluster */
-  constructor(ports: readonly number[], env = process.env) {
+  /**
+   * @param ports three for clients, and three for the cluster
+   * @param settings further configuration of every server, such as `tls`
+   */
+  constructor(ports: readonly number[], env = process.env, settings = {}) {
     const addresses = ports.map((port) => `127.0.0.1:${port}`);
     this.servers = addresses.slice(0, 3);
     this.#routes = addresses.slice(3);
     this.#env = env;
+    this.#settings = settings;
     process.once("exit", () => this.stop());
     for (const index of this.servers.keys()) this.start(index);
   }
@@ -36,6 +41,7 @@ export class Brokers {
       // Without this, a power loss can take the acknowledged entries of the last two minutes.
       jetstream: { store_dir: directory, sync_interval: "always" },
       cluster: { name: "example", listen: this.#routes[index], routes },
+      ...this.#settings,
     };
     writeFileSync(`${directory}.conf`, JSON.stringify(config, undefined, 2));
     this.processes[index] = spawn("nats-server", ["--config", `${directory}.conf`], {
@@ -51,18 +57,24 @@ export class Brokers {
 }
 
 /** Connects with frequent pings, so that the client soon leaves a server that hangs. */
-export function dial(servers: readonly string[]): Promise<NatsConnection> {
+export function dial(servers: readonly string[], options = {}): Promise<NatsConnection> {
   const patience = { pingInterval: 1_000, timeout: 2_000, reconnectTimeWait: 250 };
-  return whenReady(() => connect({ servers: [...servers], maxReconnectAttempts: -1, ...patience }));
+  return whenReady(() =>
+    connect({ servers: [...servers], maxReconnectAttempts: -1, ...patience, ...options }),
+  );
 }
 
 /** Creates a stream, and the bucket for its snapshots. */
-export function createStream(connection: NatsConnection, name: string): Promise<void> {
-  return whenReady(async () => {
+export async function createStream(connection: NatsConnection, name: string): Promise<void> {
+  await whenReady(async () => {
     const { streams } = await jetstreamManager(connection, { timeout: 2_000 });
     await streams.add({ name, subjects: [`${name}.>`], num_replicas: 3, deny_delete: true });
-    await new Objm(connection).create(name, { replicas: 3 });
   });
+  await createBucket(connection, name);
+}
+
+export async function createBucket(connection: NatsConnection, name: string): Promise<void> {
+  await whenReady(() => new Objm(connection).create(name, { replicas: 3 }));
 }
 
 /** Repeats a request while the servers start, and elect their own leader. */

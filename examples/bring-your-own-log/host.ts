@@ -13,16 +13,24 @@ import { decode, encode, Ledger, SEQUENCE } from "./ledger.ts";
 
 export type Host = Awaited<ReturnType<typeof startHost>>;
 
-export async function startHost(options: Omit<HostLogOptions, "machine">, ledger = new Ledger()) {
+interface HostOptions extends Omit<HostLogOptions, "machine"> {
+  /** The address of the oracle's gRPC port, which is closed by default. */
+  readonly listen?: string | undefined;
+}
+
+/** A recovery must have the same envelope and `hostChannel` as the hosts. */
+export function createMachines(ledger = new Ledger()) {
   const oracle = new OracleMachine();
-  const log = await openHostLog({
-    machine: envelope({ oracle, ledger }),
-    hostChannel: "ledger",
-    ...options,
-  });
+  return { oracle, machine: envelope({ oracle, ledger }), hostChannel: "ledger" };
+}
+
+export async function startHost({ listen, ...options }: HostOptions, ledger = new Ledger()) {
+  const { oracle, machine, hostChannel } = createMachines(ledger);
+  const log = await openHostLog({ machine, hostChannel, ...options });
   const driver = logDriver({ log: channel(log, "oracle"), machine: oracle });
   const server = await OracleServer.start({
     driver,
+    listen,
     heartbeatMs: 0,
     logStatus: () => log.status(),
   });

@@ -42,6 +42,14 @@ export class Ledger implements StateMachine {
     return this.outbox.size >= OUTBOX_LIMIT;
   }
 
+  /** Returns the invoices from a number, in order, whether or not they have been published. */
+  listInvoices(from: number): Invoice[] {
+    return [...this.orders]
+      .filter(([, { invoice }]) => invoice !== undefined && invoice >= from)
+      .map(([id, order]) => toInvoice(id, order))
+      .sort((one, other) => one.number - other.number);
+  }
+
   /** Refuses an order's second invoice, and one for a full outbox. Neither takes a number. */
   check(command: Uint8Array): Uint8Array | undefined {
     const { id, publishes } = decodeLeniently(command);
@@ -68,7 +76,7 @@ export class Ledger implements StateMachine {
       ...(number !== undefined && publishes && { isUnpublished: true }),
     };
     this.orders.set(id, order);
-    if (order.isUnpublished) this.#addToOutbox(id, order);
+    if (order.isUnpublished) this.outbox.set(id, toInvoice(id, order));
     return encode(order);
   }
 
@@ -89,7 +97,7 @@ export class Ledger implements StateMachine {
       this.orders = orders;
       this.outbox.clear();
       unpublished.sort(([, one], [, other]) => Number(one.invoice) - Number(other.invoice));
-      for (const [id, order] of unpublished) this.#addToOutbox(id, order);
+      for (const [id, order] of unpublished) this.outbox.set(id, toInvoice(id, order));
     };
     const discard = (): void => undefined;
     return {
@@ -103,16 +111,16 @@ export class Ledger implements StateMachine {
     };
   }
 
-  #addToOutbox(id: string, { invoice, cents }: Order): void {
-    this.outbox.set(id, { sequence: SEQUENCE, number: Number(invoice), order: id, cents });
-  }
-
   #removeFromOutbox(id: string): void {
     const invoice = this.outbox.get(id);
     if (invoice === undefined) return;
     this.outbox.delete(id);
     this.orders.set(id, { cents: invoice.cents, invoice: invoice.number });
   }
+}
+
+function toInvoice(id: string, { invoice, cents }: Order): Invoice {
+  return { sequence: SEQUENCE, number: Number(invoice), order: id, cents };
 }
 
 /** Another writer's entry need not be JSON, and then has no fields. */

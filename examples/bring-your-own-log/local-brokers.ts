@@ -1,6 +1,6 @@
 /**
- * Runs three JetStream servers on loopback, with the streams that service.ts needs. Ctrl-C stops
- * them, and deletes their data.
+ * Runs three JetStream servers on loopback, with the streams that service.ts needs, and the spare
+ * bucket `billing-2` for a recovery drill. Ctrl-C stops them, and deletes their data.
  *
  *     npx tsx examples/bring-your-own-log/local-brokers.ts
  */
@@ -13,11 +13,12 @@ if (missing !== undefined) {
   process.exit(2);
 }
 
-const { Brokers, createStream, dial } = await import("./brokers.ts");
+const { Brokers, createBucket, createStream, dial } = await import("./brokers.ts");
 process.on("SIGINT", () => process.exit(130));
 process.on("SIGTERM", () => process.exit(143));
 const brokers = new Brokers(await freePorts(6));
 const connection = await dial(brokers.servers);
 for (const stream of ["billing", "invoices"]) await createStream(connection, stream);
+await createBucket(connection, "billing-2");
 await connection.close();
 console.log(`export BROKERS=${brokers.servers.join(",")}`);

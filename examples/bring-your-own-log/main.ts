@@ -86,13 +86,19 @@ async function startLog() {
     return { backend: { ...log, append }, stop: async () => undefined };
   }
   const { Brokers, createStream, dial } = await import("./brokers.ts");
-  const { openJetStream } = await import("./log.ts");
+  const { createJetStreamLog } = await import("tsoracle/logs/jetstream");
   process.on("SIGINT", () => process.exit(130));
   process.on("SIGTERM", () => process.exit(143));
   const brokers = new Brokers(await freePorts(6));
   const connection = await dial(brokers.servers);
   await createStream(connection, "billing");
+  await connection.close();
   console.log("the log is a stream on three JetStream servers");
-  const stop = () => connection.close().finally(() => brokers.stop());
-  return { backend: await openJetStream(connection, "billing", TRIMMED), stop };
+  const servers = [...brokers.servers];
+  const backend = await createJetStreamLog({
+    connection: { servers },
+    stream: "billing",
+    ...TRIMMED,
+  });
+  return { backend, stop: () => backend.close().finally(() => brokers.stop()) };
 }

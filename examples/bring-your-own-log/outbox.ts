@@ -38,3 +38,20 @@ export async function publishOutbox(
     }
   }
 }
+
+/**
+ * Publishes the invoices from a number again, after the broker has lost messages that had already
+ * left the outbox. It changes no state, so it works on any host. Returns their count.
+ */
+export async function republish(
+  { log, ledger }: Host,
+  publish: Publish,
+  from: number,
+): Promise<number> {
+  await log.barrier();
+  const invoices = ledger.listInvoices(from);
+  for (let start = 0; start < invoices.length; start += BATCH) {
+    await publish(invoices.slice(start, start + BATCH));
+  }
+  return invoices.length;
+}

@@ -1,40 +1,35 @@
 /**
- * One process of an invoicing service. Its log is the topic or stream `billing`, and it publishes
- * each invoice to `invoices`, as JSON. docs/guides/your-own-log.md shows how to run three.
+ * One process of an invoicing service, which publishes each invoice as JSON.
+ * docs/guides/your-own-log.md shows how to run three. It takes the flags of connect.ts, and these:
  *
  *     --peers A,B,C          the HTTP addresses of all processes, in the same order on each
  *     --node N               this process's place in that list, from 1
- *     --jetstream A,B,C      the JetStream servers, or
- *     --kafka A,B,C          the Kafka brokers
- *     --snapshots NAME       on Kafka, a directory that all processes share; on JetStream, a
- *                            bucket, `billing` by default
  *     --init                 allows the first start on this log
- *     --monitoring ADDRESS   serves the status, health checks and metrics
+ *     --listen ADDRESS       serves the oracle over gRPC, which `tsoracle status` needs
+ *     --monitoring ADDRESS   serves the status page, health checks and metrics
  *     --snapshot-entries N   the entries between snapshots, 10000 by default
- *     --delete-entries       deletes the entries that a snapshot covers, even those of other writers
  */
 import { parseArgs } from "node:util";
 import type { Leadership } from "tsoracle";
 import { serveMonitoring } from "tsoracle/monitoring";
+import { CONNECTION_FLAGS, connect } from "./connect.ts";
 import { startHost } from "./host.ts";
 import { createInvoiceServer } from "./http.ts";
-import { encode } from "./ledger.ts";
-import { type Publish, publishOutbox } from "./outbox.ts";
+import { publishOutbox } from "./outbox.ts";
+
+const HAND_OVER_MS = 2_000;
 
 const { values: flags } = parseArgs({
   options: {
+    ...CONNECTION_FLAGS,
     peers: { type: "string" },
     node: { type: "string" },
-    jetstream: { type: "string" },
-    kafka: { type: "string" },
-    snapshots: { type: "string" },
     init: { type: "boolean", default: false },
+    listen: { type: "string" },
     monitoring: { type: "string" },
     "snapshot-entries": { type: "string", default: "10000" },
-    "delete-entries": { type: "boolean", default: false },
   },
 });
-const deletesEntries = flags["delete-entries"];
 const node = Number(flags.node);
 const peers = flags.peers?.split(",") ?? [];
 const [, hostname, port] = /^(.+):(\d+)$/.exec(peers[node - 1] ?? "") ?? [];
@@ -44,20 +39,24 @@ if (port === undefined) {
   );
 }
 
-const { backend, publish } = await connect();
+const { backend, publish } = await connect(flags);
 const host = await startHost({
   backend,
   node,
   init: flags.init,
+  listen: flags.listen,
   snapshotEntries: Number(flags["snapshot-entries"]),
   logger: console,
 });
+if (flags.listen !== undefined) console.log(`gRPC on ${host.server.address}`);
 if (flags.monitoring !== undefined) {
   await serveMonitoring({ server: host.server, listen: flags.monitoring });
 }
 
 let leadership: Leadership = { role: "unknown" };
-createInvoiceServer(host, findLeader).listen(Number(port), hostname, () =>
+process.on("SIGINT", stop);
+process.on("SIGTERM", stop);
+createInvoiceServer(host, publish, findLeader).listen(Number(port), hostname, () =>
   console.log(`listening on ${hostname}:${port}`),
 );
 void publishOutbox(host, publish, () => leadership.role === "leader");
@@ -72,40 +71,13 @@ function findLeader(): string | undefined {
   return leader === undefined ? undefined : peers[leader - 1];
 }
 
-/** Imports only the chosen client, so that the other need not be installed. */
-function connect() {
-  const { jetstream, kafka, snapshots } = flags;
-  if (jetstream && !kafka) return connectJetStream(jetstream.split(","), snapshots);
-  if (kafka && snapshots && !jetstream) return connectKafka(kafka.split(","), snapshots);
-  throw new Error("pass either --jetstream, or --kafka and --snapshots");
-}
-
-async function connectJetStream(servers: string[], snapshots = "billing") {
-  const { jetstream } = await import("@nats-io/jetstream");
-  const { dial } = await import("./brokers.ts");
-  const { openJetStream } = await import("./log.ts");
-  const connection = await dial(servers);
-  const client = jetstream(connection);
-  const publish: Publish = async (invoices) => {
-    for (const invoice of invoices) await client.publish("invoices.issued", encode(invoice));
-  };
-  const backend = await openJetStream(connection, "billing", { deletesEntries, snapshots });
-  return { backend, publish };
-}
-
-async function connectKafka(bootstrapBrokers: string[], directory: string) {
-  const { ProduceAcks, Producer } = await import("@platformatic/kafka");
-  const { openKafka } = await import("./kafka/log.ts");
-  const client = { clientId: `billing-${node}`, bootstrapBrokers };
-  const producer = new Producer({ ...client, acks: ProduceAcks.ALL });
-  const publish: Publish = (invoices) =>
-    producer.send({
-      messages: invoices.map((invoice) => ({
-        topic: "invoices",
-        key: Buffer.from(invoice.sequence), // One key keeps a sequence in one partition.
-        value: Buffer.from(encode(invoice)),
-      })),
-    });
-  const backend = await openKafka({ client, topic: "billing", directory, deletesEntries });
-  return { backend, publish };
+/** A leader first asks another process to take over, which saves callers an election timeout. */
+async function stop(): Promise<never> {
+  const successors = leadership.role === "leader" ? peers.toSpliced(node - 1, 1) : [];
+  for (const peer of successors) {
+    const request = { method: "POST", signal: AbortSignal.timeout(HAND_OVER_MS) };
+    const reply = await fetch(`http://${peer}/lead`, request).catch(() => undefined);
+    if (reply?.ok) break;
+  }
+  process.exit();
 }

@@ -1,9 +1,9 @@
 /** The example's hosts as processes on three JetStream servers, while both kinds are killed and paused. */
 import { type ChildProcess, fork } from "node:child_process";
-import { once } from "node:events";
 import { jetstreamManager } from "@nats-io/jetstream";
 import { expect, onTestFinished, test } from "vitest";
-import { Brokers, createStream, dial } from "../../examples/bring-your-own-log/brokers.ts";
+import { createStream, dial } from "../../examples/bring-your-own-log/brokers.ts";
+import { JetStreamServers } from "../support/jetstream-servers.ts";
 import { reservePorts } from "../support/processes/ports.ts";
 import { isMissing, TOOLS_ENV } from "../support/tools.ts";
 
@@ -90,7 +90,7 @@ test.skipIf(isMissing("nats-server"))(
   "invoices stay dense through every fault",
   { timeout: 900_000 },
   async () => {
-    const brokers = new Brokers(await reservePorts(6), TOOLS_ENV);
+    const brokers = new JetStreamServers(await reservePorts(6), TOOLS_ENV);
     onTestFinished(() => brokers.stop());
     const connection = await dial(brokers.servers);
     onTestFinished(() => connection.close());
@@ -106,11 +106,6 @@ test.skipIf(isMissing("nats-server"))(
       await expect.poll(find, WAIT).toBe(true);
       return index;
     };
-    const killBroker = async (index: number) => {
-      const broker = brokers.processes[index] ?? expect.fail();
-      broker.kill("SIGKILL");
-      await once(broker, "exit");
-    };
     const shop = new Shop(brokers.servers);
     const pause = async (child: ChildProcess | undefined, what: string) => {
       expect(child?.kill("SIGSTOP")).toBe(true);
@@ -125,12 +120,12 @@ test.skipIf(isMissing("nats-server"))(
     await shop.progress("after the leading host was killed");
     await pause(brokers.processes[await findLeadingBroker()], "the leading broker");
     const index = await findLeadingBroker();
-    await killBroker(index);
+    await brokers.kill(index);
     shop.leader?.kill("SIGKILL");
     await shop.progress("after both leaders were killed");
     brokers.start(index);
     await findLeadingBroker();
-    await Promise.all([0, 1, 2].map(killBroker));
+    await Promise.all([0, 1, 2].map((each) => brokers.kill(each)));
     for (const each of [0, 1, 2]) brokers.start(each);
     await shop.progress("after all brokers were killed");
 

@@ -1,13 +1,16 @@
 /** A host of the example in its own process, which answers its parent. Arguments: NODE SERVERS. */
-import { dial } from "../../examples/bring-your-own-log/brokers.ts";
+import { createJetStreamLog } from "tsoracle/logs/jetstream";
 import { startHost } from "../../examples/bring-your-own-log/host.ts";
-import { openJetStream } from "../../examples/bring-your-own-log/log.ts";
 
 process.on("disconnect", () => process.exit());
 const [node, servers = "", init] = process.argv.slice(2);
 const report = (message: object) => process.send?.(message);
 const host = await startHost({
-  backend: await openJetStream(await dial(servers.split(",")), "billing", { deletesEntries: true }),
+  backend: await createJetStreamLog({
+    connection: { servers: servers.split(",") },
+    stream: "billing",
+    deletesEntries: true,
+  }),
   node: Number(node),
   init: init === "init",
   electionTimeoutMs: 1_500,

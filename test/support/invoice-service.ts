@@ -31,6 +31,7 @@ export class InvoiceService {
   readonly #addresses: readonly string[];
   readonly #flags: readonly string[];
   readonly #processes = new Map<number, ChildProcess>();
+  readonly #endpoints = new Map<number, string>();
   #leader = 0;
   #orders = 0;
   #output = "";
@@ -42,6 +43,7 @@ export class InvoiceService {
     this.#flags = [
       ...flags,
       `--peers=${this.#addresses.slice(0, 3)}`,
+      "--listen=127.0.0.1:0",
       "--snapshot-entries=10",
       "--delete-entries",
     ];
@@ -52,8 +54,22 @@ export class InvoiceService {
     return this.#output;
   }
 
-  async start(): Promise<void> {
-    await Promise.all(NODES.map((node) => this.#startNode(node, "--init")));
+  /** The gRPC addresses of the processes. */
+  get endpoints(): readonly string[] {
+    return [...this.#endpoints.values()];
+  }
+
+  /** @param flags apply only to this start */
+  async start(flags: readonly string[] = ["--init"]): Promise<void> {
+    this.#isStopped = false;
+    this.#processes.clear();
+    await Promise.all(NODES.map((node) => this.#startNode(node, ...flags)));
+  }
+
+  waitForExits(): Promise<void> {
+    return waitUntil("the exit of every process", () =>
+      [...this.#processes.values()].every((child) => (child.exitCode ?? child.signalCode) !== null),
+    );
   }
 
   stop(): void {
@@ -61,14 +77,16 @@ export class InvoiceService {
     for (const child of this.#processes.values()) child.kill("SIGKILL");
   }
 
-  /** Kills the leader, and restarts it. */
-  async killLeader(): Promise<void> {
+  /** Kills the leader, and restarts it. Returns the state at its exit. */
+  async killLeader(signal: NodeJS.Signals = "SIGKILL") {
     const node = this.#leader;
     const child = this.#processes.get(node);
     assert(child, "a process leads");
-    child.kill("SIGKILL");
-    await once(child, "exit");
+    child.kill(signal);
+    const [exitCode] = await once(child, "exit");
+    const hasSuccessor = this.#leader !== node;
     await this.#startNode(node);
+    return { exitCode, hasSuccessor };
   }
 
   /** Sends at least 20 orders to each process. `faults` begins and ends while orders arrive. */
@@ -94,6 +112,10 @@ export class InvoiceService {
     await Promise.all(NODES.map((node) => this.#issue(node)));
   }
 
+  request(method: string, path: string, node = 1): Promise<Response> {
+    return fetch(`http://${this.#addresses[node - 1]}${path}`, { method });
+  }
+
   async readMetrics(): Promise<string> {
     return (await fetch(`http://${this.#addresses[3]}/metrics`)).text();
   }
@@ -112,9 +134,7 @@ export class InvoiceService {
   #issue(node: number): Promise<void> {
     const order = `order-${this.#orders++}`;
     return this.#waitUntil(`the invoice of ${order}`, async () => {
-      const reply = await fetch(`http://${this.#addresses[node - 1]}/invoices/${order}`, {
-        method: "PUT",
-      })
+      const reply = await this.request("PUT", `/invoices/${order}`, node)
         .then(async (response) => ({ status: response.status, body: await response.text() }))
         .catch(() => undefined);
       if (reply === undefined || reply.status === 503) return false;
@@ -134,6 +154,7 @@ export class InvoiceService {
     });
     createInterface(child.stdout).on("line", (line) => {
       isListening ||= line.startsWith("listening");
+      if (line.startsWith("gRPC on ")) this.#endpoints.set(node, line.replace("gRPC on ", ""));
       if (line === "role: leader") this.#leader = node;
     });
     return this.#waitUntil(`the start of node ${node}`, () => isListening);

@@ -1,0 +1,93 @@
+/**
+ * A primary (server 0) and its synchronous standby (server 1), for the fault schedule. PostgreSQL
+ * does not recover by itself, so each fault includes the response of a failover manager.
+ */
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import type { LogServers } from "../log-faults.ts";
+import { FaultProxy } from "../wire/fault-proxy.ts";
+import { PostgresServer, urlOf } from "./postgres-server.ts";
+
+const SYNCHRONOUS = { isSynchronous: true };
+
+export class FailoverPair implements LogServers {
+  readonly count = 2;
+  primary: PostgresServer;
+  #standby: PostgresServer;
+  /** Like a DNS name, it leads new connections to the primary, and leaves the old ones open. */
+  readonly #endpoint: FaultProxy;
+  /** The server that the last fault has hit. A former primary returns without knowing of that. */
+  #replaced: PostgresServer | undefined;
+  readonly #frozenPids: number[] = [];
+
+  private constructor(primary: PostgresServer, standby: PostgresServer, endpoint: FaultProxy) {
+    this.primary = primary;
+    this.#standby = standby;
+    this.#endpoint = endpoint;
+  }
+
+  static async start(): Promise<FailoverPair> {
+    const primary = await PostgresServer.start();
+    const standby = await primary.replica(SYNCHRONOUS);
+    return new FailoverPair(primary, standby, await FaultProxy.start(primary.address));
+  }
+
+  get url(): string {
+    return urlOf([this.#endpoint]);
+  }
+
+  kill(server: number): Promise<void> {
+    return this.#replace(server, (failed) => failed.crash());
+  }
+
+  async restart(): Promise<void> {
+    await this.#replaced?.start();
+  }
+
+  freeze(server: number): Promise<void> {
+    return this.#replace(server, ({ directory }) => {
+      const pid = Number.parseInt(readFileSync(join(directory, "postmaster.pid"), "utf8"), 10);
+      // Each connection has its own process, and a frozen parent starts no more of them.
+      this.#freezeProcess(pid);
+      const children = readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8");
+      for (const child of children.match(/\d+/g) ?? []) this.#freezeProcess(Number(child));
+    });
+  }
+
+  thaw(): void {
+    // The parent is last, because it would reap children that have exited.
+    for (const pid of this.#frozenPids.splice(0).reverse()) process.kill(pid, "SIGCONT");
+  }
+
+  async waitUntilHealthy(): Promise<void> {
+    await this.#replaced?.close();
+    await this.#standby.catchUp(this.primary);
+  }
+
+  appendPlainly(bytes: Buffer): Promise<unknown> {
+    return this.primary.sql("INSERT INTO events (bytes) VALUES ($1)", [bytes]);
+  }
+
+  async close(): Promise<void> {
+    this.thaw();
+    this.#endpoint.close();
+    for (const server of [this.primary, this.#standby, this.#replaced]) await server?.close();
+  }
+
+  /** Clients reach a new primary only once it has a synchronous standby. */
+  async #replace(server: number, fail: (failed: PostgresServer) => unknown): Promise<void> {
+    this.#replaced = server === 0 ? this.primary : this.#standby;
+    await fail(this.#replaced);
+    if (server === 0) {
+      this.primary = this.#standby;
+      await this.primary.promote();
+    }
+    this.#standby = await this.primary.replica(SYNCHRONOUS);
+    this.#endpoint.open(this.primary.address);
+  }
+
+  #freezeProcess(pid: number): void {
+    process.kill(pid, "SIGSTOP");
+    this.#frozenPids.push(pid);
+  }
+}

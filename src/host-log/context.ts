@@ -47,8 +47,13 @@ export class Context {
   readonly stopping = new AbortController();
   /** The latest failure of each operation that has not succeeded since. */
   readonly failures = new Map<Operation, string>();
-  /** Whether the node has stopped because the log no longer has its last applied entry. */
-  hasLostTail = false;
+  /**
+   * What had become of the last applied entry when the node stopped:
+   * - `kept`: nothing, as far as the node knows.
+   * - `lost`: the log has provably lost it.
+   * - `missing`: it is gone with all earlier entries, and no snapshot explains that as a trim.
+   */
+  tail: "kept" | "lost" | "missing" = "kept";
   readonly #warnedAt = new Map<string, number>();
 
   constructor(options: ResolvedOptions, world: World) {

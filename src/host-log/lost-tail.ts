@@ -10,16 +10,20 @@ const RETRY_MS = 250;
  * Saves the state, which has the lost entries. The log lacks that snapshot's own entry, so every
  * start refuses it. An alarm stops the running nodes that had not read the lost entries, and would
  * issue their numbers again. Either suffices to refuse a restart. This function never rejects.
+ *
+ * A tail that is only `missing` raises no alarm, because this node may merely lag behind healthy
+ * ones. If the log was emptied, every other node misses its own last entry too.
  */
 export async function recordLostTail(context: Context, snapshots: Snapshots): Promise<void> {
   const { backend, deadlineMs } = context.options;
   const { position } = context.replica.progress;
   const { signal } = new AbortController(); // The node's own signal is already aborted.
-  const alarm = encodeMarker("alarm", context.writer);
+  const alarm = encodeMarker("alarm", context.writer, position);
   await Promise.all([
-    persist(context, "append an alarm", () =>
-      context.within(deadlineMs, "append", () => backend.append(alarm), signal),
-    ),
+    context.tail === "lost" &&
+      persist(context, "append an alarm", () =>
+        context.within(deadlineMs, "append", () => backend.append(alarm), signal),
+      ),
     persist(context, "save a snapshot", async () =>
       snapshots.save(position, await snapshots.encode(signal), signal),
     ),

@@ -23,7 +23,7 @@ import { describeNode } from "./status.ts";
 type WaitOptions = Parameters<ReplicatedLog["barrier"]>[0];
 
 const TICK_MS = 50;
-/** The minimum interval between the markers that empty reads cause. */
+/** The minimum interval between the markers that empty or failed reads cause. */
 const TAIL_CHECK_MS = 1_000;
 const BLOCKED_READ =
   "check that read() returns what append() stores, and that no open transaction of another writer blocks the log";
@@ -63,7 +63,7 @@ export class HostLogNode implements ReplicatedLog {
         this.#updateRole();
         this.#sender.end({ status: "snapshot" });
       },
-      onEmptyRead: () => this.#checkTail(),
+      onTailInDoubt: () => this.#checkTail(),
     });
     this.#sender = new Sender(context, this.#reader);
     this.#requests = new Requests(context);
@@ -298,7 +298,7 @@ export class HostLogNode implements ReplicatedLog {
       this.#context.options.logger.error({ event: "host-log-failed" }, messageOf(reason));
     }
     // The application may exit as soon as a call fails, or a subscription ends.
-    if (this.#context.hasLostTail) {
+    if (this.#context.tail !== "kept") {
       this.#leadership.set({ role: "unknown" });
       await recordLostTail(this.#context, this.#snapshots);
     }

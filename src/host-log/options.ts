@@ -27,8 +27,8 @@ export interface LogBackend {
    * is aborted, or end after a page that has room for at least two entries. It may silently skip
    * trimmed entries.
    *
-   * A read must end or throw when its connection ends, or when another server takes over the log.
-   * A read that resumed by itself would hide the entries that a failover has lost or replaced.
+   * A read ends when its connection does: it must throw after a disconnection or a failover. A read
+   * that resumed by itself would hide the entries that the log has lost or replaced.
    */
   read(
     from: number,

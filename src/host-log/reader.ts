@@ -8,15 +8,15 @@ import { OracleError } from "../base/errors.ts";
 import { withResolvers } from "../base/resolvers.ts";
 import { type Context, RECOVERY_ADVICE, refuseChangedLog } from "./context.ts";
 import { ReadFailure, readPages } from "./pages.ts";
-import { decodeRecord, isRecord, isSeal, STOP_EPOCH } from "./record.ts";
+import { decodeRecord, isAlarm, isRecord, isSeal } from "./record.ts";
 import type { Applied, Entry } from "./replica.ts";
 import type { Snapshots } from "./snapshots.ts";
 
 export interface ReaderEvents {
   onApplied(applied: Applied): void;
   onRestored(): void;
-  /** A read has not even returned the last applied entry. It was stale, or the tail is lost. */
-  onEmptyRead(): void;
+  /** A read has failed, or has not even returned the last applied entry, so the tail may be lost. */
+  onTailInDoubt(): void;
 }
 
 /** The reason why the log cannot be followed without a snapshot that includes `position`. */
@@ -82,6 +82,8 @@ export class Reader {
         if (!(error instanceof ReadFailure)) throw error;
         if (error.cause !== this.#reading.signal.reason) {
           this.#context.onFailure(error.operation, error.cause);
+          // After a lossy failover, the next read could wait for a position beyond the new end.
+          if (this.isMatched) this.#events.onTailInDoubt();
         }
         backoff = this.#retry;
       }
@@ -155,26 +157,30 @@ export class Reader {
       const loss = (await this.#findGap(fresh)) ?? this.#apply(fresh);
       if (loss !== undefined) return loss;
     }
-    if (isFirst && this.isMatched && last > 0) this.#events.onEmptyRead();
+    if (isFirst && this.isMatched && last > 0) this.#events.onTailInDoubt();
     if (this.#check === "reading") this.#check = "absent";
     return undefined;
   }
 
   #omitApplied(page: readonly Entry[]): readonly Entry[] {
-    const { replica } = this.#context;
+    const { position: last } = this.#context.replica.progress;
     return page.filter((entry) => {
-      if (entry.position > replica.progress.position) return true;
-      const isLast = entry.position === replica.progress.position;
-      if (replica.recognises(entry)) {
-        if (isLast) this.#onMatched();
-        return false;
-      }
-      // An earlier entry has arrived late, so this state is wrong, and must not be saved.
-      this.#context.hasLostTail = isLast && this.isMatched;
-      throw refuseChangedLog(
-        `the log has an entry at position ${entry.position} that was not there before`,
-      );
+      if (entry.position > last) return true;
+      this.#refuseChangedEntry(entry);
+      if (entry.position === last) this.#onMatched();
+      return false;
     });
+  }
+
+  /** Checks an entry at a position that this node has passed. */
+  #refuseChangedEntry(entry: Entry): void {
+    const { replica } = this.#context;
+    if (replica.recognises(entry)) return;
+    // If an earlier entry has arrived late, this state is wrong, and must not be saved.
+    if (entry.position === replica.progress.position && this.isMatched) this.#context.tail = "lost";
+    throw refuseChangedLog(
+      `the log has an entry at position ${entry.position} that was not there before`,
+    );
   }
 
   #onMatched(): void {
@@ -203,7 +209,10 @@ export class Reader {
   /** Whether the log still has an entry, so that no later one was trimmed before this call. */
   async #reachesBackTo(position: number, from = position): Promise<boolean> {
     for await (const [first] of this.#read(from)) {
-      if (first !== undefined) return first.position <= position;
+      if (first === undefined) continue;
+      // A read that follows the log does not show that the last applied entry has been replaced.
+      if (first.position === this.position) this.#refuseChangedEntry(first);
+      return first.position <= position;
     }
     throw new ReadFailure("read()", { cause: `it returned no entry from position ${from}` });
   }
@@ -221,29 +230,35 @@ export class Reader {
   }
 
   async #restore({ position, error }: Loss): Promise<void> {
-    await this.#refuseLostTail();
+    const tail = await this.#refuseLostTail();
     const before = this.#check;
     this.#check = "restoring";
     const snapshot = await this.#load(position).finally(() => {
       this.#check = before;
     });
-    if (snapshot === undefined) throw error;
+    if (snapshot === undefined) {
+      // Nothing is issued before the first leader, and a snapshot would block another first start.
+      if (this.#context.replica.progress.epoch > 0) this.#context.tail = tail;
+      throw error;
+    }
     this.#check = "restoring";
     await this.#snapshots.install(snapshot);
     this.#check = "reading";
     this.#events.onRestored();
   }
 
-  /** A trim deletes a prefix, so an entry that is gone while an earlier one remains was lost. */
-  async #refuseLostTail(): Promise<void> {
+  /**
+   * A trim deletes a prefix, so an entry that is gone while an earlier one remains was lost.
+   * @returns `missing` if the last applied entry is gone, but may have been trimmed
+   */
+  async #refuseLostTail(): Promise<"kept" | "missing"> {
     const { position, crc } = this.#context.replica.progress;
-    if (!this.isMatched || crc === undefined) return;
-    if ((await this.#reachesBackTo(position)) || !(await this.#reachesBackTo(position - 1, 1))) {
-      return;
-    }
+    if (!this.isMatched || crc === undefined) return "kept";
+    if (await this.#reachesBackTo(position)) return "kept";
+    if (!(await this.#reachesBackTo(position - 1, 1))) return "missing";
     // A backend may trim our records and keep those of other writers, but only behind a snapshot.
-    if (((await this.#load(0))?.progress.position ?? 0) > position) return;
-    this.#context.hasLostTail = true;
+    if (((await this.#load(0))?.progress.position ?? 0) > position) return "missing";
+    this.#context.tail = "lost";
     throw refuseChangedLog(
       `the entry at position ${position} is gone, although earlier ones remain`,
     );
@@ -299,7 +314,7 @@ function refuseDivergence({ position, bytes }: Entry): OracleError {
       `recoverHostLog has sealed the log at position ${position}, so this node's snapshots are outdated. Start it with the snapshot storage of that recovery. If the recovery was interrupted, repeat it`,
     );
   }
-  if (record.seen.epoch === STOP_EPOCH) {
+  if (isAlarm(record)) {
     return refuseChangedLog(`a node has reported at position ${position} that entries are gone`);
   }
   return new OracleError(

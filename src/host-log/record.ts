@@ -78,14 +78,24 @@ export const STOP_EPOCH = Number.MAX_SAFE_INTEGER;
  * - `bookmark`: has no effect on any log. A recovery uses it to find the end.
  * - `seal`: begins the generation of its writer, and stops the nodes of earlier ones.
  * - `alarm`: stops the nodes of its generation, because the log has lost entries.
+ *
+ * @param position for an alarm, the position through which its writer had applied the log
  */
-export function encodeMarker(kind: "bookmark" | "seal" | "alarm", writer: string): Uint8Array {
-  const seen = { position: 0, digest: 0, epoch: kind === "bookmark" ? 0 : STOP_EPOCH };
+export function encodeMarker(
+  kind: "bookmark" | "seal" | "alarm",
+  writer: string,
+  position = 0,
+): Uint8Array {
+  const seen = { position, digest: 0, epoch: kind === "bookmark" ? 0 : STOP_EPOCH };
   return encodeRecord({ writer, serial: kind === "alarm" ? 1 : 0, seen, body: { type: "marker" } });
 }
 
 export function isSeal({ serial, seen }: LogRecord): boolean {
   return seen.epoch === STOP_EPOCH && serial === 0;
+}
+
+export function isAlarm(record: LogRecord): boolean {
+  return record.seen.epoch === STOP_EPOCH && !isSeal(record);
 }
 
 /** The generation is a prefix of the writer, so that a recovery needs no new format of records. */

@@ -127,7 +127,7 @@ export class Sender {
   #onAppended(sending: Sending, position: number): void {
     checkPosition("append", position);
     if (position <= sending.after) {
-      this.#context.hasLostTail = this.#reader.isMatched;
+      if (this.#reader.isMatched) this.#context.tail = "lost";
       throw refuseChangedLog(
         `a new entry received position ${position}, although the log had reached position ${sending.after}`,
       );

@@ -3,6 +3,7 @@ import type { Mutant } from "./mutant.ts";
 const property = ["test/sim/host-log.property.test.ts"] as const;
 const disasters = ["test/sim/host-log-recovery.property.test.ts"] as const;
 const examples = ["test/unit/host-log/host-log.test.ts"] as const;
+const operations = ["test/unit/host-log/operations.test.ts"] as const;
 
 export const HOST_LOG_MUTANTS: readonly Mutant[] = [
   {
@@ -169,5 +170,113 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: disasters,
+  },
+  {
+    name: "a host takes a replaced entry for its last one",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/reader.ts",
+        find: "this.#refuseChangedEntry(first);",
+        replace: "void first;",
+      },
+    ],
+    tests: disasters,
+  },
+  {
+    name: "a host discards its state when the log is emptied",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/reader.ts",
+        find: "this.#context.tail = tail;",
+        replace: "void tail;",
+      },
+    ],
+    tests: disasters,
+  },
+  {
+    name: "a host that merely lags raises an alarm",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/lost-tail.ts",
+        find: 'context.tail === "lost"',
+        replace: "true",
+      },
+    ],
+    tests: operations,
+  },
+  {
+    name: "a host's alarm omits its position",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/lost-tail.ts",
+        find: "context.writer, position)",
+        replace: "context.writer)",
+      },
+    ],
+    tests: disasters,
+  },
+  {
+    name: "a host's recovery ignores an alarm that ends its replay",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/recovery/host-log/remainder.ts",
+        find: "isAlarm(record) && isContinued",
+        replace: "false",
+      },
+    ],
+    tests: disasters,
+  },
+  {
+    name: "a host's recovery applies surviving entries again",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/recovery/host-log/recover.ts",
+        find: "includedThrough < from && ",
+        replace: "",
+      },
+    ],
+    tests: disasters,
+  },
+  {
+    name: "a host's recovery takes a repeated append for a survivor",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/recovery/host-log/remainder.ts",
+        find: "record.serial >= leader.serial",
+        replace: "record.serial > leader.serial",
+      },
+    ],
+    tests: operations,
+  },
+  {
+    name: "a host saves another snapshot after a failed read-back",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/snapshots.ts",
+        find: "if (!isDamaged) this.#unread = position;",
+        replace: "",
+      },
+    ],
+    tests: operations,
+  },
+  {
+    name: "a host trusts the log's tail after a failed read",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/reader.ts",
+        find: "if (this.isMatched) this.#events.onTailInDoubt();",
+        replace: "",
+      },
+    ],
+    tests: operations,
   },
 ];

@@ -26,12 +26,13 @@ export interface HostLogRecoveryOptions
   readonly snapshot: Uint8Array;
   /**
    * The position from which the snapshot lacks the entries of other writers. It is required if the
-   * log has such entries but does not continue the snapshot, and is ignored otherwise.
+   * log has such entries but does not continue the snapshot, and is ignored otherwise. A position
+   * that the snapshot is known to include is refused.
    */
   readonly hostEntriesFrom?: number | undefined;
   /** Accepts stored sequences that are neither listed nor skipped. @defaultValue false */
   readonly allowUnlistedKeys?: boolean | undefined;
-  /** Discards later commands that are in the log but cannot be replayed. @defaultValue false */
+  /** Accepts the snapshot although the log shows that a node had a later state. @defaultValue false */
   readonly allowOutdatedSnapshot?: boolean | undefined;
 }
 

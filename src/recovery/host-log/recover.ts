@@ -20,7 +20,8 @@ import {
   type HostLogRecoveryOptions,
   resolveRecoveryOptions,
 } from "./options.ts";
-import { append, findQuietEnd, inspectRemainder, readRange, replay } from "./stopped-log.ts";
+import { inspectRemainder, type Remainder } from "./remainder.ts";
+import { append, findQuietEnd, readRange, replay } from "./stopped-log.ts";
 
 /** The maximum number of sequences that an error lists. */
 const LISTED_MAX = 20;
@@ -54,10 +55,10 @@ export async function recoverInWorld(
   const isContinued = await replay(context, end);
   const { position } = context.replica.progress;
   const extent = describeReplay(isContinued, position, end);
-  const remainder = await inspectRemainder(context, isContinued ? position + 1 : 1, end);
-  if (remainder.laterCommands !== undefined && options.allowOutdatedSnapshot !== true) {
+  const remainder = await inspectRemainder(context, isContinued, end);
+  if (remainder.laterState !== undefined && options.allowOutdatedSnapshot !== true) {
     throw invalidOption(
-      `${extent}, and the leader that wrote position ${remainder.laterCommands} had a later state. Use a newer snapshot. If there is none, pass allowOutdatedSnapshot, and make sure that sequences or skip covers the later numbers. Nothing was changed`,
+      `${extent}, and the node that wrote position ${remainder.laterState} had a later state. Use a newer snapshot, such as the one that a node saves in the old storage when it notices a loss. If there is none, pass allowOutdatedSnapshot, and make sure that sequences or skip covers the later numbers. Nothing was changed`,
     );
   }
 
@@ -65,7 +66,9 @@ export async function recoverInWorld(
   const restored = raise(tables, since, nowMs, extent);
   let from = isContinued ? position + 1 : end;
   if (remainder.hasHostEntries) checkHostChannel(options);
-  if (remainder.hasHostEntries && !isContinued) from = resolveFirstHostEntry(options, end);
+  if (remainder.hasHostEntries && !isContinued) {
+    from = resolveFirstHostEntry(options, remainder, position, end);
+  }
   // The raised fence would reject every leader of a lower generation.
   const generation = Math.max(
     remainder.generation + 1,
@@ -145,10 +148,23 @@ function checkHostChannel({ hostChannel }: HostLogRecoveryOptions): void {
   );
 }
 
-function resolveFirstHostEntry({ hostEntriesFrom }: HostLogRecoveryOptions, end: number): number {
-  if (hostEntriesFrom !== undefined && hostEntriesFrom <= end) return hostEntriesFrom;
+function resolveFirstHostEntry(
+  { hostEntriesFrom: from }: HostLogRecoveryOptions,
+  { includedThrough }: Remainder,
+  snapshotPosition: number,
+  end: number,
+): number {
+  if (from !== undefined && includedThrough < from && from <= end) return from;
+  const evidence =
+    includedThrough === 0
+      ? "Pass 1 only if the log has no entry that the snapshot includes, as with a new log"
+      : `The snapshot includes the log at least through position ${includedThrough}, which its leader wrote, so inspect the entries after that`;
+  const exact =
+    snapshotPosition < end
+      ? `. If this is the old log, and it never reuses positions, pass ${snapshotPosition + 1}`
+      : "";
   throw invalidOption(
-    `the log does not continue the snapshot, so its positions do not show which entries of other writers are new. hostEntriesFrom is ${hostEntriesFrom}, but must be the first position that was written after the loss, from 1 to ${end}. For a new log, pass 1. Nothing was changed`,
+    `the log does not continue the snapshot, so its positions do not show which entries of other writers are new. hostEntriesFrom is ${from}, but must be the first position whose entry the snapshot lacks, from ${includedThrough + 1} to ${end}. ${evidence}${exact}. Nothing was changed`,
   );
 }
 

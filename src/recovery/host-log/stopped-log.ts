@@ -8,20 +8,10 @@ import {
   isIntact,
   isRecord,
   type LogRecord,
-  parseGeneration,
 } from "../../host-log/record.ts";
 import type { Entry } from "../../host-log/replica.ts";
 
 const POLL_MS = 50;
-
-/** The contents of the log that a replay has not applied. */
-export interface Remainder {
-  /** The highest generation of the state, or of any record. */
-  generation: number;
-  /** The position of a record whose leader was ahead of the state. */
-  laterCommands: number | undefined;
-  hasHostEntries: boolean;
-}
 
 /**
  * Watches the log for an election timeout, in which a leader would append several heartbeats.
@@ -63,25 +53,6 @@ export async function replay(context: Context, end: number): Promise<boolean> {
     if (isAfterGap || isDamaged || replica.apply(entry).status === "diverged") break;
   }
   return isMatched;
-}
-
-export async function inspectRemainder(
-  context: Context,
-  from: number,
-  end: number,
-): Promise<Remainder> {
-  const { generation, position } = context.replica.progress;
-  const found: Remainder = { generation, laterCommands: undefined, hasHostEntries: false };
-  for await (const entry of readRange(context, from, end)) {
-    found.hasHostEntries ||= !isRecord(entry.bytes);
-    const record = readRecord(entry);
-    if (record === undefined) continue;
-    const written = parseGeneration(record);
-    found.generation = Math.max(found.generation, written);
-    const isAhead = written === generation ? record.seen.position > position : written > generation;
-    if (isAhead && record.body.type === "commands") found.laterCommands = entry.position;
-  }
-  return found;
 }
 
 export async function append(context: Context, bytes: Uint8Array): Promise<number> {
@@ -132,7 +103,7 @@ export async function* readRange(
 }
 
 /** Returns undefined for a damaged record, and for the entry of another writer. */
-function readRecord({ bytes }: Entry): LogRecord | undefined {
+export function readRecord({ bytes }: Entry): LogRecord | undefined {
   return isRecord(bytes) && isIntact(bytes) ? decodeRecord(bytes) : undefined;
 }
 

@@ -2,20 +2,49 @@
 import fc from "fast-check";
 import { expect } from "vitest";
 import type { LogBackend } from "../../../src/host-log/options.ts";
-import { isRecord } from "../../../src/host-log/record.ts";
+import { decodeRecord, isRecord } from "../../../src/host-log/record.ts";
 import { FaultyProcess } from "./faulty-process.ts";
 import { type Host, Hosts } from "./hosts.ts";
 import { OPTIONS, startStray } from "./simulation.ts";
 
 export const anyDisaster = fc.record({
   loses: fc.constantFrom("tail", "tail", "log", "nothing"),
-  /** The nodes that outlive the loss, apart from a follower that has read none of the tail. */
-  witnesses: fc.constantFrom("all", "follower", "none"),
+  /**
+   * The nodes that outlive the loss, apart from a follower that has read none of the tail. The read
+   * of an overtaken follower resumes by itself, once a new leader has reused the lost positions.
+   */
+  witnesses: fc.constantFrom("all", "follower", "overtaken follower", "none"),
+  readEnds: fc.constantFrom("after a page", "with its connection"),
+  /** Whether the leader's last record arrives again after the loss. */
+  repeatsAppend: fc.boolean(),
   reusesPositions: fc.boolean(),
-  source: fc.constantFrom("storage", "storage", "first backup"),
+  source: fc.oneof(
+    fc.constant("storage"),
+    fc.constantFrom("first backup", "last backup", "backup of the tail"),
+  ),
 });
-type Disaster = typeof anyDisaster extends fc.Arbitrary<infer T> ? T : never;
+export type Disaster = typeof anyDisaster extends fc.Arbitrary<infer T> ? T : never;
 type Running = { readonly process: FaultyProcess; readonly host: Host };
+
+interface Aftermath {
+  readonly backup: Uint8Array | undefined;
+  /** The first position after the loss, and the entries that other writers have appended since. */
+  readonly firstNew: number;
+  readonly written: readonly string[];
+  /** Whether a record can be ahead of even the newest snapshot. */
+  readonly hasLaterRecords: boolean;
+  /** Whether a node could tell the loss from a trim. */
+  readonly isEvident: boolean;
+  /** Whether the log still has several of the leader's records from before the loss. */
+  readonly hasHistory: boolean;
+}
+
+/** The options of a recovery that the operator has to work out. */
+interface Choices {
+  readonly snapshot: Uint8Array;
+  readonly hostEntriesFrom: number;
+  readonly allowOutdatedSnapshot: boolean;
+}
 
 const LEASE_TTL_MS = 5_000;
 
@@ -31,9 +60,19 @@ export async function simulateDisasters(
   for (const disaster of disasters) {
     await startStray(hosts);
     await run.serve();
-    const { written, firstNew } = await run.lose(disaster);
+    const aftermath = await run.lose(disaster);
     const newest = await hosts.replaceStorage();
-    await run.recover(disaster.source === "storage" ? newest : backup, firstNew, disaster.source);
+    const isBackup = disaster.source !== "storage";
+    const choices = {
+      snapshot: isBackup ? (aftermath.backup ?? backup) : newest,
+      hostEntriesFrom: aftermath.firstNew,
+      allowOutdatedSnapshot: isBackup || aftermath.hasLaterRecords,
+    };
+    // A hurried operator tries these first. Each must be refused, or do no harm.
+    const isUnwarned =
+      isBackup && (await run.attempt({ ...choices, allowOutdatedSnapshot: false }));
+    if (!isBackup && aftermath.hasHistory) await run.attempt({ ...choices, hostEntriesFrom: 1 });
+    await run.recover(choices);
     const late = hosts.log.entries.filter(({ bytes }) => isRecord(bytes));
     const issued = run.numbers.length;
     await run.start(false);
@@ -46,11 +85,11 @@ export async function simulateDisasters(
     const stored = journal.lines.flatMap(({ number }) => number ?? []);
     expect(new Set(stored).size).toBe(stored.length);
     expect(new Set(journal.texts).size).toBe(journal.texts.length);
-    expect(journal.texts).toEqual(expect.arrayContaining(written));
+    expect(journal.texts).toEqual(expect.arrayContaining([...aftermath.written]));
     const [before = 0, after = 0] = run.numbers.slice(issued - 1);
     for (let number = before + 1; number < after; number++) expect(stored).toContain(number);
     const isKept = disaster.loses === "nothing" || disaster.witnesses !== "none";
-    if (isKept && disaster.source === "storage") expect(stored).toContain(before);
+    if (isBackup ? isUnwarned && aftermath.isEvident : isKept) expect(stored).toContain(before);
   }
 }
 
@@ -105,53 +144,72 @@ class Run {
     }
   }
 
-  /** Ends with all nodes stopped. @returns the entries that other writers append after the loss */
-  async lose({ loses, witnesses, reusesPositions }: Disaster) {
+  /** Ends with all nodes stopped. */
+  async lose(disaster: Disaster): Promise<Aftermath> {
+    const { loses, witnesses, source } = disaster;
     const hosts = this.#hosts;
     const [leader, follower, laggard] = this.nodes;
+    const isOvertaken =
+      witnesses === "overtaken follower" &&
+      loses === "tail" &&
+      hosts.backend.isConsecutive === true;
+    for (const { process } of this.nodes) process.readEnds = disaster.readEnds;
+    if (isOvertaken) follower.process.readEnds = "never";
+    let backup = source === "last backup" ? await leader.host.log.backup() : undefined;
     await laggard.host.log.barrier();
     laggard.process.pause(300);
     await hosts.pass(10);
     const kept = hosts.log.last;
+    if (source === "backup of the tail") backup = await leader.host.log.backup();
     await this.serve();
     await follower.host.log.barrier();
-    const killed = { all: [], follower: [leader], none: this.nodes }[witnesses];
-    for (const { process } of killed) process.pause(Number.POSITIVE_INFINITY);
+    if (witnesses !== "all") leader.process.pause(Number.POSITIVE_INFINITY);
+    if (witnesses === "none") this.#killAll();
     await hosts.pass(10);
-    if (loses === "log") hosts.log.loseAfter(0);
-    if (loses === "tail") {
-      hosts.log.loseAfter(kept, {
-        reusesPositions: reusesPositions || hosts.backend.isConsecutive,
-      });
-    }
+
+    const { last: oldEnd, entries } = hosts.log;
+    const inFlight = entries.findLast(({ bytes }) => isCommands(bytes));
+    this.#failOver(disaster, kept);
     const firstNew = hosts.log.last + 1;
     const written: string[] = [];
+    if (isOvertaken) await this.#overtakeFollower(oldEnd);
     for (let count = hosts.prng.pick([0, 2, 30]); count > 0; count--) {
       written.push(await this.#write());
     }
-    if (loses !== "nothing" && witnesses !== "none") await this.#keepCalling();
-    for (const { process } of this.nodes) process.pause(Number.POSITIVE_INFINITY);
+    if (disaster.repeatsAppend && inFlight) await hosts.backend.append(inFlight.bytes);
+    const isWitnessed = loses !== "nothing" && witnesses !== "none";
+    if (isWitnessed) await this.#keepCalling();
+    this.#killAll();
     await hosts.pass(100);
     // A trim that was in flight at the loss deletes by the old positions. No recovery can undo that.
     const remaining = hosts.log.entries.map(({ bytes }) => String(bytes));
-    return { written: written.filter((text) => remaining.includes(text)), firstNew };
+    const survivors = hosts.log.entries.filter(({ position }) => position < firstNew);
+    return {
+      backup,
+      firstNew,
+      hasLaterRecords:
+        isOvertaken || (disaster.repeatsAppend && loses !== "nothing" && !isWitnessed),
+      written: written.filter((text) => remaining.includes(text)),
+      isEvident: isWitnessed && (survivors.length > 0 || hosts.backend.isConsecutive === true),
+      hasHistory: survivors.filter(({ bytes }) => isCommands(bytes)).length > 1,
+    };
+  }
+
+  /** Recovers with options that may be wrong. @returns whether they were accepted */
+  attempt(options: Choices): Promise<boolean> {
+    return this.#hosts.recover(this.#complete(options)).then(
+      () => true,
+      (error) => {
+        expect(error).toMatchObject({ code: "TSO_INVALID_OPTION" });
+        return false;
+      },
+    );
   }
 
   /** Crashes before and after each call of the backend in turn, until a snapshot is saved. */
-  async recover(
-    snapshot: Uint8Array,
-    hostEntriesFrom: number,
-    source: Disaster["source"],
-  ): Promise<void> {
+  async recover(choices: Choices): Promise<void> {
     const hosts = this.#hosts;
-    const options = {
-      snapshot,
-      hostEntriesFrom,
-      sequences: { receipts: BigInt(Math.max(...this.numbers) + 1) },
-      leaseTtlCeilingMs: LEASE_TTL_MS,
-      electionTimeoutMs: OPTIONS.electionTimeoutMs,
-      allowOutdatedSnapshot: source === "first backup",
-    };
+    const options = this.#complete(choices);
     // Half of the runs recover immediately, because the crashes give the clock time to advance.
     const first = hosts.prng.chance(0.5) ? 0 : Number.POSITIVE_INFINITY;
     for (let steps = first; (await hosts.backend.loadSnapshot()) === undefined; steps++) {
@@ -161,6 +219,42 @@ class Run {
           if (!String(error).includes("crashed")) throw error;
         });
     }
+  }
+
+  #complete(choices: Choices) {
+    return {
+      ...choices,
+      sequences: { receipts: BigInt(Math.max(...this.numbers) + 1) },
+      leaseTtlCeilingMs: LEASE_TTL_MS,
+      electionTimeoutMs: OPTIONS.electionTimeoutMs,
+    };
+  }
+
+  #killAll(): void {
+    for (const { process } of this.nodes) process.pause(Number.POSITIVE_INFINITY);
+  }
+
+  #failOver({ loses, reusesPositions }: Disaster, kept: number): void {
+    const { log, backend } = this.#hosts;
+    if (loses === "nothing") return;
+    log.loseAfter(loses === "log" ? 0 : kept, {
+      reusesPositions: reusesPositions || backend.isConsecutive,
+    });
+    // Positions that follow a clock advance while an emptied log is down.
+    if (loses === "log" && log.last > 0) log.last += 1_000;
+  }
+
+  /** The laggard leads past the old end, but saves no snapshot that would outrank the witness's. */
+  async #overtakeFollower(oldEnd: number): Promise<void> {
+    const [, follower, { process, host }] = this.nodes;
+    const overtake = async () => {
+      await host.log.lead();
+      while (this.#hosts.log.last <= oldEnd) await host.log.barrier();
+    };
+    process.canSave = false;
+    follower.process.pause(1_000);
+    overtake().catch(() => undefined); // The laggard stops if it needs a snapshot of the lost tail.
+    await this.#hosts.pass(1_200);
   }
 
   /** Callers keep trying every node, and a supervisor then restarts one. */
@@ -187,6 +281,10 @@ class Run {
     await this.#hosts.write(text);
     return text;
   }
+}
+
+function isCommands(entry: Uint8Array): boolean {
+  return isRecord(entry) && decodeRecord(entry).body.type === "commands";
 }
 
 function crashAfter(steps: number, backend: LogBackend): LogBackend {

@@ -9,6 +9,9 @@ export class FaultyProcess implements LogBackend {
   readonly isConsecutive: boolean | undefined;
   /** Whether requests are delayed, repeated and lost. */
   isFaulty = false;
+  /** When a read ends. One that never does resumes after a failover, against the contract. */
+  readEnds: "after a page" | "with its connection" | "never" = "after a page";
+  canSave = true;
   readonly #hosts: Hosts;
   #pausedUntil = 0;
   #cutUntil = 0;
@@ -61,14 +64,26 @@ export class FaultyProcess implements LogBackend {
         }
         return [];
       });
+    const { failovers } = this.#hosts.log;
     const head = await fetch(from, 2);
     const [, last] = head;
     const page = last === undefined ? head : [...head, ...(await fetch(last.position + 1, 50))];
     yield page;
     if (this.#isUnlucky(0.1)) yield page;
+    let through = page.at(-1)?.position ?? from - 1;
+    while (this.readEnds !== "after a page" && !signal.aborted) {
+      await this.#hosts.pass(5);
+      const next = await fetch(through + 1, 50);
+      if (this.readEnds !== "never" && this.#hosts.log.failovers > failovers) {
+        throw new Error("the connection was lost");
+      }
+      if (next.length > 0) yield next;
+      through = next.at(-1)?.position ?? through;
+    }
   }
 
   saveSnapshot(position: number, bytes: Uint8Array): Promise<unknown> {
+    if (!this.canSave) return Promise.reject(new Error("the request was lost"));
     return this.#send(() => this.#hosts.backend.saveSnapshot(position, bytes));
   }
 

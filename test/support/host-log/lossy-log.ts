@@ -5,6 +5,8 @@ import type { Entry } from "../../../src/host-log/replica.ts";
 export class LossyLog {
   entries: Entry[] = [];
   last = 0;
+  /** The number of losses, each of which breaks every connection. */
+  failovers = 0;
   readonly #step: () => number;
 
   /** @param step returns the distance to the next position */
@@ -14,6 +16,7 @@ export class LossyLog {
 
   loseAfter(position: number, { reusesPositions = true } = {}): void {
     this.entries = this.entries.filter((entry) => entry.position <= position);
+    this.failovers += 1;
     if (reusesPositions) this.last = position;
   }
 

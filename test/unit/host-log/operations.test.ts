@@ -1,11 +1,18 @@
 /** Full, slow and failing logs, their status, and the mistakes of an operator in a recovery. */
 import { expect, test } from "vitest";
 import type { HostLogOptions, LogBackend } from "../../../src/host-log/options.ts";
-import { encodeMarker, formatWriter } from "../../../src/host-log/record.ts";
+import {
+  decodeRecord,
+  encodeMarker,
+  encodeRecord,
+  formatWriter,
+  isRecord,
+} from "../../../src/host-log/record.ts";
 import { OracleMachine } from "../../../src/index.ts";
 import { findOutage } from "../../../src/server/findings/outage.ts";
 import fixture from "../../fixtures/formats/host-log-recovered.json" with { type: "json" };
 import { fromHex, toHex } from "../../support/decoding.ts";
+import { FaultyProcess } from "../../support/host-log/faulty-process.ts";
 import { Hosts } from "../../support/host-log/hosts.ts";
 
 async function issueTwo(hosts: Hosts, options: Partial<HostLogOptions> = {}) {
@@ -151,14 +158,60 @@ test("a noticed loss is remembered although the backend fails for a second", asy
   await expect(hosts.start()).rejects.toThrow("recoverHostLog");
 });
 
-test("an idle follower notices a lost tail although nobody else appends", async () => {
-  using hosts = new Hosts({ isConsecutive: true });
+test.each(["after a page", "with its connection"] as const)(
+  "an idle follower whose read ends %s notices a lost tail although nobody else appends",
+  async (readEnds) => {
+    using hosts = new Hosts({ isConsecutive: true });
+    const leader = await issueTwo(hosts);
+    const backend = new FaultyProcess(hosts);
+    backend.readEnds = readEnds;
+    const { log } = await hosts.start({ backend });
+    await leader.log.close();
+    await hosts.pass(100);
+    hosts.log.loseAfter(hosts.log.last - 1);
+    await expect(Promise.race([log.done, hosts.pass(1_000)])).rejects.toThrow("TSO_STORAGE");
+  },
+);
+
+test("a follower that lags behind a trim and finds no snapshot stops alone", async () => {
+  using hosts = new Hosts();
   const leader = await issueTwo(hosts);
-  const { log } = await hosts.start();
-  await leader.log.close();
+  const process = new FaultyProcess(hosts);
+  const follower = await hosts.start({ backend: process }, process);
+  process.loadSnapshot = async () => undefined;
+  process.pause(1_000);
   await hosts.pass(100);
-  hosts.log.loseAfter(hosts.log.last - 1);
-  await expect(Promise.race([log.done, hosts.pass(1_000)])).rejects.toThrow("TSO_STORAGE");
+  await leader.issue("c");
+  await leader.log.compact();
+  await expect(follower.log.done).rejects.toThrow("TSO_STORAGE");
+  expect(await leader.issue("d")).toMatchObject({ type: "applied" });
+  expect((await hosts.start()).journal.texts).toEqual([..."abcd"]);
+});
+
+test("hostEntriesFrom must follow the surviving records, but not their late copies", async () => {
+  using hosts = new Hosts({ isConsecutive: true });
+  const { log, issue } = await issueTwo(hosts);
+  const kept = hosts.log.last;
+  await Promise.all([hosts.write(..."cdefg"), issue("h")]);
+  const snapshot = await log.backup();
+  await log.close();
+  await hosts.replaceStorage();
+  const [survivor, , last] = hosts.log.entries
+    .filter(({ position, bytes }) => position >= kept && isRecord(bytes))
+    .map(({ bytes }) => decodeRecord(bytes));
+  if (survivor === undefined || last === undefined) expect.fail("the leader wrote three records");
+  hosts.log.loseAfter(kept);
+  await hosts.write("i");
+  await hosts.backend.append(encodeRecord(survivor));
+  // A leader that had read none of the lost tail repeats its record in flight.
+  await hosts.backend.append(encodeRecord({ ...last, seen: survivor.seen }));
+
+  const options = { snapshot, sequences: { receipts: 3n } };
+  await expect(hosts.recover({ ...options, hostEntriesFrom: kept })).rejects.toThrow(
+    `from ${kept + 1} to`,
+  );
+  await hosts.recover({ ...options, hostEntriesFrom: kept + 1 });
+  expect((await hosts.start()).journal.texts).toEqual([..."abcdefghi"]);
 });
 
 test("a recovery beside a running node is refused, and harms nobody", async () => {

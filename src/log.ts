@@ -81,7 +81,10 @@ export interface StateMachine {
    * absent, the state machine has no channels.
    */
   readonly channels?: readonly string[] | undefined;
-  /** Set by an envelope whose state may differ from other nodes', for the status. @internal */
+  /**
+   * Set by an envelope once it has skipped an entry that it cannot decode, or that another release
+   * may have applied. `PaxosNode` reports it in its status, and a custom log should report it too.
+   */
   readonly skippedEntryWarning?: string | undefined;
   /** Lets snapshots follow the work of a replay. It is called in every turn. @internal */
   estimateWork?(): WorkEstimate;

@@ -27,12 +27,16 @@ import {
 } from "./frame.ts";
 import { captureSections, stageSections } from "./snapshot.ts";
 
+const ADOPTION_ADVICE =
+  "On your own Raft, keep the log, and pass your existing entries directly to your machine (docs/guides/your-own-raft.md)";
+
 /**
  * Combines several state machines into one. The keys of `machines` are their channel names.
  *
- * Always propose commands through a `channel()`, never directly on the log. The log must have used
- * an envelope since its first entry; otherwise the node stops. A new release of the application may
- * add machines but must not remove any, because snapshots contain their state.
+ * Always propose commands through a `channel()`, never directly on the log. Any other entry stops
+ * the node if it is the envelope's first. A later one is skipped, and sets `skippedEntryWarning`. A
+ * new release of the application may add machines but must not remove any, because snapshots
+ * contain their state.
  * @throws OracleError TSO_INVALID_OPTION if `machines` is empty, a name is invalid, a value is not
  * a StateMachine, or one machine appears under two names.
  */
@@ -74,7 +78,8 @@ export interface AbsentMachines {
 
 class Envelope implements StateMachine {
   readonly channels: readonly string[];
-  skippedEntryWarning: string | undefined;
+  /** The warnings about the first skipped entry of each kind. */
+  readonly #skipped: { unsupported?: string; undecodable?: string } = {};
   readonly #machines: ReadonlyMap<string, StateMachine>;
   /**
    * The channels to which an entry has been applied. A release can read a snapshot even if it lacks
@@ -124,6 +129,11 @@ class Envelope implements StateMachine {
     this.channels = [...machines.keys()];
   }
 
+  /** An unsupported entry comes first, because only that can make nodes differ. */
+  get skippedEntryWarning(): string | undefined {
+    return this.#skipped.unsupported ?? this.#skipped.undecodable;
+  }
+
   apply(entry: Uint8Array, at: AppliedAt): Uint8Array {
     return entryOutcomeCodec.encode(this.#apply(entry, at));
   }
@@ -168,6 +178,7 @@ class Envelope implements StateMachine {
     } catch (error) {
       if (!(error instanceof OracleError) || error instanceof NewerFormat) throw error;
       if (this.#used.size === 0) throw beganWithoutEnvelope(at.slot);
+      this.#skipped.undecodable ??= `this node has skipped entry ${at.slot}, because it is not a valid envelope entry, so no machine has applied it. Propose every command through channel(). ${ADOPTION_ADVICE}`;
       return malformed(error.detail);
     }
     const known = parts.filter(({ channel }) => this.#machines.has(channel)).length;
@@ -201,7 +212,7 @@ class Envelope implements StateMachine {
     );
     if (unable !== undefined) {
       const detail = `${unable.channel} ${unable === last ? "has no check, so it cannot be the last part" : "has no draft, so it can only be the last part"}`;
-      this.skippedEntryWarning ??= `this node has skipped entry ${at.slot}, because ${detail}. If another member has applied it, this node can repeat its numbers: replace it with an empty one that has that member's release`;
+      this.#skipped.unsupported ??= `this node has skipped entry ${at.slot}, because ${detail}. If another member has applied it, this node can repeat its numbers: replace it with an empty one that has that member's release`;
       return malformed(detail);
     }
 
@@ -274,7 +285,7 @@ function beganWithoutEnvelope(slot: Slot): OracleError {
   return new OracleError(
     "TSO_WRONG_FORMAT",
     `entry ${slot} is not an envelope entry, and no envelope entry precedes it: ` +
-      `either ${withoutEnvelope}, or ${onTheNode}`,
+      `either ${withoutEnvelope}, or ${onTheNode}. ${ADOPTION_ADVICE}`,
   );
 }
 

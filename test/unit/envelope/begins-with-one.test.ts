@@ -25,3 +25,14 @@ test("later in the log, a malformed entry is refused without effect", () => {
   });
   expect(app.commands).toEqual(["a"]);
 });
+
+test("the warning about a malformed entry does not hide one that can make nodes differ", () => {
+  const machine = envelope({ app: new ListMachine(), other: new ListMachine() });
+  const parts = ["app", "other"].map((channel) => ({ channel, command: encodeUtf8("a") }));
+  machine.apply(frameCodec.encode(parts.slice(1)), at(2));
+  machine.apply(encodeUtf8("none"), at(3));
+  expect(machine.skippedEntryWarning).toContain("entry 3");
+  machine.apply(frameCodec.encode(parts), at(4));
+  machine.apply(encodeUtf8("none"), at(5));
+  expect(machine.skippedEntryWarning).toContain("entry 4");
+});

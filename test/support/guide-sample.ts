@@ -19,7 +19,7 @@ export const MISTAKES: Record<Mistake, readonly [test: string, says: RegExp]> = 
 };
 
 export function makeAsInGuide(mistake?: Mistake): MakeLogs {
-  const page = readFile("docs/guides/your-own-log.md");
+  const page = readFile("docs/guides/your-own-raft.md");
   const [, source] = /const make: MakeLogs = (.*?\n\});/s.exec(page) ?? [];
   const startCluster = async (machineOf: Parameters<MakeLogs>[0]) => {
     const cluster = new AdapterCluster(machineOf, mistake);

@@ -1,4 +1,5 @@
 /** An S3 bucket as the option `snapshots` of `createKafkaLog`. It needs `@aws-sdk/client-s3`. */
+// biome-ignore lint/correctness/noUndeclaredDependencies: only the users of this sample install it
 import { paginateListObjectsV2, S3 } from "@aws-sdk/client-s3";
 import type { KafkaLogOptions } from "tsoracle/logs/kafka";
 

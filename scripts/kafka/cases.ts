@@ -180,7 +180,8 @@ test("a node stops when its topic is replaced", LIMIT, async () => {
 
 test("the guide's service has at most 25 lines, and continues after a kill", LIMIT, async () => {
   await topics.create("guide");
-  const [, sample = ""] = /```ts\n(.*?)\n```/s.exec(readFileSync("docs/guides/kafka.md", "utf8")) ?? [];
+  const [, sample = ""] =
+    /```ts\n(.*?)\n```/s.exec(readFileSync("docs/guides/kafka.md", "utf8")) ?? [];
   assert(sample.split("\n").length <= 25);
   const address = `127.0.0.1:${await freePorts(1)}`;
   const program = sample
@@ -211,38 +212,47 @@ describe("conformance", { concurrency: 4 }, () => {
   for (const { name, run } of listBackendTests(create)) test(name, LIMIT, run);
 });
 
-test("a plain consumer receives dense invoices after the fault schedule", LIMIT, async (context) => {
-  for (const topic of ["billing", "invoices"]) await topics.create(topic);
-  const service = new InvoiceService(await freePorts(6), [
-    `--kafka=${brokers.addresses}`,
-    `--snapshots=${mkdtempSync(join(scratch, "billing"))}`,
-  ]);
-  context.after(() => service.stop());
-  process.on("exit", () => service.stop());
-  const servers: LogServers = {
-    count: brokers.addresses.length,
-    kill: (id) => brokers.kill(id),
-    restart: (id) => brokers.start(id),
-    freeze: (id) => brokers.signal(id, "SIGSTOP"),
-    thaw: (id) => brokers.signal(id, "SIGCONT"),
-    waitUntilHealthy: () => topics.waitForReplicas("billing", "invoices"),
-    appendPlainly: (bytes) => topics.append("billing", bytes),
-  };
-  await service.start();
-  await runFaultSchedule(service, servers, console.log);
-  const consumer = new Consumer({ ...client, groupId: "accounting", timeout: 25_000, retries: 60 });
-  context.after(() => consumer.close(true));
-  const stream = await consumer.consume({
-    topics: ["invoices"],
-    mode: "earliest",
-    autocommit: false,
-    maxWaitTime: 500,
-  });
-  const messages: string[] = [];
-  stream.on("data", ({ value }: { value: unknown }) => messages.push(String(value)));
-  await service.audit(messages);
-  context.diagnostic(`${service.numbers.size} dense invoices in ${messages.length} messages`);
-});
+test(
+  "a plain consumer receives dense invoices after the fault schedule",
+  LIMIT,
+  async (context) => {
+    for (const topic of ["billing", "invoices"]) await topics.create(topic);
+    const service = new InvoiceService(await freePorts(6), [
+      `--kafka=${brokers.addresses}`,
+      `--snapshots=${mkdtempSync(join(scratch, "billing"))}`,
+    ]);
+    context.after(() => service.stop());
+    process.on("exit", () => service.stop());
+    const servers: LogServers = {
+      count: brokers.addresses.length,
+      kill: (id) => brokers.kill(id),
+      restart: (id) => brokers.start(id),
+      freeze: (id) => brokers.signal(id, "SIGSTOP"),
+      thaw: (id) => brokers.signal(id, "SIGCONT"),
+      waitUntilHealthy: () => topics.waitForReplicas("billing", "invoices"),
+      appendPlainly: (bytes) => topics.append("billing", bytes),
+    };
+    await service.start();
+    await runFaultSchedule(service, servers, console.log);
+    const consumer = new Consumer({
+      ...client,
+      groupId: "accounting",
+      timeout: 25_000,
+      retries: 60,
+    });
+    context.after(() => consumer.close(true));
+    const stream = await consumer.consume({
+      topics: ["invoices"],
+      mode: "earliest",
+      autocommit: false,
+      maxWaitTime: 500,
+    });
+    const messages: string[] = [];
+    stream.on("data", ({ value }: { value: unknown }) => messages.push(String(value)));
+    await service.audit(messages);
+    context.diagnostic(`${service.numbers.size} dense invoices in ${messages.length} messages`);
+  },
+);
 
 async function open(topic: string, options: Partial<KafkaLogOptions> = {}): Promise<LogBackend> {
   const snapshots = mkdtempSync(join(scratch, topic));

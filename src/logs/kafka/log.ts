@@ -46,7 +46,7 @@ export async function createKafkaLog(
   };
 }
 
-function append(partition: Partition, bytes: Uint8Array): Promise<number> {
+export function append(partition: Partition, bytes: Uint8Array): Promise<number> {
   const { client, requestMs } = partition.brokers;
   const messages = [{ topic: partition.topic, partition: 0, value: Buffer.from(bytes) }];
   return partition.request(async (connection) => {

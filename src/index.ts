@@ -119,6 +119,14 @@ export type {
   StateMachine,
   UnknownReason,
 } from "./log.ts";
+export type {
+  LogConsumerStatus,
+  LogMachineStatus,
+  LogMemberStatus,
+  LogPeerStatus,
+  LogStatus,
+  LogWorkStatus,
+} from "./log-status.ts";
 export type { Endpoint } from "./net/endpoint.ts";
 export type { CertificateExpiry } from "./net/expiry.ts";
 export {
@@ -326,14 +334,6 @@ export type { ClaimReadings, RequestCounts, ServerReadings } from "./server/rpc/
 export type { CloseOptions, ListenOptions, TlsOptions } from "./server/server.ts";
 export { OracleServer } from "./server/server.ts";
 export type { Hint } from "./server/shared/answer.ts";
-export type {
-  LogConsumerStatus,
-  LogMachineStatus,
-  LogMemberStatus,
-  LogPeerStatus,
-  LogStatus,
-  LogWorkStatus,
-} from "./server/shared/log-status.ts";
 export type { CallCount, Counters, ExtensionsIgnored } from "./server/shared/measures.ts";
 export type { OracleServerOptions, ServerClaimOptions } from "./server/shared/options.ts";
 export type { PeerTimers } from "./timers.ts";

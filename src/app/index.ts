@@ -42,6 +42,7 @@ export type {
 export type { CallOptions } from "../client/limits.ts";
 export type { OracleClient } from "../client/oracle-client.ts";
 export type { StateMachine } from "../log.ts";
+export type { LogConsumerStatus, LogMachineStatus } from "../log-status.ts";
 export {
   type Commands,
   defineMachine,
@@ -82,7 +83,6 @@ export type { PeerTls } from "../paxos/transport/peer-certificate.ts";
 export type { LostGrants } from "../recovery/lost-grants.ts";
 export type { AccessFile, AccessRules, AccessUser } from "../server/access/rules.ts";
 export type { ListenOptions, OracleServer } from "../server/server.ts";
-export type { LogConsumerStatus, LogMachineStatus } from "../server/shared/log-status.ts";
 export type { OracleServerOptions } from "../server/shared/options.ts";
 export type { BackupResult } from "./archive/backup.ts";
 export { type RestoreOptions, type RestoreResult, restoreBackup } from "./archive/restore.ts";

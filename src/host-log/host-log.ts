@@ -1,6 +1,6 @@
 /** A `ReplicatedLog` on top of an ordered log that the application already runs. */
 import type { ReplicatedLog } from "../log.ts";
-import type { LogStatus } from "../server/shared/log-status.ts";
+import type { LogStatus } from "../log-status.ts";
 import { createWorld } from "./context.ts";
 import { HostLogNode } from "./node.ts";
 import type { HostLogOptions } from "./options.ts";

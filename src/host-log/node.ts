@@ -8,7 +8,7 @@ import { LEFTOVER_INIT } from "../base/option-names.ts";
 import { withResolvers } from "../base/resolvers.ts";
 import { Watched } from "../base/watched.ts";
 import type { Leadership, ProposalOutcome, ReplicatedLog } from "../log.ts";
-import type { LogStatus } from "../server/shared/log-status.ts";
+import type { LogStatus } from "../log-status.ts";
 import { Context, type World } from "./context.ts";
 import { Election } from "./election.ts";
 import { recordLostTail } from "./lost-tail.ts";

@@ -2,7 +2,7 @@
 import { messageOf } from "../base/errors.ts";
 import { formatHostLogId } from "../base/host-log-id.ts";
 import type { Leadership } from "../log.ts";
-import type { LogStatus } from "../server/shared/log-status.ts";
+import type { LogStatus } from "../log-status.ts";
 import type { Context } from "./context.ts";
 
 export function describeNode(context: Context, leadership: Leadership): LogStatus {

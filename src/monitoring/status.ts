@@ -2,6 +2,7 @@
 
 import { DURATION_BOUNDS_S } from "../base/measures.ts";
 import { formatCount, formatSize, formatSmallSize } from "../format.ts";
+import type { ApplicationReadings, LogStatus } from "../log-status.ts";
 import type { StoreMember } from "../oracle/store-status.ts";
 import { findStop } from "../server/findings/application.ts";
 import { type Finding, type FindingCode, isDegrading } from "../server/findings/finding.ts";
@@ -12,11 +13,7 @@ import { countMayFail, describeMayFail, describeSync } from "../server/findings/
 import { describeArchive, describeRanges } from "../server/rpc/archive-diagnosis.ts";
 import { describeMachine, qualifySummary } from "../server/rpc/machine-diagnosis.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
-import {
-  type ApplicationReadings,
-  type LogStatus,
-  listHandWritten,
-} from "../server/shared/log-status.ts";
+import { listHandWritten } from "../server/shared/log-status.ts";
 import type {
   CommandTraffic,
   Latency,

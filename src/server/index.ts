@@ -31,6 +31,14 @@ export type { Epoch } from "../base/epoch.ts";
 export { OracleError } from "../base/errors.ts";
 export type { Logger } from "../base/logger.ts";
 export type { DiskReadings, Histogram, LogReadings, RecentValues } from "../base/measures.ts";
+export type {
+  LogConsumerStatus,
+  LogMachineStatus,
+  LogMemberStatus,
+  LogPeerStatus,
+  LogStatus,
+  LogWorkStatus,
+} from "../log-status.ts";
 export type { CertificateExpiry } from "../net/expiry.ts";
 export type { ConsensusDriver, ServedLeadership } from "../oracle/driver.ts";
 export type { GivenLimits } from "../oracle/rules/limits.ts";
@@ -49,13 +57,5 @@ export type { ServingState } from "./leader/gate.ts";
 export type { ClaimReadings, RequestCounts, ServerReadings } from "./rpc/readings.ts";
 export { type CloseOptions, type ListenOptions, OracleServer, type TlsOptions } from "./server.ts";
 export type { Hint } from "./shared/answer.ts";
-export type {
-  LogConsumerStatus,
-  LogMachineStatus,
-  LogMemberStatus,
-  LogPeerStatus,
-  LogStatus,
-  LogWorkStatus,
-} from "./shared/log-status.ts";
 export type { CallCount, Counters, ExtensionsIgnored } from "./shared/measures.ts";
 export type { OracleServerOptions, ServerClaimOptions } from "./shared/options.ts";

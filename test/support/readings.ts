@@ -1,9 +1,9 @@
 /** What a node of a cluster of three, or a single server, reads of itself, to be varied. */
 import { epoch } from "../../src/base/epoch.ts";
+import type { LogStatus } from "../../src/log-status.ts";
 import type { ProcessReadings } from "../../src/monitoring/process-readings.ts";
 import { listFindings } from "../../src/server/findings/list.ts";
 import { readingsOf, type ServerReadings } from "../../src/server/rpc/readings.ts";
-import type { LogStatus } from "../../src/server/shared/log-status.ts";
 import { runServing } from "./oracle/serving.ts";
 
 export const START_MS = Date.UTC(2026, 0, 2, 12);

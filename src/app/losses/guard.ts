@@ -5,6 +5,7 @@
  */
 import type { NodeId } from "../../base/ids.ts";
 import { withResolvers } from "../../base/resolvers.ts";
+import type { CodedProblem } from "../../log-status.ts";
 import {
   isOpen,
   isStoredIn,
@@ -20,7 +21,7 @@ import type { OracleMachine } from "../../oracle/rules/machine.ts";
 import { planHighWater } from "../../recovery/high-water.ts";
 import type { FloorSource } from "../../server/leader/floor.ts";
 import type { Serving } from "../../server/requests/serving.ts";
-import { type CodedProblem, withCode } from "../../server/shared/log-status.ts";
+import { withCode } from "../../server/shared/log-status.ts";
 import type { Timers } from "../../timers.ts";
 import type { Members } from "../members/members.ts";
 import type { ArchiveReport } from "../members/messages.ts";

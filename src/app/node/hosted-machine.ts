@@ -5,6 +5,7 @@ import { OracleError } from "../../base/errors.ts";
 import { isDropped } from "../../base/failpoints.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { CallLimits } from "../../client/limits.ts";
+import type { CodedProblem, LogMachineStatus } from "../../log-status.ts";
 import { isRepair } from "../../machine/built-ins/built-ins.ts";
 import { CURSOR_COMMAND, encodeCursorInput } from "../../machine/built-ins/cursors.ts";
 import type { Call, SessionId } from "../../machine/entries.ts";
@@ -17,11 +18,7 @@ import {
 } from "../../machine/sessions/client-draft.ts";
 import { isInactive } from "../../machine/transaction.ts";
 import type { Serving } from "../../server/requests/serving.ts";
-import {
-  type CodedProblem,
-  type LogMachineStatus,
-  withCode,
-} from "../../server/shared/log-status.ts";
+import { withCode } from "../../server/shared/log-status.ts";
 import type { Timers } from "../../timers.ts";
 import { Calls } from "../calls/calls.ts";
 import { ClientBatches } from "../calls/client-batches.ts";

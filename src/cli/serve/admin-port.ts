@@ -3,10 +3,10 @@ import { messageOf, OracleError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { Method } from "../../grpc/core/service.ts";
 import { Listener } from "../../grpc/listener.ts";
+import type { LogStatus } from "../../log-status.ts";
 import { hostOf, hostPort } from "../../net/host.ts";
 import { adminMethods } from "../../server/rpc/admin-service.ts";
 import { Reflection } from "../../server/rpc/reflection-service.ts";
-import type { LogStatus } from "../../server/shared/log-status.ts";
 import type { ServePaxosFlags } from "./options.ts";
 import type { Backend } from "./run-server.ts";
 

@@ -10,6 +10,7 @@ import {
   StatusResponse_Role,
   type StoreWarning_Severity,
 } from "../../gen/tsoracle/node/v1/node.ts";
+import type { LogStatus } from "../../log-status.ts";
 import type { NodeFacts } from "../../server/findings/facts.ts";
 import { type Finding, warning } from "../../server/findings/finding.ts";
 import { listFindings } from "../../server/findings/list.ts";
@@ -18,7 +19,6 @@ import {
   CATCHING_UP,
   DISK_ROOMS,
   describeBehind,
-  type LogStatus,
   ROLES,
   SEVERITIES,
 } from "../../server/shared/log-status.ts";

@@ -1,5 +1,5 @@
 /** Metrics for an application's archive. */
-import type { ArchiveReadings } from "../../server/shared/log-status.ts";
+import type { ArchiveReadings } from "../../log-status.ts";
 import type { Series } from "./series-types.ts";
 
 export const ARCHIVE_SERIES: readonly Series[] = [

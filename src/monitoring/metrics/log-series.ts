@@ -1,5 +1,5 @@
 /** Metrics for a cluster node's log and peers. */
-import type { LogStatus } from "../../server/shared/log-status.ts";
+import type { LogStatus } from "../../log-status.ts";
 import type { Labelled, Readings, Series } from "./series-types.ts";
 
 export const LOG_SERIES: readonly Series[] = [

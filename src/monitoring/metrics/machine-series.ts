@@ -2,12 +2,10 @@
  * Metrics for an application's machines. The labels are not `machine` and `table`, because users
  * may already attach those, and `registerMetrics` refuses a label that a metric has.
  */
+
+import type { LogConsumerStatus, LogMachineStatus } from "../../log-status.ts";
 import { hasFailedMigration } from "../../server/rpc/machine-diagnosis.ts";
-import {
-  type LogConsumerStatus,
-  type LogMachineStatus,
-  listHandWritten,
-} from "../../server/shared/log-status.ts";
+import { listHandWritten } from "../../server/shared/log-status.ts";
 import type { Series } from "./series-types.ts";
 
 export const MACHINE_SERIES: readonly Series[] = [

@@ -1,7 +1,8 @@
 /** Adds advice to the problems that a log or an application reports as sentences. */
+
+import type { CodedProblem, LogStatus } from "../../log-status.ts";
 import { ARCHIVE_ADVICE } from "../rpc/archive-diagnosis.ts";
 import { MEMORY_ADVICE, STATE_FULL_SHARE } from "../rpc/machine-diagnosis.ts";
-import type { CodedProblem, LogStatus } from "../shared/log-status.ts";
 import { type Finding, urgent, warning } from "./finding.ts";
 
 const ADVICE: Readonly<Record<CodedProblem["code"], string>> = {

@@ -1,9 +1,9 @@
 /** The inputs of the rules in this folder. `ServerReadings` has and describes the same fields. */
 import type { Epoch } from "../../base/epoch.ts";
 import type { DiskReadings } from "../../base/measures.ts";
+import type { LogStatus } from "../../log-status.ts";
 import type { CertificateExpiry } from "../../net/expiry.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
-import type { LogStatus } from "../shared/log-status.ts";
 
 export interface ReadinessFacts {
   readonly serving: boolean;

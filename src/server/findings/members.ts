@@ -1,12 +1,8 @@
 /** The rules about the members of a cluster: their roles, their links and their progress. */
 import { nameOption } from "../../base/option-names.ts";
 import { counted, formatCount, formatElapsed } from "../../format.ts";
-import {
-  CATCHING_UP,
-  describeBehind,
-  type LogPeerStatus,
-  type LogStatus,
-} from "../shared/log-status.ts";
+import type { LogPeerStatus, LogStatus } from "../../log-status.ts";
+import { CATCHING_UP, describeBehind } from "../shared/log-status.ts";
 import { type Finding, list, OUT_OF_SYNC, warning } from "./finding.ts";
 
 /**

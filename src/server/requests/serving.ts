@@ -8,6 +8,7 @@ import { isError, messageOf } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import type { DiskReadings } from "../../base/measures.ts";
 import { Status } from "../../grpc/core/status.ts";
+import type { LogStatus } from "../../log-status.ts";
 import type { OracleView } from "../../oracle/driver.ts";
 import type { Deployment } from "../../oracle/limit-options.ts";
 import type { Grant } from "../../oracle/rules/allocator.ts";
@@ -32,7 +33,6 @@ import {
   ok,
   refusedBy,
 } from "../shared/answer.ts";
-import type { LogStatus } from "../shared/log-status.ts";
 import {
   type Counters,
   type MeasuredDriver,

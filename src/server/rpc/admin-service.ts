@@ -19,8 +19,8 @@ import {
 } from "../../gen/tsoracle/admin/v1/admin.ts";
 import type { UnaryMethod } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
+import type { LogStatus } from "../../log-status.ts";
 import { type Answer, failed, ok } from "../shared/answer.ts";
-import type { LogStatus } from "../shared/log-status.ts";
 import { strictly } from "./request.ts";
 import { immediate } from "./unary.ts";
 

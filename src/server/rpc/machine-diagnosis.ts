@@ -1,7 +1,7 @@
 /** Describes an application's machines, for the command and the status page. This module is pure. */
 import { formatElapsed } from "../../format.ts";
+import type { LogConsumerStatus, LogMachineStatus } from "../../log-status.ts";
 import { list } from "../findings/finding.ts";
-import type { LogConsumerStatus, LogMachineStatus } from "../shared/log-status.ts";
 
 /** The share of `maxStateBytes` from which the size of the state is urgent. */
 export const STATE_FULL_SHARE = 0.95;

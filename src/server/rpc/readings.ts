@@ -3,6 +3,7 @@
 import type { Epoch } from "../../base/epoch.ts";
 import type { DiskReadings, Histogram, RecentValues } from "../../base/measures.ts";
 import type { Listener } from "../../grpc/listener.ts";
+import type { LogStatus } from "../../log-status.ts";
 import { type CertificateExpiry, listExpiries } from "../../net/expiry.ts";
 import { ANSWERS_MAX } from "../../oracle/rules/claims/rules.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
@@ -10,7 +11,6 @@ import type { AccessRefusals } from "../access/control.ts";
 import type { Finding } from "../findings/finding.ts";
 import { listFindings } from "../findings/list.ts";
 import type { Serving } from "../requests/serving.ts";
-import type { LogStatus } from "../shared/log-status.ts";
 import type { CallCount, Counters, ExtensionsIgnored, Measures } from "../shared/measures.ts";
 
 /**

@@ -1,92 +1,15 @@
-/**
- * The status of the replicated log or store behind a server, for `tsoracle.node.v1`.
- * `PaxosNode.status()` returns a `LogStatus`; the server itself does not depend on a log.
- */
+/** Converts the status of the log or store behind a server for `tsoracle.node.v1`. */
 
-import type { Epoch } from "../../base/epoch.ts";
-import type { Histogram, LogReadings } from "../../base/measures.ts";
 import {
-  type ArchiveState,
   type LogStatus as LogMessage,
   LogStatus_DiskRoom,
   LogStatus_Role,
   SnapshotWork_Type,
-  type StateMemory,
   type StoreStatus as StoreMessage,
   StoreWarning_Severity,
 } from "../../gen/tsoracle/node/v1/node.ts";
+import type { CodedProblem, LogStatus } from "../../log-status.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
-
-/** The status of the replicated log behind a server, as `PaxosNode.status()` returns it. */
-export interface LogStatus {
-  readonly node: number;
-  readonly clusterId: string | undefined;
-  /** Whether the disk already belongs to a cluster. @internal */
-  readonly founding?: "unformed" | "pledged" | "formed" | undefined;
-  readonly role: keyof typeof ROLES;
-  /** The ballot under which this node is leading, campaigning or following. */
-  readonly ballot: string | undefined;
-  readonly epoch: Epoch | undefined;
-  readonly leader: number | undefined;
-  readonly last: number | undefined;
-  readonly durableThrough: number | undefined;
-  readonly decidedThrough: number | undefined;
-  readonly appliedThrough: number | undefined;
-  readonly compactedThrough: number | undefined;
-  readonly diskRoom: keyof typeof DISK_ROOMS;
-  readonly members: readonly LogMemberStatus[];
-  readonly peers: readonly LogPeerStatus[];
-  /** The problems that prevent the cluster from forming, or that affect snapshots or machines. */
-  readonly problems: readonly string[];
-  readonly work: readonly LogWorkStatus[];
-  /** The failure that stopped the node, if any. */
-  readonly lastFault: string | undefined;
-  /** The newest snapshot on this disk, and its size. */
-  readonly snapshot?: { readonly slot: number; readonly bytes: number } | undefined;
-  /** Number of messages that this node ignored, by reason. */
-  readonly dropped?: Readonly<Record<string, number>> | undefined;
-  readonly readings?: LogReadings | undefined;
-  /** The time within which an election must finish, in ms. @internal */
-  readonly campaignMs?: number | undefined;
-  /** The round trip to a quorum, while it persistently exceeds the election timeout. @internal */
-  readonly slowRoundTripMs?: number | undefined;
-  /** The entry formats that this node can read. */
-  readonly formats?: readonly number[] | undefined;
-  /** The channels of this node's state machine, including the oracle's. */
-  readonly channels?: readonly string[] | undefined;
-  /** The application's machines that were created with `defineMachine`. */
-  readonly machines?: readonly LogMachineStatus[] | undefined;
-  /** @internal */
-  readonly application?: ApplicationReadings | undefined;
-}
-
-/** What a node of `startNode` reports in addition to its machines. */
-export interface ApplicationReadings {
-  readonly isReady: boolean;
-  /** On the leader, the members that are seconds behind in applying the log. */
-  readonly behind?: readonly number[] | undefined;
-  readonly memory: Readonly<StateMemory>;
-  /** The entries of `LogStatus.problems`, with the codes of their findings. */
-  readonly problems?: readonly CodedProblem[] | undefined;
-  readonly commands: readonly CommandReadings[];
-  /** Undefined without the option `archive`. */
-  readonly archive?: ArchiveReadings | undefined;
-}
-
-export interface CodedProblem {
-  readonly code:
-    | "archive-ahead"
-    | "archive-failing"
-    | "consumer-stalled"
-    | "data-outdated"
-    | "erasure-overdue"
-    | "log-problem"
-    | "machine-problem"
-    | "migration-failed"
-    | "replicas-differ"
-    | "state-large";
-  readonly problem: string;
-}
 
 /** Gives a code to those of the problems that are present. */
 export function withCode(
@@ -101,107 +24,6 @@ export const CATCHING_UP = "the application on this node is still catching up";
 
 export function describeBehind(node: number): string {
   return `node ${node} is several seconds behind in applying the log`;
-}
-
-export type ArchiveReadings = Readonly<ArchiveState>;
-
-/** Live counters of the finished calls that this node has made to one command. */
-export interface CommandReadings {
-  readonly machine: string;
-  readonly command: string;
-  /** In seconds, including the calls that failed. */
-  readonly durations: Histogram;
-  /** By error code. */
-  readonly failures: Readonly<Record<string, number>>;
-}
-
-/** The state of a defined machine on this node. */
-export interface LogMachineStatus {
-  readonly name: string;
-  /** The active version, or 0 before the first activation. */
-  readonly version: number;
-  /** The version that this node's release defines. */
-  readonly releaseVersion: number;
-  /**
-   * The commands of this node's release that cannot be called yet, and such features as `+name`.
-   */
-  readonly inactiveCommands: readonly string[];
-  /** The members whose upgrade the inactive version or commands are waiting for. */
-  readonly waitingFor: readonly number[];
-  /**
-   * Whether the definition has a `previous` version that no member needs, even after a restart. It
-   * can then be deleted from the next release.
-   */
-  readonly canDropPrevious: boolean;
-  /** The number of rows in each table. */
-  readonly rows: Readonly<Record<string, number>>;
-  /** The estimated memory of each table, in bytes. */
-  readonly bytes?: Readonly<Record<string, number>> | undefined;
-  /** The members that have applied other effects than this node. Rows are not compared. */
-  readonly differsFrom: readonly number[];
-  readonly consumers?: readonly LogConsumerStatus[] | undefined;
-  /**
-   * One message if a migration has failed on this leader, and one if replicas differ. They are also
-   * in `LogStatus.problems`.
-   */
-  readonly problems: readonly string[];
-}
-
-/** The state of a consumer of a machine's feed, according to its stored cursor. */
-export interface LogConsumerStatus {
-  readonly name: string;
-  /** The last change that it has handled. It is undefined until the consumer has begun. */
-  readonly cursor?: string | undefined;
-  /** The number of changes after the cursor, or after the scan of a first rebuild. */
-  readonly lag: number;
-  /** The age of the oldest of these changes, or 0 if they are lost. It is at least `rebuildMs`. */
-  readonly lagMs: number;
-  /**
-   * An estimate of the share of the feed's retention that the consumer still needs. A rebuild needs
-   * the changes after its scan. They are lost at 1.
-   */
-  readonly retentionUsed: number;
-  /** Whether the feed has dropped changes that the consumer still needs. */
-  readonly isLost: boolean;
-  /** The time since an unfinished rebuild was first attempted, or undefined if there is none. */
-  readonly rebuildMs?: number | undefined;
-  /** The last error, until the consumer advances again, or the reason why this node cannot run it. */
-  readonly error?: string | undefined;
-}
-
-/** A member of the cluster's configuration. */
-export interface LogMemberStatus {
-  readonly id: number;
-  readonly role: "voter" | "learner";
-  readonly address: string;
-  /** The member's client address, as HOST:PORT, if known. */
-  readonly endpoint?: string | undefined;
-}
-
-/** The state of this node's connection to a peer. */
-export interface LogPeerStatus {
-  readonly node: number;
-  readonly connected: boolean;
-  readonly problem: string | undefined;
-  readonly lag: number | undefined;
-  /** On the leader, the last slot that the peer has acknowledged as durable. @internal */
-  readonly durableThrough?: number | undefined;
-  readonly lacking: readonly string[];
-  /** The entry formats that the peer can read, if known. */
-  readonly formats?: readonly number[] | undefined;
-  /** The number of bytes queued for the peer. */
-  readonly queuedBytes?: number | undefined;
-  /** The number of messages to the peer that were dropped. */
-  readonly dropped?: number | undefined;
-}
-
-/** The progress of a snapshot that is being taken, restored, received or sent. */
-export interface LogWorkStatus {
-  readonly type: keyof typeof WORK;
-  readonly peer: number | undefined;
-  readonly slot: number;
-  readonly bytes: number;
-  readonly of: number | undefined;
 }
 
 export const ROLES = {

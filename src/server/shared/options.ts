@@ -10,6 +10,7 @@ import type {
   RevertRequest,
   RevertResponse,
 } from "../../gen/tsoracle/node/v1/node.ts";
+import type { LogStatus } from "../../log-status.ts";
 import { CLAIMS_MAX } from "../../oracle/claim-limit.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import { type Deployment, resolveWantedLimits } from "../../oracle/limit-options.ts";
@@ -25,7 +26,6 @@ import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
 import { type OptionNames, warnOfUnknownOptions } from "../../unknown-options.ts";
 import { type AccessFile, AccessRules } from "../access/rules.ts";
 import type { User } from "../access/user.ts";
-import type { LogStatus } from "./log-status.ts";
 
 /** Options for `OracleServer.start`. `ListenOptions` has the options for its port. */
 export interface OracleServerOptions {

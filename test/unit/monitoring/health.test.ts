@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
+import type { LogStatus } from "../../../src/log-status.ts";
 import { liveness, type NodeState, readiness } from "../../../src/monitoring/health.ts";
 import { readingsOf, type ServerReadings } from "../../../src/server/rpc/readings.ts";
-import type { LogStatus } from "../../../src/server/shared/log-status.ts";
 import { runServing } from "../../support/oracle/serving.ts";
 
 const { serving } = runServing();

@@ -7,16 +7,12 @@ import {
   selectMachines,
 } from "../../../src/cli/status/machines.ts";
 import type { ArchiveState } from "../../../src/gen/tsoracle/node/v1/node.ts";
+import type { LogMachineStatus, LogStatus } from "../../../src/log-status.ts";
 import { StatusHistory } from "../../../src/monitoring/history.ts";
 import { ARCHIVE_SERIES } from "../../../src/monitoring/metrics/archive-series.ts";
 import { MACHINE_SERIES } from "../../../src/monitoring/metrics/machine-series.ts";
 import { describeMachine } from "../../../src/server/rpc/machine-diagnosis.ts";
-import {
-  type LogMachineStatus,
-  type LogStatus,
-  logMessage,
-  withCode,
-} from "../../../src/server/shared/log-status.ts";
+import { logMessage, withCode } from "../../../src/server/shared/log-status.ts";
 import { logStatus, processReadings, serverReadings } from "../../support/readings.ts";
 
 const LEDGER: LogMachineStatus = {

@@ -2,10 +2,10 @@
 import { describe, expect, test } from "vitest";
 import { Histogram, RecentValues } from "../../../src/base/measures.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
+import type { LogStatus } from "../../../src/log-status.ts";
 import { METRICS, type Value } from "../../../src/monitoring/metrics/series.ts";
 import { readingsOf, type ServerReadings } from "../../../src/server/rpc/readings.ts";
 import { tsoMethods } from "../../../src/server/rpc/tso-service.ts";
-import type { LogStatus } from "../../../src/server/shared/log-status.ts";
 import {
   runServing,
   type ServingWorld,

@@ -7,8 +7,8 @@ import { FieldDescriptorProto_Type, FileDescriptorProtoSchema } from "@bufbuild/
 import { expect, test } from "vitest";
 import { PROTO_FILES } from "../../../src/gen/descriptors.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
+import type { LogStatus } from "../../../src/log-status.ts";
 import { adminMethods } from "../../../src/server/rpc/admin-service.ts";
-import type { LogStatus } from "../../../src/server/shared/log-status.ts";
 import { logStatus, peerStatus } from "../../support/readings.ts";
 import { type CallAnswer, callMethod } from "../../support/wire/fake-call.ts";
 

@@ -61,8 +61,9 @@ property(
     const before = here.sums();
     expect(here.whole.skippedEntryWarning).toBeUndefined();
     const met = whatComesOf(here.whole, bytes);
-    if (!met.startsWith("stops"))
+    if (!met.startsWith("stops")) {
       expect(here.whole.skippedEntryWarning).toContain(`entry ${AT.slot}`);
+    }
     expect(met).toEqual(whatComesOf(there.whole, bytes));
     expect(met).toMatch(
       /an entry of an envelope (is malformed|has format)|is not an envelope entry, and no envelope entry precedes it/,

@@ -16,8 +16,15 @@ const { dependencies }: { dependencies: Record<string, string> } = JSON.parse(
 );
 
 const JOINT = ["base", "log.ts"];
-/** Shared like `base`, but not pure: process warnings, real timers and dates. */
-const API = [...JOINT, "unknown-options.ts", "timers.ts", "context.ts", "format.ts"];
+/** Shared like `base`, but not pure: generated types, process warnings, real timers and dates. */
+const API = [
+  ...JOINT,
+  "log-status.ts",
+  "unknown-options.ts",
+  "timers.ts",
+  "context.ts",
+  "format.ts",
+];
 const PAXOS = [
   "paxos/core",
   "paxos/forming",
@@ -78,6 +85,7 @@ const LAYERS: LayerRules = {
     // the pure parts stand on it; zlib for its crc32
     base: { imports: [], purity: "pure", node: ["node:zlib"] },
     "log.ts": { imports: ["base"], purity: "pure" },
+    "log-status.ts": { imports: ["base", "gen"] },
     "unknown-options.ts": { imports: [] },
     "timers.ts": { imports: [] },
     "context.ts": { imports: ["base"] },
@@ -97,7 +105,7 @@ const LAYERS: LayerRules = {
 
     envelope: { imports: JOINT, purity: "pure" },
     channels: { imports: [...API, "envelope"] },
-    "host-log": { imports: [...API, "disk", "envelope", "server"] },
+    "host-log": { imports: [...API, "disk", "envelope"] },
     logs: { imports: ["base"] },
     "logs/kafka": {
       imports: [...API, "disk", "host-log", "logs"],

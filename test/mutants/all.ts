@@ -6,6 +6,7 @@ import { ENVELOPE_MUTANTS } from "./envelope.ts";
 import { FAILOVER_MUTANTS } from "./failover.ts";
 import { GUARANTEES } from "./guarantees.ts";
 import { HOST_LOG_MUTANTS } from "./host-log.ts";
+import { KAFKA_MUTANTS } from "./kafka.ts";
 import { LEASE_MUTANTS } from "./leases.ts";
 import { LOSS_MUTANTS } from "./losses.ts";
 import { MEMBER_MUTANTS } from "./members.ts";
@@ -40,6 +41,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   losses: LOSS_MUTANTS,
   repairs: REPAIR_MUTANTS,
   "host-log": HOST_LOG_MUTANTS,
+  kafka: KAFKA_MUTANTS,
   clients: CLIENT_MUTANTS,
   turns: TURN_MUTANTS,
   disk: DISK_MUTANTS,

@@ -141,7 +141,8 @@ test("a node restarts from an S3 bucket after its entries are deleted", LIMIT, a
   await assert.rejects((await openIn("misspelled", "billing")).loadSnapshot());
 });
 
-test("a copy of the backend of 0.5.0 shares its log and snapshots", LIMIT, async () => {
+test("a copy of the backend of 0.5.0 shares its log and snapshots", LIMIT, async (context) => {
+  if (version.startsWith("3.")) return context.skip("that backend needs a newer Fetch request");
   await topics.create("mixed");
   const directory = mkdtempSync(join(scratch, "mixed"));
   const { openKafka } = await import(join(folder, "copied/kafka/log.ts"));
@@ -272,6 +273,8 @@ async function start(backend: LogBackend, { node = 0, init = false }): Promise<H
 /** Checks that a new order gets `number`, and that the first order has kept its own. */
 async function issueAndCompact(host: Host, number: number): Promise<void> {
   await host.log.lead();
+  const isIssued = async () => (await host.issue(`order-${number}`)) !== undefined;
+  await waitUntil("the oracle to take over", isIssued);
   assert.equal(await host.issue(`order-${number}`), number);
   assert.equal(await host.issue("order-0"), 0);
   await host.log.compact();

@@ -8,6 +8,7 @@ import { GUARANTEES } from "./guarantees.ts";
 import { HOST_LOG_MUTANTS } from "./host-log.ts";
 import { KAFKA_MUTANTS } from "./kafka.ts";
 import { LEASE_MUTANTS } from "./leases.ts";
+import { LOG_MUTANTS } from "./logs.ts";
 import { LOSS_MUTANTS } from "./losses.ts";
 import { MEMBER_MUTANTS } from "./members.ts";
 import type { Mutant } from "./mutant.ts";
@@ -42,6 +43,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   repairs: REPAIR_MUTANTS,
   "host-log": HOST_LOG_MUTANTS,
   kafka: KAFKA_MUTANTS,
+  logs: LOG_MUTANTS,
   clients: CLIENT_MUTANTS,
   turns: TURN_MUTANTS,
   disk: DISK_MUTANTS,

@@ -3,16 +3,14 @@
  * is interrupted. The client's ordered consumer would resume after its last position instead, and so
  * hide that a failover has replaced the entries up to it.
  */
-import { randomUUID } from "node:crypto";
 import type { Consumer, JsMsg } from "@nats-io/jetstream";
 import type { LogBackend } from "../../host-log/options.ts";
 import type { Connection } from "./connection.ts";
+import { createConsumer } from "./consumer.ts";
 
 /** This many entries of 512 KiB fit into a server's default buffer for one client. */
 const FETCH_ENTRIES = 100;
 const HEARTBEATS_PER_FETCH = 10;
-/** The time after which the servers delete a consumer whose reader could not, in nanoseconds. */
-const ABANDONED_NS = 30e9;
 
 export async function* readStream(
   connection: Connection,
@@ -25,9 +23,8 @@ export async function* readStream(
   const end = () => ended.abort(new Error("the connection to JetStream has ended"));
   signal.addEventListener("abort", end);
   connection.disconnectListeners.add(end);
-  const name = `tsoracle-${randomUUID()}`;
   try {
-    const consumer = await createConsumer(connection, stream, name, from);
+    const consumer = await createConsumer(connection, stream, from, ended.signal);
     let delivered = 0;
     for await (const message of fetchMessages(consumer, connection.heartbeatMs, ended.signal)) {
       delivered += 1;
@@ -42,27 +39,8 @@ export async function* readStream(
   } finally {
     signal.removeEventListener("abort", end);
     connection.disconnectListeners.delete(end);
-    connection.readManager.consumers.delete(stream, name).catch(() => undefined);
+    end();
   }
-}
-
-/** The consumer is in one server's memory, so it cannot continue after a restart or a failover. */
-async function createConsumer(
-  { readManager }: Connection,
-  stream: string,
-  name: string,
-  from: number,
-): Promise<Consumer> {
-  await readManager.consumers.add(stream, {
-    name,
-    deliver_policy: "by_start_sequence",
-    opt_start_seq: Math.max(1, from),
-    ack_policy: "none",
-    num_replicas: 1,
-    mem_storage: true,
-    inactive_threshold: ABANDONED_NS,
-  });
-  return readManager.jetstream().consumers.get(stream, name);
 }
 
 /** Yields messages until `signal` is aborted or the consumer's heartbeats stop, and then throws. */

@@ -1,0 +1,63 @@
+import type { Mutant } from "./mutant.ts";
+
+const jetstream = ["test/process/logs/jetstream.test.ts"] as const;
+const postgres = ["test/process/logs/postgres.test.ts"] as const;
+
+export const LOG_MUTANTS: readonly Mutant[] = [
+  {
+    name: "accepting one setting of a log accepts all",
+    edits: [
+      {
+        file: "src/logs/requirements.ts",
+        find: "!acceptSettings.includes(setting)",
+        replace: "acceptSettings.length === 0",
+      },
+    ],
+    tests: ["test/unit/logs/requirements.property.test.ts"],
+  },
+  {
+    name: "a JetStream read outlives its connection",
+    edits: [
+      {
+        file: "src/logs/jetstream/read.ts",
+        find: "connection.disconnectListeners.add(end);",
+        replace: "",
+      },
+    ],
+    tests: jetstream,
+  },
+  {
+    name: "a JetStream read waits for a consumer on a silent server",
+    edits: [
+      { file: "src/logs/jetstream/consumer.ts", find: "[first, ...later]", replace: "[first]" },
+    ],
+    tests: jetstream,
+  },
+  {
+    name: "the JetStream log flushes its socket to a silent server",
+    edits: [{ file: "src/logs/jetstream/connection.ts", find: "?.socket?.destroy()", replace: "" }],
+    tests: jetstream,
+  },
+  {
+    name: "the PostgreSQL log connects without a time limit",
+    edits: [
+      {
+        file: "src/logs/postgres/database.ts",
+        find: "connectionTimeoutMillis: timeoutMs,",
+        replace: "",
+      },
+    ],
+    tests: postgres,
+  },
+  {
+    name: "an abandoned append keeps waiting for PostgreSQL's lock",
+    edits: [
+      {
+        file: "src/logs/postgres/database.ts",
+        find: "LOCK_SHARE = 0.8",
+        replace: "LOCK_SHARE = 0",
+      },
+    ],
+    tests: postgres,
+  },
+];

@@ -1,0 +1,197 @@
+/** The PostgreSQL backend of `openHostLog`, which polls and whose positions have gaps. */
+import { randomBytes } from "node:crypto";
+import pg from "pg";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import { listBackendTests } from "../../../examples/bring-your-own-log/conformance.ts";
+import { startHost } from "../../../examples/bring-your-own-log/host.ts";
+import { encode } from "../../../examples/bring-your-own-log/ledger.ts";
+import { createPostgresLog, type PostgresLogOptions } from "../../../src/logs/postgres/index.ts";
+import * as released from "../../fixtures/released/8e406adc/postgres-log.ts";
+import { expectSharedLog } from "../../support/host-log/upgrade.ts";
+import { LOG_SCHEMA } from "../../support/postgres/log-schema.ts";
+import { PgBouncer } from "../../support/postgres/pgbouncer.ts";
+import { PostgresServer } from "../../support/postgres/postgres-server.ts";
+import { isMissing } from "../../support/tools.ts";
+import { issue } from "../../support/wire/certificates.ts";
+import { FaultProxy } from "../../support/wire/fault-proxy.ts";
+
+const MIB = 1024 * 1024;
+
+describe.skipIf(isMissing("postgres", "pgbouncer"))("on a PostgreSQL table", () => {
+  const { cert, key } = issue("database");
+  let server: PostgresServer;
+  let count = 0;
+
+  beforeAll(async () => {
+    server = await PostgresServer.start({
+      settings: { ssl: "on" },
+      files: { "server.crt": cert, "server.key": key },
+      hba: ["hostssl all billing 127.0.0.1/32 scram-sha-256", "host all billing all reject"],
+    });
+  }, 120_000);
+  afterAll(() => server.close());
+
+  async function createTables(sql = LOG_SCHEMA) {
+    const schema = `test_${++count}`;
+    const pool = new pg.Pool({ connectionString: server.url, options: `-c search_path=${schema}` });
+    pool.on("error", () => undefined); // The server can stop before an idle connection has closed.
+    onTestFinished(() => pool.end());
+    await pool.query(`CREATE SCHEMA ${schema}; ${sql}`);
+    await pool.query("ALTER TABLE events ALTER position SET INCREMENT BY 7 RESTART 100");
+    return {
+      schema,
+      pool,
+      names: { table: `${schema}.events`, snapshots: `${schema}.snapshots` },
+      countRows: async (from: string) => (await pool.query(`SELECT FROM ${from}`)).rowCount,
+      async open(options: Partial<PostgresLogOptions> = {}) {
+        const backend = await createPostgresLog({ connection: pool.options, ...options });
+        onTestFinished(() => backend.close());
+        return backend;
+      },
+    };
+  }
+
+  const create = async () => (await createTables()).open({ deletesEntries: true });
+
+  describe("conformance", () => {
+    for (const { name, run } of listBackendTests(create)) test(name, run);
+  });
+
+  test("the backend shares its tables with a copy of 0.5.0's example", async () => {
+    const { pool, open } = await createTables(released.SCHEMA);
+    const old = released.createPostgresLog(pool, { deletesEntries: true });
+    await expectSharedLog([old, await open({ deletesEntries: true }), old]);
+  });
+
+  test("it works with TLS and the password of an unprivileged role, and through PgBouncer", async () => {
+    const { schema, pool, names, open } = await createTables();
+    await pool.query(`CREATE ROLE billing LOGIN PASSWORD 'secret';
+      GRANT USAGE ON SCHEMA ${schema} TO billing;
+      GRANT SELECT, INSERT, DELETE ON events, snapshots TO billing`);
+    const { options } = new pg.Pool({
+      host: "127.0.0.1",
+      port: server.port,
+      database: "postgres",
+      user: "billing",
+      password: "secret",
+      ssl: { ca: cert, host: "127.0.0.1" },
+    });
+    const pooler = await PgBouncer.start(server);
+    onTestFinished(() => pooler.close());
+    await expectSharedLog([
+      await open({ ...names, connection: options, deletesEntries: true }),
+      await open({ ...names, connection: pooler.url }),
+    ]);
+  });
+
+  test("a trim deletes entries only on request", async () => {
+    const { open, countRows } = await createTables();
+    const backend = await open();
+    const position = await backend.append(encode("history"));
+    await backend.trim(position + 1);
+    expect(await countRows("events")).toBe(1);
+    await (await open({ deletesEntries: true })).trim(position + 1);
+    expect(await countRows("events")).toBe(0);
+  });
+
+  test("a snapshot of several slices is loaded unchanged", async () => {
+    const backend = await create();
+    const bytes = randomBytes(16 * MIB + 1);
+    await backend.saveSnapshot(2, bytes);
+    await backend.saveSnapshot(1, encode("older"));
+    expect(bytes.equals((await backend.loadSnapshot()) ?? expect.fail())).toBe(true);
+  });
+
+  test("a page of large entries has two of them", async () => {
+    const backend = await create();
+    for (const byte of [1, 2, 3]) await backend.append(Buffer.alloc(3 * MIB, byte));
+    const pages = backend.read(1, new AbortController().signal)[Symbol.asyncIterator]();
+    expect((await pages.next()).value.length).toBe(2);
+  });
+
+  test("each setting that can lose an entry is refused, at a start and afterwards", async () => {
+    const { pool, names, open } = await createTables();
+    const connection = { ...pool.options, options: "-c synchronous_commit=off" };
+    await expect(open({ ...names, connection })).rejects.toThrow("synchronous_commit is off");
+    const backend = await open();
+    const expectRefusal = async (problem: string) => {
+      await expect(open()).rejects.toThrow(problem);
+      await expect(backend.loadSnapshot()).rejects.toThrow(problem);
+      await expect(backend.append(encode(1))).rejects.toThrow(problem);
+      await expect(backend.saveSnapshot(1, encode(1))).rejects.toThrow(problem);
+    };
+    await pool.query("ALTER TABLE events SET UNLOGGED");
+    await expectRefusal("events is unlogged");
+    await pool.query("ALTER TABLE events SET LOGGED");
+    onTestFinished(() => server.set("fsync", "on"));
+    await server.set("fsync", "off");
+    await expectRefusal("fsync is off");
+    await (await open({ acceptSettings: ["fsync"] })).append(encode(1));
+  });
+
+  test("wrong tables, and a missing trigger, are refused", async () => {
+    const { pool, names, open } = await createTables();
+    await expect(open({ snapshots: "other" })).rejects.toThrow(/TSO_INVALID_OPTION.*"other"/);
+    await expect(open({ snapshots: names.table })).rejects.toThrow(/TSO_INVALID_OPTION.*"events"/);
+    await pool.query("ALTER TABLE events DISABLE TRIGGER take_turns");
+    await expect(open()).rejects.toThrow("take_turns");
+  });
+
+  test("no entry of concurrent writers is missed", async () => {
+    // All appends wait for a connection together.
+    const backend = await (await createTables()).open({ timeoutMs: 60_000 });
+    const host = await startHost({ backend, node: 1, init: true });
+    onTestFinished(() => host.close());
+    await Promise.all(
+      Array.from({ length: 1_000 }, (_, id) =>
+        backend.append(encode({ type: "order", id: `${id}` })),
+      ),
+    );
+    await host.log.barrier();
+    expect(host.ledger.orders.size).toBe(1_000);
+  });
+
+  test("after a silent failover, no query or connection attempt keeps its slot", async () => {
+    const { names, open } = await createTables();
+    let primary: "old" | "none" | "new" = "old";
+    const proxy = await FaultProxy.start(server.address, () => {
+      const reached = primary;
+      const isAlive = () => reached === primary && reached !== "none";
+      const chunk = (bytes: Buffer) => (isAlive() ? bytes : undefined);
+      return { requests: { chunk }, responses: { chunk, passesEnd: isAlive } };
+    });
+    onTestFinished(() => proxy.close());
+    const connection = `postgres://postgres@${proxy.address}/postgres`;
+    const backend = await open({ ...names, connection, timeoutMs: 2_000 });
+    primary = "none";
+    await Promise.all(
+      Array.from({ length: 20 }, () => expect(backend.append(encode(1))).rejects.toThrow()),
+    );
+    primary = "new";
+    await expect.poll(() => backend.append(encode(1))).toBeGreaterThan(0);
+  });
+
+  test("an append that another writer blocks leaves no session waiting on the server", async () => {
+    const { pool, open, countRows } = await createTables();
+    const backend = await open({ timeoutMs: 2_000 });
+    const writer = await pool.connect();
+    onTestFinished(() => writer.release(true));
+    await writer.query("BEGIN; INSERT INTO events (bytes) VALUES ('')");
+    await expect(backend.append(encode(1))).rejects.toThrow();
+    await expect.poll(() => countRows("pg_locks WHERE NOT granted")).toBe(0);
+  });
+
+  test("a new read replica is reported and refuses starts, but snapshots do not accumulate", async () => {
+    const { names, open, countRows } = await createTables();
+    const host = await startHost({ backend: await open(), node: 1, init: true });
+    onTestFinished(() => host.close());
+    const standby = await server.replica();
+    onTestFinished(() => standby.close());
+    await expect(host.log.compact()).rejects.toThrow("neverFailsOver");
+    expect(JSON.stringify(host.log.status().problems)).toContain("neverFailsOver");
+    expect(await countRows("snapshots")).toBe(1);
+    await expect(open()).rejects.toThrow("synchronous_standby_names is empty");
+    await expect(open({ ...names, connection: standby.url })).rejects.toThrow("is a standby");
+    await (await open({ neverFailsOver: true })).trim(1);
+  });
+});

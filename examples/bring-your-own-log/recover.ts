@@ -30,7 +30,9 @@ const { values: flags } = parseArgs({
     "allow-unlisted-keys": { type: "boolean" },
   },
 });
-if (flags.snapshots === undefined) fail("pass --snapshots with a new, empty storage");
+if (flags.snapshots === undefined || flags.snapshots === flags["old-snapshots"]) {
+  fail(`--snapshots is ${flags.snapshots}, but must name a new, empty storage`);
+}
 const next = readInteger("next-invoice");
 
 try {
@@ -48,7 +50,7 @@ try {
   console.log(`recovered: start every process with --snapshots ${flags.snapshots}, without --init`);
 } catch (error) {
   if (!(error instanceof OracleError)) throw error;
-  fail(`${error.code}: ${error.message}`);
+  fail(error.message);
 }
 process.exit(); // The connections would keep the process running.
 

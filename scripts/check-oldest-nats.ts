@@ -11,7 +11,7 @@ import { fileURLToPath } from "node:url";
 
 const root = fileURLToPath(new URL("../", import.meta.url));
 const guide = readFileSync(join(root, "docs/guides/jetstream.md"), "utf8");
-const [, version] = /is tested with (2\.\d+\.\d+)/.exec(guide) ?? [];
+const [, version] = /tests on nats-server (2\.\d+\.\d+)/.exec(guide) ?? [];
 assert(version, "the guide names the oldest tested nats-server");
 
 const folder = join(root, "node_modules/.cache/nats-oldest");

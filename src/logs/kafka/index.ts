@@ -26,5 +26,6 @@
 
 import "../../base/requires-newer-node.ts";
 
+export type { LogBackend } from "../../host-log/options.ts";
 export { createKafkaLog } from "./log.ts";
 export type { KafkaLogOptions } from "./options.ts";

@@ -82,7 +82,7 @@ export type { NodeStatus } from "../paxos/node/status.ts";
 export type { PeerTls } from "../paxos/transport/peer-certificate.ts";
 export type { LostGrants } from "../recovery/lost-grants.ts";
 export type { AccessFile, AccessRules, AccessUser } from "../server/access/rules.ts";
-export type { ListenOptions, OracleServer } from "../server/server.ts";
+export type { ListenOptions, OracleServer, TlsOptions } from "../server/server.ts";
 export type { OracleServerOptions } from "../server/shared/options.ts";
 export type { BackupResult } from "./archive/backup.ts";
 export { type RestoreOptions, type RestoreResult, restoreBackup } from "./archive/restore.ts";

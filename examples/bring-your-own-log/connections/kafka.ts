@@ -14,8 +14,9 @@ const PATIENCE = {
 
 export async function connectKafka(options: ConnectionOptions): Promise<Connection> {
   const { address, snapshots, deletesEntries } = options;
-  if (!snapshots)
+  if (!snapshots) {
     throw new Error("--kafka needs --snapshots, a directory that all processes share");
+  }
   const client = { clientId: "billing", bootstrapBrokers: address.split(","), ...options.client };
   const backend = await createKafkaLog({ client, topic: "billing", snapshots, deletesEntries });
   const producer = new Producer({ ...PATIENCE, ...client, acks: ProduceAcks.ALL });

@@ -57,11 +57,13 @@ export class Topics {
     const producer = new Producer({
       clientId: "plain",
       bootstrapBrokers: this.#addresses.slice(first, first + 1),
-      acks: ProduceAcks.ALL,
       retries: 0,
       requestTimeout: 3_000,
     });
-    await producer.send({ messages: [{ topic, value }] }).finally(() => producer.close());
+    // The client ignores `acks` in its constructor.
+    await producer
+      .send({ acks: ProduceAcks.ALL, messages: [{ topic, value }] })
+      .finally(() => producer.close());
   }
 
   close(): Promise<unknown> {

@@ -19,11 +19,12 @@ export async function connectKafka(options: ConnectionOptions): Promise<Connecti
   }
   const client = { clientId: "billing", bootstrapBrokers: address.split(","), ...options.client };
   const backend = await createKafkaLog({ client, topic: "billing", snapshots, deletesEntries });
-  const producer = new Producer({ ...PATIENCE, ...client, acks: ProduceAcks.ALL });
+  const producer = new Producer({ ...PATIENCE, ...client });
   return {
     backend,
     publish: (invoices) =>
       producer.send({
+        acks: ProduceAcks.ALL, // The client ignores this option in its constructor.
         messages: invoices.map((invoice) => ({
           topic: "invoices",
           key: Buffer.from(invoice.sequence), // One key keeps a sequence in one partition.

@@ -14,19 +14,23 @@ const core = {
   maxRetainedBytes: 1,
 } as const;
 
-test.each([
-  ["newer", 40, 100],
-  ["same", 3, 0],
-])("the node continues with the %s snapshot that it pulls by then", async (_, later, pauseMs) => {
+async function leaveOneBehind() {
   world = new NodeWorld();
   for (const id of world.ids) await world.start(id, { core });
   await world.apply("first");
   const leader = (await world.leader()).node.node;
-  const away = world.ids.find((id) => id !== leader) ?? 0;
+  const [away = 0, follower = 0] = world.ids.filter((id) => id !== leader);
   world.crash(away);
   for (let each = 1; each <= 60; each++) await world.apply(`command ${each}`);
   await world.pass(2_000);
+  return { leader, away, follower };
+}
 
+test.each([
+  ["newer", 40, 100],
+  ["same", 3, 0],
+])("the node continues with the %s snapshot that it pulls by then", async (_, later, pauseMs) => {
+  const { away } = await leaveOneBehind();
   let failed = 0;
   world.disk(away).before = async ({ name, path }) => {
     if (name !== "write" || !path.startsWith("/data/snapshots/") || failed > 0) return;
@@ -43,4 +47,25 @@ test.each([
   }
   await world.until("it has caught up", () => machine.commands.length === 61 + later);
   expect(failed).toBe(1);
+});
+
+test("the node continues with the source that has replaced a stalled one", async () => {
+  const { leader, away, follower } = await leaveOneBehind();
+  const stall = world.pass(12_000);
+  world.disk(follower).before = ({ name, path }) =>
+    name === "readPart" && path.startsWith("/data/snapshots/") ? stall : undefined;
+
+  const findSource = () => world.running(away).node.status().work[0]?.peer;
+  const sources: unknown[] = [];
+  world.disk(away).before = async ({ name, path }) => {
+    if (name !== "create" || !path.startsWith("/data/snapshots/") || sources.length > 0) return;
+    sources.push(findSource());
+    await world.pass(8_000);
+    sources.push(findSource());
+    throw Object.assign(new Error("EIO: i/o error, open"), { code: "EIO" });
+  };
+  const { machine } = await world.start(away, { core });
+  await stall;
+  expect(sources).toEqual([follower, leader]);
+  expect(machine.commands).toHaveLength(61);
 });

@@ -1,4 +1,5 @@
 /** Clock and timer interfaces, which simulations also implement, and their real implementation. */
+import nodeTimers, { setImmediate } from "node:timers";
 
 /** The clock and timers of a log node, either real or simulated. */
 export interface PeerTimers {
@@ -30,7 +31,7 @@ export interface ServerTimers extends Pick<PeerTimers, "now" | "soon"> {
   wait(ms: number, signal: AbortSignal): Promise<void>;
 }
 
-export interface ClientTimers extends Pick<PeerTimers, "now" | "after"> {
+export interface ClientTimers extends Pick<PeerTimers, "now" | "after" | "soon"> {
   /** Returns ms since the Unix epoch. This clock advances during suspend, but can be set back. */
   wall(): number;
   /** Like `after`, but keeps the process alive, because a caller is waiting. */
@@ -39,10 +40,42 @@ export interface ClientTimers extends Pick<PeerTimers, "now" | "after"> {
 
 export type Timers = PeerTimers & ServerTimers & ClientTimers;
 
+type Schedule = (run: () => void) => void;
+
+/** Like `setImmediate`, but unaffected by a test runner's fake timers. */
+export const soon = captureScheduler(setImmediate, () => nodeTimers.setImmediate);
+
+/** Like `process.nextTick`, but unaffected by a test runner's fake timers. */
+export const nextTick = captureScheduler(process.nextTick, () => process.nextTick);
+
+/**
+ * A queue schedules its flush only once, so a callback that fake timers discard would block it even
+ * after they are removed. If the function has been replaced since the import, either version may be
+ * the fake. Both then get the callback, and the first to fire runs it.
+ */
+function captureScheduler(imported: Schedule, getCurrent: () => Schedule): Schedule {
+  return (run) => {
+    const current = getCurrent();
+    if (current === imported) {
+      imported(run);
+      return;
+    }
+    let hasRun = false;
+    const runOnce = (): void => {
+      if (hasRun) return;
+      hasRun = true;
+      run();
+    };
+    imported(runOnce);
+    current(runOnce);
+  };
+}
+
+/** Clocks and timeouts are looked up at each use, so that tests can fake them. */
 export const realTimers: Timers = {
   now: () => performance.now(),
   wall: () => Date.now(),
-  soon: (run) => void setImmediate(run),
+  soon,
   after: (ms, run) => {
     // Node warns about a negative delay, and truncates a fraction. A caller that waits for a fixed
     // time would then usually wake up too early, and need a second timer.

@@ -2,6 +2,7 @@ import { types } from "node:util";
 import { messageOf } from "../base/errors.ts";
 import type { LogFields, Logger } from "../base/logger.ts";
 import { runDetached } from "../context.ts";
+import { nextTick } from "../timers.ts";
 
 /** The reason for a retry. It is the `reason` label of `tsoracle_client_retries_total`. */
 export type RetryReason =
@@ -79,7 +80,7 @@ export function guardedMetrics(metrics: ClientMetrics | undefined, logger: Logge
   };
   const later = (call: (metrics: ClientMetrics) => unknown): void => {
     if (active === undefined) return;
-    if (pending.push(call) === 1) process.nextTick(runDetached, flush);
+    if (pending.push(call) === 1) nextTick(() => runDetached(flush));
   };
   return {
     add: (name, amount, labels) => later((each) => each.add(name, amount, labels)),

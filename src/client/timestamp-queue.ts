@@ -10,6 +10,7 @@ import { OracleError } from "../base/errors.ts";
 import type { GetTsRequest, GetTsResponse } from "../gen/tsoracle/v1/tso.ts";
 import type { Endpoint } from "../net/endpoint.ts";
 import { GRANT_COUNT_MAX, type Timestamp } from "../oracle/rules/timestamp.ts";
+import { nextTick } from "../timers.ts";
 import { readTimestamps } from "./answers.ts";
 import type { Reply } from "./connection/transport.ts";
 import { DeadlineTimer } from "./deadline-timer.ts";
@@ -140,7 +141,7 @@ export class TimestampQueue {
   #beginArrivals(): Arrivals {
     const arrivals: Arrivals = { deadlinesFrom: undefined, shortestMs: Number.POSITIVE_INFINITY };
     this.#arrivals = arrivals;
-    process.nextTick(() => this.#endArrivals(arrivals));
+    nextTick(() => this.#endArrivals(arrivals));
     return arrivals;
   }
 
@@ -158,7 +159,8 @@ export class TimestampQueue {
     try {
       while (this.#unsettled > 0) {
         await this.#sendOnce();
-        await nextTick(); // lets callers that call again immediately join the next request
+        // Callers that call again immediately join the next request.
+        await new Promise<void>(nextTick);
       }
     } catch (error) {
       this.#rejectAll(error);
@@ -357,9 +359,4 @@ export class TimestampQueue {
 
 function protocolViolation(detail: string): Verdict {
   return { type: "failed", reason: "decode_error", detail, mayBeApplied: false };
-}
-
-/** Resolves after the callers that were just resolved have run. */
-function nextTick(): Promise<void> {
-  return new Promise((resolve) => process.nextTick(resolve));
 }

@@ -9,7 +9,7 @@ import { messageOf } from "../base/errors.ts";
 import { failpoint, isDropped } from "../base/failpoints.ts";
 import { type DialOptions, dial } from "../net/dial.ts";
 import { type DialAttempt, type DialStep, OverdueAttempt, withStep } from "../net/overdue.ts";
-import { realTimers } from "../timers.ts";
+import { realTimers, soon } from "../timers.ts";
 import { ClientSocket } from "./client-socket.ts";
 import type { CallEnd } from "./core/client-call.ts";
 import type { ClientStreamEvents } from "./core/client-stream.ts";
@@ -156,7 +156,7 @@ export class Channel {
     this.#waiting.add(done);
     this.#timer ??= setTimeout(() => this.#onConnectTimeout(), this.#context.connectTimeoutMs);
     this.#timer.ref();
-    if (this.isReady(options)) setImmediate(() => this.#endConnecting({ type: "ready" }));
+    if (this.isReady(options)) soon(() => this.#endConnecting({ type: "ready" }));
     else if (this.#socket?.isReady === true) this.#prove(this.#socket);
     else this.#startConnecting();
     return () => {
@@ -210,7 +210,7 @@ export class Channel {
     this.#cancelAttempts();
     if (this.#socket !== undefined) this.#retire(this.#socket);
     this.#problem = "the connection was closed by the client";
-    setImmediate(() => this.#onRefused());
+    soon(() => this.#onRefused());
   }
 
   /** Closes the channel and aborts its calls immediately. */
@@ -277,7 +277,7 @@ export class Channel {
     if (this.#attempt !== undefined || this.#overdue.step === "lookup") return;
     const waitMs = this.#dialledAt + this.#backoffMs - performance.now();
     if (this.#isClosed || waitMs > 0) {
-      setImmediate(() => this.#onRefused());
+      soon(() => this.#onRefused());
       return;
     }
     this.#dial();
@@ -371,7 +371,7 @@ export class Channel {
   #fail(details: string): void {
     this.#problem = details;
     this.#backoffMs = this.#backoff.next();
-    if (this.#socket?.isReady !== true) setImmediate(() => this.#onRefused());
+    if (this.#socket?.isReady !== true) soon(() => this.#onRefused());
   }
 
   #onGone(socket: ClientSocket, reason: string): void {

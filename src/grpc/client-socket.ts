@@ -5,6 +5,7 @@
 import type { Socket } from "node:net";
 import { reasonOf } from "../net/reasons.ts";
 import { type ClientSecurity, explainEarlyClose } from "../net/tls.ts";
+import { nextTick } from "../timers.ts";
 import { ClientConnection } from "./core/client-connection.ts";
 import type { ClientStream, ClientStreamEvents } from "./core/client-stream.ts";
 import type { OnAnswer } from "./core/client-unary.ts";
@@ -176,7 +177,7 @@ export class ClientSocket {
   #schedule(): void {
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
-    process.nextTick(this.#flush);
+    nextTick(this.#flush);
   }
 
   readonly #flush = (): void => {

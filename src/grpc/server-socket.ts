@@ -4,6 +4,7 @@
  */
 import type { Socket } from "node:net";
 import { ErrorCode } from "../http2/codes.ts";
+import { nextTick, soon } from "../timers.ts";
 import { ServerConnection, type ServerConnectionOptions } from "./core/server-connection.ts";
 import { readRemote } from "./remote.ts";
 
@@ -181,9 +182,9 @@ export class ServerSocket {
       http.controls = 0;
       this.#resume();
     };
-    // Methods defer work to the end of the turn. `setImmediate` runs after that work, so the
+    // Methods defer work to the end of the turn. `soon` runs after that work, so the
     // measured time includes it.
-    setImmediate(() => {
+    soon(() => {
       const tookMs = performance.now() - startedAt;
       if (tookMs > TURN_MS) {
         this.#partBytes = Math.max(PART_BYTES.min, this.#partBytes / 2);
@@ -231,7 +232,7 @@ export class ServerSocket {
     queueMicrotask(this.#afterTurn);
   }
 
-  readonly #afterTurn = (): void => process.nextTick(this.#flushDue);
+  readonly #afterTurn = (): void => nextTick(this.#flushDue);
 
   readonly #flushDue = (): void => this.#flush();
 

@@ -3,6 +3,7 @@
  * closes each attempt when it starts the next, so it fails on a link with a long round trip.
  */
 import { isIP, Socket } from "node:net";
+import { nextTick } from "../timers.ts";
 
 export type TcpResult =
   | { readonly type: "connected"; readonly socket: Socket }
@@ -52,7 +53,7 @@ export function connectToAny(
     try {
       socket.connect({ host, port });
     } catch (error) {
-      process.nextTick(onError, error); // the port is out of range
+      nextTick(() => onError(error)); // the port is out of range
     }
   };
 

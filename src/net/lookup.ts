@@ -4,6 +4,7 @@
  */
 import dns from "node:dns";
 import { isIP } from "node:net";
+import { nextTick } from "../timers.ts";
 
 export type LookupResult =
   | { readonly type: "found"; readonly addresses: readonly string[] }
@@ -81,7 +82,7 @@ export class Lookups {
 export const lookups = new Lookups(resolveWithSystem, () => performance.now());
 
 function resolveWithSystem(name: string, done: OnResult): void {
-  if (isIP(name) !== 0) return process.nextTick(done, { type: "found", addresses: [name] });
+  if (isIP(name) !== 0) return nextTick(() => done({ type: "found", addresses: [name] }));
   // The hints and the default name are those of `net.connect`.
   const hints = process.platform === "win32" ? 0 : dns.ADDRCONFIG;
   try {
@@ -90,6 +91,6 @@ function resolveWithSystem(name: string, done: OnResult): void {
       else done({ type: "found", addresses: [...new Set(found.map(({ address }) => address))] });
     });
   } catch (error) {
-    process.nextTick(done, { type: "failed", error });
+    nextTick(() => done({ type: "failed", error }));
   }
 }

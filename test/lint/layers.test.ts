@@ -142,7 +142,7 @@ const LAYERS: LayerRules = {
     http2: { imports: ["base"], purity: "synchronous" },
     "grpc/core": { imports: ["base", "http2"], purity: "synchronous", node: ["node:zlib"] },
     grpc: { imports: [...JOINT, "timers.ts", "http2", "grpc/core", "net"], packages: WIRE },
-    net: { imports: ["base", "format.ts"] },
+    net: { imports: ["base", "format.ts", "timers.ts"] },
 
     // The log, the envelope and the oracle meet in oracle/drivers/log.ts and where the CLI composes
     // them: not in the server.

@@ -13,7 +13,7 @@ import { decodeValue } from "../../machine/encoding/values.ts";
 import type { Call, SessionId } from "../../machine/entries.ts";
 import { removeUser } from "../../machine/features.ts";
 import type { Failure } from "../../machine/sessions/call-sessions.ts";
-import type { PeerTimers } from "../../timers.ts";
+import { nextTick, type PeerTimers } from "../../timers.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { CommandMeter } from "./command-meter.ts";
 import { createAcknowledgement, type Offer } from "./offer.ts";
@@ -139,7 +139,7 @@ export class Calls {
     // A server receives each request in a separate callback. Under load, the calls of one event loop
     // iteration therefore wait for each other, and share a batch. A single call does not wait.
     if (this.size > 1) this.#parts.timers.soon(flush);
-    else process.nextTick(flush);
+    else nextTick(flush);
   }
 
   #flush(): void {

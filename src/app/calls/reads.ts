@@ -7,7 +7,7 @@ import type { CallLimits } from "../../client/limits.ts";
 import { captureContext, runDetached } from "../../context.ts";
 import type { ReplicatedLog } from "../../log.ts";
 import { NotReady } from "../../machine/tables/indexes.ts";
-import type { PeerTimers } from "../../timers.ts";
+import { nextTick, type PeerTimers } from "../../timers.ts";
 
 const READS_MAX = 16_384;
 /** The number of waiting feed loops at which no further loop can start. */
@@ -133,7 +133,7 @@ export class Reads {
       });
       const group = { reads, stopTimer };
       this.#gathering.set(deadlineMs, group);
-      process.nextTick(() => {
+      nextTick(() => {
         this.#gathering.delete(deadlineMs);
         this.#passBarrier(group);
       });

@@ -7,7 +7,7 @@ import { runDetached } from "../../context.ts";
 import type { CallInSessionResponse, SessionCall } from "../../gen/tsoracle/app/v1/app.ts";
 import { CALLS_IN_FLIGHT_MAX } from "../../machine/encoding/limits.ts";
 import { FEATURE_MARK } from "../../machine/features.ts";
-import type { ClientTimers } from "../../timers.ts";
+import { type ClientTimers, nextTick } from "../../timers.ts";
 import type { Messages } from "../connection/transport.ts";
 import type { CallLimits } from "../limits.ts";
 import { type Exchanged, type Nodes, readOutcome } from "./nodes.ts";
@@ -100,7 +100,7 @@ export class MachineSession {
     const { nodes } = this.#parts;
     for (;;) {
       // The callers that have just received their results join the next request.
-      await new Promise((resolve) => process.nextTick(resolve));
+      await new Promise<void>(nextTick);
       if (this.#waiting.size === 0) break;
       if (this.#isIdle()) this.#session = undefined;
       const hasProgressed = await (this.#session ? this.#send(this.#session) : this.#open());

@@ -14,6 +14,7 @@ import { type MethodCodec, methodCodecs } from "../../grpc/method-codec.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import type { DialStep } from "../../net/overdue.ts";
 import { type ClientSecurity, type ClientTls, clientSecurity } from "../../net/tls.ts";
+import { soon } from "../../timers.ts";
 import type { ResolvedOptions } from "../options.ts";
 import { findCallFailure } from "./call-failure.ts";
 import { findLeaderHint } from "./leader-hint.ts";
@@ -191,8 +192,13 @@ export function createTransport(options: ResolvedOptions): GrpcTransport {
 }
 
 function answerSoon<T>(done: (result: T) => void, result: NoInfer<T>): Cancel {
-  const answering = setImmediate(done, result);
-  return () => clearImmediate(answering);
+  let isCancelled = false;
+  soon(() => {
+    if (!isCancelled) done(result);
+  });
+  return () => {
+    isCancelled = true;
+  };
 }
 
 type Codec<M extends Method> = MethodCodec<Messages[M]["request"], Messages[M]["response"]>;

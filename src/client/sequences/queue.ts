@@ -69,7 +69,8 @@ export class SequenceQueue {
   }
 
   #schedule(): void {
-    if (!this.#isScheduled) process.nextTick(() => this.#flush());
+    // A web server receives each request in a separate callback, and `nextTick` runs between them.
+    if (!this.#isScheduled) this.#parts.context.timers.soon(() => this.#flush());
     this.#isScheduled = true;
   }
 

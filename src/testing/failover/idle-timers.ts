@@ -1,5 +1,5 @@
 import { AsyncResource } from "node:async_hooks";
-import { type PeerTimers, type Timers, waitWith } from "../../timers.ts";
+import { type PeerTimers, soon, type Timers, waitWith } from "../../timers.ts";
 
 interface Timer {
   readonly at: number;
@@ -34,7 +34,7 @@ export class IdleTimers implements PeerTimers {
 
   soon(run: () => void): void {
     this.#soonPending += 1;
-    setImmediate(() => {
+    soon(() => {
       this.#soonPending -= 1;
       if (!this.#isFrozen) run();
     });
@@ -57,7 +57,7 @@ export class IdleTimers implements PeerTimers {
   #scheduleTurn(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    setImmediate(() => {
+    soon(() => {
       this.#isScheduled = false;
       if (this.#isFrozen) return;
       if (this.#soonPending === 0) this.#runNext();

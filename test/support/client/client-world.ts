@@ -147,6 +147,7 @@ export class ScriptedWorld implements ClientWorld {
       wall: () => 1_800_000_000_000 + this.#now,
       after,
       afterKeepingAlive: after,
+      soon: (run) => void this.at(this.#now, run),
     };
     this.transport = {
       isReady: (endpoint) => this.#connected.has(endpoint),

@@ -18,6 +18,7 @@ import { joined, type Pieces } from "../../../base/encoding/pieces.ts";
 import { VERSION } from "../../../base/version.ts";
 import { PeerServiceDefinition } from "../../../gen/tsoracle/paxos/v1/peer.ts";
 import { forAddresses, withConnect } from "../../../grpc/connections.ts";
+import { soon } from "../../../timers.ts";
 import { bufferOf, FRAME_BYTES_MAX } from "../frames.ts";
 import type { Authentication } from "../http2/acceptor.ts";
 import type { PeerTransportSettings } from "../options.ts";
@@ -183,7 +184,7 @@ class DialledCall implements PeerStream {
   #onStatus({ code, details }: StatusObject): void {
     this.#hasEnded = true;
     this.#client.close();
-    setImmediate(() => {
+    soon(() => {
       // by now grpc-js has written the end of the stream
       for (const socket of this.#sockets) socket.destroy();
     });

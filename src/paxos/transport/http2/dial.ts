@@ -12,6 +12,7 @@ import { ErrorCode } from "../../../http2/codes.ts";
 import { dial } from "../../../net/dial.ts";
 import type { DialStep } from "../../../net/overdue.ts";
 import { isTlsError } from "../../../net/reasons.ts";
+import { nextTick } from "../../../timers.ts";
 import { FRAME_BYTES_MAX } from "../frames.ts";
 import type { PeerTransportSettings } from "../options.ts";
 import type { PeerStream, StreamEnd, StreamHandler } from "../wire.ts";
@@ -90,7 +91,7 @@ export class Http2Dial implements PeerStream {
 
   destroy(): void {
     // `onEnd` must not be called from within this call.
-    process.nextTick(() => this.#end({ detail: "given up", refused: false, malformed: false }));
+    nextTick(() => this.#end({ detail: "given up", refused: false, malformed: false }));
     this.#release("given up");
   }
 

@@ -6,6 +6,7 @@
 import type { Socket } from "node:net";
 import { ReusedBuffers } from "../../../base/encoding/reused-buffers.ts";
 import { reasonOf } from "../../../net/reasons.ts";
+import { nextTick } from "../../../timers.ts";
 import type { PeerTransportSettings } from "../options.ts";
 
 /** The protocol state of a connection, without I/O: a client or server from `src/grpc/core`. */
@@ -77,7 +78,7 @@ export class PeerSocket {
   schedule(): void {
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
-    process.nextTick(this.#flush);
+    nextTick(this.#flush);
   }
 
   /** Closes the connection once its streams have ended and their data has been sent. */

@@ -134,7 +134,7 @@ class ClaimIndex {
   async #addNew(): Promise<void> {
     const { pause } = new TimeSlice(this.#timers);
     let scanned = 0;
-    for (const { key, name } of this.#claims.claims(this.#next)) {
+    for (const { key, name } of this.#claims.claims(this.#next, this.#key)) {
       if (key === this.#key) this.#names.add(name);
       scanned += 1;
       if (scanned % CLAIMS_PER_CHECK === 0) await pause();
@@ -151,7 +151,7 @@ async function findOwner(
 ): Promise<readonly StoredClaim[]> {
   const { pause } = new TimeSlice(timers);
   let scanned = 0;
-  for (const claim of claims.claims()) {
+  for (const claim of claims.claims(undefined, key)) {
     scanned += 1;
     if (scanned % CLAIMS_PER_CHECK === 0) await pause();
     const { first, count } = claim;
@@ -160,7 +160,7 @@ async function findOwner(
   return [];
 }
 
-/** Finds a page in one pass over all claims, without an index. */
+/** Finds a page in one pass over the sequence's claims, without a sorted index. */
 async function scanForPage(
   claims: ClaimView,
   { key, after, count }: WantedClaims,
@@ -169,7 +169,7 @@ async function scanForPage(
   const { pause } = new TimeSlice(timers);
   const found = new Smallest<StoredClaim>(after, count);
   let scanned = 0;
-  for (const claim of claims.claims()) {
+  for (const claim of claims.claims(undefined, key)) {
     scanned += 1;
     if (scanned % CLAIMS_PER_CHECK === 0) await pause();
     if (claim.key === key) found.offer(claim.name, claim);

@@ -22,7 +22,7 @@ import { strictly } from "./request.ts";
 import { unary } from "./unary.ts";
 
 const SERVICE = "/tsoracle.node.v1.NodeService";
-/** The queue is short because each page may need to scan every claim. */
+/** The queue is short because each page may need to scan every claim of its sequence. */
 const PAGES_WAITING_MAX = 16;
 
 /** The decoder for the requests of each method. */

@@ -2,6 +2,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Frozen } from "../../../src/base/collections/frozen-views.ts";
 import type { Claim, ClaimChange } from "../../../src/oracle/rules/claims/claim.ts";
+import { PAGE_CLAIMS } from "../../../src/oracle/rules/claims/page.ts";
 import { type ClaimName, ClaimStore } from "../../../src/oracle/rules/claims/store.ts";
 import { property } from "../../support/property.ts";
 
@@ -140,6 +141,51 @@ property(
       expect([...reading.seen]).toEqual([...reading.expected]);
     }
   }),
+);
+
+const amount = fc.oneof(fc.nat({ max: 9 }), fc.nat({ max: 5_000 }), fc.constant(PAGE_CLAIMS));
+const listingRound = fc.record({
+  added: amount,
+  sequences: fc.constantFrom(1, 2, 7, 5_000),
+  expired: amount,
+  read: amount,
+});
+
+property(
+  "the claims of one sequence are listed once and in order, while claims arrive and expire",
+  fc.property(
+    fc.array(listingRound, { minLength: 1, maxLength: 5 }),
+    fc.constantFrom("k0", "k1", "k6"),
+    amount,
+    (rounds, key, skipped) => {
+      const store = new ClaimStore();
+      const model: (ClaimName & { readonly order: number })[] = [];
+      let from = skipped;
+      let listing = store.entriesOf(key, from);
+      for (const { added, sequences, expired, read } of rounds) {
+        for (let index = 0; index < added; index++) {
+          const order = store.added;
+          const id = { key: `k${order % sequences}`, name: `order-${order}` };
+          store.set({ type: "claim", ...id, claim: { first: BigInt(order), count: 1, atMs: 0 } });
+          model.push({ ...id, order });
+        }
+        for (const id of model.splice(0, expired)) store.delete(id.key, id.name);
+
+        const unread = model.filter((each) => each.key === key && each.order >= from);
+        const names: string[] = [];
+        while (names.length < read) {
+          const next = listing.next();
+          if (next.done === true) {
+            listing = store.entriesOf(key, from);
+            break;
+          }
+          names.push(next.value.item.name);
+          from = next.value.order + 1;
+        }
+        expect(names).toEqual(unread.slice(0, read).map(({ name }) => name));
+      }
+    },
+  ),
 );
 
 test("recording a claim again with another date replaces its date", () => {

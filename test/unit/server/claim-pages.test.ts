@@ -1,8 +1,9 @@
 /** `ListClaims`: pages of the claims of one sequence. */
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { ListClaimsRequest, ListClaimsResponse } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import type { UnaryCall } from "../../../src/grpc/core/service.ts";
 import { memoryDriver } from "../../../src/oracle/drivers/memory.ts";
+import { PAGE_CLAIMS, Page } from "../../../src/oracle/rules/claims/page.ts";
 import type { StoredClaim } from "../../../src/oracle/rules/claims/state.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { ClaimPages, KEPT_MS } from "../../../src/server/listing/claim-pages.ts";
@@ -77,8 +78,12 @@ class ManyClaims {
     for (let index = 0; index < count; index++) this.take(`order ${(index * 7_919) % count}`);
     const { claims } = this.#tables;
     const all = claims.claims.bind(claims);
-    const counted = function* (this: ManyClaims, from?: number): Iterable<StoredClaim> {
-      for (const claim of all(from)) {
+    const counted = function* (
+      this: ManyClaims,
+      from?: number,
+      key?: string,
+    ): Iterable<StoredClaim> {
+      for (const claim of all(from, key)) {
         this.looked += 1;
         yield claim;
       }
@@ -96,8 +101,8 @@ class ManyClaims {
     this.#tables.change({ type: "claim-dropped", key: "a", name });
   }
 
-  page(after: string, count: number): Promise<readonly StoredClaim[]> {
-    return this.#pages.read(this.#tables.claims, { key: "a", number: undefined, after, count });
+  page(after: string, count: number, number?: bigint): Promise<readonly StoredClaim[]> {
+    return this.#pages.read(this.#tables.claims, { key: "a", number, after, count });
   }
 
   /** `between` is called after each page but the last. */
@@ -124,6 +129,31 @@ test("a list looks at every claim a few times, however many pages it has", async
   await claims.timers.pass(KEPT_MS);
   await claims.list(12_000);
   expect(claims.looked, "the order is forgotten").toBe(12_000);
+});
+
+test("a small sequence is listed and searched without reading the claims of other sequences", async () => {
+  const claims = new ManyClaims(0);
+  const names = ["x", "y", "z"];
+  for (const name of names) {
+    for (let index = 0; index < 2 * PAGE_CLAIMS; index++) {
+      claims.take(`${name} ${index}`, `tenant ${index % 2_000}`);
+    }
+    claims.take(name);
+  }
+  const keyReads = vi.spyOn(Page.prototype, "keyNumber");
+  onTestFinished(() => keyReads.mockRestore());
+
+  expect((await claims.page("", 100)).map(({ name }) => name)).toEqual(names);
+  expect(claims.looked).toBe(3);
+  expect(keyReads.mock.calls.length, "binary searches in six pages").toBeLessThan(200);
+
+  claims.looked = 0;
+  expect(await claims.page("", 1, 7n)).toEqual([]);
+  expect(claims.looked).toBe(3);
+
+  claims.looked = 0;
+  expect(await claims.list(2)).toEqual(names);
+  expect(claims.looked, "two pages and the sorted index").toBeLessThanOrEqual(9);
 });
 
 test("the order of the claims is kept while it is being made, however long that takes", async () => {

@@ -8,9 +8,9 @@ import type { Claim, ClaimRecorded } from "./claim.ts";
 import { ClaimRuns } from "./runs.ts";
 
 /**
- * The number of claims per page. A page is retained until all of its claims are dropped. With many
- * small pages and a few million claims, V8 would run a full garbage collection several times per
- * second.
+ * The number of claims per page, a power of two. A page is retained until all of its claims are
+ * dropped. With many small pages and a few million claims, V8 would run a full garbage collection
+ * several times per second.
  */
 export const PAGE_CLAIMS = 4_096;
 /** The date that is stored for a claim without a date. */
@@ -19,6 +19,8 @@ const UNDATED = -1;
 const GONE = 0x8000;
 /** The initial capacity of the first page. */
 const FIRST = { bytes: 131_072, runs: 16 };
+/** Scratch space for `#sortByKey`. All pages share it, because allocations are slow. */
+const sortKeys = new Float64Array(PAGE_CLAIMS);
 
 /** Consecutive claims, in insertion order. */
 export class Page {
@@ -30,6 +32,8 @@ export class Page {
   readonly #runs: ClaimRuns;
   /** The run number of each claim. */
   readonly #runOf: Uint16Array;
+  /** The positions, ordered by key number and then by position. Valid once the page is full. */
+  readonly #byKey: Uint16Array;
   /** The date of each claim, or `UNDATED`. Allocated lazily, because most pages have no dates. */
   #dates: Float64Array | undefined;
   /** Claims that were overwritten with a different block, by position. No rule causes this. */
@@ -44,9 +48,11 @@ export class Page {
     this.#bytes = new Uint8Array(allocateLongLived(Math.ceil(1.0625 * bytes) + CLAIM_BYTES_MAX));
     this.#view = new DataView(this.#bytes.buffer);
     this.#runs = new ClaimRuns(Math.min(2 * runs, PAGE_CLAIMS));
-    const numbers = allocateLongLived(PAGE_CLAIMS * (4 + 2)); // one buffer, as allocations are slow
+    // The arrays share one buffer, because allocations are slow.
+    const numbers = allocateLongLived(PAGE_CLAIMS * (4 + 2 + 2));
     this.#ends = new Uint32Array(numbers, 0, PAGE_CLAIMS);
     this.#runOf = new Uint16Array(numbers, 4 * PAGE_CLAIMS, PAGE_CLAIMS);
+    this.#byKey = new Uint16Array(numbers, (4 + 2) * PAGE_CLAIMS, PAGE_CLAIMS);
   }
 
   get length(): number {
@@ -68,6 +74,7 @@ export class Page {
     this.#runOf[at] = this.#runs.add(at, key, claim);
     this.#ends[at] = this.#append(name, this.#startOf(at));
     if (claim.sinceMs !== undefined) this.#datesOfAll()[at] = claim.sinceMs;
+    if (this.#length === PAGE_CLAIMS) this.#sortByKey();
   }
 
   /** Overwrites an existing claim. A journal may contain the same change twice. */
@@ -88,6 +95,20 @@ export class Page {
 
   keyNumber(at: number): number {
     return this.#runs.keyOf(this.#runAt(at));
+  }
+
+  /**
+   * Yields the positions of one sequence's claims in ascending order, including dropped claims and
+   * those that are added during the iteration.
+   */
+  *positionsOf(key: number): Iterable<number> {
+    if (this.#length === PAGE_CLAIMS) {
+      yield* this.#byKey.subarray(this.#countBelow(key), this.#countBelow(key + 1));
+      return;
+    }
+    for (let at = 0; at < this.#length; at++) {
+      if (this.keyNumber(at) === key) yield at;
+    }
   }
 
   claim(at: number): Claim {
@@ -124,6 +145,27 @@ export class Page {
       if (unit >= 0x80 || unit !== this.#bytes[from + index]) return false;
     }
     return true;
+  }
+
+  /** Packs each key number and position into one number, which sorts without a comparator. */
+  #sortByKey(): void {
+    for (let at = 0; at < PAGE_CLAIMS; at++) sortKeys[at] = this.keyNumber(at) * PAGE_CLAIMS + at;
+    sortKeys.sort();
+    for (let rank = 0; rank < PAGE_CLAIMS; rank++) {
+      this.#byKey[rank] = (sortKeys[rank] ?? 0) & (PAGE_CLAIMS - 1);
+    }
+  }
+
+  /** Returns the number of claims in a full page whose key number is less than `key`. */
+  #countBelow(key: number): number {
+    let low = 0;
+    let high = PAGE_CLAIMS;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (this.keyNumber(this.#byKey[middle] ?? 0) < key) low = middle + 1;
+      else high = middle;
+    }
+    return low;
   }
 
   #datesOfAll(): Float64Array {

@@ -34,8 +34,12 @@ export interface ClaimState {
 export interface ClaimView extends ClaimState {
   /** The number of claims that were added to this view, including those that were dropped since. */
   readonly recorded: number;
-  /** Returns the claims in insertion order, skipping the first `recorded` that were added. */
-  claims(recorded?: number): Iterable<StoredClaim>;
+  /**
+   * Returns the claims in insertion order, skipping the first `recorded` that were added to any
+   * sequence. With `key`, the caller needs only that sequence's claims. A custom view may ignore
+   * this hint, so the caller still checks the key of each claim.
+   */
+  claims(recorded?: number, key?: string): Iterable<StoredClaim>;
   sessions(): Iterable<readonly [id: number, session: Session]>;
 }
 
@@ -99,8 +103,10 @@ export class ClaimTables implements ClaimView {
     return this.#claims.added;
   }
 
-  *claims(recorded = 0): Iterable<StoredClaim> {
-    for (const { item } of this.#claims.entries(recorded)) {
+  *claims(recorded = 0, key?: string): Iterable<StoredClaim> {
+    const entries =
+      key === undefined ? this.#claims.entries(recorded) : this.#claims.entriesOf(key, recorded);
+    for (const { item } of entries) {
       yield { key: item.key, name: item.name, ...item.claim };
     }
   }

@@ -7,6 +7,7 @@ import { DividedMap } from "../../../base/collections/divided-map.ts";
 import { type Entry, type Frozen, FrozenViews } from "../../../base/collections/frozen-views.ts";
 import { hashString } from "../../../base/collections/hash.ts";
 import { HashIndex } from "../../../base/collections/hash-index.ts";
+import { invariant } from "../../../base/invariant.ts";
 import type { Claim, ClaimRecorded } from "./claim.ts";
 import { PAGE_CLAIMS, Page } from "./page.ts";
 
@@ -88,6 +89,22 @@ export class ClaimStore {
         const order = number * PAGE_CLAIMS + at;
         if (order < added || page.isGone(at)) continue;
         yield { item: new StoredClaim(this.#keys[page.keyNumber(at)] ?? "", page, at), order };
+      }
+    }
+  }
+
+  /** Like `entries`, but yields only the claims of one sequence, without scanning the others. */
+  *entriesOf(key: string, added = 0): IterableIterator<Entry<ClaimRecorded>> {
+    const keyNumber = this.#numberOf(key);
+    if (keyNumber < 0) return;
+    const first = Math.floor(added / PAGE_CLAIMS);
+    for (const [number, page] of this.#pages) {
+      if (number < first) continue;
+      for (const at of page.positionsOf(keyNumber)) {
+        const order = number * PAGE_CLAIMS + at;
+        if (order < added || page.isGone(at)) continue;
+        invariant(page.keyNumber(at) === keyNumber, "a listed claim belongs to its sequence");
+        yield { item: new StoredClaim(key, page, at), order };
       }
     }
   }

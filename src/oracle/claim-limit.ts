@@ -10,7 +10,7 @@ export const CLAIM_OPTIONS = {
   },
   application: {
     max: "oracle.claims.max",
-    retention: "oracle.claims.retentionMs and",
+    retention: "oracle.claims.retentionMs",
     dating: "oracle.claims.dateOnArrival",
   },
 } as const;
@@ -18,7 +18,10 @@ export const CLAIM_OPTIONS = {
 /** The highest value of `claims.max`. */
 export const CLAIMS_MAX = 10_000_000;
 
-/** Retention alone would free nothing at first, and would refuse every caller without `since`. */
+/**
+ * Retention alone would free nothing at first. Dating on arrival lets a late retry take a second
+ * number, so it is advised only for callers without `since`, which retention would refuse.
+ */
 export function adviseOnClaimLimit(limit: number, deployment: Deployment = "server"): string {
   const { max, retention, dating } = CLAIM_OPTIONS[deployment];
   const raised = Math.min(2 * limit, CLAIMS_MAX);
@@ -28,5 +31,5 @@ export function adviseOnClaimLimit(limit: number, deployment: Deployment = "serv
     limit < CLAIMS_MAX
       ? `To make room now, restart every server with ${max} ${raised}. To stay below that, also set`
       : "This is the highest limit, so restart every server with";
-  return `${room} ${retention} ${dating}, choosing a time (1h or more) in which fewer than ${arrivals} claims arrive. Expiry can take that long to begin, and a retry without \`since\` gets a new number once its claim has expired.`;
+  return `${room} ${retention}, choosing a time (1h or more) in which fewer than ${arrivals} claims arrive. Expiry can take that long to begin. Add ${dating} only if a caller sends no \`since\`: retention would refuse its new claims, but with this option its retry gets a new number once its claim has expired.`;
 }

@@ -554,7 +554,11 @@ tests:
       - eval_time: 14m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 14m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 14m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 14m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 14m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 14m
@@ -758,7 +762,11 @@ tests:
       - eval_time: 8m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 8m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 8m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 8m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 8m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 8m
@@ -828,7 +836,11 @@ tests:
       - eval_time: 17m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 17m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 17m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 17m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 17m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 17m
@@ -917,7 +929,11 @@ tests:
       - eval_time: 7m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 7m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 7m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 7m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 7m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 7m
@@ -987,7 +1003,11 @@ tests:
       - eval_time: 9m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 9m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 9m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 9m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 9m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 9m
@@ -1057,7 +1077,11 @@ tests:
       - eval_time: 12m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 12m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 12m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 12m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 12m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 12m
@@ -1137,7 +1161,11 @@ tests:
       - eval_time: 18m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 18m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 18m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 18m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 18m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 18m
@@ -1226,7 +1254,11 @@ tests:
       - eval_time: 5m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 5m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 5m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 5m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 5m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 5m
@@ -1300,6 +1332,102 @@ tests:
                 To expire old claims, also set --claim-retention, with --date-claims-on-arrival if
                 any caller sends no since. If retention is already enabled, look for claims-kept in
                 the log.
+  - name: sequences that are at their limit until it is raised
+    interval: 1m
+    input_series:
+      - series: tsoracle_serving{job="tsoracle",instance="a:9551"}
+        values: 1+0x20
+      - series: tsoracle_sequences{job="tsoracle",instance="a:9551"}
+        values: 9999+0x3 10000+0x16
+      - series: tsoracle_sequences_limit{job="tsoracle",instance="a:9551"}
+        values: 10000+0x7 20000+0x12
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 8m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 5m
+        alertname: TsoracleSequencesExhausted
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: tsoracle
+            exp_annotations:
+              summary: tsoracle has reached its sequence limit
+              description: Requests for a new sequence fail, while existing sequences keep working. Restart the
+                nodes one at a time with a higher --max-seq-keys, or an application's
+                oracle.limits.maxKeys. Sequences cannot be deleted, so at the highest setting, put
+                new ones on another cluster.
+  - name: claims that are at their limit until it is raised
+    interval: 1m
+    input_series:
+      - series: tsoracle_serving{job="tsoracle",instance="a:9551"}
+        values: 1+0x20
+      - series: tsoracle_claims{job="tsoracle",instance="a:9551"}
+        values: 999+0x3 1000+0x16
+      - series: tsoracle_claims_limit{job="tsoracle",instance="a:9551"}
+        values: 1000+0x7 2000+0x12
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: TsoracleClaimsExhausted
+      - eval_time: 8m
+        alertname: TsoracleClaimsExhausted
+      - eval_time: 5m
+        alertname: TsoracleClaimsExhausted
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: tsoracle
+            exp_annotations:
+              summary: tsoracle has reached its claim limit
+              description: Requests with a new claim fail, while stored claims still return their numbers. Restart
+                the nodes one at a time with a higher --claims-max, or an application's
+                oracle.claims.max. Retention alone may not make room immediately. `tsoracle status`
+                explains how to choose it.
+  - name: claims that return to their limit after each expiry
+    interval: 1m
+    input_series:
+      - series: tsoracle_serving{job="tsoracle",instance="a:9551"}
+        values: 1+0x20
+      - series: tsoracle_claims{job="tsoracle",instance="a:9551"}
+        values: 990 1000 990 1000 990 1000 990+0x14
+      - series: tsoracle_claims_limit{job="tsoracle",instance="a:9551"}
+        values: 1000+0x20
+    alert_rule_test:
+      - eval_time: 11m
+        alertname: TsoracleClaimsExhausted
+      - eval_time: 4m
+        alertname: TsoracleClaimsExhausted
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: tsoracle
+            exp_annotations:
+              summary: tsoracle has reached its claim limit
+              description: Requests with a new claim fail, while stored claims still return their numbers. Restart
+                the nodes one at a time with a higher --claims-max, or an application's
+                oracle.claims.max. Retention alone may not make room immediately. `tsoracle status`
+                explains how to choose it.
+  - name: limits that are reached only in the outdated state of a node that does not serve
+    interval: 1m
+    input_series:
+      - series: tsoracle_serving{job="tsoracle",instance="a:9551"}
+        values: 1+0x10
+      - series: tsoracle_serving{job="tsoracle",instance="b:9551"}
+        values: 0+0x10
+      - series: tsoracle_sequences{job="tsoracle",instance="b:9551"}
+        values: 10000+0x10
+      - series: tsoracle_sequences_limit{job="tsoracle",instance="b:9551"}
+        values: 10000+0x10
+      - series: tsoracle_claims{job="tsoracle",instance="b:9551"}
+        values: 1000+0x10
+      - series: tsoracle_claims_limit{job="tsoracle",instance="b:9551"}
+        values: 1000+0x10
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 10m
+        alertname: TsoracleClaimsExhausted
   - name: TsoracleSessionsNearLimit
     interval: 1m
     input_series:
@@ -1470,7 +1598,11 @@ tests:
       - eval_time: 30m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 30m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 30m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 30m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 30m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 30m
@@ -1591,7 +1723,11 @@ tests:
       - eval_time: 10m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 10m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 10m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 10m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 10m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 10m
@@ -1661,7 +1797,11 @@ tests:
       - eval_time: 39m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 39m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 39m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 39m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 39m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 39m
@@ -1731,7 +1871,11 @@ tests:
       - eval_time: 70m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 70m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 70m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 70m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 70m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 70m
@@ -1995,7 +2139,11 @@ tests:
       - eval_time: 1m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 1m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 1m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 1m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 1m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 1m
@@ -2065,7 +2213,11 @@ tests:
       - eval_time: 3m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 3m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 3m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 3m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 3m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 3m
@@ -2135,7 +2287,11 @@ tests:
       - eval_time: 10m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 10m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 10m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 10m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 10m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 10m
@@ -2205,7 +2361,11 @@ tests:
       - eval_time: 16m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 16m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 16m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 16m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 16m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 16m
@@ -2275,7 +2435,11 @@ tests:
       - eval_time: 17m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 17m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 17m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 17m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 17m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 17m
@@ -2345,7 +2509,11 @@ tests:
       - eval_time: 21m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 21m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 21m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 21m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 21m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 21m
@@ -2415,7 +2583,11 @@ tests:
       - eval_time: 22m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 22m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 22m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 22m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 22m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 22m
@@ -2485,7 +2657,11 @@ tests:
       - eval_time: 26m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 26m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 26m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 26m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 26m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 26m
@@ -2555,7 +2731,11 @@ tests:
       - eval_time: 27m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 27m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 27m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 27m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 27m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 27m
@@ -2625,7 +2805,11 @@ tests:
       - eval_time: 30m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 30m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 30m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 30m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 30m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 30m
@@ -2695,7 +2879,11 @@ tests:
       - eval_time: 40m
         alertname: TsoracleSequencesNearLimit
       - eval_time: 40m
+        alertname: TsoracleSequencesExhausted
+      - eval_time: 40m
         alertname: TsoracleClaimsNearLimit
+      - eval_time: 40m
+        alertname: TsoracleClaimsExhausted
       - eval_time: 40m
         alertname: TsoracleSessionsNearLimit
       - eval_time: 40m

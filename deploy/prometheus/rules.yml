@@ -265,6 +265,18 @@ groups:
           description: At the limit, requests for a new sequence fail, while existing sequences keep working.
             Raise --max-seq-keys, or an application's oracle.limits.maxKeys, on every node, or look
             for a client that creates a new key for each request.
+      - alert: TsoracleSequencesExhausted
+        expr: max by (cluster, namespace, job) (tsoracle_sequences >= tsoracle_sequences_limit and
+          tsoracle_serving == 1)
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} has reached its sequence limit"
+          description: Requests for a new sequence fail, while existing sequences keep working. Restart the
+            nodes one at a time with a higher --max-seq-keys, or an application's
+            oracle.limits.maxKeys. Sequences cannot be deleted, so at the highest setting, put new
+            ones on another cluster.
       - alert: TsoracleClaimsNearLimit
         expr: tsoracle_claims / tsoracle_claims_limit >= 0.8
         for: 5m
@@ -275,6 +287,18 @@ groups:
           description: At the limit, every request with a new claim fails. Raise --claims-max on every node.
             To expire old claims, also set --claim-retention, with --date-claims-on-arrival if any
             caller sends no since. If retention is already enabled, look for claims-kept in the log.
+      - alert: TsoracleClaimsExhausted
+        expr: max by (cluster, namespace, job) (max_over_time(tsoracle_claims[5m]) >= tsoracle_claims_limit
+          and tsoracle_serving == 1)
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} has reached its claim limit"
+          description: Requests with a new claim fail, while stored claims still return their numbers. Restart
+            the nodes one at a time with a higher --claims-max, or an application's
+            oracle.claims.max. Retention alone may not make room immediately. `tsoracle status`
+            explains how to choose it.
       - alert: TsoracleSessionsNearLimit
         expr: tsoracle_sessions / (tsoracle_sessions_limit > 0) >= 0.8 or tsoracle_session_answers /
           tsoracle_session_answers_limit >= 0.8 or rate(tsoracle_sessions_evicted_total[10m]) > 0

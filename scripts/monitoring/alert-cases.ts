@@ -314,6 +314,48 @@ export const ALERT_CASES: readonly AlertCase[] = [
     },
     { quietAt: "8m", at: "10m", value: "80%" },
   ),
+  {
+    title: "sequences that are at their limit until it is raised",
+    series: {
+      [`tsoracle_serving{${A}}`]: "1+0x20",
+      [`tsoracle_sequences{${A}}`]: "9999+0x3 10000+0x16",
+      [`tsoracle_sequences_limit{${A}}`]: "10000+0x7 20000+0x12",
+    },
+    quiet: { at: ["3m", "8m"], alerts: ["TsoracleSequencesExhausted"] },
+    fires: { alert: "TsoracleSequencesExhausted", at: "5m", labels: CLUSTER },
+  },
+  {
+    title: "claims that are at their limit until it is raised",
+    series: {
+      [`tsoracle_serving{${A}}`]: "1+0x20",
+      [`tsoracle_claims{${A}}`]: "999+0x3 1000+0x16",
+      [`tsoracle_claims_limit{${A}}`]: "1000+0x7 2000+0x12",
+    },
+    quiet: { at: ["3m", "8m"], alerts: ["TsoracleClaimsExhausted"] },
+    fires: { alert: "TsoracleClaimsExhausted", at: "5m", labels: CLUSTER },
+  },
+  {
+    title: "claims that return to their limit after each expiry",
+    series: {
+      [`tsoracle_serving{${A}}`]: "1+0x20",
+      [`tsoracle_claims{${A}}`]: "990 1000 990 1000 990 1000 990+0x14",
+      [`tsoracle_claims_limit{${A}}`]: "1000+0x20",
+    },
+    quiet: { at: ["11m"], alerts: ["TsoracleClaimsExhausted"] },
+    fires: { alert: "TsoracleClaimsExhausted", at: "4m", labels: CLUSTER },
+  },
+  {
+    title: "limits that are reached only in the outdated state of a node that does not serve",
+    series: {
+      [`tsoracle_serving{${A}}`]: "1+0x10",
+      [`tsoracle_serving{${B}}`]: "0+0x10",
+      [`tsoracle_sequences{${B}}`]: "10000+0x10",
+      [`tsoracle_sequences_limit{${B}}`]: "10000+0x10",
+      [`tsoracle_claims{${B}}`]: "1000+0x10",
+      [`tsoracle_claims_limit{${B}}`]: "1000+0x10",
+    },
+    quiet: { at: ["10m"], alerts: ["TsoracleSequencesExhausted", "TsoracleClaimsExhausted"] },
+  },
   ...[
     { [`tsoracle_sessions{${A}}`]: "79+0x3 80+0x30" },
     { [`tsoracle_session_answers{${A}}`]: "799+0x3 800+0x30" },

@@ -33,6 +33,8 @@ const UP = 'up{job=~".*tsoracle.*"}';
 const HUNG = `tsoracle_write_in_progress_seconds > ${HANGING_WRITE_MS / 1_000}`;
 const CERTIFICATE_LEFT = "tsoracle_certificate_expiry_timestamp_seconds - time()";
 const CLUSTER = "cluster, namespace, job";
+/** Selects the node that enforces the limits. The state of another node may be out of date. */
+const SERVING = "tsoracle_serving == 1";
 /** Statuses that indicate a server failure or overload. Redirects to the leader are excluded. */
 export const FAILURES = "DEADLINE_EXCEEDED|INTERNAL|RESOURCE_EXHAUSTED|UNAVAILABLE|UNKNOWN";
 
@@ -327,6 +329,18 @@ export const ALERTS: readonly Alert[] = [
       "for a client that creates a new key for each request.",
   },
   {
+    name: "TsoracleSequencesExhausted",
+    severity: "critical",
+    for: "1m",
+    query: `max by (${CLUSTER}) (tsoracle_sequences >= tsoracle_sequences_limit and ${SERVING})`,
+    summary: "{{ $labels.job }} has reached its sequence limit",
+    description:
+      "Requests for a new sequence fail, while existing sequences keep working. Restart the " +
+      "nodes one at a time with a higher --max-seq-keys, or an application's " +
+      "oracle.limits.maxKeys. Sequences cannot be deleted, so at the highest setting, put new " +
+      "ones on another cluster.",
+  },
+  {
     name: "TsoracleClaimsNearLimit",
     severity: "warning",
     for: "5m",
@@ -337,6 +351,21 @@ export const ALERTS: readonly Alert[] = [
       "expire old claims, also set --claim-retention, with --date-claims-on-arrival if any " +
       "caller sends no since. If retention is already enabled, look for " +
       "claims-kept in the log.",
+  },
+  {
+    name: "TsoracleClaimsExhausted",
+    severity: "critical",
+    for: "1m",
+    // Expiry frees some room every minute, so a server that refuses claims is not always full.
+    query:
+      `max by (${CLUSTER}) ` +
+      `(max_over_time(tsoracle_claims[5m]) >= tsoracle_claims_limit and ${SERVING})`,
+    summary: "{{ $labels.job }} has reached its claim limit",
+    description:
+      "Requests with a new claim fail, while stored claims still return their numbers. Restart " +
+      "the nodes one at a time with a higher --claims-max, or an application's " +
+      "oracle.claims.max. Retention alone may not make room immediately. `tsoracle status` " +
+      "explains how to choose it.",
   },
   {
     name: "TsoracleSessionsNearLimit",

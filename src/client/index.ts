@@ -44,10 +44,18 @@ export type {
   RetryReason,
 } from "./metrics.ts";
 export type { AuditProblem, AuditReport, AuditRow, AuditRows } from "./numbering/audit.ts";
-export type { Numbering, NumberingOptions, Sweeper } from "./numbering/numbering.ts";
+export type { NumberedRow, NumberingTable, StoredRow } from "./numbering/batched-table.ts";
+export type { NumberingCallbacks } from "./numbering/callback-table.ts";
+export type {
+  Numbering,
+  NumberingOptions,
+  Sweeper,
+  TableNumberingOptions,
+} from "./numbering/numbering.ts";
+export type { PostgresTableOptions } from "./numbering/postgres/options.ts";
+export { postgresTable } from "./numbering/postgres/table.ts";
 export type { KeyedRow, PendingRow, RowFailure, RowId } from "./numbering/rows.ts";
 export type { SweepReport } from "./numbering/sweep.ts";
-export type { NumberingCallbacks } from "./numbering/table.ts";
 export type { ClientOptions, ClientTls } from "./options.ts";
 export { type AcquireLeaseOptions, OracleClient } from "./oracle-client.ts";
 export type {

@@ -12,7 +12,12 @@ import { Catalogue, type ListClaimsOptions } from "./catalogue.ts";
 import { createTransport } from "./connection/grpc-transport.ts";
 import { LeaseShutdown } from "./lease-shutdown.ts";
 import { CALL_OPTIONS, type CallLimits, type CallOptions, callLimits } from "./limits.ts";
-import { createNumbering, type Numbering, type NumberingOptions } from "./numbering/numbering.ts";
+import {
+  createNumbering,
+  type Numbering,
+  type NumberingOptions,
+  type TableNumberingOptions,
+} from "./numbering/numbering.ts";
 import type { RowId } from "./numbering/rows.ts";
 import { type ClientOptions, type ResolvedOptions, resolveClientOptions } from "./options.ts";
 import type {
@@ -254,12 +259,17 @@ export class OracleClient implements AsyncDisposable {
    * number and then call `assign`. Also run `sweepEvery`, which finishes the rows of calls that
    * failed and of processes that died.
    *
-   * @throws OracleError TSO_INVALID_OPTION if a callback is missing, or TSO_INVALID_ARGUMENT if
+   * @throws OracleError TSO_INVALID_OPTION if an operation is missing, or TSO_INVALID_ARGUMENT if
    * `first` is invalid.
    */
-  numbering<Id extends RowId = RowId>(options: NumberingOptions<Id>): Numbering<Id> {
+  numbering<Id extends RowId = RowId>(
+    options: TableNumberingOptions<Id> | NumberingOptions<Id>,
+  ): Numbering<Id> {
     const { deadlineMs } = this.#defaults;
-    return createNumbering({ client: this, timers: this.#world.timers, deadlineMs }, options);
+    const { timers } = this.#world;
+    const createSeq = (key: string, first: bigint): Promise<SequenceInfo> =>
+      this.#sequences.create(key, first);
+    return createNumbering({ client: this, timers, deadlineMs, createSeq }, options);
   }
 
   /**

@@ -1,6 +1,6 @@
 /** Compares the claims of a sequence with the application's rows. */
 import { checkBlock, invalid } from "../arguments.ts";
-import { claimOf, invalidField, type RowId, show } from "./rows.ts";
+import { claimOf, type RowId, readNumber, show } from "./rows.ts";
 
 /** A row of the audited sequence. */
 export interface AuditRow {
@@ -30,7 +30,7 @@ export type AuditProblem =
   | { readonly type: "not-granted"; readonly id: string; readonly number: bigint }
   /** Several rows have the number. */
   | { readonly type: "duplicate"; readonly number: bigint; readonly ids: readonly string[] }
-  /** These numbers, inclusive, are on no row. They were granted without a claim, or it expired. */
+  /** These numbers, inclusive, are on no row and have no claim. */
   | { readonly type: "gap"; readonly from: bigint; readonly through: bigint };
 
 /** The result of `Numbering.audit`. */
@@ -145,9 +145,11 @@ function groupByNumber(rows: readonly Row[]): ReadonlyMap<bigint, readonly strin
   return owners;
 }
 
+/** Starts at the lowest row, which precedes `first` if the sequence continues an older series. */
 function* findGaps({ first, next }: Granted, used: readonly bigint[]): Iterable<AuditProblem> {
-  const sorted = BigUint64Array.from(used.filter((each) => each >= first && each < next)).sort();
-  let from = first;
+  const sorted = BigUint64Array.from(used.filter((each) => each < next)).sort();
+  const lowest = sorted[0] ?? first;
+  let from = lowest < first ? lowest : first;
   for (const number of [...sorted, next]) {
     if (number > from) yield { type: "gap", from, through: number - 1n };
     from = number + 1n;
@@ -162,12 +164,4 @@ async function readRows(read: AuditRows): Promise<readonly Row[]> {
   const rows: Row[] = [];
   for await (const row of source) rows.push({ id: claimOf(row), number: readNumber(row) });
   return rows;
-}
-
-function readNumber(row: AuditRow): bigint | undefined {
-  const { number } = row;
-  if (number === null) return undefined;
-  const isExact = typeof number !== "number" || Number.isSafeInteger(number);
-  if (isExact && /^\d+$/.test(String(number))) return BigInt(String(number));
-  throw invalidField(row, "number", "a non-negative integer or null");
 }

@@ -4,29 +4,38 @@
  */
 import { invalidOption, messageOf, OracleError } from "../../base/errors.ts";
 import { integerArgument, requireMethods } from "../../base/options.ts";
-import { type ClientTimers, waitWith } from "../../timers.ts";
+import { waitWith } from "../../timers.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { invalid, u64Argument } from "../arguments.ts";
 import { HOUR_MS } from "../options.ts";
-import type { SequenceBlock } from "../results.ts";
-import type { GetSeqOptions } from "../sequences/options.ts";
 import { type AuditClient, type AuditReport, type AuditRows, auditSequence } from "./audit.ts";
+import { BatchedTable, type NumberingTable } from "./batched-table.ts";
+import { CallbackTable, type NumberingCallbacks } from "./callback-table.ts";
 import {
   checkKeyedRow,
   type KeyedRow,
-  nameOf,
-  notStored,
   type PendingRow,
   type RowFailure,
   type RowId,
   show,
-  type ValidRow,
 } from "./rows.ts";
+import { Series, type SeriesClient, type SeriesContext } from "./series.ts";
+import type { StatementLimits } from "./statements.ts";
 import { Sweep, type SweepReport } from "./sweep.ts";
-import { type NumberingCallbacks, Table } from "./table.ts";
+import type { Table } from "./table.ts";
 
-/** Options of `OracleClient.numbering`. Each callback must finish within the client's deadline. */
-export interface NumberingOptions<Id extends RowId = RowId> extends NumberingCallbacks<Id> {
+/** Options of `OracleClient.numbering`. */
+export interface TableNumberingOptions<Id extends RowId = RowId> {
+  /** The result of `postgresTable`, or the same operations for another database. */
+  readonly table: NumberingTable<Id>;
+  /**
+   * Declares that no other table has numbers of this table's series. A series that the oracle does
+   * not know then continues after its highest stored number, instead of being refused. A series
+   * that the oracle knows is never changed. Remove the option after a migration, because it also
+   * accepts a wrong or emptied oracle.
+   * @defaultValue false
+   */
+  readonly holdsWholeSeries?: boolean | undefined;
   /**
    * The first number of each sequence that does not exist yet, as for `getSeq`. On a server that
    * does not support it, rows fail and take no number.
@@ -41,17 +50,29 @@ export interface NumberingOptions<Id extends RowId = RowId> extends NumberingCal
   readonly onError?: ((error: Error, failed: readonly RowFailure<Id>[]) => void) | undefined;
 }
 
+/**
+ * Options of `OracleClient.numbering` with two callbacks, each of which must finish within the
+ * client's deadline. `NumberingCallbacks` lists their limits.
+ * @deprecated Use `TableNumberingOptions`.
+ */
+export interface NumberingOptions<Id extends RowId = RowId>
+  extends NumberingCallbacks<Id>,
+    Pick<TableNumberingOptions<Id>, "first" | "onError"> {}
+
 /** Gives gapless numbers to committed rows. Any number of processes may do so concurrently. */
 export interface Numbering<Id extends RowId = RowId> {
   /**
-   * Takes the number of a committed row, stores it and returns it. A repeated call returns the same
-   * number. If the call fails, a committed row stays pending, and a sweep numbers it.
+   * Takes the number of a committed row, stores it and returns it. If the row already has a number,
+   * the call returns that. If it fails, a committed row stays pending, and a sweep numbers it.
+   * Concurrent calls share their reads and writes.
    *
-   * @throws OracleError TSO_INVALID_ARGUMENT if the row is invalid, or if it has no claim and
-   * `pending` does not return it, usually because it is not committed. No number is taken.
-   * @throws OracleError TSO_INVALID_ARGUMENT if the row is still pending after `store` has returned.
-   * The number stays reserved for the row.
-   * @throws the errors of `getSeq`, and any error that a callback throws.
+   * @throws OracleError TSO_INVALID_ARGUMENT if the row is invalid, or is not found, usually because
+   * it is a draft or is not committed. No number is taken.
+   * @throws OracleError TSO_SEQUENCE_IN_USE if the table has numbers of the series that the oracle
+   * has not reached. No number is taken.
+   * @throws OracleError TSO_STORAGE if the table's `store` fails, or TSO_INVALID_ARGUMENT if it has
+   * no effect. The number stays reserved for the row.
+   * @throws the errors of `getSeq`, and any error that another operation or a callback throws.
    */
   assign(row: KeyedRow<Id> | PendingRow<Id>): Promise<bigint>;
   /**
@@ -72,10 +93,11 @@ export interface Numbering<Id extends RowId = RowId> {
    * Compares the claims of the sequence `key` with its rows, and changes nothing. It can run while
    * rows are being numbered. It holds the IDs and numbers of all these rows in memory.
    *
+   * @param rows Reads the rows instead of the table's `list`, for a series in several tables.
    * @throws OracleError TSO_INVALID_ARGUMENT if a row is invalid.
    * @throws the errors of `listClaims`, and any error that `rows` throws.
    */
-  audit(key: string, rows: AuditRows): Promise<AuditReport>;
+  audit(key: string, rows?: AuditRows): Promise<AuditReport>;
 }
 
 /** Sweeps on a timer. */
@@ -85,38 +107,28 @@ export interface Sweeper extends AsyncDisposable {
 }
 
 /** The calls of `OracleClient` that numbering makes. */
-interface NumberingClient extends AuditClient {
-  getSeq(key: string, count: number, options: GetSeqOptions): Promise<SequenceBlock>;
+interface NumberingClient extends SeriesClient, Pick<AuditClient, "listClaims"> {
   leaderChanges(signal: AbortSignal): AsyncIterable<unknown>;
 }
 
-export interface NumberingContext {
+export interface NumberingContext extends SeriesContext, StatementLimits {
   readonly client: NumberingClient;
-  readonly timers: ClientTimers;
-  /** The time limit for each callback. */
-  readonly deadlineMs: number;
 }
 
-/** The latest time that a `Date` can represent. No server's clock can reach it. */
-const END_OF_TIME_MS = 8.64e15;
+type AnyOptions<Id extends RowId> = TableNumberingOptions<Id> | NumberingOptions<Id>;
 
 /** Implements `OracleClient.numbering`. */
 export function createNumbering<Id extends RowId>(
   context: NumberingContext,
-  options: NumberingOptions<Id>,
+  options: AnyOptions<Id>,
 ): Numbering<Id> {
   checkOptions(options);
-  const { client, timers, deadlineMs } = context;
-  const { first, onError = warn } = options;
-  const table = new Table(options, timers, deadlineMs);
-
-  const take = async ({ row, claim, sinceMs }: ValidRow<Id>): Promise<bigint> => {
-    try {
-      return (await client.getSeq(row.key, 1, { claim, since: sinceMs, first })).start;
-    } catch (error) {
-      throw explainDate(error, row);
-    }
-  };
+  const { client } = context;
+  const { onError = warn } = options;
+  const table: Table<Id> = hasCallbacks(options)
+    ? new CallbackTable(options, context, client)
+    : new BatchedTable(options.table, context);
+  const series = new Series(context, table, options);
 
   const report = (error: Error, failed: readonly RowFailure<Id>[]): void => {
     // A handler that throws or rejects must not end the sweeps.
@@ -126,31 +138,26 @@ export function createNumbering<Id extends RowId>(
   };
 
   const assign: Numbering<Id>["assign"] = async (row) => {
-    const claim = checkKeyedRow(row);
-    const page = await table.readAll();
-    const pending = page.valid.get(claim);
-    if (pending === undefined) {
-      const rejected = page.rejected.find((each) => nameOf(each.row) === claim);
-      if (rejected !== undefined) throw rejected.error;
-      const known = await findClaim(client, row.key, claim);
-      if (known !== undefined) return known;
-      throw notPending(row, page.rejected);
-    }
-    if (pending.row.key !== row.key) {
+    checkKeyedRow(row);
+    const found = await table.find(row);
+    if (found.row.key !== row.key) {
       throw invalid(
-        `row ${show(row.id)} is stored with the key ${show(pending.row.key)}, but assign was given ${show(row.key)}; pass the stored key`,
+        `row ${show(row.id)} is stored with the key ${show(found.row.key)}, but assign was given ${show(row.key)}; pass the stored key`,
       );
     }
-    const number = await take(pending);
-    await table.store(pending.row.id, number);
-    // Every row is checked, because a policy or a trigger can discard the updates of only some rows.
-    if ((await table.readAll()).valid.has(claim)) throw notStored(number);
-    return number;
+    if (found.status === "numbered") return found.number;
+    const number = await series.take(found);
+    try {
+      return await table.store(found, number);
+    } catch (error) {
+      series.distrust(row.key);
+      throw error;
+    }
   };
 
   const sweep: Numbering<Id>["sweep"] = async (sweepOptions) => {
     warnOfUnknownOptions("sweep", sweepOptions, { signal: true });
-    const pass = new Sweep(table, take, sweepOptions?.signal);
+    const pass = new Sweep(table, series, sweepOptions?.signal);
     try {
       await pass.run();
       return pass.report;
@@ -175,25 +182,8 @@ export function createNumbering<Id extends RowId>(
           }
         }
       }),
-    audit: (key, rows) => auditSequence(client, key, rows),
+    audit: (key, rows = () => table.list(key)) => auditSequence(client, key, rows),
   };
-}
-
-/**
- * Returns the number of an existing claim, and never takes a new one. Servers answer a known claim
- * regardless of `since`, but refuse a new claim whose `since` is in the future.
- */
-async function findClaim(
-  client: NumberingClient,
-  key: string,
-  claim: string,
-): Promise<bigint | undefined> {
-  try {
-    return (await client.getSeq(key, 1, { claim, since: END_OF_TIME_MS })).start;
-  } catch (error) {
-    if (error instanceof OracleError && error.code === "TSO_INVALID_ARGUMENT") return undefined;
-    throw error;
-  }
 }
 
 function startSweeper(
@@ -222,45 +212,34 @@ function startSweeper(
   return { stop, [Symbol.asyncDispose]: stop };
 }
 
-function checkOptions<Id extends RowId>(options: NumberingOptions<Id>): void {
-  requireMethods("numbering's argument", options, ["pending", "store"], "{ pending, store }");
-  warnOfUnknownOptions("numbering", options, {
-    pending: true,
-    store: true,
-    first: true,
-    onError: true,
-  });
+/** An object with callbacks, such as a repository, may have an unrelated field named `table`. */
+function hasCallbacks<Id extends RowId>(options: AnyOptions<Id>): options is NumberingOptions<Id> {
+  return Reflect.get(Object(options), "pending") !== undefined;
+}
+
+function checkOptions<Id extends RowId>(options: AnyOptions<Id>): void {
+  const common = { first: true, onError: true };
+  if (hasCallbacks(options)) {
+    requireMethods("numbering's argument", options, ["pending", "store"], "{ pending, store }");
+    // Ignoring either would start an existing series too low.
+    if ("holdsWholeSeries" in options || ("read" in options && "highest" in options)) {
+      throw invalidOption("pass the table's operations as one option: numbering({ table })");
+    }
+    warnOfUnknownOptions("numbering", options, { ...common, pending: true, store: true });
+  } else {
+    const operations = ["pending", "read", "store", "highest"];
+    const expected = `the result of postgresTable, or { ${operations.join(", ")} }`;
+    requireMethods("table", options?.table, operations, expected);
+    warnOfUnknownOptions("numbering", options, { ...common, table: true, holdsWholeSeries: true });
+    const { holdsWholeSeries = false } = options;
+    if (typeof holdsWholeSeries !== "boolean") {
+      throw invalidOption(`holdsWholeSeries is ${show(holdsWholeSeries)}, but must be a boolean`);
+    }
+  }
   if (options.first !== undefined) u64Argument("first", options.first);
   if (options.onError !== undefined && typeof options.onError !== "function") {
     throw invalidOption(`onError is ${show(options.onError)}, but must be a function`);
   }
-}
-
-function notPending({ id, key }: KeyedRow, rejected: readonly RowFailure[]): OracleError {
-  const nameless = rejected.find(({ row }) => nameOf(row) === "");
-  const advice =
-    nameless === undefined
-      ? "Call assign after the commit, and check that pending returns every row without a number. If the row already has a number, read it from the row"
-      : `pending returned a row without a valid id: ${messageOf(nameless.error)}`;
-  return invalid(
-    `row ${show(id)} is not pending and has no claim on ${show(key)}, so no number was taken. ${advice}`,
-  );
-}
-
-/**
- * Restates a refusal of `since` in terms of the row. Substituting the current time would be unsafe:
- * a retry would have another date, and could take a second number after the claim has expired.
- */
-function explainDate(error: unknown, { createdAt }: PendingRow): unknown {
-  if (!(error instanceof OracleError)) return error;
-  const { code, detail } = error;
-  const isAhead = code === "TSO_INVALID_ARGUMENT" && detail.includes("lies in the future");
-  if (!isAhead && code !== "TSO_CLAIM_FORGOTTEN") return error;
-  return new OracleError(
-    code,
-    `the row's createdAt, ${show(createdAt)}, is too far in the ${isAhead ? "future" : "past"}. It must be the time of the insert; if the column holds local time without a time zone, convert it to UTC in pending (${detail})`,
-    { cause: error },
-  );
 }
 
 function summarise(failed: readonly RowFailure[]): Error {

@@ -21,8 +21,9 @@ export interface KeyedRow<Id extends RowId = RowId> {
 /** A committed row that has no number yet. */
 export interface PendingRow<Id extends RowId = RowId> extends KeyedRow<Id> {
   /**
-   * When the row was inserted: a `Date`, an ISO 8601 or SQL timestamp (UTC unless it has an
-   * offset), or seconds or ms since the Unix epoch. It is the `since` of the claim.
+   * When the row became pending, which is when it was inserted or ceased to be a draft: a `Date`,
+   * an ISO 8601 or SQL timestamp (UTC unless it has an offset), or seconds or ms since the Unix
+   * epoch. It is the `since` of the claim.
    */
   readonly createdAt: Date | string | number | bigint;
 }
@@ -33,7 +34,7 @@ export interface RowFailure<Id extends RowId = RowId> {
   readonly row: PendingRow<Id>;
   /** The number that was granted for the row but not stored, if this sweep received one. */
   readonly number: bigint | undefined;
-  /** An `OracleError`, or whatever `store` threw. */
+  /** An `OracleError`, or an error of the database. */
   readonly error: unknown;
 }
 
@@ -60,26 +61,32 @@ export function readPage<Id extends RowId>(
   rows: readonly PendingRow<Id>[],
   limit: number,
 ): Page<Id> {
-  if (!Array.isArray(rows)) {
-    throw invalid(`pending must return an array of rows, but returned ${show(rows)}`);
-  }
+  requireArray("pending", rows);
   const valid = new Map<string, ValidRow<Id>>();
   const rejected: RowFailure<Id>[] = [];
   const counts = new Map<string, number>();
   for (const row of rows) counts.set(nameOf(row), (counts.get(nameOf(row)) ?? 0) + 1);
   for (const row of rows) {
     try {
-      const claim = checkKeyedRow(row);
-      // Such rows would share a claim, and therefore a number.
-      if (counts.get(claim) !== 1) {
-        throw invalid(`pending returned more than one row with the id ${show(row.id)}`);
-      }
-      valid.set(claim, { row, claim, sinceMs: readCreatedAt(row) });
+      const checked = checkPendingRow(row);
+      if (counts.get(checked.claim) !== 1) throw sharedId("pending", row);
+      valid.set(checked.claim, checked);
     } catch (error) {
       rejected.push({ row, number: undefined, error });
     }
   }
   return { valid, rejected, isLast: rows.length < limit };
+}
+
+export function requireArray(operation: string, rows: unknown): void {
+  if (!Array.isArray(rows)) {
+    throw invalid(`${operation} must return an array of rows, but returned ${show(rows)}`);
+  }
+}
+
+/** @throws OracleError TSO_INVALID_ARGUMENT if a field is missing or invalid. */
+export function checkPendingRow<Id extends RowId>(row: PendingRow<Id>): ValidRow<Id> {
+  return { row, claim: checkKeyedRow(row), sinceMs: readCreatedAt(row) };
 }
 
 /**
@@ -111,6 +118,23 @@ export function nameOf(row: { readonly id: RowId } | undefined): string {
   return isUsable ? String(id) : "";
 }
 
+/**
+ * Returns `undefined` if the row has no number yet.
+ * @throws OracleError TSO_INVALID_ARGUMENT if the field is missing or invalid.
+ */
+export function readNumber(row: { readonly number: unknown }): bigint | undefined {
+  if (row.number === null) return undefined;
+  const number = parseNumber(row.number);
+  if (number === undefined) throw invalidField(row, "number", "a non-negative integer or null");
+  return number;
+}
+
+/** Returns `undefined` unless the value is an exact, non-negative integer. */
+export function parseNumber(value: unknown): bigint | undefined {
+  const isExact = typeof value !== "number" || Number.isSafeInteger(value);
+  return isExact && /^\d+$/.test(String(value)) ? BigInt(String(value)) : undefined;
+}
+
 function readCreatedAt(row: PendingRow): number {
   const ms = Math.floor(toMs(row.createdAt));
   if (Number.isSafeInteger(ms) && ms >= 0) return ms;
@@ -133,7 +157,7 @@ function toMs(value: unknown): number {
 }
 
 /** The message has the names of the row's fields, but not their values, which may be private. */
-export function invalidField(row: unknown, field: string, expected: string): Error {
+function invalidField(row: unknown, field: string, expected: string): Error {
   if (typeof row !== "object" || row === null) {
     return invalid(`a row must be an object with the field ${field}, but is ${show(row)}`);
   }
@@ -143,9 +167,14 @@ export function invalidField(row: unknown, field: string, expected: string): Err
   );
 }
 
+/** Such rows would share a claim, and therefore a number. */
+export function sharedId(operation: string, { id }: KeyedRow): Error {
+  return invalid(`${operation} returned more than one row with the id ${show(id)}`);
+}
+
 export function notStored(number: bigint): Error {
   return invalid(
-    `store returned for number ${number}, but the row is still pending; check that store returns its promise, updates this row and commits, and that pending reads from the primary`,
+    `store returned for number ${number}, but the row is still pending; check that store returns its promise, updates this row and commits, that no trigger or policy discards the update, and that rows are read from the primary`,
   );
 }
 

@@ -1,6 +1,7 @@
 /** One pass over the pending rows. */
 import { type ErrorCode, OracleError } from "../../base/errors.ts";
 import { notStored, type RowFailure, type RowId, type ValidRow } from "./rows.ts";
+import type { Series } from "./series.ts";
 import { PAGE_ROWS, type Table } from "./table.ts";
 
 /** The result of `Numbering.sweep`. */
@@ -11,8 +12,6 @@ export interface SweepReport<Id extends RowId = RowId> {
   readonly failed: readonly RowFailure<Id>[];
 }
 
-/** Fewer than the ten connections of a typical pool, which the application also needs. */
-const CONCURRENT_ROWS = 8;
 /**
  * These errors are not caused by a row, and each further row would fail too, often only at its own
  * deadline. TSO_DENIED is not one of them, because it depends on the row's key.
@@ -27,7 +26,7 @@ const OUTAGES: readonly ErrorCode[] = [
 
 export class Sweep<Id extends RowId> {
   readonly #table: Table<Id>;
-  readonly #take: (row: ValidRow<Id>) => Promise<bigint>;
+  readonly #series: Series<Id>;
   readonly #signal: AbortSignal | undefined;
   /** By claim. These rows are not tried again. */
   readonly #failed = new Map<string, RowFailure<Id>>();
@@ -38,13 +37,9 @@ export class Sweep<Id extends RowId> {
   #numbered = 0;
   #outage: OracleError | undefined;
 
-  constructor(
-    table: Table<Id>,
-    take: (row: ValidRow<Id>) => Promise<bigint>,
-    signal: AbortSignal | undefined,
-  ) {
+  constructor(table: Table<Id>, series: Series<Id>, signal: AbortSignal | undefined) {
     this.#table = table;
-    this.#take = take;
+    this.#series = series;
     this.#signal = signal;
   }
 
@@ -59,7 +54,7 @@ export class Sweep<Id extends RowId> {
       // Failed rows stay at the front, so the limit grows past them. Doubling keeps the total
       // number of rows that are read linear.
       const skipped = this.#failed.size + this.#rejected.length;
-      const page = await this.#table.read(PAGE_ROWS + 2 * skipped);
+      const page = await this.#table.readPending(PAGE_ROWS + 2 * skipped);
       this.#rejected = page.rejected;
       this.#checkStored(page.valid);
       if (isLast) return; // Rows that have arrived since are left to the next sweep.
@@ -67,7 +62,7 @@ export class Sweep<Id extends RowId> {
       const rows = [...page.valid.values()]
         .filter(({ claim }) => !this.#failed.has(claim))
         .values();
-      await Promise.all(Array.from({ length: CONCURRENT_ROWS }, () => this.#work(rows)));
+      await Promise.all(Array.from({ length: this.#table.sweepWidth }, () => this.#work(rows)));
       if (this.#outage !== undefined) throw this.#outage;
     }
     this.#signal?.throwIfAborted();
@@ -80,14 +75,15 @@ export class Sweep<Id extends RowId> {
       const { row, claim } = valid;
       let number: bigint | undefined;
       try {
-        number = await this.#take(valid);
-        await this.#table.store(row.id, number);
+        number = await this.#series.take(valid);
+        await (this.#table.storeUnchecked?.(valid, number) ?? this.#table.store(valid, number));
         this.#stored.set(claim, number);
         this.#numbered += 1;
       } catch (error) {
         if (number === undefined && error instanceof OracleError && OUTAGES.includes(error.code)) {
           this.#outage = error;
         } else {
+          this.#series.distrust(row.key);
           this.#failed.set(claim, { row, number, error });
         }
       }

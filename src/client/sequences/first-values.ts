@@ -7,6 +7,7 @@ import { OracleError } from "../../base/errors.ts";
 import { formatKey, quoteTruncated } from "../arguments.ts";
 import { readSequence } from "../catalogue.ts";
 import { type CallLimits, limitsLeft } from "../limits.ts";
+import type { SequenceInfo } from "../results.ts";
 import type { Calls } from "../routing/calls.ts";
 import type { RetryContext } from "../routing/retry.ts";
 import type { KnownSequences } from "./known-sequences.ts";
@@ -18,7 +19,7 @@ export class FirstValues {
   readonly #calls: Calls;
   readonly #known: KnownSequences;
   /** The creations in flight. Each ends by the deadline of the admitted call that began it. */
-  readonly #creating = new Map<string, Promise<void>>();
+  readonly #creating = new Map<string, Promise<unknown>>();
 
   constructor(context: RetryContext, calls: Calls, known: KnownSequences) {
     this.#context = context;
@@ -50,21 +51,27 @@ export class FirstValues {
     return left();
   }
 
+  /** Sends `CreateSeq`, which returns an existing sequence unchanged. */
+  async create(key: string, first: bigint, limits: CallLimits): Promise<SequenceInfo> {
+    const shown = (): string => formatKey(key);
+    const created = await this.#calls.run("createSeq", { key, first }, limits, readSequence, shown);
+    this.#known.recordExistence(key);
+    return created;
+  }
+
   async #prepareOne({ key, first }: SequenceRequest, left: () => CallLimits): Promise<void> {
     for (let other = this.#creating.get(key); other; other = this.#creating.get(key)) {
       await waitFor(this.#context, other, "answer", left());
       try {
-        return await other;
+        await other;
+        return;
       } catch (error) {
         // If the other caller merely gave up, this one takes its place.
         if (first !== undefined && isRefusal(error)) throw error;
       }
     }
     if (first === undefined || this.#known.exists(key)) return;
-    const creating = this.#calls
-      .run("createSeq", { key, first }, left(), readSequence, () => formatKey(key))
-      .then(() => this.#known.recordExistence(key))
-      .finally(() => this.#creating.delete(key));
+    const creating = this.create(key, first, left()).finally(() => this.#creating.delete(key));
     this.#creating.set(key, creating);
     await creating;
   }

@@ -13,7 +13,7 @@ import {
   u64Argument,
 } from "../arguments.ts";
 import { type CallLimits, callLimits, limitsLeft } from "../limits.ts";
-import type { SequenceBlock } from "../results.ts";
+import type { SequenceBlock, SequenceInfo } from "../results.ts";
 import type { Calls } from "../routing/calls.ts";
 import type { RetryContext } from "../routing/retry.ts";
 import { FirstValues } from "./first-values.ts";
@@ -112,6 +112,11 @@ export class Sequences {
         shown,
       );
     return this.#run(requests, limits, (left) => this.#take(entries, left, shown, once));
+  }
+
+  /** Creates a sequence unless it exists, and returns it in either case. */
+  create(key: string, first: bigint): Promise<SequenceInfo> {
+    return this.#calls.admit(() => this.#firsts.create(key, first, this.#defaults));
   }
 
   close(): Promise<void> {

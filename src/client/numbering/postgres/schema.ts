@@ -1,0 +1,174 @@
+/** Reads a table's definition, and refuses one that could repeat or lose a number. */
+import { invalidOption } from "../../../base/errors.ts";
+import type { PostgresTableOptions } from "./options.ts";
+
+/** Quoted names, which are safe to include in a statement. */
+export interface Schema {
+  readonly table: string;
+  readonly id: string;
+  readonly idType: string;
+  readonly key: string;
+  readonly number: string;
+  readonly createdAt: string;
+  readonly posted: string | undefined;
+}
+
+interface Column {
+  readonly name: string;
+  readonly quoted: string;
+  /** The type without its length, or the underlying type of a domain. */
+  readonly type: string;
+  readonly isNullable: boolean;
+  readonly hasDefault: boolean;
+}
+
+interface UniqueIndex {
+  /** An expression has an empty name. */
+  readonly columns: readonly string[];
+  /** Empty unless the index is partial. */
+  readonly predicate: string;
+}
+
+interface Definition {
+  readonly isLogged: boolean;
+  readonly commitsAreFlushed: boolean;
+  readonly columns: readonly Column[];
+  readonly indexes: readonly UniqueIndex[];
+}
+
+/** The result is text, so that it does not depend on the application's type parsers. */
+const DEFINITION = `
+  SELECT json_build_object(
+    'isLogged', relpersistence = 'p',
+    'commitsAreFlushed', current_setting('synchronous_commit') <> 'off',
+    'columns', ARRAY(
+      SELECT json_build_object(
+        'name', attname,
+        'quoted', quote_ident(attname),
+        'type', format_type(coalesce(nullif(typbasetype, 0), atttypid), -1),
+        'isNullable', NOT attnotnull,
+        'hasDefault', atthasdef)
+      FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid
+      WHERE attrelid = pg_class.oid AND attnum > 0 AND NOT attisdropped ORDER BY attnum),
+    'indexes', ARRAY(
+      SELECT json_build_object(
+        'columns', ARRAY(
+          SELECT coalesce(attname, '') FROM generate_series(0, indnkeyatts - 1) AS place
+          LEFT JOIN pg_attribute ON attrelid = indrelid AND attnum = indkey[place]),
+        'predicate', coalesce(pg_get_expr(indpred, indrelid), ''))
+      FROM pg_index WHERE indrelid = pg_class.oid AND indisunique AND indisvalid)
+  )::text AS definition
+  FROM pg_class WHERE oid = to_regclass($1) AND relkind IN ('r', 'p')`;
+
+const INTEGERS = ["bigint", "integer", "smallint", "numeric"];
+const TIMESTAMPS = ["timestamp with time zone", "timestamp without time zone"];
+
+/** @throws OracleError TSO_INVALID_OPTION, with the statement that corrects the table. */
+export async function readSchema(options: PostgresTableOptions): Promise<Schema> {
+  const { pool, name, columns = {} } = options;
+  const table = name.split(".").map(quote).join(".");
+  const [row] = (await pool.query<{ definition: string }>(DEFINITION, [table])).rows;
+  if (row === undefined) {
+    throw invalidOption(`there is no table ${table}; check the database, the schema and the case`);
+  }
+  const definition: Definition = JSON.parse(row.definition);
+  const find = (role: string, wanted: string, types?: readonly string[]): Column =>
+    findColumn(table, definition, `columns.${role}`, wanted, types);
+
+  const id = find("id", columns.id ?? "id");
+  const key = find("key", columns.key ?? "key");
+  const number = find("number", columns.number ?? "number", INTEGERS);
+  const posted = columns.posted === undefined ? undefined : find("posted", columns.posted);
+  const postedAt = TIMESTAMPS.includes(posted?.type ?? "") ? posted?.name : undefined;
+  const createdAt = find("createdAt", columns.createdAt ?? postedAt ?? "created_at", TIMESTAMPS);
+
+  checkDurability(table, definition);
+  checkNumberColumn(table, number);
+  if (posted !== undefined) checkPostedColumn(table, posted);
+  checkUniqueness(table, definition.indexes, { id, key, number });
+  return {
+    table,
+    id: id.quoted,
+    idType: id.type,
+    key: key.quoted,
+    number: number.quoted,
+    createdAt: createdAt.quoted,
+    posted: posted?.quoted,
+  };
+}
+
+function findColumn(
+  table: string,
+  { columns }: Definition,
+  option: string,
+  name: string,
+  types: readonly string[] | undefined,
+): Column {
+  const column = columns.find((each) => each.name === name);
+  if (column === undefined) {
+    const names = columns.map((each) => each.name).join(", ");
+    throw invalidOption(`${table} has no column ${quote(name)}; set ${option} to one of: ${names}`);
+  }
+  if (types !== undefined && !types.includes(column.type)) {
+    throw invalidOption(
+      `the column ${quote(name)} of ${table} has the type ${column.type}, but ${option} needs one of: ${types.join(", ")}`,
+    );
+  }
+  return column;
+}
+
+function checkDurability(table: string, { isLogged, commitsAreFlushed }: Definition): void {
+  const risk = "so a crash can lose rows whose numbers were granted";
+  if (!isLogged) {
+    throw invalidOption(`${table} is not logged, ${risk}. Run: ALTER TABLE ${table} SET LOGGED`);
+  }
+  if (!commitsAreFlushed) {
+    throw invalidOption(`synchronous_commit is off, ${risk}. Set it to on`);
+  }
+}
+
+function checkNumberColumn(table: string, { quoted, isNullable, hasDefault }: Column): void {
+  if (isNullable && !hasDefault) return;
+  throw invalidOption(
+    `the column ${quoted} of ${table} must be NULL in a new row. Run: ALTER TABLE ${table} ALTER ${quoted} DROP IDENTITY IF EXISTS, ALTER ${quoted} DROP DEFAULT, ALTER ${quoted} DROP NOT NULL`,
+  );
+}
+
+function checkPostedColumn(table: string, { quoted, type, isNullable }: Column): void {
+  if (isNullable && type !== "boolean") return;
+  throw invalidOption(
+    `the column ${quoted} of ${table} is ${isNullable ? "a boolean" : "NOT NULL"}, so drafts would receive numbers. Set columns.posted to a column that is NULL in a draft, such as the time of posting`,
+  );
+}
+
+function checkUniqueness(
+  table: string,
+  indexes: readonly UniqueIndex[],
+  { id, key, number }: Readonly<Record<"id" | "key" | "number", Column>>,
+): void {
+  const isUnique = (...wanted: readonly Column[]): boolean => {
+    // An index that omits only NULLs constrains the same rows as a complete one.
+    const predicates = ["", ...wanted.map(({ quoted }) => `(${quoted} IS NOT NULL)`)];
+    return indexes.some(
+      ({ columns, predicate }) =>
+        predicates.includes(predicate) &&
+        columns.length === wanted.length &&
+        wanted.every(({ name }) => columns.includes(name)),
+    );
+  };
+  if (!isUnique(key, number)) {
+    throw invalidOption(
+      `${table} has no unique constraint on its key and number, so it could store a number twice. Run: ALTER TABLE ${table} ADD UNIQUE (${key.quoted}, ${number.quoted})`,
+    );
+  }
+  // In a table that is partitioned by its key, every unique index must include the key.
+  if (!isUnique(id) && !isUnique(id, key)) {
+    throw invalidOption(
+      `${table} has no unique constraint on its ID, so two rows could claim one number. Run: ALTER TABLE ${table} ADD UNIQUE (${id.quoted})`,
+    );
+  }
+}
+
+function quote(name: string): string {
+  return `"${name.replaceAll('"', '""')}"`;
+}

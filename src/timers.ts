@@ -48,6 +48,9 @@ export const soon = captureScheduler(setImmediate, () => nodeTimers.setImmediate
 /** Like `process.nextTick`, but unaffected by a test runner's fake timers. */
 export const nextTick = captureScheduler(process.nextTick, () => process.nextTick);
 
+/** Like `queueMicrotask`, but unaffected by a test runner's fake timers. */
+export const microtask = captureScheduler(queueMicrotask, () => queueMicrotask);
+
 /**
  * A queue schedules its flush only once, so a callback that fake timers discard would block it even
  * after they are removed. If the function has been replaced since the import, either version may be

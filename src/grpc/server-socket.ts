@@ -4,7 +4,7 @@
  */
 import type { Socket } from "node:net";
 import { ErrorCode } from "../http2/codes.ts";
-import { nextTick, soon } from "../timers.ts";
+import { microtask, nextTick, soon } from "../timers.ts";
 import { ServerConnection, type ServerConnectionOptions } from "./core/server-connection.ts";
 import { readRemote } from "./remote.ts";
 
@@ -229,7 +229,7 @@ export class ServerSocket {
   #schedule(): void {
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
-    queueMicrotask(this.#afterTurn);
+    microtask(this.#afterTurn);
   }
 
   readonly #afterTurn = (): void => nextTick(this.#flushDue);

@@ -13,6 +13,17 @@ const SLOW_STEPS = ["test/sim/app/slow-steps.test.ts"] as const;
 
 export const TIMING_MUTANTS: readonly Mutant[] = [
   {
+    name: "timing: each callback sends a separate sequence request",
+    edits: [
+      {
+        file: "src/client/sequences/queue.ts",
+        find: "this.#parts.context.timers.soon(",
+        replace: "process.nextTick(",
+      },
+    ],
+    tests: ["test/unit/client/shared-blocks.test.ts"],
+  },
+  {
     name: "timing: the attempts for a block do not grow",
     edits: [{ file: "src/client/routing/calls.ts", find: "deadlineMs - leftMs", replace: "0" }],
     tests: CLIENT,

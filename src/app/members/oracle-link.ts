@@ -12,7 +12,7 @@ import type {
 import { type Field, TRUSTED_CALLER, type UnaryMethod } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
-import type { PeerTimers } from "../../timers.ts";
+import { microtask, type PeerTimers } from "../../timers.ts";
 import type { OracleRequest, OracleResponse } from "./messages.ts";
 
 export interface OracleLinkParts {
@@ -115,7 +115,7 @@ export class OracleLink implements Transport {
       // Some methods answer on a follower too, and mark the response only with this trailer.
       const code = findLeaderHint(trailers) === undefined ? status : undefined;
       const response = { nonce, id, code, details: details.toWellFormed(), message: bytes };
-      queueMicrotask(() => respond({ type: "response", ...response }));
+      microtask(() => respond({ type: "response", ...response }));
     };
     const method = this.#methods.get(path);
     if (method === undefined) return end(Status.UNIMPLEMENTED, "unknown method", NO_MESSAGE);

@@ -68,6 +68,14 @@ export class SequenceQueue {
     });
   }
 
+  /**
+   * Rejects the queued callers once `Calls` is closed. They must not wait for the scheduled flush,
+   * which never runs on a simulated node that was killed.
+   */
+  close(): void {
+    this.#flush();
+  }
+
   #schedule(): void {
     // A web server receives each request in a separate callback, and `nextTick` runs between them.
     if (!this.#isScheduled) this.#parts.context.timers.soon(() => this.#flush());

@@ -120,7 +120,10 @@ export class Sequences {
   }
 
   close(): Promise<void> {
-    return this.#sessions.close();
+    // The session closes first, because queued callers would make it appear to be in use.
+    const closed = this.#sessions.close();
+    this.#queue.close();
+    return closed;
   }
 
   /** Admits a call, creates its sequences if necessary, and then allocates with `take`. */

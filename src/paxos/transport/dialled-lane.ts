@@ -6,6 +6,7 @@
 import { computeBackoff } from "../../base/backoff.ts";
 import type { Pieces } from "../../base/encoding/pieces.ts";
 import { OverdueAttempt } from "../../net/overdue.ts";
+import { microtask } from "../../timers.ts";
 import {
   type DialContext,
   type DialledEnd,
@@ -154,7 +155,7 @@ export class DialledLane implements DialOwner {
     this.#updateBlocked();
     if (this.#isFlushScheduled || this.#sending > 0) return;
     this.#isFlushScheduled = true;
-    queueMicrotask(() => {
+    microtask(() => {
       this.#isFlushScheduled = false;
       this.#flush();
     });

@@ -49,6 +49,21 @@ test("calls of one turn share a request for each key, and get its values in the 
   expect(world.blocks.get("x")).toEqual([{ key: "x", start: 1001n, count: 8 }]);
 });
 
+test("calls from separate callbacks of one turn share a request", async () => {
+  const { world, ask } = createWorld();
+  for (const count of [1, 2, 3]) world.at(10, () => ask("x", count));
+  await world.run(100);
+  expect(world.blocks.get("x")).toEqual([{ key: "x", start: 1001n, count: 6 }]);
+});
+
+test("closing the client rejects queued calls, even if its timers never run again", async () => {
+  const { client } = createWorld();
+  const results = Promise.allSettled([client.getSeq("x"), client.getSeq("x", 1, { claim: "a" })]);
+  await client.close();
+  const closed = { reason: { code: "TSO_CLOSED" } };
+  expect(await results).toMatchObject([closed, closed]);
+});
+
 test("a later call does not wait for the answer to an earlier one", async () => {
   const { world, ask } = createWorld([withConduct({ type: "silent", done: true }), honest]);
   const first = ask("x", 1);

@@ -63,12 +63,12 @@ test("a limit is raised once every node reads the command; until then the missin
   updated.add(LAST);
   flags = [];
   await nodes.restartInTurn(LAST);
-  await until("the limit is raised", async () =>
-    getSeq("c").then(
-      () => true,
-      () => undefined,
-    ),
-  );
+  // An earlier call could open a session, whose command would stop the old build first.
+  await until("the limit is raised", async () => {
+    const status = await nodes.node(leader).status();
+    return (status !== undefined && !status.waitingLimits) || undefined;
+  });
+  await getSeq("c");
   await expect(getSeq("d")).rejects.toThrow("cap 3 reached");
 
   updated.delete(LAST);

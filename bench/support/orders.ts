@@ -7,7 +7,10 @@ export interface Order {
 }
 
 export const CUSTOMERS = 1_000;
-/** The number of independent counters. Among so many, 64 callers rarely choose the same one. */
+/**
+ * The number of independent counters. Among so many, 64 callers rarely choose the same one. It is
+ * also the default limit of sequences, so the table's single counter is one of them, the key "0".
+ */
 export const COUNTERS = 10_000;
 
 export function createOrder(customers = CUSTOMERS): Order {

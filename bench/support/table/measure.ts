@@ -40,7 +40,7 @@ for (const row of ROWS.filter(({ name }) => names.includes(name))) {
     { side: row.other, callers },
     { side: row.ours, callers },
   ];
-  if (callers === 1) {
+  if (callers === 1 && row.floor !== undefined) {
     sides.set("floor", await openFloor(row.floor));
     parts.push({ side: "floor", callers });
   }

@@ -16,7 +16,7 @@ export function parseLines(text: string): readonly Line[] {
 
 export function formatComparison({ sides, rows }: Comparison, lines: readonly Line[]): string {
   const head = ["Call", "Callers", ...sides, "Ratio (range)"];
-  const hasFloor = rows.some(({ callers }) => callers === 1);
+  const hasFloor = rows.some(({ callers, floor }) => callers === 1 && floor !== undefined);
   if (hasFloor) head.push("Time (floor)");
   const body = rows.map((row) => formatCells(row, lines));
   return formatRows(head, body, 1);
@@ -63,7 +63,7 @@ function formatCells(row: Row, lines: readonly Line[]): readonly string[] {
     formatNumber(findRate(row.ours), 3),
     `**${show("perSecond")}** (${show("lowest")}–${show("highest")})`,
   ];
-  if (row.callers > 1) return cells;
+  if (row.callers > 1 || row.floor === undefined) return cells;
   const floor = `${formatTime(1 / findRate("floor"))}\u00a0${formatFloor(row.floor)}`;
   return [...cells, `${formatTime(1 / findRate(row.ours))} (${floor})`];
 }

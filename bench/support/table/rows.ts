@@ -14,8 +14,8 @@ export interface Row {
   readonly callers: number;
   readonly other: SideName;
   readonly ours: SideName;
-  /** The minimum cost of a call on our side. */
-  readonly floor: Floor;
+  /** The minimum cost of a call on our side, unless the call makes several commits. */
+  readonly floor: Floor | undefined;
   readonly aim: Bench<SideName>["aim"];
 }
 
@@ -35,7 +35,7 @@ type Case = readonly [
   label: string,
   other: SideName,
   ours: SideName,
-  floor: Floor,
+  floor: Floor | undefined,
   callers: readonly number[],
   ratioAtLeast?: number,
 ];
@@ -65,10 +65,19 @@ export const COMPARISONS: readonly Comparison[] = [
     ["postgres-store-many", "`serve postgres`, 10,000 counters", "postgres/counters", "store/sequences", ECHOES_FLUSH, [64]],
     ["postgres-cluster", "Three nodes, one counter", "postgres/counter", "paxos/seq", ECHOES_FLUSH, [1, 64]],
     ["postgres-cluster-many", "Three nodes, 10,000 counters", "postgres/counters", "paxos/sequences", ECHOES_FLUSH, [64]],
+    ["postgres-cluster-http", "The same behind an HTTP server", "postgres/web", "paxos/web", ECHOES_FLUSH, [64]],
   ]),
   compare("etcd", "Sequences on three nodes, compared with three members of etcd", ["etcd", "tsoracle"], [
     ["etcd-put", "`getSeq` against a `put`", "etcd/put", "paxos/seq", ECHOES_FLUSH, [1, 64]],
     ["etcd-counter", "`getSeq` against compare-and-swap", "etcd/counter", "paxos/seq", ECHOES_FLUSH, [64]],
+  ]),
+  compare("numbering", "Numbering rows on three nodes, compared with a counter row in the same PostgreSQL", ["Counter row", "tsoracle"], [
+    ["numbering-one", "A numbered row, one series", "numbering/counter", "numbering/sequence", undefined, [64], 2],
+    ["numbering-many", "A numbered row, 2,000 series", "numbering/counters", "numbering/sequences", undefined, [64], 0.7],
+    ["numbering-many", "A numbered row, 2,000 series", "numbering/counters", "numbering/sequences", undefined, [1]],
+  ]),
+  compare("backlog", "Numbering behind 50,000 pending rows, compared with none", ["No backlog", "Backlog"], [
+    ["backlog-assign", "`assign`", "numbering/assign", "numbering/backlog", undefined, [1], 0.5],
   ]),
   compare("app", "An application on three nodes, compared with a put or a read in etcd", ["etcd", "tsoracle"], [
     ["app-leader", "A command on the leader", "etcd/put", "app/leader-put", ECHO_FLUSH, [1, 256]],

@@ -9,6 +9,7 @@ import {
   startNodes,
 } from "../cluster-sides.ts";
 import { type BenchCluster, startEtcd } from "../clusters.ts";
+import { type NumberingWorkload, numberingSide } from "../database/numbering-side.ts";
 import {
   type OracleNodesOptions,
   servedBy,
@@ -23,8 +24,8 @@ import type { Served } from "../served.ts";
 import { remoteSide, type Side } from "../sides.ts";
 import { h2loadSide } from "./h2load.ts";
 
-/** `sequences` calls `getSeq` on many keys. */
-type OracleClientName = `${"" | "rust-" | "h2load-"}${"ts" | "seq"}` | "sequences";
+/** `sequences` calls `getSeq` on many keys, and `web` does so behind an HTTP server. */
+type OracleClientName = `${"" | "rust-" | "h2load-"}${"ts" | "seq"}` | "sequences" | "web";
 type AppClientName = `${"leader" | "follower"}-${CallName}` | "connect-invoice" | "http-put";
 
 export interface Clients {
@@ -40,7 +41,9 @@ export interface Clients {
   readonly "rust-file": OracleClientName;
   readonly "rust-raft": OracleClientName;
   readonly etcd: "put" | "get" | "counter";
-  readonly postgres: "counter" | "counters";
+  readonly postgres: "counter" | "counters" | "web";
+  /** Tables in PostgreSQL, and three nodes that number their rows. */
+  readonly numbering: NumberingWorkload;
   readonly replicated: "invoice" | "invoices";
 }
 
@@ -98,8 +101,14 @@ export async function startSystem(
     }
     case "postgres": {
       const url = await openDatabase();
-      return { open: openPgbench(url, directory), close: async () => undefined };
+      const open = openPgbench(url, directory);
+      return {
+        open: (client) => (client === "web" ? openWebServer("postgres", url) : open(client)),
+        close: async () => undefined,
+      };
     }
+    case "numbering":
+      return startNumbering(directory);
     case "replicated": {
       const { url, close } = await startReplicated(delayMs);
       return { open: openPgbench(url, directory), close };
@@ -126,6 +135,20 @@ async function startApp(directory: string, options: NodesOptions): Promise<Syste
   };
 }
 
+async function startNumbering(directory: string): Promise<System> {
+  const url = await openDatabase();
+  const nodes = await startOracleCluster({ directory, flags: FLAGS, onLog: () => undefined });
+  return {
+    open: async (client) => numberingSide(client as NumberingWorkload, url, await leaderOf(nodes)),
+    close: () => nodes.close(),
+  };
+}
+
+function openWebServer(source: "oracle" | "postgres", address: string): Promise<Side> {
+  const server = { script: "database/web-server.ts", args: [source, address] };
+  return remoteSide("numbers", server, "http-put");
+}
+
 function openPgbench(url: string, directory: string): System["open"] {
   return (client) => postgresSide(client as Workload, url, join(directory, client));
 }
@@ -144,6 +167,7 @@ async function startOracle(
       if (client === "ts") return remoteSide("timestamps", leader, "client");
       if (client === "seq") return remoteSide("numbers", leader, "shared");
       if (client === "sequences") return remoteSide("numbers", leader, client);
+      if (client === "web") return openWebServer("oracle", leader.address);
       if (client.startsWith("rust-")) return rustClientSide(method, leader);
       const log = logs[await nodes.leader()];
       const timestampsIssued = async () => (await log?.timestampsIssued()) ?? Number.NaN;

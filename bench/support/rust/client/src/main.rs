@@ -14,7 +14,7 @@ use tsoracle_client::{Client, ClientBuilder, ClientError, RetryPolicy};
 
 /// Only so many callers time their calls and check that numbers rise, as in `awaiting-caller.ts`.
 const TIMED_MAX: usize = 64;
-const KEY: &str = "k";
+const KEY: &str = "0";
 /// With the client's default of 2 s, calls of 256 callers fail where the disk is busy, because each
 /// waits for the flushes of all calls before it.
 const DEADLINE: Duration = Duration::from_secs(60);

@@ -35,6 +35,7 @@ const FENCED_INSERT = `
 async function runWorker(name: string, endpoint: string, databaseUrl: string): Promise<void> {
   const client = OracleClient.connect(endpoint);
   const database = new pg.Pool({ connectionString: databaseUrl });
+  database.on("error", (error) => console.error(`an idle connection has failed: ${error}`));
   const shutdown = new AbortController();
   const { signal } = shutdown;
   process.on("SIGTERM", () => shutdown.abort());

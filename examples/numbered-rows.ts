@@ -1,6 +1,6 @@
 /**
- * Gapless invoice numbers for rows in PostgreSQL. Some inserts are rejected, some callers give up
- * after the commit, and some updates fail. A sweep finishes those rows, and an audit checks the
+ * Gapless invoice numbers for rows in PostgreSQL. Some inserts are rejected, and some callers give
+ * up after the commit. A sweep finishes those rows, and an audit checks the
  * result. Requires PostgreSQL's server programs (Debian's package `postgresql`).
  * `docs/guides/numbering.md` explains the pattern, and when a counter row is the better choice.
  *
@@ -9,11 +9,12 @@
 import { randomUUID } from "node:crypto";
 import pg from "pg";
 import { memoryDriver } from "tsoracle";
-import { OracleClient, type PendingRow } from "tsoracle/client";
+import { OracleClient, postgresTable } from "tsoracle/client";
 import { OracleServer } from "tsoracle/server";
 import { startLocalPostgres } from "./local-postgres.ts";
 
 const db = new pg.Pool({ connectionString: (await startLocalPostgres()).url });
+db.on("error", console.error); // Without a listener, a broken idle connection ends the process.
 await db.query(`
   CREATE TABLE invoices (
     id         uuid PRIMARY KEY,
@@ -30,25 +31,8 @@ const driver = memoryDriver();
 const server = await OracleServer.start({ driver, listen: "127.0.0.1:0" });
 const client = OracleClient.connect(server.address ?? "");
 
-const brokenOnce = new Set<string>();
-const numbers = client.numbering({
-  first: 1n,
-  pending: async (limit) => {
-    const { rows } = await db.query<PendingRow<string>>(
-      `SELECT id, key, created_at AS "createdAt" FROM invoices
-       WHERE number IS NULL ORDER BY created_at LIMIT $1`,
-      [limit],
-    );
-    return rows;
-  },
-  store: async (id, number) => {
-    if (brokenOnce.delete(id)) throw new Error("the connection broke"); // a simulated fault
-    await db.query("UPDATE invoices SET number = $2 WHERE id = $1 AND number IS NULL", [
-      id,
-      number,
-    ]);
-  },
-});
+const table = postgresTable({ pool: db, name: "invoices" });
+const numbers = client.numbering({ table, first: 1n });
 
 const key = "acme/2026";
 const insert = "INSERT INTO invoices (id, key, cents) VALUES ($1, $2, $3)";
@@ -57,16 +41,12 @@ async function placeOrder(order: number): Promise<string> {
   const id = randomUUID();
   await db.query(insert, [id, key, order % 10 === 0 ? -1 : 1200]);
   if (order % 10 === 1) return "the caller gave up after the commit";
-  if (order % 10 === 2) brokenOnce.add(id);
   await numbers.assign({ id, key });
   return "numbered";
 }
 
 async function audit(): Promise<void> {
-  const { status, verified, pending, problems } = await numbers.audit(
-    key,
-    async () => (await db.query("SELECT id, number FROM invoices WHERE key = $1", [key])).rows,
-  );
+  const { status, verified, pending, problems } = await numbers.audit(key);
   console.log(
     `audit: ${status}; ${verified} verified, ${pending.length} pending, ${problems.length} problems`,
   );

@@ -13,6 +13,7 @@ import { LOSS_MUTANTS } from "./losses.ts";
 import { MEMBER_MUTANTS } from "./members.ts";
 import type { Mutant } from "./mutant.ts";
 import { NODE_MUTANTS } from "./node.ts";
+import { NUMBERING_MUTANTS } from "./numbering.ts";
 import { ORACLE_MUTANTS } from "./oracle.ts";
 import { PROTOCOL_MUTANTS } from "./protocol.ts";
 import { REPAIR_MUTANTS } from "./repairs.ts";
@@ -45,6 +46,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   kafka: KAFKA_MUTANTS,
   logs: LOG_MUTANTS,
   clients: CLIENT_MUTANTS,
+  numbering: NUMBERING_MUTANTS,
   turns: TURN_MUTANTS,
   disk: DISK_MUTANTS,
   stores: STORE_MUTANTS,

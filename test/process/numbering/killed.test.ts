@@ -1,15 +1,26 @@
-/** 1,000 orders on a real PostgreSQL, from two processes that are killed again and again. */
+/** Orders on a real PostgreSQL, from two processes that are killed again and again. */
 import { randomInt } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import pg from "pg";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { type AuditReport, type AuditRow, OracleClient } from "../../../src/client/index.ts";
+import {
+  type AuditReport,
+  type AuditRow,
+  OracleClient,
+  postgresTable,
+} from "../../../src/client/index.ts";
 import { PostgresServer } from "../../support/postgres/postgres-server.ts";
+import { OracleCluster } from "../../support/processes/oracle-cluster.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 import { isMissing } from "../../support/tools.ts";
+import { until } from "../../support/until.ts";
 
 const script = fileURLToPath(
   new URL("../../support/processes/programs/order-process.ts", import.meta.url),
+);
+const service = fileURLToPath(
+  new URL("../../support/processes/programs/numbering-service.ts", import.meta.url),
 );
 const KEYS = ["tenant-0", "tenant-1", "tenant-2"];
 const seed = process.env["SEED"] ?? String(randomInt(2 ** 30));
@@ -19,6 +30,9 @@ const SCHEMA = `
   drop table if exists invoices; drop sequence if exists orders; create sequence orders;
   create table invoices (id text primary key, key text not null, cents int check (cents > 0),
     number bigint, created_at timestamptz not null default now())`;
+
+const IS_ALONE = `select from pg_stat_activity where backend_type = 'client backend'
+  having count(*) = 1`;
 
 interface Outcome {
   readonly kills: number;
@@ -77,8 +91,7 @@ describe.skipIf(isMissing("postgres"))("orders from processes that are killed", 
       })(),
     ]);
     // The database may still be executing the last statements of a killed process.
-    await postgres.untilRow(`select from pg_stat_activity where backend_type = 'client backend'
-      having count(*) = 1`);
+    await postgres.untilRow(IS_ALONE);
     await keepRunning();
 
     const misplaced: string[] = [];
@@ -111,6 +124,53 @@ describe.skipIf(isMissing("postgres"))("orders from processes that are killed", 
     expect(outcome.kills, again).toBeGreaterThanOrEqual(5);
     expect(outcome.rejected, again).toBeGreaterThan(0);
     expect(outcome.rows, again).toBeGreaterThanOrEqual(1_000 - 10 - 16 * outcome.kills);
+  });
+
+  test("SQL finds no gap or duplicate after kills of the application, the leader and the database", async () => {
+    await postgres.sql(`${SCHEMA}; alter table invoices add unique (key, number);
+      create table answers (id text, number bigint)`);
+    const processes = new Processes();
+    const cluster = await OracleCluster.start();
+    onTestFinished(async () => {
+      await processes.end();
+      await cluster.end();
+    });
+    const start = () =>
+      processes.start([`${cluster.endpoints}`, postgres.url], { script: service });
+    const awaitProgress = async (): Promise<void> => {
+      const [{ count }] = await postgres.sql("select count(*)::int from answers");
+      await postgres.untilRow("select from answers having count(*) > $1", [count + 50]);
+    };
+    await cluster.waitForCatchUp();
+    const services = [start(), start()];
+    for (const index of services.keys()) {
+      await awaitProgress();
+      const leader = await until("a node leads", () => cluster.leader());
+      cluster.node(leader).mayEnd = true;
+      cluster.signal(leader, "SIGKILL");
+      await cluster.ended(leader);
+      cluster.restart(leader);
+      await awaitProgress();
+      await postgres.crash();
+      await postgres.start();
+      await awaitProgress();
+      await services[index].kill();
+      services[index] = start();
+    }
+    await Promise.all(services.map((each) => each.kill()));
+    await postgres.untilRow(IS_ALONE);
+
+    const pool = new pg.Pool({ connectionString: postgres.url });
+    const client = OracleClient.connect(cluster.endpoints, { deadlineMs: 60_000 });
+    onTestFinished(async () => void (await Promise.all([client.close(), pool.end()])));
+    // These rows turn a lost number at the end of a series into a gap.
+    await pool.query("insert into invoices select key, key from unnest($1::text[]) key", [KEYS]);
+    await client.numbering({ table: postgresTable({ pool, name: "invoices" }) }).sweep();
+    const dense = await postgres.sql(`select key from invoices group by key
+      having min(number) = 1 and max(number) = count(*) and count(distinct number) = count(*)`);
+    expect(dense.map(({ key }) => key).sort()).toEqual(KEYS);
+    const wrongAnswers = "select * from answers except select id, number from invoices";
+    expect(await postgres.sql(wrongAnswers)).toEqual([]);
   });
 
   test("with a claim before the insert, there are gaps, and the audit names each one", async () => {

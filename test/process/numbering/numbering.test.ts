@@ -210,7 +210,7 @@ describe("sweep", () => {
     const store: NumberingOptions["store"] = (id, number) =>
       id === 20 ? table.store(id, number) : new Promise(() => undefined);
     const numbers = createNumbering(
-      { client: oracle.client, timers: realTimers, deadlineMs: 20 },
+      { client: oracle.client, timers: realTimers, deadlineMs: 20, createSeq: expect.fail },
       { pending: table.pending, store, onError: () => undefined },
     );
     const failed = Array(20).fill({ error: { code: "TSO_OUTCOME_UNKNOWN" } });
@@ -291,7 +291,12 @@ describe("sweepEvery", () => {
       return () => running.delete(ms);
     };
     const { client } = oracle;
-    const context = { client, timers: { ...realTimers, afterKeepingAlive }, deadlineMs: 1_000 };
+    const context = {
+      client,
+      timers: { ...realTimers, afterKeepingAlive },
+      deadlineMs: 1_000,
+      createSeq: expect.fail,
+    };
     createNumbering(context, { pending: table.pending, store: table.store }).sweepEvery(HOUR_MS);
     await until("it waits for the next sweep", () => running.has(HOUR_MS) || undefined);
     await client.close();
@@ -328,6 +333,18 @@ describe("audit", () => {
       verified: 1,
       unverified: 2,
     });
+  });
+
+  test.each([
+    { older: [5n, 6n, 7n], gaps: [] },
+    { older: [5n, 6n], gaps: [7n] },
+    { older: [5n, 7n], gaps: [6n] },
+  ])("finds the gaps $gaps if 8 continues the older rows $older", async ({ older, gaps }) => {
+    for (const number of older) table.insert(number, { number });
+    await oracle.client.initSeq("k", 8n);
+    await numbering().assign(table.insert("new"));
+    const expected = gaps.map((number) => ({ type: "gap", from: number, through: number }));
+    expect((await audit()).problems).toEqual(expected);
   });
 
   test("accepts rows that are numbered just before and after it reads them", async () => {

@@ -2,6 +2,7 @@ import { setImmediate as turn } from "node:timers/promises";
 import fc from "fast-check";
 import { afterAll, beforeAll, expect } from "vitest";
 import { createPrng } from "../../../src/base/prng.ts";
+import type { Numbering } from "../../../src/client/index.ts";
 import { InvoiceTable, type Oracle, startOracle } from "../../support/client/invoice-table.ts";
 import { property } from "../../support/property.ts";
 
@@ -13,47 +14,114 @@ beforeAll(async () => {
 afterAll(() => oracle.close());
 
 const order = fc.record({
-  tenant: fc.constantFrom("a", "b"),
+  tenant: fc.constantFrom("new", "old"),
   process: fc.constantFrom(0, 1),
   idType: fc.constantFrom(String, Number, BigInt),
   caller: fc.constantFrom("assigns", "assigns twice", "gives up", "assigns early", "rolls back"),
+  /** Until the end, the database rejects every statement that updates this row. */
+  isRejected: fc.constantFrom(false, false, false, false, true),
+});
+const form = fc.constantFrom("table", "table whose store returns nothing", "callbacks");
+const setup = fc.record({
+  forms: fc.tuple(form, form),
+  olderRows: fc.nat(5),
+  continuation: fc.constantFrom("seq init", "late seq init", "holdsWholeSeries"),
+  failureRate: fc.constantFrom(0, 0.05, 0.2),
 });
 
+const broken = new Error("the connection broke");
+const rejected = new Error("a trigger rejected the update");
+
 property(
-  "whatever callers and callbacks do, each granted number ends up on exactly one row",
+  "whatever callers, processes and the database do, every series is dense",
   fc.asyncProperty(
     fc.array(order, { maxLength: 30, size: "max" }),
+    setup,
     fc.nat(),
-    async (orders, seed) => {
+    async (orders, { forms, olderRows, continuation, failureRate }, seed) => {
       const prng = createPrng(seed);
       const prefix = `${runs++}/`;
-      const keys = [`${prefix}a`, `${prefix}b`];
+      const oldKey = `${prefix}old`;
+      const keys = [`${prefix}new`, oldKey];
       const table = new InvoiceTable();
-      const fault = new Error("the connection broke");
-      let failureRate = 0.2;
+      for (let number = 1n; number <= olderRows; number++) {
+        table.insert(`older-${number}`, { key: oldKey, number });
+      }
+      const initialise = () => oracle.client.initSeq(oldKey, BigInt(olderRows + 1));
+      // The callbacks cannot see older rows, so their users must initialise the series first.
+      const isInitialised = continuation === "seq init" || forms.includes("callbacks");
+      const isForgotten = !isInitialised && continuation === "late seq init" && olderRows > 0;
+      if (isInitialised) await initialise();
+
+      let isRepaired = false;
       const delay = async (): Promise<void> => {
         for (let left = prng.below(12); left > 0; left--) await turn();
       };
-      /** A statement can fail before or after it takes effect, and its result can be stale. */
-      const query = async <T>(statement: () => T, rate = failureRate): Promise<T> => {
-        await delay();
-        if (prng.chance(rate)) throw fault;
-        const result = statement();
-        await delay();
-        if (prng.chance(rate)) throw fault;
-        return result;
-      };
       const unexpected: unknown[] = [];
-      const allowFault = (error: unknown): void => void (error === fault || unexpected.push(error));
-      const start = () =>
-        oracle.client.numbering({
+      const allowFault = (error, id?: unknown): void => {
+        const cause = error.cause ?? error;
+        const { isRejected, tenant } = orders[Number(id)] ?? {};
+        const isRefused = error.code === "TSO_SEQUENCE_IN_USE" && isForgotten && tenant === "old";
+        if (cause === broken || (cause === rejected && isRejected) || isRefused) return;
+        unexpected.push(error);
+      };
+      const checkTriggers = (ids: readonly unknown[]): void => {
+        if (!isRepaired && ids.some((id) => orders[Number(id)]?.isRejected)) throw rejected;
+      };
+
+      const start = (index: number): Numbering => {
+        let hasCrashed = false;
+        /** A crashed process never reaches the database again, and a new one replaces it. */
+        const mayFail = async (): Promise<void> => {
+          await delay();
+          const rate = isRepaired ? 0 : failureRate;
+          if (!hasCrashed && prng.chance(rate / 4)) {
+            hasCrashed = true;
+            processes[index] = start(index);
+          }
+          if (hasCrashed || prng.chance(rate)) throw broken;
+        };
+        /** A statement can fail before or after it takes effect, and its result can be stale. */
+        const query = async <T>(statement: () => T): Promise<T> => {
+          await mayFail();
+          const result = statement();
+          await mayFail();
+          return result;
+        };
+        const pending = (limit) => query(() => table.pending(limit));
+        const store = (rows) =>
+          query(() => {
+            checkTriggers(rows.map(({ id }) => id));
+            const updated = table.operations.store(rows);
+            return forms[index] === "table" ? updated : undefined;
+          });
+        const onError = (_, failed): void => {
+          for (const { row, error } of failed) allowFault(error, row.id);
+        };
+        if (forms[index] === "callbacks") {
+          const storeOne = (id, number) => store([{ id, number }]);
+          return oracle.client.numbering({ first: 1n, onError, pending, store: storeOne });
+        }
+        return oracle.client.numbering({
           first: 1n,
-          pending: (limit) => query(() => table.pending(limit)),
-          store: (id, number) => query(() => table.store(id, number)),
-          onError: (_, failed) => failed.forEach(({ error }) => void allowFault(error)),
+          onError,
+          holdsWholeSeries: continuation === "holdsWholeSeries",
+          table: {
+            pending,
+            store,
+            read: (ids) => query(() => table.operations.read(ids)),
+            highest: (key) => query(() => table.operations.highest(key)),
+          },
         });
-      const processes = [start(), start()] as const;
-      const audit = (key: string) => processes[0].audit(key, () => query(() => table.read(key), 0));
+      };
+      const processes: [Numbering, Numbering] = [start(0), start(1)];
+      const audit = (key: string) =>
+        processes[0].audit(key, async () => {
+          await delay();
+          const rows = table.read(key);
+          await delay();
+          return rows;
+        });
 
       const returned: [number, bigint][] = [];
       const callers = orders.map(async ({ tenant, process, idType, caller }, id) => {
@@ -62,38 +130,49 @@ property(
         const assign = async (): Promise<void> =>
           void returned.push([id, await processes[process].assign({ id, key })]);
         if (caller === "assigns early" || caller === "rolls back") {
-          await expect(assign()).rejects.toThrow(/is not pending|connection broke/);
+          await expect(assign()).rejects.toThrow(/no number was taken|connection broke/);
         }
         if (caller === "rolls back") return;
         table.insert(idType(id), { key });
-        if (caller === "assigns" || caller === "assigns twice") await assign().catch(allowFault);
-        if (caller === "assigns twice") await assign().catch(allowFault);
+        const allow = (error: unknown): void => allowFault(error, id);
+        if (caller === "assigns" || caller === "assigns twice") await assign().catch(allow);
+        if (caller === "assigns twice") await assign().catch(allow);
       });
       let isOver = false;
       const repeat = async (work: () => Promise<unknown>): Promise<void> => {
         for (; !isOver; await turn()) await work().catch(allowFault);
       };
+      /** Older rows count as not granted until the oracle knows their series. */
+      const isAuditable = async (key: string): Promise<boolean> =>
+        key !== oldKey || (await oracle.client.peekSeq(key)) !== undefined;
       const background = [
-        ...processes.map((each) => repeat(() => each.sweep())),
-        ...keys.map((key) => repeat(async () => expect((await audit(key)).problems).toEqual([]))),
+        repeat(() => processes[0].sweep()),
+        repeat(() => processes[1].sweep()),
+        ...keys.map((key) =>
+          repeat(async () => {
+            if (await isAuditable(key)) expect((await audit(key)).problems).toEqual([]);
+          }),
+        ),
       ];
       await Promise.all(callers).finally(() => {
         isOver = true;
       });
       await Promise.all(background);
-      failureRate = 0;
+      isRepaired = true;
+      if (isForgotten) await initialise();
+      for (const key of keys) table.insert(`last of ${key}`, { key });
       expect((await processes[1].sweep()).failed).toEqual([]);
 
       expect(unexpected).toEqual([]);
       for (const [id, number] of returned) expect(table.rows.get(String(id))?.number).toBe(number);
       for (const key of keys) {
         const numbers = table.read(key).map(({ number }) => Number(number));
-        const { next = 1n } = (await oracle.client.peekSeq(key)) ?? {};
-        const granted = Array.from({ length: Number(next) - 1 }, (_, index) => index + 1);
-        expect(numbers.sort((a, b) => a - b)).toEqual(granted);
-        expect(await audit(key)).toMatchObject({ status: "complete", verified: granted.length });
+        expect(numbers.sort((a, b) => a - b)).toEqual(numbers.map((_, index) => index + 1));
+        expect((await oracle.client.peekSeq(key))?.next).toBe(BigInt(numbers.length + 1));
+        const verified = numbers.length - (key === oldKey ? olderRows : 0);
+        expect(await audit(key)).toMatchObject({ status: "complete", verified });
       }
     },
   ),
-  { runs: 60, timeoutMs: 120_000 },
+  { runs: 120, timeoutMs: 240_000 },
 );

@@ -1,5 +1,10 @@
 /** An application's table in memory, and a server in this process, for tests of numbering. */
-import { type AuditRow, OracleClient, type PendingRow } from "../../../src/client/index.ts";
+import {
+  type AuditRow,
+  type NumberingTable,
+  OracleClient,
+  type PendingRow,
+} from "../../../src/client/index.ts";
 import { addressOf, type ServedOptions, START_MS, serve } from "../oracle/served.ts";
 
 export interface Invoice extends PendingRow {
@@ -23,6 +28,21 @@ export class InvoiceTable {
     const row = this.rows.get(String(id));
     if (row !== undefined) row.number ??= number;
   };
+
+  readonly operations = {
+    pending: this.pending,
+    read: (ids) => ids.flatMap((id) => structuredClone(this.rows.get(String(id))) ?? []),
+    store: (rows) => {
+      const unnumbered = rows.filter(({ id }) => this.rows.get(String(id))?.number === null);
+      for (const { id, number } of unnumbered) this.store(id, number);
+      return unnumbered;
+    },
+    highest: (key) => {
+      const numbers = this.read(key).flatMap(({ number }) => number ?? []);
+      return numbers.length === 0 ? null : Math.max(...numbers.map(Number));
+    },
+    list: (key) => this.read(key),
+  } satisfies NumberingTable;
 
   /** A snapshot of the rows of one sequence. */
   read(key = "k"): AuditRow[] {

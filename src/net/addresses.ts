@@ -53,7 +53,7 @@ export function connectToAny(
     try {
       socket.connect({ host, port });
     } catch (error) {
-      nextTick(() => onError(error)); // the port is out of range
+      nextTick(() => onError(error as Error)); // the port is out of range
     }
   };
 

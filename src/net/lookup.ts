@@ -91,6 +91,6 @@ function resolveWithSystem(name: string, done: OnResult): void {
       else done({ type: "found", addresses: [...new Set(found.map(({ address }) => address))] });
     });
   } catch (error) {
-    nextTick(() => done({ type: "failed", error }));
+    nextTick(() => done({ type: "failed", error: error as Error }));
   }
 }

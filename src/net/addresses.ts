@@ -3,6 +3,7 @@
  * closes each attempt when it starts the next, so it fails on a link with a long round trip.
  */
 import { isIP, Socket } from "node:net";
+import { isError, messageOf } from "../base/errors.ts";
 import { nextTick } from "../timers.ts";
 
 export type TcpResult =
@@ -53,7 +54,8 @@ export function connectToAny(
     try {
       socket.connect({ host, port });
     } catch (error) {
-      nextTick(() => onError(error as Error)); // the port is out of range
+      const failure = isError(error) ? error : new Error(messageOf(error));
+      nextTick(() => onError(failure)); // the port is out of range
     }
   };
 

@@ -4,6 +4,7 @@
  */
 import dns from "node:dns";
 import { isIP } from "node:net";
+import { isError, messageOf } from "../base/errors.ts";
 import { nextTick } from "../timers.ts";
 
 export type LookupResult =
@@ -91,6 +92,7 @@ function resolveWithSystem(name: string, done: OnResult): void {
       else done({ type: "found", addresses: [...new Set(found.map(({ address }) => address))] });
     });
   } catch (error) {
-    nextTick(() => done({ type: "failed", error: error as Error }));
+    const failure = isError(error) ? error : new Error(messageOf(error));
+    nextTick(() => done({ type: "failed", error: failure }));
   }
 }

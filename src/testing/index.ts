@@ -123,7 +123,7 @@ export type {
   SnapshotView,
   StateMachine,
 } from "../log.ts";
-export { grantedBlocks } from "../oracle/blocks.ts";
+export { grantedBlocks, type TakenBlock } from "../oracle/blocks.ts";
 export type { ConsensusDriver } from "../oracle/driver.ts";
 export type { GivenLimits } from "../oracle/rules/limits.ts";
 export type { OracleMachine } from "../oracle/rules/machine.ts";
@@ -200,6 +200,7 @@ export {
   type TestRelease,
   type TestReleaseOptions,
 } from "./app/test-cluster.ts";
+export type { SimulatedNumbers } from "./cluster/compound/numbers.ts";
 export type { DiskSettings } from "./cluster/disk.ts";
 export type { Fault, FaultKind, FaultSettings, ScheduledFault } from "./cluster/fault.ts";
 export {

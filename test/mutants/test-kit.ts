@@ -26,7 +26,7 @@ export const TEST_KIT_MUTANTS: readonly Mutant[] = [
         replace: "false",
       },
       {
-        file: "src/testing/cluster/machine-simulation.ts",
+        file: "src/testing/cluster/differences.ts",
         find: "found !== expected",
         replace: "false",
       },

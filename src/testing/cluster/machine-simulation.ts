@@ -6,16 +6,20 @@
 
 import type { Slot } from "../../base/ids.ts";
 import type { Prng } from "../../base/prng.ts";
-import type { AppliedAt, Leadership, ProposalOutcome, StateMachine } from "../../log.ts";
+import type { AppliedAt, Leadership, Prepared, ProposalOutcome, StateMachine } from "../../log.ts";
 import type { Answered, Settled } from "../../paxos/turn/actions.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { Cluster } from "./cluster.ts";
+import type { SimulatedNumbers } from "./compound/numbers.ts";
+import { allowForEnvelope, CompoundSubject } from "./compound/subject.ts";
+import { describeDifference, formatBytes, requireEqualStates } from "./differences.ts";
 import { SimulatedLog } from "./log.ts";
+import type { Subject } from "./machine-subject.ts";
 import { drawBetween } from "./network.ts";
 import { Violation } from "./observed.ts";
 import type { SimulatedProcess } from "./process.ts";
 import { type ClusterUsers, Run, type RunReport } from "./run.ts";
-import { drawSettings, type Profile } from "./settings.ts";
+import { type ClusterSettings, drawSettings, type Profile } from "./settings.ts";
 import { failRun } from "./simulation.ts";
 import type { Trace } from "./trace/trace.ts";
 import { runWithTasks, VirtualTasks } from "./virtual-tasks.ts";
@@ -42,9 +46,7 @@ export interface MachineSimulationOptions<M extends StateMachine> {
   create(): M;
   /**
    * Creates a client's next command, of up to about 200 bytes. Use `random` as the only source of
-   * randomness. The command is the only part of its entry, so `at.earlier` is empty. To test a
-   * machine that reads sequence numbers from it, wrap the machine's `apply` and pass
-   * `[grantedBlocks(7n)]`.
+   * randomness. Without `numbers`, the command is alone in its entry, so `at.earlier` is empty.
    */
   command(random: Prng): Uint8Array;
   /**
@@ -54,15 +56,24 @@ export interface MachineSimulationOptions<M extends StateMachine> {
   check?(machine: M): void;
   /**
    * Describes a machine's state as a string, which must be equal for equal states. The strings of
-   * all nodes are compared at the end.
+   * all nodes are compared at the end. With `numbers`, this option is required, and they are also
+   * compared after each entry.
    * @defaultValue only the results of the entries are compared
    */
   state?(machine: M): string;
+  /**
+   * Runs the machine in an envelope with the oracle, and proposes compound entries of up to 1,024
+   * bytes, some of them repeatedly. The run fails unless each granted number is on exactly one
+   * record, the machine's `check` leaves its state unchanged, and each snapshot restores the state
+   * at its capture. It also fails if no command takes a number.
+   * @defaultValue the machine runs alone
+   */
+  readonly numbers?: SimulatedNumbers<M> | undefined;
 }
 
 export interface MachineReport extends RunReport {
   readonly seed: number;
-  /** The number of commands that were reported as applied. */
+  /** The number of commands that were reported as applied, even if a machine refused them. */
   readonly applied: number;
   /** The number of commands whose outcome is unknown. */
   readonly unknown: number;
@@ -73,7 +84,9 @@ const SNAPSHOT_US = 30_000;
 /**
  * Runs one simulation of the machine that `options.create` returns.
  * @throws SimulationFailure, whose `cause` is a `Violation`, the error that the machine or `check`
- * threw, or an OracleError TSO_INVALID_OPTION if the machine's snapshots are asynchronous
+ * threw, or an OracleError TSO_INVALID_OPTION if the machine's snapshots are asynchronous or a
+ * callback returns an invalid value
+ * @throws OracleError TSO_INVALID_OPTION if `numbers` is invalid or does not suit the machine
  */
 export async function simulateMachine<M extends StateMachine>(
   options: MachineSimulationOptions<M>,
@@ -87,8 +100,9 @@ export async function simulateMachine<M extends StateMachine>(
     command: true,
     check: true,
     state: true,
+    numbers: true,
   });
-  const { seed, profile = "default", events = 2_000, trace } = options;
+  const { seed, profile = "default", events = 2_000, trace, numbers } = options;
   const drawn = drawSettings(seed, profile);
   // Replacing disks would test the log instead of the machine. Slow reads ensure that entries are
   // applied while a snapshot is in progress.
@@ -98,14 +112,40 @@ export async function simulateMachine<M extends StateMachine>(
     lostDisk: "none" as const,
     disk: { ...drawn.disk, readUs: [100, SNAPSHOT_US] as const },
   };
+  const plan = { seed, profile, trace };
+  if (numbers === undefined) return runSubject(createLoneSubject(options), settings, plan);
+  return runSubject(new CompoundSubject(options, numbers), allowForEnvelope(settings), plan);
+}
+
+function createLoneSubject<M extends StateMachine>(
+  options: MachineSimulationOptions<M>,
+): Subject<M> {
+  const reference = options.create();
+  return {
+    reference,
+    state: options.state,
+    create: () => options.create(),
+    createEntry: (random) => options.command(random),
+    formatEntry: formatBytes,
+    advance: (entry, at) => reference.apply(entry, at),
+    check: (machine) => options.check?.(machine),
+  };
+}
+
+async function runSubject<M extends StateMachine>(
+  subject: Subject<M>,
+  settings: ClusterSettings,
+  { seed, profile, trace }: { seed: number; profile: Profile; trace: Trace | undefined },
+): Promise<MachineReport> {
   const run = new Run({
     seed,
     settings,
     trace,
-    users: (cluster, safety, prng) => new MachineUsers(cluster, safety, prng, options),
+    users: (cluster, safety, prng) => new MachineUsers(cluster, safety, prng, subject),
   });
   try {
     const report = await runWithTasks(run);
+    subject.finish?.();
     return { seed, ...report, ...run.users.counts };
   } catch (error) {
     const again = `simulateMachine with seed ${seed}, profile ${profile}`;
@@ -115,21 +155,35 @@ export async function simulateMachine<M extends StateMachine>(
 
 type CheckResult<M> = (machine: M, command: Uint8Array, at: AppliedAt, result: Uint8Array) => void;
 
-/** The user's machine on one node, with a check of each result. */
+/** The machine of one node, with a check of each result and each installed snapshot. */
 class CheckedMachine<M extends StateMachine> extends WrappedMachine {
   readonly own: M;
   readonly #check: CheckResult<M>;
+  readonly #subject: Subject<M>;
 
-  constructor(own: M, check: CheckResult<M>) {
+  constructor(subject: Subject<M>, check: CheckResult<M>) {
+    const own = subject.create();
     super(own);
     this.own = own;
     this.#check = check;
+    this.#subject = subject;
   }
 
   override apply(command: Uint8Array, at: AppliedAt): Uint8Array {
     const result = super.apply(command, at);
     this.#check(this.own, command, at, result);
     return result;
+  }
+
+  override prepare(snapshot: Uint8Array): Prepared {
+    const prepared = super.prepare(snapshot);
+    return {
+      install: () => {
+        prepared.install();
+        this.#subject.checkRestored?.(this.own);
+      },
+      discard: () => prepared.discard(),
+    };
   }
 }
 
@@ -138,34 +192,24 @@ class MachineUsers<M extends StateMachine> implements ClusterUsers {
   readonly #cluster: Cluster;
   readonly #watcher: RequestWatcher;
   readonly #prng: Prng;
-  readonly #options: MachineSimulationOptions<M>;
+  readonly #subject: Subject<M>;
   readonly #tasks: VirtualTasks;
   readonly #logs = new Map<SimulatedProcess, SimulatedLog>();
-  /** Applies every entry once and never uses a snapshot. */
-  readonly #reference: M;
   /** The result of the reference machine for each slot. */
   readonly #results = new Map<Slot, Uint8Array>();
   #stopped = false;
   #probes = 0;
 
-  constructor(
-    cluster: Cluster,
-    watcher: RequestWatcher,
-    prng: Prng,
-    options: MachineSimulationOptions<M>,
-  ) {
+  constructor(cluster: Cluster, watcher: RequestWatcher, prng: Prng, subject: Subject<M>) {
     this.#cluster = cluster;
     this.#watcher = watcher;
     this.#prng = prng;
-    this.#options = options;
+    this.#subject = subject;
     this.#tasks = new VirtualTasks(cluster);
-    this.#reference = options.create();
   }
 
   machine(): CheckedMachine<M> {
-    return new CheckedMachine(this.#options.create(), (...applied) =>
-      this.#checkResult(...applied),
-    );
+    return new CheckedMachine(this.#subject, (...applied) => this.#checkResult(...applied));
   }
 
   started(process: SimulatedProcess): void {
@@ -214,18 +258,17 @@ class MachineUsers<M extends StateMachine> implements ClusterUsers {
   }
 
   agree(processes: readonly SimulatedProcess[]): boolean {
-    const { state } = this.#options;
+    const { state, reference } = this.#subject;
     if (state === undefined) return true;
-    const expected = state(this.#reference);
+    const expected = state(reference);
     for (const { node, machine } of processes) {
       const found = machine instanceof CheckedMachine ? state(machine.own) : undefined;
-      if (found !== expected) {
-        throw new Violation(
-          "equal-state",
-          "every node has the state of a machine that never used a snapshot",
-          { node, found, expected },
-        );
-      }
+      const details = { node, found, expected };
+      requireEqualStates(
+        "equal-state",
+        "every node has the state of a machine that never used a snapshot",
+        details,
+      );
     }
     return true;
   }
@@ -239,20 +282,19 @@ class MachineUsers<M extends StateMachine> implements ClusterUsers {
    */
   #checkResult(machine: M, command: Uint8Array, at: AppliedAt, result: Uint8Array): void {
     const { slot } = at;
-    const expected = this.#results.get(slot) ?? new Uint8Array(this.#reference.apply(command, at));
+    const expected = this.#results.get(slot) ?? new Uint8Array(this.#subject.advance(command, at));
     this.#results.set(slot, expected);
     if (Buffer.compare(result, expected) !== 0) {
+      const details = { slot, found: text(result), expected: text(expected) };
       throw new Violation(
         "equal-results",
-        "every node has the results of a machine that never used a snapshot",
-        {
-          slot,
-          found: text(result),
-          expected: text(expected),
-        },
+        "every node has the results of a machine that never used a snapshot: " +
+          `the results of command ${this.#subject.formatEntry(command)} in slot ${slot} ` +
+          describeDifference(details.found, details.expected),
+        details,
       );
     }
-    this.#options.check?.(machine);
+    this.#subject.check(machine, command, at);
   }
 
   async #runClient(): Promise<void> {
@@ -296,7 +338,7 @@ class MachineUsers<M extends StateMachine> implements ClusterUsers {
       this.#tasks.after(2 * patienceUs, () => resolve(undefined)),
     );
     const outcome = await Promise.race([
-      log.propose(this.#options.command(this.#prng), { signal: patience.signal }),
+      log.propose(this.#subject.createEntry(this.#prng), { signal: patience.signal }),
       noResponse,
     ]);
     if (outcome?.type === "applied") this.counts.applied += 1;

@@ -44,7 +44,8 @@ export class WrappedMachine implements RestorableMachine {
   }
 }
 
-function joinChunks(view: SnapshotView): Uint8Array {
+/** Reads a view into the form that `prepare` takes. */
+export function joinChunks(view: SnapshotView): Uint8Array {
   const chunks = view.chunks();
   if (!(Symbol.iterator in chunks)) throw promiseError();
   const parts = [snapshotHead()];

@@ -1,6 +1,11 @@
 import { availableParallelism } from "node:os";
 import { defineConfig } from "vitest/config";
-import { DefaultReporter, JsonReporter, type TestModule } from "vitest/node";
+import {
+  DefaultReporter,
+  JsonReporter,
+  type TestModule,
+  type TestSpecification,
+} from "vitest/node";
 import { listTestsThatImport } from "./test/support/test-files.ts";
 
 /** The files of `npm test`, which is a short check of each part of the design. */
@@ -54,14 +59,37 @@ class QuietReporter extends DefaultReporter {
   }
 }
 
+/** Counts the files as they finish, so that a run of minutes also shows progress in a pipe or log. */
+class ProgressReporter extends QuietReporter {
+  #total = 0;
+  #finished = 0;
+
+  override onTestRunStart(files: readonly TestSpecification[]): void {
+    super.onTestRunStart(files);
+    this.#total = files.length;
+    this.#finished = 0;
+  }
+
+  override onTestModuleEnd(file: TestModule): void {
+    this.#finished++;
+    const seconds = (file.diagnostic().duration / 1000).toFixed(1);
+    this.log(
+      `[${this.#finished}/${this.#total}] ${file.relativeModuleId} ${file.state()}, ${seconds} s`,
+    );
+    super.onTestModuleEnd(file);
+  }
+}
+
 /** By default, vitest would keep one core for itself. */
 const maxWorkers = availableParallelism();
 const tags = [{ name: "property", description: "checks a rule on generated cases" }];
 
 /** The scripts of package.json pass the modes. CONTRIBUTING.md describes what each command runs. */
 export default defineConfig(({ mode }) => {
-  if (mode === "quick") return configureShortRun(CORE);
-  if (mode === "properties") return configureShortRun(listTestsThatImport("property.ts"));
+  if (mode === "quick") return configureShortRun(CORE, new QuietReporter());
+  if (mode === "properties") {
+    return configureShortRun(listTestsThatImport("property.ts"), new ProgressReporter());
+  }
 
   const project = (name: string, options: object) => ({
     test: { name, include: [`test/${name}/**/*.test.ts`], tags, ...options },
@@ -86,13 +114,10 @@ export default defineConfig(({ mode }) => {
   return { test: { maxWorkers, projects } };
 });
 
-function configureShortRun(include: string[]) {
+function configureShortRun(include: string[], reporter: DefaultReporter) {
   // `verify` cannot add arguments to the README's commands.
   const outputFile = process.env["TEST_REPORT"];
-  const reporters = [
-    new QuietReporter(),
-    ...(outputFile ? [new JsonReporter({ outputFile })] : []),
-  ];
+  const reporters = [reporter, ...(outputFile ? [new JsonReporter({ outputFile })] : [])];
   const env = { TEST_TIER: "quick" };
   return { test: { ...processes, isolate: false, include, env, tags, maxWorkers, reporters } };
 }

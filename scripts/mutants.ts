@@ -3,9 +3,10 @@
  * the tests that it names, or else the scenarios of `test/sim` and then simulations, seed after
  * seed. A mutant must be killed both with the assertions of the code and without them.
  *
- *     npm run mutants -- [--only TEXT]... [--list] [--from N] [--seeds N] [--seeds-first]
+ *     npm run mutants -- [OPTIONS]
  *
  *     --only TEXT      selects by a part of the name, or by the title of a guarantee; repeatable
+ *     --shard K/N      keeps every Nth of the selected mutants, starting with the Kth
  *     --list           prints the selected mutants without running them
  *     --from N         resumes an interrupted run at the mutant that it printed as number N
  *     --seeds N        simulates up to N seeds for a mutant, 2,000 by default
@@ -28,6 +29,7 @@ const { values } = parseArgs({
   options: {
     seeds: { type: "string", default: "2000" },
     only: { type: "string", multiple: true, default: [""] },
+    shard: { type: "string", default: "1/1" },
     list: { type: "boolean", default: false },
     "seeds-first": { type: "boolean", default: false },
     from: { type: "string", default: "1" },
@@ -35,7 +37,7 @@ const { values } = parseArgs({
 });
 const unknown = values.only.find((part) => selectMutants([part]).length === 0);
 if (unknown !== undefined) throw new Error(`no mutant matches "${unknown}"`);
-const selected = selectMutants(values.only);
+const selected = selectShard(selectMutants(values.only), values.shard);
 const first = Number(values.from);
 if (selected[first - 1] === undefined) {
   throw new Error(`--from must be between 1 and ${selected.length}, not ${values.from}`);
@@ -43,6 +45,15 @@ if (selected[first - 1] === undefined) {
 
 if (values.list) console.log(selected.map(({ name }) => name).join("\n"));
 else runMutants();
+
+/** Shards are interleaved, because neighbouring mutants often run the same slow tests. */
+function selectShard(mutants: readonly Mutant[], shard: string): readonly Mutant[] {
+  const [, position = 0, count = 0] = /^(\d+)\/(\d+)$/.exec(shard)?.map(Number) ?? [];
+  if (position < 1 || position > count || count > mutants.length) {
+    throw new Error(`--shard must be K/N with 1 <= K <= N <= ${mutants.length}, not ${shard}`);
+  }
+  return mutants.filter((_, index) => index % count === position - 1);
+}
 
 function runMutants(): void {
   const folder = mkdtempSync(join(tmpdir(), "tsoracle-mutants-"));

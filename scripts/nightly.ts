@@ -9,9 +9,12 @@
  *
  *     npm run nightly -- [OPTIONS]
  *
- *     --minutes N     the duration, 60 by default; cluster simulations get half of it
+ *     --minutes N     scales the parts whose length is not fixed, 60 by default; cluster
+ *                     simulations get half of this time, or all of it with --group or --only
+ *     --budget N      fails after N minutes, naming the part that it stopped; no limit by default
+ *     --group G       only the parts of one of the GROUPS in scripts/campaign/steps.ts
  *     --only A,B      only the parts with these name prefixes: `seeds`, or a name in
- *                     scripts/campaign/steps.ts; `seeds` then gets all of the time
+ *                     scripts/campaign/steps.ts
  *     --from SEED     the first seed of every part; by default, that of the campaign that is
  *                     resumed, or else one that is derived from the date
  *     --seeds N       at most N seeds of each profile
@@ -21,10 +24,9 @@
  *     --fresh         discards earlier results for this commit
  *     --out FOLDER    the parent of `.nightly` and `campaigns`, this repository by default
  *
- * Exits with 1 if a part fails, a mutant survives, or a coverage mark is never reached.
+ * Exits with 1 if a part fails or overruns, a mutant survives, or a coverage mark is never reached.
  */
-import { spawn, spawnSync } from "node:child_process";
-import { once } from "node:events";
+import { spawnSync } from "node:child_process";
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { availableParallelism, cpus } from "node:os";
 import { join } from "node:path";
@@ -35,12 +37,15 @@ import { listScenarios, runScenario } from "../test/support/data-driven.ts";
 import { PaxosWorld } from "../test/support/paxos/paxos-world.ts";
 import { campaignPage, missingMarks } from "./campaign/report.ts";
 import { type ChunkName, Results } from "./campaign/results.ts";
-import { campaignSteps, type Step } from "./campaign/steps.ts";
-import { numberOption, selectProfiles } from "./sim/options.ts";
+import { type Outcome, runNode, startBudget } from "./campaign/run-node.ts";
+import { campaignSteps, GROUPS, type Step } from "./campaign/steps.ts";
+import { exitWithUsageError, numberOption, selectProfiles } from "./sim/options.ts";
 
 const { values } = parseArgs({
   options: {
     minutes: { type: "string", default: "60" },
+    budget: { type: "string" },
+    group: { type: "string" },
     only: { type: "string" },
     from: { type: "string" },
     seeds: { type: "string", default: "Infinity" },
@@ -55,9 +60,19 @@ const { values } = parseArgs({
 /** The number of seeds per process, large enough to amortise the warm-up of its code. */
 const CHUNK = 1_000;
 const SEEDS_SHARE = 0.5;
+/** A week, which is well within the longest delay of a timer. */
+const MAX_BUDGET_MINUTES = 7 * 24 * 60;
 const root = fileURLToPath(new URL("../", import.meta.url));
 const minutes = numberOption("minutes", values.minutes);
 const only = values.only?.split(",");
+if (values.group !== undefined && !GROUPS.some((group) => group === values.group)) {
+  exitWithUsageError(`--group ${values.group} is not one of ${GROUPS.join(", ")}`);
+}
+const budgetMinutes = numberOption("budget", values.budget);
+if (budgetMinutes !== undefined && budgetMinutes > MAX_BUDGET_MINUTES) {
+  exitWithUsageError(`--budget ${budgetMinutes} is more than ${MAX_BUDGET_MINUTES} minutes`);
+}
+const budget = budgetMinutes === undefined ? undefined : startBudget(budgetMinutes);
 const commit = commitName();
 const out = values.out ?? root;
 const resultsFolder = join(out, ".nightly", commit);
@@ -68,14 +83,17 @@ console.log(`to repeat this campaign's seeds: --from ${firstSeed}`);
 
 /** The first part that failed. No further part starts after a failure. */
 let failure: string | undefined;
-if (isWanted("seeds")) await simulateSeeds();
+if (isWanted({ name: "seeds", group: "seeds" })) await simulateSeeds();
 const finished = new Set(results.steps().map(({ name }) => name));
 for (const step of campaignSteps(minutes, String(firstSeed), values.executions)) {
-  if (failure === undefined && isWanted(step.name) && !finished.has(step.name)) await run(step);
+  if (!isWanted(step) || finished.has(step.name)) continue;
+  if (failure === undefined) await run(step);
+  else console.log(`not started: ${step.name}`);
 }
 writeReport();
 
-function isWanted(name: string): boolean {
+function isWanted({ name, group }: Pick<Step, "name" | "group">): boolean {
+  if (values.group !== undefined && values.group !== group) return false;
   return only === undefined || only.some((wanted) => name.startsWith(wanted));
 }
 
@@ -83,7 +101,7 @@ function isWanted(name: string): boolean {
 async function simulateSeeds(): Promise<void> {
   const jobs = numberOption("jobs", values.jobs);
   const spent = results.chunks().reduce((sum, { seconds }) => sum + seconds, 0) / jobs;
-  const share = only === undefined ? SEEDS_SHARE : 1;
+  const share = only === undefined && values.group === undefined ? SEEDS_SHARE : 1;
   const endsAt = performance.now() + 1000 * (minutes * 60 * share - spent);
   const chunks = missingChunks();
   await Promise.all(
@@ -113,16 +131,13 @@ function* missingChunks(): Generator<ChunkName> {
 
 async function simulateChunk(chunk: ChunkName): Promise<void> {
   const { profile, from, count } = chunk;
-  const { status, output } = await runNode([
-    "scripts/campaign/chunk.ts",
-    profile,
-    String(from),
-    String(count),
-    results.chunkFile(chunk),
-  ]);
-  if (status === 0) return console.log(`${profile}: seeds ${from} to ${from + count - 1}`);
-  failure ??= `profile ${profile}, seeds ${from} to ${from + count - 1}`;
-  console.error(output);
+  const outcome = await runNode(
+    ["scripts/campaign/chunk.ts", profile, String(from), String(count), results.chunkFile(chunk)],
+    budget,
+  );
+  const seeds = `seeds ${from} to ${from + count - 1}`;
+  if (outcome.status === "passed") console.log(`${profile}: ${seeds}`);
+  else recordFailure(`profile ${profile}, ${seeds}`, outcome);
 }
 
 async function run({ name, args, env, lines }: Step): Promise<void> {
@@ -130,35 +145,20 @@ async function run({ name, args, env, lines }: Step): Promise<void> {
   const command = [...variables, ...args].join(" ");
   console.log(`${name}: ${command}`);
   const startedAt = performance.now();
-  const { status, output } = await runNode(args, env);
+  const outcome = await runNode(args, budget, env);
   const seconds = (performance.now() - startedAt) / 1000;
-  if (status === 0) {
-    const end = output.trimEnd().split("\n").slice(-lines).join("\n");
+  if (outcome.status === "passed") {
+    const end = outcome.output.trimEnd().split("\n").slice(-lines).join("\n");
     results.add({ name, command, seconds, output: end });
     return;
   }
-  failure ??= name;
-  console.error(output);
+  recordFailure(name, outcome);
 }
 
-async function runNode(
-  args: readonly string[],
-  env: Readonly<Record<string, string>> = {},
-): Promise<{ status: number; output: string }> {
-  const loader = args[0]?.endsWith(".ts") === true ? ["--import", "tsx"] : [];
-  const child = spawn(process.execPath, [...loader, ...args], {
-    cwd: root,
-    env: { ...process.env, NO_COLOR: "1", ...env },
-    stdio: ["ignore", "pipe", "pipe"],
-  });
-  let output = "";
-  for (const stream of [child.stdout, child.stderr]) {
-    stream.setEncoding("utf8").on("data", (text: string) => {
-      output += text;
-    });
-  }
-  const [status] = await once(child, "close");
-  return { status: status ?? 1, output };
+function recordFailure(part: string, { status, output }: Outcome): void {
+  failure ??=
+    status === "overrun" ? `the budget of ${budgetMinutes} minutes ran out during "${part}"` : part;
+  console.error(output);
 }
 
 function writeReport(): void {

@@ -16,23 +16,30 @@ permissions:
 jobs:
   verify:
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ matrix.part == 'nightly' && 360 || 60 }}
+    # GitHub allows 360 minutes. `nightly` stops itself at its --budget, which leaves time to install
+    # the tools and to upload a report that names the part that overran.
+    timeout-minutes: ${{ github.event_name == 'schedule' && 340 || 60 }}
     strategy:
       fail-fast: false
       matrix:
-        # The oldest supported release, the image's and the newest.
-        node: ["20.19", "24", current]
-        part: ${{ fromJSON(github.event_name == 'schedule' && '["nightly"]' || '["static", "unit", "process", "alone"]') }}
+        # `verify` runs on the oldest supported release, the image's and the newest, and `nightly`
+        # on the image's.
+        node: ${{ fromJSON(github.event_name == 'schedule' && '["24"]' || '["20.19", "24", "current"]') }}
+        part: >-
+          ${{ fromJSON(github.event_name == 'schedule'
+          && '["seeds", "simulations", "processes", "tests", "integrations",
+          "mutants-1", "mutants-2", "mutants-3", "mutants-4"]'
+          || '["static", "unit", "process", "alone"]') }}
     # .ci/run installs Debian's packages as root. The runner's user is not root, and Ubuntu offers
     # Chromium only as a snap. With --init, the processes that tests orphan are reaped.
     container:
       image: node:${{ matrix.node }}-bookworm
       options: --init --shm-size=1g
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
@@ -42,12 +49,15 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           npm install --global npm@11
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6
         with:
           go-version: stable
           cache: false
       - run: .ci/run ${{ matrix.part }}
-      - uses: actions/upload-artifact@v4
+        if: github.event_name != 'schedule'
+      - run: .ci/run nightly --group ${{ matrix.part }} --budget 300
+        if: github.event_name == 'schedule'
+      - uses: actions/upload-artifact@v6
         if: always()
         with:
           name: ${{ matrix.part }}-node-${{ matrix.node }}
@@ -66,10 +76,10 @@ jobs:
       matrix:
         os: [windows-2025, macos-15]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v6
         with:
           node-version: 22
       - run: npm ci --ignore-scripts --no-audit --no-fund
@@ -85,10 +95,10 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 5
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v6
         with:
           node-version: 24
       - run: node scripts/check-release.ts "$GITHUB_REF_NAME"
@@ -104,14 +114,14 @@ jobs:
       packages: write
       id-token: write # for npm's provenance statement
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v6
         with:
           node-version: 24
           registry-url: https://registry.npmjs.org
-      - uses: azure/setup-helm@v4
+      - uses: azure/setup-helm@v5
       - name: Choose the names
         run: |
           {

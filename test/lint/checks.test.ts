@@ -1,5 +1,7 @@
 /** No test is left out of the checks that run automatically. */
 import { expect, test } from "vitest";
+import { parse } from "yaml";
+import { GROUPS } from "../../scripts/campaign/steps.ts";
 import { findNoise } from "../../scripts/readme/test-output.ts";
 import { readFile } from "../support/manual.ts";
 import { readSource, sourceFiles } from "./modules.ts";
@@ -33,7 +35,17 @@ test("the workflow runs every part of `verify`, which runs every project of test
 test("the workflow tests the oldest supported Node, the image's and the newest", () => {
   const oldest = /"node": ">=([\d.]+)/.exec(readFile("package.json"))?.[1];
   const image = /FROM node:(\d+)/.exec(readFile("deploy/docker/Dockerfile"))?.[1];
-  expect(workflow).toContain(`node: ["${oldest}", "${image}", current]`);
+  expect(workflow).toContain(`'["${image}"]' || '["${oldest}", "${image}", "current"]'`);
+});
+
+test("the workflow runs each group of `nightly` once, with a budget that ends before the job", () => {
+  const job = parse(workflow).jobs.verify;
+  const [, groups = ""] = /&& '(.*?)'/.exec(job.strategy.matrix.part) ?? [];
+  expect(JSON.parse(groups)).toEqual(GROUPS);
+  const budget = Number(/--budget (\d+)/.exec(workflow)?.[1]);
+  const timeout = Number(/&& (\d+)/.exec(job["timeout-minutes"])?.[1]);
+  expect(budget).toBeLessThan(timeout);
+  expect(timeout).toBeLessThanOrEqual(360);
 });
 
 test.each([

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, expect, test } from "vitest";
 import { Results } from "../../../scripts/campaign/results.ts";
+import { runNode } from "../../../scripts/campaign/run-node.ts";
 import { selectProfiles } from "../../../scripts/sim/options.ts";
 import { isNightly } from "../../support/seeds.ts";
 
@@ -49,6 +50,17 @@ test("each day has new seeds, and a resumed campaign keeps its own", () => {
   expect(choose("a", "2027-01-02T02:00Z")).toBe(first);
   expect(choose("a", "2027-01-02T02:00Z", 7)).toBe(7);
   expect(choose("a", "2027-01-03T02:00Z")).toBe(7);
+});
+
+test("the end of the budget stops a part, which is distinguished from a failure", async () => {
+  const budget = new AbortController();
+  const run = async (code: string) => (await runNode(["-e", code], budget.signal)).status;
+  expect(await run("process.exit(0)")).toBe("passed");
+  expect(await run("process.exit(1)")).toBe("failed");
+  const slow = run("setTimeout(() => {}, 100_000)");
+  budget.abort();
+  expect(await slow).toBe("overrun");
+  expect(await run("process.exit(0)")).toBe("overrun");
 });
 
 test.runIf(isNightly)(

@@ -138,8 +138,8 @@ describe.skipIf(isMissing("postgres"))("orders from processes that are killed", 
     const start = () =>
       processes.start([`${cluster.endpoints}`, postgres.url], { script: service });
     const awaitProgress = async (): Promise<void> => {
-      const [{ count }] = await postgres.sql("select count(*)::int from answers");
-      await postgres.untilRow("select from answers having count(*) > $1", [count + 50]);
+      const { count } = await postgres.untilRow("select count(*) + 50 as count from answers");
+      await postgres.untilRow("select from answers having count(*) > $1", [count]);
     };
     await cluster.waitForCatchUp();
     const services = [start(), start()];
@@ -154,7 +154,7 @@ describe.skipIf(isMissing("postgres"))("orders from processes that are killed", 
       await postgres.crash();
       await postgres.start();
       await awaitProgress();
-      await services[index].kill();
+      await services[index]?.kill();
       services[index] = start();
     }
     await Promise.all(services.map((each) => each.kill()));

@@ -4,7 +4,7 @@ import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import pg from "pg";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
-import { OracleClient, postgresTable } from "../../../src/client/index.ts";
+import { type KeyedRow, OracleClient, postgresTable } from "../../../src/client/index.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { findSamples, ROOT, readFile } from "../../support/manual.ts";
 import { addressOf, serve } from "../../support/oracle/served.ts";
@@ -13,8 +13,8 @@ import { Processes } from "../../support/processes/server-process.ts";
 import { isMissing } from "../../support/tools.ts";
 
 const GUIDE = readFile("docs/guides/numbering.md");
-const [SCHEMA, ADD_DRAFTS] = [...GUIDE.matchAll(/```sql\n(.*?)```/gs)].map(([, text]) => text);
-const POST = /`(UPDATE invoices\n.*?)`/s.exec(GUIDE)?.[1];
+const [SCHEMA, ADD_DRAFTS = ""] = [...GUIDE.matchAll(/```sql\n(.*?)```/gs)].map(([, text]) => text);
+const POST = /`(UPDATE invoices\n.*?)`/s.exec(GUIDE)?.[1] ?? "";
 
 describe.skipIf(isMissing("postgres"))("a table in PostgreSQL", () => {
   const processes = new Processes();
@@ -112,7 +112,7 @@ describe.skipIf(isMissing("postgres"))("a table in PostgreSQL", () => {
     expect(() => numbering({ columns: { postedAt: "posted_at" } })).toThrow("postedAt");
     expect(() => numbering({ posted: "posted_at" })).toThrow("posted");
     expect(() => numbering({ name: "x".repeat(64) })).toThrow("63");
-    const sweep = (options) => expect(numbering(options).sweep()).rejects;
+    const sweep = (options: object) => expect(numbering(options).sweep()).rejects;
     await sweep({ name: "Invoices" }).toThrow('no table "Invoices"');
     await sweep({ columns: { key: "series" } }).toThrow("columns.key");
     await sweep({ columns: { createdAt: "cents" } }).toThrow("bigint");
@@ -130,7 +130,7 @@ describe.skipIf(isMissing("postgres"))("a table in PostgreSQL", () => {
   test("a malformed ID, a rejected row and a locked row do not fail their batch", async () => {
     await pool.query("ALTER TABLE invoices ADD CHECK (cents <> 13 OR number IS NULL)");
     const numbers = numbering();
-    const assignAll = (rows) =>
+    const assignAll = (rows: KeyedRow[]) =>
       Promise.all(
         rows.map((row) =>
           numbers.assign(row).then(
@@ -211,7 +211,7 @@ describe.skipIf(isMissing("postgres"))("a table in PostgreSQL", () => {
       const env = { DATABASE_URL: postgres.url };
       return processes.start([file], { program: process.execPath, env });
     };
-    const { source } = findSamples(GUIDE)[0];
+    const { source } = findSamples(GUIDE)[0] ?? expect.fail("the guide has a program");
     expect(await start(source).ended).toMatchObject({ code: 0, stdout: "invoice 1\n" });
 
     const service = start(source.replace(/await sweeper\.stop.*/s, ""));

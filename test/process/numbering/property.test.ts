@@ -2,7 +2,13 @@ import { setImmediate as turn } from "node:timers/promises";
 import fc from "fast-check";
 import { afterAll, beforeAll, expect } from "vitest";
 import { createPrng } from "../../../src/base/prng.ts";
-import type { Numbering } from "../../../src/client/index.ts";
+import type {
+  NumberedRow,
+  Numbering,
+  OracleError,
+  RowFailure,
+  RowId,
+} from "../../../src/client/index.ts";
 import { InvoiceTable, type Oracle, startOracle } from "../../support/client/invoice-table.ts";
 import { property } from "../../support/property.ts";
 
@@ -58,10 +64,10 @@ property(
         for (let left = prng.below(12); left > 0; left--) await turn();
       };
       const unexpected: unknown[] = [];
-      const allowFault = (error, id?: unknown): void => {
-        const cause = error.cause ?? error;
+      const allowFault = (error: unknown, id?: unknown): void => {
+        const { code, cause = error } = error as OracleError;
         const { isRejected, tenant } = orders[Number(id)] ?? {};
-        const isRefused = error.code === "TSO_SEQUENCE_IN_USE" && isForgotten && tenant === "old";
+        const isRefused = code === "TSO_SEQUENCE_IN_USE" && isForgotten && tenant === "old";
         if (cause === broken || (cause === rejected && isRejected) || isRefused) return;
         unexpected.push(error);
       };
@@ -88,18 +94,18 @@ property(
           await mayFail();
           return result;
         };
-        const pending = (limit) => query(() => table.pending(limit));
-        const store = (rows) =>
+        const pending = (limit: number) => query(() => table.pending(limit));
+        const store = (rows: readonly NumberedRow[]) =>
           query(() => {
             checkTriggers(rows.map(({ id }) => id));
             const updated = table.operations.store(rows);
             return forms[index] === "table" ? updated : undefined;
           });
-        const onError = (_, failed): void => {
+        const onError = (_: Error, failed: readonly RowFailure[]): void => {
           for (const { row, error } of failed) allowFault(error, row.id);
         };
         if (forms[index] === "callbacks") {
-          const storeOne = (id, number) => store([{ id, number }]);
+          const storeOne = (id: RowId, number: bigint) => store([{ id, key: "", number }]);
           return oracle.client.numbering({ first: 1n, onError, pending, store: storeOne });
         }
         return oracle.client.numbering({

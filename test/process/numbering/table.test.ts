@@ -47,14 +47,19 @@ describe("assign", () => {
     expect(await numbering().assign(row)).toBe(31n);
   });
 
-  test.each([() => undefined, (rows) => rows])("notices that %s stores nothing", async (store) => {
-    const assigned = numbering({ store }).assign(table.insert("a"));
-    await expect(assigned).rejects.toMatchObject(failure("TSO_INVALID_ARGUMENT", "still pending"));
-  });
+  test.each([() => undefined, (rows: unknown) => rows])(
+    "notices that %s stores nothing",
+    async (store) => {
+      const assigned = numbering({ store }).assign(table.insert("a"));
+      await expect(assigned).rejects.toMatchObject(
+        failure("TSO_INVALID_ARGUMENT", "still pending"),
+      );
+    },
+  );
 
   test("does not let the operations join a transaction in the caller's async context", async () => {
     const transaction = new AsyncLocalStorage<InvoiceTable>();
-    const read = (ids) => (transaction.getStore() ?? table).operations.read(ids);
+    const read = (ids: string[]) => (transaction.getStore() ?? table).operations.read(ids);
     const numbers = numbering({ read });
     const uncommitted = new InvoiceTable();
     const assigned = transaction.run(uncommitted, () => numbers.assign(uncommitted.insert("a")));
@@ -75,7 +80,7 @@ describe("assign", () => {
 
 test("misplaced options are refused, but callbacks may have a field named table", async () => {
   const { pending, store } = table;
-  const create = (options) => oracle.client.numbering(options);
+  const create = (options: object) => oracle.client.numbering(options as never);
   expect(() => create(table.operations)).toThrow("numbering({ table })");
   expect(() => create({ pending, store, holdsWholeSeries: true })).toThrow("numbering({ table })");
   expect(() => create({ table: "invoices" })).toThrow("postgresTable");
@@ -100,7 +105,8 @@ describe("a series that the table already has", () => {
   });
 
   test("continues with holdsWholeSeries, also in processes that race", async () => {
-    const assign = (id) => numbering({}, { holdsWholeSeries: true }).assign(table.insert(id));
+    const assign = (id: string) =>
+      numbering({}, { holdsWholeSeries: true }).assign(table.insert(id));
     expect((await Promise.all(["a", "b", "c"].map(assign))).sort()).toEqual([31n, 32n, 33n]);
   });
 

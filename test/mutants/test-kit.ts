@@ -33,4 +33,16 @@ export const TEST_KIT_MUTANTS: readonly Mutant[] = [
     ],
     tests: MACHINE,
   },
+  {
+    name: "test kit: a number without a record is not noticed",
+    breaks: ["determinism"],
+    edits: [
+      {
+        file: "src/testing/cluster/compound/numbers.ts",
+        find: "!listed.has(number)",
+        replace: "false",
+      },
+    ],
+    tests: ["test/sim/machine-numbers.test.ts"],
+  },
 ];

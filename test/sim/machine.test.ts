@@ -96,7 +96,7 @@ describe("simulateMachine finds a machine with a bug:", () => {
           }
         })();
       },
-      /^equal-results: does not hold: every node has the results of a machine that never used a snapshot/,
+      /^equal-results: does not hold: every node has the results of a machine that never used a snapshot: .* command \d in slot \d+ first differ at offset 19:/,
     ],
     "a check of its own": [
       () => new Sum(),

@@ -22,11 +22,10 @@ import { type ApplicationService, guardApplication } from "./rpc/application-ser
 import { mountOnGrpcJs } from "./rpc/grpc-js.ts";
 import { HealthStates } from "./rpc/health.ts";
 import { healthMethods } from "./rpc/health-service.ts";
-import { nodeMethods } from "./rpc/node-service.ts";
+import { createOracleMethods } from "./rpc/oracle-methods.ts";
 import { nodeHealth } from "./rpc/readiness.ts";
 import { readingsOf, type ServerReadings } from "./rpc/readings.ts";
 import { Reflection } from "./rpc/reflection-service.ts";
-import { tsoMethods } from "./rpc/tso-service.ts";
 import { metered } from "./shared/measures.ts";
 import {
   type OracleServerOptions,
@@ -200,8 +199,7 @@ export class OracleServer {
     const port = application === undefined ? "clients" : "application";
     const reflection = (options.reflection ?? true) ? new Reflection(port) : undefined;
     const methods = [
-      ...tsoMethods(serving),
-      ...nodeMethods(serving, { version: VERSION, startedAtMs }),
+      ...createOracleMethods(serving, startedAtMs),
       ...(application?.createMethods(serving) ?? []),
       ...openToAll(
         metered([...healthMethods(health), ...(reflection?.methods ?? [])], serving.measures),
@@ -285,11 +283,7 @@ export class OracleServer {
    * give the oracle a separate port with `listen`, or pass a claim with every call.
    */
   attach(server: Server): void {
-    mountOnGrpcJs(server, tsoMethods(this.#serving));
-    mountOnGrpcJs(
-      server,
-      nodeMethods(this.#serving, { version: VERSION, startedAtMs: this.#startedAtMs }),
-    );
+    mountOnGrpcJs(server, createOracleMethods(this.#serving, this.#startedAtMs));
   }
 
   /**

@@ -5,14 +5,12 @@ import { messageOf, OracleError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import { unreachable } from "../../base/invariant.ts";
 import type { Logger } from "../../base/logger.ts";
-import { VERSION } from "../../base/version.ts";
 import { OracleClient } from "../../client/oracle-client.ts";
 import { runDetached } from "../../context.ts";
 import type { OracleMachine } from "../../oracle/rules/machine.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
 import type { Serving } from "../../server/requests/serving.ts";
-import { nodeMethods } from "../../server/rpc/node-service.ts";
-import { tsoMethods } from "../../server/rpc/tso-service.ts";
+import { createOracleMethods } from "../../server/rpc/oracle-methods.ts";
 import type { Timers } from "../../timers.ts";
 import type { DataDirectory } from "../archive/files/markers.ts";
 import type { QueuedDisk } from "../archive/files/queued-disk.ts";
@@ -110,10 +108,7 @@ export class Application {
     this.reads = new Reads({ barrier: () => this.#passBarrier() }, timers, () => this.#isMigrating);
     this.#link = new OracleLink({
       nonce,
-      methods: [
-        ...tsoMethods(serving),
-        ...nodeMethods(serving, { version: VERSION, startedAtMs: Date.now() }),
-      ],
+      methods: createOracleMethods(serving),
       timers,
       send: (request) => runDetached(() => members.sendToLeader(request)),
     });

@@ -18,9 +18,7 @@ import type { PaxosNode } from "../../paxos/node/node.ts";
 import { MemoryNetwork } from "../../paxos/transport/memory.ts";
 import type { OpenTransport } from "../../paxos/transport/transport.ts";
 import type { Serving } from "../../server/requests/serving.ts";
-import { claimMethods } from "../../server/rpc/claim-service.ts";
-import { leaseMethods } from "../../server/rpc/lease-service.ts";
-import { tsoMethods } from "../../server/rpc/tso-service.ts";
+import { createOracleMethods } from "../../server/rpc/oracle-methods.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { ArmedFailures } from "../failpoints/arm.ts";
 import { FailurePlan, parseFailures, type ScheduledFailure } from "../failpoints/schedule.ts";
@@ -238,6 +236,11 @@ export abstract class SimulatedCluster<Node> {
 
   isRunning(id: number): boolean {
     return this.#running.has(id);
+  }
+
+  /** Returns the paths of the gRPC methods that a node serves. @internal */
+  listMethods(id: number): readonly string[] {
+    return [...(this.#running.get(id)?.methods.keys() ?? [])];
   }
 
   /** Connects a client to the nodes `ids`. Its deadlines are in virtual time. */
@@ -558,10 +561,8 @@ export abstract class SimulatedCluster<Node> {
       onEnd: (act) => process.onEnd(act),
     });
     if (process.isOver) return;
-    const all = [tsoMethods, claimMethods, leaseMethods].flatMap((of) => of(started.serving));
-    const methods = new Map(
-      [...all, ...(started.ownMethods ?? [])].map((method) => [method.path, method]),
-    );
+    const all = [...createOracleMethods(started.serving), ...(started.ownMethods ?? [])];
+    const methods = new Map(all.map((method) => [method.path, method]));
     this.#running.set(id, { ...started, process, methods });
   }
 

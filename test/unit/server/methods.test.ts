@@ -4,16 +4,12 @@
  */
 import { describe, expect, test } from "vitest";
 import { Status } from "../../../src/grpc/core/status.ts";
-import { nodeMethods } from "../../../src/server/rpc/node-service.ts";
-import { tsoMethods } from "../../../src/server/rpc/tso-service.ts";
+import { createOracleMethods } from "../../../src/server/rpc/oracle-methods.ts";
 import { applied, type ServingWorld, startServing } from "../../support/oracle/serving.ts";
 import { callMethod } from "../../support/wire/fake-call.ts";
 import { decode, encodeRequest, type Fields, METHODS } from "../../support/wire/raw-client.ts";
 
-const methodsOf = ({ serving }: ServingWorld) => [
-  ...tsoMethods(serving),
-  ...nodeMethods(serving, { version: "0", startedAtMs: 0 }),
-];
+const methodsOf = ({ serving }: ServingWorld) => createOracleMethods(serving);
 const call = (world: ServingWorld, name: string, request: Fields = {}) =>
   callMethod(methodsOf(world), name, encodeRequest(name, request));
 

@@ -82,6 +82,10 @@ function prepareTools(chosen: readonly Way[]): void {
       ...["program.ts", "--platform=node", "--log-level=warning"],
       ...[`--format=${format}`, `--outfile=program.${extension}`],
     ]);
+    run(tools, "node_modules/.bin/esbuild", [
+      join(root, "scripts/package/fake-timer-cases.ts"),
+      ...[`--format=${format}`, `--outfile=fake-timer-cases.${extension}`],
+    ]);
   }
   const [, ledger = ""] =
     /```ts\n(.*?)```/s.exec(readFileSync(join(root, "README.md"), "utf8")) ?? [];
@@ -148,6 +152,7 @@ function jest(tarball: string): readonly Way[] {
     ...["jest@30.5.2", "@babel/preset-env@7.29.20"],
   ];
   const application = readFileSync(join(root, "scripts/package/jest-application.js"), "utf8");
+  const fakeTimers = readFileSync(join(root, "scripts/package/jest-fake-timers.js"), "utf8");
   return [
     {
       name: "jest, CommonJS",
@@ -160,6 +165,7 @@ function jest(tarball: string): readonly Way[] {
   transformIgnorePatterns: ["/node_modules/(?!(\\\\.pnpm/)?tsoracle)"],
 };`,
         "application.test.js": application,
+        "fake-timers.test.js": fakeTimers.replace("cases.mjs", "cases.cjs"),
         "program.test.js": `const { done } = require("./program.cjs");
 test("runs", () => done);`,
       },
@@ -170,6 +176,7 @@ test("runs", () => done);`,
       install,
       files: {
         "application.test.mjs": application,
+        "fake-timers.test.mjs": fakeTimers,
         "program.test.mjs": 'test("runs", async () => (await import("./program.mjs")).done);',
       },
       node: [process.execPath, "--experimental-vm-modules"],
@@ -195,7 +202,8 @@ async function attempt(name: string, check: (user: string) => void | Promise<voi
 
 function checkWay(user: string, way: Way): void {
   writeFiles(user, way.files ?? {});
-  for (const program of ["program.mjs", "program.cjs", "ledger.mjs"]) {
+  const cases = ["fake-timer-cases.mjs", "fake-timer-cases.cjs"];
+  for (const program of ["program.mjs", "program.cjs", "ledger.mjs", ...cases]) {
     copyFileSync(join(tools, program), join(user, program));
   }
   const [installer = "", ...options] = way.install;

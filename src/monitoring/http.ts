@@ -5,10 +5,10 @@
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo, Socket } from "node:net";
-import { setImmediate } from "node:timers/promises";
 import { messageOf, OracleError } from "../base/errors.ts";
 import { descriptorRoom } from "../net/descriptors.ts";
 import { bareHost } from "../net/host.ts";
+import { soon } from "../timers.ts";
 
 /** A GET or HEAD request. */
 export interface HttpRequest {
@@ -233,7 +233,7 @@ export class SharedAnswer {
   }
 
   async #next(): Promise<HttpAnswer> {
-    await setImmediate(); // wait for the other requests of this event loop turn
+    await new Promise<void>(soon); // wait for the other requests of this event loop turn
     let timer: NodeJS.Timeout | undefined;
     const late = new Promise<HttpAnswer>((resolve) => {
       timer = setTimeout(() => resolve(textAnswer(503, LATE)), GENERATE_TIMEOUT_MS).unref();

@@ -12,7 +12,7 @@ import type { ConsensusDriver } from "../oracle/driver.ts";
 import { fileDriver } from "../oracle/drivers/file.ts";
 import { Serving } from "../server/requests/serving.ts";
 import { resolveServerOptions } from "../server/shared/options.ts";
-import type { ServerTimers } from "../timers.ts";
+import { type ServerTimers, soon } from "../timers.ts";
 import { FaultyDisk, type PowerCut } from "./faulty-disk.ts";
 import { type CallResult, OracleCallers, sampleState } from "./oracle-callers.ts";
 
@@ -265,7 +265,7 @@ class Simulation {
 class VirtualTimers implements ServerTimers {
   readonly #repeating = new Set<() => void>();
   readonly now: () => number;
-  readonly soon = setImmediate;
+  readonly soon = soon;
 
   constructor(now: () => number) {
     this.now = now;
@@ -277,7 +277,7 @@ class VirtualTimers implements ServerTimers {
   }
 
   wait(): Promise<void> {
-    return new Promise((resolve) => setImmediate(resolve));
+    return new Promise((resolve) => soon(resolve));
   }
 
   fire(): void {

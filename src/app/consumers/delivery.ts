@@ -20,7 +20,7 @@ import {
 import { isBeforeRestore } from "../../machine/origins.ts";
 import { FEED_TABLE } from "../../machine/tables/catalog.ts";
 import { describeThrown } from "../../machine/transaction.ts";
-import type { Timers } from "../../timers.ts";
+import { microtask, type Timers } from "../../timers.ts";
 import type { Reads } from "../calls/reads.ts";
 import { followFeed, isMigration, toChange } from "../feed/changes.ts";
 import { openScan } from "../feed/scan.ts";
@@ -136,7 +136,7 @@ export class Delivery {
     if (this.#isInCallback) {
       void this.#parts.timers.wait(CLOSING.signalMs, this.#finished.signal).then(end);
     } else {
-      queueMicrotask(end);
+      microtask(end);
     }
     void this.#abandonLater();
   }

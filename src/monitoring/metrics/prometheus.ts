@@ -4,6 +4,7 @@ import { OracleError } from "../../base/errors.ts";
 import type { Histogram, RecentValues } from "../../base/measures.ts";
 import { requireMethods } from "../../base/options.ts";
 import type { OracleServer } from "../../server/server.ts";
+import { microtask } from "../../timers.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { ProcessWatch } from "../process-readings.ts";
 import { PROCESS_SERIES } from "./process-series.ts";
@@ -205,7 +206,7 @@ function oncePerScrape(read: () => Readings): () => Readings {
   return () => {
     if (current === undefined) {
       current = read();
-      queueMicrotask(() => {
+      microtask(() => {
         current = undefined;
       });
     }

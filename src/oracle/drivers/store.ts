@@ -3,7 +3,7 @@ import { isError, messageOf, OracleError } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { DiskReadings } from "../../base/measures.ts";
 import { runDetached } from "../../context.ts";
-import { realTimers, type ServerTimers } from "../../timers.ts";
+import { realTimers, type ServerTimers, soon } from "../../timers.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type {
   ConfirmOptions,
@@ -371,7 +371,7 @@ class StoreDriver implements ConsensusDriver {
         transaction.commit();
       };
       this.#publish = publish;
-      setImmediate(publish); // deferred, so that the responses are sent first
+      soon(publish); // deferred, so that the responses are sent first
       for (const answer of answers) answer();
       return;
     }

@@ -1,5 +1,6 @@
 import { crc32 } from "node:zlib";
 import { lengthOf, type Pieces, sliceOf } from "../../base/encoding/pieces.ts";
+import { microtask } from "../../timers.ts";
 import { sameBallot } from "../core/model/ballot.ts";
 import { messageCodec } from "../core/model/message-codec.ts";
 import type { PaxosMessage } from "../core/model/messages.ts";
@@ -24,7 +25,7 @@ export class MessageEncoder {
     const pieces = messageCodec.encodePieces(message);
     const encoded = { pieces, checksum: checksumOf(pieces) };
     if (this.#last === undefined) {
-      queueMicrotask(() => {
+      microtask(() => {
         this.#last = undefined; // messages of a later turn differ
       });
     }

@@ -13,7 +13,7 @@ import type { Field } from "../../grpc/core/service.ts";
 import { createChannel, resolveRoute } from "../../grpc/create-channel.ts";
 import { type MethodCodec, methodCodecs } from "../../grpc/method-codec.ts";
 import type { ClientSecurity } from "../../net/tls.ts";
-import { within } from "../../timers.ts";
+import { microtask, within } from "../../timers.ts";
 import { EtcdError } from "./failures.ts";
 import { fetchVersion, type Version } from "./versions.ts";
 
@@ -125,7 +125,7 @@ export class GrpcMember implements Member {
       if (signal.aborted) return resolve(true);
       const settle = (result: boolean | EtcdError): void => {
         signal.removeEventListener("abort", onAbort);
-        queueMicrotask(cancel); // not while the connection is reading this stream
+        microtask(cancel); // not while the connection is reading this stream
         if (typeof result === "boolean") resolve(result);
         else if (result.needsToken) reject(result);
         else resolve(false);

@@ -1,6 +1,6 @@
 /** Loads the items, and determines the rows that a commit writes. */
-import { setImmediate as nextTurn } from "node:timers/promises";
 import { type OracleChange, OracleTables } from "../../oracle/rules/state.ts";
+import { soon } from "../../timers.ts";
 import type { Head } from "../shared/head.ts";
 import { ItemKeys } from "../shared/items.ts";
 import { buildWrites, type ItemWrite } from "../shared/writes.ts";
@@ -53,7 +53,7 @@ export class Items {
       this.#note(change);
       if ((at + 1) % ITEMS_PER_TURN !== 0) continue;
       onProgress?.();
-      await nextTurn();
+      await new Promise<void>(soon);
     }
     return tables;
   }

@@ -3,8 +3,8 @@
  * servers. When a response or a timer settles a promise, all code that awaits it runs before the
  * next event of the simulation. Therefore the same seed gives the same run.
  */
-import { setImmediate as promisesAreSettled } from "node:timers/promises";
 import { isError, messageOf } from "../../base/errors.ts";
+import { soon } from "../../timers.ts";
 import type { Cluster } from "./cluster.ts";
 import type { ClusterUsers, Run, RunReport } from "./run.ts";
 
@@ -62,6 +62,6 @@ export async function runWithTasks(run: Run<ClusterUsers>): Promise<RunReport> {
   for (;;) {
     const step = steps.next();
     if (step.done === true) return step.value;
-    await promisesAreSettled();
+    await new Promise<void>(soon); // lets all settled promises run their callbacks
   }
 }

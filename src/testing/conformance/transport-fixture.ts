@@ -17,6 +17,7 @@ import type {
   PeerTransport,
   TransportReceiver,
 } from "../../paxos/transport/transport.ts";
+import { soon } from "../../timers.ts";
 
 /**
  * A process that opens a transport. `place` identifies its address, and at most one process runs at
@@ -100,7 +101,7 @@ export function storageOf(node: number): string {
 
 /** Waits for one iteration of the event loop. */
 export function turn(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
+  return new Promise((resolve) => soon(resolve));
 }
 
 interface PeerOptions {

@@ -80,8 +80,9 @@ export class CompoundSubject<M extends StateMachine> implements Subject<Halves<M
 
   create(): Halves<M> {
     const own = this.#options.create();
-    if (own === this.reference.own)
+    if (own === this.reference.own) {
       throw invalidOption("create must return a new machine each time");
+    }
     return new Halves(own, this.#numbers.first ?? {});
   }
 

@@ -74,6 +74,17 @@ function captureScheduler(imported: Schedule, getCurrent: () => Schedule): Sched
   };
 }
 
+const importedClearTimeout = clearTimeout;
+
+/**
+ * A fake `clear` ignores a real timer that was set before the fake was installed. That timer would
+ * still fire, or keep the test's process alive.
+ */
+function cancelTimer(timer: NodeJS.Timeout | undefined, clear: typeof clearTimeout): void {
+  clear(timer);
+  if (clear !== importedClearTimeout) importedClearTimeout(timer);
+}
+
 /** Clocks and timeouts are looked up at each use, so that tests can fake them. */
 export const realTimers: Timers = {
   now: () => performance.now(),
@@ -83,19 +94,19 @@ export const realTimers: Timers = {
     // Node warns about a negative delay, and truncates a fraction. A caller that waits for a fixed
     // time would then usually wake up too early, and need a second timer.
     const timer = setTimeout(run, Math.max(1, Math.ceil(ms))).unref();
-    return () => clearTimeout(timer);
+    return () => cancelTimer(timer, clearTimeout);
   },
   afterKeepingAlive: (ms, run) => {
     const timer = setTimeout(run, Math.max(1, ms));
-    return () => clearTimeout(timer);
+    return () => cancelTimer(timer, clearTimeout);
   },
   keepAlive: () => {
     const timer = setInterval(() => undefined, 2 ** 30);
-    return () => clearInterval(timer);
+    return () => cancelTimer(timer, clearInterval);
   },
   every: (ms, run) => {
     const timer = setInterval(run, ms).unref();
-    return () => clearInterval(timer);
+    return () => cancelTimer(timer, clearInterval);
   },
   wait: (ms, signal) => waitWith(realTimers.after, ms, signal),
 };
@@ -143,7 +154,7 @@ export async function within<T>(
   try {
     return await work(until.signal);
   } finally {
-    clearTimeout(timer);
+    cancelTimer(timer, clearTimeout);
     for (const signal of signals) signal.removeEventListener("abort", end);
     end();
   }

@@ -71,6 +71,7 @@ export const FAKE_TIMER_CASES = {
       await callNode("faked");
       timers.restore();
       await callNode("after");
+      timers.fake(); // The node must also close under fake timers.
     } finally {
       await remote.close();
       await node.close();

@@ -1,7 +1,7 @@
 /** Immediate scheduling under a test runner's fake timers. */
 import { setImmediate as turn } from "node:timers/promises";
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { microtask, nextTick, soon } from "../../src/timers.ts";
+import { microtask, nextTick, realTimers, soon } from "../../src/timers.ts";
 
 afterEach(() => {
   vi.useRealTimers();
@@ -45,4 +45,14 @@ test("a fake that was present at the import does not outlast its removal", async
   timers.microtask(run);
   await turn();
   expect(run).toHaveBeenCalledTimes(1);
+});
+
+test("a real timer that is cancelled under fake timers lets the process exit", () => {
+  const listTimers = () => process.getActiveResourcesInfo().filter((name) => name === "Timeout");
+  const before = listTimers();
+  const cancels = [realTimers.keepAlive?.(), realTimers.afterKeepingAlive(60_000, vi.fn())];
+  vi.stubGlobal("clearTimeout", vi.fn());
+  vi.stubGlobal("clearInterval", vi.fn());
+  for (const cancel of cancels) cancel?.();
+  expect(listTimers()).toEqual(before);
 });

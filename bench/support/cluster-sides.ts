@@ -5,18 +5,9 @@ import { join } from "node:path";
 import { freePorts } from "../../examples/free-ports.ts";
 import type { AppOptions } from "./app-node.ts";
 import { startLinks } from "./arrivals/links.ts";
-import { type BenchCluster, clusterCpuUs } from "./clusters.ts";
-import { type Method, RawCaller } from "./raw-caller.ts";
 import type { Place } from "./rounds.ts";
 import { type Child, type Counters, type Served, startChild } from "./served.ts";
-import {
-  type Load,
-  type RunFigures,
-  remoteSide,
-  type Side,
-  servedSide,
-  toLeadIn,
-} from "./sides.ts";
+import { type Load, type RunFigures, remoteSide, type Side, toLeadIn } from "./sides.ts";
 
 /** A node that replies to each load with its results. */
 export type LoadedNode = Child<{
@@ -31,17 +22,6 @@ export interface NodesOptions extends AppOptions {
   /** Starts a single node instead of three. */
   readonly isAlone?: boolean | undefined;
   readonly nodeFlags?: readonly string[] | undefined;
-}
-
-/** Calls the leader from this process. */
-export async function clusterSide(cluster: BenchCluster, method: Method): Promise<Side> {
-  const leader = cluster.nodes[await cluster.leader()];
-  const served: Served = {
-    address: leader?.endpoint ?? "",
-    counters: async () => ({ cpuUs: clusterCpuUs(cluster), flushes: 0 }),
-    close: () => cluster.close(),
-  };
-  return servedSide("rpc", served, (address) => new RawCaller(address, method));
 }
 
 /** Starts processes of `script`, with the arguments NODE PEERS DIRECTORY LISTEN OPTIONS. */

@@ -5,7 +5,6 @@ import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { freePorts } from "../../examples/free-ports.ts";
 import { ManagedNode } from "../../test/support/processes/node-group.ts";
 import { reservePorts } from "../../test/support/processes/ports.ts";
 import { Running } from "../../test/support/processes/server-process.ts";
@@ -23,27 +22,6 @@ export interface BenchCluster {
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 const NODES = [0, 1, 2];
-
-/** Three processes of `examples/replicated-map.ts`. */
-export async function startMap(directory: string): Promise<BenchCluster> {
-  const ports = await freePorts(6);
-  const peers = NODES.map((index) => `${index + 1}=127.0.0.1:${ports[index]}`).join(",");
-  const endpoints = ports.slice(3).map((port) => `127.0.0.1:${port}`);
-  const example = ["--import", "tsx", "examples/replicated-map.ts"];
-  return startCluster("replicated-map", {
-    directory,
-    endpoints,
-    spawn: (index, endpoint) => {
-      const id = String(index + 1);
-      const args = [...example, id, peers, endpoint, join(directory, id)];
-      return new Running(args, { program: process.execPath, cwd: ROOT }).onLine(
-        "stderr",
-        console.error,
-      );
-    },
-    leader: /leads/,
-  });
-}
 
 /** Three processes of `app-node.ts` with archives, which keep their addresses when they restart. */
 export async function startApplication(

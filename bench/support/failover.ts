@@ -3,8 +3,8 @@ import { Client, credentials, type ServiceError } from "@grpc/grpc-js";
 import { messageOf } from "../../src/base/errors.ts";
 import type { ManagedNode } from "../../test/support/processes/node-group.ts";
 import { until } from "../../test/support/until.ts";
+import type { Method } from "./puts.ts";
 import { ETCD_PUT } from "./puts.ts";
-import type { Method } from "./raw-caller.ts";
 import { print } from "./rounds.ts";
 
 /**

@@ -7,7 +7,7 @@ import { ClientSocket } from "../../src/grpc/client-socket.ts";
 import { requestBlock } from "../../src/grpc/core/request-block.ts";
 import { dial } from "../../src/net/dial.ts";
 import { AwaitingCaller } from "./awaiting-caller.ts";
-import type { Method } from "./raw-caller.ts";
+import type { Method } from "./puts.ts";
 
 const NEVER_MS = 2 ** 31;
 
@@ -17,28 +17,22 @@ export interface Http2Method {
   close(): Promise<void>;
 }
 
-type Metadata = readonly (readonly [string, string])[];
-
 /** Each call resolves with the number of calls completed so far. */
-export function http2Caller(
-  address: string,
-  { path, request }: Method,
-  metadata: Metadata = [],
-): AwaitingCaller {
-  const method = http2Method(address, path, metadata);
+export function http2Caller(address: string, { path, request }: Method): AwaitingCaller {
+  const method = http2Method(address, path);
   let calls = 0n;
   const count = (): bigint => ++calls;
   return new AwaitingCaller(() => method.call(request, count), method.close);
 }
 
 /** Opens one connection for calls of the method at `path`. */
-export function http2Method(address: string, path: string, metadata: Metadata = []): Http2Method {
+export function http2Method(address: string, path: string): Http2Method {
   const head = requestBlock({
     isSecure: false,
     authority: address,
     path,
     userAgent: "tsoracle-bench",
-    metadata,
+    metadata: [],
   });
   const connected = connect(address);
   return {

@@ -1,7 +1,6 @@
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { freePorts } from "../../examples/free-ports.ts";
-import { PeerLinks } from "../../test/support/processes/peer-links.ts";
 import { reservePorts } from "../../test/support/processes/ports.ts";
 import { Running } from "../../test/support/processes/server-process.ts";
 import { type BenchCluster, clusterCpuUs, startCluster } from "./clusters.ts";
@@ -25,24 +24,18 @@ export interface OracleNodesOptions {
   readonly onLog?: ((line: string, index: number) => void) | undefined;
 }
 
-/** Three processes of `tsoracle serve paxos`. With `hasProxies`, `links` carries their traffic. */
-export async function startOracleCluster(
-  options: OracleNodesOptions,
-  { hasProxies = false } = {},
-): Promise<BenchCluster & { readonly links: PeerLinks | undefined }> {
+/** Three processes of `tsoracle serve paxos`. */
+export async function startOracleCluster(options: OracleNodesOptions): Promise<BenchCluster> {
   const ids = [1, 2, 3];
   const ports = await reservePorts(6);
-  const peerPort = (id: number): number => ports[id - 1] ?? 0;
-  const links = hasProxies ? await PeerLinks.open(ids, peerPort) : undefined;
-  const peers = ids.map((id) => `${id}=${links?.address(id) ?? `127.0.0.1:${peerPort(id)}`}`);
+  const peers = ids.map((id) => `${id}=127.0.0.1:${ports[id - 1]}`);
   const clients = ids.map((id) => `${id}=127.0.0.1:${ports[id + 2]}`);
-  const cluster = await startNodes("tsoracle serve paxos", options, ports.slice(3), (index) => [
+  return startNodes("tsoracle serve paxos", options, ports.slice(3), (index) => [
     ...["paxos", "--node-id", String(index + 1)],
     ...["--peers", peers.join(","), "--tso-peers", clients.join(",")],
     ...["--peer-listen", `127.0.0.1:${ports[index]}`],
     ...["--data-dir", join(options.directory, String(index + 1))],
   ]);
-  return { ...cluster, links, close: () => cluster.close().finally(() => links?.close()) };
 }
 
 /** A process of `tsoracle serve file`. */
@@ -51,18 +44,6 @@ export async function startSingleOracle(options: OracleNodesOptions): Promise<Be
     "file",
     "--state-dir",
     join(options.directory, "state"),
-  ]);
-}
-
-/** Two processes of `tsoracle serve etcd` on the members at `endpoints`. */
-export async function startOraclesOnEtcd(
-  options: OracleNodesOptions,
-  endpoints: readonly string[],
-): Promise<BenchCluster> {
-  return startNodes("tsoracle serve etcd", options, await freePorts(2), () => [
-    "etcd",
-    "--etcd-endpoints",
-    endpoints.join(","),
   ]);
 }
 

@@ -36,8 +36,6 @@ export interface ChildProgram {
   readonly profile?: string | undefined;
   /** Additional options of Node. */
   readonly nodeFlags?: readonly string[] | undefined;
-  /** Runs the process at idle priority, to approximate a separate machine (Linux only). */
-  readonly isBackground?: boolean;
 }
 
 /**
@@ -58,14 +56,10 @@ export async function startChild<First>({
   args = [],
   profile,
   nodeFlags = [],
-  isBackground = false,
 }: ChildProgram): Promise<Child<First>> {
   const profiling = profile === undefined ? [] : ["--cpu-prof", `--cpu-prof-dir=${profile}`];
   const execArgv = [...process.execArgv, ...nodeFlags, ...profiling];
-  const node = isBackground
-    ? { execPath: "chrt", execArgv: ["--idle", "0", process.execPath, ...execArgv] }
-    : { execArgv };
-  const child = fork(fileURLToPath(new URL(script, import.meta.url)), args, node);
+  const child = fork(fileURLToPath(new URL(script, import.meta.url)), args, { execArgv });
   const ended = once(child, "exit");
   const first = await nextMessage<First>(child);
   return {

@@ -50,18 +50,6 @@ export interface Side {
   close(): Promise<void>;
 }
 
-/** Starts a server and calls it from this process. */
-export async function servedSide(
-  unit: Side["unit"],
-  server: ChildProgram | Served,
-  connect: (address: string) => Caller,
-): Promise<Side> {
-  return openSide(unit, "script" in server ? await start(server) : server, async (address) => {
-    const caller = connect(address);
-    return { run: (load) => runCaller(caller, load), close: () => caller.close() };
-  });
-}
-
 export async function runCaller(caller: Pick<Caller, "run">, load: Load): Promise<RunFigures> {
   const before = processCpuUs();
   const { calls, seconds, latenciesUs } = await caller.run(load);

@@ -85,8 +85,7 @@ export async function startSystem(
       return startApp(directory, { delayMs, nodeFlags, hasArchive: name === "archived" });
     case "memory":
       return {
-        open: (client) =>
-          remoteSide("rpc", { script: "node.ts", args: ["memory", "", client] }, "get-ts"),
+        open: (client) => remoteSide("rpc", { script: "node.ts", args: [client] }, "get-ts"),
         close: async () => undefined,
       };
     case "etcd": {

@@ -49,7 +49,7 @@ export interface LogStatus {
   readonly application?: ApplicationReadings | undefined;
 }
 
-/** What a node of `startNode` reports in addition to its machines. */
+/** The status of an application's node, apart from that of its individual machines. */
 export interface ApplicationReadings {
   readonly isReady: boolean;
   /** On the leader, the members that are seconds behind in applying the log. */

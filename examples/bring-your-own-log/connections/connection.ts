@@ -1,4 +1,4 @@
-/** What the service needs from JetStream, Kafka or PostgreSQL. */
+/** The interface through which the service uses JetStream, Kafka or PostgreSQL. */
 import type { LogBackend } from "tsoracle";
 import type { Publish } from "../outbox.ts";
 

@@ -1,8 +1,12 @@
 /**
- * Divides the time of `eraseWithinDays` among the places that hold a value one after another. It
- * stays in the feed for a quarter of that time. The base that has this feed is continued for a
- * quarter, and kept for a quarter. Three snapshots replace the log concurrently. The rest is a
- * margin.
+ * Divides the time of `eraseWithinDays` among the places that hold a value one after another:
+ *
+ * 1. The feed keeps an old value for up to a quarter of that time.
+ * 2. A base backup includes the feed, and can remain the archive's newest base for another quarter.
+ * 3. Once a later base has replaced it, the archive keeps it for up to a third quarter.
+ *
+ * During steps 2 and 3, three snapshots remove the value from the data directory. The last quarter
+ * is a margin.
  */
 import { inspect } from "node:util";
 import { invalidOption } from "../../base/errors.ts";

@@ -18,7 +18,7 @@ afterAll(async () => {
 const BIG = 2n ** 64n - 10n;
 const HOLDER = new TextEncoder().encode("holder");
 
-/** As a server has left it that ran a moment ago. */
+/** Creates the data directory of a Rust tsoracle server that has just stopped. */
 function originalDirectory(): { readonly directory: string; readonly highWater: number } {
   const directory = join(processes.directory(), "tsoracle-data");
   const now = Date.now();

@@ -100,7 +100,7 @@ export class ClusterRun<Nodes extends ServedNodes = OracleCluster> {
     }
   }
 
-  /** Lets something happen while every caller has a call in flight. */
+  /** Injects a fault, by calling `blow`, while every caller has a call in flight. */
   async strike<T>(blow: () => T | Promise<T>): Promise<T> {
     this.#clients.pace("rush");
     await this.progress();

@@ -42,7 +42,7 @@ interface Run {
   readonly etcd: FakeEtcd;
   readonly requests: SequenceRequest[];
   readonly outcomes: Map<string, number>;
-  /** Epochs that were confirmed although another one had begun before the question. */
+  /** Epochs that were confirmed although a later epoch had begun before `confirm` was called. */
   readonly wronglyConfirmed: Epoch[];
   /** Requests whose copy was answered with other numbers. */
   readonly grantedTwice: ClaimRequest[];

@@ -66,7 +66,7 @@ export class ArmedNode {
     return new ArmedNode(running, failure, 0);
   }
 
-  /** Returns when it was carried out, or the process is gone. */
+  /** Sends an instruction to the process, and waits until it has been executed or the process ends. */
   async order(order: NodeOrder): Promise<void> {
     const { running } = this;
     const from = nextLine(running);
@@ -81,6 +81,7 @@ export class ArmedNode {
     );
   }
 
+  /** Whether the armed failpoint has fired. */
   get hasHappened(): boolean {
     return this.#lines().some(({ failpoints }) => failpoints === "happened");
   }

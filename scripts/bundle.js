@@ -3,7 +3,7 @@
  * Every module is in exactly one chunk, with its names and comments, and dependencies stay external.
  */
 import { readdirSync, readFileSync, rmSync } from "node:fs";
-import { posix, relative, resolve, sep } from "node:path";
+import { dirname, posix, relative, resolve, sep } from "node:path";
 import { build } from "rolldown";
 
 const { exports } = JSON.parse(readFileSync("package.json", "utf8"));
@@ -69,15 +69,16 @@ const { output } = await build({
       },
     },
     {
-      // A module finds other files relative to the path that it has in `src/`.
-      name: "keep-module-urls",
+      // A module names other files relative to its path in `src/`, which its chunk does not have.
+      // Users' bundlers resolve these URLs, so each must lead directly to a file of the package.
+      name: "relocate-file-urls",
       transform: {
         filter: { code: "import.meta.url" },
         handler: (code, id) =>
-          code.replaceAll(
-            "import.meta.url",
-            `new URL("<dist>/${relative("src", id).replaceAll(sep, "/")}", $&).href`,
-          ),
+          code.replaceAll(/(?<=new URL\(\s*")[^"]+(?=",\s*import\.meta\.url)/g, (path) => {
+            const target = relative("src", resolve(dirname(id), path));
+            return `<dist>/${target.replaceAll(sep, "/")}`;
+          }),
       },
       renderChunk: (code, { fileName }) =>
         code.replaceAll("<dist>", posix.relative(posix.dirname(fileName), ".") || "."),

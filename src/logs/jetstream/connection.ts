@@ -27,9 +27,7 @@ const RECONNECT_MS = 250;
 
 /** @throws OracleError TSO_INVALID_OPTION if the client is not installed, or an error of the client */
 export async function openConnection(options: ResolvedOptions): Promise<Connection> {
-  // In this form, a bundler includes a package if it is installed, and otherwise skips it.
-  const { connect, headers } = await import("@nats-io/transport-node").catch(refuseMissingClient);
-  const { jetstreamManager } = await import("@nats-io/jetstream").catch(refuseMissingClient);
+  const { connect, headers, jetstreamManager } = await importClient();
   const heartbeatMs = Math.round(options.timeoutMs / HEARTBEATS_PER_TIMEOUT);
   const silenceMs = MISSED_MAX * heartbeatMs;
   const nats = await connect({
@@ -73,9 +71,16 @@ function destroySocket(nats: NatsConnection): void {
   Reflect.get(nats, "protocol")?.transport?.socket?.destroy();
 }
 
-function refuseMissingClient(cause: unknown): never {
-  throw invalidOption(
-    "the JetStream log needs the NATS client, which could not be loaded: run `npm install @nats-io/transport-node @nats-io/jetstream`",
-    { cause },
-  );
+async function importClient() {
+  // Only within `try` does every bundler accept a package that is not installed.
+  try {
+    const { connect, headers } = await import("@nats-io/transport-node");
+    const { jetstreamManager } = await import("@nats-io/jetstream");
+    return { connect, headers, jetstreamManager };
+  } catch (cause) {
+    throw invalidOption(
+      "the JetStream log needs the NATS client, which could not be loaded: run `npm install @nats-io/transport-node @nats-io/jetstream`",
+      { cause },
+    );
+  }
 }

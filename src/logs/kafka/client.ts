@@ -99,11 +99,14 @@ const INSTALL = "run `npm install @platformatic/kafka@2`";
 
 /** @throws OracleError TSO_INVALID_OPTION */
 export async function importClient(): Promise<Client> {
-  // In this form, a bundler includes the package if it is installed, and otherwise skips it.
-  const client: Client = await import("@platformatic/kafka").catch((cause: unknown) => {
+  let client: Client;
+  // Only within `try` does every bundler accept a package that is not installed.
+  try {
+    client = await import("@platformatic/kafka");
+  } catch (cause) {
     const failure = `it could not be loaded on Node ${process.versions.node}`;
     throw invalidOption(`${NEEDS}, but ${failure}: ${INSTALL}`, { cause });
-  });
+  }
   checkClient(client);
   return client;
 }

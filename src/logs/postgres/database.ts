@@ -36,12 +36,7 @@ export class Database {
 
   /** @throws OracleError TSO_INVALID_OPTION if `pg` is not installed */
   static async open({ connection, timeoutMs }: ResolvedOptions): Promise<Database> {
-    const pg = await import("pg").catch((cause: unknown) => {
-      throw invalidOption(
-        "the PostgreSQL log needs the package pg, which could not be loaded: run `npm install pg`",
-        { cause },
-      );
-    });
+    const pg = await importPg();
     const pool = new pg.default.Pool({
       ...connection,
       connectionTimeoutMillis: timeoutMs,
@@ -98,5 +93,17 @@ export class Database {
     } finally {
       clearTimeout(timer);
     }
+  }
+}
+
+async function importPg() {
+  // Only within `try` does every bundler accept a package that is not installed.
+  try {
+    return await import("pg");
+  } catch (cause) {
+    throw invalidOption(
+      "the PostgreSQL log needs the package pg, which could not be loaded: run `npm install pg`",
+      { cause },
+    );
   }
 }

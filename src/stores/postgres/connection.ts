@@ -30,14 +30,15 @@ export async function checkPg(): Promise<void> {
 }
 
 async function importClient(): Promise<typeof Client> {
-  // In this form, a bundler includes the package if it is installed, and otherwise skips it.
-  const pg = await import("pg").catch((cause: unknown) => {
+  // Only within `try` does every bundler accept a package that is not installed.
+  try {
+    return (await import("pg")).default.Client;
+  } catch (cause) {
     throw invalidOption(
       "the PostgreSQL store needs the package pg, which could not be loaded: run `npm install pg`",
       { cause },
     );
-  });
-  return pg.default.Client;
+  }
 }
 
 export class Connection {

@@ -115,12 +115,7 @@ export async function checkMachine(
     throw invalidOption("deterministic is false, but every node runs a hand-written machine");
   }
   const invariant = resolveInvariant(machine, options.invariant);
-  // It is an optional peer dependency, which the rest of the test kit does not need.
-  const fc = await import("fast-check").catch((cause: unknown) => {
-    throw invalidOption("checkMachine needs fast-check: npm install --save-dev fast-check", {
-      cause,
-    });
-  });
+  const fc = await importFastCheck();
   const { create, inputs } = resolveMachine(machine, commands);
   const user = (options.user ?? fc.constant(undefined)) as Generator<string | undefined>;
   if (typeof user.generate !== "function") {
@@ -262,4 +257,16 @@ function resolveMachine(
     inputs,
     create: () => (isDefined ? createDefined(machine) : createHandWritten(machine())),
   };
+}
+
+/** fast-check is an optional peer dependency, which the rest of the test kit does not need. */
+async function importFastCheck() {
+  // Only within `try` does every bundler accept a package that is not installed.
+  try {
+    return await import("fast-check");
+  } catch (cause) {
+    throw invalidOption("checkMachine needs fast-check: npm install --save-dev fast-check", {
+      cause,
+    });
+  }
 }

@@ -5,7 +5,6 @@
 
 import { execFile } from "node:child_process";
 import { once } from "node:events";
-import { createRequire } from "node:module";
 import { promisify } from "node:util";
 import { Worker } from "node:worker_threads";
 import { invalidOption, messageOf } from "../../../base/errors.ts";
@@ -35,6 +34,9 @@ export interface RocksResponse {
   readonly values?: readonly Uint8Array[];
   readonly error?: string;
 }
+
+// A bundler would replace an imported `createRequire` with one that cannot find the binding.
+const { createRequire } = process.getBuiltinModule("node:module");
 
 const PACKAGE = "@nxtedition/rocksdb";
 const PROBE_MS = 60_000;
@@ -77,7 +79,7 @@ async function probe(): Promise<string> {
     binding = createRequire(import.meta.url).resolve(PACKAGE);
   } catch (error) {
     // A CommonJS bundle has no module URL, and lacks the file of the thread.
-    if (isErrno(error, "ERR_INVALID_URL")) {
+    if (isErrno(error, "ERR_INVALID_ARG_VALUE")) {
       throw invalidOption(
         "the rocksdb engine does not work from a bundle: keep the package tsoracle external, or use the wal engine",
         { cause: error },

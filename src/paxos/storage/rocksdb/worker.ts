@@ -2,7 +2,6 @@
  * The worker thread that runs RocksDB. A separate thread is needed because the binding writes and
  * flushes on the calling thread. Requests are handled one at a time.
  */
-import { createRequire } from "node:module";
 import { types } from "node:util";
 import { parentPort, workerData } from "node:worker_threads";
 import type { RocksRequest, RocksResponse } from "./thread.ts";
@@ -30,6 +29,9 @@ interface Batch {
   _writeSync(options: { readonly sync: boolean }): void;
   clear(): void;
 }
+
+// A bundler would replace an imported `createRequire` with one that cannot find the binding.
+const { createRequire } = process.getBuiltinModule("node:module");
 
 const READ_AHEAD_BYTES = 64 * 1024;
 

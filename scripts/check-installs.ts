@@ -1,7 +1,7 @@
 /**
  * Installs the package with npm, pnpm and yarn from an archive, a checkout and a git URL (the last
  * commit), and runs a test program and the README's. Then runs the former and an application's tests in
- * Jest, and a caller of `connect` as a bundle of esbuild. This takes minutes, because a package
+ * Jest, and bundles programs with esbuild, webpack and Next.js. This takes minutes, because a package
  * manager that builds from a git URL first installs all development dependencies.
  *
  *     npx tsx scripts/check-installs.ts [NAME]    # only the cases whose name contains NAME
@@ -14,6 +14,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { createExposingCluster } from "../test/support/processes/exposing-cluster.ts";
 import { Processes } from "../test/support/processes/server-process.ts";
+import { checkNext, checkWebpack } from "./package/bundlers.ts";
 import { manifest, pack, root, run, TOOLS, writeFiles, writeProgram } from "./package/user.ts";
 
 interface Way {
@@ -26,6 +27,9 @@ interface Way {
   readonly node?: readonly string[];
   readonly programs?: readonly string[];
 }
+
+/** Checks a case in the folder of a new project. */
+type Check = (user: string) => void | Promise<void>;
 
 /** The package managers, by the start of their cases' names. */
 const MANAGERS = {
@@ -58,14 +62,12 @@ try {
   run(folder, "git", ["clone", "--quiet", root, checkout]);
   symlinkSync(join(root, "node_modules"), join(checkout, "node_modules"));
   const chosen = [...ways(tarball), ...jest(tarball)].filter(({ name }) => name.includes(wanted));
-  const formats = Object.entries(FORMATS).filter(([each]) => `esbuild, ${each}`.includes(wanted));
-  if (chosen.length + formats.length === 0) throw new Error(`no case has "${wanted}" in its name`);
+  const bundles = Object.entries(bundlers(tarball)).filter(([name]) => name.includes(wanted));
+  if (chosen.length + bundles.length === 0) throw new Error(`no case has "${wanted}" in its name`);
   prepareTools(chosen);
   if (chosen.some(({ name }) => name.endsWith("checkout"))) run(checkout, "npm", ["run", "build"]);
   for (const way of chosen) await attempt(way.name, (user) => checkWay(user, way));
-  for (const [format, extension] of formats) {
-    await attempt(`esbuild, ${format}`, (user) => checkBundle(user, tarball, format, extension));
-  }
+  for (const [name, check] of bundles) await attempt(name, check);
 } finally {
   rmSync(folder, { recursive: true });
 }
@@ -185,8 +187,19 @@ test("runs", () => done);`,
   ];
 }
 
+function bundlers(tarball: string): Readonly<Record<string, Check>> {
+  const read = (name: string) => readFileSync(join(tools, `${name}.mjs`), "utf8");
+  return {
+    "esbuild, esm": (user) => checkBundle(user, tarball, "esm", FORMATS.esm),
+    "esbuild, cjs": (user) => checkBundle(user, tarball, "cjs", FORMATS.cjs),
+    webpack: (user) =>
+      checkWebpack(user, tarball, { program: read("program"), ledger: read("ledger") }),
+    "Next.js": (user) => checkNext(user, tarball),
+  };
+}
+
 /** Runs a case in a new project. */
-async function attempt(name: string, check: (user: string) => void | Promise<void>): Promise<void> {
+async function attempt(name: string, check: Check): Promise<void> {
   const started = performance.now();
   const user = join(folder, "user");
   try {

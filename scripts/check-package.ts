@@ -8,10 +8,19 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join, relative } from "node:path";
+import { join, posix, relative } from "node:path";
 import { findUnexportedTypes } from "./package/exported-types.ts";
 import { listPublicNames } from "./package/public-names.ts";
-import { manifest, pack, root, run, TOOLS, writeFiles, writeProgram } from "./package/user.ts";
+import {
+  BACKENDS,
+  manifest,
+  pack,
+  root,
+  run,
+  TOOLS,
+  writeFiles,
+  writeProgram,
+} from "./package/user.ts";
 
 /**
  * `require` runs first. After an import it would load the module from the cache, and would not fail
@@ -32,20 +41,6 @@ for (const specifier of process.argv.slice(2)) {
   if (Object.keys(imported).length === 0) throw new Error(specifier + " exports nothing");
   if (required !== imported) throw new Error(specifier + " is loaded twice, by require and import");
 }
-`;
-
-/** No optional client is installed, so each backend must say which package it needs. */
-const BACKENDS = `
-import { rejects } from "node:assert/strict";
-import { createJetStreamLog } from "tsoracle/logs/jetstream";
-import { createKafkaLog } from "tsoracle/logs/kafka";
-import { createPostgresLog } from "tsoracle/logs/postgres";
-
-const servers = ["127.0.0.1:0"];
-const client = { clientId: "user", bootstrapBrokers: servers };
-await rejects(createJetStreamLog({ connection: { servers }, stream: "a" }), /npm install @nats-io/);
-await rejects(createKafkaLog({ client, topic: "a", snapshots: "." }), /npm install @platformatic/);
-await rejects(createPostgresLog({ connection: { host: process.cwd() } }), /npm install pg/);
 `;
 
 /** The kinds of file that users need. The archive must contain no others. */
@@ -79,6 +74,7 @@ try {
     'is packed, but users do not need it: exclude it in "files" of package.json',
   );
 
+  checkFileUrls(files);
   checkExportedTypes();
   await checkPublicNames();
 
@@ -108,6 +104,19 @@ try {
   process.exitCode = 1;
 } finally {
   rmSync(folder, { recursive: true });
+}
+
+/** A bundler fails if a URL that is relative to a module names no file, even in unused code. */
+function checkFileUrls(files: readonly string[]): void {
+  const fileUrl = /new URL\(\s*"([^"]*)",\s*import\.meta\.url/g;
+  for (const file of files.filter((each) => each.endsWith(".js"))) {
+    const urls = [...readFileSync(join(root, file), "utf8").matchAll(fileUrl)];
+    const targets = urls.map(([, path = ""]) => posix.join(posix.dirname(file), path));
+    expectNone(
+      targets.filter((target) => !files.includes(target)),
+      `is named by ${file}, but is not packed`,
+    );
+  }
 }
 
 /** Users must be able to import every type that a public signature refers to. */

@@ -23,6 +23,20 @@ export const TOOLS: readonly string[] = [
   "esbuild@0.28.2",
 ];
 
+/** No optional client is installed, so each backend must say which package it needs. */
+export const BACKENDS = `
+import { rejects } from "node:assert/strict";
+import { createJetStreamLog } from "tsoracle/logs/jetstream";
+import { createKafkaLog } from "tsoracle/logs/kafka";
+import { createPostgresLog } from "tsoracle/logs/postgres";
+
+const servers = ["127.0.0.1:0"];
+const client = { clientId: "user", bootstrapBrokers: servers };
+await rejects(createJetStreamLog({ connection: { servers }, stream: "a" }), /npm install @nats-io/);
+await rejects(createKafkaLog({ client, topic: "a", snapshots: "." }), /npm install @platformatic/);
+await rejects(createPostgresLog({ connection: { host: process.cwd() } }), /npm install pg/);
+`;
+
 /**
  * Packs `dist/` without rebuilding it.
  * @returns the path of the tarball, and the paths in it

@@ -31,6 +31,13 @@ const FENCED_INSERT = `
   )
   INSERT INTO reports (worker) SELECT $2 FROM fence`;
 
+/** A worker's message to the process that runs the demonstration. */
+interface WorkerEvent {
+  readonly name: string;
+  readonly type: "started" | "active" | "rejected" | "lost";
+  readonly text: string;
+}
+
 /** Waits for the lease and works under it, until the process receives SIGTERM. */
 async function runWorker(name: string, endpoint: string, databaseUrl: string): Promise<void> {
   const client = OracleClient.connect(endpoint);
@@ -41,7 +48,7 @@ async function runWorker(name: string, endpoint: string, databaseUrl: string): P
   process.on("SIGTERM", () => shutdown.abort());
   let mustPause = false;
   process.on("message", () => (mustPause = true));
-  const report = (event: string) => process.send?.(`${name} ${event}`);
+  const report = (type: WorkerEvent["type"], text: string) => process.send?.({ name, type, text });
 
   async function work(lease: HeldLease): Promise<void> {
     for (let written = 0; ; written++) {
@@ -50,20 +57,20 @@ async function runWorker(name: string, endpoint: string, databaseUrl: string): P
       if (mustPause) process.kill(process.pid, "SIGSTOP");
       mustPause = false;
       const { rowCount } = await database.query(FENCED_INSERT, [lease.token, name]);
-      if (rowCount === 0) return void report("is rejected by the database");
-      if (written === 0) report(`is active with token ${lease.token}`);
+      if (rowCount === 0) return void report("rejected", "is rejected by the database");
+      if (written === 0) report("active", `is active with token ${lease.token}`);
       await setTimeout(100, undefined, { signal: lease.signal });
     }
   }
 
-  report("has started");
+  report("started", "has started");
   while (!signal.aborted) {
     try {
       await client.withLease("reporter", { ifHeld: "wait", signal }, work);
     } catch (error) {
       if (signal.aborted) break;
       if (!(error instanceof OracleError) || error.code !== "TSO_LEASE_LOST") throw error;
-      report("has lost the lease, and waits for it again");
+      report("lost", "has lost the lease, and waits for it again");
     }
   }
   await Promise.all([client.close(), database.end()]);
@@ -79,16 +86,18 @@ async function demonstrate(): Promise<void> {
   const driver = memoryDriver();
   const server = await OracleServer.start({ driver, listen: "127.0.0.1:0", heartbeatMs: 0 });
 
-  const events: string[] = [];
-  async function until(event: RegExp): Promise<void> {
+  const events: WorkerEvent[] = [];
+  const hasReported = (type: WorkerEvent["type"], ...names: string[]) =>
+    events.some((event) => event.type === type && names.includes(event.name));
+  async function until(type: WorkerEvent["type"], ...names: string[]): Promise<void> {
     const signal = AbortSignal.timeout(60_000);
-    while (!events.some((each) => event.test(each))) await setTimeout(10, undefined, { signal });
+    while (!hasReported(type, ...names)) await setTimeout(10, undefined, { signal });
   }
   function start(name: string) {
     const worker = fork(fileURLToPath(import.meta.url), [name, server.address ?? "", url]);
-    worker.on("message", (event: string) => {
+    worker.on("message", (event: WorkerEvent) => {
       events.push(event);
-      console.log(`  ${event}`);
+      console.log(`  ${name} ${event.text}`);
     });
     worker.on("exit", (code) => code === 0 || process.exit(1));
     process.prependListener("exit", () => worker.kill("SIGKILL"));
@@ -97,26 +106,26 @@ async function demonstrate(): Promise<void> {
 
   console.log("three workers start:");
   const a = start("A");
-  await until(/^A is active/);
+  await until("active", "A");
   const b = start("B");
   const c = start("C");
-  await Promise.all([until(/^B has started/), until(/^C has started/)]);
+  await Promise.all([until("started", "B"), until("started", "C")]);
 
   console.log("A is paused between assertHeld() and its write, until its lease has expired:");
   a.send("pause");
-  await until(/^[BC] is active/);
+  await until("active", "B", "C");
 
   console.log("A resumes:");
   a.kill("SIGCONT");
-  await until(/^A has lost/);
+  await until("lost", "A");
 
   console.log("A and the active worker shut down, which releases the lease:");
-  const [active, last] = events.some((each) => each.startsWith("B is active")) ? [b, c] : [c, b];
+  const [active, last] = hasReported("active", "B") ? [b, c] : [c, b];
   for (const worker of [a, active]) {
     worker.kill("SIGTERM");
     await once(worker, "exit");
   }
-  await Promise.all([until(/^B is active/), until(/^C is active/)]);
+  await Promise.all([until("active", "B"), until("active", "C")]);
   last.kill("SIGTERM");
   await once(last, "exit");
 

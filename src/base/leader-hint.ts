@@ -3,6 +3,3 @@
  * if no leader is known.
  */
 export const LEADER_HINT_TRAILER = "tsoracle-leader-hint-bin";
-
-/** Begins the message of a "not leader" response that continues with the store's last error. */
-export const STORE_UNAVAILABLE = "not leader: the store is unavailable: ";

@@ -2,7 +2,6 @@
 import { nameOption } from "../base/option-names.ts";
 import { VERSION } from "../base/version.ts";
 import { Channel } from "../grpc/channel.ts";
-import type { CallEnd } from "../grpc/core/client-call.ts";
 import type { OnAnswer } from "../grpc/core/client-unary.ts";
 import { type Caller, type Field, FORWARDED_USER_HEADER } from "../grpc/core/service.ts";
 import { resolveRoute } from "../grpc/create-channel.ts";
@@ -40,6 +39,7 @@ const FORWARDING_USE = {
   ca: `the end of this node's ${SERVER_USE.cert}`,
   forName: `add the host that the leader advertises to its ${SERVER_USE.cert}`,
   forPlain: `set ${SERVER_USE.cert} on every node or on none`,
+  forDistrust: `add that CA to the leader's ${SERVER_USE.ca}`,
 };
 
 interface ForwardedCall {
@@ -78,7 +78,7 @@ export class Forwarder {
     };
     const onEnd: OnAnswer = (end, answer) => {
       this.#inFlight.delete(call);
-      onAnswer(addAdvice(end), answer);
+      onAnswer(end, answer);
     };
     const call = { endpoint, onAnswer, cancel };
     this.#inFlight.add(call);
@@ -152,11 +152,6 @@ export class Forwarder {
     this.#leader = { endpoint, channel };
     return channel;
   }
-}
-
-function addAdvice(end: CallEnd): CallEnd {
-  if (end.type !== "lost" || !end.reason.includes("may not trust")) return end;
-  return { ...end, reason: `${end.reason}, and add that CA to the leader's ${SERVER_USE.ca}` };
 }
 
 function createSecurity(tls: ListenerTls): ClientSecurity {

@@ -3,6 +3,7 @@
 import { record, text, u64, whole } from "../base/encoding/shape.ts";
 import { OracleError } from "../base/errors.ts";
 import { invariant } from "../base/invariant.ts";
+import { FAILURE_WORDS } from "../base/released-wording.ts";
 import { LIMIT_RANGES } from "../oracle/rules/limits.ts";
 import { formatRefusal, type Refusal } from "../oracle/rules/refusal.ts";
 import { grantGroup, initSequence } from "../oracle/rules/sequence.ts";
@@ -62,7 +63,7 @@ export class Numbers {
     const advice = granted.reason === "key-limit" ? adviseOnKeyLimit(this.#oracle) : "";
     throw new OracleError(
       isLimit ? "TSO_LIMIT_REACHED" : "TSO_INVALID_ARGUMENT",
-      `sequence ${JSON.stringify(key.slice(0, 200))} was refused: ${reason}${advice}`,
+      `sequence ${JSON.stringify(key.slice(0, 200))} ${FAILURE_WORDS.sequenceRefused}: ${reason}${advice}`,
     );
   }
 

@@ -4,6 +4,7 @@ import { types } from "node:util";
 import { kindOf } from "../base/encoding/bytes.ts";
 import { OracleError } from "../base/errors.ts";
 import { invariant } from "../base/invariant.ts";
+import { FAILURE_WORDS } from "../base/released-wording.ts";
 import type { OracleState } from "../oracle/rules/state.ts";
 import { physicalMsOf, type Timestamp } from "../oracle/rules/timestamp.ts";
 import type { Attribution } from "./attribution.ts";
@@ -227,7 +228,8 @@ export function isInactive({ detail }: Failure, machine: string, command: string
 
 export function toFailure(command: string, error: unknown): Failure {
   const found = inspectThrown(error);
-  const prefix = found.code === "TSO_COMMAND_REFUSED" ? "" : `${command} was rolled back: `;
+  const prefix =
+    found.code === "TSO_COMMAND_REFUSED" ? "" : `${command} ${FAILURE_WORDS.rolledBack}: `;
   const detail = (prefix + found.detail).slice(0, DETAIL_LENGTH_MAX).toWellFormed();
   const failure: Failure = { type: "failed", ...found, detail };
   causes.set(failure, error);

@@ -30,8 +30,13 @@ export type Dialled =
    * and no event is missed.
    */
   | { readonly type: "connected"; readonly socket: Socket }
-  /** `details` is a human-readable reason. It does not include the endpoint. */
-  | { readonly type: "failed"; readonly details: string };
+  | {
+      readonly type: "failed";
+      /** A human-readable reason. It does not include the endpoint. */
+      readonly details: string;
+      /** The socket's or the lookup's error, if there is one. */
+      readonly cause?: Error | undefined;
+    };
 
 /**
  * Connects, and calls `done` once, asynchronously. The returned function cancels the attempt so
@@ -49,17 +54,18 @@ export function dial(
   /** Assigned once the TCP connection is open. */
   let socket: Socket;
 
-  const fail = (details: string): void => {
+  const fail = (details: string, cause?: Error): void => {
     if (hasEnded) return;
     hasEnded = true;
     cancelStep();
-    done({ type: "failed", details });
+    done({ type: "failed", details, cause });
   };
-  const failWith = (reason: string): void => {
-    if (proxy === undefined) fail(reason);
-    else fail(remote === "proxy" ? `${proxyName}: ${reason}` : `${reason}, through ${proxyName}`);
+  const failWith = (reason: string, cause?: Error): void => {
+    if (proxy === undefined) fail(reason, cause);
+    else if (remote === "proxy") fail(`${proxyName}: ${reason}`, cause);
+    else fail(`${reason}, through ${proxyName}`, cause);
   };
-  const onError = (error: Error): void => failWith(reasonOf(error, tls?.use));
+  const onError = (error: Error): void => failWith(reasonOf(error, tls?.use), error);
   const onClose = (): void => failWith("it closed the connection");
   const watch = (next: Socket): Socket => next.on("error", onError).on("close", onClose);
   /**

@@ -52,6 +52,8 @@ export interface Remedies {
   readonly forName?: string;
   /** The remedy for a server without TLS. */
   readonly forPlain?: string;
+  /** The remedy for a server that may not trust this end's certificate. */
+  readonly forDistrust?: string;
 }
 
 /**
@@ -76,7 +78,19 @@ export function isTlsError(error: Error): boolean {
 
 /** Whether the other end reset or closed the connection, or ended it with a TLS alert. */
 export function isClosedByPeer(error: Error): boolean {
-  return /^(ECONNRESET|EPIPE)$|^ERR_SSL_.*ALERT/.test(readStringProperty(error, "code"));
+  return isBrokenConnection(error) || /^ERR_SSL_.*ALERT/.test(readStringProperty(error, "code"));
+}
+
+/** Whether the other end reset or closed the connection without giving a reason. */
+export function isBrokenConnection(error: Error): boolean {
+  return ["ECONNRESET", "EPIPE"].includes(readStringProperty(error, "code"));
+}
+
+/** Whether every address of the host refused the connection. */
+export function isRefusedConnection(error: Error): boolean {
+  return isAggregateError(error)
+    ? error.errors.every(isRefusedConnection)
+    : readStringProperty(error, "code") === "ECONNREFUSED";
 }
 
 function advise(

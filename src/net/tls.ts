@@ -85,7 +85,9 @@ export function explainEarlyClose(
   const { set, use } = security;
   if (set.cert === undefined) return reason;
   const flaw = findFlaw({ cert: set.cert, key: set.key }, use);
-  return `${reason}; ${flaw ?? `it may not trust the CA of ${use.cert}: see the server's log`}`;
+  if (flaw !== undefined) return `${reason}; ${flaw}`;
+  const remedy = use.forDistrust === undefined ? "" : `, and ${use.forDistrust}`;
+  return `${reason}; it may not trust the CA of ${use.cert}: see the server's log${remedy}`;
 }
 
 export interface ServerNames {

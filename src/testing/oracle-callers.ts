@@ -4,6 +4,7 @@
  * mistakes.
  */
 import type { Prng } from "../base/prng.ts";
+import { isLeaseGone, OUTCOME_UNKNOWN } from "../base/released-wording.ts";
 import type { Answered, RecordedLeaseGrant } from "../checkers/oracle.ts";
 import type { OracleView } from "../oracle/driver.ts";
 import type { GrantedLease } from "../server/requests/leases.ts";
@@ -159,7 +160,7 @@ export class OracleCallers {
       this.#history.leases.uncertainRenewals.push({ id, ...timesWithoutAnswer(fate, times) });
     } else if (answer?.ok) {
       this.#recordLease("renew", answer.value, times);
-    } else if (answer !== undefined && LEASE_IS_GONE.test(answer.failure.details)) {
+    } else if (answer !== undefined && isLeaseGone(answer.failure.details)) {
       this.#history.leases.unknown.push({ id, atMs: BigInt(this.#clockMs()), ...times });
     }
   }
@@ -254,15 +255,12 @@ export class OracleCallers {
   }
 }
 
-/** Matches the error for renewing a lease that was released, was superseded or has expired. */
-const LEASE_IS_GONE = /^unknown lease|^lease \d+ expired/;
-
 export function mayHaveTakenEffect(
   answer: Answer<unknown> | undefined,
   fate: CallResult<unknown>["fate"],
 ): boolean {
   if (answer === undefined) return fate !== "not-received";
-  return !answer.ok && answer.failure.details.includes("outcome is unknown");
+  return !answer.ok && answer.failure.details.includes(OUTCOME_UNKNOWN);
 }
 
 function timesWithoutAnswer(

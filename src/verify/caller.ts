@@ -1,4 +1,6 @@
 /** Sends requests to individual nodes, without retries, and records every raw reply. */
+
+import { NOT_LEADER } from "../base/released-wording.ts";
 import { GrpcTransport } from "../client/connection/grpc-transport.ts";
 import type { Messages, Reply } from "../client/connection/transport.ts";
 import type { Endpoint } from "../net/endpoint.ts";
@@ -127,7 +129,7 @@ export class Caller {
 
 /** Detects the hintless refusal that GetTs returns while no leader is known. */
 function isLeaderless(reply: Reply<unknown>): boolean {
-  return reply.type === "status" && reply.details.startsWith("not leader");
+  return reply.type === "status" && reply.details.startsWith(NOT_LEADER);
 }
 
 function notSent(details: string): Reply<never> {

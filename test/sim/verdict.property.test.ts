@@ -274,10 +274,14 @@ async function readOldNodes(cluster: Cluster) {
 function ask(cluster: Cluster, id: number, changes: Partial<StatusResponse> = {}): NodeResponse {
   const endpoint = endpointOf(id);
   if (!cluster.isRunning(id)) return { type: "unreachable", endpoint, problem: "refused" };
-  const built = buildStatus(cluster.node(id).parts.server.serving, {
-    version: "1.0.0",
-    startedAtMs: 0,
-  });
+  const built = buildStatus(
+    cluster.node(id).parts.server.serving,
+    {
+      version: "1.0.0",
+      startedAtMs: 0,
+    },
+    { admin: true },
+  );
   const status = StatusResponse.decode(StatusResponse.encode({ ...built, ...changes }).finish());
   return { type: "responded", endpoint, status };
 }

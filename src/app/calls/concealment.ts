@@ -3,13 +3,16 @@
  * the rows of all users, so any message that arises in it may quote them, even one of the library.
  */
 import { OracleError } from "../../base/errors.ts";
+import { FAILURE_WORDS as WORDS } from "../../base/released-wording.ts";
 import { VALUE_BYTES_MAX } from "../../machine/encoding/limits.ts";
 
 /** The name of the command or query in which each error arose. */
 const origins = new WeakMap<OracleError, string>();
 
-const PREFIX = /^(\S+ was rolled back|(?:query )?\S+ failed): /;
-const UNIQUE_VIOLATION = /^(unique index [\w$]+ of table [\w$]+) already has /;
+const PREFIX = new RegExp(`^(\\S+ ${WORDS.rolledBack}|(?:query )?\\S+ ${WORDS.failed}): `);
+const UNIQUE_VIOLATION = new RegExp(
+  `^(${WORDS.uniqueIndex} [\\w$]+ of table [\\w$]+) ${WORDS.duplicate} `,
+);
 const UNEXPLAINED = "the reason is in the log of the node that ran it";
 
 /**
@@ -18,19 +21,31 @@ const UNEXPLAINED = "the reason is in the log of the node that ran it";
  * may capture only a name or a limit.
  */
 const REASONS: readonly (readonly [pattern: RegExp, reason: string])[] = [
-  [/^it was stopped after running for (\d+) ms/, "it was stopped after running for $1 ms"],
-  [/^the token .* is damaged, or /s, "the page token is damaged, or belongs to another range"],
-  [/^a bound of /, "a bound of a range has another type than the stored values"],
-  [/^a key of table /, "a key or an indexed field has an unsupported type or length"],
-  [/^(index [\w$]+ of table [\w$]+ (?:is not built yet|cannot be built))/, "$1"],
+  [new RegExp(`^${WORDS.stopped} (\\d+) ms`), "it was stopped after running for $1 ms"],
   [
-    /^(table [\w$]+ of machine [\w-]+) belongs to version /,
+    new RegExp(`^the token .* ${WORDS.damagedToken} `, "s"),
+    "the page token is damaged, or belongs to another range",
+  ],
+  [new RegExp(`^${WORDS.bound} `), "a bound of a range has another type than the stored values"],
+  [new RegExp(`^${WORDS.key} `), "a key or an indexed field has an unsupported type or length"],
+  [
+    new RegExp(`^(index [\\w$]+ of table [\\w$]+ (?:${WORDS.notBuilt}|${WORDS.unbuildable}))`),
+    "$1",
+  ],
+  [
+    new RegExp(`^(table [\\w$]+ of machine [\\w-]+) ${WORDS.otherVersion} `),
     "$1 is not migrated to this node's version yet",
   ],
-  [/^[^:]* bytes when encoded, /, `a row or the result is larger than ${VALUE_BYTES_MAX} bytes`],
-  [/^it would grow the state /, "it would grow the state beyond maxStateBytes"],
-  [/^its \d+ writes need /, "its writes need too much memory"],
-  [/^sequence ".*" was refused: /s, "a sequence has refused to allocate a number"],
+  [
+    new RegExp(`^[^:]* bytes ${WORDS.encodedSize}, `),
+    `a row or the result is larger than ${VALUE_BYTES_MAX} bytes`,
+  ],
+  [new RegExp(`^${WORDS.stateFull} `), "it would grow the state beyond maxStateBytes"],
+  [new RegExp(`^its \\d+ ${WORDS.largeWrites} `), "its writes need too much memory"],
+  [
+    new RegExp(`^sequence ".*" ${WORDS.sequenceRefused}: `, "s"),
+    "a sequence has refused to allocate a number",
+  ],
 ];
 
 /** Records that `error` arose while the command or query `name` was running, and returns it. */

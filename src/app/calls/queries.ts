@@ -1,5 +1,6 @@
 /** Runs the named queries of one machine, as linearizable reads of this node's state. */
 import { type ErrorCode, OracleError } from "../../base/errors.ts";
+import { FAILURE_WORDS } from "../../base/released-wording.ts";
 import type { CallLimits } from "../../client/limits.ts";
 import type { RunQuery } from "../../machine/definition.ts";
 import { decodeValue, encodeValue } from "../../machine/encoding/values.ts";
@@ -112,7 +113,7 @@ export class Queries {
       if (!hasReturned && error instanceof OracleError && PASSED_ON.includes(error.code)) {
         throw markRaisedIn(name, error);
       }
-      const detail = `query ${name} failed: ${describeThrown(error)}`;
+      const detail = `query ${name} ${FAILURE_WORDS.failed}: ${describeThrown(error)}`;
       throw markRaisedIn(name, new OracleError("TSO_COMMAND_FAILED", detail, { cause: error }));
     } finally {
       scope.close();

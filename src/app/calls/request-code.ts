@@ -4,6 +4,7 @@
  * time limit, because each limit starts a thread.
  */
 import { OracleError } from "../../base/errors.ts";
+import { FAILURE_WORDS } from "../../base/released-wording.ts";
 import { runDetached } from "../../context.ts";
 import { describeThrown } from "../../machine/transaction.ts";
 import type { PeerTimers } from "../../timers.ts";
@@ -145,7 +146,7 @@ function runSteps({ steps, outcomes }: Job, enter: Enter, isLate: () => boolean)
   for (const [at, step] of steps.entries()) {
     const stopped = enter(step);
     if (stopped !== undefined) {
-      const detail = `${step.command} failed: ${describeThrown(stopped.error)}`;
+      const detail = `${step.command} ${FAILURE_WORDS.failed}: ${describeThrown(stopped.error)}`;
       const error = new OracleError("TSO_COMMAND_FAILED", detail, { cause: stopped.error });
       outcomes[at] = { status: "threw", error: markRaisedIn(step.command, error) };
     } else if (at === outcomes.length) {

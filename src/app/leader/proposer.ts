@@ -7,6 +7,7 @@ import type { Epoch } from "../../base/epoch.ts";
 import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
 import { unreachable } from "../../base/invariant.ts";
 import type { Logger } from "../../base/logger.ts";
+import { BECAUSE_OF_MIGRATION } from "../../base/released-wording.ts";
 import { isBuiltIn } from "../../machine/built-ins/built-ins.ts";
 import { removeRecord } from "../../machine/declared-tables.ts";
 import type { Call } from "../../machine/entries.ts";
@@ -240,7 +241,7 @@ export class Proposer {
   #onMigrationFailed(version: number, outcome: string, waitMs: number): void {
     const { machine, timers, clock, logger } = this.#parts;
     const next = new Date(clock() + waitMs).toISOString();
-    const problem = `machine ${machine.name} stays at version ${machine.state.active.version}, because the migration to version ${version} ${outcome}. The next attempt is at ${next}`;
+    const problem = `machine ${machine.name} stays at version ${machine.state.active.version}, ${BECAUSE_OF_MIGRATION} ${version} ${outcome}. The next attempt is at ${next}`;
     this.#failedMigration = { problem, retryAt: timers.now() + waitMs };
     logger.error({ event: "migration-failed", machine: machine.name, version }, problem);
   }

@@ -11,6 +11,7 @@ const KEYS_SHOWN = 5;
 /**
  * The result of a command on outdated data. It has an existing code, because released clients take
  * an unknown one for a lost response. It names no path or sequence, because any caller can see it.
+ * The log stores only the code and the message, so nodes recognise it by wording that must stay.
  */
 export const OUTDATED: Failure = {
   type: "failed",

@@ -2,6 +2,7 @@
 
 import { invalidOption, OracleError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
+import { FAILURE_WORDS } from "../../base/released-wording.ts";
 import type { StoredMachine } from "../../machine/stored-machine.ts";
 import type { Quota } from "../../machine/tables/quota.ts";
 import { formatMib, HeapGuard } from "../process/heap-guard.ts";
@@ -96,7 +97,7 @@ export class Memory {
       if (growth > 0 && stateBytes + growth > maxStateBytes) {
         return new OracleError(
           "TSO_LIMIT_REACHED",
-          `it would grow the state to ${stateBytes + growth} bytes of memory, but maxStateBytes is ${maxStateBytes}, ${this.#describeSource(maxStateBytes)}. ${ADVICE}`,
+          `${FAILURE_WORDS.stateFull} to ${stateBytes + growth} bytes of memory, but maxStateBytes is ${maxStateBytes}, ${this.#describeSource(maxStateBytes)}. ${ADVICE}`,
         );
       }
       stateBytes += growth;

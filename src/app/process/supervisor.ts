@@ -6,6 +6,7 @@ import { type Context, createContext, Script } from "node:vm";
 import { OracleError } from "../../base/errors.ts";
 import { LogLimiter } from "../../base/log-limiter.ts";
 import type { Logger } from "../../base/logger.ts";
+import { FAILURE_WORDS } from "../../base/released-wording.ts";
 import { describeThrown, type Thrown } from "../../machine/transaction.ts";
 import type { PeerTimers } from "../../timers.ts";
 import { checkDebugger } from "./debugger.ts";
@@ -82,7 +83,7 @@ export class Supervisor {
           ? this.#guard(ms, () => work(enter))
           : { status: "finished", value: work(enter) };
         if (outcome.status === "stopped" && promises.task !== undefined) {
-          const detail = `it was stopped after running for ${ms} ms`;
+          const detail = `${FAILURE_WORDS.stopped} ${ms} ms`;
           this.#adviseRestart(promises.task);
           this.#stop(promises.task, new OracleError("TSO_DEADLINE", detail));
         }

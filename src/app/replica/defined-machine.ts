@@ -1,5 +1,6 @@
 /** The state machine of one channel, together with the definitions of this node's release. */
 import { OracleError, WrongRelease } from "../../base/errors.ts";
+import { FAILURE_WORDS } from "../../base/released-wording.ts";
 import type { AppliedAt } from "../../log.ts";
 import type { Definition, Tables } from "../../machine/definition.ts";
 import type { InputEntry } from "../../machine/entries.ts";
@@ -132,6 +133,6 @@ export class DefinedMachine extends StoredMachine {
   }
 
   #describeVersions(active = this.activeDefinition): string {
-    return `belongs to version ${this.definition.version}, but version ${active.version} is active`;
+    return `${FAILURE_WORDS.otherVersion} ${this.definition.version}, but version ${active.version} is active`;
   }
 }

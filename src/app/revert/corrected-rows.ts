@@ -120,7 +120,7 @@ function compareShapes(path: string, before: unknown, after: unknown): string | 
   if (after === undefined) return `${path} is missing`;
   const kind = describeKind(before);
   if (kind !== describeKind(after)) return `${path} is ${describeKind(after)} instead of ${kind}`;
-  if (kind !== "an object" && kind !== "an array") return undefined;
+  if (typeof before !== "object" || types.isDate(before) || isBytes(before)) return undefined;
   for (const [name, value] of Object.entries(resizeLike(before, after))) {
     const found = compareShapes(`${path}.${name}`, value, Object(after)[name]);
     if (found !== undefined) return found;

@@ -6,6 +6,7 @@ import {
   LogStatus_Role,
   type StatusResponse,
 } from "../../gen/tsoracle/node/v1/node.ts";
+import { Status } from "../../grpc/core/status.ts";
 import { CallerRefused, type ConnectionFlags, readCredentials } from "../remote/connection.ts";
 import { fetchStatus, type NodeResponse } from "../remote/leader-calls.ts";
 import { type NodeMachines, selectMachines } from "../status/machines.ts";
@@ -152,7 +153,9 @@ function noResponseError(responses: readonly NodeResponse[]): ExitError {
     );
   }
   // UNIMPLEMENTED suggests the --admin-listen port, which Rust tsoracle's admin commands use.
-  const isOtherPort = problems.some((each) => each.includes("(UNIMPLEMENTED)"));
+  const isOtherPort = responses.some(
+    (each) => each.type === "unreachable" && each.code === Status.UNIMPLEMENTED,
+  );
   const hint = isOtherPort
     ? ". Specify the client port: these commands do not work on any other port"
     : "";

@@ -5,6 +5,7 @@ import { encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { EPOCH_ZERO, type Epoch, epochParts } from "../../base/epoch.ts";
 import { OracleError } from "../../base/errors.ts";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
+import { RUST_WORDS, readTtlFloor } from "../../base/released-wording.ts";
 import type { OracleClient } from "../../client/index.ts";
 import { counted, isoTime } from "../../format.ts";
 import { physicalMsOf } from "../../oracle/rules/timestamp.ts";
@@ -164,12 +165,13 @@ async function fetchLeaseBound(client: OracleClient, ttlMs: number): Promise<num
     return (await client.acquireLease(`takeover ${randomUUID()}`, { ttlMs })).upperBoundMs;
   } catch (error) {
     if (!(error instanceof OracleError)) throw error;
-    if (/leases are not supported|lease format not yet activated/.test(error.detail)) {
+    const { detail } = error;
+    if (detail.includes(RUST_WORDS.noLeases) || detail.includes(RUST_WORDS.inactiveLeases)) {
       return undefined;
     }
-    const [, floor] = /outside server bounds \[(\d{1,12}),/.exec(error.detail) ?? [];
-    if (floor === undefined || Number(floor) <= ttlMs) throw error;
-    return fetchLeaseBound(client, Number(floor));
+    const floor = readTtlFloor(detail);
+    if (floor === undefined || floor <= ttlMs) throw error;
+    return fetchLeaseBound(client, floor);
   }
 }
 

@@ -149,6 +149,8 @@ export type NodeResponse =
       readonly problem: string;
       /** Whether the node responded, but refused the caller. */
       readonly isRefused?: boolean;
+      /** The gRPC status code, if the endpoint responded with one. */
+      readonly code?: number | undefined;
     };
 
 /**
@@ -167,8 +169,10 @@ export async function fetchStatus(
     const timing = { askedAt, answeredAt: performance.now() };
     return { type: "responded", endpoint, status: reply.value, timing };
   }
-  const isRefused = reply.type === "status" && reply.code in ACCESS_CODES;
-  return { type: "unreachable", endpoint, problem: describeFailure(reply, timeoutMs), isRefused };
+  const code = reply.type === "status" ? reply.code : undefined;
+  const isRefused = code !== undefined && code in ACCESS_CODES;
+  const problem = describeFailure(reply, timeoutMs);
+  return { type: "unreachable", endpoint, problem, isRefused, code };
 }
 
 interface NodeCall {

@@ -1,5 +1,6 @@
 /** Takes the numbers of rows, but not from a series that would repeat the table's numbers. */
 import { OracleError } from "../../base/errors.ts";
+import { IN_THE_FUTURE } from "../../base/released-wording.ts";
 import type { ClientTimers } from "../../timers.ts";
 import type { SequenceBlock, SequenceInfo } from "../results.ts";
 import { KNOWN_KEYS_MAX } from "../sequences/known-sequences.ts";
@@ -132,7 +133,8 @@ function restarted(key: string, number: bigint, first: bigint): OracleError {
 function explainDate(error: unknown, { createdAt }: PendingRow): unknown {
   if (!(error instanceof OracleError)) return error;
   const { code, detail } = error;
-  const isAhead = code === "TSO_INVALID_ARGUMENT" && detail.includes("lies in the future");
+  // Released servers distinguish this case only by its wording, and the client's clock may be wrong.
+  const isAhead = code === "TSO_INVALID_ARGUMENT" && detail.includes(IN_THE_FUTURE);
   if (!isAhead && code !== "TSO_CLAIM_FORGOTTEN") return error;
   return new OracleError(
     code,

@@ -4,7 +4,7 @@
  */
 import type { Epoch } from "../../base/epoch.ts";
 import { type ErrorCode, OracleError } from "../../base/errors.ts";
-import { STORE_UNAVAILABLE } from "../../base/leader-hint.ts";
+import { DENIED_USER, OVERLOAD, STORE_UNAVAILABLE } from "../../base/released-wording.ts";
 import { Status, statusName } from "../../grpc/core/status.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import type { AdminMessages, LossReason, Method, Reply } from "../connection/transport.ts";
@@ -196,14 +196,14 @@ const WITHOUT_CLAIMS = "; this server does not support claims, and nothing was g
 function findDefiniteCode(method: Method, code: number, details: string): ErrorCode | undefined {
   if (method === "openSession" && !TRANSIENT_STATUSES.has(code)) {
     // A server's denial names the user. One from a proxy may concern only the method.
-    const isOfCaller = code === Status.UNAUTHENTICATED || details.startsWith('user "');
+    const isOfCaller = code === Status.UNAUTHENTICATED || details.startsWith(DENIED_USER);
     return (isOfCaller ? ACCESS_CODES[code] : undefined) ?? "TSO_SERVER_ERROR";
   }
   switch (code) {
     case Status.INVALID_ARGUMENT:
       return "TSO_INVALID_ARGUMENT";
     case Status.RESOURCE_EXHAUSTED:
-      return details.startsWith("overloaded") ? "TSO_OVERLOADED" : "TSO_LIMIT_REACHED";
+      return details.startsWith(OVERLOAD) ? "TSO_OVERLOADED" : "TSO_LIMIT_REACHED";
     case Status.UNIMPLEMENTED:
       return REPEATS[method] === "read" ? undefined : "TSO_SERVER_ERROR";
     case Status.FAILED_PRECONDITION:

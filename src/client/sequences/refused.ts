@@ -1,5 +1,6 @@
 /** The refusal of one request in a `ClaimSeq` call, and its conversion to an error. */
 import { type ErrorCode, OracleError } from "../../base/errors.ts";
+import { OVERLOAD } from "../../base/released-wording.ts";
 import { Status } from "../../grpc/core/status.ts";
 import { ACCESS_CODES } from "../routing/verdict.ts";
 
@@ -36,7 +37,7 @@ export class Refused {
   }
 
   get isOverload(): boolean {
-    return this.#status === Status.RESOURCE_EXHAUSTED && this.message.startsWith("overloaded");
+    return this.#status === Status.RESOURCE_EXHAUSTED && this.message.startsWith(OVERLOAD);
   }
 
   /**

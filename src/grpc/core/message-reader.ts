@@ -1,4 +1,5 @@
 import { isError } from "../../base/errors.ts";
+import { OVERLOAD } from "../../base/released-wording.ts";
 import { Status } from "./status.ts";
 
 /**
@@ -32,7 +33,7 @@ export interface Unreadable {
 /** The status for an exhausted budget. */
 export const OVERLOADED: Unreadable = {
   code: Status.RESOURCE_EXHAUSTED,
-  details: "overloaded: too many requests have arrived only in part",
+  details: `${OVERLOAD}: too many requests have arrived only in part`,
 };
 
 export interface ReaderOptions {

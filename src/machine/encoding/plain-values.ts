@@ -9,6 +9,7 @@ import { isBytes } from "../../base/encoding/bytes.ts";
 import { U64_MAX } from "../../base/encoding/u64.ts";
 import { DEPTH_MAX, type Factories, unpack } from "../../base/encoding/unpack.ts";
 import { OracleError } from "../../base/errors.ts";
+import { FAILURE_WORDS } from "../../base/released-wording.ts";
 import { warnOnce } from "../../unknown-options.ts";
 import { VALUE_BYTES_MAX } from "./limits.ts";
 
@@ -148,6 +149,6 @@ function warnOfSubclass(date: Date): void {
 export function tooLarge(what: string, size: string): OracleError {
   return new OracleError(
     "TSO_INVALID_ARGUMENT",
-    `${what} has ${size} when encoded, but the limit is ${VALUE_BYTES_MAX}`,
+    `${what} has ${size} ${FAILURE_WORDS.encodedSize}, but the limit is ${VALUE_BYTES_MAX}`,
   );
 }

@@ -4,6 +4,7 @@
  */
 import { inspect } from "node:util";
 import { OracleError } from "../../base/errors.ts";
+import { FAILURE_WORDS } from "../../base/released-wording.ts";
 import { compareKeys, type Position } from "./keys.ts";
 import type { Rows } from "./rows.ts";
 
@@ -29,13 +30,13 @@ export function checkBoundType(subject: string, rows: Rows, bound: Position): vo
     if (text !== undefined) {
       throw new OracleError(
         "TSO_INVALID_ARGUMENT",
-        `a bound of ${subject} has a number, a Date or a boolean (${part}) where only strings are stored, such as ${inspect(text)}. Convert it to a string`,
+        `${FAILURE_WORDS.bound} ${subject} has a number, a Date or a boolean (${part}) where only strings are stored, such as ${inspect(text)}. Convert it to a string`,
       );
     }
     if (stored.length > 0 && isNumericText(part)) {
       throw new OracleError(
         "TSO_INVALID_ARGUMENT",
-        `a bound of ${subject} has the string ${inspect(part)} where only numbers, Dates or booleans are stored. Convert it to the stored type, or use page() to get the next page`,
+        `${FAILURE_WORDS.bound} ${subject} has the string ${inspect(part)} where only numbers, Dates or booleans are stored. Convert it to the stored type, or use page() to get the next page`,
       );
     }
   }

@@ -4,6 +4,7 @@
  */
 import { inspect, types } from "node:util";
 import { OracleError } from "../../base/errors.ts";
+import { FAILURE_WORDS } from "../../base/released-wording.ts";
 import { decodeValue } from "../encoding/values.ts";
 import type { IndexSpec, StoredIndex } from "./catalog.ts";
 import {
@@ -75,7 +76,7 @@ export function checkIndexable(index: IndexSpec, entries: Rows, key: Position, r
   const values = readFields(index, row);
   throw new OracleError(
     "TSO_COMMAND_REFUSED",
-    `unique index ${name} of table ${table} already has ${inspect(values, { maxStringLength: 100 })}`,
+    `${FAILURE_WORDS.uniqueIndex} ${name} of table ${table} ${FAILURE_WORDS.duplicate} ${inspect(values, { maxStringLength: 100 })}`,
     { refusal: { code: "unique-violation", data: { table, index: name } } },
   );
 }

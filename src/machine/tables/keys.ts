@@ -3,6 +3,7 @@
 import { kindOf } from "../../base/encoding/bytes.ts";
 import { U64_MAX } from "../../base/encoding/u64.ts";
 import { OracleError } from "../../base/errors.ts";
+import { FAILURE_WORDS } from "../../base/released-wording.ts";
 import { decodeValue } from "../encoding/values.ts";
 
 /** A simple key, or one element of a tuple key. */
@@ -117,6 +118,6 @@ export function toKeyPart(table: string, part: unknown): KeyPart {
 function invalidKey(table: string, found: string): OracleError {
   return new OracleError(
     "TSO_INVALID_ARGUMENT",
-    `a key of table ${table} contains ${found}. Use a finite number, a 64-bit bigint, a string of at most ${STRING_LENGTH_MAX} characters, or a tuple of at most ${TUPLE_LENGTH_MAX} of these`,
+    `${FAILURE_WORDS.key} ${table} contains ${found}. Use a finite number, a 64-bit bigint, a string of at most ${STRING_LENGTH_MAX} characters, or a tuple of at most ${TUPLE_LENGTH_MAX} of these`,
   );
 }

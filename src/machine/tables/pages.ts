@@ -3,6 +3,7 @@ import { inspect } from "node:util";
 import { crc32 } from "node:zlib";
 import { OracleError } from "../../base/errors.ts";
 import { integerArgument } from "../../base/options.ts";
+import { FAILURE_WORDS } from "../../base/released-wording.ts";
 import { encodeValue } from "../encoding/values.ts";
 import { compareKeys, decodePosition, type Key, type Position } from "./keys.ts";
 import { type Bounds, type GivenRange, scanRows } from "./ranges.ts";
@@ -101,6 +102,6 @@ function decodeToken(subject: string, token: string, seed: number): Position {
   }
   throw new OracleError(
     "TSO_INVALID_ARGUMENT",
-    `the token ${inspect(token).slice(0, 100)} is damaged, or is not from a page of ${subject} with the same prefix and reverse`,
+    `the token ${inspect(token).slice(0, 100)} ${FAILURE_WORDS.damagedToken} is not from a page of ${subject} with the same prefix and reverse`,
   );
 }

@@ -1,5 +1,6 @@
 /** The tables that one callback receives, for as long as it runs. */
 import { OracleError } from "../../base/errors.ts";
+import { FAILURE_WORDS } from "../../base/released-wording.ts";
 import { findProblem, type IndexSpec, type StoredIndex } from "./catalog.ts";
 import { checkIndexable, decodeRow, NotReady, writeIndexed } from "./indexes.ts";
 import type { Key } from "./keys.ts";
@@ -88,11 +89,11 @@ export class Scope {
     if (problem !== undefined) {
       throw new OracleError(
         "TSO_NOT_ACTIVE",
-        `index ${name} of table ${table} cannot be built: ${problem}`,
+        `index ${name} of table ${table} ${FAILURE_WORDS.unbuildable}: ${problem}`,
       );
     }
     // Code that catches the error must not continue as if there were no rows.
-    this.#damage = new NotReady(`index ${name} of table ${table} is not built yet`);
+    this.#damage = new NotReady(`index ${name} of table ${table} ${FAILURE_WORDS.notBuilt}`);
     throw this.#damage;
   }
 

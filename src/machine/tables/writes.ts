@@ -4,6 +4,7 @@
  * lengths in 1, 2 and 3 bytes. An empty row is a deletion, because no value is encoded as nothing.
  */
 import { OracleError } from "../../base/errors.ts";
+import { FAILURE_WORDS } from "../../base/released-wording.ts";
 import { encodeStored } from "../encoding/values.ts";
 import { decodeKey, type Key } from "./keys.ts";
 import { sizeOfRow } from "./rows.ts";
@@ -67,7 +68,7 @@ export class WriteSet implements Recorder {
     if (memory > this.#limit) {
       throw new OracleError(
         "TSO_LIMIT_REACHED",
-        `its ${this.#count} writes need ${memory} bytes of memory, but the limit is ${this.#limit}, which is half of the leader's free heap. Write fewer rows at a time`,
+        `its ${this.#count} ${FAILURE_WORDS.largeWrites} ${memory} bytes of memory, but the limit is ${this.#limit}, which is half of the leader's free heap. Write fewer rows at a time`,
       );
     }
   }

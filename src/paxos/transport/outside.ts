@@ -16,6 +16,7 @@ import {
 } from "./frames.ts";
 import { Http2Dial } from "./http2/dial.ts";
 import { resolvePeerTransportOptions } from "./options.ts";
+import { DESCRIBED_PROCESS } from "./peer-admission.ts";
 import { type PeerTls, peerContext } from "./peer-certificate.ts";
 import {
   type DiskIdentity,
@@ -222,9 +223,8 @@ function listenerFrom(bytes: Uint8Array, { node, storageId }: DiskIdentity): Lis
     return claim.storageId === storageId ? { type: "same" } : another(claim.node, claim.storageId);
   }
   if (frame?.type !== "refusal") return { type: "unknown", reason: "it is stopping" };
-  // With TLS, unknown nodes are refused, but every refusal message identifies the refusing disk
-  // (`peer-admission.ts`).
-  const names = [...frame.detail.matchAll(/node (\d+) \(disk ([0-9a-f]{8}),/g)];
+  // With TLS, unknown nodes are refused, but every refusal message identifies the refusing disk.
+  const names = [...frame.detail.matchAll(DESCRIBED_PROCESS)];
   const [, id, disk] = names.find((name) => Number(name[1]) !== ANONYMOUS.node) ?? [];
   if (disk === undefined) return { type: "another", who: "a node that has not joined a cluster" };
   return Number(id) === node && storageId.startsWith(disk)

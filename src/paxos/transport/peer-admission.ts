@@ -212,6 +212,12 @@ function succeeds(later: PeerIdentity, { clusterId }: PeerIdentity): boolean {
   );
 }
 
+/**
+ * Matches the node and the disk in a result of `describeProcess`. A released peer's refusal
+ * identifies it only in this way, so the wording must not change.
+ */
+export const DESCRIBED_PROCESS = /node (\d+) \(disk ([0-9a-f]{8}),/g;
+
 function describeProcess({ node, storageId, boot }: ProcessIdentity): string {
   return `node ${node} (disk ${storageId.slice(0, 8)}, process ${boot})`;
 }

@@ -4,6 +4,7 @@ import { X509Certificate } from "node:crypto";
 import { LogLimiter } from "../../base/log-limiter.ts";
 import type { Logger } from "../../base/logger.ts";
 import { nameOption } from "../../base/option-names.ts";
+import { DENIED_USER } from "../../base/released-wording.ts";
 import type { Caller } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
 import { failed, type Refused } from "../shared/answer.ts";
@@ -105,7 +106,10 @@ export class AccessControl {
 
   /** Counts and logs that `user` may not do `what`. It must name nothing but the caller's input. */
   deny(call: Attempt, method: string, user: User, what: string): Refused {
-    return this.#refuse(call, method, { user, details: `user "${user.name}" may not ${what}` });
+    return this.#refuse(call, method, {
+      user,
+      details: `${DENIED_USER}${user.name}" may not ${what}`,
+    });
   }
 
   /** Returns the name of the caller's user, if there are rules and they identify one. */
@@ -153,7 +157,10 @@ export class AccessControl {
     const advice =
       'tsoracle-user is accepted only without a token, from this server\'s own certificate or from that of a user with the right "forward"';
     return sender instanceof User
-      ? { user: sender, details: `user "${sender.name}" may not act as another user: ${advice}` }
+      ? {
+          user: sender,
+          details: `${DENIED_USER}${sender.name}" may not act as another user: ${advice}`,
+        }
       : { details: `${sender.details}; ${advice}` };
   }
 

@@ -3,6 +3,7 @@
  * live state continues to change.
  */
 import { OracleError } from "../../base/errors.ts";
+import { OVERLOAD } from "../../base/released-wording.ts";
 import type { CopyStateRequest, CopyStateResponse } from "../../gen/tsoracle/node/v1/node.ts";
 import { Status } from "../../grpc/core/status.ts";
 import { snapshotChunks } from "../../oracle/rules/snapshot.ts";
@@ -93,7 +94,7 @@ export class StateCopies {
     if (this.#copy?.answer.isLast === false) {
       return failed(
         Status.RESOURCE_EXHAUSTED,
-        "overloaded: another copy of the state is being read",
+        `${OVERLOAD}: another copy of the state is being read`,
       );
     }
     const captured = await this.#capture();

@@ -3,6 +3,7 @@
  * acquisition relies on the view, and a renewal in flight can revive a lease that looks expired.
  */
 import type { Epoch } from "../../base/epoch.ts";
+import { LEASE_WORDS, OVERLOAD } from "../../base/released-wording.ts";
 import { Status } from "../../grpc/core/status.ts";
 import type { OracleCommand } from "../../oracle/rules/command.ts";
 import { isExpired } from "../../oracle/rules/lease.ts";
@@ -87,7 +88,7 @@ export class Leases {
 
   async renew(id: bigint): Promise<Answer<GrantedLease>> {
     return this.#inTurnOfLease(id, async (leadership, known) => {
-      if (id > PHYSICAL_MS_MAX) return failed(Status.NOT_FOUND, `unknown lease id ${id}`);
+      if (id > PHYSICAL_MS_MAX) return failed(Status.NOT_FOUND, `${LEASE_WORDS.unknown} id ${id}`);
       return this.#grant(leadership, known?.ttlMs ?? 0, (now) => ({
         type: "lease-renew",
         epoch: leadership.epoch,
@@ -145,7 +146,10 @@ export class Leases {
     if (obstacle !== undefined && !isRepeated) {
       return this.#queues.join(visit, obstacle)
         ? ok({ ...this.#describer(leadership)(obstacle), granted: false })
-        : failed(Status.RESOURCE_EXHAUSTED, `overloaded: ${WAITERS_MAX} requests wait for a lease`);
+        : failed(
+            Status.RESOURCE_EXHAUSTED,
+            `${OVERLOAD}: ${WAITERS_MAX} requests wait for a lease`,
+          );
     }
     const answer = await this.#acquire(leadership, request, clock);
     if (!answer.ok) return answer;
@@ -181,7 +185,7 @@ export class Leases {
     if (ttlMs >= leaseTtlFloorMs && ttlMs <= leaseTtlCeilingMs) return undefined;
     return failed(
       Status.INVALID_ARGUMENT,
-      `ttl_ms ${ttlMs} outside server bounds [${leaseTtlFloorMs}, ${leaseTtlCeilingMs}]`,
+      `ttl_ms ${ttlMs} ${LEASE_WORDS.outOfBounds} [${leaseTtlFloorMs}, ${leaseTtlCeilingMs}]`,
     );
   }
 

@@ -3,6 +3,7 @@
 import { epochParts } from "../../base/epoch.ts";
 import { invariant, unreachable } from "../../base/invariant.ts";
 import { whyPlaceholder } from "../../base/placeholders.ts";
+import { IN_THE_FUTURE, OVERLOAD } from "../../base/released-wording.ts";
 import type {
   ClaimedAnswer,
   ClaimedBlocks,
@@ -185,7 +186,7 @@ function toStatus(refusal: ClaimRefusal, deployment: Deployment): readonly [Stat
     case "claim-from-future":
       return [
         Status.INVALID_ARGUMENT,
-        `since ${formatDate(refusal.sinceMs)} lies in the future: the latest is ${formatDate(refusal.latestMs)}`,
+        `since ${formatDate(refusal.sinceMs)} ${IN_THE_FUTURE}: the latest is ${formatDate(refusal.latestMs)}`,
       ];
     case "claim-limit":
       return [
@@ -193,9 +194,9 @@ function toStatus(refusal: ClaimRefusal, deployment: Deployment): readonly [Stat
         `the limit of ${refusal.limit} claims is reached. ${adviseOnClaimLimit(refusal.limit, deployment)}`,
       ];
     case "answer-limit":
-      return [Status.RESOURCE_EXHAUSTED, `overloaded: ${refusal.limit} answers are kept already`];
+      return [Status.RESOURCE_EXHAUSTED, `${OVERLOAD}: ${refusal.limit} answers are kept already`];
     case "session-limit":
-      return [Status.RESOURCE_EXHAUSTED, `overloaded: there are ${refusal.limit} sessions`];
+      return [Status.RESOURCE_EXHAUSTED, `${OVERLOAD}: there are ${refusal.limit} sessions`];
     case "unknown-session":
       return [Status.NOT_FOUND, `unknown session ${refusal.id}`];
     case "serial-done":

@@ -1,5 +1,6 @@
 /** The methods of `tsoracle.node.v1` for claims and sessions. */
 import { epochParts } from "../../base/epoch.ts";
+import { OVERLOAD } from "../../base/released-wording.ts";
 import {
   ClaimSeqRequest,
   ClaimSeqResponse,
@@ -102,7 +103,7 @@ export function claimMethods(serving: Serving): readonly RuledUnaryMethod[] {
           page ??
           failed(
             Status.RESOURCE_EXHAUSTED,
-            `overloaded: ${throttle.max} requests for a page of claims wait already`,
+            `${OVERLOAD}: ${throttle.max} requests for a page of claims wait already`,
           )
         );
       },

@@ -3,21 +3,30 @@
  * only a user who may read all tables sees it.
  */
 import type { StatusResponse } from "../../gen/tsoracle/node/v1/node.ts";
+import type { CodedProblem } from "../../log-status.ts";
 
 const CONCEALED = "(the reason is shown only to a user with the right admin)";
-const FAILED_MIGRATION = /(?<=because the migration to version \d+ failed: ).*/s;
 
-export function concealExceptions(status: StatusResponse): StatusResponse {
+/**
+ * @param problems the application's problems, read together with `status`. A custom `logStatus` may
+ * lack them, and any problem of a machine may then be that of a migration.
+ */
+export function concealExceptions(
+  status: StatusResponse,
+  problems: readonly CodedProblem[] | undefined,
+): StatusResponse {
   const { log, findings } = status;
   if (log === undefined) return status;
+  const migrations =
+    problems?.filter(({ code }) => code === "migration-failed").map(({ problem }) => problem) ??
+    log.machines.flatMap((machine) => machine.problems);
   // A short message can be the beginning of a longer one.
   const errors = log.machines
     .flatMap(({ consumers }) => consumers.flatMap(({ error }) => error || []))
+    .concat(migrations.flatMap((problem) => findException(problem) ?? []))
     .sort((a, b) => b.length - a.length);
   const concealProblem = (problem: string): string =>
-    errors
-      .reduce((text, error) => text.replaceAll(`: ${error}`, `: ${CONCEALED}`), problem)
-      .replace(FAILED_MIGRATION, CONCEALED);
+    errors.reduce((text, error) => text.replaceAll(`: ${error}`, `: ${CONCEALED}`), problem);
   const items = (findings?.items ?? []).map((each) => ({
     ...each,
     problem: concealProblem(each.problem),
@@ -35,4 +44,9 @@ export function concealExceptions(status: StatusResponse): StatusResponse {
       })),
     },
   };
+}
+
+/** A problem quotes its exception after the first colon. A postponed migration has none. */
+function findException(problem: string): string | undefined {
+  return /: (.+)/s.exec(problem)?.[1];
 }

@@ -1,4 +1,6 @@
 /** The states that `grpc.health.v1` reports, and the callers that watch them. */
+
+import { OVERLOAD } from "../../base/released-wording.ts";
 import {
   HealthCheckResponse,
   HealthCheckResponse_ServingStatus,
@@ -118,7 +120,7 @@ export class HealthStates {
     // The name of an unknown service is not kept, because it may be long.
     const watcher = new Watcher(SERVICES.has(service) ? service : undefined, stream);
     if (this.#watchers.size >= WATCHERS_MAX) {
-      stream.end(Status.RESOURCE_EXHAUSTED, `overloaded: ${WATCHERS_MAX} calls of Watch are open`);
+      stream.end(Status.RESOURCE_EXHAUSTED, `${OVERLOAD}: ${WATCHERS_MAX} calls of Watch are open`);
       return watcher;
     }
     this.#watchers.add(watcher);

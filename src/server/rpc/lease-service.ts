@@ -1,5 +1,6 @@
 /** The methods of `tsoracle.node.v1` for leases. */
 import { epochParts } from "../../base/epoch.ts";
+import { OVERLOAD } from "../../base/released-wording.ts";
 import {
   AcquireExclusiveLeaseRequest,
   AcquireExclusiveLeaseResponse,
@@ -52,7 +53,7 @@ export function leaseMethods(serving: Serving): readonly RuledUnaryMethod[] {
         (await throttle.run(() => readPage(serving, user, request))) ??
         failed(
           Status.RESOURCE_EXHAUSTED,
-          `overloaded: ${throttle.max} requests for a page of leases wait already`,
+          `${OVERLOAD}: ${throttle.max} requests for a page of leases wait already`,
         ),
     }),
   ];

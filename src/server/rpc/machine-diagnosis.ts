@@ -1,4 +1,6 @@
 /** Describes an application's machines, for the command and the status page. This module is pure. */
+
+import { BECAUSE_OF_MIGRATION } from "../../base/released-wording.ts";
 import { formatElapsed } from "../../format.ts";
 import type { LogConsumerStatus, LogMachineStatus } from "../../log-status.ts";
 import { list } from "../findings/finding.ts";
@@ -13,9 +15,9 @@ export const MEMORY_ADVICE =
 /** The fields that a node's own status and the status message have in common. */
 type MachineState = Omit<LogMachineStatus, "rows">;
 
-/** The status message has only the wording of a problem, which is the same in every release. */
+/** Released nodes send a machine's problems without codes, and a finding names no machine. */
 export function hasFailedMigration({ problems }: MachineState): boolean {
-  return problems.some((problem) => problem.includes("because the migration to version"));
+  return problems.some((problem) => problem.includes(BECAUSE_OF_MIGRATION));
 }
 
 /** Returns a short description, such as `active` or `version 2 waits for node 3`. */

@@ -1,6 +1,7 @@
 /** `tsoracle.node.v1.NodeService`: this node's status, and administration of sequences. */
 import type { BinaryWriter } from "@bufbuild/protobuf/wire";
 import { epochParts } from "../../base/epoch.ts";
+import { OVERLOAD } from "../../base/released-wording.ts";
 import {
   CopyStateRequest,
   CopyStateResponse,
@@ -33,7 +34,6 @@ import { Throttle } from "../listing/throttle.ts";
 import type { ReadySequence, Serving } from "../requests/serving.ts";
 import { type Answer, failed, ok, refusedBy } from "../shared/answer.ts";
 import { claimMethods, claimRequests } from "./claim-service.ts";
-import { concealExceptions } from "./concealed-status.ts";
 import { leaseMethods, leaseRequests } from "./lease-service.ts";
 import { strictly } from "./request.ts";
 import { buildStatus, type NodeInfo } from "./status.ts";
@@ -73,10 +73,7 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly RuledUna
       rule: ANY_USER,
       request: nodeRequests.Status,
       response: StatusResponse,
-      answer: async (_, { user }) => {
-        const status = buildStatus(serving, info);
-        return ok(user.rights.admin ? status : concealExceptions(status));
-      },
+      answer: async (_, { user }) => ok(buildStatus(serving, info, user.rights)),
     }),
     unary(serving, {
       path: `${SERVICE}/InitSeq`,
@@ -129,7 +126,7 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly RuledUna
         if (page !== undefined) return page;
         return failed(
           Status.RESOURCE_EXHAUSTED,
-          `overloaded: ${throttle.max} requests for a page of sequences wait already`,
+          `${OVERLOAD}: ${throttle.max} requests for a page of sequences wait already`,
         );
       },
     }),
@@ -144,7 +141,7 @@ export function nodeMethods(serving: Serving, info: NodeInfo): readonly RuledUna
         (await copyThrottle.run(() => copies.read(request))) ??
         failed(
           Status.RESOURCE_EXHAUSTED,
-          `overloaded: ${copyThrottle.max} requests for a part of the state wait already`,
+          `${OVERLOAD}: ${copyThrottle.max} requests for a part of the state wait already`,
         ),
     }),
     unary(serving, {

@@ -9,6 +9,7 @@ import { checkCertificate } from "../findings/certificates.ts";
 import type { Finding, FindingCode } from "../findings/finding.ts";
 import type { Serving } from "../requests/serving.ts";
 import { logMessage, SEVERITIES, storeMessage } from "../shared/log-status.ts";
+import { concealExceptions } from "./concealed-status.ts";
 import { readingsOf } from "./readings.ts";
 
 export interface NodeInfo {
@@ -28,13 +29,18 @@ const REPEATED_AS_PROBLEMS: readonly FindingCode[] = [
   "write-stalled",
 ];
 
-export function buildStatus(serving: Serving, { version, startedAtMs }: NodeInfo): StatusResponse {
+/** Builds the status for a user. Only one with the right `admin` sees exceptions. */
+export function buildStatus(
+  serving: Serving,
+  { version, startedAtMs }: NodeInfo,
+  rights: { readonly admin: boolean },
+): StatusResponse {
   const { view } = serving;
   const { claims } = view;
   const readings = readingsOf({ serving, version, startedAtMs });
   const { epoch, log, store, certificates = [], findings = [] } = readings;
   const wallClockMs = serving.readWallClock();
-  return {
+  const status: StatusResponse = {
     version,
     role: ROLES[readings.role],
     serving: readings.serving,
@@ -71,6 +77,7 @@ export function buildStatus(serving: Serving, { version, startedAtMs }: NodeInfo
     },
     ...(claims?.settings && { claims: claims.count, maxClaims: claims.settings.maxClaims }),
   };
+  return rights.admin ? status : concealExceptions(status, log?.application?.problems);
 }
 
 const ROLES = {

@@ -3,6 +3,7 @@
  * `docs/reference/grpc.md`.
  */
 import { epochParts } from "../../base/epoch.ts";
+import { LEASE_WORDS } from "../../base/released-wording.ts";
 import {
   AcquireLeaseRequest,
   AcquireLeaseResponse,
@@ -110,7 +111,9 @@ function createMethods(serving: Serving): readonly RuledUnaryMethod[] {
         const found =
           admitted.user === UNRESTRICTED ? FOUND : await findLease(serving, leaseId, admitted);
         if (!found.ok) return found;
-        if (!found.value) return failed(Status.NOT_FOUND, `unknown lease id ${leaseId}`);
+        if (!found.value) {
+          return failed(Status.NOT_FOUND, `${LEASE_WORDS.unknown} id ${leaseId}`);
+        }
         const answer = await serving.renewLease(leaseId);
         if (!answer.ok) return answer;
         const { lease, expiresAtMs, epoch } = answer.value;

@@ -1,7 +1,14 @@
 /** The result of an RPC: a value, or one of the gRPC statuses in `docs/reference/grpc.md`. */
 import { type Epoch, epochParts } from "../../base/epoch.ts";
 import { unreachable } from "../../base/invariant.ts";
-import { LEADER_HINT_TRAILER, STORE_UNAVAILABLE } from "../../base/leader-hint.ts";
+import { LEADER_HINT_TRAILER } from "../../base/leader-hint.ts";
+import {
+  LEASE_WORDS,
+  NOT_LEADER,
+  OUTCOME_UNKNOWN,
+  OVERLOAD,
+  STORE_UNAVAILABLE,
+} from "../../base/released-wording.ts";
 import { LeaderHint } from "../../gen/tsoracle/v1/tso.ts";
 import type { Field } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
@@ -71,7 +78,7 @@ export function notLeader(hint: Hint = {}): Refused {
     ok: false,
     failure: {
       code: Status.FAILED_PRECONDITION,
-      details: "not leader",
+      details: NOT_LEADER,
       trailers: hintTrailers(hint),
     },
   };
@@ -160,7 +167,7 @@ function refusalStatus(refusal: Refusal, deployment: Deployment): readonly [Stat
     case "lease-expired":
       return [
         Status.FAILED_PRECONDITION,
-        `lease ${refusal.id} expired at ${refusal.expiresAtMs} ms; acquire a new lease`,
+        `lease ${refusal.id} ${LEASE_WORDS.expired} at ${refusal.expiresAtMs} ms; acquire a new lease`,
       ];
     case "lease-superseded":
       return [
@@ -168,7 +175,7 @@ function refusalStatus(refusal: Refusal, deployment: Deployment): readonly [Stat
         `lease ${refusal.id} was superseded by holder epoch ${refusal.by}`,
       ];
     case "unknown-lease":
-      return [Status.NOT_FOUND, `unknown lease id ${refusal.id}`];
+      return [Status.NOT_FOUND, `${LEASE_WORDS.unknown} id ${refusal.id}`];
     case "lease-limit":
       return [
         Status.RESOURCE_EXHAUSTED,
@@ -202,7 +209,7 @@ export function notApplied(
   if (submitted.type === "unknown") {
     return failed(
       submitted.reason === "storage" ? Status.INTERNAL : Status.UNAVAILABLE,
-      `${detail} (the outcome is unknown)`,
+      `${detail} (${OUTCOME_UNKNOWN})`,
     );
   }
   switch (submitted.reason) {
@@ -212,9 +219,9 @@ export function notApplied(
     case "transferring":
       return notLeader();
     case "overloaded":
-      return failed(Status.RESOURCE_EXHAUSTED, `overloaded: ${detail}`);
+      return failed(Status.RESOURCE_EXHAUSTED, `${OVERLOAD}: ${detail}`);
     case "disk-low":
-      return failed(Status.RESOURCE_EXHAUSTED, `overloaded: the disk is nearly full: ${detail}`);
+      return failed(Status.RESOURCE_EXHAUSTED, `${OVERLOAD}: the disk is nearly full: ${detail}`);
     case "too-large":
       return failed(Status.RESOURCE_EXHAUSTED, `too large for the log or store: ${detail}`);
     case "aborted":

@@ -1,4 +1,7 @@
-/** Classifies etcd errors by what they imply about the outcome of a write. */
+/**
+ * Classifies etcd errors by what they imply about the outcome of a write. etcd has only gRPC status
+ * codes, so errors that share one are distinguished by their messages.
+ */
 import { Status } from "../../grpc/core/status.ts";
 import type { Committed } from "../../oracle/driver.ts";
 
@@ -20,6 +23,8 @@ export class EtcdError extends Error {
   readonly needsToken: boolean;
   /** Whether the error is transient: another member or a later attempt may succeed. */
   readonly isTransient: boolean;
+  /** Whether the user lacks a permission. */
+  readonly isDenied: boolean;
 
   constructor(
     member: string,
@@ -30,6 +35,7 @@ export class EtcdError extends Error {
     // A lagging member has not reached the revision yet.
     const isBehind = code === Status.OUT_OF_RANGE && details.includes("future revision");
     this.isTransient = this.fate === "lost" || code === Status.UNAVAILABLE || isBehind;
+    this.isDenied = code === Status.PERMISSION_DENIED;
     this.needsToken =
       code === Status.UNAUTHENTICATED ||
       (code === Status.INVALID_ARGUMENT &&

@@ -189,7 +189,7 @@ export class Members {
       return await send(session?.token);
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
-      const isAuthNew = session?.token === undefined && error.message.includes("permission denied");
+      const isAuthNew = session?.token === undefined && error.isDenied;
       if (!error.needsToken && !isAuthNew) throw error;
       if (this.#session === session) await this.#logIn(member, login, timeoutMs);
       return send(this.#session?.token);

@@ -223,8 +223,7 @@ export class Connections implements Queryable {
         connection.destroy();
         return facts.role;
       },
-      ({ message }: PostgresError) =>
-        /connect (ECONNREFUSED|ENOENT)/.test(message) ? "stopped" : "unknown",
+      ({ isStopped }: PostgresError) => (isStopped ? "stopped" : "unknown"),
     );
   }
 

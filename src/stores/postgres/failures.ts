@@ -13,6 +13,8 @@ export class PostgresError extends Error {
   readonly fate: Fate;
   /** Whether a later attempt may succeed without an operator. */
   readonly isTransient: boolean;
+  /** Whether nothing listens at the address, or the Unix socket does not exist. */
+  readonly isStopped: boolean;
 
   constructor(
     message: string,
@@ -20,12 +22,14 @@ export class PostgresError extends Error {
       readonly code?: string | undefined;
       readonly fate: Fate;
       readonly isTransient: boolean;
+      readonly isStopped?: boolean;
     },
   ) {
     super(message);
     this.code = facts.code;
     this.fate = facts.fate;
     this.isTransient = facts.isTransient;
+    this.isStopped = facts.isStopped ?? false;
   }
 }
 
@@ -38,8 +42,8 @@ const REJECTED = /^(?:0A|22|23|25(?!P0[34])|26|28|3D|3F|40(?!003)|42|54|55|P0)/;
 const TRANSIENT = /^(?:08|25006|25P0[34]|40|53|55P03|57|58)/;
 /** PgBouncer reports all of its own errors as 08P01. These need an operator. */
 const POOLER_REFUSAL = /authentication failed|no such|not allowed|rejected|required|unsupported/i;
-/** How `pg` and Node report a connection that ended while it was being established. */
-const INTERRUPTED = /terminated|ECONNRESET|error establishing an SSL/;
+/** `pg` has no code for a connection that ended while it was being established. */
+const INTERRUPTED = /terminated|error establishing an SSL/;
 
 /** Classifies an error from `pg`. `isSent` is false if it occurred while connecting. */
 export function classify(endpoint: string, error: unknown, isSent: boolean): PostgresError {
@@ -59,7 +63,8 @@ export function classify(endpoint: string, error: unknown, isSent: boolean): Pos
   const isNetwork = syscall !== undefined && path === undefined && code !== "EISDIR";
   return new PostgresError(message, {
     fate: isSent ? "lost" : "refused",
-    isTransient: isSent || isNetwork || INTERRUPTED.test(`${code} ${problem}`),
+    isTransient: isSent || isNetwork || code === "ECONNRESET" || INTERRUPTED.test(problem),
+    isStopped: syscall === "connect" && (code === "ECONNREFUSED" || code === "ENOENT"),
   });
 }
 

@@ -11,6 +11,11 @@ import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { systemError } from "../faulty-disk.ts";
 import { FailurePlan, parseFailures, type ScheduledFailure } from "./schedule.ts";
 
+/** These precede the site in an injected error, of which only the message reaches a client. */
+const THROWN_MARK = "planned failure at";
+const SYSTEM_MARK = "failpoint";
+const INJECTED = new RegExp(`(${THROWN_MARK}|: ${SYSTEM_MARK}) [\\w-]+/`);
+
 export interface ArmOptions {
   /** The seed for failures that have a `chance`. @defaultValue 0 */
   readonly seed?: number | undefined;
@@ -103,13 +108,13 @@ function carryOut(
 /** Creates the error for a failure whose action is `throw` or `error`. */
 export function createFailureError({ site, action, code = "EIO" }: ScheduledFailure): Error {
   return action === "throw"
-    ? new Error(`planned failure at ${site}`)
-    : systemError(code, `failpoint ${site}`);
+    ? new Error(`${THROWN_MARK} ${site}`)
+    : systemError(code, `${SYSTEM_MARK} ${site}`);
 }
 
 /** Whether a message quotes an error of `createFailureError`. */
 export function quotesInjectedFailure(message: string): boolean {
-  return /(planned failure at|: failpoint) [\w-]+\//.test(message);
+  return INJECTED.test(message);
 }
 
 /** Whether the code at this site can wait. If it cannot, a delay blocks the entire process. */

@@ -3,6 +3,7 @@
  * lease lasts for at least its TTL after its request was sent.
  */
 
+import { isLeaseGone } from "../../base/released-wording.ts";
 import {
   checkLeases,
   checkSafePoint,
@@ -126,10 +127,7 @@ function leaseViolations(
       .filter(mayHaveRun)
       .map(({ request, invokedAt }) => ({ id: request.leaseId, invokedAt })),
     unknown: renewals
-      .filter(
-        ({ reply }) =>
-          reply.type === "status" && /^unknown lease|^lease \d+ expired/.test(reply.details),
-      )
+      .filter(({ reply }) => reply.type === "status" && isLeaseGone(reply.details))
       .map(({ request, invokedAt, respondedAt }) => ({
         id: request.leaseId,
         atMs: endOf({ respondedAt }),

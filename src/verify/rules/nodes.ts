@@ -1,4 +1,6 @@
 /** Checks the guarantees of each response and each node: statuses, fields and leader hints. */
+
+import { NOT_LEADER } from "../../base/released-wording.ts";
 import { counted } from "../../format.ts";
 import { Status, statusName } from "../../grpc/core/status.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
@@ -142,7 +144,7 @@ function refusalFault({ method, reply }: Call): string | undefined {
     return `refused ${method}, but a non-leader must answer it with zeros`;
   }
   // GetTs may omit the trailer, and Rust servers also omit it for lease calls.
-  if (reply.hint === undefined && reply.details === "not leader" && method.startsWith("getSeq")) {
+  if (reply.hint === undefined && reply.details === NOT_LEADER && method.startsWith("getSeq")) {
     return `refused ${method} as "not leader" without the leader-hint trailer`;
   }
   return readHint(reply.hint).fault;

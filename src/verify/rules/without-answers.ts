@@ -1,4 +1,6 @@
 /** Determines which requests a server must answer, and reports guarantees that lack responses. */
+
+import { RUST_WORDS } from "../../base/released-wording.ts";
 import { Status } from "../../grpc/core/status.ts";
 import { GRANT_COUNT_MAX } from "../../oracle/rules/timestamp.ts";
 import { type Call, type Finding, methodName, type PublicMethod } from "./history.ts";
@@ -54,7 +56,7 @@ export function withoutAnswers(
   const reply = last?.reply;
   const isAbsent =
     reply?.type === "status" &&
-    (reply.code === Status.UNIMPLEMENTED || reply.details.includes("not yet activated"));
+    (reply.code === Status.UNIMPLEMENTED || reply.details.includes(RUST_WORDS.inactiveFormat));
   const reason = reply === undefined || reply.type === "answer" ? "not asked" : reply.details;
   return {
     name,

@@ -168,3 +168,14 @@ test.each([
   const error = Object.assign(new Error(message), { code, severity: "FEHLER" });
   expect(classify("db:5432", error, true)).toMatchObject({ code, fate, isTransient });
 });
+
+test.each([
+  [{ syscall: "connect", code: "ECONNREFUSED" }, true],
+  [{ syscall: "connect", code: "ENOENT" }, true],
+  [{ syscall: "connect", code: "ETIMEDOUT" }, false],
+  [{ syscall: "open", code: "ENOENT" }, false],
+  [{ severity: "FATAL", code: "08P01", message: "connect ECONNREFUSED" }, false],
+])("the error %j shows that the host has stopped: %s", (fields, isStopped) => {
+  const error = Object.assign(new Error("any wording"), fields);
+  expect(classify("db:5432", error, false).isStopped).toBe(isStopped);
+});

@@ -11,7 +11,7 @@ import { Status, statusName } from "../../../grpc/core/status.ts";
 import { ErrorCode } from "../../../http2/codes.ts";
 import { dial } from "../../../net/dial.ts";
 import type { DialStep } from "../../../net/overdue.ts";
-import { isTlsError } from "../../../net/reasons.ts";
+import { isRefusedConnection, isTlsError } from "../../../net/reasons.ts";
 import { nextTick } from "../../../timers.ts";
 import { FRAME_BYTES_MAX } from "../frames.ts";
 import type { PeerTransportSettings } from "../options.ts";
@@ -37,10 +37,15 @@ export interface Http2DialOptions {
   readonly onPlain: (reason: string) => void;
 }
 
-/** Matches a system error message, which has one part for each address of the host name. */
-const REFUSED = /\bECONNREFUSED\b/;
-/** Matches a broken connection, which does not indicate whether the peer supports TLS. */
-const LOST = /\bECONNRESET\b|\bEPIPE\b|closed the connection$/;
+interface ConnectionFailure {
+  readonly reason: string;
+  /** Whether nothing listens at the peer's address. */
+  readonly refused?: boolean;
+  readonly malformed?: boolean | undefined;
+  /** Whether the connection broke, which does not indicate whether the peer supports TLS. */
+  readonly isBroken?: boolean | undefined;
+}
+
 /** gRPC codes that indicate invalid bytes, or a server that does not speak the peer protocol. */
 const MALFORMED: readonly number[] = [
   Status.RESOURCE_EXHAUSTED,
@@ -101,8 +106,11 @@ export class Http2Dial implements PeerStream {
     this.#cancel = dial(
       { host: this.#host, port: this.#port, tls: undefined, proxy: undefined, onStep },
       (result) => {
-        if (result.type === "failed") this.#fail(result.details, undefined);
-        else if (security === undefined) this.#open(result.socket, undefined);
+        if (result.type === "failed") {
+          const refused = result.cause !== undefined && isRefusedConnection(result.cause);
+          return this.#fail({ reason: result.details, refused }, undefined);
+        }
+        if (security === undefined) this.#open(result.socket, undefined);
         else this.#secure(result.socket, security);
       },
     );
@@ -113,7 +121,7 @@ export class Http2Dial implements PeerStream {
     const secured = securePeer(socket, this.#host, security.context, (result) => {
       if (result.status === "secured") return this.#open(secured, security);
       this.#isTlsFailure = result.isTlsFailure;
-      this.#fail(result.reason, security);
+      this.#fail(result, security);
     });
     this.#cancel = () => secured.destroy();
   }
@@ -150,8 +158,9 @@ export class Http2Dial implements PeerStream {
         this.#socket?.schedule();
       },
       onEnd: (end) => {
-        if (end.type === "lost") this.#fail(end.reason, security, end.isUnreadable);
-        else this.#end(toStreamEnd(end));
+        if (end.type !== "lost") return this.#end(toStreamEnd(end));
+        const isBroken = this.#socket?.isBroken;
+        this.#fail({ reason: end.reason, malformed: end.isUnreadable, isBroken }, security);
       },
     });
     this.#stream = stream;
@@ -170,15 +179,10 @@ export class Http2Dial implements PeerStream {
   }
 
   /** @param security the settings of the failed connection. */
-  #fail(reason: string, security: DialSecurity | undefined, malformed = false): void {
+  #fail(failure: ConnectionFailure, security: DialSecurity | undefined): void {
     if (this.#hasEnded) return;
-    const refused = reason.split("; ").every((each) => REFUSED.test(each));
-    if (
-      security?.isOptional !== true ||
-      this.#early === undefined ||
-      refused ||
-      LOST.test(reason)
-    ) {
+    const { reason, refused = false, malformed = false, isBroken } = failure;
+    if (security?.isOptional !== true || this.#early === undefined || isBroken) {
       return this.#end({ detail: this.#withTlsFault(reason), refused, malformed });
     }
     this.#release(reason);

@@ -4,14 +4,20 @@ import { connect as connectTls, type SecureContext, type TLSSocket } from "node:
 import { ClientConnection } from "../../../grpc/core/client-connection.ts";
 import { ErrorCode } from "../../../http2/codes.ts";
 import { bareHost } from "../../../net/host.ts";
-import { isTlsError, NO_PROTOCOL, reasonOf } from "../../../net/reasons.ts";
+import { isBrokenConnection, isTlsError, NO_PROTOCOL, reasonOf } from "../../../net/reasons.ts";
 import { serverNames } from "../../../net/tls.ts";
 import { checkHostName, checkIssuer, PEER_USE } from "../peer-certificate.ts";
 import { sendAndClose } from "./common.ts";
 
 export type HandshakeResult =
   | { readonly status: "secured" }
-  | { readonly status: "failed"; readonly reason: string; readonly isTlsFailure: boolean };
+  | {
+      readonly status: "failed";
+      readonly reason: string;
+      readonly isTlsFailure: boolean;
+      /** Whether the peer reset or closed the connection without giving a reason. */
+      readonly isBroken: boolean;
+    };
 
 /**
  * Starts TLS on `socket`, and checks that the peer's certificate is valid for `host`.
@@ -35,13 +41,15 @@ export function securePeer(
   });
   /** Whether the handshake has finished. It guards against both "error" and "close" firing. */
   let isOver = false;
-  const fail = (reason: string, isTlsFailure: boolean): void => {
+  const fail = (reason: string, error?: Error): void => {
     if (isOver) return;
     isOver = true;
-    done({ status: "failed", reason, isTlsFailure });
+    const isTlsFailure = error !== undefined && isTlsError(error);
+    const isBroken = error === undefined || isBrokenConnection(error);
+    done({ status: "failed", reason, isTlsFailure, isBroken });
   };
-  secured.on("error", (error) => fail(reasonOf(error, PEER_USE), isTlsError(error)));
-  secured.on("close", () => fail("it closed the connection", false));
+  secured.on("error", (error) => fail(reasonOf(error, PEER_USE), error));
+  secured.on("close", () => fail("it closed the connection"));
   secured.once("secureConnect", () => {
     isOver = true;
     const fault =
@@ -50,7 +58,7 @@ export function securePeer(
       (secured.alpnProtocol === "h2" ? undefined : NO_PROTOCOL);
     if (fault === undefined) return done({ status: "secured" });
     refuseServer(secured, fault);
-    done({ status: "failed", reason: fault, isTlsFailure: true });
+    done({ status: "failed", reason: fault, isTlsFailure: true, isBroken: false });
   });
   return secured;
 }

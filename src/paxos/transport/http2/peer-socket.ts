@@ -5,7 +5,7 @@
  */
 import type { Socket } from "node:net";
 import { ReusedBuffers } from "../../../base/encoding/reused-buffers.ts";
-import { reasonOf } from "../../../net/reasons.ts";
+import { isBrokenConnection, reasonOf } from "../../../net/reasons.ts";
 import { nextTick } from "../../../timers.ts";
 import type { PeerTransportSettings } from "../options.ts";
 
@@ -49,7 +49,9 @@ export class PeerSocket {
   /** Whether to close the connection once no stream is open. */
   #isRetired = false;
   #readAt = performance.now();
-  #reason = "the other end closed the connection";
+  /** Why the socket has closed, or would have closed if it did so now. */
+  #ending = { reason: "the other end closed the connection", isBroken: true };
+  #isClosed = false;
 
   /** `socket` must be connected, and must not be used by anything else afterwards. */
   constructor(socket: Socket, connection: PeerConnection, options: PeerSocketOptions) {
@@ -60,7 +62,7 @@ export class PeerSocket {
     socket.on("data", (bytes: Uint8Array) => this.#onData(bytes));
     socket.on("drain", () => options.onRoom());
     socket.on("error", (error) => {
-      this.#reason = reasonOf(error);
+      this.#ending = { reason: reasonOf(error), isBroken: isBrokenConnection(error) };
     });
     // Data still buffered for a peer that has disconnected would delay "close".
     socket.on("end", () => socket.destroy());
@@ -68,6 +70,11 @@ export class PeerSocket {
     this.#ticks = setInterval(() => this.#tick(), TICK_MS).unref();
     this.#watch = this.#awaitSilence(options.keepaliveMs);
     this.schedule();
+  }
+
+  /** Whether the other end has reset or closed the socket. */
+  get isBroken(): boolean {
+    return this.#isClosed && this.#ending.isBroken;
   }
 
   get bytesRead(): number {
@@ -88,7 +95,7 @@ export class PeerSocket {
   }
 
   destroy(reason: string): void {
-    this.#reason = reason;
+    this.#ending = { reason, isBroken: false };
     this.#socket.destroy();
   }
 
@@ -112,7 +119,7 @@ export class PeerSocket {
       });
     }
     if (parts.length > 1) this.#socket.uncork();
-    if (http.fault !== undefined) this.#reason = http.fault.reason;
+    if (http.fault !== undefined) this.#ending = { reason: http.fault.reason, isBroken: false };
     if (http.fault !== undefined || (this.#isRetired && http.streams.size === 0)) this.#close();
     else if (this.#socket.writableLength <= WAITING_MAX) this.#options.onRoom();
   };
@@ -123,10 +130,11 @@ export class PeerSocket {
   }
 
   #onClose(): void {
+    this.#isClosed = true;
     clearInterval(this.#ticks);
     clearTimeout(this.#watch);
-    this.#connection.lose(this.#reason);
-    this.#options.onClosed(this.#reason);
+    this.#connection.lose(this.#ending.reason);
+    this.#options.onClosed(this.#ending.reason);
   }
 
   #tick(): void {

@@ -1,6 +1,13 @@
 /** Compiles the TypeScript samples of the manual and of TSDoc as a user would, and runs them. */
 import { execFile, spawnSync } from "node:child_process";
-import { mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
@@ -68,6 +75,16 @@ test("the README and every entry point have a sample", () => {
 test("a sample that shows output is run", () => {
   const unchecked = samples.filter(({ output, isRunnable }) => output !== undefined && !isRunnable);
   expect(unchecked.map(({ name }) => name)).toEqual([]);
+});
+
+test("a sample that is not run here names the test or script that runs it", () => {
+  const markers = PAGES.flatMap((page) => readFile(page).match(/^ *<!-- not run: .*/gm) ?? []);
+  const unchecked = markers.filter((marker) => {
+    const file = /not run: ((?:test|scripts)\/\S+\.ts) runs it/.exec(marker)?.[1];
+    return file === undefined || !existsSync(join(ROOT, file));
+  });
+  expect(markers).not.toEqual([]);
+  expect(unchecked).toEqual([]);
 });
 
 test.each(

@@ -1,0 +1,175 @@
+/** Runs the manual's samples that need servers, tokens or certificates, or that never exit. */
+import { afterEach, expect, onTestFinished, test } from "vitest";
+import { createStream, dial } from "../../examples/bring-your-own-log/brokers.ts";
+import { JetStreamServers } from "../support/jetstream-servers.ts";
+import { LOG_SCHEMA } from "../support/postgres/log-schema.ts";
+import { PostgresServer } from "../support/postgres/postgres-server.ts";
+import { reservePorts } from "../support/processes/ports.ts";
+import { edit, readSample, SampleProject } from "../support/processes/sample-project.ts";
+import { Processes, type Running } from "../support/processes/server-process.ts";
+import { isMissing, TOOLS_ENV } from "../support/tools.ts";
+import { until } from "../support/until.ts";
+import { issue } from "../support/wire/certificates.ts";
+
+const IDS = [1, 2, 3];
+const ENDPOINT = "127.0.0.1:50551";
+const ENDPOINTS = IDS.map((id) => `127.0.0.1:5055${id}`);
+const DATABASE_URL = /postgres:\/\/[^"]+/;
+
+const processes = new Processes();
+afterEach(() => processes.end());
+
+test("an application's invoice survives a killed leader", async () => {
+  const project = new SampleProject(processes);
+  const source = readSample("guides/application", "50550 + id");
+  const nodes: Running[] = [];
+  for (const id of IDS) {
+    nodes.push(await project.start(edit(source, /\$\{50550 \+ id\}/, `5055${id}`), [`${id}`]));
+  }
+  const call = (order: string) =>
+    project.command(`call ledger issue "${order}" --endpoints ${ENDPOINTS}`);
+  const leader = await project.waitForLeader(ENDPOINTS, nodes);
+  expect(await call("order-1")).toBe('{"$bigint":"1"}');
+
+  await leader.kill();
+  await project.waitForLeader(ENDPOINTS, nodes);
+  expect(await call("order-2")).toBe('{"$bigint":"2"}');
+  expect(await call("order-1")).toBe('{"$bigint":"1"}');
+});
+
+test("the command serves an exported application", async () => {
+  const project = new SampleProject(processes);
+  project.write("app.mjs", readSample("guides/application", "export default defineApplication"));
+  const node = await project.serve("paxos --app app.mjs --data-dir data --init", ENDPOINT);
+  await project.waitForLeader([ENDPOINT], [node]);
+  expect(await project.command(`call tickets take --endpoints ${ENDPOINT}`)).toContain('"0"');
+});
+
+test("a job calls the command and the query that a node exposes", async () => {
+  const project = new SampleProject(processes);
+  const read = (file: string) => readSample("guides/remote-calls", `// ${file}`);
+  project.write("ledger.mts", read("ledger.mts"));
+  await project.waitForLeader([ENDPOINT], [await project.start(read("node.mts"), ["--init"])]);
+  const invoice = "{ number: 1n, cents: 1200 }";
+  expect(await project.run(read("job.mts"))).toBe(`${invoice}\n${invoice}`);
+});
+
+test("an embedded cluster continues a sequence after its leader has shut down", async () => {
+  const project = new SampleProject(processes);
+  const source = readSample("guides/embedding", "NODE_HOST");
+  const endpoints = IDS.map((id) => `10.0.0.${id}:50551`);
+  const nodes: Running[] = [];
+  for (const id of IDS) {
+    const local = edit(edit(source, /\$\{host\}/g, `10.0.0.${id}`), /\/var\/lib\/app\//, `${id}-`);
+    nodes.push(await project.start(local, [], { NODE_ID: `${id}` }));
+  }
+  const leader = await project.waitForLeader(endpoints, nodes);
+  expect(await project.command(`seq next a --endpoints ${endpoints}`)).toBe("0");
+
+  expect(await leader.stop()).toMatchObject({ code: 0 });
+  await project.waitForLeader(endpoints, nodes);
+  expect(await project.command(`seq next a --endpoints ${endpoints}`)).toBe("1");
+});
+
+test("a client presents a token from a file, or from a function", async () => {
+  const project = new SampleProject(processes);
+  const tokens = [await project.command("token create --out billing.token")];
+  const billing = { tokens, take: ["invoices/"], leases: ["billing/"] };
+  project.write("access.json", JSON.stringify({ billing }));
+  await project.serve("file --access access.json", ENDPOINT);
+  expect(await project.run(readSample("operations/access", "{ token }"))).toBe("0n");
+  expect(await project.run(readSample("operations/access", "() => token"))).toMatch(/^\d+n$/);
+});
+
+test("a client presents a certificate", async () => {
+  const project = new SampleProject(processes);
+  const ca = issue("ca", { isCa: true });
+  const clientCa = issue("client-ca", { isCa: true });
+  const billing = issue("billing", { by: clientCa, usage: "clientAuth" });
+  for (const { name, cert, key } of [ca, clientCa, billing, issue("tls", { by: ca })]) {
+    project.write(`${name}.crt`, cert);
+    project.write(`${name}.key`, key);
+  }
+  const flags = "--tls-cert tls.crt --tls-key tls.key --tls-client-ca client-ca.crt";
+  await project.serve(`file ${flags}`, "tso-1.internal:50551");
+  expect(await project.run(readSample("operations/tls", "billing.crt"))).toMatch(/^\d+n$/);
+});
+
+test.skipIf(isMissing("postgres"))("an embedded server runs on PostgreSQL", async () => {
+  const project = new SampleProject(processes);
+  const { url } = await startPostgres(project);
+  const source = edit(readSample("guides/embedding", "postgresStore("), DATABASE_URL, url);
+  const node = await project.start(edit(source, /0\.0\.0\.0/, "app-1"));
+  await project.waitForLeader(["app-1:50551"], [node]);
+  expect(await project.command("seq next a --endpoints app-1:50551")).toBe("0");
+  expect(await node.stop()).toMatchObject({ code: 0 });
+});
+
+test.skipIf(isMissing("postgres"))("an invoice on a PostgreSQL log survives its node", async () => {
+  const project = new SampleProject(processes);
+  const postgres = await startPostgres(project);
+  await postgres.sql(LOG_SCHEMA);
+  const open = edit(readSample("guides/postgres-log", "openHostLog"), DATABASE_URL, postgres.url);
+  let source = readSample("guides/your-own-log", "createServer");
+  for (const statement of [/import .*"tsoracle\/logs\/.*/, /const backend = [^;]+;/]) {
+    source = edit(source, statement, statement.exec(open)?.[0] ?? "");
+  }
+  expect(await project.run(open, ["--init"])).toBe("the log is open");
+  await expectInvoiceSurvives(project, source);
+});
+
+test.skipIf(isMissing("nats-server"))("an invoice on JetStream survives its node", async () => {
+  const project = new SampleProject(processes);
+  const brokers = new JetStreamServers(await reservePorts(6), TOOLS_ENV);
+  onTestFinished(() => brokers.stop());
+  for (const [index, address] of brokers.servers.entries()) {
+    project.addresses.set(`127.0.0.1:422${index + 1}`, address);
+  }
+  const nats = await dial(brokers.servers);
+  await createStream(nats, "ready").finally(() => nats.close());
+  await brokers.waitUntilHealthy();
+
+  await project.run(readSample("guides/jetstream", "streams.add"));
+  await brokers.waitUntilHealthy();
+  const open = readSample("guides/jetstream", "openHostLog");
+  expect(await project.run(open, ["--init"])).toBe("the log is open");
+  await expectInvoiceSurvives(project, readSample("guides/your-own-log", "createServer"));
+});
+
+async function startPostgres(project: SampleProject): Promise<PostgresServer> {
+  const postgres = await PostgresServer.start();
+  onTestFinished(() => postgres.close());
+  project.addresses.set(postgres.address, postgres.address);
+  return postgres;
+}
+
+/** Node 1 issues an invoice while it is alone, so it is the leader that node 2 follows. */
+async function expectInvoiceSurvives(project: SampleProject, source: string): Promise<void> {
+  async function start(...args: string[]): Promise<Running> {
+    const node = await project.start(source, args);
+    await node.until("it listened", () => node.stdout.match(/^listening$/m)?.[0]);
+    return node;
+  }
+  /** Repeats the request after a 503 or a redirect to a dead node, as the guide's `curl` does. */
+  async function put(id: number, order: string, cents: number): Promise<unknown> {
+    const url = await project.localize(
+      `http://127.0.0.1:800${id}/invoices/${order}?cents=${cents}`,
+    );
+    const request = async () => {
+      const response = await fetch(url, { method: "PUT" }).catch(() => undefined);
+      const body = await response?.json();
+      return response?.status === 503 ? undefined : body;
+    };
+    return until(`node ${id} answers for ${order}`, request, 100);
+  }
+
+  project.write("invoices.mts", readSample("guides/piggybacking", "// invoices.mts"));
+  const leader = await start("1", "--init");
+  expect(await put(1, "order-1", 1200)).toEqual({ number: "0", cents: 1200 });
+  await start("2");
+  expect(await put(2, "free", 0)).toEqual({ error: "the amount must be positive" });
+
+  await leader.kill();
+  expect(await put(2, "order-2", 800)).toEqual({ number: "1", cents: 800 });
+  expect(await put(2, "order-1", 5)).toEqual({ number: "0", cents: 1200 });
+}

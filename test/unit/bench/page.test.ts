@@ -29,7 +29,12 @@ test("the charts show the figures of the page", () => {
   expect(read("images/latency.svg")).toBe(drawLatencyChart(PAGE));
 });
 
-test.each(SECTIONS)("the table $name has the columns and rows that are measured", (section) => {
+/** A run may skip Rust tsoracle, whose sections are then empty instead of showing an older run. */
+const SHOWN = SECTIONS.filter(
+  ({ name }) => !name.startsWith("rust-") || readTable(PAGE, name).body.length > 0,
+);
+
+test.each(SHOWN)("the table $name has the columns and rows that are measured", (section) => {
   const { name } = section;
   const empty = `<!-- ${name}:start -->\n${section.format([])}\n<!-- ${name}:end -->`;
   const outline = (page: string) => {

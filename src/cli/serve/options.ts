@@ -143,7 +143,7 @@ export function addServeOptions(command: Command, listen: Option): Command {
     .addOption(
       option(
         "--sessions-max <n>",
-        "maximum number of client sessions, which make sequence requests safe to retry",
+        "maximum number of sequence sessions, which make sequence requests safe to retry",
       )
         .argParser(parseWhole(0, 1_000_000))
         .default(100_000),

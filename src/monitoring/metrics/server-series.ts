@@ -179,7 +179,7 @@ export const SERVER_SERIES: readonly Series[] = [
   {
     name: "tsoracle_sessions",
     type: "gauge",
-    help: "Open client sessions.",
+    help: "Open sequence sessions.",
     read: ({ server }) => server.claims?.sessions ?? 0,
   },
   {

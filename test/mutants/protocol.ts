@@ -696,8 +696,8 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
       },
       {
         file: "src/testing/cluster/snapshots.ts",
-        find: "if (this.#staged?.id !== step.meta.id) this.#staged = {",
-        replace: "if (this.#staged === undefined) this.#staged = {",
+        find: "if (this.#staged?.id === step.meta.id) return {};",
+        replace: "if (this.#staged !== undefined) return {};",
       },
       {
         file: "src/testing/cluster/snapshots.ts",

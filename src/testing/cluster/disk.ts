@@ -50,6 +50,8 @@ export class SimulatedDisk implements ObservedDisk {
   failing = false;
   /** Whether a fault has deleted its snapshots, and no new one covers the compacted log yet. */
   #lostSnapshots = false;
+  /** The IDs of the snapshots on the disk, if the latest start needed one and could use none. */
+  #unusableAtStart = new Set<string>();
   /** For a joining node, the configuration that a peer reported when it joined (rule M8). */
   introduction: Configuration | undefined;
   /** Whether the disk is healed, so that no write takes longer than `writeUs`. */
@@ -124,6 +126,16 @@ export class SimulatedDisk implements ObservedDisk {
   dropSnapshot(id: string): void {
     this.#snapshots.delete(id);
     this.#checkSnapshot();
+  }
+
+  /**
+   * S3. Deletes this disk's copy of a snapshot that a peer is about to send. That copy may be the
+   * only one that covers the log, provided that the process could not start from it.
+   */
+  beginReceiving(id: string): void {
+    if (!this.#snapshots.has(id)) return;
+    if (this.#unusableAtStart.delete(id)) this.#lostSnapshots = true;
+    this.dropSnapshot(id);
   }
 
   /** Deletes all snapshots, as damage to their files would. */
@@ -254,6 +266,7 @@ export class SimulatedDisk implements ObservedDisk {
       if (meta !== snapshot && meta !== olderSnapshot) this.#snapshots.delete(meta.id);
     }
     if (this.lacksSnapshot) this.#lostSnapshots = true; // must be bit rot: `#checkSnapshot` passed
+    this.#unusableAtStart = new Set(this.lacksSnapshot ? this.#snapshots.keys() : []);
     return {
       node,
       storageId: this.storageId,

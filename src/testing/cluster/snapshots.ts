@@ -29,19 +29,20 @@ export interface StepResult {
   readonly next?: SnapshotStep | undefined;
 }
 
+type SnapshotDisk = Pick<
+  SimulatedDisk,
+  "addSnapshot" | "snapshotBytes" | "dropSnapshot" | "beginReceiving"
+>;
+
 export class SimulatedSnapshots {
-  readonly #disk: Pick<SimulatedDisk, "addSnapshot" | "snapshotBytes" | "dropSnapshot">;
+  readonly #disk: SnapshotDisk;
   readonly #machine: RestorableMachine;
   readonly #random: Prng;
   #staged: { readonly id: string; readonly chunks: Uint8Array[] } | undefined;
   /** The virtual time at which the last scheduled step is done. */
   busyUntil = 0;
 
-  constructor(
-    disk: Pick<SimulatedDisk, "addSnapshot" | "snapshotBytes" | "dropSnapshot">,
-    machine: RestorableMachine,
-    random: Prng,
-  ) {
+  constructor(disk: SnapshotDisk, machine: RestorableMachine, random: Prng) {
     this.#disk = disk;
     this.#machine = machine;
     this.#random = random;
@@ -71,7 +72,9 @@ export class SimulatedSnapshots {
       case "made":
         return { input: { type: "snapshot-made", meta: step.meta } };
       case "stage":
-        if (this.#staged?.id !== step.meta.id) this.#staged = { id: step.meta.id, chunks: [] };
+        if (this.#staged?.id === step.meta.id) return {};
+        this.#disk.beginReceiving(step.meta.id);
+        this.#staged = { id: step.meta.id, chunks: [] };
         return {};
       case "store": {
         if (this.#staged?.id !== step.id) return {};

@@ -136,6 +136,7 @@ export class PaxosCluster {
         addSnapshot: (meta, bytes) => void disk.snapshots.set(meta.id, { meta, bytes }),
         snapshotBytes: (id) => disk.snapshots.get(id)?.bytes,
         dropSnapshot: (id) => void disk.snapshots.delete(id),
+        beginReceiving: (id) => void disk.snapshots.delete(id),
       },
       machine,
       createPrng(node.id * 1_000 + disk.boot),

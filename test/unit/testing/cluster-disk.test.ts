@@ -8,6 +8,7 @@ import { genesisOf } from "../../../src/paxos/forming/genesis.ts";
 import { type DiskSettings, SimulatedDisk } from "../../../src/testing/cluster/disk.ts";
 import { encodeCommand, ListMachine } from "../../../src/testing/cluster/machine.ts";
 import { drawSettings, PROFILES } from "../../../src/testing/cluster/settings.ts";
+import { SimulatedSnapshots } from "../../../src/testing/cluster/snapshots.ts";
 
 const node = 1 as NodeId;
 const storageId = "1".padStart(32, "0");
@@ -169,6 +170,47 @@ describe("a simulated disk", () => {
     );
     device.end();
     expect(device.entry(slot(3))).toBe(other);
+  });
+});
+
+describe("a download of the only snapshot on a simulated disk", () => {
+  const { last, lastOrigin: origin, lastChain: chain, configuration } = genesis.image;
+  const id = "5".repeat(32);
+  const meta = { id, slot: last, origin, chain, configuration, bytes: 4, sha256: "" };
+
+  function compactedDisk(): SimulatedDisk {
+    const device = disk();
+    device.addSnapshot(meta, Buffer.from("true"));
+    const image = {
+      ...device.image,
+      compactedThrough: last,
+      compactedOrigin: origin,
+      compactedChain: chain,
+    };
+    device.begin({ seq: 1, image, ops: [] }, 0);
+    device.end();
+    return device;
+  }
+
+  function download(device: SimulatedDisk): SimulatedSnapshots {
+    const work = new SimulatedSnapshots(device, new ListMachine(), createPrng(1));
+    work.carryOut({ type: "stage", meta });
+    return work;
+  }
+
+  test("replaces a copy that the start could not use, and can then be abandoned", () => {
+    const device = compactedDisk();
+    device.rotSnapshot("unreadable");
+    expect(device.recover(node).snapshot).toBeUndefined();
+    const work = download(device);
+    expect(device.snapshots).toEqual([]);
+    expect(() => work.carryOut({ type: "drop", id })).not.toThrow();
+  });
+
+  test("is a violation if the process has started from that copy", () => {
+    const device = compactedDisk();
+    expect(device.recover(node).snapshot).toBe(meta);
+    expect(() => download(device)).toThrow(/only if a snapshot on this disk covers it/);
   });
 });
 

@@ -167,7 +167,7 @@ export class BatchedTable<Id extends RowId> implements Table<Id> {
 
   async #storeRows(rows: readonly NumberedRow<Id>[]): Promise<Returned<AuditRow>> {
     const result = await this.#operations.store(rows);
-    // The argument itself is no evidence of what the database has stored.
+    // A `store` that returns its own argument does not show what the database has stored.
     return groupByClaim<AuditRow>(Array.isArray(result) && result !== rows ? result : []);
   }
 }

@@ -1,7 +1,7 @@
 import type { Prng } from "../../base/prng.ts";
 import type { AppliedAt, StateMachine } from "../../log.ts";
 
-/** What `simulateMachine` replicates: the user's machine, alone or in an envelope. */
+/** The state machine that `simulateMachine` replicates: the user's, alone or in an envelope. */
 export interface Subject<M extends StateMachine> {
   /** Applies every entry once and never restores a snapshot. */
   readonly reference: M;

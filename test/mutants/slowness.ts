@@ -162,11 +162,19 @@ const CORE_BUGS: readonly Bug[] = [
     replace: "if (connected.length + 1 < replica.quorum)",
   },
 
+  // resends/missing-sync
+  {
+    name: "E3: a follower protects a leader whose sync does not arrive",
+    file: "core/election.ts",
+    find: "(reply?.last ?? 0) > decidedThrough",
+    replace: "(reply?.decidedThrough ?? 0) > decidedThrough",
+  },
+
   // sources/missing-facts
   {
     name: "E3: a follower protects a leader whose facts do not arrive",
     file: "core/election.ts",
-    find: " || awaitsFacts",
+    find: " || awaitsEntries",
     replace: "",
   },
   {

@@ -172,21 +172,21 @@ function isOutvoted(
 }
 
 /**
- * E3. Whether the leader has decided none of this node's undecided entries for a long time,
- * although a quorum is reachable without it. Such a leader does not step down, because a quorum
- * replies to its heartbeats, but a node of that quorum is far behind or has a stalled disk. This
- * follower must then stop protecting the leader. The same holds if the facts that it was told to
- * fetch do not arrive.
+ * E3. Whether this node has learned no decision for a long time, although its own log or the
+ * leader's has further entries, and a quorum is reachable without the leader. Such a leader does not
+ * step down, because a quorum replies to its heartbeats, but a node of that quorum is far behind,
+ * has a stalled disk, or receives no entries. This follower must then stop protecting the leader.
  */
 function isHeldUp(
   replica: ReplicaState,
-  { leader, fetchThrough }: Follower,
+  { leader }: Follower,
   connected: readonly NodeId[],
 ): boolean {
   const { election, log, decidedThrough, now, options } = replica;
   const seeksSnapshot = replica.snapshots.offers.size > 0 || needsSnapshot(replica);
-  const awaitsFacts = (fetchThrough ?? 0) > decidedThrough && !seeksSnapshot;
-  const isWaiting = log.last > decidedThrough || awaitsFacts;
+  const reply = leader === undefined ? undefined : election.replies.get(leader.node);
+  const awaitsEntries = (reply?.last ?? 0) > decidedThrough && !seeksSnapshot;
+  const isWaiting = log.last > decidedThrough || awaitsEntries;
   if (!isWaiting || election.stalled?.decidedThrough !== decidedThrough) {
     election.stalled = { decidedThrough, since: now };
   }

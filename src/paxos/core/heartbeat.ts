@@ -99,7 +99,7 @@ export function noteReply(replica: ReplicaState, from: NodeId, m: HeartbeatReply
   election.replyTicks.set(from, Math.max(replyTicks, 0.98 * (election.replyTicks.get(from) ?? 0)));
   // Further replies to a round answer the later heartbeats of reads, or are duplicates.
   const arrivedAt = newest?.round === m.round ? newest.arrivedAt : replica.now;
-  const { round, promised, leader, happy, hasRoom, configVersion, decidedThrough } = m;
+  const { round, promised, leader, happy, hasRoom, configVersion, decidedThrough, last } = m;
   election.replies.set(from, {
     round,
     arrivedAt,
@@ -110,6 +110,7 @@ export function noteReply(replica: ReplicaState, from: NodeId, m: HeartbeatReply
     hasRoom,
     configVersion,
     decidedThrough,
+    last,
   });
   return true;
 }

@@ -33,6 +33,7 @@ export function hearFrom(replica: ReplicaState, informed: readonly NodeId[]): vo
       hasRoom: true,
       configVersion: 0,
       decidedThrough: informed.includes(id) ? configuration.slot : slot(0),
+      last: slot(0),
     });
   }
   if (role.type === "leader") reportChange(replica, role);

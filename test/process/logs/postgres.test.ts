@@ -160,13 +160,14 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("on a PostgreSQL table", () 
       const chunk = (bytes: Buffer) => (isAlive() ? bytes : undefined);
       return { requests: { chunk }, responses: { chunk, passesEnd: isAlive } };
     });
-    onTestFinished(() => proxy.close());
     const connection = `postgres://postgres@${proxy.address}/postgres`;
     const backend = await open({ ...names, connection, timeoutMs: 2_000 });
+    // This hook runs first, because closing the backend waits for its connection attempts.
+    onTestFinished(() => proxy.close());
     primary = "none";
-    await Promise.all(
-      Array.from({ length: 20 }, () => expect(backend.append(encode(1))).rejects.toThrow()),
-    );
+    let failures = 0;
+    for (let each = 0; each < 20; each++) backend.append(encode(1)).catch(() => failures++);
+    await expect.poll(() => failures, { timeout: 30_000 }).toBe(20);
     primary = "new";
     await expect.poll(() => backend.append(encode(1))).toBeGreaterThan(0);
   });

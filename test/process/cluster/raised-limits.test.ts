@@ -23,7 +23,7 @@ afterAll(async () => {
 });
 
 test("a limit is raised once every node reads the command; until then the missing one is named", async () => {
-  const released = unpackReleasedBuild(processes.directory());
+  const released = unpackReleasedBuild(processes.directory(), "4bad028");
   const updated = new Set<NodeNumber>();
   let flags = ["--max-seq-keys", "2"];
   const nodes = await OracleCluster.start({

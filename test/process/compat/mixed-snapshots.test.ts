@@ -26,7 +26,7 @@ const core = { snapshotEntries: 10, snapshotTicks: 100, cacheBytes: 0 } as const
 
 const present: Build = { PaxosNode, grpcTransport, openWal };
 const importReleased = async (): Promise<Build> => {
-  const command = unpackReleasedBuild(processes.directory());
+  const command = unpackReleasedBuild(processes.directory(), "4bad028");
   return import(pathToFileURL(join(dirname(command), "../dist/index.js")).href);
 };
 

@@ -23,7 +23,7 @@ afterAll(async () => {
 });
 
 test("its timestamps, leases and new sequences wait for the next leader", async () => {
-  const command = unpackReleasedBuild(processes.directory());
+  const command = unpackReleasedBuild(processes.directory(), "4bad028");
   const released: { readonly OracleClient: typeof OracleClient } = await import(
     join(command, "../../dist/client/index.js")
   );

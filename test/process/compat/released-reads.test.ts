@@ -45,7 +45,7 @@ test("the released build opens a directory that this build has compacted", async
   }
   await driver.close();
 
-  const released = unpackReleasedBuild(processes.directory());
+  const released = unpackReleasedBuild(processes.directory(), "4bad028");
   const server = await processes.serve(directory, [], {
     wrapper: runInstead(released),
   });

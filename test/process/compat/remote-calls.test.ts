@@ -1,6 +1,4 @@
 /** `connect` clients and application nodes of release 0.3.0, with those of the present build. */
-import { join } from "node:path";
-import { pathToFileURL } from "node:url";
 import { afterEach, expect, onTestFinished, test } from "vitest";
 import { connect } from "../../../src/client/index.ts";
 import {
@@ -9,7 +7,7 @@ import {
   PRESENT,
   startCalls,
 } from "../../support/processes/exposing-cluster.ts";
-import { unpackReleasedBuild } from "../../support/processes/released-build.ts";
+import { locateModule, unpackReleasedBuild } from "../../support/processes/released-build.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 
 const processes = new Processes();
@@ -17,9 +15,10 @@ afterEach(() => processes.end());
 
 test("clients of both releases call every node at each stage of an upgrade from 0.3.0", async () => {
   const command = unpackReleasedBuild(processes.directory(), "0d6f3adb");
-  const locate = (entry: string) => pathToFileURL(join(command, "../../dist", entry)).href;
-  const released = { ...PRESENT, library: locate("app/index.js") };
-  const releasedClient: { connect: typeof connect } = await import(locate("client/index.js"));
+  const released = { ...PRESENT, library: locateModule(command, "app/index.js") };
+  const releasedClient: { connect: typeof connect } = await import(
+    locateModule(command, "client/index.js")
+  );
   const connects = [releasedClient.connect, connect];
   const { endpoints, nodes, start, open, findLeader, close } = await createExposingCluster(
     processes,

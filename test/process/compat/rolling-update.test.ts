@@ -34,7 +34,7 @@ afterAll(async () => {
 });
 
 test("every node is updated from the released build, back, and again, under load: no call fails", async () => {
-  const released = unpackReleasedBuild(processes.directory());
+  const released = unpackReleasedBuild(processes.directory(), "4bad028");
   const updated = new Set<NodeNumber>();
   // a client's session is stored in a format of its own
   let flags: readonly string[] = ["--sessions-max", "0"];

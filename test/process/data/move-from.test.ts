@@ -12,7 +12,7 @@ import { Processes } from "../../support/processes/server-process.ts";
 const processes = new Processes();
 const clients: OracleClient[] = [];
 /** The build of commit 4bad028. */
-const released = { wrapper: runInstead(unpackReleasedBuild(processes.directory())) };
+const released = { wrapper: runInstead(unpackReleasedBuild(processes.directory(), "4bad028")) };
 afterAll(async () => {
   for (const client of clients) await client.close();
   await processes.end();

@@ -233,7 +233,7 @@ test.runIf(process.platform === "linux").each(["file", "wal"] as const)(
     await killed.leading();
     await killed.kill();
     expect(socketsIn(directory)).toHaveLength(1);
-    const released = runInstead(unpackReleasedBuild(processes.directory()));
+    const released = runInstead(unpackReleasedBuild(processes.directory(), "4bad028"));
     const older = processes.start(args, { wrapper: released });
     await older.serving();
     await older.stop();

@@ -5,21 +5,27 @@
 
 import { existsSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
+import { fileURLToPath, pathToFileURL } from "node:url";
 import { unpack } from "../disk/unpack.ts";
 
 const RELEASES = fileURLToPath(new URL("../../fixtures/released", import.meta.url));
 const INSTALLED = fileURLToPath(new URL("../../../node_modules", import.meta.url));
+
+/** A folder of `test/fixtures/released` that has a package. The older ones are named by commit. */
+type Release =
+  | "4bad028" // the first 0.1.0
+  | "417c71f9" // the second 0.1.0
+  | "f2cea179" // 0.2.0
+  | "0d6f3adb" // 0.3.0
+  | "faf2f50f" // 0.4.0
+  | "0.6.0";
 
 /**
  * Unpacks a release into an empty directory, with links to its dependencies. Returns its command.
  *
  * @throws Error where one of them is not installed in the version that the build pins.
  */
-export function unpackReleasedBuild(
-  directory: string,
-  release: "4bad028" | "417c71f9" | "f2cea179" | "0d6f3adb" | "faf2f50f" = "4bad028",
-): string {
+export function unpackReleasedBuild(directory: string, release: Release): string {
   unpack(join(RELEASES, release, "tsoracle.tgz"), directory);
   const root = join(directory, "package");
   const { dependencies }: { readonly dependencies: Readonly<Record<string, string>> } = JSON.parse(
@@ -31,6 +37,11 @@ export function unpackReleasedBuild(
     symlinkSync(folderOf(name, version), link);
   }
   return join(root, "bin/tsoracle.js");
+}
+
+/** Returns the URL of a file in `dist`, such as `app/index.js`, of the release with this command. */
+export function locateModule(command: string, file: string): string {
+  return pathToFileURL(join(command, "../../dist", file)).href;
 }
 
 /**

@@ -43,6 +43,18 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     tests: property,
   },
   {
+    name: "a host takes a later snapshot as proof of a trim",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/reader.ts",
+        find: 'tail === "missing" && (await this.#isOutdated())',
+        replace: "false",
+      },
+    ],
+    tests: operations,
+  },
+  {
     name: "a host confirms its epoch from memory",
     breaks: ["host-log"],
     edits: [

@@ -1,5 +1,5 @@
 /** Full, slow and failing logs, their status, and the mistakes of an operator in a recovery. */
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import type { HostLogOptions, LogBackend } from "../../../src/host-log/options.ts";
 import {
   decodeRecord,
@@ -187,6 +187,67 @@ test("a follower that lags behind a trim and finds no snapshot stops alone", asy
   expect(await leader.issue("d")).toMatchObject({ type: "applied" });
   expect((await hosts.start()).journal.texts).toEqual([..."abcd"]);
 });
+
+describe.each([true, false])(
+  "the log resumes just after a follower's entry (isConsecutive: %s)",
+  (isConsecutive) => {
+    /** The follower pauses after the numbers 0 and 1, and the leader then issues 2. */
+    async function leaveFollowerBehind(hosts: Hosts) {
+      // Each position is used, even if the backend does not promise that.
+      hosts.backend = hosts.log.connect(isConsecutive);
+      const options = { electionTimeoutMs: Infinity };
+      const leader = await issueTwo(hosts, options);
+      const process = new FaultyProcess(hosts);
+      process.readEnds = "after a page";
+      const follower = await hosts.start({ ...options, backend: process }, process);
+      await leader.server.close();
+      await hosts.pass(500);
+      const pausedAt = hosts.log.last;
+      process.pause(5_000);
+      await hosts.pass(100);
+      expect(await leader.issue("c")).toMatchObject({ type: "applied" });
+      const takeOver = async () => {
+        await hosts.pass(6_000);
+        await follower.log.lead();
+        await follower.issue("d");
+        return follower.journal.lines.map(({ text, number }) => `${text}${number}`);
+      };
+      return { leader, pausedAt, takeOver };
+    }
+
+    test.each(["remain", "are gone"])(
+      "a witness's snapshot hides no loss if earlier entries %s",
+      async (earlier) => {
+        using hosts = new Hosts({ isConsecutive: true });
+        const { leader, pausedAt, takeOver } = await leaveFollowerBehind(hosts);
+        hosts.log.loseAfter(0);
+        await expect(leader.log.done).rejects.toThrow("TSO_STORAGE");
+        expect(hosts.log.last, "the follower never reads the alarm").toBeLessThan(pausedAt);
+        if (earlier === "are gone") hosts.log.entries = [];
+        hosts.log.last = pausedAt;
+        await hosts.write("another writer");
+        await expect(takeOver()).rejects.toThrow("TSO_STORAGE");
+      },
+    );
+
+    test.each([
+      ["a trim", { hasSnapshot: true, keptThrough: 0 }],
+      ["a trim that keeps older entries", { hasSnapshot: true, keptThrough: 1 }],
+      ["retention without a snapshot", { hasSnapshot: false, keptThrough: 0 }],
+    ])("the follower continues after %s", async (_, { hasSnapshot, keptThrough }) => {
+      using hosts = new Hosts({ isConsecutive: true });
+      const { leader, pausedAt, takeOver } = await leaveFollowerBehind(hosts);
+      if (hasSnapshot) {
+        const snapshot = await leader.log.backup();
+        await hosts.backend.saveSnapshot(hosts.log.last, snapshot);
+      }
+      hosts.log.entries = hosts.log.entries.filter(
+        ({ position }) => position <= keptThrough || position > pausedAt,
+      );
+      expect(await takeOver()).toEqual(["a0", "b1", "c2", "d3"]);
+    });
+  },
+);
 
 test("hostEntriesFrom must follow the surviving records, but not their late copies", async () => {
   using hosts = new Hosts({ isConsecutive: true });

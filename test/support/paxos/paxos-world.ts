@@ -119,6 +119,13 @@ export class PaxosWorld {
         this.#put(sender, { type: "lane-stalled", peer: id, stalled: lanes.includes("bulk") });
       }
     },
+    /** stalled NODE PEER: tells the node that its bulk lane to this peer has stalled. */
+    stalled: (node, peer) =>
+      this.#put(this.#node(node), {
+        type: "lane-stalled",
+        peer: this.#node(peer).id,
+        stalled: true,
+      }),
     /** delay NODE TICKS [LANE]: its later messages take this long, on one lane or on all. */
     delay: (node, ticks, only) => {
       for (const lane of LANES) {
@@ -340,7 +347,7 @@ export class PaxosWorld {
     }
     for (const result of actions.transfers ?? []) {
       say(
-        `${this.#labels.get(result.id)} ${result.type === "failed" ? `failed: ${result.reason}` : "done"}`,
+        `${this.#labels.get(result.id) ?? "automatic transfer"} ${result.type === "failed" ? `failed: ${result.reason}` : "done"}`,
       );
     }
     if (actions.leadership?.role === "leader") this.#epochs.set(node, actions.leadership.epoch);

@@ -9,3 +9,9 @@ test.each(seedsUpTo(57))(
     expect(simulateCluster({ seed, profile: "slow" }).requests.ok).toBeGreaterThan(40);
   },
 );
+
+test("the faults that a run's own phases inject may raise the ballots too", () => {
+  const { struck, maxRound } = simulateCluster({ seed: 9_410_190, profile: "slow" });
+  expect(struck).toEqual([]);
+  expect(maxRound, "more rounds than a run without any fault may use").toBeGreaterThan(20);
+});

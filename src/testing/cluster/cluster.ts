@@ -536,11 +536,17 @@ export class Cluster {
       this.#tracer?.sent(process, to, message, { type: "nowhere" });
       return;
     }
-    this.traffic?.onSend(to, message);
     const bytes = estimateBytes(message, this.settings.network);
     const arrivals = this.lanes.swallows(process, index, message)
       ? this.network.lose()
       : this.network.send(this.#now, process.index, index, bytes, laneOf(message));
+    this.traffic?.onSend({
+      from: process.node,
+      to,
+      message,
+      sentAt: this.#now,
+      arrivesAt: arrivals[0],
+    });
     const traced =
       this.#tracer?.sent(process, to, message, this.#fateOf(process.index, index, arrivals)) ?? 0;
     for (const at of arrivals) {

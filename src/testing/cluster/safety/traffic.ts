@@ -8,28 +8,55 @@ import { Violation } from "../observed.ts";
 /** A catch-up may send this multiple of the missing bytes. */
 const SENT_PER_MISSING = 1.2;
 
+/** A message with its times, in microseconds of virtual time. */
+export interface Transmission {
+  readonly from: NodeId;
+  readonly to: NodeId;
+  readonly message: PaxosMessage;
+  readonly sentAt: number;
+  /** Undefined if the message is lost. */
+  readonly arrivesAt: number | undefined;
+}
+
 /** Counts the entries and snapshot chunks that are sent to one node, on links that lose nothing. */
 export class CatchUpTraffic {
   readonly #node: NodeId;
   readonly #decidedThrough: Slot;
-  /** The slots, and the positions in snapshots, that have been sent. */
+  readonly #timeoutUs: number;
+  /** The slots, and the positions in snapshots, that have been sent, and those sent in time. */
   readonly #seen = new Set<Slot | string>();
+  readonly #seenInTime = new Set<Slot | string>();
+  /** When the node began each fetch, by the sequence number of its ID. */
+  readonly #fetchedAt = new Map<number, number>();
+  /** The number of late replies from each source. */
+  readonly #lateReplies = new Map<NodeId, number>();
   #sent = 0;
   #missing = 0;
 
-  /** @param decidedThrough the last decided entry that the node had before its catch-up */
-  constructor(node: NodeId, decidedThrough: Slot) {
+  /**
+   * @param decidedThrough the last decided entry that the node had before its catch-up
+   * @param timeoutUs the duration of `snapshotTicks` on the node's clock
+   */
+  constructor(node: NodeId, decidedThrough: Slot, timeoutUs: number) {
     this.#node = node;
     this.#decidedThrough = decidedThrough;
+    this.#timeoutUs = timeoutUs;
   }
 
-  onSend(to: NodeId, message: PaxosMessage): void {
+  onSend(transmission: Transmission): void {
+    const { from, to, message, sentAt } = transmission;
+    if (from === this.#node && message.type === "fetch-request") {
+      // A probe repeats the ID of its fetch.
+      if (!this.#fetchedAt.has(message.id.count)) this.#fetchedAt.set(message.id.count, sentAt);
+    }
     if (to !== this.#node) return;
+    const isLate = this.#isLateReply(transmission);
+    if (isLate) this.#lateReplies.set(from, (this.#lateReplies.get(from) ?? 0) + 1);
     if (message.type === "snapshot-chunk") {
-      this.#count(`${message.snapshot}/${message.position}`, message.bytes?.length ?? 0);
+      this.#count(`${message.snapshot}/${message.position}`, message.bytes?.length ?? 0, isLate);
     }
     for (const { slot, record } of entriesOf(message)) {
-      if (slot > this.#decidedThrough) this.#count(slot, record.length);
+      if (slot > this.#decidedThrough) this.#count(slot, record.length, isLate);
       else this.#sent += record.length;
     }
   }
@@ -50,10 +77,26 @@ export class CatchUpTraffic {
     });
   }
 
-  #count(key: Slot | string, bytes: number): void {
-    this.#sent += bytes;
-    if (!this.#seen.has(key)) this.#missing += bytes;
+  /**
+   * C5. A node cannot distinguish a source that exceeds the timeout from one that has failed, so it
+   * must request the entries again. It must also adapt: the same source is late again only if it
+   * takes twice as long.
+   */
+  #isLateReply({ from, message, arrivesAt }: Transmission): boolean {
+    if (message.type !== "fetch-reply" || message.entries.length === 0) return false;
+    const fetchedAt = this.#fetchedAt.get(message.id.count);
+    if (fetchedAt === undefined || arrivesAt === undefined) return false;
+    return arrivesAt - fetchedAt >= this.#timeoutUs * 2 ** (this.#lateReplies.get(from) ?? 0);
+  }
+
+  /** Counts the first copy of some data, and any further copy unless a late reply explains it. */
+  #count(key: Slot | string, bytes: number, isLate: boolean): void {
+    const isFirst = !this.#seen.has(key);
+    const isRedundant = !isLate && this.#seenInTime.has(key);
+    if (isFirst) this.#missing += bytes;
+    if (isFirst || isRedundant) this.#sent += bytes;
     this.#seen.add(key);
+    if (!isLate) this.#seenInTime.add(key);
   }
 }
 

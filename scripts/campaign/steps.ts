@@ -29,6 +29,11 @@ export interface Step {
 
 /** In a campaign of 50 minutes, the parts add up to 1,000 kills and 9,000 cut connections. */
 const CLAIM_PARTS = 20;
+/**
+ * Some combinations of losses occur about once in 10,000 cases of the recovery property. The parts
+ * bound the memory of one process, and the work that a resumed campaign repeats.
+ */
+const RECOVERIES = { parts: 10, casesPerPart: 1_000 };
 
 /**
  * @param minutes scales the steps whose length is not fixed
@@ -218,6 +223,20 @@ export function campaignSteps(minutes: number, seed: string, executions?: string
         group: "tests",
         args: vitest("--mode=properties", "--tagsFilter=property"),
         env: { RUNS: "full", SEED: `${Number(seed) + round}` },
+        lines: 6,
+      }),
+    ),
+    ...Array.from(
+      { length: RECOVERIES.parts },
+      (_, part): Step => ({
+        name: `recoveries ${part + 1} of ${RECOVERIES.parts}`,
+        group: "tests",
+        args: vitest(
+          "--mode=properties",
+          "--tagsFilter=property",
+          "test/sim/host-log-recovery.property.test.ts",
+        ),
+        env: { RUNS: String(RECOVERIES.casesPerPart), SEED: `${Number(seed) + part}` },
         lines: 6,
       }),
     ),

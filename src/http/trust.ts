@@ -1,12 +1,12 @@
 /** The certificates that a follower trusts when it connects to the leader. */
 import { readFileSync } from "node:fs";
 import { createSecureContext, rootCertificates, type SecureContext } from "node:tls";
-import { contextOptions, type Pem } from "../net/certificates.ts";
+import { contextOptions, joinPems, type Pem } from "../net/certificates.ts";
 import type { ListenerTls } from "../net/tls-listener.ts";
 
 /** Trusts this node's certificates and client CAs, in addition to the CAs of the process. */
 export function createForwardingContext({ cert, key, clientCa = "" }: ListenerTls): SecureContext {
-  const added = [cert, clientCa, readExtraCas()].map((pem) => Buffer.from(pem)).join("\n");
+  const added = joinPems([cert, clientCa, readExtraCas()]).toString();
   const options = contextOptions({ ca: added, cert, key });
   // The option `ca` replaces the CAs of the process, and those of OpenSSL cannot be listed. Only an
   // undocumented method adds to them, which other runtimes may not have.

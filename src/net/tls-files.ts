@@ -3,7 +3,7 @@ import { readFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { invalidOption, messageOf } from "../base/errors.ts";
 import type { Logger } from "../base/logger.ts";
-import { findMissingUsage, loadRenewal, loadTls, type TlsUse } from "./certificates.ts";
+import { findMissingUsage, joinPems, loadRenewal, loadTls, type TlsUse } from "./certificates.ts";
 import { watchRenewals } from "./renewal.ts";
 import { serverNames } from "./tls.ts";
 import { setOfListener } from "./tls-listener.ts";
@@ -117,11 +117,10 @@ function combineServerFiles(
   };
   // A file without a certificate would go unnoticed among the others.
   for (const file of clientCas) loadTls({ ca: read(file) }, { ...use, ca: describe(file) });
-  const cas = clientCas.flatMap((file) => [read(file), Buffer.from("\n")]);
   const tls = {
     cert: read(cert),
     key: read(key),
-    clientCa: cas.length === 0 ? undefined : Buffer.concat(cas),
+    clientCa: clientCas.length === 0 ? undefined : joinPems(clientCas.map(read)),
   };
   check(setOfListener(tls), use);
   return tls;

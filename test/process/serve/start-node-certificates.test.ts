@@ -1,11 +1,14 @@
 /** `startNode` with certificates as files, on real ports. */
+
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
-import { writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { connect } from "node:tls";
 import { afterEach, expect, test } from "vitest";
 import { type AppNode, type NodeOptions, startNode } from "../../../src/app/index.ts";
 import { type Logger, silentLogger } from "../../../src/base/logger.ts";
+import { OracleClient } from "../../../src/client/index.ts";
 import { reloadCertificates } from "../../../src/net/renewal.ts";
 import { listReloads } from "../../../src/net/watched-files.ts";
 import { v1 } from "../../support/ledger-releases.ts";
@@ -76,6 +79,67 @@ test("a node keeps its certificate until the key has been replaced too", async (
   write(renewed, newCa);
   await reloadCertificates(silentLogger);
   for (const each of addresses) expect(await readName(each, newCa)).toBe("renewed");
+});
+
+test("a CA file without a final line break survives a plain append, and is replaced as documented", async () => {
+  const { peerTls, tls } = createFiles();
+  const { logger, count } = createLogger();
+  const unterminated = oldCa.cert.toString().trimEnd();
+  writeFileSync(peerTls.caFile, unterminated);
+  const address = `127.0.0.1:${await reservePort()}`;
+  const node = await start({
+    id: 1,
+    peers: `1=${address}`,
+    peerTls,
+    oracle: { listen, tls },
+    logger,
+  });
+  const callAs = async (by: Issued): Promise<void> => {
+    const { cert, key } = issue("client", { by });
+    const ca = readFileSync(peerTls.certFile);
+    const client = OracleClient.connect([`${node.server.address}`], { tls: { cert, key, ca } });
+    await client.getTs({ deadlineMs: 30_000 }).finally(() => client.close());
+  };
+
+  appendFileSync(peerTls.caFile, newCa.cert);
+  await reloadCertificates(silentLogger);
+  expect([count("tls-renewal-failed"), count("peer-tls-renewal-failed")]).toEqual([1, 1]);
+  await callAs(oldCa);
+
+  const page = readFileSync(new URL("../../../docs/operations/tls.md", import.meta.url), "utf8");
+  const [, command = ""] = /### Replace the CA.*?```sh\n(.*?)```/s.exec(page) ?? [];
+  const cwd = dirname(peerTls.caFile);
+  writeFileSync(peerTls.caFile, unterminated);
+  writeFileSync(join(cwd, "new-ca.crt"), newCa.cert.toString().trimEnd());
+  execFileSync("sh", ["-c", command], { cwd });
+  await reloadCertificates(silentLogger);
+  expect([count("tls-renewed"), count("peer-tls-renewed")]).toEqual([1, 1]);
+  for (const ca of [oldCa, newCa]) await callAs(ca);
+
+  writeFileSync(peerTls.certFile, renewed.cert);
+  writeFileSync(peerTls.keyFile, renewed.key);
+  await reloadCertificates(silentLogger);
+  for (const each of [address, node.server.address]) {
+    expect(await readName(each, newCa)).toBe("renewed");
+  }
+});
+
+test("a start warns for each port if Node loads only some of the CAs", async () => {
+  const { peerTls, tls } = createFiles();
+  appendFileSync(peerTls.caFile, newCa.cert.subarray(0, 200));
+  const events: unknown[] = [];
+  const warn: Logger["warn"] = (fields, message) => {
+    if (JSON.stringify([fields, message]).includes("only 1")) events.push(fields["event"]);
+  };
+  const peers = `1=127.0.0.1:${await reservePort()}`;
+  await start({
+    id: 1,
+    peers,
+    peerTls,
+    oracle: { listen, tls },
+    logger: { ...silentLogger, warn },
+  });
+  await expect.poll(() => events.toSorted()).toEqual(["certificate-unusable", "peer-notice"]);
 });
 
 test("a mistake is refused with the option's name, and never quotes the key", async () => {

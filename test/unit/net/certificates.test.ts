@@ -1,16 +1,22 @@
 import { X509Certificate } from "node:crypto";
+import { once } from "node:events";
+import { duplexPair } from "node:stream";
+import { connect, TLSSocket } from "node:tls";
 import { describe, expect, test } from "vitest";
 import { silentLogger } from "../../../src/base/logger.ts";
 import {
   findFlaw,
+  joinPems,
   loadRenewal,
   loadTls,
+  type Pem,
+  readCertificates,
   type TlsSet,
   type TlsUse,
 } from "../../../src/net/certificates.ts";
 import { createHandshakeLog } from "../../../src/net/tls-listener.ts";
 import { checkCertificate } from "../../../src/server/findings/certificates.ts";
-import { bundle, issue, pair } from "../../support/wire/certificates.ts";
+import { bundle, type Issued, issue, pair } from "../../support/wire/certificates.ts";
 
 const DAY_MS = 86_400_000;
 const SERVER: TlsUse = { role: "server", cert: "CERT", key: "KEY", ca: "CA" };
@@ -58,6 +64,7 @@ test.each<[string, TlsSet, TlsUse, RegExp]>([
     /CERT: .*expired/,
   ],
   ["an expired intermediate", pair(issue("a", { by: old }), old), SERVER, /"CN=old" has expired/],
+  ["an indented intermediate", { cert: `${leaf.cert} ${middle.cert}` }, SERVER, /CERT .* only 1/],
   ["only expired CAs", { ca: old.cert }, SERVER, /CA contains no valid CA/],
   [
     "a client's certificate",
@@ -100,6 +107,82 @@ test.each<[string, TlsSet]>([
   ["the certificate as its own CA", { ca: leaf.cert }],
 ])("%s is accepted as a renewal", (_, change) => {
   expect(() => loadRenewal({ ...good, ...change }, PEER, good)).not.toThrow();
+});
+
+describe("a CA file", () => {
+  const next = issue("next", { isCa: true });
+  const first = root.cert.toString();
+  const second = next.cert.toString();
+  const both = first + second;
+  const der = new X509Certificate(second).raw;
+
+  test.each<[string, Pem]>([
+    ["no final line break", both.trimEnd()],
+    ["CRLF line ends", both.replaceAll("\n", "\r\n")],
+    ["trailing spaces", both.replaceAll("\n", " \t\n")],
+    ["byte order marks", `\ufeff${first}\ufeff${second}`],
+    ["comments", `# Zürich\n${first}\nsubject=CN = next\n----\n${second}# end`],
+    ["a marker in a comment", `Copy from -----BEGIN CERTIFICATE----- onwards\n${both}`],
+    ["a certificate that is commented out", first.replaceAll(/^(?=.)/gm, "# ") + second],
+    ["a private key", first + root.key + second],
+    ["trusted certificates", both.replaceAll("CERTIFICATE", "TRUSTED CERTIFICATE")],
+    ["the contents of several files", joinPems([first.trimEnd(), `\ufeff${second}`])],
+  ])("with %s is accepted as a renewal", async (_, ca) => {
+    expect(await listTrusted(ca)).toContain("CN=next");
+    expect(() => loadRenewal({ ca }, SERVER)).not.toThrow();
+  });
+
+  test.each<[string, Pem]>([
+    ["no line break after its second certificate", both.trimEnd() + middle.cert],
+    ["no line break after a comment", `${first}# next${second}`],
+    ["no line break after a key", first + root.key.toString().trimEnd() + second + second],
+    ["an indented certificate", ` ${second}${first}`],
+    ["a truncated certificate", first + second.slice(0, 200)],
+    ["a certificate on one line", first + second.replaceAll("\n", " ")],
+    ["a byte order mark after an empty line", `${first}\n\ufeff${second}`],
+    ["appended DER", Buffer.concat([root.cert, der])],
+    ["appended UTF-16", Buffer.concat([root.cert, Buffer.from(second, "utf16le")])],
+  ])("with %s loads in part, and is refused as a renewal", async (_, ca) => {
+    expect(await listTrusted(ca)).toEqual(["CN=root"]);
+    loadTls({ ca }, SERVER);
+    expect(() => loadRenewal({ ca }, SERVER)).toThrow(/CA contains \d certificates.* only 1/);
+  });
+
+  test.each<[string, Pem]>([
+    ["no line break after its first certificate", first.trimEnd() + second],
+    ["a comment on the END line", `${first.trimEnd()}# next\n${second}`],
+    ["a truncated first certificate", `${first.slice(0, 200)}\n${second}`],
+    ["DER before an unreadable certificate", Buffer.concat([der, Buffer.from(`x${first}`)])],
+  ])("with %s is an error", async (_, ca) => {
+    expect(await listTrusted(ca)).toEqual([]);
+    expect(() => loadTls({ ca }, SERVER)).toThrow(/TSO_INVALID_OPTION.*CA/);
+  });
+
+  /** Returns the CAs that real handshakes accept, and checks that `readCertificates` agrees. */
+  async function listTrusted(ca: Pem): Promise<readonly string[]> {
+    const trusted: string[] = [];
+    for (const each of [root, next]) {
+      if (await isTrusted(each, ca)) trusted.push(`CN=${each.name}`);
+    }
+    expect(readCertificates(ca).map(({ subject }) => subject)).toEqual(trusted);
+    return trusted;
+  }
+
+  async function isTrusted(by: Issued, ca: Pem): Promise<boolean> {
+    const [near, far] = duplexPair();
+    const { cert, key } = issue("server", { by });
+    const server = new TLSSocket(far, { isServer: true, cert, key });
+    const client = connect({
+      socket: near,
+      host: "127.0.0.1",
+      ca: Buffer.from(ca),
+      rejectUnauthorized: false,
+    });
+    await once(client, "secureConnect");
+    client.destroy();
+    server.destroy();
+    return client.authorized;
+  }
 });
 
 test("a node that trusts only the CAs of other nodes can renew its certificate", () => {

@@ -432,3 +432,23 @@ property(
     expect(last).toBeGreaterThan(0);
   }),
 );
+
+test("the caller may reuse the holder's buffer as soon as the call returns", async () => {
+  const world = new ScriptedWorld({ nodes: [], script: [], random: () => 0.5 });
+  const granted = { id: 7n, upperBoundMs: 1_000 };
+  const holders: string[] = [];
+  const context = createContext(world, {
+    getTs: async () => timestamp(100n),
+    acquireLease: async (holder) => {
+      holders.push(Buffer.from(holder).toString());
+      return granted;
+    },
+    renewLease: async () => granted,
+    releaseLease: async () => undefined,
+  });
+  const holder = Buffer.from("one");
+  const held = holdLease(context, holder, {}, () => undefined);
+  holder.write("two");
+  await held;
+  expect(holders).toEqual(["one"]);
+});

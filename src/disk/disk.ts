@@ -6,6 +6,9 @@ import { isSystemFile } from "./foreign-files.ts";
  * directory. Operations reject with the operating system's error, including its `code`.
  * `FaultyDisk` in `tsoracle/testing` implements this interface with crashes, torn writes and other
  * faults.
+ *
+ * The caller keeps the bytes that a read returns, so a disk must never reuse their buffer, except
+ * for `into`. A write must not modify its bytes, and must copy any that it keeps after it settles.
  */
 export interface Disk {
   /** Creates a directory and its parents, durably. Does nothing if it exists. */

@@ -1,5 +1,7 @@
 /** Reads pages of entries from the backend, and validates them. */
+
 import { isBytes } from "../base/encoding/bytes.ts";
+import { copyBytes } from "../base/encoding/copies.ts";
 import { invalidOption, messageOf } from "../base/errors.ts";
 import { type Context, checkPosition, type Operation } from "./context.ts";
 import type { Entry } from "./replica.ts";
@@ -34,7 +36,8 @@ export async function* readPages(
       context.onSuccess("read()");
       if (next.done) return;
       checkPage(next.value);
-      yield next.value;
+      // A page is kept during the reads that check a gap, for which the backend may reuse a buffer.
+      yield next.value.map(({ position, bytes }) => ({ position, bytes: copyBytes(bytes) }));
     }
   } finally {
     ended.abort();

@@ -86,7 +86,7 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: SNAPSHOT,
-        find: "views.map((view) => view.chunks())",
+        find: "views.map((view) => copyChunks(view.chunks()))",
         replace:
           "[...machines.values()].map((machine, index) => (index === 0 ? views[0] : machine.capture()).chunks())",
       },

@@ -57,6 +57,7 @@ export class Context {
   readonly #warnedAt = new Map<string, number>();
 
   constructor(options: ResolvedOptions, world: World) {
+    options.machine.attachToHostLog?.(options);
     this.options = options;
     this.world = world;
     this.replica = new Replica(options);

@@ -333,7 +333,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     name: "app: a call that expires while its round is delayed still runs",
     breaks: ["call-expiry"],
     edits: [
-      { file: "src/app/leader/rounds.ts", find: "!hasExpired(offer, began) && ", replace: "" },
+      { file: "src/app/leader/round-steps.ts", find: "!hasExpired(offer, now) && ", replace: "" },
     ],
     tests: EXPIRY,
   },

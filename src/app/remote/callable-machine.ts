@@ -1,4 +1,5 @@
 /** The interface through which remote calls reach a running machine. */
+
 import type { OracleError } from "../../base/errors.ts";
 import type { CallLimits } from "../../client/limits.ts";
 import type { Call } from "../../machine/entries.ts";
@@ -7,6 +8,7 @@ import type { SessionInput } from "../../machine/sessions/client-draft.ts";
 import type { Calls } from "../calls/calls.ts";
 import type { ClientBatches } from "../calls/client-batches.ts";
 import type { CommandMeter } from "../calls/command-meter.ts";
+import type { CallAttributes } from "../calls/inputs.ts";
 import type { Queries } from "../calls/queries.ts";
 import type { RequestCode } from "../calls/request-code.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
@@ -28,10 +30,4 @@ export interface CallableMachine {
   changeSessions(input: SessionInput, limits: CallLimits): Promise<unknown>;
   /** Converts the stored failure of a call to the error that its caller receives. */
   toError(call: Call, failure: Failure): OracleError;
-}
-
-/** The features that a call requires, and the user on whose behalf it is made. */
-export interface CallAttributes {
-  readonly requires?: string | readonly string[] | undefined;
-  readonly user?: string | undefined;
 }

@@ -32,7 +32,13 @@ export interface WaitingCallsParts {
   readonly onTick?: (now: number) => void;
 }
 
-const WAITING_MAX = { calls: 16_384, bytes: 64 * 1024 * 1024 };
+/** The most calls that may wait, and the most bytes that their inputs may have together. */
+export interface WaitingBound {
+  readonly calls: number;
+  readonly bytes: number;
+}
+
+const WAITING_MAX: WaitingBound = { calls: 16_384, bytes: 64 * 1024 * 1024 };
 /** The interval at which deadlines are checked, in ms. */
 const TICK_MS = 50;
 /** With one more input, a batch still fits into the 1 MiB command of a channel. */
@@ -76,11 +82,12 @@ export class WaitingCalls {
     { command, input }: Omit<Call, "serial">,
     { deadlineMs, signal }: CallLimits,
     meter?: CallMeter,
+    max: WaitingBound = WAITING_MAX,
   ): Promise<unknown> {
-    if (this.size === WAITING_MAX.calls || this.#bytes + input.length > WAITING_MAX.bytes) {
+    if (this.size >= max.calls || this.#bytes + input.length > max.bytes) {
       throw new OracleError(
         "TSO_OVERLOADED",
-        `${this.size} calls with ${this.#bytes} bytes are waiting for machine ${this.#parts.machine}; the limits are ${WAITING_MAX.calls} and ${WAITING_MAX.bytes}`,
+        `${this.size} calls with ${this.#bytes} bytes are waiting for machine ${this.#parts.machine}; the limits are ${max.calls} and ${max.bytes}`,
       );
     }
     return new Promise((resolve, reject) => {

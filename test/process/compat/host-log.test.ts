@@ -1,20 +1,15 @@
-/** Nodes of 0.4.0 and of this build on one host's log. */
-import { dirname, join } from "node:path";
-import { pathToFileURL } from "node:url";
 import { afterAll, expect, onTestFinished, test } from "vitest";
 import * as present from "../../../src/index.ts";
 import { Journal } from "../../support/host-log/hosts.ts";
 import { LossyLog } from "../../support/host-log/lossy-log.ts";
-import { unpackReleasedBuild } from "../../support/processes/released-build.ts";
+import { locateModule, unpackReleasedBuild } from "../../support/processes/released-build.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 
 const processes = new Processes();
 afterAll(() => processes.end());
 
 const command = unpackReleasedBuild(processes.directory(), "faf2f50f");
-const released: typeof present = await import(
-  pathToFileURL(join(dirname(command), "../dist/index.js")).href
-);
+const released: typeof present = await import(locateModule(command, "index.js"));
 
 async function start(build: typeof present, backend: present.LogBackend, init = false) {
   const journal = new Journal();

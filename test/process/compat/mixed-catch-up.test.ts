@@ -1,12 +1,9 @@
-/** Nodes of 0.4.0 answer the probes of this build, and this build answers their resends (A6, C5). */
-import { dirname, join } from "node:path";
-import { pathToFileURL } from "node:url";
 import { afterAll, expect, onTestFinished, test } from "vitest";
 import * as present from "../../../src/index.ts";
 import type { OpenTransport } from "../../../src/paxos/transport/transport.ts";
 import { ListMachine } from "../../support/paxos/node-world.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
-import { unpackReleasedBuild } from "../../support/processes/released-build.ts";
+import { locateModule, unpackReleasedBuild } from "../../support/processes/released-build.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 import { until } from "../../support/until.ts";
 
@@ -14,9 +11,7 @@ const processes = new Processes();
 afterAll(() => processes.end());
 
 const command = unpackReleasedBuild(processes.directory(), "faf2f50f");
-const released: typeof present = await import(
-  pathToFileURL(join(dirname(command), "../dist/index.js")).href
-);
+const released: typeof present = await import(locateModule(command, "index.js"));
 
 const BACKLOGS = [
   { message: "sync", core: {} },

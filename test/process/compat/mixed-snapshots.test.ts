@@ -1,15 +1,14 @@
 /**
- * Nodes of the released build and of this one in one cluster, where a snapshot is damaged (S1, S5).
- * The released build neither remembers a damaged snapshot nor tells its source.
+ * Nodes of release 4bad028 and of this one in one cluster, where a snapshot is damaged (S1, S5).
+ * That release neither remembers a damaged snapshot nor tells its source.
  */
 import { readdir, readFile, writeFile } from "node:fs/promises";
-import { dirname, join } from "node:path";
-import { pathToFileURL } from "node:url";
+import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { grpcTransport, openWal, PaxosNode } from "../../../src/index.ts";
 import { ListMachine } from "../../support/paxos/node-world.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
-import { unpackReleasedBuild } from "../../support/processes/released-build.ts";
+import { locateModule, unpackReleasedBuild } from "../../support/processes/released-build.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 import { until } from "../../support/until.ts";
 
@@ -27,7 +26,7 @@ const core = { snapshotEntries: 10, snapshotTicks: 100, cacheBytes: 0 } as const
 const present: Build = { PaxosNode, grpcTransport, openWal };
 const importReleased = async (): Promise<Build> => {
   const command = unpackReleasedBuild(processes.directory(), "4bad028");
-  return import(pathToFileURL(join(dirname(command), "../dist/index.js")).href);
+  return import(locateModule(command, "index.js"));
 };
 
 /** Flips one bit of every snapshot. */
@@ -45,7 +44,7 @@ async function flipBits(directory: string): Promise<void> {
 test.each([
   ["the node that was away", 0],
   ["the source of the damaged snapshot", 1],
-])("%s runs the released build: the node catches up", async (_, released) => {
+])("%s runs release 4bad028: the node catches up", async (_, released) => {
   const old = await importReleased();
   const ports = await reservePorts(3);
   const peers = ports.map((port, index) => ({ id: index + 1, address: `127.0.0.1:${port}` }));
@@ -110,13 +109,13 @@ test.each([
   }
 });
 
-test("a directory with two snapshots opens in the released build, and then in this one", async () => {
+test("a directory with two snapshots opens in release 4bad028, and then in this one", async () => {
   const old = await importReleased();
   const directory = processes.directory();
   const [port = 0] = await reservePorts(1);
   const address = `127.0.0.1:${port}`;
   const commands: string[] = [];
-  // the released build keeps one snapshot
+  // release 4bad028 keeps one snapshot
   for (const [build, found] of [[present, 0] as const, [old, 2] as const, [present, 1] as const]) {
     const machine = new ListMachine();
     const storage = await build.openWal({ directory, node: 1 });

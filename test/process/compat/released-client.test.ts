@@ -1,14 +1,9 @@
-/**
- * The client of the released build, on nodes of the present one: it gets through an election, and
- * takes no refusal of a node that does not lead for a lease that is lost.
- */
-import { join } from "node:path";
 import { status } from "@grpc/grpc-js";
 import { afterAll, expect, test } from "vitest";
 import { LEADER_HINT_TRAILER } from "../../../src/base/leader-hint.ts";
 import type { OracleClient } from "../../../src/client/index.ts";
 import { NODES, OracleCluster } from "../../support/processes/oracle-cluster.ts";
-import { unpackReleasedBuild } from "../../support/processes/released-build.ts";
+import { locateModule, unpackReleasedBuild } from "../../support/processes/released-build.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 import { Stubs } from "../../support/processes/stubs.ts";
 import { until } from "../../support/until.ts";
@@ -25,7 +20,7 @@ afterAll(async () => {
 test("its timestamps, leases and new sequences wait for the next leader", async () => {
   const command = unpackReleasedBuild(processes.directory(), "4bad028");
   const released: { readonly OracleClient: typeof OracleClient } = await import(
-    join(command, "../../dist/client/index.js")
+    locateModule(command, "client/index.js")
   );
   const nodes = await OracleCluster.start();
   cluster = nodes;

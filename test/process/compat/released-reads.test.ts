@@ -13,7 +13,7 @@ afterAll(() => processes.end());
 
 const KEYS = 3_000;
 
-test("the released build opens a directory that this build has compacted", async () => {
+test("release 4bad028 opens a directory that this build has compacted", async () => {
   const directory = join(processes.directory(), "data");
   const driver = await fileDriver({ directory, segmentBytes: 8_192 });
   const { value } = await driver.leadership()[Symbol.asyncIterator]().next();

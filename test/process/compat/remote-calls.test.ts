@@ -1,4 +1,4 @@
-/** `connect` clients and application nodes of release 0.3.0, with those of the present build. */
+/** `connect` clients and application nodes of earlier releases, with those of the present build. */
 import { afterEach, expect, onTestFinished, test } from "vitest";
 import { connect } from "../../../src/client/index.ts";
 import {
@@ -7,79 +7,96 @@ import {
   PRESENT,
   startCalls,
 } from "../../support/processes/exposing-cluster.ts";
-import { locateModule, unpackReleasedBuild } from "../../support/processes/released-build.ts";
+import {
+  locateModule,
+  PREVIOUS_RELEASE,
+  unpackReleasedBuild,
+} from "../../support/processes/released-build.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 
 const processes = new Processes();
 afterEach(() => processes.end());
 
-test("clients of both releases call every node at each stage of an upgrade from 0.3.0", async () => {
-  const command = unpackReleasedBuild(processes.directory(), "0d6f3adb");
-  const released = { ...PRESENT, library: locateModule(command, "app/index.js") };
-  const releasedClient: { connect: typeof connect } = await import(
-    locateModule(command, "client/index.js")
-  );
-  const connects = [releasedClient.connect, connect];
-  const { endpoints, nodes, start, open, findLeader, close } = await createExposingCluster(
-    processes,
-    3,
-  );
-  onTestFinished(close);
-
-  const builds = [released, released, released];
-  await Promise.all(builds.map((build, index) => start(index, build)));
-  // These clients know all nodes, and keep calling during each restart.
-  const steady = connects.map((each, index) => startCalls(open({}, each), `steady-${index}`));
-  // Each of these knows one node, and keeps its session through all stages.
-  const pinned = connects.flatMap((each) =>
-    endpoints.map((endpoint) => open({ endpoints: endpoint }, each)),
-  );
-  const single = new Map<string, number>();
-
-  const callEveryNode = async () => {
-    for (const { machines, queries } of pinned) {
-      const order = `single-${single.size}`;
-      const number = await machines.ledger.issue(order);
-      single.set(order, number);
-      expect((await queries.ledger.list(number))[0]).toEqual([number, order]);
-    }
-    await Promise.all(steady.map((calls) => calls.progress()));
-  };
-  const restart = async (index: number, build: typeof PRESENT) => {
-    expect(await nodes[index]?.stop()).toMatchObject({ code: 0 });
-    builds[index] = build;
-    await start(index, build);
-  };
-  /** A busy machine can cause an election at any time, so the leader is checked after the calls. */
-  const callUnderLeader = async (build: typeof PRESENT) => {
-    for (let attempts = 0; attempts < 10; attempts++) {
-      const leader = await findLeader();
-      if (builds[leader] !== build) {
-        await restart(leader, builds[leader] ?? build);
-        continue;
-      }
-      await callEveryNode();
-      if ((await findLeader()) === leader) return;
-    }
-    expect.fail(`no node of ${build.library} kept the leadership`);
-  };
-  const upgradeFollower = async () => {
-    const leader = await findLeader();
-    await restart(
-      builds.findIndex((build, index) => build === released && index !== leader),
-      PRESENT,
+test.each([
+  { name: "0.3.0", release: "0d6f3adb", rollsBack: false },
+  { name: `${PREVIOUS_RELEASE} and its rollback`, release: PREVIOUS_RELEASE, rollsBack: true },
+] as const)(
+  "clients of both releases call every node during an upgrade from $name",
+  async ({ release, rollsBack }) => {
+    const command = unpackReleasedBuild(processes.directory(), release);
+    const released = { ...PRESENT, library: locateModule(command, "app/index.js") };
+    const releasedClient: { connect: typeof connect } = await import(
+      locateModule(command, "client/index.js")
     );
-  };
+    const connects = [releasedClient.connect, connect];
+    const { endpoints, nodes, start, open, findLeader, close } = await createExposingCluster(
+      processes,
+      3,
+      // Each build then starts from a snapshot that the other has written.
+      { core: { snapshotEntries: 20 } },
+    );
+    onTestFinished(close);
 
-  await callEveryNode();
-  await upgradeFollower();
-  await callUnderLeader(released);
-  await upgradeFollower();
-  await callUnderLeader(PRESENT);
-  await restart(builds.indexOf(released), PRESENT);
-  await callEveryNode();
+    const builds = [released, released, released];
+    await Promise.all(builds.map((build, index) => start(index, build)));
+    // These clients know all nodes, and keep calling during each restart.
+    const steady = connects.map((each, index) => startCalls(open({}, each), `steady-${index}`));
+    // Each of these knows one node, and keeps its session through all stages.
+    const pinned = connects.flatMap((each) =>
+      endpoints.map((endpoint) => open({ endpoints: endpoint }, each)),
+    );
+    const single = new Map<string, number>();
 
-  await Promise.all(steady.map((calls) => calls.stop()));
-  expect(steady.flatMap(({ failed }) => [...failed])).toEqual([]);
-  await checkEffects(open(), [...steady, { resolved: single, failed: new Map() }]);
-});
+    const callEveryNode = async () => {
+      for (const { machines, queries } of pinned) {
+        const order = `single-${single.size}`;
+        const number = await machines.ledger.issue(order);
+        single.set(order, number);
+        expect((await queries.ledger.list(number))[0]).toEqual([number, order]);
+      }
+      await Promise.all(steady.map((calls) => calls.progress()));
+    };
+    const restart = async (index: number, build: typeof PRESENT) => {
+      expect(await nodes[index]?.stop()).toMatchObject({ code: 0 });
+      builds[index] = build;
+      await start(index, build);
+    };
+    /** A busy machine can cause an election at any time, so the leader is checked after the calls. */
+    const callUnderLeader = async (build: typeof PRESENT) => {
+      for (let attempts = 0; attempts < 10; attempts++) {
+        const leader = await findLeader();
+        if (builds[leader] !== build) {
+          await restart(leader, builds[leader] ?? build);
+          continue;
+        }
+        await callEveryNode();
+        if ((await findLeader()) === leader) return;
+      }
+      expect.fail(`no node of ${build.library} kept the leadership`);
+    };
+    const replaceFollower = async (from: typeof PRESENT, to: typeof PRESENT) => {
+      const leader = await findLeader();
+      await restart(
+        builds.findIndex((build, index) => build === from && index !== leader),
+        to,
+      );
+    };
+    const replaceAll = async (from: typeof PRESENT, to: typeof PRESENT) => {
+      await replaceFollower(from, to);
+      await callUnderLeader(from);
+      await replaceFollower(from, to);
+      await callUnderLeader(to);
+      await restart(builds.indexOf(from), to);
+      await callEveryNode();
+    };
+
+    await callEveryNode();
+    await replaceAll(released, PRESENT);
+    if (rollsBack) await replaceAll(PRESENT, released);
+
+    await Promise.all(steady.map((calls) => calls.stop()));
+    expect(steady.flatMap(({ failed }) => [...failed])).toEqual([]);
+    await checkEffects(open(), [...steady, { resolved: single, failed: new Map() }]);
+  },
+  240_000, // six or more restarts under load
+);

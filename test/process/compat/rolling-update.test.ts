@@ -1,7 +1,7 @@
 /**
  * A rolling update as an operator makes it: SIGTERM to one node after the other, the next build on
  * the same directory with the same flags, and the next node when `tsoracle status` says ok. The
- * operator goes back to the released build, which is possible until a new format is in use, and
+ * operator goes back to release 4bad028, which is possible until a new format is in use, and
  * updates again permanently. Callers notice nothing but a longer wait.
  */
 import { afterAll, expect, test } from "vitest";
@@ -18,7 +18,7 @@ import { ADMIN_ANYWHERE, AdminClient, adminAddress } from "../../support/wire/ad
 const CALLERS = 16;
 /** Calls of each kind that every mix of the two builds answers. */
 const PROGRESS = 200;
-/** The released build reads no other. */
+/** Release 4bad028 reads no other. */
 const FIRST_FORMAT = 1;
 const NEWEST_FORMAT = Math.max(...FORMATS);
 /** A limit above the default. To raise it is a command in a format that came later. */
@@ -33,7 +33,7 @@ afterAll(async () => {
   await processes.end();
 });
 
-test("every node is updated from the released build, back, and again, under load: no call fails", async () => {
+test("every node is updated from release 4bad028, back, and again, under load: no call fails", async () => {
   const released = unpackReleasedBuild(processes.directory(), "4bad028");
   const updated = new Set<NodeNumber>();
   // a client's session is stored in a format of its own

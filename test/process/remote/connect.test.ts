@@ -2,8 +2,7 @@
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
-import { join } from "node:path";
-import { fileURLToPath, pathToFileURL } from "node:url";
+import { fileURLToPath } from "node:url";
 import { afterEach, expect, onTestFinished, test } from "vitest";
 import { createPrng } from "../../../src/base/prng.ts";
 import { createToken } from "../../../src/server/access/rules.ts";
@@ -15,7 +14,7 @@ import {
   readNumbers,
   startCalls,
 } from "../../support/processes/exposing-cluster.ts";
-import { unpackReleasedBuild } from "../../support/processes/released-build.ts";
+import { locateModule, unpackReleasedBuild } from "../../support/processes/released-build.ts";
 import { logLines, Processes } from "../../support/processes/server-process.ts";
 import { nightlyOnly } from "../../support/seeds.ts";
 import { until } from "../../support/until.ts";
@@ -73,7 +72,7 @@ test("a graceful rolling restart fails no call", async () => {
 
 test("commands are not active until the last member is upgraded from 0.2.0", async () => {
   const command = unpackReleasedBuild(processes.directory(), "f2cea179");
-  const released = { library: pathToFileURL(join(command, "../../dist/app/index.js")).href };
+  const released = { library: locateModule(command, "app/index.js") };
   const { nodes, start, open } = await createCluster(3);
   await Promise.all([0, 1, 2].map((index) => start(index, released, `old-${index}`)));
   const client = open();

@@ -20,6 +20,9 @@ type Release =
   | "faf2f50f" // 0.4.0
   | "0.6.0";
 
+/** The release that users upgrade from. `scripts/check-release.ts` compares it with the changelog. */
+export const PREVIOUS_RELEASE: Release = "0.6.0";
+
 /**
  * Unpacks a release into an empty directory, with links to its dependencies. Returns its command.
  *

@@ -1,11 +1,13 @@
 /**
- * Checks that a tag, the package, the chart and the changelog name the same version. It has no
- * dependencies, so Node 24 runs it in a fresh checkout.
+ * Checks that a tag, the package, the chart and the changelog name the same version, and that the
+ * tests upgrade from the release before it. It has no dependencies, so Node 24 runs it in a fresh
+ * checkout.
  *
  *     npx tsx scripts/check-release.ts v1.2.3
  *     npm version 1.2.3    # runs this script with --write, which copies the version of package.json
  */
 import { readFileSync, writeFileSync } from "node:fs";
+import { PREVIOUS_RELEASE } from "../test/support/processes/released-build.ts";
 
 const CHART = "deploy/helm/tsoracle/Chart.yaml";
 const PLACES: readonly (readonly [file: string, what: string, pattern: RegExp])[] = [
@@ -42,5 +44,12 @@ const problems =
         const found = pattern.exec(read(file))?.[1] ?? "missing";
         return found === version ? [] : [`${file}: ${what} is ${found}, but the tag is ${tag}`];
       });
+const previous = read("CHANGELOG.md").match(/(?<=^## )\S+/gm)?.[1];
+if (previous !== PREVIOUS_RELEASE) {
+  problems.push(
+    `the tests upgrade from ${PREVIOUS_RELEASE}, but the previous release in CHANGELOG.md is ` +
+      `${previous}: add its package, as the last release step in CONTRIBUTING.md describes`,
+  );
+}
 for (const problem of problems) console.error(problem);
 process.exitCode = problems.length === 0 ? 0 : 1;

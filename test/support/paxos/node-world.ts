@@ -133,13 +133,15 @@ export class NodeWorld {
     options: Partial<PaxosNodeOptions>,
   ): Promise<RunningNode> {
     const machine = options.machine instanceof ListMachine ? options.machine : new ListMachine();
-    const storage = await openWal({
-      directory: "/data",
-      node: founder,
-      join: options.join !== undefined,
-      disk: this.disk(id),
-      segmentBytes: 65_536,
-    });
+    const storage =
+      options.storage ??
+      (await openWal({
+        directory: "/data",
+        node: founder,
+        join: options.join !== undefined,
+        disk: this.disk(id),
+        segmentBytes: 65_536,
+      }));
     const node = await PaxosNode.start({
       storage,
       machine,

@@ -2,6 +2,7 @@ import { APP_MUTANTS } from "./app.ts";
 import { ARCHIVE_MUTANTS } from "./archive.ts";
 import { CLIENT_MUTANTS } from "./clients.ts";
 import { DISK_MUTANTS } from "./disk.ts";
+import { EMBEDDED_MUTANTS } from "./embedded.ts";
 import { ENVELOPE_MUTANTS } from "./envelope.ts";
 import { FAILOVER_MUTANTS } from "./failover.ts";
 import { GUARANTEES } from "./guarantees.ts";
@@ -43,6 +44,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   losses: LOSS_MUTANTS,
   repairs: REPAIR_MUTANTS,
   "host-log": HOST_LOG_MUTANTS,
+  embedded: EMBEDDED_MUTANTS,
   kafka: KAFKA_MUTANTS,
   logs: LOG_MUTANTS,
   clients: CLIENT_MUTANTS,

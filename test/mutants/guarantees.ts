@@ -48,6 +48,7 @@ export const GUARANTEES = {
   "new-channel": "A channel can be added in a rolling upgrade",
   "host-log": "A host's log applies each entry once",
   commands: "A command takes effect exactly once",
+  embedded: "An embedded application works on any node",
   "call-expiry": "A call does not start long after its caller has given up",
   activation: "Only commands that every member has are activated",
   "renamed-tables": "A renamed table keeps its rows, or the release is refused",

@@ -299,7 +299,7 @@ each sequence at the time of the loss, or a number of values to skip (see
 \`tsoracle import --help\`). Record with your backups how to obtain both.
 
 The backup of a node from startNode contains all of the application's machines.
-Any other backup contains only the oracle.
+Any other backup contains only the oracle. With openHostLog, use log.backup().
 
 If the file is -, the report goes to standard error. Check the exit code: after
 a failure the output is incomplete, and \`tsoracle import\` rejects it.
@@ -341,7 +341,10 @@ function describeMachines(
   leftOut: readonly string[],
 ): readonly string[] {
   if (machines !== undefined) return [`machines: ${machines.join(", ")}`];
-  if (leftOut.length > 0) return describeLeftOut(leftOut);
+  if (leftOut.length > 0) {
+    const advice = "if the application uses openHostLog, store the result of log.backup() instead";
+    return [...describeLeftOut(leftOut), advice];
+  }
   // An earlier release, or a server without `logStatus`, does not report its channels.
   return ["the file contains only the oracle, and no application that may share its log"];
 }

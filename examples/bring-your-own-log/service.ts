@@ -1,6 +1,7 @@
 /**
  * One process of an invoicing service, which publishes each invoice as JSON.
- * docs/guides/your-own-log.md shows how to run three. It takes the flags of connect.ts, and these:
+ * docs/guides/hand-written-service.md shows how to run three. It takes the flags of connect.ts,
+ * and these:
  *
  *     --peers A,B,C          the HTTP addresses of all processes, in the same order on each
  *     --node N               this process's place in that list, from 1
@@ -18,6 +19,7 @@ import { createInvoiceServer } from "./http.ts";
 import { publishOutbox } from "./outbox.ts";
 
 const HAND_OVER_MS = 2_000;
+const BARRIER_MS = 2_000;
 
 const { values: flags } = parseArgs({
   options: {
@@ -56,7 +58,7 @@ if (flags.monitoring !== undefined) {
 let leadership: Leadership = { role: "unknown" };
 process.on("SIGINT", stop);
 process.on("SIGTERM", stop);
-createInvoiceServer(host, publish, findLeader).listen(Number(port), hostname, () =>
+const http = createInvoiceServer(host, publish, findLeader).listen(Number(port), hostname, () =>
   console.log(`listening on ${hostname}:${port}`),
 );
 void publishOutbox(host, publish, () => leadership.role === "leader");
@@ -79,5 +81,11 @@ async function stop(): Promise<never> {
     const reply = await fetch(`http://${peer}/lead`, request).catch(() => undefined);
     if (reply?.ok) break;
   }
+  http.close();
+  http.closeAllConnections();
+  // A start can verify how a command was decided only if a later record follows it.
+  await host.log
+    .barrier({ signal: AbortSignal.timeout(BARRIER_MS) })
+    .catch((error) => console.error(`stopping without a final barrier: ${error.message}`));
   process.exit();
 }

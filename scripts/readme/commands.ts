@@ -18,7 +18,7 @@ export const CHECKS: ReadonlyMap<string, Check> = new Map<string, Check>([
   ["npm install && npm run demo", checkDemo],
   ["npm test", checkTests],
   ["npm run demo", checkDemo],
-  ["npx tsx examples/bring-your-own-log/main.ts", checkOwnLog],
+  ["npx tsx examples/own-log.ts", checkOwnLog],
   ["npm run cluster", (clone, command) => checkServer(clone, command, /--endpoints (\S+)\n/)],
   ["npx tsx examples/paxos-piggyback.ts", checkPiggyback],
   ["npm run properties", checkProperties],
@@ -57,7 +57,7 @@ function checkPiggyback(clone: string, command: string): void {
 }
 
 function checkOwnLog(clone: string, command: string): void {
-  assert.match(runInShell(clone, command), /30 invoices, without a gap or a duplicate/);
+  assert.match(runInShell(clone, command), /node 2: order-3 has invoice 3/);
 }
 
 function checkLedger(clone: string, command: string): void {

@@ -20,6 +20,18 @@ describe("each example runs, and prints the expected output", () => {
     expect(BigInt(secondTimestamp)).toBeGreaterThan(BigInt(firstTimestamp));
   });
 
+  test("own-log: an order keeps its number on another node, and is published", async () => {
+    expect((await output("own-log")).split("\n")).toEqual([
+      "node 1: order-1 has invoice 1",
+      "node 2: order-2 has invoice 2",
+      "stopped node 1, the leader",
+      "node 2: order-1 has invoice 1",
+      "node 2: order-3 has invoice 3",
+      "published invoices 1, 2, 3",
+      "",
+    ]);
+  });
+
   test("paxos-embedded: the client continues with the next leader, and nothing is skipped", async () => {
     const [first = "", stopped = "", second = "", ...rest] = (await output("paxos-embedded")).split(
       "\n",

@@ -105,6 +105,11 @@ export function readSample(page: string, text: string): string {
   return sample.source;
 }
 
+/** Like `readSample`, but returns a fragment as the page shows it, without its hidden context. */
+export function readFragment(page: string, text: string): string {
+  return edit(readSample(page, text), /^.*async function sample\(\) \{\n(.*)\n\}$/s, "$1");
+}
+
 /** Like `replace`, but fails if the sample has changed so that nothing matches. */
 export function edit(source: string, pattern: RegExp, replacement: string): string {
   assert.match(source, pattern);

@@ -1,0 +1,176 @@
+/** Follows the guides to `embedMachines`, with the programs on their pages. */
+import assert from "node:assert/strict";
+import { EventEmitter } from "node:events";
+import { afterEach, expect, onTestFinished, test } from "vitest";
+import { defineMachine, embedMachines, table } from "../../src/app/index.ts";
+import type { Relay } from "../../src/log.ts";
+import { readFile } from "../support/manual.ts";
+import { LOG_SCHEMA } from "../support/postgres/log-schema.ts";
+import { PostgresServer } from "../support/postgres/postgres-server.ts";
+import {
+  edit,
+  readFragment,
+  readSample,
+  SampleProject,
+} from "../support/processes/sample-project.ts";
+import { Processes, type Running } from "../support/processes/server-process.ts";
+import { AdapterCluster } from "../support/stream-adapter.ts";
+import { isMissing } from "../support/tools.ts";
+import { until } from "../support/until.ts";
+
+const GUIDE = "guides/your-own-log";
+const OPERATIONS = "operations/own-log-recovery";
+const MACHINE = readSample(GUIDE, "// billing.mts");
+const SERVICE = readSample(GUIDE, "createServer");
+const RECOVERY = readSample(GUIDE, "recoverHostLog");
+
+const processes = new Processes();
+afterEach(() => processes.end());
+
+test("the machine and the service have at most 30 lines of code", () => {
+  const lines = `${MACHINE}\n${SERVICE}`.split("\n").filter((line) => !/^(\/\/|$)/.test(line));
+  expect(lines.length).toBeLessThanOrEqual(30);
+});
+
+test.skipIf(isMissing("postgres"))("invoices survive a kill, an edit and a lost log", async () => {
+  const { project, start, request, loseLog } = await prepareTrial();
+  let first = await start(1, SERVICE, "--init");
+  expect(await request(1, "/favicon.ico", "GET")).toBe("status 404");
+  expect(await request(1, "/invoices/crawled", "GET")).toBe("status 404");
+  expect(await request(1, "/invoices/order-1")).toBe("1");
+  const second = await start(2, SERVICE);
+  expect(await request(2, "/invoices/order-1")).toBe("1");
+  await expect.poll(() => first.stdout + second.stdout).toContain("invoice 1 for order-1");
+  await first.kill();
+  expect(await request(2, "/invoices/order-2")).toBe("2");
+  await expect.poll(() => second.stdout).toContain("published invoice 2 for order-2");
+
+  project.write("billing.mts", edit(MACHINE, /issue\(.*/, `$&${readFragment(GUIDE, "tx.refuse")}`));
+  first = await start(1, SERVICE);
+  expect(await second.stop()).toMatchObject({ code: 0 });
+  expect(await request(1, "/invoices/order-1")).toBe("1");
+  expect(await request(1, "/invoices/order-3")).toBe("status 409");
+  expect(await request(1, "/invoices/shop-3")).toBe("3");
+
+  await project.run(readSample(GUIDE, "log.backup()"), ["billing.backup"]);
+  expect(await request(1, "/invoices/shop-4")).toBe("4");
+  await first.stop();
+  await loseLog();
+  await project.run(RECOVERY, ["billing.backup", "5"]);
+  first = await start(1, edit(SERVICE, /app\.consume.*/, readFragment(GUIDE, "publisher-2")));
+  expect(await request(1, "/invoices/shop-3")).toBe("3");
+  expect(await request(1, "/invoices/shop-5")).toBe("5");
+  expect(await request(1, "/invoices/shop-4")).toBe("6");
+  const listPublished = () => [...new Set(first.stdout.match(/(?<=published invoice )\d+/g))];
+  await expect.poll(listPublished).toEqual(["1", "2", "3", "5", "6"]);
+});
+
+test.skipIf(isMissing("postgres"))("a monitored node recovers from its snapshot", async () => {
+  const { project, start, request, loseLog } = await prepareTrial();
+  const ports = edit(readFragment(OPERATIONS, "endpointOf"), /\$\{9000 \+ node\}/, "9001");
+  const monitored = `import { serveMonitoring } from "tsoracle/monitoring";
+    ${edit(SERVICE, /const app = .*/, ports)}`;
+  const node = await start(1, monitored, "--init");
+  expect(await request(1, "/invoices/order-1")).toBe("1");
+  expect(await project.command("status --endpoints 127.0.0.1:7001")).toContain("publisher");
+  expect(await project.command("backup oracle.backup --endpoints 127.0.0.1:7001")).toMatch(
+    /leaves out ledger\n.*log\.backup\(\)/,
+  );
+  await expect(project.command("call ledger issue 1 --endpoints 127.0.0.1:7001")).rejects.toThrow(
+    "embedMachines",
+  );
+  expect((await fetch(await project.localize("http://127.0.0.1:9001/metrics"))).status).toBe(200);
+  expect(await node.stop()).toMatchObject({ code: 0 });
+
+  await project.run(readSample(OPERATIONS, "loadSnapshot"));
+  await loseLog();
+  await project.run(RECOVERY, ["newest.snapshot", "2"]);
+  await start(1, SERVICE);
+  expect(await request(1, "/invoices/order-2")).toBe("2");
+});
+
+test("the Raft guide's relay carries calls through lost messages and a leader change", async () => {
+  const ledger = defineMachine({
+    state: { invoices: table<bigint, string>() },
+    commands: {
+      // It has no idempotency key, so a repeated message would take a second number.
+      issue({ invoices }, order: string, tx) {
+        const number = tx.nextNumber("invoices");
+        invoices.set(number, order);
+        return number;
+      },
+    },
+  });
+  const nodes = [0, 1, 2].map(() => embedMachines({ ledger }));
+  const cluster = new AdapterCluster((node) => nodes[node]?.machine ?? assert.fail());
+  const sample = readSample("guides/your-own-raft", "const relay");
+  const [, source] = /const relay: Relay = (.*?\n\});/s.exec(sample) ?? [];
+  const network = new EventEmitter();
+  let leader = 0;
+  let sent = 0;
+  await cluster.elect();
+  const starts = nodes.map(({ start }, node) => {
+    const relay: Relay = new Function("peers", `return ${source}`)({
+      findLeader: () => leader,
+      send(to: number, type: string, message: Uint8Array) {
+        const copies = sent++ % 3;
+        for (let copy = 0; copy < copies; copy++) {
+          setImmediate(() => network.emit(`${to} ${type}`, message));
+        }
+      },
+      on: (type: string, receive: () => void) => network.on(`${node} ${type}`, receive),
+    });
+    return start(Object.assign(cluster.logs[node] ?? assert.fail(), { relay }));
+  });
+  const apps = await Promise.all(starts);
+  for (const app of apps) onTestFinished(() => app.close());
+  const issueOnEach = () =>
+    Promise.all(apps.map((app) => app.machines.ledger.issue("order", { deadlineMs: 60_000 })));
+
+  expect(new Set(await issueOnEach())).toEqual(new Set([0n, 1n, 2n]));
+  const inFlight = issueOnEach();
+  await cluster.elect();
+  leader = 1;
+  expect(new Set(await inFlight)).toEqual(new Set([3n, 4n, 5n]));
+  for (const app of apps) expect(await app.read(({ ledger }) => ledger.invoices.size)).toBe(6);
+});
+
+/** Carries out the guide's steps up to the first start. */
+async function prepareTrial() {
+  const project = new SampleProject(processes);
+  const postgres = await PostgresServer.start();
+  onTestFinished(() => postgres.close());
+  await postgres.sql(LOG_SCHEMA);
+  let settings = readSample(GUIDE, "// settings.mts");
+  settings = edit(settings, /postgres:\/\/[^"]+/, postgres.url);
+  settings = edit(settings, /8000 \+ node/, "Number(process.env.PORT)");
+  project.write("settings.mts", settings);
+  project.write("billing.mts", MACHINE);
+  const findOrigin = (id: number) => project.localize(`http://127.0.0.1:800${id}`);
+
+  async function start(id: number, source: string, ...args: string[]): Promise<Running> {
+    const { port } = new URL(await findOrigin(id));
+    const node = await project.start(source, args, { NODE_ID: `${id}`, PORT: port });
+    await node.until("it listened", () => node.stdout.match(/^listening$/m)?.[0]);
+    return node;
+  }
+
+  /** Repeats the request after a 503, as the guide's `curl` does. */
+  function request(id: number, path: string, method = "PUT"): Promise<string> {
+    return until(`node ${id} answers ${path}`, async () => {
+      const response = await fetch(`${await findOrigin(id)}${path}`, { method });
+      const body = await response.text();
+      if (response.status === 503) return undefined;
+      return response.ok ? body.trim() : `status ${response.status}`;
+    });
+  }
+
+  async function loseLog(): Promise<void> {
+    const [, statements] = /```sql\n([^`]+)```/.exec(readFile(`docs/${GUIDE}.md`)) ?? [];
+    assert(statements, "the guide has the SQL of its rehearsal");
+    await postgres.sql(statements);
+    project.write("settings.mts", edit(settings, /"snapshots"/, '"snapshots_2"'));
+  }
+
+  return { project, start, request, loseLog };
+}

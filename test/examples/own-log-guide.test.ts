@@ -76,9 +76,13 @@ test.skipIf(isMissing("postgres"))("a monitored node recovers from its snapshot"
   expect(await project.command("backup oracle.backup --endpoints 127.0.0.1:7001")).toMatch(
     /leaves out ledger\n.*log\.backup\(\)/,
   );
-  await expect(project.command("call ledger issue 1 --endpoints 127.0.0.1:7001")).rejects.toThrow(
-    "embedMachines",
-  );
+  for (const [command, advice] of [
+    ["call ledger issue 1", "embedMachines"],
+    ["tables list", "app.read()"],
+    ["admin members", "log.lead()"],
+  ]) {
+    await expect(project.command(`${command} --endpoints 127.0.0.1:7001`)).rejects.toThrow(advice);
+  }
   expect((await fetch(await project.localize("http://127.0.0.1:9001/metrics"))).status).toBe(200);
   expect(await node.stop()).toMatchObject({ code: 0 });
 

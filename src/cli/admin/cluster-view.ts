@@ -1,6 +1,8 @@
 /** Fetches the membership of a running cluster, preferably from its leader. */
+
 import { setTimeout as delay } from "node:timers/promises";
 import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
+import { isHostLogId } from "../../base/host-log-id.ts";
 import {
   type LogStatus,
   LogStatus_Role,
@@ -94,6 +96,11 @@ export function bestView(answered: readonly Pick<StatusResponse, "log">[]): Clus
   if (logs.length === 0) {
     throw usageError(
       "this server is not part of a Paxos cluster (`serve paxos`), so it has no members",
+    );
+  }
+  if (logs.every(({ clusterId }) => isHostLogId(clusterId))) {
+    throw usageError(
+      "these nodes run on the application's own log, which has no members. Start or stop nodes as needed, and call log.lead() to choose the leader",
     );
   }
   throw logs.some(({ clusterId }) => clusterId !== undefined)

@@ -24,7 +24,19 @@ const BUGS = [
     name: "a retry that overwrites its record",
     find: RETRY,
     planted: "",
-    says: /numbers: .* is missing .*("order-\d+").* granted to .*\1/,
+    says: /retry: .*"order-\d+".* applied with number 1/,
+  },
+  {
+    name: "a retry that is told the next order's number",
+    find: "return encode(existing);",
+    planted: "return encode({ ...existing, number: String(blockStarts(at.earlier[0])[0]) });",
+    says: /retry: .*"order-\d+".* found .*"number":"2".* expected .*"number":"1"/,
+  },
+  {
+    name: "an invoice that is dated by the node's clock",
+    find: "[0]), cents }",
+    planted: "[0]), cents, year: new Date().getUTCFullYear() }",
+    says: /equal-results: .*"order-\d+".* another date.* found .*"year"/,
   },
   {
     name: "a value modified in place",

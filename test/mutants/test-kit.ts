@@ -2,6 +2,7 @@
 import type { Mutant } from "./mutant.ts";
 
 const MACHINE = ["test/sim/machine.test.ts"] as const;
+const REPLAYS = ["test/sim/machine-replays.test.ts"] as const;
 
 export const TEST_KIT_MUTANTS: readonly Mutant[] = [
   {
@@ -44,5 +45,53 @@ export const TEST_KIT_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: ["test/sim/machine-numbers.test.ts"],
+  },
+  {
+    name: "test kit: a dependence on the date is not noticed",
+    breaks: ["determinism"],
+    edits: [
+      {
+        file: "src/testing/cluster/compound/replays.ts",
+        find: "nowMs: nowMs + LATER_MS",
+        replace: "nowMs",
+      },
+    ],
+    tests: REPLAYS,
+  },
+  {
+    name: "test kit: a dependence on the time zone is not noticed",
+    breaks: ["determinism"],
+    edits: [
+      {
+        file: "src/testing/cluster/compound/replays.ts",
+        find: "timeZone: EAST",
+        replace: "timeZone: WEST",
+      },
+    ],
+    tests: REPLAYS,
+  },
+  {
+    name: "test kit: a retry that takes another number is not noticed",
+    breaks: ["determinism"],
+    edits: [
+      {
+        file: "src/testing/cluster/compound/retries.ts",
+        find: "!isAppliedOutcome(outcome)",
+        replace: "true",
+      },
+    ],
+    tests: REPLAYS,
+  },
+  {
+    name: "test kit: a retry that is told the offered number is not noticed",
+    breaks: ["determinism"],
+    edits: [
+      {
+        file: "src/testing/cluster/compound/retries.ts",
+        find: "found !== expected",
+        replace: "false",
+      },
+    ],
+    tests: REPLAYS,
   },
 ];

@@ -74,7 +74,7 @@ test.each(PROFILES)("claims on two sequences pass the profile %s", async (profil
   const check = ({ orders }: Orders): void => {
     [firstOrder] = Object.values(orders);
   };
-  await simulate({ profile, check });
+  await simulate({ profile, check }, { idempotent: true });
   expect(firstOrder).toEqual([100, 0]);
 });
 
@@ -103,6 +103,7 @@ test.each([
   ["no list", { list: () => undefined }, /TSO_INVALID_OPTION: numbers.list/],
   ["encoded blocks", { take: () => takeBlocks(...BLOCKS) }, /TSO_INVALID_OPTION: numbers.take/],
   ["first without a key", { first: 1n }, /TSO_INVALID_OPTION: numbers.first/],
+  ["idempotent as a string", { idempotent: "no" }, /TSO_INVALID_OPTION: numbers.idempotent/],
   ["first as a number", { first: { a: 1 } }, /TSO_INVALID_OPTION: numbers.first/],
   ["first above 64 bits", { first: { a: 2n ** 64n } }, /TSO_INVALID_OPTION: numbers.first/],
 ])("the option numbers fails a run with %s", async (_, numbers, says) => {

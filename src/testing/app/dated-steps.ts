@@ -1,7 +1,7 @@
 /** Generates commands between which the clock jumps, for `checkMachine`. */
 import type * as FastCheck from "fast-check";
 import { unreachable } from "../../base/invariant.ts";
-import { START_MS, STEP_MS } from "./environment.ts";
+import { START_MS, STEP_MS } from "../environment.ts";
 import type { Step } from "./replicas.ts";
 
 export interface DatedStep extends Step {

@@ -22,7 +22,7 @@ import { causes, type Thrown } from "../../machine/transaction.ts";
 import { DEFAULT_LIMITS, LIMIT_RANGES } from "../../oracle/rules/limits.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
 import { packTimestamp, physicalMsOf } from "../../oracle/rules/timestamp.ts";
-import { START_MS, STEP_MS } from "./environment.ts";
+import { START_MS, STEP_MS } from "../environment.ts";
 
 /** A call of a defined machine, or a command of a hand-written one under the name `apply`. */
 export interface Step {

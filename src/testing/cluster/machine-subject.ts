@@ -10,6 +10,8 @@ export interface Subject<M extends StateMachine> {
   createEntry(random: Prng): Uint8Array;
   /** Shows the user's command in an entry. */
   formatEntry(entry: Uint8Array): string;
+  /** Shows the user's part of an entry's result. */
+  formatResult(result: Uint8Array): string;
   /** Applies the next entry to the reference, and returns its result. */
   advance(entry: Uint8Array, at: AppliedAt): Uint8Array;
   /** Checks a node's machine, after both it and the reference have applied an entry. */

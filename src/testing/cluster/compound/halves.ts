@@ -3,15 +3,21 @@
 import { kindOf } from "../../../base/encoding/bytes.ts";
 import { EPOCH_ZERO } from "../../../base/epoch.ts";
 import { invalidOption } from "../../../base/errors.ts";
-import { InvariantViolation } from "../../../base/invariant.ts";
+import { InvariantViolation, invariant } from "../../../base/invariant.ts";
 import { requireMethods } from "../../../base/options.ts";
 import { envelope } from "../../../envelope/envelope.ts";
-import { frameCodec } from "../../../envelope/frame.ts";
+import { entryOutcomeCodec, frameCodec } from "../../../envelope/frame.ts";
 import type { AppliedAt, RestoreSink, SnapshotView, StateMachine } from "../../../log.ts";
-import { type TakenBlock, takeBlocks } from "../../../oracle/blocks.ts";
+import {
+  blockStarts,
+  describeRefusal,
+  type TakenBlock,
+  takeBlocks,
+} from "../../../oracle/blocks.ts";
 import { DEFAULT_LIMITS } from "../../../oracle/rules/limits.ts";
 import { OracleMachine } from "../../../oracle/rules/machine.ts";
 import { formatRefusal } from "../../../oracle/rules/refusal.ts";
+import { formatBytes } from "../differences.ts";
 
 /** The oracle's clock is far ahead, so that it does not refuse a claim for its `since`. */
 const ORACLE_CLOCK_MS = 2 ** 45;
@@ -77,6 +83,21 @@ export function encodeEntry(blocks: readonly TakenBlock[], command: Uint8Array):
 /** Returns the user's command in an entry. */
 export function decodeCommand(entry: Uint8Array): Uint8Array {
   return frameCodec.decode(entry).at(-1)?.command ?? entry;
+}
+
+/** Shows what became of an entry, and the user's result, without the envelope's encoding. */
+export function formatOutcome(bytes: Uint8Array): string {
+  const outcome = entryOutcomeCodec.decode(bytes);
+  invariant(outcome.type !== "malformed", "the simulator proposes valid entries");
+  if (outcome.type === "refused") {
+    return outcome.part === 0
+      ? `refused by the oracle: ${describeRefusal(outcome.result)}`
+      : `refused by check: ${formatBytes(outcome.result)}`;
+  }
+  const [first, second] = outcome.results;
+  invariant(first !== undefined, "an applied entry has a result for each part");
+  if (second === undefined) return `applied: ${formatBytes(first)}`;
+  return `applied with number ${blockStarts(first).join(" and ")}: ${formatBytes(second)}`;
 }
 
 /** Creates an oracle in the state in which its first server and `seq init` would leave it. */

@@ -24,6 +24,13 @@ export interface SimulatedNumbers<M> {
    * @defaultValue every sequence starts at 0
    */
   readonly first?: Readonly<Record<string, bigint>> | undefined;
+  /**
+   * Whether every command that takes numbers has an idempotency key. If so, the run fails unless
+   * `check` or a claim refuses each repetition of a command that has taken numbers, with an answer
+   * that does not depend on the numbers in `at.earlier`.
+   * @defaultValue false
+   */
+  readonly idempotent?: boolean | undefined;
 }
 
 interface Grant {

@@ -1,4 +1,7 @@
 /** Hosts of a ledger and the oracle on one in-memory log, in virtual time. */
+import { embedInWorld } from "../../../src/app/embedded/embed.ts";
+import type { Machines } from "../../../src/app/node/options.ts";
+import { silentLogger } from "../../../src/base/logger.ts";
 import { createPrng, type Prng } from "../../../src/base/prng.ts";
 import { channel } from "../../../src/channels/channel.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
@@ -121,10 +124,34 @@ export class Hosts {
       },
       timers,
     );
-    const own = channel(log, "journal");
-    const number = { channel: "oracle", command: takeBlocks({ key: "receipts", count: 1 }) };
-    const issue = (order: string) => own.proposeTogether([number], Buffer.from(order));
-    return { log, oracle, journal, server, issue };
+    return { log, oracle, journal, server, issue: createIssue(log) };
+  }
+
+  /** Starts a host that has defined machines alongside its journal. */
+  async startEmbedded<M extends Machines>(
+    machines: M,
+    options: Partial<HostLogOptions> = {},
+    { timers = this.timers, partBytes }: { timers?: Timers; partBytes?: number | undefined } = {},
+  ) {
+    const journal = new Journal();
+    const node = ++this.#starts;
+    const startId = `start-${node}`;
+    const random = () => this.prng.next();
+    const { machine, oracle, start } = embedInWorld<M>(
+      { ...machines, journal },
+      { timers, serverTimers: timers, random, startId, partBytes },
+    );
+    const log = await HostLogNode.open(
+      { backend: this.backend, node, machine, hostChannel: "journal", ...options },
+      { timers, random, writer: startId },
+    );
+    const app = await start(log, {
+      clock: timers.wall,
+      heartbeatMs: 0,
+      logger: silentLogger,
+      ...SHORT_WINDOWS,
+    });
+    return { log, oracle, journal, server: app.server, issue: createIssue(log), app };
   }
 
   /** Appends entries as a writer that does not use tsoracle, and returns the last position. */
@@ -141,4 +168,10 @@ export class Hosts {
   [Symbol.dispose](): void {
     this.#virtual.freeze();
   }
+}
+
+function createIssue(log: HostLogNode) {
+  const own = channel(log, "journal");
+  const number = { channel: "oracle", command: takeBlocks({ key: "receipts", count: 1 }) };
+  return (order: string) => own.proposeTogether([number], Buffer.from(order));
 }

@@ -13,6 +13,7 @@ test.each([
   ["app-json", 20_000],
   ["app-archives", 2_000],
   ["app-backups", 1_500],
+  ["host-log", 300],
 ])("the fuzz target %s passes %i inputs", async (name, executions) => {
   const args = ["--import", "tsx", `fuzz/${name}.ts`, "--seed=1", `--executions=${executions}`];
   const run = promisify(execFile)(process.execPath, args, { cwd: ROOT });

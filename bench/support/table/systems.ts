@@ -9,6 +9,7 @@ import {
   startNodes,
 } from "../cluster-sides.ts";
 import { type BenchCluster, startEtcd } from "../clusters.ts";
+import { openLogSide, startLogNodes } from "../database/log-sides.ts";
 import { type NumberingWorkload, numberingSide } from "../database/numbering-side.ts";
 import {
   type OracleNodesOptions,
@@ -45,6 +46,10 @@ export interface Clients {
   /** Tables in PostgreSQL, and three nodes that number their rows. */
   readonly numbering: NumberingWorkload;
   readonly replicated: "invoice" | "invoices";
+  /** The example's ledger, on three nodes whose log is a PostgreSQL table. */
+  readonly "hand-written": "leader";
+  /** The same ledger with `embedMachines`, which can also be called on followers. */
+  readonly embedded: "leader" | "all";
 }
 
 export type SystemName = keyof Clients;
@@ -111,6 +116,14 @@ export async function startSystem(
     case "replicated": {
       const { url, close } = await startReplicated(delayMs);
       return { open: openPgbench(url, directory), close };
+    }
+    case "hand-written":
+    case "embedded": {
+      const nodes = await startLogNodes(name, await openDatabase());
+      return {
+        open: (client) => openLogSide(nodes, client === "all" ? nodes : nodes.slice(0, 1)),
+        close: async () => void (await Promise.all(nodes.map((node) => node.close()))),
+      };
     }
     default:
       throw new RangeError(`unknown system "${name satisfies never}"`);

@@ -14,7 +14,7 @@ import { listBackendTests } from "../../examples/bring-your-own-log/conformance.
 import { type Host, startHost } from "../../examples/bring-your-own-log/host.ts";
 import { storeInS3 } from "../../examples/bring-your-own-log/s3-snapshots.ts";
 import { freePorts } from "../../examples/free-ports.ts";
-import { InvoiceService, waitUntil } from "../../test/support/invoice-service.ts";
+import { InvoiceService, PROGRAMS, waitUntil } from "../../test/support/invoice-service.ts";
 import { type LogServers, runFaultSchedule } from "../../test/support/log-faults.ts";
 import { KafkaBrokers, readPem, SESSION_MS, USER } from "./brokers.ts";
 import { startS3Server } from "./s3-server.ts";
@@ -217,24 +217,28 @@ test(
   "a plain consumer receives dense invoices after the fault schedule",
   LIMIT,
   async (context) => {
-    for (const topic of ["billing", "invoices"]) await topics.create(topic);
-    const service = new InvoiceService(await freePorts(6), [
-      `--kafka=${brokers.addresses}`,
-      `--snapshots=${mkdtempSync(join(scratch, "billing"))}`,
-    ]);
-    context.after(() => service.stop());
-    process.on("exit", () => service.stop());
+    const names = [...PROGRAMS.map(({ log }) => log), "invoices"];
+    for (const name of names) await topics.create(name);
+    const services: InvoiceService[] = [];
+    for (const program of PROGRAMS) {
+      const snapshots = mkdtempSync(join(scratch, program.log));
+      const flags = [`--kafka=${brokers.addresses}`, `--snapshots=${snapshots}`];
+      const service = new InvoiceService(await freePorts(6), flags, program);
+      context.after(() => service.stop());
+      process.on("exit", () => service.stop());
+      await service.start();
+      services.push(service);
+    }
     const servers: LogServers = {
       count: brokers.addresses.length,
       kill: (id) => brokers.kill(id),
       restart: (id) => brokers.start(id),
       freeze: (id) => brokers.signal(id, "SIGSTOP"),
       thaw: (id) => brokers.signal(id, "SIGCONT"),
-      waitUntilHealthy: () => topics.waitForReplicas("billing", "invoices"),
-      appendPlainly: (bytes) => topics.append("billing", bytes),
+      waitUntilHealthy: () => topics.waitForReplicas(...names),
+      appendPlainly: ({ log }, bytes) => topics.append(log, bytes),
     };
-    await service.start();
-    await runFaultSchedule(service, servers, console.log);
+    await runFaultSchedule(services, servers, console.log);
     const consumer = new Consumer({
       ...client,
       groupId: "accounting",
@@ -250,8 +254,9 @@ test(
     });
     const messages: string[] = [];
     stream.on("data", ({ value }: { value: unknown }) => messages.push(String(value)));
-    await service.audit(messages);
-    context.diagnostic(`${service.numbers.size} dense invoices in ${messages.length} messages`);
+    for (const service of services) await service.audit(messages);
+    const counts = services.map(({ numbers }) => numbers.size).join(" and ");
+    context.diagnostic(`${counts} dense invoices in ${messages.length} messages`);
   },
 );
 

@@ -1,4 +1,4 @@
-/** Three processes of the service in examples/bring-your-own-log, with callers and an audit. */
+/** Three processes of an invoicing service on a host's log, with callers and an audit. */
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -6,9 +6,34 @@ import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 
-const SERVICE = fileURLToPath(
-  new URL("../../examples/bring-your-own-log/service.ts", import.meta.url),
-);
+/** A program of the service. Different programs can share the servers, and publish to one place. */
+export interface InvoiceProgram {
+  readonly name: string;
+  readonly source: URL;
+  /** The stream or topic of its log. */
+  readonly log: string;
+  /** The schema of its log in PostgreSQL. */
+  readonly schema: string;
+  /** The `sequence` of the invoices that it publishes. */
+  readonly sequence: string;
+}
+
+export const HAND_WRITTEN: InvoiceProgram = {
+  name: "hand-written",
+  source: new URL("../../examples/bring-your-own-log/service.ts", import.meta.url),
+  log: "billing",
+  schema: "public",
+  sequence: "invoices",
+};
+export const EMBEDDED: InvoiceProgram = {
+  name: "embedded",
+  source: new URL("./processes/programs/embedded-service.ts", import.meta.url),
+  log: "embedded",
+  schema: "embedded",
+  sequence: "embedded-invoices",
+};
+export const PROGRAMS = [HAND_WRITTEN, EMBEDDED];
+
 const WAIT_MS = 240_000;
 const POLL_MS = 100;
 const ORDER_INTERVAL_MS = 50;
@@ -28,6 +53,7 @@ export async function waitUntil(
 export class InvoiceService {
   /** The number that each order's caller has received. */
   readonly numbers = new Map<string, number>();
+  readonly program: InvoiceProgram;
   readonly #addresses: readonly string[];
   readonly #flags: readonly string[];
   readonly #processes = new Map<number, ChildProcess>();
@@ -38,7 +64,8 @@ export class InvoiceService {
   #isStopped = false;
 
   /** @param ports three for requests, and three for monitoring */
-  constructor(ports: readonly number[], flags: readonly string[]) {
+  constructor(ports: readonly number[], flags: readonly string[], program = HAND_WRITTEN) {
+    this.program = program;
     this.#addresses = ports.map((port) => `127.0.0.1:${port}`);
     this.#flags = [
       ...flags,
@@ -122,8 +149,12 @@ export class InvoiceService {
 
   /** @param messages the growing list of a consumer's messages */
   async audit(messages: readonly string[]): Promise<void> {
-    await this.#waitUntil("every invoice", () => new Set(messages).size >= this.numbers.size);
-    const invoices = [...new Set(messages)].map((message) => JSON.parse(message));
+    const listInvoices = () =>
+      [...new Set(messages)]
+        .map((message) => JSON.parse(message))
+        .filter(({ sequence }) => sequence === this.program.sequence);
+    await this.#waitUntil("every invoice", () => listInvoices().length >= this.numbers.size);
+    const invoices = listInvoices();
     assert.deepEqual(
       invoices.map(({ number }) => number),
       [...Array(this.#orders).keys()],
@@ -146,7 +177,8 @@ export class InvoiceService {
 
   #startNode(node: number, ...flags: readonly string[]): Promise<void> {
     const own = [`--node=${node}`, `--monitoring=${this.#addresses[node + 2]}`, ...flags];
-    const child = spawn(process.execPath, ["--import", "tsx", SERVICE, ...this.#flags, ...own]);
+    const path = fileURLToPath(this.program.source);
+    const child = spawn(process.execPath, ["--import", "tsx", path, ...this.#flags, ...own]);
     this.#processes.set(node, child);
     let isListening = false;
     child.stderr.on("data", (text) => {

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { connect, type NatsConnection } from "@nats-io/transport-node";
 import { Brokers } from "../../examples/bring-your-own-log/brokers.ts";
-import { waitUntil } from "./invoice-service.ts";
+import { type InvoiceProgram, waitUntil } from "./invoice-service.ts";
 import type { LogServers } from "./log-faults.ts";
 
 const PATIENCE = { timeout: 3_000 };
@@ -36,9 +36,9 @@ export class JetStreamServers extends Brokers implements LogServers {
     }
   }
 
-  appendPlainly(bytes: Buffer): Promise<unknown> {
+  appendPlainly({ log }: InvoiceProgram, bytes: Buffer): Promise<unknown> {
     const append = (connection: NatsConnection) =>
-      jetstream(connection, PATIENCE).publish("billing.plain", bytes);
+      jetstream(connection, PATIENCE).publish(`${log}.plain`, bytes);
     return Promise.any(this.servers.map((address) => withConnection(address, append)));
   }
 

@@ -1,7 +1,7 @@
 /** The fault schedule of every log backend: each server is killed, and frozen, while invoices arrive. */
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type InvoiceService, waitUntil } from "./invoice-service.ts";
+import { type InvoiceProgram, type InvoiceService, waitUntil } from "./invoice-service.ts";
 
 /** The time after the log's own recovery within which every process must issue invoices again. */
 const RESUMES_WITHIN_MS = 15_000;
@@ -20,37 +20,43 @@ export interface LogServers {
   /** Resolves once the log can survive the next fault. */
   waitUntilHealthy(): Promise<unknown>;
   /**
-   * Makes one attempt to append to the service's log, and resolves if that is acknowledged. It uses
+   * Makes one attempt to append to the program's log, and resolves if that is acknowledged. It uses
    * a new connection and none of the backend's code, and gives up after a few seconds.
    */
-  appendPlainly(bytes: Buffer): Promise<unknown>;
+  appendPlainly(program: InvoiceProgram, bytes: Buffer): Promise<unknown>;
 }
 
 /**
- * Runs the schedule on a service that has started. Each fault lasts until the service has resumed.
- * Call `service.audit` afterwards.
+ * Runs the schedule on services that have started. Each fault lasts until all of them have resumed.
+ * Call their `audit` afterwards.
  *
  * @param report receives the times of each step
  */
 export async function runFaultSchedule(
-  service: InvoiceService,
+  services: readonly InvoiceService[],
   servers: LogServers,
   report: (line: string) => void,
 ): Promise<void> {
   async function step(name: string, act: () => unknown): Promise<void> {
     await act();
+    await Promise.all(services.map((service) => checkResumption(service, name)));
+  }
+
+  /** Each service is timed against its own log, because streams and topics recover separately. */
+  async function checkResumption(service: InvoiceService, name: string): Promise<void> {
+    const { program } = service;
     const actedAt = performance.now();
-    const recoveredAt = await waitForPlainAppend(servers, name);
+    const recoveredAt = await waitForPlainAppend(servers, program, name);
     await service.issueOnEach();
     const logMs = Math.round(recoveredAt - actedAt);
     const serviceMs = Math.round(performance.now() - recoveredAt);
-    const line = `${name}: the log took ${logMs} ms, and the service ${serviceMs} ms more`;
+    const line = `${name}: the log took ${logMs} ms, and the ${program.name} service ${serviceMs} ms more`;
     report(line);
     assert(serviceMs <= RESUMES_WITHIN_MS, `${line}, but may take ${RESUMES_WITHIN_MS}`);
   }
 
   await servers.waitUntilHealthy();
-  await service.issueDuring(async () => {
+  await issueDuring(services, async () => {
     for (const [fault, repair] of [
       ["kill", "restart"],
       ["freeze", "thaw"],
@@ -60,19 +66,34 @@ export async function runFaultSchedule(
         await step(`${repair} server ${server}`, () => servers[repair](server));
         await step(`server ${server} is in sync`, () => servers.waitUntilHealthy());
       }
-      await step("kill the leading process", () => service.killLeader());
+      await step("kill the leading processes", () =>
+        Promise.all(services.map((service) => service.killLeader())),
+      );
     }
   });
+}
+
+/** Runs `faults` once, while orders arrive at every service. */
+function issueDuring(
+  services: readonly InvoiceService[],
+  faults: () => Promise<void>,
+): Promise<void> {
+  const [first, ...others] = services;
+  return first === undefined ? faults() : first.issueDuring(() => issueDuring(others, faults));
 }
 
 /**
  * Returns the time of the first acknowledgement. Attempts overlap, because waiting for one that
  * hangs on a frozen server would date the recovery too late, in the service's favour.
  */
-async function waitForPlainAppend(servers: LogServers, step: string): Promise<number> {
+async function waitForPlainAppend(
+  servers: LogServers,
+  program: InvoiceProgram,
+  step: string,
+): Promise<number> {
   let acknowledgedAt = Number.POSITIVE_INFINITY;
   async function attempt(): Promise<void> {
-    await servers.appendPlainly(PLAIN_ENTRY);
+    await servers.appendPlainly(program, PLAIN_ENTRY);
     acknowledgedAt = Math.min(acknowledgedAt, performance.now());
   }
   await waitUntil(`a plain append in the step "${step}"`, async () => {

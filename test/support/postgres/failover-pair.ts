@@ -4,6 +4,7 @@
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import type { InvoiceProgram } from "../invoice-service.ts";
 import type { LogServers } from "../log-faults.ts";
 import { FaultProxy } from "../wire/fault-proxy.ts";
 import { PostgresServer, urlOf } from "./postgres-server.ts";
@@ -64,8 +65,8 @@ export class FailoverPair implements LogServers {
     await this.#standby.catchUp(this.primary);
   }
 
-  appendPlainly(bytes: Buffer): Promise<unknown> {
-    return this.primary.sql("INSERT INTO events (bytes) VALUES ($1)", [bytes]);
+  appendPlainly({ schema }: InvoiceProgram, bytes: Buffer): Promise<unknown> {
+    return this.primary.sql(`INSERT INTO ${schema}.events (bytes) VALUES ($1)`, [bytes]);
   }
 
   async close(): Promise<void> {

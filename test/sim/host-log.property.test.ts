@@ -7,7 +7,9 @@ const anySteps = fc.noBias(fc.array(anyStep, { minLength: 4, maxLength: 8 }));
 
 property(
   "numbers have no gap or duplicate, timestamps increase, and every host has every entry",
-  fc.asyncProperty(fc.nat(), fc.boolean(), anySteps, simulateHostLog),
+  fc.asyncProperty(fc.nat(), fc.boolean(), anySteps, (seed, isConsecutive, steps) =>
+    simulateHostLog(seed, isConsecutive, steps),
+  ),
   { runs: 60, timeoutMs: 180_000 },
 );
 

@@ -53,6 +53,10 @@ const SIMULATORS: Record<string, (seed: number) => unknown> = {
   leases: (seed) => traceTimers(() => simulateLeases(seed, isNightly ? "log" : "file")),
   "a host's log": (seed) =>
     traceTimers(() => simulateHostLog(seed, true, fc.sample(anyStep, { seed, numRuns: 3 }))),
+  "embedded machines": (seed) =>
+    traceTimers(() =>
+      simulateHostLog(seed, true, fc.sample(anyStep, { seed, numRuns: 3 }), { partBytes: 1_500 }),
+    ),
   life: (seed) => traceTimers(() => simulateLife(seed, isNightly ? undefined : ["lose two disks"])),
 };
 

@@ -1,3 +1,4 @@
+/** Nodes of 0.4.0 answer the probes of this build, and this build answers their resends (A6, C5). */
 import { afterAll, expect, onTestFinished, test } from "vitest";
 import * as present from "../../../src/index.ts";
 import type { OpenTransport } from "../../../src/paxos/transport/transport.ts";

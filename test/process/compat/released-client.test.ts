@@ -1,3 +1,7 @@
+/**
+ * The client of the released build, on nodes of the present one: it gets through an election, and
+ * takes no refusal of a node that does not lead for a lease that is lost.
+ */
 import { status } from "@grpc/grpc-js";
 import { afterAll, expect, test } from "vitest";
 import { LEADER_HINT_TRAILER } from "../../../src/base/leader-hint.ts";

@@ -19,6 +19,7 @@ export async function* readStream(
   signal: AbortSignal,
 ): ReturnType<LogBackend["read"]> {
   if (signal.aborted) return;
+  connection.authentication.check();
   const ended = new AbortController();
   const end = () => ended.abort(new Error("the connection to JetStream has ended"));
   signal.addEventListener("abort", end);
@@ -35,7 +36,9 @@ export async function* readStream(
       if (message.seq >= from) yield [{ position: message.seq, bytes: message.data }];
     }
   } catch (error) {
-    if (!signal.aborted) throw error;
+    if (signal.aborted) return;
+    connection.authentication.check();
+    throw error;
   } finally {
     signal.removeEventListener("abort", end);
     connection.disconnectListeners.delete(end);

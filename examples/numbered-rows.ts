@@ -13,7 +13,8 @@ import { OracleClient, postgresTable } from "tsoracle/client";
 import { OracleServer } from "tsoracle/server";
 import { startLocalPostgres } from "./local-postgres.ts";
 
-const db = new pg.Pool({ connectionString: (await startLocalPostgres()).url });
+const connectionString = (await startLocalPostgres()).url;
+const db = new pg.Pool({ connectionString });
 db.on("error", console.error); // Without a listener, a broken idle connection ends the process.
 await db.query(`
   CREATE TABLE invoices (
@@ -31,10 +32,12 @@ const driver = memoryDriver();
 const server = await OracleServer.start({ driver, listen: "127.0.0.1:0" });
 const client = OracleClient.connect(server.address ?? "");
 
-const table = postgresTable({ pool: db, name: "invoices" });
+// With a separate pool, `assign` never waits for a connection that its caller holds.
+const pool = new pg.Pool({ connectionString }).on("error", console.error);
+const table = postgresTable({ pool, name: "invoices" });
 const numbers = client.numbering({ table, first: 1n });
 
-const key = "acme/2026";
+const key = "invoices/acme/2026";
 const insert = "INSERT INTO invoices (id, key, cents) VALUES ($1, $2, $3)";
 
 async function placeOrder(order: number): Promise<string> {
@@ -77,6 +80,6 @@ const { rows } = await db.query("SELECT count(*), min(number), max(number) FROM 
 console.log(`${rows[0].count} invoices have the numbers ${rows[0].min} to ${rows[0].max}`);
 console.log(`the next number is ${(await client.peekSeq(key))?.next}`);
 
-await Promise.all([client.close(), db.end()]);
+await Promise.all([client.close(), db.end(), pool.end()]);
 await server.close();
 await driver.close();

@@ -86,6 +86,18 @@ export const NUMBERING_MUTANTS: readonly Mutant[] = [
     tests: POSTGRES,
   },
   {
+    name: "numbering: the error advises a constraint that merges series",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/client/numbering/postgres/schema.ts",
+        find: "columns.length > 2",
+        replace: "false",
+      },
+    ],
+    tests: POSTGRES,
+  },
+  {
     name: "numbering: a draft receives a number",
     breaks: ["sequences"],
     edits: [

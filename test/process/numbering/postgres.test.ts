@@ -11,6 +11,7 @@ import { addressOf, serve } from "../../support/oracle/served.ts";
 import { PostgresServer } from "../../support/postgres/postgres-server.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 import { isMissing } from "../../support/tools.ts";
+import { captureWarnings } from "../../support/warnings.ts";
 
 const GUIDE = readFile("docs/guides/numbering.md");
 const [SCHEMA, ADD_DRAFTS = ""] = [...GUIDE.matchAll(/```sql\n(.*?)```/gs)].map(([, text]) => text);
@@ -90,7 +91,7 @@ describe.skipIf(isMissing("postgres"))("a table in PostgreSQL", () => {
   const DROP = "DROP CONSTRAINT invoices_key_number_key";
   test.each([
     DROP,
-    `${DROP}, ADD UNIQUE (key, number, cents)`,
+    `${DROP}, ADD UNIQUE (cents, created_at, number)`,
     `${DROP}; CREATE INDEX ON invoices (key, number)`,
     `${DROP}; CREATE UNIQUE INDEX ON invoices (key, number) WHERE voided_at IS NULL`,
     "DROP CONSTRAINT invoices_pkey",
@@ -105,6 +106,61 @@ describe.skipIf(isMissing("postgres"))("a table in PostgreSQL", () => {
     expect(await client.peekSeq("k")).toBeUndefined();
     await pool.query(error.message.split("Run: ")[1]);
     expect(await numbers.assign(row)).toBe(1n);
+  });
+
+  test.each([
+    ["cents", '("key", "cents")'],
+    ["(cents / 100)", '("key", an expression)'],
+  ])("a unique index that also has %s calls for a generated key", async (further, named) => {
+    await pool.query(`ALTER TABLE invoices ${DROP};
+      CREATE UNIQUE INDEX ON invoices (key, ${further}, number)`);
+    const error = await numbering()
+      .assign(await insert())
+      .catch((thrown) => thrown);
+    expect(error.code).toBe("TSO_INVALID_OPTION");
+    expect(error.message).toContain(named);
+    expect(error.message).toContain("existing-table.md");
+    expect(error.message).not.toContain("ADD UNIQUE");
+    expect(await client.peekSeq("k")).toBeUndefined();
+  });
+
+  test.each([
+    ["text", ["TSO_POSTED_NOT_A_TIME"]],
+    ["date", []],
+    ["timestamptz", []],
+  ])("a posted column of type %s works, with the warnings %j", async (type, codes) => {
+    const warnings = captureWarnings();
+    await pool.query(`ALTER TABLE invoices ADD posted ${type} DEFAULT now()`);
+    for (const number of [1n, 2n]) {
+      const numbers = numbering({ columns: { posted: "posted" } });
+      expect(await numbers.assign(await insert())).toBe(number);
+    }
+    expect(warnings().map(([code]) => code)).toEqual(codes);
+  });
+
+  const TENANT = "USING (key = 'k')";
+  test.each([
+    { name: "no_policy", policies: [], warns: true },
+    { name: "tenant", policies: [TENANT], warns: true },
+    { name: "other_role", policies: ["TO postgres USING (true)"], warns: true },
+    { name: "only_updates", policies: ["FOR UPDATE USING (true)"], warns: true },
+    { name: "restricted", policies: ["USING (true)", `AS RESTRICTIVE ${TENANT}`], warns: true },
+    { name: "worker", policies: [TENANT, "TO worker USING (true)"], warns: false },
+    { name: "everybody", policies: ["USING (true)"], warns: false },
+    { name: "bypassing", policies: [TENANT], attribute: "BYPASSRLS", warns: false },
+  ])("row security warns once if it may hide rows: $name", async (example) => {
+    const { name, policies, attribute = "", warns } = example;
+    const warnings = captureWarnings();
+    await pool.query(`CREATE TABLE ${name} (LIKE invoices INCLUDING ALL);
+      ALTER TABLE ${name} ENABLE ROW LEVEL SECURITY;
+      CREATE ROLE ${name} ${attribute}; GRANT ALL ON ${name} TO ${name}`);
+    for (const [index, policy] of policies.entries()) {
+      await pool.query(`CREATE POLICY policy${index} ON ${name} ${policy}`);
+    }
+    await pool.query(`SET ROLE ${name}`); // The pool has opened only one connection.
+    await numbering({ name }).sweep();
+    await numbering({ name }).sweep();
+    expect(warnings()).toEqual(warns ? [["TSO_ROW_SECURITY", expect.stringContaining(name)]] : []);
   });
 
   test("mistaken options and settings are named", async () => {
@@ -213,6 +269,15 @@ describe.skipIf(isMissing("postgres"))("a table in PostgreSQL", () => {
     };
     const { source } = findSamples(GUIDE)[0] ?? expect.fail("the guide has a program");
     expect(await start(source).ended).toMatchObject({ code: 0, stdout: "invoice 1\n" });
+
+    // The application holds every connection of its pool while it calls assign.
+    const busy = source.replace(
+      /^console\.log.*/m,
+      `const held = await Promise.all(Array.from({ length: db.options.max }, () => db.connect()));
+      $&
+      for (const connection of held) connection.release();`,
+    );
+    expect(await start(busy).ended).toMatchObject({ code: 0, stdout: "invoice 2\n" });
 
     const service = start(source.replace(/await sweeper\.stop.*/s, ""));
     await service.until("it has numbered a row", () => service.stdout || undefined);

@@ -5,7 +5,10 @@ import { show } from "../rows.ts";
 
 /** Options of `postgresTable`. Names are quoted, so they are case-sensitive. */
 export interface PostgresTableOptions {
-  /** A `pg.Pool` for the primary. Numbering never closes it. */
+  /**
+   * A separate `pg.Pool` for the primary, so that `assign` never waits for a connection that its
+   * caller holds. Numbering never closes it.
+   */
   readonly pool: {
     readonly totalCount: number;
     query<Row extends object>(text: string, values: unknown[]): Promise<{ rows: Row[] }>;
@@ -21,7 +24,7 @@ export interface PostgresTableOptions {
          */
         readonly id?: string | undefined;
         /**
-         * The key of the row's sequence.
+         * The key of the row's sequence. Equal keys share a sequence, even in different tables.
          * @defaultValue "key"
          */
         readonly key?: string | undefined;

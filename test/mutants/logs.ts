@@ -60,4 +60,40 @@ export const LOG_MUTANTS: readonly Mutant[] = [
     ],
     tests: postgres,
   },
+  {
+    name: "the PostgreSQL log reads from a standby",
+    edits: [
+      { file: "src/logs/postgres/log.ts", find: "checkPrimary(rows[0]?.isStandby);", replace: "" },
+    ],
+    tests: postgres,
+  },
+  {
+    name: "the PostgreSQL log accepts a cached sequence",
+    edits: [
+      {
+        file: "src/logs/postgres/settings.ts",
+        find: "await checkSequence(query, table);",
+        replace: "",
+      },
+    ],
+    tests: postgres,
+  },
+  {
+    name: "the PostgreSQL log takes a standby for a logical consumer",
+    edits: [
+      { file: "src/logs/postgres/settings.ts", find: " WHERE datid IS NOT NULL", replace: "" },
+    ],
+    tests: postgres,
+  },
+  {
+    name: "the application's time limit cancels a trim of the PostgreSQL log",
+    edits: [
+      {
+        file: "src/logs/postgres/database.ts",
+        find: "SET LOCAL statement_timeout = 0; ",
+        replace: "",
+      },
+    ],
+    tests: postgres,
+  },
 ];

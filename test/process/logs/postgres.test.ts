@@ -137,6 +137,73 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("on a PostgreSQL table", () 
     await expect(open()).rejects.toThrow("take_turns");
   });
 
+  test.each([
+    ["an identity", "bigint GENERATED ALWAYS AS IDENTITY"],
+    ["a bigserial", "bigserial"],
+    ["a default", "bigint DEFAULT nextval('positions')"],
+  ])("the sequence of %s is refused only while it is cached", async (_, type) => {
+    const { pool, open } = await createTables();
+    await pool.query(`CREATE SEQUENCE positions CACHE 20;
+      ALTER TABLE events DROP position;
+      ALTER TABLE events ADD position ${type} PRIMARY KEY, ADD unrelated bigserial;
+      ALTER SEQUENCE events_unrelated_seq CACHE 30;
+      ALTER SEQUENCE IF EXISTS events_position_seq CACHE 20`);
+    const refusal = await open().then(() => "accepted", String);
+    expect(refusal).toMatch(/TSO_INVALID_OPTION.*CACHE 20/);
+    await pool.query(/ALTER SEQUENCE \S+ CACHE 1/.exec(refusal)?.[0] ?? expect.fail());
+    expect(await (await open()).append(encode(1))).toBe(1);
+  });
+
+  test("the application's statement_timeout cancels neither a snapshot nor a trim", async () => {
+    const { pool, open, countRows } = await createTables();
+    await pool.query(`CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS
+        'BEGIN PERFORM pg_sleep(0.6); RETURN NULL; END';
+      CREATE TRIGGER delay BEFORE INSERT OR DELETE ON snapshots EXECUTE FUNCTION delay()`);
+    const backend = await open({ connection: { ...pool.options, statement_timeout: 500 } });
+    await backend.saveSnapshot(1, encode(1));
+    expect(await countRows("snapshots")).toBe(1);
+    await backend.trim(2);
+    expect(await countRows("snapshots")).toBe(0);
+  });
+
+  test.each([
+    "replication=true&application_name=barman_receive_wal",
+    "replication=true&application_name=barman_streaming_backup",
+    "replication=database",
+  ])("a client with %s does not count as a standby", async (parameters) => {
+    const { open, countRows } = await createTables();
+    const client = new pg.Client(`${server.url}?${parameters}`);
+    await client.connect();
+    onTestFinished(() => client.end());
+    await expect.poll(() => countRows("pg_stat_replication")).toBe(1);
+    await expect(open()).resolves.toBeDefined();
+  });
+
+  test("a read refuses a standby, and the next one uses a new connection", async () => {
+    const { names, open } = await createTables();
+    const proxy = await FaultProxy.start(server.address);
+    onTestFinished(() => proxy.close());
+    const connection = `postgres://postgres@${proxy.address}/postgres`;
+    const backend = await open({ ...names, connection });
+    const position = await backend.append(encode(1));
+    const read = async (from: number) => {
+      const pages = backend.read(from, new AbortController().signal)[Symbol.asyncIterator]();
+      return (await pages.next()).value;
+    };
+    const standby = await server.copy({ files: { "standby.signal": "" } });
+    onTestFinished(() => standby.close());
+    await standby.start();
+    proxy.open(standby.address);
+    proxy.cut();
+    // The first read may still take the connection that was cut.
+    await read(position).catch(() => undefined);
+    await expect(read(position)).rejects.toThrow("is a standby");
+    await expect(read(position + 1)).rejects.toThrow("is a standby");
+    proxy.open(server.address);
+    expect(await read(position)).toMatchObject([{ position }]);
+    expect(await read(position + 1)).toEqual([]);
+  });
+
   test("no entry of concurrent writers is missed", async () => {
     // All appends wait for a connection together.
     const backend = await (await createTables()).open({ timeoutMs: 60_000 });

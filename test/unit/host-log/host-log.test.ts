@@ -199,8 +199,8 @@ test.each<[string, (backend: LogBackend) => Partial<LogBackend>, string]>([
 test.each([
   [{ init: "false" }, "must be true, false or { position }"],
   [{ init: { position: undefined } }, "init.position"],
-  [{ hostChannel: "oracle" }, "your own machine"],
-  [{ hostChannel: "ledgr" }, "your own machine"],
+  [{ hostChannel: "oracle" }, "your own hand-written machine"],
+  [{ hostChannel: "ledgr" }, "your own hand-written machine"],
   [{ electionTimeoutMs: 3 }, "from 300"],
   [{ backend: {} }, "without append()"],
 ])("the options %j are refused", async (options, message) => {

@@ -273,7 +273,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/host-log/snapshots.ts",
-        find: "if (!isDamaged) this.#unread = position;",
+        find: "if (!isDamaged) this.#unread = saved;",
         replace: "",
       },
     ],
@@ -289,6 +289,11 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
+    tests: operations,
+  },
+  {
+    name: "a host trims behind a damaged snapshot of the right length",
+    edits: [{ file: "src/host-log/snapshots.ts", find: " && crc32(bytes) === crc", replace: "" }],
     tests: operations,
   },
 ];

@@ -8,7 +8,9 @@ import {
   formatWriter,
   isRecord,
 } from "../../../src/host-log/record.ts";
+import { decodeSnapshot } from "../../../src/host-log/snapshot-format.ts";
 import { OracleMachine } from "../../../src/index.ts";
+import { encodeBackup } from "../../../src/recovery/backup-file.ts";
 import { findOutage } from "../../../src/server/findings/outage.ts";
 import fixture from "../../fixtures/formats/host-log-recovered.json" with { type: "json" };
 import { fromHex, toHex } from "../../support/decoding.ts";
@@ -100,17 +102,59 @@ test("a snapshot that cannot be loaded is read again, and no other is saved unti
   expect(hosts.log.entries[0]?.position).toBeGreaterThan(last);
 });
 
-test.each(["dropped", "damaged"])("a snapshot that was %s is saved again", async (fate) => {
+test.each(["dropped", "damaged", "altered"])(
+  "a snapshot that was %s is saved again",
+  async (fate) => {
+    using hosts = new Hosts();
+    const backend = { ...hosts.backend };
+    const { log } = await issueTwo(hosts, { backend });
+    backend.saveSnapshot = async (position, bytes) => {
+      if (fate === "damaged") await hosts.backend.saveSnapshot(position, bytes.subarray(1));
+      if (fate === "altered") await hosts.backend.saveSnapshot(position, bytes.fill(7, 40, 44));
+    };
+    await expect(log.compact()).rejects.toThrow("loadSnapshot()");
+    backend.saveSnapshot = hosts.backend.saveSnapshot;
+    await hosts.pass(31_000);
+    expect(log.status().problems).toEqual([]);
+  },
+);
+
+test("reading a snapshot back takes a fraction of the CPU time of decoding it", async () => {
   using hosts = new Hosts();
   const backend = { ...hosts.backend };
-  const { log } = await issueTwo(hosts, { backend });
-  backend.saveSnapshot = async (position, bytes) => {
-    if (fate === "damaged") await hosts.backend.saveSnapshot(position, bytes.subarray(1));
+  const { log, journal } = await issueTwo(hosts, { backend });
+  const records = Array.from({ length: 20_000 }, () => Buffer.from("[]"));
+  journal.capture = () => ({ chunks: () => records, release: () => undefined });
+  const readCpuTime = () => {
+    const { user, system } = process.cpuUsage();
+    return user + system;
   };
-  await expect(log.compact()).rejects.toThrow("loadSnapshot()");
-  backend.saveSnapshot = hosts.backend.saveSnapshot;
-  await hosts.pass(31_000);
-  expect(log.status().problems).toEqual([]);
+  let loadedAt = 0;
+  backend.loadSnapshot = () => {
+    loadedAt = readCpuTime();
+    return hosts.backend.loadSnapshot();
+  };
+  const readBacks: number[] = [];
+  const decodings: number[] = [];
+  // A garbage collection can add to any one sample.
+  for (let sample = 0; sample < 5; sample++) {
+    await log.compact();
+    const compactedAt = readCpuTime();
+    readBacks.push(compactedAt - loadedAt);
+    decodeSnapshot((await hosts.backend.loadSnapshot()) ?? expect.fail());
+    decodings.push(readCpuTime() - compactedAt);
+  }
+  expect(Math.min(...readBacks)).toBeLessThan(Math.min(...decodings) / 3);
+});
+
+test("a recovery from a file of `tsoracle backup` points to log.backup()", async () => {
+  using hosts = new Hosts();
+  const head = { exportedAtMs: 1, entry: 1, clusterId: "billing" };
+  const parts: Uint8Array[] = [];
+  for await (const part of encodeBackup(head, [])) parts.push(part);
+  await expect(hosts.recover({ snapshot: Buffer.concat(parts) })).rejects.toThrow(
+    /TSO_WRONG_FORMAT.*log\.backup\(\)/,
+  );
 });
 
 test("a follower needs no connection to its leader, and no cluster has to form", async () => {

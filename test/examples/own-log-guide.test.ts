@@ -93,6 +93,25 @@ test.skipIf(isMissing("postgres"))("a monitored node recovers from its snapshot"
   expect(await request(1, "/invoices/order-2")).toBe("2");
 });
 
+test.skipIf(isMissing("postgres"))("a running node saves the only copy of the state", async () => {
+  const { project, postgres, start, request, loseLog } = await prepareTrial();
+  const node = await start(1, SERVICE, "--init");
+  expect(await request(1, "/invoices/order-1")).toBe("1");
+  expect(await request(1, "/invoices/order-2")).toBe("2");
+  await postgres.sql("DROP TABLE events, snapshots; DROP FUNCTION take_turns");
+  await until("the node misses its table", () => postgres.log.match(/events" does not exist/)?.[0]);
+
+  await postgres.sql(LOG_SCHEMA);
+  expect(await node.ended).toMatchObject({ code: 1 });
+  await project.run(readSample(OPERATIONS, "loadSnapshot"));
+  await loseLog();
+  await project.run(RECOVERY, ["newest.snapshot", "3"]);
+  await start(1, SERVICE);
+  expect(await request(1, "/invoices/order-2")).toBe("2");
+  expect(await request(1, "/invoices/order-1")).toBe("1");
+  expect(await request(1, "/invoices/order-3")).toBe("3");
+});
+
 test("the Raft guide's relay carries calls through lost messages and a leader change", async () => {
   const ledger = defineMachine({
     state: { invoices: table<bigint, string>() },
@@ -176,5 +195,5 @@ async function prepareTrial() {
     project.write("settings.mts", edit(settings, /"snapshots"/, '"snapshots_2"'));
   }
 
-  return { project, start, request, loseLog };
+  return { project, postgres, start, request, loseLog };
 }

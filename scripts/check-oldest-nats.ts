@@ -22,6 +22,7 @@ const vitest = [
   "node_modules/vitest/vitest.mjs",
   "run",
   "test/process/logs/jetstream.test.ts",
+  "test/process/logs/jetstream-credentials.test.ts",
   "test/examples/bring-your-own-log.test.ts",
 ];
 execFileSync(process.execPath, [...vitest, ...process.argv.slice(2)], options);

@@ -2,6 +2,7 @@
 import type { jetstreamManager } from "@nats-io/jetstream";
 import type { connect, headers } from "@nats-io/transport-node";
 import { invalidOption } from "../../base/errors.ts";
+import { warnOnce } from "../../unknown-options.ts";
 
 interface Client {
   readonly connect: typeof connect;
@@ -35,8 +36,8 @@ export function checkClient(nats: object): void {
   const version: unknown = Reflect.get(nats, "protocol")?.transport?.version;
   const [major, minor = 0] = String(version).split(".").map(Number);
   if (major === 3 && minor >= 2) return;
-  process.emitWarning(
+  warnOnce(
+    "TSO_UNSUPPORTED_CLIENT",
     `the JetStream log supports @nats-io/transport-node 3.2 or a later 3.x, but ${version ?? "an unknown release"} is installed, with which reads may fail or leak memory: ${INSTALL}`,
-    { type: "TsoracleWarning", code: "TSO_UNSUPPORTED_CLIENT" },
   );
 }

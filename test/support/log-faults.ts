@@ -17,6 +17,11 @@ export interface LogServers {
   /** Stops a server without closing its connections. */
   freeze(server: number): unknown;
   thaw(server: number): unknown;
+  /**
+   * Isolates the primary, restarts it read-only with an unreplicated entry, and then promotes its
+   * standby. Only a log whose failover is managed externally has this fault.
+   */
+  demotePrimary?(): unknown;
   /** Resolves once the log can survive the next fault. */
   waitUntilHealthy(): Promise<unknown>;
   /**
@@ -57,6 +62,10 @@ export async function runFaultSchedule(
 
   await servers.waitUntilHealthy();
   await issueDuring(services, async () => {
+    if (servers.demotePrimary !== undefined) {
+      await step("demote the primary", () => servers.demotePrimary?.());
+      await step("the new standby is in sync", () => servers.waitUntilHealthy());
+    }
     for (const [fault, repair] of [
       ["kill", "restart"],
       ["freeze", "thaw"],

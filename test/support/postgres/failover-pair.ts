@@ -2,9 +2,9 @@
  * A primary (server 0) and its synchronous standby (server 1), for the fault schedule. PostgreSQL
  * does not recover by itself, so each fault includes the response of a failover manager.
  */
-import { readFileSync } from "node:fs";
+import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { InvoiceProgram } from "../invoice-service.ts";
+import { type InvoiceProgram, waitUntil } from "../invoice-service.ts";
 import type { LogServers } from "../log-faults.ts";
 import { FaultProxy } from "../wire/fault-proxy.ts";
 import { PostgresServer, urlOf } from "./postgres-server.ts";
@@ -58,6 +58,24 @@ export class FailoverPair implements LogServers {
   thaw(): void {
     // The parent is last, because it would reap children that have exited.
     for (const pid of this.#frozenPids.splice(0).reverse()) process.kill(pid, "SIGCONT");
+  }
+
+  demotePrimary(): Promise<void> {
+    return this.#replace(0, async (demoted) => {
+      await this.#standby.set("primary_conninfo", "");
+      await demoted.untilRow("SELECT WHERE NOT EXISTS (SELECT FROM pg_stat_replication)");
+      const { name } = await demoted.untilRow(`SELECT name
+        FROM pg_stat_activity, substring(query FROM 'INSERT INTO (\\S*"events")') AS name
+        WHERE wait_event = 'SyncRep' AND name IS NOT NULL`);
+      await demoted.crash();
+      writeFileSync(join(demoted.directory, "standby.signal"), "");
+      appendFileSync(join(demoted.directory, "postgresql.conf"), "log_statement = all\n");
+      await demoted.start();
+      await waitUntil("a read from the demoted primary", () => {
+        const [, sinceRestart] = demoted.log.split("entering standby mode");
+        return sinceRestart?.includes(`FROM ${name} WHERE position >=`) === true;
+      });
+    });
   }
 
   async waitUntilHealthy(): Promise<void> {

@@ -14,7 +14,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { createExposingCluster } from "../test/support/processes/exposing-cluster.ts";
 import { Processes } from "../test/support/processes/server-process.ts";
-import { checkNext, checkWebpack } from "./package/bundlers.ts";
+import { checkNext, checkStandaloneNext, checkWebpack } from "./package/bundlers.ts";
 import { manifest, pack, root, run, TOOLS, writeFiles, writeProgram } from "./package/user.ts";
 
 interface Way {
@@ -194,7 +194,9 @@ function bundlers(tarball: string): Readonly<Record<string, Check>> {
     "esbuild, cjs": (user) => checkBundle(user, tarball, "cjs", FORMATS.cjs),
     webpack: (user) =>
       checkWebpack(user, tarball, { program: read("program"), ledger: read("ledger") }),
-    "Next.js": (user) => checkNext(user, tarball),
+    "Next.js, both bundlers": (user) => checkNext(user, tarball, join(folder, "next-data")),
+    "Next.js, standalone": (user) =>
+      checkStandaloneNext(user, tarball, join(folder, "standalone-data")),
   };
 }
 

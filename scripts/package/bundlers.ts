@@ -1,18 +1,24 @@
 /** Builds and runs programs that use the package with Next.js and with webpack. */
 import assert from "node:assert/strict";
-import { rmSync } from "node:fs";
+import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { findSamples, readFile } from "../../test/support/manual.ts";
+import { reservePort } from "../../test/support/processes/ports.ts";
 import { Running } from "../../test/support/processes/server-process.ts";
 import { BACKENDS, manifest, run, writeFiles } from "./user.ts";
 
+type Environment = Readonly<Record<string, string>>;
+
+const GUIDE = "docs/guides/application.md";
 const INSTALL = ["install", "--ignore-scripts", "--prefer-offline"];
 const NEXT_PACKAGES = ["next@16.5.3", "react@19.3.1", "react-dom@19.3.1"];
 const NEXT = "node_modules/next/dist/bin/next";
+const NEXT_START = [NEXT, "start", "--hostname", "127.0.0.1"];
+const STANDALONE_START = [".next/standalone/server.js"];
 const SERVER_MS = 300_000;
 
 /** Without these settings, a build sends telemetry, and looks up advisories and packages. */
-const NEXT_CONFIG = "export default { experimental: { agentUpgrade: false } };";
+const NEXT_CONFIG = { experimental: { agentUpgrade: false } };
 const NEXT_ENVIRONMENT = { NEXT_TELEMETRY_DISABLED: "1", NEXT_IGNORE_INCORRECT_LOCKFILE: "1" };
 
 const ROUTE = `
@@ -59,41 +65,100 @@ const stats = await promisify(webpack)({
 if (stats.hasErrors() || stats.hasWarnings()) throw new Error(stats.toString("errors-warnings"));
 `;
 
-/** Runs the application guide's recipe, as each of the two bundlers of Next.js builds it. */
-export async function checkNext(user: string, tarball: string): Promise<void> {
-  run(user, "npm", [...INSTALL, tarball, ...NEXT_PACKAGES]);
-  writeFiles(user, { "ledger.ts": readRecipe(), "next.config.mjs": NEXT_CONFIG });
-  writeFiles(join(user, "app"), { "layout.js": LAYOUT, "page.js": PAGE });
-  writeFiles(join(user, "app/invoices"), { "route.js": ROUTE });
+/**
+ * Runs the application guide's recipe, as each of the two bundlers of Next.js builds it.
+ * @param data a path outside the project, for the node's directory
+ */
+export async function checkNext(user: string, tarball: string, data: string): Promise<void> {
+  createNextProject(user, tarball, NEXT_CONFIG);
+  const env = { ...NEXT_ENVIRONMENT, LEDGER_DIR: data };
+  const firstEnv = { ...env, LEDGER_INIT: "1" };
   for (const bundler of ["--turbopack", "--webpack"]) {
-    run(user, process.execPath, [NEXT, "build", bundler], NEXT_ENVIRONMENT);
-    const first = await issueInvoices(user, ["a", "b", "a"], { LEDGER_INIT: "1" });
+    run(user, process.execPath, [NEXT, "build", bundler], env);
+    const first = await issueInvoices(await startServer(user, NEXT_START, firstEnv), [
+      "a",
+      "b",
+      "a",
+    ]);
     assert.deepEqual(first, ["INV-1", "INV-2", "INV-1"]);
-    assert.deepEqual(await issueInvoices(user, ["c", "b"]), ["INV-3", "INV-2"]);
-    rmSync(join(user, "data"), { recursive: true });
+    const second = await issueInvoices(await startServer(user, NEXT_START, env), ["c", "b"]);
+    assert.deepEqual(second, ["INV-3", "INV-2"]);
+    rmSync(data, { recursive: true });
   }
 }
 
+/**
+ * Deploys the recipe twice as a standalone server, whose working directory each build deletes.
+ * @param data a path outside the project, for the node's directory
+ */
+export async function checkStandaloneNext(
+  user: string,
+  tarball: string,
+  data: string,
+): Promise<void> {
+  createNextProject(user, tarball, { ...NEXT_CONFIG, output: "standalone" });
+  writeFiles(user, { "instrumentation.js": readInstrumentation() });
+  const env = { ...NEXT_ENVIRONMENT, LEDGER_DIR: data };
+  const firstEnv = { ...env, LEDGER_INIT: "1" };
+  run(user, process.execPath, [NEXT, "build"], firstEnv);
+  assert.ok(!existsSync(data), "the build started a node");
+
+  // The node starts without a request, and ends the server because it has neither data nor `init`.
+  const refused = await (await startServer(user, STANDALONE_START, env)).ended;
+  assert.equal(refused.code, 1, refused.stderr);
+  assert.match(refused.stderr, /\binit\b/);
+
+  const first = await issueInvoices(await startServer(user, STANDALONE_START, firstEnv), [
+    "a",
+    "b",
+  ]);
+  assert.deepEqual(first, ["INV-1", "INV-2"]);
+  run(user, process.execPath, [NEXT, "build"], env);
+  const second = await issueInvoices(await startServer(user, STANDALONE_START, env), ["c", "b"]);
+  assert.deepEqual(second, ["INV-3", "INV-2"]);
+}
+
+function createNextProject(user: string, tarball: string, config: object): void {
+  run(user, "npm", [...INSTALL, tarball, ...NEXT_PACKAGES]);
+  writeFiles(user, {
+    "ledger.ts": readRecipe(),
+    "next.config.mjs": `export default ${JSON.stringify(config)};`,
+  });
+  writeFiles(join(user, "app"), { "layout.js": LAYOUT, "page.js": PAGE });
+  writeFiles(join(user, "app/invoices"), { "route.js": ROUTE });
+}
+
 function readRecipe(): string {
-  const page = "docs/guides/application.md";
-  const samples = findSamples(readFile(page));
+  const samples = findSamples(readFile(GUIDE));
   const recipe = samples.find(({ source }) => source.includes("function getNode("));
-  assert.ok(recipe, `${page} has no sample that defines getNode`);
+  assert.ok(recipe, `${GUIDE} has no sample that defines getNode`);
   return recipe.source;
 }
 
-/** Starts the built application, issues an invoice for each order, reads the page, and kills it. */
-async function issueInvoices(
+function readInstrumentation(): string {
+  const [, source] = /```js\n(export async function register\(.*?)```/s.exec(readFile(GUIDE)) ?? [];
+  assert.ok(source, `${GUIDE} has no sample that defines register`);
+  return source;
+}
+
+/** Starts the built application, which is killed if it still runs after `SERVER_MS`. */
+async function startServer(
   user: string,
-  orders: readonly string[],
-  env: Readonly<Record<string, string>> = {},
-): Promise<string[]> {
-  const server = new Running([NEXT, "start", "--hostname", "127.0.0.1", "--port", "0"], {
+  args: readonly string[],
+  env: Environment,
+): Promise<Running> {
+  const port = await reservePort(); // A standalone server replaces port 0 with 3000.
+  const server = new Running(args, {
     program: process.execPath,
     cwd: user,
-    env: { ...NEXT_ENVIRONMENT, ...env },
+    env: { ...env, HOSTNAME: "127.0.0.1", PORT: String(port) },
   });
-  const deadline = setTimeout(() => server.killNow(), SERVER_MS);
+  setTimeout(() => server.killNow(), SERVER_MS).unref();
+  return server;
+}
+
+/** Issues an invoice for each order, reads the page, and kills the server. */
+async function issueInvoices(server: Running, orders: readonly string[]): Promise<string[]> {
   try {
     const findUrl = () => /http:\/\/127\.0\.0\.1:\d+(?=\D)/.exec(server.stdout)?.[0];
     const url = await server.until("it listened", findUrl);
@@ -107,7 +172,6 @@ async function issueInvoices(
     assert.match(await request("/"), /<p>INV-1<\/p>/);
     return invoices;
   } finally {
-    clearTimeout(deadline);
     await server.kill();
   }
 }

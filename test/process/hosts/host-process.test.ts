@@ -115,25 +115,97 @@ test("errors, schemas and metrics work across two copies of the package", async 
   });
 });
 
-test.each([
-  ["development", ["INV-1", "NEW-2", "NEW-3", "INV-1"]],
-  ["production", ["INV-1", "INV-2", "INV-3", "INV-1"]],
-])("the guide's recipe survives a second evaluation in %s", async (mode, invoices) => {
+/**
+ * Runs `main` with the guide's recipe as the module `first`, and edits of it in other files. The
+ * environment is that of a first start in production, unless `env` overrides it.
+ */
+async function runRecipe(main: string, env = {}) {
   const samples = findSamples(readFile("docs/guides/application.md"));
   const code = samples.find(({ source }) => source.includes("globalThis"))?.source ?? "";
   const project = createProject({
     "first.mts": code,
     "edited.mts": code.replace("INV-", "NEW-").replace("tsoracle/app", "copy/app"),
+    "broken.mts": code.replace("startNode({", "startNode({ misspelt: true,"),
+    "relative.mts": code.replace("startNode({ directory,", 'startNode({ directory: "./data",'),
     "main.mjs": `
+      import { renameSync } from "node:fs";
       import * as first from "./first.mts";
-      import * as edited from "./edited.mts";
       const issue = async ({ getNode }, order) => (await getNode()).machines.ledger.issue(order);
-      const before = await issue(first, "a");
-      const after = await Promise.all([issue(edited, "b"), issue(first, "c"), issue(edited, "a")]);
-      console.log(JSON.stringify([before, ...after]));
-      await (await edited.getNode()).close();`,
+      ${main}`,
   });
-  const flags = ["--import", import.meta.resolve("tsx")];
-  const { printed } = await run(project, flags, { NODE_ENV: mode, LEDGER_INIT: "1" });
-  expect(printed).toEqual(invoices);
+  const { printed } = await run(project, ["--import", import.meta.resolve("tsx")], {
+    NODE_ENV: "production",
+    LEDGER_DIR: join(processes.directory(), "ledger"),
+    LEDGER_INIT: "1",
+    ...env,
+  });
+  return printed;
+}
+
+test.each([
+  ["development", ["INV-1", "NEW-2", "NEW-3", "INV-1"]],
+  ["production", ["INV-1", "INV-2", "INV-3", "INV-1"]],
+])("the guide's recipe survives a second evaluation in %s", async (mode, invoices) => {
+  const main = `
+    import * as edited from "./edited.mts";
+    const before = await issue(first, "a");
+    const after = await Promise.all([issue(edited, "b"), issue(first, "c"), issue(edited, "a")]);
+    console.log(JSON.stringify([before, ...after]));
+    await (await edited.getNode()).close();`;
+  expect(await runRecipe(main, { NODE_ENV: mode })).toEqual(invoices);
+});
+
+test("the guide's recipe refuses a relative directory", async () => {
+  const main = `
+    const message = await first.getNode().then((node) => node.close(), (error) => error.message);
+    console.log(JSON.stringify(message ?? "started"));`;
+  expect(await runRecipe(main, { LEDGER_DIR: "./data" })).toMatch(/LEDGER_DIR.*"\.\/data"/);
+});
+
+test("the guide's recipe starts once another node has released the directory", async () => {
+  const main = `
+    import { startNode } from "tsoracle/app";
+    const old = await startNode({ directory: process.env.LEDGER_DIR, machines: {}, init: true });
+    const refusal = await issue(first, "a").catch((error) => error.code);
+    await old.close();
+    console.log(JSON.stringify([refusal, await issue(first, "a")]));
+    await (await first.getNode()).close();`;
+  expect(await runRecipe(main)).toEqual(["TSO_LOCKED", "INV-1"]);
+});
+
+test("the guide's recipe keeps the node of a later edit when an earlier start fails", async () => {
+  const main = `
+    import * as broken from "./broken.mts";
+    const both = await Promise.all([broken.getNode().catch((error) => error.code), issue(first, "a")]);
+    console.log(JSON.stringify([...both, await issue(first, "b")]));
+    await (await first.getNode()).close();`;
+  const printed = await runRecipe(main, { NODE_ENV: "development" });
+  expect(printed).toEqual(["TSO_INVALID_OPTION", "INV-1", "INV-2"]);
+});
+
+test("the guide's recipe continues the invoices of data that was moved out of the project", async () => {
+  const main = `
+    import * as relative from "./relative.mts";
+    const before = await issue(relative, "a");
+    await (await relative.getNode()).close();
+    delete globalThis.ledgerNode;
+    delete process.env.LEDGER_INIT;
+    renameSync("data", process.env.LEDGER_DIR);
+    console.log(JSON.stringify([before, await issue(first, "b"), await issue(first, "a")]));
+    await (await first.getNode()).close();`;
+  expect(await runRecipe(main)).toEqual(["INV-1", "INV-2", "INV-1"]);
+});
+
+test("the guide's recipe ends the process when its node fails", async () => {
+  const main = `
+    const node = await first.getNode();
+    renameSync(process.env.LEDGER_DIR, "moved");
+    const traffic = setInterval(() => issue(first, crypto.randomUUID()).catch(() => {}), 50);
+    await node.done.catch(() => clearInterval(traffic));
+    console.log(JSON.stringify("still running"));`;
+  await expect(runRecipe(main)).rejects.toMatchObject({
+    code: 1,
+    stdout: "",
+    stderr: expect.stringContaining("TSO_STORAGE"),
+  });
 });

@@ -14,7 +14,7 @@ plugins:
       - outputPartialMethods=false
       - useOptionals=none
       - enumsAsLiterals=true
-  - local: [node, --import, tsx, scripts/protoc-gen-descriptors.ts]
+  - local: [node, --import, tsx, scripts/generators/protoc-gen-descriptors.ts]
     out: src/gen
     strategy: all
     exclude_types: [tsoracle.paxos.v1, etcdserverpb] # not on the port for clients

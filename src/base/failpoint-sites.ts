@@ -1,6 +1,6 @@
 /**
  * The sites at which a test can inject a failure. The table in `docs/reference/failpoints.md` is
- * generated from this file: run `npx tsx scripts/failpoint-table.ts` after a change.
+ * generated from this file: run `npx tsx scripts/generators/failpoint-table.ts` after a change.
  */
 
 /**

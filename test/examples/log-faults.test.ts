@@ -1,4 +1,4 @@
-/** The fault schedule on JetStream and PostgreSQL. scripts/check-kafka.ts runs it on Kafka. */
+/** The fault schedule on JetStream and PostgreSQL. check-kafka.ts runs it on Kafka. */
 import { describe, expect, onTestFailed, onTestFinished, test } from "vitest";
 import { createStream, dial } from "../../examples/bring-your-own-log/brokers.ts";
 import { InvoiceService, PROGRAMS } from "../support/invoice-service.ts";

@@ -1,8 +1,8 @@
 /** No test is left out of the checks that run automatically. */
 import { expect, test } from "vitest";
 import { parse } from "yaml";
-import { GROUPS } from "../../scripts/campaign/steps.ts";
-import { findNoise } from "../../scripts/readme/test-output.ts";
+import { GROUPS } from "../../scripts/campaigns/nightly/steps.ts";
+import { findNoise } from "../../scripts/checks/readme/test-output.ts";
 import { readFile } from "../support/manual.ts";
 import { readSource, sourceFiles } from "./modules.ts";
 
@@ -24,7 +24,7 @@ test("only test files import `property`, because that import selects a file", ()
 });
 
 test("the workflow runs every part of `verify`, which runs every project of tests", () => {
-  const verify = readFile("scripts/verify.ts");
+  const verify = readFile("scripts/checks/verify.ts");
   const parts = [...verify.matchAll(/^ {4}(\w+): \[(?!"ignore")/gm)].map(([, name]) => `"${name}"`);
   expect(workflow).toContain(`[${parts.join(", ")}]`);
   for (const [, name] of readFile("vitest.config.ts").matchAll(/project\((".*?")/g)) {

@@ -1,6 +1,6 @@
 import { existsSync, readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { fillMutantsColumn, PAGE, readRows } from "../../scripts/mutants/page.ts";
+import { fillMutantsColumn, PAGE, readRows } from "../../scripts/generators/mutant-counts/page.ts";
 import { selectMutants } from "../mutants/all.ts";
 import { GUARANTEES } from "../mutants/guarantees.ts";
 

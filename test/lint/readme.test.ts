@@ -1,14 +1,14 @@
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { CHECKS } from "../../scripts/readme/commands.ts";
+import { CHECKS } from "../../scripts/checks/readme/commands.ts";
 import { findCommands, ROOT, readFile } from "../support/manual.ts";
 
 const readme = readFile("README.md");
 const commands = findCommands(readme);
 
 test("`verify` runs exactly the commands of the README", () => {
-  expect(commands, "update scripts/readme/commands.ts").toEqual([...CHECKS.keys()]);
+  expect(commands, "update scripts/checks/readme/commands.ts").toEqual([...CHECKS.keys()]);
 });
 
 test("the README's commands have no comments, quotes or variables, which cmd reads differently", () => {

@@ -7,7 +7,7 @@ import {
 } from "../support/paxos/election-world.ts";
 import { seedsUpTo } from "../support/seeds.ts";
 
-/** `scripts/elections.ts` runs 2,000 seeds. */
+/** `scripts/campaigns/elections.ts` runs 2,000 seeds. */
 const seeds = seedsUpTo(6);
 
 const kinds: readonly (readonly [

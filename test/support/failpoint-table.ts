@@ -2,7 +2,7 @@
 import { FAILPOINT_SITES } from "../../src/base/failpoint-sites.ts";
 
 export const PAGE = new URL("../../docs/reference/failpoints.md", import.meta.url);
-export const COMMAND = "npx tsx scripts/failpoint-table.ts";
+export const COMMAND = "npx tsx scripts/generators/failpoint-table.ts";
 
 /** The page says that every site supports these actions, so the table omits them. */
 export const COMMON_ACTIONS: readonly string[] = ["kill", "delay"];

@@ -9,7 +9,7 @@ import { findRocksBinding } from "../../src/paxos/storage/rocksdb/thread.ts";
 export const ETCD = process.env["ETCD"] ?? "/usr/bin/etcd";
 export const CHROMIUM = process.env["CHROMIUM"] ?? "/usr/bin/chromium";
 
-/** Where `.ci/run` and `scripts/check-deploy.ts` install helm if the system has none. */
+/** Where `.ci/run` and `scripts/checks/check-deploy.ts` install helm if the system has none. */
 const HELM_FOLDER = new URL("../../node_modules/.cache/check-deploy/helm/bin", import.meta.url);
 /** Where `.ci/run` installs nats-server. It precedes Debian's, which is too old. */
 const NATS_FOLDER = new URL("../../node_modules/.cache/nats", import.meta.url);

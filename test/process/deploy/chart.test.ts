@@ -1,4 +1,4 @@
-/** The Helm chart: what it refuses, and what it renders. `scripts/check-deploy.ts` has the rest. */
+/** The Helm chart: what it refuses, and what it renders. `check-deploy.ts` has the rest. */
 
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";

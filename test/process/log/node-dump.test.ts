@@ -41,10 +41,14 @@ beforeAll(async () => {
 afterAll(() => processes.end());
 
 function replay(file: string) {
-  return spawnSync(process.execPath, ["--import", "tsx", "scripts/sim.ts", "--replay", file], {
-    cwd: root,
-    encoding: "utf8",
-  });
+  return spawnSync(
+    process.execPath,
+    ["--import", "tsx", "scripts/campaigns/sim.ts", "--replay", file],
+    {
+      cwd: root,
+      encoding: "utf8",
+    },
+  );
 }
 
 test("its dump replays to the same final state", () => {

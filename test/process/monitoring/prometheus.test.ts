@@ -5,10 +5,10 @@
 
 import { fileURLToPath } from "node:url";
 import { afterAll, expect, test } from "vitest";
-import { CHOSEN } from "../../../scripts/monitoring/dashboard.ts";
-import { LOG_ONLY, STORE_ONLY } from "../../../scripts/monitoring/panels/panel.ts";
-import { ROWS } from "../../../scripts/monitoring/panels.ts";
-import { narrow } from "../../../scripts/monitoring/promql.ts";
+import { CHOSEN } from "../../../scripts/generators/monitoring/dashboard.ts";
+import { LOG_ONLY, STORE_ONLY } from "../../../scripts/generators/monitoring/panels/panel.ts";
+import { ROWS } from "../../../scripts/generators/monitoring/panels.ts";
+import { narrow } from "../../../scripts/generators/monitoring/promql.ts";
 import { OracleClient } from "../../../src/client/index.ts";
 import { CallLoad } from "../../support/processes/call-load.ts";
 import { NODES, OracleCluster } from "../../support/processes/oracle-cluster.ts";

@@ -283,7 +283,7 @@ describe.skipIf(isMissing("chromium"))("a diagram in a browser", () => {
     const sim = runNode(
       "--import",
       "tsx",
-      "scripts/sim.ts",
+      "scripts/campaigns/sim.ts",
       "--replay",
       failure,
       "--html",
@@ -337,7 +337,7 @@ test.each([
   const { status, stderr } = runNode(
     "--import",
     "tsx",
-    "scripts/sim.ts",
+    "scripts/campaigns/sim.ts",
     "--replay",
     failure,
     "--html",
@@ -349,7 +349,13 @@ test.each([
 
 test("a file that is not of a failed run is refused", () => {
   const folder = processes.directory();
-  const { status, stderr } = runNode("--import", "tsx", "scripts/sim.ts", "--replay", folder);
+  const { status, stderr } = runNode(
+    "--import",
+    "tsx",
+    "scripts/campaigns/sim.ts",
+    "--replay",
+    folder,
+  );
   expect(stderr).toMatch(new RegExp(`^${folder} is not the file of a failed run: EISDIR`));
   expect(status).toBe(2);
 });

@@ -1,7 +1,7 @@
 /** The built package under the default fake timers of two runners. */
 import { mock } from "node:test";
 import { afterEach, describe, test, vi } from "vitest";
-import { FAKE_TIMER_CASES } from "../../../scripts/package/fake-timer-cases.ts";
+import { FAKE_TIMER_CASES } from "../../../scripts/checks/package/fake-timer-cases.ts";
 
 describe.each([
   { runner: "vitest", fake: () => vi.useFakeTimers(), restore: () => vi.useRealTimers() },

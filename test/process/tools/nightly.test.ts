@@ -5,9 +5,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, expect, test } from "vitest";
-import { Results } from "../../../scripts/campaign/results.ts";
-import { runNode } from "../../../scripts/campaign/run-node.ts";
-import { selectProfiles } from "../../../scripts/sim/options.ts";
+import { Results } from "../../../scripts/campaigns/nightly/results.ts";
+import { runNode } from "../../../scripts/campaigns/nightly/run-node.ts";
+import { selectProfiles } from "../../../scripts/campaigns/sim/options.ts";
 import { isNightly } from "../../support/seeds.ts";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
@@ -21,7 +21,7 @@ function nightly(...args: readonly string[]): {
   const all = [
     "--import",
     "tsx",
-    "scripts/nightly.ts",
+    "scripts/campaigns/nightly.ts",
     "--minutes",
     "10",
     "--only",

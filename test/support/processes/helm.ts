@@ -9,7 +9,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll } from "vitest";
-import { packChart } from "../../../scripts/package/chart.ts";
+import { packChart } from "../../../scripts/checks/package/chart.ts";
 import { TOOLS_ENV as env } from "../tools.ts";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));

@@ -20,7 +20,7 @@ type Release =
   | "faf2f50f" // 0.4.0
   | "0.6.0";
 
-/** The release that users upgrade from. `scripts/check-release.ts` compares it with the changelog. */
+/** The release that users upgrade from. `check-release.ts` compares it with the changelog. */
 export const PREVIOUS_RELEASE: Release = "0.6.0";
 
 /**

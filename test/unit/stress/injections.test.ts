@@ -5,12 +5,12 @@ import {
   changeRecovery,
   INJECTIONS,
   isFound,
-} from "../../../scripts/stress/injections.ts";
+} from "../../../scripts/campaigns/stress/injections.ts";
 import {
   checkRecovery,
   type FaultTimes,
   type RecoveryHistory,
-} from "../../../scripts/stress/recovery.ts";
+} from "../../../scripts/campaigns/stress/recovery.ts";
 import { checkDeadlines } from "../../../src/checkers/deadlines.ts";
 import {
   checkEpochOrder,

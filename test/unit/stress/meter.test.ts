@@ -1,6 +1,6 @@
 /** The figures that `npm run stress` shows while it runs. */
 import { expect, test } from "vitest";
-import { Meter } from "../../../scripts/stress/meter.ts";
+import { Meter } from "../../../scripts/campaigns/stress/meter.ts";
 import { Seen } from "../../support/processes/client-history.ts";
 
 const at = (ms: number): bigint => BigInt(ms) * 1_000_000n;

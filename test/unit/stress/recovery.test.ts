@@ -1,6 +1,6 @@
 /** How `npm run stress` checks that a cluster has recovered. */
 import { expect, test } from "vitest";
-import { checkRecovery } from "../../../scripts/stress/recovery.ts";
+import { checkRecovery } from "../../../scripts/campaigns/stress/recovery.ts";
 import type { FailedCall } from "../../support/processes/client-history.ts";
 
 const at = (ms: number): bigint => BigInt(ms) * 1_000_000n;

@@ -1,8 +1,8 @@
 /** The report of `npm run stress`. */
 import { expect, test } from "vitest";
-import { chart } from "../../../scripts/stress/chart.ts";
-import type { Second } from "../../../scripts/stress/meter.ts";
-import { type Report, reportPage } from "../../../scripts/stress/report.ts";
+import { chart } from "../../../scripts/campaigns/stress/chart.ts";
+import type { Second } from "../../../scripts/campaigns/stress/meter.ts";
+import { type Report, reportPage } from "../../../scripts/campaigns/stress/report.ts";
 
 const SECOND: Second = { calls: 99, failed: 0, medianMs: 1, p99Ms: 2, worstMs: 3 };
 const SILENT: Second = { calls: 0, failed: 2, medianMs: 0, p99Ms: 0, worstMs: 0 };

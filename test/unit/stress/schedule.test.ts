@@ -6,7 +6,7 @@ import {
   leavesMajority,
   QUIET_MS,
   readSchedule,
-} from "../../../scripts/stress/schedule.ts";
+} from "../../../scripts/campaigns/stress/schedule.ts";
 import { formatFailures, parseFailures } from "../../../src/testing/failpoints/schedule.ts";
 
 const SCENARIOS = [

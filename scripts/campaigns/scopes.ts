@@ -1,0 +1,53 @@
+/**
+ * Model-checks the protocol core by exploring every order of messages, writes and crashes in very
+ * small clusters (docs/internals/testing.md). If a state violates the protocol, prints a shortest
+ * path to it and exits with 1.
+ *
+ *     npm run scopes -- [--minutes N] [--scope NAME] [--changes]
+ *
+ *     --minutes N     stops after N minutes, 10 by default
+ *     --scope NAME    explores one scope only; an unknown name lists them
+ *     --changes       explores only the scopes with membership changes
+ */
+import { parseArgs } from "node:util";
+import { countMarks } from "../../src/base/marks.ts";
+import { explore } from "../../test/support/scopes/explore.ts";
+import {
+  explorationText,
+  MOST_STATES,
+  SCOPES,
+  scopeText,
+} from "../../test/support/scopes/scopes.ts";
+import { exitWithUsageError, numberOption } from "./sim/options.ts";
+
+const { values } = parseArgs({
+  options: {
+    minutes: { type: "string" },
+    scope: { type: "string" },
+    changes: { type: "boolean", default: false },
+  },
+});
+const end = performance.now() + numberOption("minutes", values.minutes ?? "10") * 60_000;
+const scopes = SCOPES.filter(({ name, changes }) =>
+  values.scope === undefined ? (changes !== undefined) === values.changes : values.scope === name,
+);
+if (scopes.length === 0) {
+  exitWithUsageError(
+    `--scope ${values.scope} is not one of ${SCOPES.map(({ name }) => name).join(", ")}`,
+  );
+}
+
+for (const scope of scopes) {
+  console.log(scopeText(scope));
+  const marks = countMarks();
+  const result = explore(scope, {
+    seconds: (end - performance.now()) / 1_000,
+    states: MOST_STATES,
+  });
+  marks.stop();
+  console.log(`    ${explorationText(result)}`);
+  console.log(`    marks reached: ${[...marks.counts.keys()].sort().join(" ")}`);
+  if (result.violation === undefined) continue;
+  console.log(result.violation.path);
+  process.exitCode = 1;
+}

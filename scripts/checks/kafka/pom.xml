@@ -1,0 +1,19 @@
+<!-- The class path of the brokers that scripts/checks/check-kafka.ts starts. -->
+<project>
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>tsoracle</groupId>
+  <artifactId>kafka-brokers</artifactId>
+  <version>1</version>
+  <dependencies>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka_2.13</artifactId>
+      <version>${kafka.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.slf4j</groupId>
+      <artifactId>slf4j-simple</artifactId>
+      <version>1.7.36</version>
+    </dependency>
+  </dependencies>
+</project>

@@ -72,7 +72,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/app/losses/guard.ts",
-        find: "listOlder(LOSSES_FORMAT)",
+        find: "listOlder(DELETES_AND_LOSSES_FORMAT)",
         replace: "listOlder(1)",
       },
     ],

@@ -6,6 +6,7 @@ import { Backoff } from "../../base/backoff.ts";
 import { messageOf } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { Logger } from "../../base/logger.ts";
+import { EFFECTS_FORMAT } from "../../base/member-formats.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { Members } from "../members/members.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
@@ -20,8 +21,6 @@ export interface SwitchoverParts {
   readonly isDiverged: () => boolean;
 }
 
-/** The format with which a member announces that it can apply effects. */
-const EFFECTS_FORMAT = 7;
 /**
  * The time for which a consent is valid. A member repeats it at every upkeep, and may have been
  * restarted after this time.

@@ -15,9 +15,6 @@ export interface BuiltIn {
   run(scope: Scope, input: Uint8Array, tx: Transaction, context: RepairContext): unknown;
 }
 
-/** The format with which a member announces that it can apply the built-in commands. */
-export const BUILT_INS_FORMAT = 8;
-
 export const BUILT_INS: ReadonlyMap<string, BuiltIn> = new Map<string, BuiltIn>([
   [CURSOR_COMMAND, { isBookkeeping: true, run: runCursorCommand }],
   [REVERT_COMMAND, { isBookkeeping: false, run: runRepairCommand }],

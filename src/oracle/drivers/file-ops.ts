@@ -10,8 +10,9 @@ import {
   whole,
 } from "../../base/encoding/shape.ts";
 import { OracleError } from "../../base/errors.ts";
+import { BATCH_FORMATS } from "../../base/member-formats.ts";
 import type { FrameContent } from "../../disk/frame.ts";
-import { BATCH_FORMATS, batchChangesShape } from "../rules/claims/batch-formats.ts";
+import { batchChangesShape } from "../rules/claims/batch-formats.ts";
 import { changeShape, changeShapeOfFormat3, formatOfChanges } from "../rules/codec.ts";
 import { encodeBaseOp, encodeChangesOp } from "../rules/fast-change-encoder.ts";
 import { type OracleChange, OracleTables } from "../rules/state.ts";

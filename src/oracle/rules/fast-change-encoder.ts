@@ -7,6 +7,7 @@ import { enlarged, putAscii } from "../../base/encoding/byte-arrays.ts";
 import { pack } from "../../base/encoding/pack.ts";
 import { joined } from "../../base/encoding/pieces.ts";
 import { U64_MAX } from "../../base/encoding/u64.ts";
+import { CLAIMS_FORMAT } from "../../base/member-formats.ts";
 import type { Claim } from "./claims/claim.ts";
 import { StoredClaim } from "./claims/store.ts";
 import { changeShapeOfFormat3 } from "./codec.ts";
@@ -14,7 +15,6 @@ import { CLAIM_BYTES_MAX } from "./limits.ts";
 import type { OracleChange } from "./state.ts";
 import { PHYSICAL_MS_MAX } from "./timestamp.ts";
 
-const FORMAT = 3;
 /** The fast path encodes ASCII strings up to this length. */
 const STRING_MAX = 0xff;
 /** An upper bound for one change: two strings such as a claim name, four numbers, and framing. */
@@ -31,7 +31,7 @@ let at = 0;
 export function encodeChangesOp(changes: readonly OracleChange[]): Uint8Array {
   at = 0;
   beginList(2);
-  appendNumber(FORMAT);
+  appendNumber(CLAIMS_FORMAT);
   beginCase(1, 1);
   return withChanges(changes);
 }
@@ -44,7 +44,7 @@ export function encodeBaseOp(
 ): Uint8Array {
   at = 0;
   beginList(2);
-  appendNumber(FORMAT);
+  appendNumber(CLAIMS_FORMAT);
   beginCase(2, 3);
   appendNumber(part);
   appendNumber(last ? 1 : 0);
@@ -55,7 +55,7 @@ export function encodeBaseOp(
 export function encodeChunk(index: number, changes: readonly OracleChange[]): Uint8Array {
   at = 0;
   beginList(2);
-  appendNumber(FORMAT);
+  appendNumber(CLAIMS_FORMAT);
   beginCase(1, 2);
   appendNumber(index);
   return withChanges(changes);

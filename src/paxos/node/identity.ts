@@ -1,7 +1,8 @@
 /** The identity that a node presents to its peers. */
 import { randomInt } from "node:crypto";
+import { FORMATS } from "../../base/member-formats.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
-import { FORMATS, type PeerIdentity, PREDECESSORS_MAX } from "../transport/transport.ts";
+import { type PeerIdentity, PREDECESSORS_MAX } from "../transport/transport.ts";
 import { membersOn } from "./member-addresses.ts";
 import type { ResolvedNodeOptions } from "./options.ts";
 

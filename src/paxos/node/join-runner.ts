@@ -4,10 +4,11 @@
  */
 import { invalidOption, messageOf } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
+import { FORMATS } from "../../base/member-formats.ts";
 import { type Configuration, NO_NODE } from "../core/model/configuration.ts";
 import type { Charter } from "../forming/charter.ts";
 import { type Answer, answerCodec, type Question, questionCodec } from "../joining/messages.ts";
-import { FORMATS, type PeerTransport } from "../transport/transport.ts";
+import type { PeerTransport } from "../transport/transport.ts";
 import type { ResolvedJoin, ResolvedNodeOptions } from "./options.ts";
 
 /** The information that a joining disk receives from a member. */

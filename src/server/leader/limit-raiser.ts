@@ -6,6 +6,7 @@
 import { messageOf } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { Logger } from "../../base/logger.ts";
+import { RAISED_LIMITS_FORMAT } from "../../base/member-formats.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import {
   adviseOnSequenceLimit,
@@ -13,7 +14,6 @@ import {
   nameLimit,
   resolveWantedLimits,
 } from "../../oracle/limit-options.ts";
-import { formatOf } from "../../oracle/rules/codec.ts";
 import {
   type GivenLimits,
   LIMIT_NAMES,
@@ -30,7 +30,6 @@ const CHECK_EVERY_MS = 1_000;
  * heard from only a quorum of the members.
  */
 const CHECKS_BEFORE_LOG = 3;
-const FORMAT = formatOf({ type: "raise-limits" });
 
 export interface LimitRaiserParts {
   readonly gate: Gate;
@@ -154,7 +153,7 @@ export class LimitRaiser {
     if (driver.membersWithoutFormat === undefined) return "this driver cannot raise limits";
     let nodes: readonly NodeId[];
     try {
-      nodes = driver.membersWithoutFormat(FORMAT);
+      nodes = driver.membersWithoutFormat(RAISED_LIMITS_FORMAT);
     } catch (error) {
       return `the driver failed: ${messageOf(error)}`; // a custom driver may throw
     }

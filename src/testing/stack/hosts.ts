@@ -6,11 +6,12 @@
 
 import type { NodeId } from "../../base/ids.ts";
 import { silentLogger } from "../../base/logger.ts";
+import { FORMATS } from "../../base/member-formats.ts";
 import { createPrng, type Prng } from "../../base/prng.ts";
 import type { Leadership } from "../../log.ts";
 import type { GivenLimits } from "../../oracle/rules/limits.ts";
 import { MemberChannels } from "../../paxos/node/member-channels.ts";
-import { FORMATS, type PeerIdentity } from "../../paxos/transport/transport.ts";
+import type { PeerIdentity } from "../../paxos/transport/transport.ts";
 import type { Settled, Answered as TurnAnswered } from "../../paxos/turn/actions.ts";
 import type { ServerClaimOptions } from "../../server/shared/options.ts";
 import type { Cluster } from "../cluster/cluster.ts";

@@ -5,8 +5,8 @@
  * updates again permanently. Callers notice nothing but a longer wait.
  */
 import { afterAll, expect, test } from "vitest";
+import { FIRST_FORMAT, FORMATS } from "../../../src/base/member-formats.ts";
 import { OracleClient } from "../../../src/client/index.ts";
-import { FORMATS } from "../../../src/paxos/transport/transport.ts";
 import { CallLoad } from "../../support/processes/call-load.ts";
 import { NODES, type NodeNumber, OracleCluster } from "../../support/processes/oracle-cluster.ts";
 import { unpackReleasedBuild } from "../../support/processes/released-build.ts";
@@ -18,8 +18,6 @@ import { ADMIN_ANYWHERE, AdminClient, adminAddress } from "../../support/wire/ad
 const CALLERS = 16;
 /** Calls of each kind that every mix of the two builds answers. */
 const PROGRESS = 200;
-/** Release 4bad028 reads no other. */
-const FIRST_FORMAT = 1;
 const NEWEST_FORMAT = Math.max(...FORMATS);
 /** A limit above the default. To raise it is a command in a format that came later. */
 const RAISED = 20_000;

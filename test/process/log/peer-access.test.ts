@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { afterEach, describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/base/ids.ts";
 import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
+import { FORMATS } from "../../../src/base/member-formats.ts";
 import type { MemberChange } from "../../../src/paxos/core/model/configuration.ts";
 import {
   type Answer,
@@ -17,7 +18,7 @@ import type { PaxosNodeOptions } from "../../../src/paxos/node/options.ts";
 import { MemoryVolume, openMemory } from "../../../src/paxos/storage/memory.ts";
 import { grpcTransport } from "../../../src/paxos/transport/grpc.ts";
 import { askNode } from "../../../src/paxos/transport/outside.ts";
-import { FORMATS, type PeerIdentity } from "../../../src/paxos/transport/transport.ts";
+import type { PeerIdentity } from "../../../src/paxos/transport/transport.ts";
 import { parseAccess } from "../../../src/server/access/rules.ts";
 import { adminMethods } from "../../../src/server/rpc/admin-service.ts";
 import { type Holder, tlsOf } from "../../support/member-certificates.ts";

@@ -12,7 +12,7 @@ import {
 } from "@grpc/grpc-js";
 import { loadSync } from "@grpc/proto-loader";
 import { afterAll, describe, expect, test } from "vitest";
-import { FORMATS } from "../../../src/paxos/transport/transport.ts";
+import { FORMATS } from "../../../src/base/member-formats.ts";
 import { NODES, type NodeNumber, OracleCluster } from "../../support/processes/oracle-cluster.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { Processes, type Running } from "../../support/processes/server-process.ts";

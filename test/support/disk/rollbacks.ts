@@ -2,9 +2,8 @@
 import { expect } from "vitest";
 import { assignArchive } from "../../../src/app/archive/writing/assign.ts";
 import { defineMachine, table } from "../../../src/app/index.ts";
+import { DELETES_AND_LOSSES_FORMAT, FORMATS } from "../../../src/base/member-formats.ts";
 import { DAY_MS } from "../../../src/format.ts";
-import { LOSSES_FORMAT } from "../../../src/machine/losses.ts";
-import { FORMATS } from "../../../src/paxos/transport/transport.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { ARCHIVE } from "./archives.ts";
@@ -45,7 +44,8 @@ export async function start({ seed = 0, nodes = 3, archivers = [1, 2, 3], keepMs
     expose: { a: ["issue"] },
     nodes,
     seed,
-    formats: (id) => FORMATS.filter((format) => !older.has(id) || format < LOSSES_FORMAT),
+    formats: (id) =>
+      FORMATS.filter((format) => !older.has(id) || format < DELETES_AND_LOSSES_FORMAT),
     archive(id, onEnd) {
       onEnd(() => void volumes.set(id, volumeOf(id).kill()));
       const options = { directory: ARCHIVE, keepDays: keepMs / DAY_MS };

@@ -1,8 +1,9 @@
 /** One lane delivers nothing while the others work (F7, Q5), and situations that only look so. */
 import { afterEach, describe, expect, test } from "vitest";
+import { FORMATS } from "../../../src/base/member-formats.ts";
 import { decodeResponse } from "../../../src/paxos/transport/frames.ts";
 import { StallDetector } from "../../../src/paxos/transport/stall-detector.ts";
-import { FORMATS, type OpenTransport } from "../../../src/paxos/transport/transport.ts";
+import type { OpenTransport } from "../../../src/paxos/transport/transport.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { type Fate, type LaneFrame, LaneNetwork } from "../../support/paxos/lane-network.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";

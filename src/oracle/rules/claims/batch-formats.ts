@@ -22,11 +22,11 @@ import {
 import { U64_MAX } from "../../../base/encoding/u64.ts";
 import { OracleError } from "../../../base/errors.ts";
 import { InvariantViolation } from "../../../base/invariant.ts";
+import { BATCH_FORMATS } from "../../../base/member-formats.ts";
 import { physicalMs, requestedMs } from "../shared-shapes.ts";
 import type { ClaimRecorded } from "./claim.ts";
 import type { ClaimBlocksCommand } from "./commands.ts";
 
-export const BATCH_FORMATS = [4, 5, 6] as const;
 type BatchFormat = (typeof BATCH_FORMATS)[number];
 
 const CLAIMS_MAX = 8_192;

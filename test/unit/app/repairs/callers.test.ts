@@ -1,9 +1,9 @@
 /** The caller of a change, and the format that stores it. */
 import { expect, test } from "vitest";
+import { FORMATS } from "../../../../src/base/member-formats.ts";
 import { itemCodec } from "../../../../src/machine/feed.ts";
 import { roundCodec } from "../../../../src/machine/round.ts";
 import { createState, encodeState, restoreChunk } from "../../../../src/machine/state.ts";
-import { FORMATS } from "../../../../src/paxos/transport/transport.ts";
 import fixture from "../../../fixtures/formats/audit.json" with { type: "json" };
 import { bank, startBank } from "../../../support/bank.ts";
 import { fromHex, toHex } from "../../../support/decoding.ts";

@@ -1,6 +1,7 @@
 /** The deletion of a missing row is a conflict for a revert, but no reader of the feed sees it. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import { FORMATS } from "../../../../src/base/member-formats.ts";
 import { applyCatalog, applyCommand, applyExpiry } from "../../../../src/machine/apply.ts";
 import { encodeRepair } from "../../../../src/machine/built-ins/repair.ts";
 import { encodeStored } from "../../../../src/machine/encoding/values.ts";
@@ -18,7 +19,6 @@ import { roundCodec } from "../../../../src/machine/round.ts";
 import { createState, encodeState, openRows, restoreChunk } from "../../../../src/machine/state.ts";
 import { FEED_TABLE } from "../../../../src/machine/tables/catalog.ts";
 import { decodeWrites, NO_WRITES, WriteSet } from "../../../../src/machine/tables/writes.ts";
-import { FORMATS } from "../../../../src/paxos/transport/transport.ts";
 import fixture from "../../../fixtures/formats/no-op-deletes.json" with { type: "json" };
 import { bank, startBank } from "../../../support/bank.ts";
 import { fromHex, toHex } from "../../../support/decoding.ts";

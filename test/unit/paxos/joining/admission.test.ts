@@ -1,6 +1,7 @@
 /** How many learners a cluster takes, as the member sees it that is asked. */
 import { expect, test } from "vitest";
 import type { NodeId, Slot } from "../../../../src/base/ids.ts";
+import { FORMATS } from "../../../../src/base/member-formats.ts";
 import type {
   Configuration,
   Member,
@@ -8,7 +9,6 @@ import type {
 } from "../../../../src/paxos/core/model/configuration.ts";
 import { answerQuestion } from "../../../../src/paxos/joining/admission.ts";
 import { answerCodec, questionCodec } from "../../../../src/paxos/joining/messages.ts";
-import { FORMATS } from "../../../../src/paxos/transport/transport.ts";
 
 const idOf = (id: number): string => id.toString(16).padStart(32, "0");
 const member = (id: number, role: Member["role"]): Member => ({

@@ -33,11 +33,6 @@ export interface Bench<SideName extends string> {
   readonly parts: readonly [Part<SideName>, ...Part<SideName>[]];
   /** The duration of an additional round that is not counted, after the warm-up. */
   readonly warmSeconds?: number;
-  /** The target for the ratio of the second part to the first. */
-  readonly aim?:
-    | { readonly figure: Figure; readonly atMost: number }
-    | { readonly figure: Figure; readonly atLeast: number }
-    | undefined;
 }
 
 /** The directories that a side may use during the benchmarks. */
@@ -208,7 +203,7 @@ async function quietMachine(): Promise<void> {
 }
 
 function conclude<SideName extends string>(
-  { name, parts, aim }: Bench<SideName>,
+  { name, parts }: Bench<SideName>,
   sides: ReadonlyMap<SideName, Side>,
   measured: readonly (readonly Measurement[])[],
 ): void {
@@ -219,11 +214,6 @@ function conclude<SideName extends string>(
   const [over, of] = parts;
   if (of === undefined) return;
   const ratio = (figure: Figure): number | undefined => round3(medianRatio(figure, measured));
-  const reached = aim === undefined ? undefined : medianRatio(aim.figure, measured);
-  let met: boolean | undefined;
-  if (aim !== undefined && reached !== undefined) {
-    met = "atMost" in aim ? reached <= aim.atMost : reached >= aim.atLeast;
-  }
   const named =
     over.side === of.side
       ? { of: `${of.side} of ${of.callers}`, over: `${over.side} of ${over.callers}` }
@@ -242,8 +232,6 @@ function conclude<SideName extends string>(
     serverRss: ratio("serverRssMib"),
     clientCpu: ratio("clientCpuUs"),
     serverCpu: ratio("serverCpuUs"),
-    aim,
-    met,
   });
 }
 

@@ -31,7 +31,7 @@ let delayMs = 0;
 
 for (const row of ROWS.filter(({ name }) => names.includes(name))) {
   await stopSystems([systemOf(row.other), systemOf(row.ours)]);
-  const { name, callers, aim } = row;
+  const { name, callers } = row;
   const sides = new Map<string, Side>([
     [row.other, await openSide(row.other)],
     [row.ours, await openSide(row.ours)],
@@ -44,7 +44,7 @@ for (const row of ROWS.filter(({ name }) => names.includes(name))) {
     sides.set("floor", await openFloor(row.floor));
     parts.push({ side: "floor", callers });
   }
-  await runBench({ name, parts, aim }, sides, settings);
+  await runBench({ name, parts }, sides, settings);
 }
 for (const floor of floors.values()) await floor.close();
 await stopSystems([]);

@@ -1,24 +1,21 @@
 /**
- * The generated sections of the benchmark page. Each has one table and the conditions under which
- * it was measured, between `<!-- NAME:start -->` and `<!-- NAME:end -->`.
+ * The generated sections of the benchmark page. Each is one table, between `<!-- NAME:start -->`
+ * and `<!-- NAME:end -->`. The table `conditions` states how all the others were measured.
  */
 import { ROUND_SECONDS } from "../rounds.ts";
 import { WARM_UP_CALLS } from "../warm-up.ts";
 import { formatFailoverTable } from "./failover-results.ts";
-import { countFaults, FAILOVER_ROWS } from "./failover-rows.ts";
+import { FAILOVER_ROWS } from "./failover-rows.ts";
 import { formatLatencyTable, formatSnapshotTable } from "./latency-results.ts";
-import { LATENCY_LENGTH, LATENCY_ROWS, SNAPSHOT_ROW } from "./latency-rows.ts";
-import { formatComparison, type Line } from "./results.ts";
+import { LATENCY_ROWS, SNAPSHOT_ROW } from "./latency-rows.ts";
+import { formatComparison, formatRows, type Line } from "./results.ts";
 import { COMPARISONS } from "./rows.ts";
 
 export interface Section {
   readonly name: string;
   /** The names of the rows that it needs. */
   readonly rows: readonly string[];
-  /** Whether it runs an application, to which `--node-flag` applies. */
-  readonly hasApplication: boolean;
   format(lines: readonly Line[]): string;
-  describeRounds(run: Run): string;
 }
 
 /** The `machine` line, with which the output of a run begins. */
@@ -39,38 +36,32 @@ export interface Table {
   readonly body: readonly (readonly string[])[];
 }
 
+const CONDITIONS = "conditions";
+
 export const SECTIONS: readonly Section[] = [
   ...COMPARISONS.map(
     (comparison): Section => ({
       name: comparison.name,
       rows: comparison.rows.map(({ name }) => name),
-      hasApplication: comparison.rows.some(({ ours }) => /^(app|archived)\//.test(ours)),
       format: (lines) => formatComparison(comparison, lines),
-      describeRounds: ({ rounds, seconds }) => `${rounds} rounds of ${seconds} s`,
     }),
   ),
   ...(["invoice", "put"] as const).map(
     (call): Section => ({
       name: `latency-${call}`,
       rows: LATENCY_ROWS.filter((row) => row.call === call).map(({ name }) => name),
-      hasApplication: true,
       format: (lines) => formatLatencyTable(lines, call),
-      describeRounds: ({ rounds, seconds }) => `${rounds} rounds of ${LATENCY_LENGTH * seconds} s`,
     }),
   ),
   {
     name: SNAPSHOT_ROW.name,
     rows: [SNAPSHOT_ROW.name],
-    hasApplication: true,
     format: formatSnapshotTable,
-    describeRounds: ({ seconds }) => `one snapshot, ${LATENCY_LENGTH * seconds} s before and after`,
   },
   {
     name: "failover",
     rows: FAILOVER_ROWS.map(({ name }) => name),
-    hasApplication: true,
     format: formatFailoverTable,
-    describeRounds: ({ rounds }) => `${countFaults(rounds)} faults per cell`,
   },
 ];
 
@@ -82,23 +73,34 @@ export function writeSections(
 ): { readonly page: string; readonly kept: readonly { name: string; reason: string }[] } {
   let page = original;
   const kept = [];
+  const conditions = readConditions(page);
   for (const section of sections) {
     const { name, rows } = section;
     const runs = rows.flatMap((row) => findRun(lines, row) ?? []);
-    const [conditions, ...others] = new Set(runs.map((run) => formatConditions(section, run)));
-    if (runs.length < rows.length) {
+    const [first, ...others] = new Set(runs.map(formatConditions));
+    if (first === undefined || runs.length < rows.length) {
       kept.push({ name, reason: "some of its rows were not measured" });
     } else if (!runs.every(isPublishable)) {
       kept.push({ name, reason: "its rounds or its warm-up were shorter than the defaults" });
     } else if (others.length > 0) {
       kept.push({ name, reason: "its rows were measured under different conditions" });
     } else {
-      const { from, before } = locate(page, name);
-      const content = `\n\n${section.format(lines)}\n\n${conditions}\n\n`;
-      page = page.slice(0, from) + content + page.slice(before);
+      page = writeTable(page, name, section.format(lines));
+      conditions.set(name, first);
     }
   }
-  return { page, kept };
+  return { page: writeConditions(page, conditions), kept };
+}
+
+/** Returns the conditions that the page states, by the name of the section. */
+export function readConditions(page: string): Map<string, string> {
+  const conditions = new Map<string, string>();
+  for (const [text = "", links = ""] of readTable(page, CONDITIONS).body) {
+    for (const { name } of SECTIONS) {
+      if (links.includes(formatLink(page, name))) conditions.set(name, text);
+    }
+  }
+  return conditions;
 }
 
 export function readTable(page: string, name: string): Table {
@@ -122,14 +124,38 @@ export function isPublishable({ seconds, warmUp }: Pick<Run, "seconds" | "warmUp
   return seconds >= ROUND_SECONDS && warmUp >= WARM_UP_CALLS;
 }
 
-function formatConditions(section: Section, run: Run): string {
-  const { date, build, node, cores, cpu, warmUp, nodeFlags = [] } = run;
-  const hasFlags = section.hasApplication && nodeFlags.length > 0;
-  const flags = hasFlags ? `\nThe application ran with \`node ${nodeFlags.join(" ")}\`.` : "";
-  return (
-    `Measured on ${date} with ${build} and Node ${node},\non ${cores} cores (${cpu}):\n` +
-    `${section.describeRounds(run)}, with \`--warm-up ${warmUp}\`.${flags}`
+function formatConditions(run: Run): string {
+  const { date, build, node, cores, cpu, rounds, seconds, warmUp, nodeFlags = [] } = run;
+  const options = [
+    `--rounds ${rounds} --seconds ${seconds} --warm-up ${warmUp}`,
+    ...nodeFlags.map((flag) => `--node-flag=${flag}`),
+  ].join(" ");
+  return `${date}, ${build}, Node ${node}, ${cores} cores (${cpu}), \`${options}\``;
+}
+
+/** Sections with the same conditions share a row, in the order of the page. */
+function writeConditions(page: string, conditions: ReadonlyMap<string, string>): string {
+  const sorted = [...conditions].sort(
+    ([one], [other]) => locate(page, one).from - locate(page, other).from,
   );
+  const groups = new Map<string, readonly string[]>();
+  for (const [name, text] of sorted) {
+    groups.set(text, [...(groups.get(text) ?? []), formatLink(page, name)]);
+  }
+  const body = [...groups].map(([text, links]) => [text, links.join(", ")]);
+  return writeTable(page, CONDITIONS, formatRows(["Conditions", "Tables"], body, 2));
+}
+
+/** The link identifies the section in the conditions, so each section needs a separate heading. */
+function formatLink(page: string, name: string): string {
+  const above = page.slice(0, locate(page, name).from);
+  const heading = above.match(/(?<=^#+ ).+/gm)?.at(-1) ?? "";
+  return `[${heading}](#${heading.toLowerCase().replaceAll(" ", "-")})`;
+}
+
+function writeTable(page: string, name: string, table: string): string {
+  const { from, before } = locate(page, name);
+  return `${page.slice(0, from)}\n\n${table}\n\n${page.slice(before)}`;
 }
 
 function locate(page: string, name: string): { readonly from: number; readonly before: number } {

@@ -3,9 +3,14 @@ import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { drawChart } from "../../../bench/support/table/chart.ts";
 import { drawLatencyChart } from "../../../bench/support/table/latency-chart.ts";
-import type { Line } from "../../../bench/support/table/results.ts";
+import { type Line, NOT_MEASURED } from "../../../bench/support/table/results.ts";
 import { COMPARISONS } from "../../../bench/support/table/rows.ts";
-import { readTable, SECTIONS, writeSections } from "../../../bench/support/table/sections.ts";
+import {
+  readConditions,
+  readTable,
+  SECTIONS,
+  writeSections,
+} from "../../../bench/support/table/sections.ts";
 
 const read = (path: string): string =>
   readFileSync(new URL(`../../../docs/${path}`, import.meta.url), "utf8");
@@ -29,12 +34,7 @@ test("the charts show the figures of the page", () => {
   expect(read("images/latency.svg")).toBe(drawLatencyChart(PAGE));
 });
 
-/** A run may skip Rust tsoracle, whose sections are then empty instead of showing an older run. */
-const SHOWN = SECTIONS.filter(
-  ({ name }) => !name.startsWith("rust-") || readTable(PAGE, name).body.length > 0,
-);
-
-test.each(SHOWN)("the table $name has the columns and rows that are measured", (section) => {
+test.each(SECTIONS)("the table $name has the columns and rows that are measured", (section) => {
   const { name } = section;
   const empty = `<!-- ${name}:start -->\n${section.format([])}\n<!-- ${name}:end -->`;
   const outline = (page: string) => {
@@ -44,11 +44,36 @@ test.each(SHOWN)("the table $name has the columns and rows that are measured", (
   expect(outline(PAGE)).toEqual(outline(empty));
 });
 
-test("a run replaces only the tables that it measured, with their conditions", () => {
+test("the page states the conditions of exactly the tables that have figures", () => {
+  const measured = SECTIONS.map(({ name }) => name).filter(
+    (name) => !readTable(PAGE, name).body.flat().includes(NOT_MEASURED),
+  );
+  expect([...readConditions(PAGE).keys()].sort()).toEqual(measured.sort());
+});
+
+test("a run replaces only the tables that it measured", () => {
   const { page } = writeSections(PAGE, SECTIONS, createRun(ROWS));
-  const section = /<!-- etcd:start -->.*<!-- etcd:end -->/s;
-  expect(page.replace(section, "")).toBe(PAGE.replace(section, ""));
-  expect(section.exec(page)?.[0]).toMatch(/\| 1,000 \| 2,000 \| \*\*2\.0\*\*.*2030-01-02/s);
+  const replaced = /<!-- (etcd|conditions):start -->.*<!-- \1:end -->/gs;
+  expect(page.replace(replaced, "")).toBe(PAGE.replace(replaced, ""));
+  expect(readTable(page, "etcd").body[0]?.join(" ")).toContain("1,000 2,000 **2.0**");
+});
+
+test.each(COMPARISONS)(
+  "a run of $name changes the conditions of no other table",
+  ({ name, rows }) => {
+    const { page } = writeSections(PAGE, SECTIONS, createRun(rows));
+    expect(Object.fromEntries(readConditions(page))).toEqual({
+      ...Object.fromEntries(readConditions(PAGE)),
+      [name]: expect.stringMatching(/2030-01-02.*--rounds 3 --seconds 2/),
+    });
+  },
+);
+
+test("conditions are stated once, until their last table is replaced", () => {
+  const rows = COMPARISONS.flatMap((comparison) => comparison.rows);
+  const first = writeSections(PAGE, SECTIONS, createRun(rows, { seconds: 77 })).page;
+  expect(first.match(/--seconds 77/g)).toHaveLength(1);
+  expect(writeSections(first, SECTIONS, createRun(rows)).page).not.toContain("--seconds 77");
 });
 
 test.each([

@@ -4,11 +4,11 @@ import { createStream, dial } from "../../examples/bring-your-own-log/brokers.ts
 import { InvoiceService, PROGRAMS } from "../support/invoice-service.ts";
 import { consumeInvoices, JetStreamServers } from "../support/jetstream-servers.ts";
 import { type LogServers, runFaultSchedule } from "../support/log-faults.ts";
-import { FailoverPair } from "../support/postgres/failover-pair.ts";
 import { formatLogSchema } from "../support/postgres/log-schema.ts";
 import { reservePorts } from "../support/processes/ports.ts";
 import { isNightly } from "../support/seeds.ts";
 import { isMissing, TOOLS_ENV } from "../support/tools.ts";
+import { FailoverPair } from "./failover-pair.ts";
 
 describe.runIf(isNightly)("invoices stay dense, and resume in time", { timeout: 900_000 }, () => {
   test.skipIf(isMissing("nats-server"))("on JetStream", async () => {

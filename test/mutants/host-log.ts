@@ -1,7 +1,7 @@
 import type { Mutant } from "./mutant.ts";
 
-const property = ["test/sim/host-log.property.test.ts"] as const;
-const disasters = ["test/sim/host-log-recovery.property.test.ts"] as const;
+const property = ["test/sim/host-log/host-log.property.test.ts"] as const;
+const disasters = ["test/sim/host-log/recovery.property.test.ts"] as const;
 const examples = ["test/unit/host-log/host-log.test.ts"] as const;
 const operations = ["test/unit/host-log/operations.test.ts"] as const;
 

@@ -1,7 +1,7 @@
 import type { Mutant } from "./mutant.ts";
 
-const brokers = ["test/unit/logs/kafka-brokers.test.ts"] as const;
-const snapshots = ["test/unit/logs/kafka-snapshots.test.ts"] as const;
+const brokers = ["test/unit/host-log/backends/kafka-brokers.test.ts"] as const;
+const snapshots = ["test/unit/host-log/backends/kafka-snapshots.test.ts"] as const;
 
 export const KAFKA_MUTANTS: readonly Mutant[] = [
   {

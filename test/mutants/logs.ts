@@ -1,7 +1,7 @@
 import type { Mutant } from "./mutant.ts";
 
-const jetstream = ["test/process/logs/jetstream.test.ts"] as const;
-const postgres = ["test/process/logs/postgres.test.ts"] as const;
+const jetstream = ["test/process/host-log/jetstream.test.ts"] as const;
+const postgres = ["test/process/host-log/postgres.test.ts"] as const;
 
 export const LOG_MUTANTS: readonly Mutant[] = [
   {
@@ -13,7 +13,7 @@ export const LOG_MUTANTS: readonly Mutant[] = [
         replace: "acceptSettings.length === 0",
       },
     ],
-    tests: ["test/unit/logs/requirements.property.test.ts"],
+    tests: ["test/unit/host-log/backends/requirements.property.test.ts"],
   },
   {
     name: "a JetStream read outlives its connection",

@@ -5,7 +5,7 @@ const RULES = "src/oracle/rules/";
 const CLIENT = "src/client/";
 const TAKE_OVER = {
   file: "src/oracle/drivers/rust/migration.ts",
-  tests: ["test/sim/take-over.test.ts"],
+  tests: ["test/sim/migrate-rust-directory.test.ts"],
 } as const;
 
 /** Responds before the commit has returned. */

@@ -4,7 +4,7 @@
  * forming messages or steps.
  */
 import { expect, test } from "vitest";
-import { exploreForming, type FormingScope } from "../support/paxos/forming-explorer.ts";
+import { exploreForming, type FormingScope } from "./forming-explorer.ts";
 
 const LONG = 120_000; // some seconds each on an idle machine
 

@@ -5,7 +5,7 @@ import { NODES, OracleCluster } from "../../support/processes/oracle-cluster.ts"
 import { type Ended, Processes, type Server } from "../../support/processes/server-process.ts";
 import { until } from "../../support/until.ts";
 import { type Alterations, AlteringProxy } from "../../support/wire/altering-proxy.ts";
-import { originalNode } from "../../support/wire/original-node.ts";
+import { originalNode } from "./original-node.ts";
 
 interface Report {
   readonly holds: boolean;

@@ -8,16 +8,11 @@ import { setTimeout as delay } from "node:timers/promises";
 import { afterEach, expect, test } from "vitest";
 import { createPrng } from "../../../src/base/prng.ts";
 import { ClusterRun } from "../../support/processes/cluster-run.ts";
-import {
-  durationMs,
-  failedOutside,
-  interruptions,
-  type Period,
-} from "../../support/processes/interruptions.ts";
 import { type Machine, Machines } from "../../support/processes/machines.ts";
 import { ProcessorWaits } from "../../support/processes/processor-waits.ts";
 import type { Running } from "../../support/processes/server-process.ts";
 import { until } from "../../support/until.ts";
+import { durationMs, failedOutside, interruptions, type Period } from "./interruptions.ts";
 
 /** In each, all nodes are replaced. */
 const ROUNDS = Number(process.env["ROUNDS"] ?? 1);

@@ -9,6 +9,7 @@ import { join } from "node:path";
 import { afterEach, describe, expect, test } from "vitest";
 import { Processes, type Server } from "../../support/processes/server-process.ts";
 import { Stubs } from "../../support/processes/stubs.ts";
+import { isMissing } from "../../support/tools.ts";
 import {
   isFlush,
   isFlushedFirst,
@@ -16,8 +17,7 @@ import {
   type SystemCall,
   TRACED_CALLS,
   trailOf,
-} from "../../support/processes/system-calls.ts";
-import { isMissing } from "../../support/tools.ts";
+} from "./system-calls.ts";
 
 const processes = new Processes();
 afterEach(() => processes.end());

@@ -5,7 +5,7 @@
 import { afterAll, expect, test } from "vitest";
 import { createPrng } from "../../../src/base/prng.ts";
 import { checkLinearizability, formatHistory } from "../../../src/checkers/linearizability.ts";
-import { MapCluster, MapLoad } from "../../support/processes/map-cluster.ts";
+import { MapCluster, MapLoad } from "./map-cluster.ts";
 
 const ROUNDS = Number(process.env["ROUNDS"] ?? 6);
 /** Successful operations between two faults. */

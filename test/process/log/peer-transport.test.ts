@@ -32,7 +32,6 @@ import {
 import { transportConformance } from "../../../src/testing/conformance/transport.ts";
 import { reservePort, reservePorts } from "../../support/processes/ports.ts";
 import { FaultProxy } from "../../support/wire/fault-proxy.ts";
-import { type OptionsOf, PeerNetwork } from "../../support/wire/peer-network.ts";
 import {
   bulk,
   claimOf,
@@ -43,6 +42,7 @@ import {
   ReceivedLog,
 } from "../../support/wire/peer-raw.ts";
 import { grpcFrame } from "../../support/wire/raw-http2.ts";
+import { type OptionsOf, PeerNetwork } from "./peer-network.ts";
 
 /** Run after each test, also if it failed. */
 const cleanups: (() => unknown)[] = [];

@@ -12,11 +12,11 @@ import { narrow } from "../../../scripts/generators/monitoring/promql.ts";
 import { OracleClient } from "../../../src/client/index.ts";
 import { CallLoad } from "../../support/processes/call-load.ts";
 import { NODES, OracleCluster } from "../../support/processes/oracle-cluster.ts";
-import { Prometheus } from "../../support/processes/prometheus.ts";
 import { logLines, Processes, type Running } from "../../support/processes/server-process.ts";
 import { promtool } from "../../support/promtool.ts";
 import { isMissing } from "../../support/tools.ts";
 import { until } from "../../support/until.ts";
+import { Prometheus } from "./prometheus.ts";
 
 const RULES = fileURLToPath(new URL("../../../deploy/prometheus/rules.yml", import.meta.url));
 const METRICS = ["--metrics-listen", "127.0.0.1:0"];

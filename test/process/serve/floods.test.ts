@@ -6,8 +6,8 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { granted, nextOf, nextTimestamp } from "../../support/oracle/served.ts";
 import { Processes, type Server } from "../../support/processes/server-process.ts";
-import { FLOODS, flood } from "../../support/wire/floods.ts";
 import { RawClient } from "../../support/wire/raw-client.ts";
+import { FLOODS, flood } from "./floods.ts";
 
 const SECONDS = 1;
 const CALLERS = 4;

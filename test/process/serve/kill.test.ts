@@ -8,9 +8,9 @@ import { afterEach, expect, test } from "vitest";
 import { createPrng } from "../../../src/base/prng.ts";
 import { checkLeases, checkSafePoint, checkTimestampOrder } from "../../../src/checkers/oracle.ts";
 import { checkSequence, type SequenceReport } from "../../../src/checkers/sequences.ts";
-import { Callers, type RecordedRequest } from "../../support/client/callers.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 import { type Answer, Stubs, timesOf } from "../../support/processes/stubs.ts";
+import { Callers, type RecordedRequest } from "./callers.ts";
 
 const ROUNDS = 30;
 const CALLERS = 64;

@@ -31,7 +31,7 @@ import {
   U32_MAX,
   U64_MAX,
   WITNESS,
-} from "../../support/wire/wire-row.ts";
+} from "./wire-row.ts";
 
 const needsWindowBut = (
   type: "sequence" | "advance",

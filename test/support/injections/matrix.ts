@@ -116,7 +116,7 @@ const TRIGGERS: Readonly<Record<FailpointName, Triggers>> = {
   "app/before-propose": {},
   "app/before-part": {},
   "archive/before-flush": {}, // test/unit/app/archive/archive.property.test.ts
-  // test/sim/host-log.property.test.ts
+  // test/sim/host-log/host-log.property.test.ts
   "host-log/before-save": {},
   "host-log/before-trim": {},
   "host-log/before-install": {},

@@ -8,8 +8,8 @@ import {
   PHYSICAL_MS_MAX,
   packTimestamp,
 } from "../../../src/oracle/rules/timestamp.ts";
-import { AllocatorModel } from "../../support/oracle/allocator-model.ts";
 import { property } from "../../support/property.ts";
+import { AllocatorModel } from "./allocator-model.ts";
 
 const AHEAD_MS = 30;
 

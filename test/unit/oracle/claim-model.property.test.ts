@@ -15,9 +15,9 @@ import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { encodeBatch } from "../../support/oracle/batch-formats.ts";
-import { ClaimModel } from "../../support/oracle/claim-model.ts";
 import { at, chunksOf, restored } from "../../support/oracle/oracle-life.ts";
 import { property } from "../../support/property.ts";
+import { ClaimModel } from "./claim-model.ts";
 
 const HOUR_MS = 3_600_000;
 /** Sequences that begin shortly before 2^53 and 2^64. */

@@ -12,9 +12,9 @@ import { type Ballot, epochOf } from "../../../src/paxos/core/model/ballot.ts";
 import type { PaxosNode } from "../../../src/paxos/node/node.ts";
 import { logConformance } from "../../../src/testing/conformance/log.ts";
 import type { MakeLogs } from "../../../src/testing/conformance/log-hooks.ts";
-import { MISTAKES, makeAsInGuide } from "../../support/guide-sample.ts";
 import { type PaxosLogsOptions, paxosLogs } from "../../support/paxos/paxos-logs.ts";
 import type { Mistake } from "../../support/stream-adapter.ts";
+import { MISTAKES, makeAsInGuide } from "./guide-sample.ts";
 
 interface Violation extends PaxosLogsOptions {
   /** The test of the suite that must fail. */

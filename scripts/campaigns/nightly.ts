@@ -3,9 +3,10 @@
  * exhaustive scopes, elections, mutants, single nodes, fuzz targets, h2spec (which requires Go),
  * proxies and generated clients (nginx, HAProxy, Go, a JDK, Maven and Python), the examples on
  * three Kafka brokers (a JDK and Maven) and on the oldest nats-server (Go), package managers,
- * other runtimes, a stress run on RocksDB with grpc-js, a soak on each engine and transport, a smoke
- * test for Windows (Wine) and property tests. Results are stored in `.nightly/<commit>/`, so the same
- * command resumes a stopped campaign. The report is written to `campaigns/`.
+ * other runtimes, the files in `deploy/`, a stress run on RocksDB with grpc-js, a soak on each engine
+ * and transport, a smoke test for Windows (Wine) and property tests. A failed part does not stop the
+ * others. Results are stored in `.nightly/<commit>/`, so the same command runs only the parts that
+ * have not passed yet. The report is written to `campaigns/`.
  *
  *     npm run nightly -- [OPTIONS]
  *
@@ -81,14 +82,21 @@ const results = new Results(resultsFolder);
 const firstSeed = results.chooseFirstSeed(numberOption("from", values.from), new Date());
 console.log(`to repeat this campaign's seeds: --from ${firstSeed}`);
 
-/** The first part that failed. No further part starts after a failure. */
-let failure: string | undefined;
-if (isWanted({ name: "seeds", group: "seeds" })) await simulateSeeds();
-const finished = new Set(results.steps().map(({ name }) => name));
-for (const step of campaignSteps(minutes, String(firstSeed), values.executions)) {
-  if (!isWanted(step) || finished.has(step.name)) continue;
-  if (failure === undefined) await run(step);
-  else console.log(`not started: ${step.name}`);
+const wantsSeeds = isWanted({ name: "seeds", group: "seeds" });
+const steps = campaignSteps(minutes, String(firstSeed), values.executions).filter(isWanted);
+if (!wantsSeeds && steps.length === 0) {
+  exitWithUsageError(`--only ${values.only} matches no part of ${values.group ?? "the campaign"}`);
+}
+
+/** Describes each part that failed, overran or was not started. */
+const failures: string[] = [];
+if (wantsSeeds) await simulateSeeds();
+const seedsFailed = failures.length > 0;
+const passed = new Set(results.steps().map(({ name }) => name));
+for (const step of steps) {
+  if (passed.has(step.name)) continue;
+  if (budget?.aborted) failures.push(`the budget ran out before "${step.name}" started`);
+  else await run(step);
 }
 writeReport();
 
@@ -97,7 +105,10 @@ function isWanted({ name, group }: Pick<Step, "name" | "group">): boolean {
   return only === undefined || only.some((wanted) => name.startsWith(wanted));
 }
 
-/** Simulates chunks on all cores until the time is up. Time spent by earlier invocations counts. */
+/**
+ * Simulates chunks on all cores until the time is up or a chunk fails. Time spent by earlier
+ * invocations counts.
+ */
 async function simulateSeeds(): Promise<void> {
   const jobs = numberOption("jobs", values.jobs);
   const spent = results.chunks().reduce((sum, { seconds }) => sum + seconds, 0) / jobs;
@@ -106,7 +117,7 @@ async function simulateSeeds(): Promise<void> {
   const chunks = missingChunks();
   await Promise.all(
     Array.from({ length: jobs }, async () => {
-      while (failure === undefined && performance.now() < endsAt) {
+      while (failures.length === 0 && performance.now() < endsAt) {
         const next = chunks.next();
         if (next.done === true) return;
         await simulateChunk(next.value);
@@ -162,18 +173,19 @@ async function run({ name, args, env, lines }: Step): Promise<void> {
 }
 
 function recordFailure(part: string, { status, output }: Outcome): void {
-  failure ??=
-    status === "overrun" ? `the budget of ${budgetMinutes} minutes ran out during "${part}"` : part;
+  failures.push(
+    status === "overrun" ? `the budget of ${budgetMinutes} minutes ran out during "${part}"` : part,
+  );
   console.error(output);
 }
 
 function writeReport(): void {
   const chunks = results.chunks();
-  const scenarioMarks = marksOfScenarios();
-  // No single profile reaches every mark.
-  if (failure === undefined && chunks.length > 0 && values.profile === undefined) {
+  const scenarioMarks = chunks.length > 0 ? marksOfScenarios() : new Map<Mark, number>();
+  // No single profile reaches every mark, and neither do simulations that stopped early.
+  if (!seedsFailed && chunks.length > 0 && values.profile === undefined) {
     const missing = missingMarks({ chunks, scenarioMarks });
-    if (missing.length > 0) failure = `marks that were not reached: ${missing.join(", ")}`;
+    if (missing.length > 0) failures.push(`marks that were not reached: ${missing.join(", ")}`);
   }
   const date = new Date().toISOString().slice(0, 10);
   const page = campaignPage({
@@ -185,15 +197,16 @@ function writeReport(): void {
     chunks,
     steps: results.steps(),
     scenarioMarks,
-    failure,
+    failures,
   });
   const folder = join(out, "campaigns");
   const file = join(folder, `${date}-${commit}.md`);
   mkdirSync(folder, { recursive: true });
   writeFileSync(file, `${page.trimEnd()}\n`);
-  console.log(failure === undefined ? "no violation" : `FAILED: ${failure}`);
+  if (failures.length === 0) console.log("no violation");
+  for (const failure of failures) console.log(`FAILED: ${failure}`);
   console.log(`report: ${file}`);
-  if (failure !== undefined) process.exitCode = 1;
+  if (failures.length > 0) process.exitCode = 1;
 }
 
 /** Marks that are too rare for random runs have scenarios that reach them. */

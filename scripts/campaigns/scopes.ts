@@ -1,11 +1,11 @@
 /**
  * Model-checks the protocol core by exploring every order of messages, writes and crashes in very
  * small clusters (docs/internals/testing.md). If a state violates the protocol, prints a shortest
- * path to it and exits with 1.
+ * path to it and exits with 1. It also exits with 1 if time or memory ends a search early.
  *
  *     npm run scopes -- [--minutes N] [--scope NAME] [--changes]
  *
- *     --minutes N     stops after N minutes, 10 by default
+ *     --minutes N     stops after N minutes; no limit by default
  *     --scope NAME    explores one scope only; an unknown name lists them
  *     --changes       explores only the scopes with membership changes
  */
@@ -27,7 +27,7 @@ const { values } = parseArgs({
     changes: { type: "boolean", default: false },
   },
 });
-const end = performance.now() + numberOption("minutes", values.minutes ?? "10") * 60_000;
+const end = performance.now() + numberOption("minutes", values.minutes ?? "Infinity") * 60_000;
 const scopes = SCOPES.filter(({ name, changes }) =>
   values.scope === undefined ? (changes !== undefined) === values.changes : values.scope === name,
 );
@@ -37,6 +37,7 @@ if (scopes.length === 0) {
   );
 }
 
+const failed: string[] = [];
 for (const scope of scopes) {
   console.log(scopeText(scope));
   const marks = countMarks();
@@ -47,7 +48,13 @@ for (const scope of scopes) {
   marks.stop();
   console.log(`    ${explorationText(result)}`);
   console.log(`    marks reached: ${[...marks.counts.keys()].sort().join(" ")}`);
-  if (result.violation === undefined) continue;
-  console.log(result.violation.path);
+  if (result.violation !== undefined) console.log(result.violation.path);
+  if (result.frontier === "empty") continue;
+  const reason = result.frontier === "violation" ? "violation" : `out of ${result.frontier}`;
+  failed.push(`${scope.name} (${reason})`);
+}
+console.log(`${scopes.length - failed.length} of ${scopes.length} scopes were explored completely`);
+if (failed.length > 0) {
+  console.log(`FAILED: ${failed.join(", ")}`);
   process.exitCode = 1;
 }

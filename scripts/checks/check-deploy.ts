@@ -1,7 +1,7 @@
 /**
  * Checks the files in `deploy/` with shellcheck, systemd-analyze, helm and kubeconform. Missing
- * tools are installed into a cache folder if possible. A check that cannot run is reported, but
- * does not count as a failure.
+ * tools are installed into a cache folder if possible. A check that cannot run is reported, and
+ * counts as a failure with `CI=true`.
  */
 import { spawnSync } from "node:child_process";
 import {
@@ -113,6 +113,7 @@ function report(name: string, { ok, output }: Omit<Result, "stdout">): void {
 
 function missing(name: string, why: string): void {
   console.log(`not run ${name}: ${why}`);
+  if (process.env["CI"] === "true") failures++;
 }
 
 function checkScripts(): void {

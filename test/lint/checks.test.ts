@@ -1,7 +1,12 @@
 /** No test is left out of the checks that run automatically. */
 import { expect, test } from "vitest";
 import { parse } from "yaml";
-import { GROUPS } from "../../scripts/campaigns/nightly/steps.ts";
+import {
+  campaignSteps,
+  DAILY_GROUPS,
+  GROUPS,
+  WEEKLY_GROUPS,
+} from "../../scripts/campaigns/nightly/steps.ts";
 import { findNoise } from "../../scripts/checks/readme/test-output.ts";
 import { readFile } from "../support/manual.ts";
 import { readSource, sourceFiles } from "./modules.ts";
@@ -39,13 +44,33 @@ test("the workflow tests the oldest supported Node, the image's and the newest",
 });
 
 test("the workflow runs each group of `nightly` once, with a budget that ends before the job", () => {
-  const job = parse(workflow).jobs.verify;
-  const [, groups = ""] = /&& '(.*?)'/.exec(job.strategy.matrix.part) ?? [];
-  expect(JSON.parse(groups)).toEqual(GROUPS);
+  const { on, jobs } = parse(workflow);
+  const job = jobs.verify;
+  const choices = String(job.strategy.matrix.part).matchAll(/schedule == '(.*?)' && '(.*?)'/g);
+  const [daily, weekly] = on.schedule;
+  expect([...choices].map(([, cron, groups = ""]) => [cron, JSON.parse(groups)])).toEqual([
+    [daily.cron, DAILY_GROUPS],
+    [weekly.cron, WEEKLY_GROUPS],
+  ]);
   const budget = Number(/--budget (\d+)/.exec(workflow)?.[1]);
   const timeout = Number(/&& (\d+)/.exec(job["timeout-minutes"])?.[1]);
   expect(budget).toBeLessThan(timeout);
   expect(timeout).toBeLessThanOrEqual(360);
+});
+
+test("every group of `nightly` has a part", () => {
+  const used = campaignSteps(60, "1").map(({ group }) => group);
+  expect(new Set(["seeds", ...used])).toEqual(new Set(GROUPS));
+});
+
+test("a campaign's searches have no time limit, and the heap of `npm run scopes`", () => {
+  const { scripts } = JSON.parse(readFile("package.json"));
+  const searches = campaignSteps(60, "1").filter(({ name }) => name.startsWith("scopes"));
+  expect(searches).toHaveLength(2);
+  for (const { args, env } of searches) {
+    expect(args).not.toContain("--minutes");
+    expect(scripts.scopes).toContain(` ${env?.["NODE_OPTIONS"]} `);
+  }
 });
 
 test.each([

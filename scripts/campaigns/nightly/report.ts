@@ -15,21 +15,20 @@ export interface Campaign {
   readonly steps: readonly StepResult[];
   /** How often the scenarios of `test/sim` reached each mark. */
   readonly scenarioMarks: ReadonlyMap<Mark, number>;
-  readonly failure: string | undefined;
+  /** Describes each part that did not pass. */
+  readonly failures: readonly string[];
 }
 
 export function campaignPage(campaign: Campaign): string {
-  const { date, commit, firstSeed, command, machine, chunks, failure } = campaign;
+  const { date, commit, firstSeed, command, machine, chunks, failures } = campaign;
   const runs = chunks.reduce((sum, chunk) => sum + chunk.runs.length, 0);
   return [
     `# Campaign of ${date}`,
     "",
-    `Commit ${commit}, first seed ${firstSeed}, \`${command}\`, ${machine}. ${runs.toLocaleString("en")} runs of clusters, ${failure === undefined ? "no violation" : `**stopped by: ${failure}**`}. Every ${REPEAT_EVERY}th seed was run twice and produced the same trace.`,
+    `Commit ${commit}, first seed ${firstSeed}, \`${command}\`, ${machine}. ${runs.toLocaleString("en")} runs of clusters, ${failures.length === 0 ? "no violation" : "**FAILED**"}. Every ${REPEAT_EVERY}th seed was run twice and produced the same trace.`,
     "",
-    ...seedTable(chunks),
-    "",
-    ...markTable(campaign),
-    "",
+    ...listFailures(failures),
+    ...(chunks.length > 0 ? [...seedTable(chunks), "", ...markTable(campaign), ""] : []),
     ...campaign.steps.flatMap(({ name, command: how, seconds, output }) => [
       `## ${capitalized(name)}`,
       "",
@@ -56,6 +55,11 @@ export function missingMarks({
 
 function allMarks(): readonly Mark[] {
   return Object.keys(MARKS) as Mark[];
+}
+
+function listFailures(failures: readonly string[]): string[] {
+  if (failures.length === 0) return [];
+  return ["## Failures", "", ...failures.map((failure) => `- ${failure}`), ""];
 }
 
 function seedTable(chunks: readonly Chunk[]): string[] {

@@ -1,5 +1,5 @@
 /** A campaign continues where it was stopped, and its report covers all of it. */
-import { spawnSync } from "node:child_process";
+import { type SpawnSyncReturns, spawnSync } from "node:child_process";
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -14,30 +14,23 @@ const root = fileURLToPath(new URL("../../../", import.meta.url));
 const out = mkdtempSync(join(tmpdir(), "tsoracle-nightly-"));
 afterAll(() => rmSync(out, { recursive: true }));
 
-function nightly(...args: readonly string[]): {
-  readonly status: number | null;
-  readonly stdout: string;
-} {
-  const all = [
-    "--import",
-    "tsx",
-    "scripts/campaigns/nightly.ts",
-    "--minutes",
-    "10",
-    "--only",
-    "seeds",
-    "--from",
-    "1",
-    "--out",
-    out,
-    ...args,
-  ];
-  return spawnSync(process.execPath, all, { cwd: root, encoding: "utf8" });
+function runScript(
+  name: string,
+  args: readonly string[],
+  env = process.env,
+): SpawnSyncReturns<string> {
+  const all = ["--import", "tsx", `scripts/campaigns/${name}.ts`, ...args];
+  return spawnSync(process.execPath, all, { cwd: root, encoding: "utf8", env });
 }
 
-function report(): string {
-  const [name = ""] = readdirSync(join(out, "campaigns"));
-  return readFileSync(join(out, "campaigns", name), "utf8");
+function nightly(...args: readonly string[]): SpawnSyncReturns<string> {
+  const seeds = ["--minutes", "10", "--only", "seeds", "--from", "1"];
+  return runScript("nightly", [...seeds, "--out", out, ...args]);
+}
+
+function report(folder = out): string {
+  const [name = ""] = readdirSync(join(folder, "campaigns"));
+  return readFileSync(join(folder, "campaigns", name), "utf8");
 }
 
 test("each day has new seeds, and a resumed campaign keeps its own", () => {
@@ -61,6 +54,50 @@ test("the end of the budget stops a part, which is distinguished from a failure"
   budget.abort();
   expect(await slow).toBe("overrun");
   expect(await run("process.exit(0)")).toBe("overrun");
+});
+
+test("a campaign continues after a failed part, and repeats only that part when it is resumed", () => {
+  const folder = join(out, "failing");
+  const parts = ["--only", "oldest nats-server,fuzz app-commands"];
+  const args = [...parts, "--executions", "1", "--from", "1", "--out", folder];
+  // The first part fails because it does not find Go.
+  const env = { ...process.env, PATH: folder };
+  const first = runScript("nightly", args, env);
+  expect(first.stdout).toMatch(/^oldest nats-server: .*\nfuzz app-commands: /m);
+  expect(first.status).toBe(1);
+
+  const resumed = runScript("nightly", args, env);
+  expect(resumed.stdout).toContain("FAILED: oldest nats-server\n");
+  expect(resumed.stdout).not.toContain("fuzz app-commands");
+  expect(resumed.status).toBe(1);
+  expect(report(folder)).toContain("## Failures\n\n- oldest nats-server\n\n");
+  expect(report(folder)).toContain("## Fuzz app-commands");
+});
+
+test("the report names the part that overran and the parts that were not started", () => {
+  const folder = join(out, "overrun");
+  const { status } = runScript("nightly", ["--only", "scopes", "--budget", "0", "--out", folder]);
+  expect(status).toBe(1);
+  expect(report(folder)).toContain('ran out during "scopes"');
+  expect(report(folder)).toContain('ran out before "scopes with changes" started');
+  expect(report(folder)).not.toContain("no violation");
+});
+
+test("a campaign without any part does not pass", () => {
+  const { status, stderr } = runScript("nightly", ["--only", "soaks", "--out", join(out, "empty")]);
+  expect(stderr).toContain("--only soaks matches no part");
+  expect(status).toBe(2);
+});
+
+test("a search passes only if it finishes", () => {
+  const scope = ["--scope", "two-ballots+join"];
+  const stopped = runScript("scopes", [...scope, "--minutes", "0"]);
+  expect(stopped.status).toBe(1);
+  expect(stopped.stdout).toContain("FAILED: two-ballots+join (out of time)");
+
+  const finished = runScript("scopes", scope);
+  expect(finished.status).toBe(0);
+  expect(finished.stdout).toContain("1 of 1 scopes were explored completely");
 });
 
 test.runIf(isNightly)(

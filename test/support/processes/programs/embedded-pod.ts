@@ -67,5 +67,5 @@ async function callUntilTerminated(): Promise<void> {
 
 async function issue(): Promise<void> {
   const order = randomUUID();
-  console.log(`${await app.machines.ledger.issue(order, LIMITS)} ${order}`);
+  process.stdout.write(`${await app.machines.ledger.issue(order, LIMITS)} ${order}\n`);
 }

@@ -67,11 +67,11 @@ createServer(async ({ url = "" }, response) => {
     const number = await app.machines.ledger.issue(url.replace("/invoices/", ""));
     response.end(JSON.stringify({ number }));
   } catch (error) {
-    console.error(`${url} has failed: ${error}`);
+    process.stderr.write(`${url} has failed: ${error}\n`);
     response.writeHead(503).end();
   }
-}).listen(Number(port), hostname, () => console.log(`listening on ${hostname}:${port}`));
-for await (const { role } of log.leadership()) console.log(`role: ${role}`);
+}).listen(Number(port), hostname, () => process.stdout.write(`listening on ${hostname}:${port}\n`));
+for await (const { role } of log.leadership()) process.stdout.write(`role: ${role}\n`);
 await app.done; // The application has failed, and this rejection ends the process.
 
 async function openBackend(): Promise<LogBackend> {

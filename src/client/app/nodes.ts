@@ -213,9 +213,16 @@ export class Nodes {
       return { status: "failed", mayBeApplied: false, problem: this.#lastProblem };
     }
     this.#withoutService.clear();
-    const detail = `no application is exposed at ${this.#options.endpoints.join(", ")}. Pass expose to startNode, and connect to its oracle.listen`;
-    return { status: "refused", error: new OracleError("TSO_NOT_ACTIVE", detail) };
+    return { status: "refused", error: createNotExposedError(this.#options.endpoints) };
   }
+}
+
+/** Returns the error for endpoints that do not implement the application's service. */
+export function createNotExposedError(endpoints: readonly string[]): OracleError {
+  return new OracleError(
+    "TSO_NOT_ACTIVE",
+    `no application is exposed at ${endpoints.join(", ")}. Pass expose to startNode, and connect to its oracle.listen. A node from embedMachines takes no remote calls`,
+  );
 }
 
 export type ReadOutcome =

@@ -3,6 +3,9 @@
 /** Set by `vitest.config.ts` for `npm test` and `npm run properties`. */
 export const isQuick = process.env["TEST_TIER"] === "quick";
 
+/** True in `npm test`, but not in `npm run properties`. Vitest sets `MODE` from `--mode`. */
+export const isCore = process.env["MODE"] === "quick";
+
 /** Set by `npm run nightly`, which runs every test file that imports this module. */
 export const isNightly = process.env["ALL_REPETITIONS"] === "true";
 

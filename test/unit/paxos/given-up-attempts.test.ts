@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import type { NodeId } from "../../../src/base/ids.ts";
 import { encodeRequest, type RequestFrame } from "../../../src/paxos/transport/frames.ts";
 import { resolvePeerTransportOptions } from "../../../src/paxos/transport/options.ts";
@@ -14,6 +14,8 @@ class Listener {
   readonly #transport: StreamTransport;
 
   constructor() {
+    // The transport dials forever, which would slow down every later file in this process.
+    onTestFinished(() => this.timers.freeze());
     const silent: PeerStream = { write: () => {}, end: () => {}, destroy: () => {} };
     this.#transport = new StreamTransport({
       claim: claimOf(1),

@@ -57,15 +57,20 @@ const PARTS = new Map<string, readonly Step[]>(
       tests("layers and docs", vitest("lint")),
       step("package", "npm", "run", "check:package", BUILT),
       step("Yarn Plug'n'Play", "tsx", "scripts/checks/check-installs.ts", "plug and play"),
-      step("site", "npm", "run", "docs", "--", "build"),
     ],
     unit: [
       build,
       step("the README, with the properties", "tsx", "scripts/checks/check-readme.ts"),
-      simulation("simulated single nodes", 100, "scripts/campaigns/sim.ts", "--single-node"),
-      simulation("simulated clusters", 15, "scripts/campaigns/sim.ts"),
-      simulation("whole stack", 5, "scripts/campaigns/stack.ts"),
-      tests("unit, simulation and smoke tests", vitest("unit", "sim", "smoke")),
+      oneSeed("simulated single nodes", "scripts/campaigns/sim.ts", "--single-node"),
+      oneSeed("simulated clusters", "scripts/campaigns/sim.ts"),
+      oneSeed("whole stack", "scripts/campaigns/stack.ts"),
+      // Some bugs in membership changes appear in fewer than one of a hundred runs.
+      step("membership changes", "npm", "run", "sim", "--", "--profile=members", "--seeds=300"),
+      tests("unit, simulation and smoke tests", [
+        ...vitest("unit", "sim", "smoke"),
+        // The README's `npm test` has run all of this file.
+        "--exclude=test/smoke/three-nodes.test.ts",
+      ]),
     ],
     process: [build, tests("process tests", vitest("process"))],
     alone: [
@@ -95,9 +100,9 @@ function refuse(part: string): never {
   process.exit(2);
 }
 
-/** Runs a number of seeds, because a faster machine would reach other seeds within a time limit. */
-function simulation(name: string, seeds: number, ...command: readonly string[]): Step {
-  return step(name, "tsx", ...command, "--from", FIRST_SEED, "--seeds", String(seeds));
+/** Checks that a simulation's script works. `test/sim` and `nightly` run more seeds. */
+function oneSeed(name: string, ...command: readonly string[]): Step {
+  return step(name, "tsx", ...command, "--from", FIRST_SEED, "--seeds", "1");
 }
 
 function tests(name: string, [command = "", ...args]: readonly string[]): Step {

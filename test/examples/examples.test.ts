@@ -1,4 +1,7 @@
-/** `test/smoke/three-nodes.test.ts` runs paxos-piggyback, and paxos-standalone has its own file. */
+/**
+ * `scripts/checks/check-readme.ts` runs the demo and own-log, `test/smoke/three-nodes.test.ts` runs
+ * paxos-piggyback, and paxos-standalone has its own file.
+ */
 import { describe, expect, test } from "vitest";
 import { exampleOutput as output } from "../support/processes/examples.ts";
 
@@ -18,18 +21,6 @@ describe("each example runs, and prints the expected output", () => {
     const [firstTimestamp = "0", secondTimestamp = "0"] = text.match(/(?<=timestamp )\d+/g) ?? [];
     expect(BigInt(firstTimestamp)).toBeGreaterThan(0n);
     expect(BigInt(secondTimestamp)).toBeGreaterThan(BigInt(firstTimestamp));
-  });
-
-  test("own-log: an order keeps its number on another node, and is published", async () => {
-    expect((await output("own-log")).split("\n")).toEqual([
-      "node 1: order-1 has invoice 1",
-      "node 2: order-2 has invoice 2",
-      "stopped node 1, the leader",
-      "node 2: order-1 has invoice 1",
-      "node 2: order-3 has invoice 3",
-      "published invoices 1, 2, 3",
-      "",
-    ]);
   });
 
   test("paxos-embedded: the client continues with the next leader, and nothing is skipped", async () => {

@@ -1,6 +1,7 @@
 /**
- * Deletes 100,000 invoices by mistake, sells ten more, and reverts the deletion while the copy in
- * PostgreSQL follows. It is a program, because the temporary PostgreSQL server is removed on exit.
+ * Deletes as many invoices as its argument says, sells ten more, and reverts the deletion while the
+ * copy in PostgreSQL follows. It is a program, because the temporary PostgreSQL server is removed on
+ * exit.
  */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -13,12 +14,13 @@ import { copyToPostgres } from "../../examples/invoicing/reports.ts";
 import { ledger as original } from "../../examples/invoicing/service.ts";
 import { startLocalPostgres } from "../../examples/local-postgres.ts";
 
-const ROWS = 100_000;
+/** The number of invoices, which must be a multiple of 1,000. */
+const ROWS = Number(process.argv[2]);
 const COPY_MS = 240_000;
 
 const ledger = defineMachine({
   state: original.state,
-  feed: { retentionBytes: 64_000_000 },
+  feed: { retentionBytes: 640 * ROWS },
   commands: {
     sell({ invoices }, count: number, tx) {
       for (let sold = 0; sold < count; sold++) {

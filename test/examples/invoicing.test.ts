@@ -2,7 +2,7 @@ import { TestCluster } from "tsoracle/testing";
 import { expect, test } from "vitest";
 import { ledger } from "../../examples/invoicing/service.ts";
 import { readFile } from "../support/manual.ts";
-import { exampleOutput, nodeOutput } from "../support/processes/examples.ts";
+import { nodeOutput } from "../support/processes/examples.ts";
 import { isNightly } from "../support/seeds.ts";
 import { isMissing } from "../support/tools.ts";
 
@@ -28,14 +28,6 @@ test.skipIf(isMissing("postgres"))(
   },
 );
 
-test("the demonstration loses no invoice when the leader is killed", async () => {
-  const output = await exampleOutput("invoicing/demo");
-  expect(output).toMatch(/Killed the leader, .* [1-9]\d* orders in flight/);
-  for (const id of [1, 2, 3]) {
-    expect(output).toContain(`node ${id}: 200 invoices, 0 gaps or duplicates, 0 lost or changed`);
-  }
-});
-
 test.skipIf(isMissing("postgres")).each(isNightly ? ["1", "2"] : ["1"])(
   "PostgreSQL equals the ledger although leaders and consumers are killed, with seed %s",
   async (seed) => {
@@ -44,11 +36,11 @@ test.skipIf(isMissing("postgres")).each(isNightly ? ["1", "2"] : ["1"])(
   },
 );
 
-test.skipIf(isMissing("postgres"))(
-  "a revert brings back 100,000 deleted invoices, keeps later sales, and reaches the copy",
+test.skipIf(isMissing("postgres")).each(isNightly ? ["100000"] : ["10000"])(
+  "a revert brings back %s deleted invoices, keeps later sales, and reaches the copy",
   { timeout: 600_000 },
-  async () => {
-    const output = await nodeOutput("--import", "tsx", "test/examples/invoicing-revert.ts");
+  async (rows) => {
+    const output = await nodeOutput("--import", "tsx", "test/examples/invoicing-revert.ts", rows);
     expect(output).toMatch(/^reverted in \d+ ms/);
   },
 );

@@ -17,7 +17,8 @@ const readme = readFile("README.md");
 export const CHECKS: ReadonlyMap<string, Check> = new Map<string, Check>([
   ["npm install && npm run demo", checkDemo],
   ["npm test", checkTests],
-  ["npm run demo", checkDemo],
+  // The first command has already run this one.
+  ["npm run demo", () => undefined],
   ["npx tsx examples/own-log.ts", checkOwnLog],
   ["npm run cluster", (clone, command) => checkServer(clone, command, /--endpoints (\S+)\n/)],
   ["npx tsx examples/paxos-piggyback.ts", checkPiggyback],
@@ -34,6 +35,7 @@ function checkDemo(clone: string, command: string): void {
     text.replace(/\d+(?=\/| ms| orders in flight)|(?<=node )\d(?=,)/g, "N");
   const output = runInShell(clone, command);
   assert(mask(output).includes(mask(shown)), `the demo printed:\n${output}`);
+  assert.match(output, / [1-9]\d* orders in flight/);
 }
 
 /** Runs the tests as a user does, without the seed and the report of `verify`. */
@@ -57,7 +59,15 @@ function checkPiggyback(clone: string, command: string): void {
 }
 
 function checkOwnLog(clone: string, command: string): void {
-  assert.match(runInShell(clone, command), /node 2: order-3 has invoice 3/);
+  assert.deepEqual(runInShell(clone, command).split("\n"), [
+    "node 1: order-1 has invoice 1",
+    "node 2: order-2 has invoice 2",
+    "stopped node 1, the leader",
+    "node 2: order-1 has invoice 1",
+    "node 2: order-3 has invoice 3",
+    "published invoices 1, 2, 3",
+    "",
+  ]);
 }
 
 function checkLedger(clone: string, command: string): void {

@@ -8,9 +8,12 @@ import { silentLogger } from "../../../src/base/logger.ts";
 import { findSamples, ROOT, readFile } from "../../support/manual.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { Processes } from "../../support/processes/server-process.ts";
+import { isNightly } from "../../support/seeds.ts";
 import { until } from "../../support/until.ts";
 
-const ROWS = 100_000;
+const ROWS = isNightly ? 100_000 : 20_000;
+/** The guide's backfill takes 1,000 rows at a time. */
+const BACKFILL_BATCHES = ROWS / 1_000;
 const BATCH = 2_000;
 const IDS = [1, 2, 3];
 
@@ -25,7 +28,7 @@ async function importSample(root: string, page: string, heading: string) {
   return import(file);
 }
 
-test("a field is added to 100,000 rows under load, and only calls that require it are refused", async () => {
+test(`a field is added to ${ROWS} rows under load, and only calls that require it are refused`, async () => {
   const processes = new Processes();
   const root = processes.directory();
   symlinkSync(join(ROOT, "node_modules"), join(root, "node_modules"));
@@ -129,7 +132,9 @@ test("a field is added to 100,000 rows under load, and only calls that require i
   }
   const sizeBefore = expected.size;
   await after.backfill(node);
-  expect(expected.size - sizeBefore, "calls between the batches").toBeGreaterThan(50);
+  expect(expected.size - sizeBefore, "calls between the batches").toBeGreaterThan(
+    BACKFILL_BATCHES / 2,
+  );
   await Promise.all([...members.values()].map(({ drain }) => drain()));
 
   expect(failures).toEqual([]);

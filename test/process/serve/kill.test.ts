@@ -10,9 +10,10 @@ import { checkLeases, checkSafePoint, checkTimestampOrder } from "../../../src/c
 import { checkSequence, type SequenceReport } from "../../../src/checkers/sequences.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 import { type Answer, Stubs, timesOf } from "../../support/processes/stubs.ts";
+import { isNightly } from "../../support/seeds.ts";
 import { Callers, type RecordedRequest } from "./callers.ts";
 
-const ROUNDS = 30;
+const ROUNDS = isNightly ? 30 : 10;
 const CALLERS = 64;
 /**
  * A kill counts where it hits at least so many requests in flight; so many of the kills must count.

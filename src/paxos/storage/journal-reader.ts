@@ -81,10 +81,10 @@ export async function readEntries(
     for (const entry of found) {
       if (entry.slot < next || entry.slot > end) continue;
       const previous = entries.at(-1);
-      if (entry.slot !== next || (previous !== undefined && !continues(previous.chain, entry))) {
+      if (previous !== undefined && !continues(previous.chain, entry)) {
         throw new OracleError(
           "TSO_STORAGE",
-          `${directory}: found entry ${entry.slot} where entry ${next} was expected`,
+          `${directory}: entry ${entry.slot} does not continue the checksum chain of the previous entry`,
         );
       }
       bytes += entry.record.length;
@@ -118,7 +118,7 @@ export class ReadWindow {
   }
 
   /**
-   * @returns copies of an extent's entries; undefined if its segment was deleted.
+   * @returns copies of all of an extent's entries; undefined if its segment was deleted.
    * @throws OracleError TSO_STORAGE
    */
   async entries(extent: Extent): Promise<Entry[] | undefined> {
@@ -141,7 +141,7 @@ export class ReadWindow {
       this.#bytes = read;
     }
     try {
-      return this.#decode(at - this.#at, at - this.#at + bytes, extent.last);
+      return this.#decode(at - this.#at, at - this.#at + bytes, extent);
     } catch (error) {
       if (!(error instanceof OracleError)) throw error;
       throw new OracleError("TSO_STORAGE", `${path} at byte ${at}: ${error.detail}`, {
@@ -150,14 +150,22 @@ export class ReadWindow {
     }
   }
 
-  #decode(from: number, to: number, last: Slot): Entry[] {
+  #decode(from: number, to: number, { first, last }: Extent): Entry[] {
     const owned = new Uint8Array(this.#bytes.subarray(from, to));
     const entries: Entry[] = [];
-    for (let at = 0; at < owned.length; ) {
+    let at = 0;
+    // Records after `last` were truncated from the log, but not from the file.
+    for (let expected: number = first; expected <= last; expected++) {
+      if (at === owned.length) throw new OracleError("TSO_STORAGE", `entry ${expected} is missing`);
       const length = recordLength(owned, at);
       const entry = decodeEntry(owned.subarray(at, at + length));
+      if (entry.slot !== expected) {
+        throw new OracleError(
+          "TSO_STORAGE",
+          `found entry ${entry.slot} where entry ${expected} was expected`,
+        );
+      }
       entries.push(entry);
-      if (entry.slot >= last) break; // the rest was truncated from the log, but not from the file
       at += length;
     }
     return entries;

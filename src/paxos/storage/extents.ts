@@ -4,6 +4,7 @@
  */
 import { type Slot, slot } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
+import type { FrameAddress } from "../../disk/frame.ts";
 import type { Entry } from "../core/model/entry.ts";
 import type { PersistOp } from "../core/model/image.ts";
 import type { OpAddress } from "./log-ops.ts";
@@ -37,7 +38,7 @@ export class Extents {
 
   /**
    * Records where the operations of a frame were written. An append of slots that are already in
-   * the index replaces them, because the frame has been rewritten to another segment.
+   * the index replaces them.
    */
   add(ops: readonly PersistOp[], addresses: readonly OpAddress[]): void {
     for (const [index, op] of ops.entries()) {
@@ -52,6 +53,18 @@ export class Extents {
       if (from !== undefined) this.#truncateFrom(from);
       if (op.type === "append") this.#append(op.entries, address);
     }
+  }
+
+  /**
+   * Records that the newest frame has been rewritten at `to`. Its operations cannot be added again:
+   * one of them may have removed the entries that an earlier one continues.
+   */
+  moveNewestFrame(from: FrameAddress, to: FrameAddress): void {
+    this.#list = this.#list.map((extent) =>
+      extent.segment === from.segment && extent.at >= from.opsAt
+        ? { ...extent, segment: to.segment, at: extent.at - from.opsAt + to.opsAt }
+        : extent,
+    );
   }
 
   #append(entries: readonly Entry[], { segment, recordsAt }: OpAddress): void {

@@ -64,12 +64,6 @@ export class LogReplay {
     this.#tail.splice(0, firstKept < 0 ? this.#tail.length : firstKept);
   }
 
-  /** Updates the index after the newest frame has been rewritten at `address`. */
-  move(ops: readonly Uint8Array[], address: FrameAddress): void {
-    this.extents.add(ops.map(decodeOp), locateOps(ops, address));
-    if (this.image !== undefined) this.extents.compactThrough(this.image.compactedThrough);
-  }
-
   /**
    * Checks that no entry of the newest image's log is missing.
    * @throws OracleError TSO_STORAGE

@@ -10,7 +10,7 @@ import { slot } from "../../base/ids.ts";
 import { invariant } from "../../base/invariant.ts";
 import { integerOption } from "../../base/options.ts";
 import { type Disk, resolveDirectory } from "../../disk/disk.ts";
-import type { Frame, FrameContent } from "../../disk/frame.ts";
+import type { FrameAddress, FrameContent } from "../../disk/frame.ts";
 import { createJournal, hasJournal, type JournalOptions, openJournal } from "../../disk/journal.ts";
 import type { Journal } from "../../disk/journal-writer.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
@@ -132,7 +132,7 @@ async function create(place: JournalOptions, wanted: WantedNode): Promise<Opened
 async function reopen(place: JournalOptions, wanted: WantedNode): Promise<Opened> {
   const reading = new JournalReader();
   let state: NodeState | undefined;
-  let newest: Frame | undefined;
+  let newest: FrameAddress | undefined;
   const journal = await openJournal({
     ...place,
     replay: (frame) => {
@@ -150,7 +150,7 @@ async function reopen(place: JournalOptions, wanted: WantedNode): Promise<Opened
   invariant(state !== undefined && newest !== undefined, "a journal that was opened has a frame");
   // The journal has rewritten the newest frame into a new segment, so its entries must be read from
   // there.
-  reading.replay.move(newest.ops, journal.newest);
+  reading.replay.extents.moveNewestFrame(newest, journal.newest);
   return { journal, state, replay: reading.replay };
 }
 

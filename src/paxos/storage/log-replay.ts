@@ -13,6 +13,7 @@ import { continues, decodeEntry, type Entry } from "../core/model/entry.ts";
 import type { Image } from "../core/model/image.ts";
 import type { LogPoint } from "../core/model/snapshot.ts";
 import { Extents } from "./extents.ts";
+import { findContradiction } from "./image-check.ts";
 import { decodeOp, locateOps } from "./log-ops.ts";
 
 /** The last entry of the log. */
@@ -21,6 +22,9 @@ interface End {
   readonly origin: Ballot;
   readonly chain: number;
 }
+
+/** The fields that tie an entry to the previous one. */
+type Link = Pick<Entry, "slot" | "origin" | "chain" | "bodyCrc">;
 
 export class LogReplay {
   readonly extents = new Extents();
@@ -33,7 +37,9 @@ export class LogReplay {
   #tail: Entry[] = [];
   /** Undefined until `begin` is called or the first frame is read. */
   #end: End | undefined;
-  /** The last two configuration entries. */
+  /** One for every entry that was read, because any of them may become the first of the log. */
+  readonly #links: Link[] = [];
+  /** The configuration entries of the log. */
   #configurations: Entry[] = [];
 
   /** Call this before `frame` if the journal still has its very first frame. */
@@ -58,6 +64,7 @@ export class LogReplay {
       this.#end = { slot: image.last, origin: image.lastOrigin, chain: image.lastChain };
     }
     this.#check(image, this.#end);
+    if (this.image !== undefined) checkWatermarks(this.image, image);
     this.image = image;
     this.extents.compactThrough(image.compactedThrough);
     const firstKept = this.#tail.findIndex((entry) => entry.slot >= image.decidedThrough);
@@ -70,11 +77,7 @@ export class LogReplay {
    */
   finish(image: Image): { readonly runs: readonly OriginRun[]; readonly tail: readonly Entry[] } {
     const first = slot(image.compactedThrough + 1);
-    if (image.last >= first && this.extents.find(first) === undefined) {
-      throw inconsistent(
-        `entry ${first}, the first entry after the compacted part of the log, is missing`,
-      );
-    }
+    if (image.last >= first) this.#checkFirstEntry(image, first);
     const begins = this.#tail[0]?.slot ?? image.last + 1;
     if (begins > Math.max(image.decidedThrough, first)) {
       throw inconsistent(`decided entry ${image.decidedThrough} is missing`);
@@ -84,25 +87,25 @@ export class LogReplay {
     return { runs: this.#runs.slice(Math.max(0, run)), tail };
   }
 
-  #append(entry: Entry): void {
-    const end = this.#end;
-    if (end !== undefined) {
-      if (entry.slot !== end.slot + 1) {
-        throw inconsistent(`entry ${entry.slot} follows entry ${end.slot}`);
-      }
-      if (!continues(end.chain, entry)) {
-        throw inconsistent(
-          `entry ${entry.slot} does not continue the checksum chain of the previous entry`,
-        );
-      }
-      if (compareBallots(entry.origin, end.origin) < 0) {
-        throw inconsistent(`entry ${entry.slot} has an older origin than the previous entry`);
-      }
+  #checkFirstEntry(image: Image, first: Slot): void {
+    const link = this.#links.findLast((entry) => entry.slot === first);
+    if (link === undefined || this.extents.find(first) === undefined) {
+      throw inconsistent(
+        `entry ${first}, the first entry after the compacted part of the log, is missing`,
+      );
     }
+    const { compactedOrigin: origin, compactedChain: chain } = image;
+    checkFollows({ slot: image.compactedThrough, origin, chain }, link);
+  }
+
+  #append(entry: Entry): void {
+    if (this.#end !== undefined) checkFollows(this.#end, entry);
     if (!sameBallot(this.#runs.at(-1)?.origin, entry.origin)) {
       this.#runs.push({ from: entry.slot, origin: entry.origin });
     }
-    if (entry.kind === "config") this.#configurations = [...this.#configurations.slice(-1), entry];
+    if (entry.kind === "config") this.#configurations.push(ownedEntry(entry));
+    const origin = this.#runs.at(-1)?.origin ?? entry.origin; // shared, to save memory
+    this.#links.push({ slot: entry.slot, origin, chain: entry.chain, bodyCrc: entry.bodyCrc });
     this.#end = entry;
     this.#tail.push(entry);
     this.entriesRead += 1;
@@ -166,11 +169,8 @@ export class LogReplay {
     if (end.chain !== image.lastChain) {
       throw inconsistent(`the checksum chain of entry ${end.slot} does not match the image`);
     }
-    if (image.decidedThrough > image.last) {
-      throw inconsistent(
-        `entry ${image.decidedThrough} is decided, but the log ends at ${image.last}`,
-      );
-    }
+    const contradiction = findContradiction(image);
+    if (contradiction !== undefined) throw inconsistent(contradiction);
     const undecided = this.#configurations.find((entry) => entry.slot > image.decidedThrough);
     if (undecided !== undefined && undecided.slot < image.last) {
       throw inconsistent(
@@ -185,6 +185,30 @@ export class LogReplay {
         `the image has configuration ${image.configuration.version}, but entry ${decided.slot} is configuration ${version}`,
       );
     }
+  }
+}
+
+/** INV-5. The replay has already discarded the entries below the earlier image's watermarks. */
+function checkWatermarks(before: Image, after: Image): void {
+  if (after.decidedThrough < before.decidedThrough) {
+    throw inconsistent(`entry ${before.decidedThrough} is no longer decided`);
+  }
+  if (after.compactedThrough < before.compactedThrough) {
+    throw inconsistent(`entry ${before.compactedThrough} is no longer compacted`);
+  }
+}
+
+function checkFollows(end: End, entry: Link): void {
+  if (entry.slot !== end.slot + 1) {
+    throw inconsistent(`entry ${entry.slot} follows entry ${end.slot}`);
+  }
+  if (!continues(end.chain, entry)) {
+    throw inconsistent(
+      `entry ${entry.slot} does not continue the checksum chain of the previous entry`,
+    );
+  }
+  if (compareBallots(entry.origin, end.origin) < 0) {
+    throw inconsistent(`entry ${entry.slot} has an older origin than the previous entry`);
   }
 }
 

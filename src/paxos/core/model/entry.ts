@@ -156,7 +156,7 @@ export function recordLength(bytes: Uint8Array, at: number): number {
 }
 
 /** Whether `entry` was appended after an entry with the chain `previousChain`. */
-export function continues(previousChain: number, entry: Entry): boolean {
+export function continues(previousChain: number, entry: Pick<Entry, "bodyCrc" | "chain">): boolean {
   return crcAfter(previousChain, entry.bodyCrc) === entry.chain;
 }
 

@@ -10,6 +10,7 @@ import { continues, decodeEntry, type Entry } from "../../core/model/entry.ts";
 import type { Image } from "../../core/model/image.ts";
 import type { LogPoint } from "../../core/model/snapshot.ts";
 import { DATABASE } from "../directory.ts";
+import { findContradiction } from "../image-check.ts";
 import { type NodeState, nodeStateShape } from "../node-state.ts";
 import { type RocksRequest, RocksThread } from "./thread.ts";
 
@@ -112,6 +113,8 @@ export async function readLog(
   rocks: Rocks,
   image: Image,
 ): Promise<Pick<Recovered, "runs" | "tail">> {
+  const contradiction = findContradiction(image);
+  if (contradiction !== undefined) throw inconsistent(contradiction);
   const runs: OriginRun[] = [];
   let tail: Entry[] = [];
   let end: LogPoint = {

@@ -3,6 +3,7 @@
  * values. Each input must be rejected with TSO_WRONG_FORMAT, or yield a state that can be read again.
  * Inputs are also wrapped in a valid record, because its checksums would reject nearly all of them.
  */
+import { ok } from "node:assert";
 import {
   type Base,
   baseCodec,
@@ -10,10 +11,15 @@ import {
   encodeBase,
   formatRanges,
 } from "../src/app/archive/files/bases.ts";
-import { encodeRecord, formatSegmentName } from "../src/app/archive/files/segments.ts";
+import {
+  decodeSegment,
+  encodeRecord,
+  formatSegmentName,
+} from "../src/app/archive/files/segments.ts";
 import { applyArchive } from "../src/app/archive/reading/freshest.ts";
 import { toChange } from "../src/app/feed/changes.ts";
 import { OracleError } from "../src/base/errors.ts";
+import { decodeFrameBody, decodeFrameHead, encodeFrame } from "../src/disk/frame.ts";
 import { applyCatalog } from "../src/machine/apply.ts";
 import { advanceCursor, itemCodec } from "../src/machine/feed.ts";
 import { roundCodec } from "../src/machine/round.ts";
@@ -58,6 +64,12 @@ const base: Base = {
 const rangeFile: number[] = [];
 for await (const chunk of encodeBase(base)) rangeFile.push(...chunk);
 
+const nonce = Buffer.from("tsoracle-archive");
+const emptyRecord = encodeRecord({ seed, after, items: [] });
+const head = decodeFrameHead(emptyRecord, 0, nonce);
+const body = head && decodeFrameBody(emptyRecord, 0, head);
+ok(head !== undefined && body !== undefined, "the target has the nonce of an archive's records");
+
 await main({
   name: "app-archives",
   corpus: [
@@ -65,7 +77,8 @@ await main({
     baseCodec.encode(base),
     new Uint8Array(rangeFile),
     itemCodec.encode({ type: "migration", version: 2 }),
-    encodeRecord({ seed, after, items: [] }),
+    emptyRecord,
+    body.meta,
     new Uint8Array(
       [after, items.reduce(advanceCursor, after)].flatMap((after) => [
         ...encodeRecord({ seed, after, items }),
@@ -75,6 +88,11 @@ await main({
   run: async (bytes) => {
     unlessWrongFormat(() => decodeBase(bytes));
     if (checkDecoder(baseCodec, bytes) !== "refused") formatRanges([baseCodec.decode(bytes)]);
+    const withMeta = encodeFrame(
+      { ...head, ops: [], meta: bytes },
+      { nonce, prevBodyCrc: 0 },
+    ).bytes;
+    if (unlessWrongFormat(() => decodeSegment("segment", withMeta))) await checkSegment(withMeta);
     if (checkDecoder(itemCodec, bytes) === "refused") return checkSegment(bytes);
     if (itemCodec.decode(bytes).type === "command") {
       unlessWrongFormat(() => toChange({ cursor: after, bytes }, DEFINITION));

@@ -1,12 +1,13 @@
 /**
- * Fuzzes the commands, outcomes, changes and snapshots of the oracle. Each input must be rejected
- * with TSO_WRONG_FORMAT, or yield a valid value of its type.
+ * Fuzzes the commands, outcomes, changes, snapshots and journal entries of the oracle. Each input
+ * must be rejected with TSO_WRONG_FORMAT, or yield a valid value of its type.
  */
 
 import fc from "fast-check";
 import { NewerFormat } from "../src/base/encoding/shape.ts";
 import { epoch } from "../src/base/epoch.ts";
 import { OracleError } from "../src/base/errors.ts";
+import { imageCodec, opCodec } from "../src/oracle/drivers/file-ops.ts";
 import { changesCodec, commandCodec, outcomeCodec } from "../src/oracle/rules/codec.ts";
 import { DEFAULT_LIMITS } from "../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../src/oracle/rules/machine.ts";
@@ -69,12 +70,22 @@ await main({
     ...outcomes.map((outcome) => outcomeCodec.encode(outcome)),
     ...changes.map((list) => changesCodec.encode(list)),
     ...changes.flatMap((list) => [...snapshotChunks(list)]),
+    ...changes.map((list, part) =>
+      opCodec.encode(
+        part % 2 === 0
+          ? { type: "changes", changes: list }
+          : { type: "base", part, last: true, changes: list },
+      ),
+    ),
+    ...[1, 2 ** 16, 2 ** 40].map((opens) => imageCodec.encode({ opens })),
   ],
   words: MSGPACK,
   run: (bytes) => {
     checkDecoder(commandCodec, bytes);
     checkDecoder(outcomeCodec, bytes);
     checkDecoder(changesCodec, bytes);
+    checkDecoder(opCodec, bytes);
+    checkDecoder(imageCodec, bytes);
     checkAnswer(bytes);
     checkSnapshot([bytes]);
     checkSnapshot([bytes, ...end]);

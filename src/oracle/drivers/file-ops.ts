@@ -51,7 +51,7 @@ const opOf = (
     changes: [1, record({ changes })],
     base: [2, record({ part: whole(), last: flag, changes: list(inBase) })],
   });
-const opCodec = createFormatsCodec<JournalOp>(
+export const opCodec = createFormatsCodec<JournalOp>(
   "a journal entry",
   new Map([
     [1, opOf(changeShape)],

@@ -3,6 +3,10 @@ import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
 import { ROOT } from "../../support/manual.ts";
+import { isNightly } from "../../support/seeds.ts";
+
+/** Only `nightly` runs as many inputs as the table lists. */
+const SHARE = isNightly ? 1 : 1 / 5;
 
 test.each([
   ["http", 600],
@@ -14,7 +18,10 @@ test.each([
   ["app-archives", 2_000],
   ["app-backups", 1_500],
   ["host-log", 300],
-])("the fuzz target %s passes %i inputs", async (name, executions) => {
+  ["histories", 5_000],
+  ["texts", 2_000],
+])("the fuzz target %s passes its inputs", async (name, inputs) => {
+  const executions = Math.ceil(inputs * SHARE);
   const args = ["--import", "tsx", `fuzz/${name}.ts`, "--seed=1", `--executions=${executions}`];
   const run = promisify(execFile)(process.execPath, args, { cwd: ROOT });
   const { stdout } = await run.catch((error) => expect.fail(`${error.stdout}${error.stderr}`));

@@ -231,6 +231,13 @@ export function assertRecovered(recovered: Recovered, { image, entries }: LogSta
     origin = origins.get(entry.slot) ?? origin;
     assertEqual(origin, entry.origin, `origin of entry ${entry.slot} by the runs in recovered()`);
   }
+  // The next entry would inherit the origin of a run that a truncation has left behind.
+  for (const { from } of recovered.runs) {
+    assert.ok(
+      from <= image.last,
+      `the runs in recovered() must begin at or before the last slot, ${image.last}, but one begins at ${from}`,
+    );
+  }
   const [first] = recovered.tail;
   const begin = Math.max(image.decidedThrough, image.compactedThrough + 1);
   assert.ok(

@@ -53,6 +53,7 @@ export function storageConformance(make: () => Promise<StoragePlace>): readonly 
     test("begins its log with genesis, immediately and after a restart", beginsWithGenesis),
     test("holds what was written, immediately and after a restart", holdsBatches),
     test("truncates and appends in one batch, also in a merged one", truncates),
+    test("keeps nothing of a truncated entry after a restart", forgetsTruncated),
     test("reads at most maxBytes, but at least one entry", readsInParts),
     test("reads while it writes", readsWhileWriting),
     test("deletes the compacted entries and no others", compacts),
@@ -201,6 +202,21 @@ async function truncates(fixture: StorageFixture): Promise<void> {
   const again = await fixture.reopen();
   assertRecovered(again.recovered(), history.state);
   await assertHolds(again, history.state);
+}
+
+async function forgetsTruncated(fixture: StorageFixture): Promise<void> {
+  const history = await fixture.formed();
+  await fixture.write(history, { newBallot: true, append: [1, 2] });
+  await fixture.write(history, { newBallot: true, append: [3, 4] });
+  // The truncations begin alternately at the second and at the first entry of a ballot.
+  for (let removed = 0; removed < 4; removed++) {
+    await fixture.write(history, { newBallot: true, truncate: 1 });
+    const storage = await fixture.reopen();
+    assertRecovered(storage.recovered(), history.state);
+    const { last } = history.state.image;
+    const beyond = await storage.read({ after: last, through: slot(last + 1), maxBytes: MIB });
+    assertEqual(beyond, [], `entries read after ${last}, where the log was truncated`);
+  }
 }
 
 async function readsInParts(fixture: StorageFixture): Promise<void> {

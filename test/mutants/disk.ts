@@ -1,4 +1,4 @@
-/** Deliberate bugs in the journal, its recovery, and the lock of a data directory. */
+/** Deliberate bugs in the journal, the storage engines, their recovery, and the lock of a data directory. */
 import type { Mutant } from "./mutant.ts";
 
 const CRASHES = ["test/sim/journal-crashes.test.ts"] as const;
@@ -6,6 +6,7 @@ const DAMAGE = ["test/sim/journal-damage.test.ts"] as const;
 const GROWTH = ["test/sim/journal-growth.property.test.ts"] as const;
 const JOURNAL = ["test/sim/journal.test.ts"] as const;
 const STRACE = ["test/process/disk/durability-strace.test.ts"] as const;
+const ENGINE_FLUSHES = ["test/process/disk/engine-flushes.test.ts"] as const;
 const LOCK_INSIDE = ["test/process/disk/lock-inside.test.ts"] as const;
 
 export const DISK_MUTANTS: readonly Mutant[] = [
@@ -85,6 +86,66 @@ setTimeout(() => segment.file.datasync().catch(() => {}), 1000);`,
       },
     ],
     tests: ["test/process/data/set-addresses-killed.test.ts"],
+  },
+  {
+    name: "disk: RocksDB flushes no write",
+    breaks: ["durability"],
+    edits: [
+      {
+        file: "src/paxos/storage/rocksdb/worker.ts",
+        find: "{ sync: true }",
+        replace: "{ sync: false }",
+      },
+    ],
+    tests: ENGINE_FLUSHES,
+  },
+  {
+    name: "disk: RocksDB flushes only writes with entries",
+    breaks: ["durability"],
+    edits: [
+      {
+        file: "src/paxos/storage/rocksdb/worker.ts",
+        find: "{ sync: true }",
+        replace: "{ sync: request.puts.length > 1 }",
+      },
+    ],
+    tests: ENGINE_FLUSHES,
+  },
+  {
+    name: "disk: RocksDB acknowledges a write before its flush",
+    breaks: ["durability"],
+    edits: [
+      {
+        file: "src/paxos/storage/rocksdb.ts",
+        find: "await this.#call({",
+        replace: "void this.#call({",
+      },
+    ],
+    tests: ENGINE_FLUSHES,
+  },
+  {
+    name: "disk: a snapshot's name is not flushed",
+    breaks: ["durability"],
+    edits: [
+      {
+        file: "src/paxos/storage/snapshot-files.ts",
+        find: "await this.#disk.syncDirectory(this.#directory);",
+        replace: "",
+      },
+    ],
+    tests: ENGINE_FLUSHES,
+  },
+  {
+    name: "disk: a replay keeps the origin of a truncated entry",
+    breaks: ["durability"],
+    edits: [
+      {
+        file: "src/paxos/storage/log-replay.ts",
+        find: ">= from) this.#runs.pop();",
+        replace: "> from) this.#runs.pop();",
+      },
+    ],
+    tests: ["test/sim/wal-replay.property.test.ts"],
   },
   {
     name: "disk: the header of a short segment has the full length",

@@ -11,11 +11,12 @@ import { Processes, type Server } from "../../support/processes/server-process.t
 import { Stubs } from "../../support/processes/stubs.ts";
 import { isMissing } from "../../support/tools.ts";
 import {
+  isAfter,
   isFlush,
   isFlushedFirst,
   readTrace,
+  STRACE_OPTIONS,
   type SystemCall,
-  TRACED_CALLS,
   trailOf,
 } from "./system-calls.ts";
 
@@ -119,30 +120,12 @@ test.skipIf(isMissing("strace"))(
   },
 );
 
-function isAfter(call: SystemCall, before: SystemCall | undefined): boolean {
-  return before?.returned !== undefined && call.entered > before.returned;
-}
-
 /** A server whose window lasts: but for the take-over, whatever it writes is for a request. */
 async function serveTraced() {
   const directory = processes.directory();
   const data = join(directory, "data");
   const output = join(directory, "trace");
-  const wrapper = [
-    "strace",
-    "-f",
-    "-qq",
-    "-yy",
-    "-xx",
-    "-s",
-    "65536",
-    "-e",
-    "signal=none",
-    "-e",
-    `trace=${TRACED_CALLS}`,
-    "-o",
-    output,
-  ];
+  const wrapper = ["strace", ...STRACE_OPTIONS, "-o", output];
   const args = ["--window-ahead", "1h", "--failover-advance", "1h", "--heartbeat-interval", "0s"];
   const server: Server = await processes.serve(data, args, {
     wrapper,

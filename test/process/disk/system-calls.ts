@@ -7,15 +7,21 @@
  * The calls by which bytes leave a process or become durable. Those with `?` do not exist
  * everywhere.
  */
-export const TRACED_CALLS =
-  "execve,openat,write,writev,pwrite64,?pwritev,?pwritev2,sendmsg,sendto,fdatasync,fsync";
+const TRACED_CALLS = [
+  "execve,openat,write,writev,pwrite64,?pwritev,?pwritev2,sendmsg,sendto,fdatasync,fsync",
+  "?link,linkat,?rename,?renameat,?renameat2",
+].join();
+
+/** The options with which strace writes what `readTrace` reads. */
+export const STRACE_OPTIONS =
+  `-f -qq -yy -xx -s 65536 -e signal=none -e trace=${TRACED_CALLS}`.split(" ");
 
 export interface SystemCall {
   readonly pid: number;
   readonly name: string;
   /** The file or the connection: what the descriptor stood for. */
   readonly target: string;
-  /** What was written. */
+  /** What was written, or the paths that the call names. */
   readonly bytes: Buffer;
   /**
    * Lines of the trace: it was entered at the one, and had returned at the other. A call that never
@@ -83,10 +89,6 @@ export function readTrace(trace: string): readonly SystemCall[] {
 export interface GrantTrail {
   /** The write of the journal that holds it. */
   readonly written: SystemCall | undefined;
-  /**
-   * The write itself, where it flushes; else the first flush of that file that was begun when the
-   * write had returned.
-   */
   readonly flushed: SystemCall | undefined;
   /** The first bytes with it that were given to a connection. */
   readonly replied: SystemCall | undefined;
@@ -97,22 +99,30 @@ export function trailOf(calls: readonly SystemCall[], key: string): GrantTrail {
   const written = calls.find(
     (call) => call.name.startsWith("pwrite") && isJournal(call) && holdsIt(call),
   );
-  if (written?.flushes === true) {
-    return {
-      written,
-      flushed: Number(written.result) > 0 ? written : undefined,
-      replied: repliedOf(calls, holdsIt),
-    };
-  }
-  const flushed = calls.find(
-    (call) =>
-      isFlush(call) &&
-      call.target === written?.target &&
-      written.returned !== undefined &&
-      call.entered > written.returned &&
-      call.result === "0",
-  );
+  const flushed = written && findFlushOf(calls, written);
   return { written, flushed, replied: repliedOf(calls, holdsIt) };
+}
+
+/**
+ * Finds the call that made a write durable: the write itself if it flushes, or else the first flush
+ * of its file that began after the write had returned.
+ */
+export function findFlushOf(
+  calls: readonly SystemCall[],
+  write: SystemCall,
+): SystemCall | undefined {
+  if (write.flushes) return Number(write.result) > 0 ? write : undefined;
+  return calls.find((call) => isSyncOf(call, write.target) && isAfter(call, write));
+}
+
+/** Whether the call is a successful `fsync` or `fdatasync` of this file or directory. */
+export function isSyncOf({ name, target, result }: SystemCall, path: string): boolean {
+  return (name === "fdatasync" || name === "fsync") && target === path && result === "0";
+}
+
+/** Whether `call` began after `before` had returned. */
+export function isAfter(call: SystemCall, before: SystemCall | undefined): boolean {
+  return before?.returned !== undefined && call.entered > before.returned;
 }
 
 function repliedOf(

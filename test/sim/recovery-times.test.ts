@@ -1,6 +1,7 @@
 /** How long a cluster takes to recover under each condition, compared with the stored figures. */
 import { describe, expect, test } from "vitest";
 import { CONDITIONS, type Condition } from "../support/recovery-times/conditions.ts";
+import { LIMIT_MS } from "../support/recovery-times/figures.ts";
 import { readTable, SEEDS, writeRow } from "../support/recovery-times/stored-table.ts";
 import { TimedCluster } from "../support/recovery-times/timed-cluster.ts";
 
@@ -39,7 +40,7 @@ async function measure(condition: Condition, seed: number): Promise<number> {
   try {
     await cluster.form();
     for (const step of condition.steps) await step(cluster);
-    const ms = await condition.figure.measure(cluster);
+    const ms = await condition.figure.measure(cluster, condition.limitMs ?? LIMIT_MS);
     expect(cluster.failures).toEqual([]);
     return Math.round(ms);
   } finally {

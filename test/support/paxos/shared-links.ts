@@ -8,6 +8,8 @@ export interface Link {
   readonly delayMs: number;
   readonly canSend: boolean;
   readonly canReceive: boolean;
+  /** The nodes with which no frames are exchanged, in either direction. */
+  readonly cutFrom: readonly number[];
   /** If only one end has a bad MTU, a frame above `MTU_BYTES` blocks its pipe. */
   readonly hasBadMtu: boolean;
 }
@@ -17,6 +19,7 @@ export const HEALTHY_LINK: Link = {
   delayMs: 0,
   canSend: true,
   canReceive: true,
+  cutFrom: [],
   hasBadMtu: false,
 };
 
@@ -111,7 +114,8 @@ export class SharedLinks {
     const from = this.#link(pipe.from);
     const to = this.#link(pipe.to);
     const fits = from.hasBadMtu === to.hasBadMtu || (pipe.queue[0]?.bytes ?? 0) <= MTU_BYTES;
-    return from.canSend && to.canReceive && fits;
+    const isCut = from.cutFrom.includes(pipe.to) || to.cutFrom.includes(pipe.from);
+    return from.canSend && to.canReceive && fits && !isCut;
   }
 
   #link(node: number): Link {

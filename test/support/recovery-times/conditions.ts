@@ -4,8 +4,11 @@ import {
   ALL,
   alternate,
   changeLinks,
+  cut,
   delayWrites,
+  FIRST_TWO,
   flap,
+  heal,
   kill,
   LAST,
   LAST_THREE,
@@ -17,6 +20,7 @@ import {
   silence,
   slowDown,
   start,
+  stop,
   TWO_FOLLOWERS,
   throttle,
   work,
@@ -28,7 +32,27 @@ export interface Condition extends ClusterShape {
   /** What happens to a healthy cluster. A fault persists while the figure is measured. */
   readonly steps: readonly Step[];
   readonly figure: Figure;
+  /** Replaces `LIMIT_MS`, to save CPU time where the cluster is known to recover late or never. */
+  readonly limitMs?: number;
 }
+
+/** The followers are a fast majority, but the leader takes one of them for stopped, and stays (T4). */
+const SLOW_CUT_LEADER = [cut(LEADER, LAST), slowDown(LEADER)];
+
+/**
+ * One of five voters is down, and two hold undecided entries that their links cannot deliver. When
+ * the fifth returns, the time that followers give a stuck leader has grown with the outage (E3).
+ */
+const LONG_OUTAGE = [
+  silence(LAST_THREE),
+  sendBurst,
+  work(4_000),
+  kill(LAST),
+  heal(LAST_THREE),
+  throttle(FIRST_TWO, 8),
+  work(90_000),
+  start(LAST),
+];
 
 export const CONDITIONS: readonly Condition[] = [
   {
@@ -90,6 +114,19 @@ export const CONDITIONS: readonly Condition[] = [
     voters: 5,
     steps: [kill(LAST), slowDown(LEADER), work(20_000)],
     figure: MEDIAN,
+  },
+  {
+    name: "slow cut leader",
+    voters: 3,
+    steps: SLOW_CUT_LEADER,
+    figure: STAYS_SLOW,
+    limitMs: 30_000,
+  },
+  {
+    name: "slow cut leader, stopped",
+    voters: 3,
+    steps: [...SLOW_CUT_LEADER, work(15_000), stop(LEADER)],
+    figure: STAYS_SLOW,
   },
   {
     name: "slow follower",
@@ -155,6 +192,19 @@ export const CONDITIONS: readonly Condition[] = [
     name: "thin links, large sync",
     voters: 5,
     steps: [silence(LAST_THREE), sendBurst, work(4_000), kill(LAST), throttle(LAST_THREE, 80)],
+    figure: NO_SERVICE,
+  },
+  {
+    name: "long outage",
+    voters: 5,
+    steps: LONG_OUTAGE,
+    figure: NO_SERVICE,
+    limitMs: 60_000,
+  },
+  {
+    name: "long outage, thin ones stopped",
+    voters: 5,
+    steps: [...LONG_OUTAGE, work(5_000), stop(FIRST_TWO)],
     figure: NO_SERVICE,
   },
   {

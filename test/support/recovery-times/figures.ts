@@ -1,29 +1,31 @@
 /** What a user notices of a fault, as a time. */
 import { COMMAND_EVERY_MS, type TimedCluster } from "./timed-cluster.ts";
 
-/** A measurement ends at this time, even if the cluster has not recovered. */
+/** By default, a measurement ends at this time, even if the cluster has not recovered. */
 export const LIMIT_MS = 300_000;
 
 export interface Figure {
   readonly label: string;
   /** An increase up to this one is never clearly worse. */
   readonly negligibleMs: number;
-  /** @returns the figure in ms, up to `LIMIT_MS` */
-  measure(cluster: TimedCluster): Promise<number>;
+  /** @returns the figure in ms, up to `limitMs` */
+  measure(cluster: TimedCluster, limitMs: number): Promise<number>;
 }
 
 /** The time until a command is applied. */
 export const NO_SERVICE: Figure = {
   label: "no service",
   negligibleMs: 2_000,
-  measure: (cluster) => timeUntil(cluster, (latencies) => latencies.some(Number.isFinite)),
+  measure: (cluster, limitMs) =>
+    timeUntil(cluster, limitMs, (latencies) => latencies.some(Number.isFinite)),
 };
 
 /** The time until a command takes less than 300 ms. */
 export const STAYS_SLOW: Figure = {
   label: "stays slow",
   negligibleMs: 2_000,
-  measure: (cluster) => timeUntil(cluster, (latencies) => latencies.some((ms) => ms < 300)),
+  measure: (cluster, limitMs) =>
+    timeUntil(cluster, limitMs, (latencies) => latencies.some((ms) => ms < 300)),
 };
 
 /** The part of 40 s in which commands fail, or take more than 2 s. */
@@ -41,11 +43,11 @@ export const LOST: Figure = {
 export const MEDIAN: Figure = {
   label: "median command",
   negligibleMs: 50,
-  async measure(cluster) {
+  async measure(cluster, limitMs) {
     const latencies = await cluster.drive(10_000);
     await cluster.wait(10_000);
     const sorted = [...latencies].sort((a, b) => a - b);
-    return Math.min(LIMIT_MS, sorted[Math.floor(sorted.length / 2)] ?? LIMIT_MS);
+    return Math.min(limitMs, sorted[Math.floor(sorted.length / 2)] ?? limitMs);
   },
 };
 
@@ -53,10 +55,10 @@ export const MEDIAN: Figure = {
 export const CATCH_UP: Figure = {
   label: "catch-up",
   negligibleMs: 2_000,
-  measure(cluster) {
+  measure(cluster, limitMs) {
     const nodes = cluster.runningNodes;
     const goal = Math.max(...nodes.map((node) => node.status().decidedThrough ?? 0));
-    return timeUntil(cluster, () =>
+    return timeUntil(cluster, limitMs, () =>
       nodes.every((node) => (node.status().appliedThrough ?? 0) >= goal),
     );
   },
@@ -64,8 +66,9 @@ export const CATCH_UP: Figure = {
 
 async function timeUntil(
   cluster: TimedCluster,
+  limitMs: number,
   isDone: (latencies: readonly number[]) => boolean,
 ): Promise<number> {
-  const latencies = await cluster.drive(LIMIT_MS, isDone);
+  const latencies = await cluster.drive(limitMs, isDone);
   return latencies.length * COMMAND_EVERY_MS;
 }

@@ -9,6 +9,7 @@ type Group = (ids: readonly number[]) => readonly number[];
 
 export const ALL: Group = (ids) => ids;
 export const LEADER: Group = (ids) => ids.slice(0, 1);
+export const FIRST_TWO: Group = (ids) => ids.slice(0, 2);
 export const SECOND: Group = (ids) => ids.slice(1, 2);
 export const TWO_FOLLOWERS: Group = (ids) => ids.slice(1, 3);
 export const LAST: Group = (ids) => ids.slice(-1);
@@ -17,6 +18,15 @@ export const LAST_THREE: Group = (ids) => ids.slice(-3);
 export function kill(group: Group): Step {
   return async (cluster) => {
     await Promise.all(group(cluster.ids).map((id) => cluster.kill(id)));
+  };
+}
+
+/** Sends SIGTERM without waiting for the nodes to exit, so that a figure includes their shutdown. */
+export function stop(group: Group): Step {
+  return (cluster) => {
+    for (const id of group(cluster.ids)) {
+      cluster.stop(id).catch((error: unknown) => cluster.failures.push(error));
+    }
   };
 }
 
@@ -36,6 +46,15 @@ export function changeLinks(group: Group, changes: Partial<Link>): Step {
   return (cluster) => {
     for (const id of group(cluster.ids)) cluster.links.change(id, changes);
   };
+}
+
+export function heal(group: Group): Step {
+  return changeLinks(group, HEALTHY_LINK);
+}
+
+/** Cuts only the links between the two groups. */
+export function cut(group: Group, others: Group): Step {
+  return (cluster) => changeLinks(group, { cutFrom: others(cluster.ids) })(cluster);
 }
 
 export function silence(group: Group): Step {
@@ -66,7 +85,7 @@ export function alternate(first: Step, firstMs: number, second: Step, secondMs: 
 }
 
 export function flap(group: Group): Step {
-  return alternate(changeLinks(group, HEALTHY_LINK), 2_000, silence(group), 1_500);
+  return alternate(heal(group), 2_000, silence(group), 1_500);
 }
 
 /** Lets time pass under the ordinary load. */

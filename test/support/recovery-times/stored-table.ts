@@ -30,8 +30,8 @@ export function readTable(): Map<string, readonly number[]> {
 /** Stores one row, and keeps the rows of the other conditions that still exist. */
 export function writeRow(condition: string, figuresMs: readonly number[]): void {
   const table = readTable().set(condition, figuresMs);
-  const rows = CONDITIONS.flatMap(({ name, voters, figure }) => {
-    const cells = table.get(name)?.map(formatCell);
+  const rows = CONDITIONS.flatMap(({ name, voters, figure, limitMs = LIMIT_MS }) => {
+    const cells = table.get(name)?.map((ms) => formatCell(ms, limitMs));
     return cells === undefined ? [] : [formatRow(name, String(voters), figure.label, cells)];
   });
   writeFileSync(FILE, `${[...HEADER, ...rows].join("\n")}\n`);
@@ -42,8 +42,8 @@ function formatRow(name: string, voters: string, label: string, cells: readonly 
   return [name.padEnd(30), voters.padEnd(6), label.padEnd(14), ...figures].join("  ");
 }
 
-function formatCell(ms: number): string {
-  return `${ms >= LIMIT_MS ? ">" : ""}${ms / 1_000}`;
+function formatCell(ms: number, limitMs: number): string {
+  return `${ms >= limitMs ? ">" : ""}${ms / 1_000}`;
 }
 
 function parseCell(cell: string): number {

@@ -1,6 +1,8 @@
 /** A `NodeWorld` on a `LaneNetwork`, with the default timeouts and a caller that times commands. */
 import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
+import { silentLogger } from "../../../src/base/logger.ts";
 import { createPrng } from "../../../src/base/prng.ts";
+import { handOver } from "../../../src/paxos/node/hand-over.ts";
 import type { PaxosNode } from "../../../src/paxos/node/node.ts";
 import { MemoryVolume, openMemory } from "../../../src/paxos/storage/memory.ts";
 import { BlobMachine } from "../paxos/blob-machine.ts";
@@ -11,6 +13,8 @@ import { SharedLinks } from "../paxos/shared-links.ts";
 export const KIB = 1_024;
 export const MIB = 1_024 * KIB;
 export const COMMAND_EVERY_MS = 250;
+/** The time that `serve paxos` and `startNode` allow for a handover when they stop. */
+const HAND_OVER_MS = 5_000;
 
 export interface ClusterShape {
   readonly voters: number;
@@ -84,6 +88,15 @@ export class TimedCluster {
     this.#network.kill(id);
     this.world.forget(id);
     await node.close();
+  }
+
+  /** Stops a node as SIGTERM does, so a leader first tries to hand over. */
+  async stop(id: number): Promise<void> {
+    const { node } = this.world.running(id);
+    await Promise.race([handOver(node, silentLogger), this.wait(HAND_OVER_MS)]);
+    this.world.forget(id);
+    await node.close();
+    this.#network.kill(id);
   }
 
   /** @returns whether the newest leader applied the command */

@@ -63,9 +63,12 @@ export interface CheckMachineOptions<Commands, State = never> {
    * @defaultValue false
    */
   readonly strict?: boolean | undefined;
-  /** The number of random command sequences in each pass. @defaultValue 100 */
+  /**
+   * The number of random command sequences in each pass.
+   * @defaultValue the `numRuns` of `fc.configureGlobal`, or else 100
+   */
   readonly runs?: number | undefined;
-  /** The seed of the generators. @defaultValue a random seed */
+  /** The seed of the generators. @defaultValue that of `fc.configureGlobal`, or else random */
   readonly seed?: number | undefined;
   /** With `seed`, repeats only the failure whose message gave these two values. */
   readonly path?: string | undefined;
@@ -110,7 +113,7 @@ export async function checkMachine(
   options: CheckMachineOptions<unknown>,
 ): Promise<void> {
   warnOfUnknownOptions("checkMachine", options, OPTION_NAMES);
-  const { commands, deterministic = true, strict = false, runs = 100, seed, path } = options;
+  const { commands, deterministic = true, strict = false, runs, seed, path } = options;
   if (!deterministic && !(machine instanceof Definition)) {
     throw invalidOption("deterministic is false, but every node runs a hand-written machine");
   }
@@ -129,7 +132,7 @@ export async function checkMachine(
   const onEffect = (each: Step, effect: Effect): void => recordEffect(unproven, each, effect);
   const subject = { create, onEffect, invariant };
   const parameters = {
-    numRuns: runs,
+    ...(runs !== undefined && { numRuns: runs }),
     ...(seed !== undefined && { seed }),
     ...(path !== undefined && { path: path.replace(DATED, ""), endOnFailure: true }),
   };

@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { defineMachine, type Transaction, table } from "../../../src/app/index.ts";
 import type { StateMachine } from "../../../src/log.ts";
 import { checkMachine } from "../../../src/testing/index.ts";
@@ -11,6 +11,22 @@ test("a deterministic machine passes, and the environment is restored", async ()
   const before = [Date, Math.random, process.env["TZ"]];
   await checkMachine(v2, { commands: { issue: order, reissue: order }, seed: 1, runs: 20 });
   expect([Date, Math.random, process.env["TZ"]]).toEqual(before);
+});
+
+test("the number of sequences is runs, or else fast-check's global numRuns, or else 100", async () => {
+  const original = fc.readConfigureGlobal();
+  onTestFinished(() => fc.configureGlobal(original));
+  const machine = defineMachine({ state: {}, commands: { run: () => 1 } });
+  const countSequences = async (global: { numRuns?: number }, runs?: number): Promise<number> => {
+    let count = 0;
+    fc.configureGlobal({ ...global, beforeEach: () => void count++ });
+    await checkMachine(machine, { commands: { run: fc.constant(undefined) }, seed: 1, runs });
+    return count;
+  };
+  const passes = 2;
+  expect(await countSequences({ numRuns: 3 }, 5)).toBe(5 * passes);
+  expect(await countSequences({ numRuns: 3 })).toBe(3 * passes);
+  expect(await countSequences({})).toBe(100 * passes);
 });
 
 const storing = (value: (tx: Transaction) => unknown) =>

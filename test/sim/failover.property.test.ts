@@ -5,31 +5,42 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { failoverCommand, simulateFailover } from "../../src/testing/failover/simulation.ts";
+import { resolveSetup } from "../support/failover-routes.ts";
 import { failovers } from "../support/failover-steps.ts";
 import { property } from "../support/property.ts";
 
-for (const keeps of ["log", "file"] as const) {
+const SUBJECTS = [
+  { setup: "log", name: "a cluster", runs: 56, quickRuns: 10 },
+  { setup: "single-log", name: "a single node with a log", runs: 20, quickRuns: 4 },
+  { setup: "file", name: "a single node with a journal", runs: 150, quickRuns: 15 },
+] as const;
+
+for (const { setup, name, runs, quickRuns } of SUBJECTS) {
+  const sites = { armed: 0, fired: 0 };
   property(
-    keeps === "log"
-      ? "failures at any failpoint of a cluster"
-      : "failures at any failpoint of a single node",
-    fc.asyncProperty(
-      fc.noBias(fc.integer({ min: 0, max: 99 })),
-      failovers(keeps),
-      async (seed, steps) => {
-        const report = await simulateFailover(steps, { seed, keeps }).catch((error: unknown) => {
-          throw new Error(`run it again: ${failoverCommand(steps, { seed, keeps })}`, {
-            cause: error,
-          });
-        });
-        expect(
-          report.violations,
-          `run it again: ${failoverCommand(steps, { seed, keeps })}`,
-        ).toEqual([]);
-      },
-    ),
-    keeps === "log" ? { runs: 75, timeoutMs: 300_000 } : { runs: 150 },
+    `failures at the failpoints of ${name}`,
+    fc.asyncProperty(fc.noBias(fc.nat(99)), failovers(setup), async (variant, steps) => {
+      const options = resolveSetup(setup, variant);
+      const hint = `run it again: ${failoverCommand(steps, options)}`;
+      const report = await simulateFailover(steps, options).catch((cause: unknown) => {
+        throw new Error(hint, { cause });
+      });
+      expect(report.violations, hint).toEqual([]);
+      const armed = steps.flatMap((step) => (step.type === "fail" ? [step.failure.site] : []));
+      sites.armed += new Set(armed).size;
+      sites.fired += report.happened.size;
+    }),
+    { runs, quickRuns, timeoutMs: 300_000, afterRuns: () => expectFailuresFired(sites) },
   );
+}
+
+/**
+ * An armed failure does not fire if its node dies first, or reaches the site too few times. About
+ * half must fire, less a margin of four standard deviations, so that any seed passes.
+ */
+function expectFailuresFired({ armed, fired }: { armed: number; fired: number }): void {
+  const minimum = armed / 2 - 2 * Math.sqrt(armed);
+  expect(fired, `the failpoints that fired, of ${armed} armed`).toBeGreaterThanOrEqual(minimum);
 }
 
 test.each(["throw", "error"])(

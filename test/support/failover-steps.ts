@@ -1,61 +1,33 @@
 /** Random failovers for `simulateFailover`: calls and failures around changes of leader. */
 import fc from "fast-check";
-import {
-  FAILPOINT_SITES,
-  type FailpointAction,
-  type FailpointName,
-} from "../../src/base/failpoint-sites.ts";
+import { FAILPOINT_SITES, type FailpointAction } from "../../src/base/failpoint-sites.ts";
 import { CALL_KINDS } from "../../src/testing/failover/callers.ts";
 import type { FailoverStep } from "../../src/testing/failover/steps.ts";
-
-type Place = "leader" | "others" | "client";
-
-/**
- * Where a simulated cluster reaches a site. It never reaches those that need a signal, a socket of
- * a client or the forming of a cluster.
- */
-function placesOf(site: FailpointName, keeps: "log" | "file"): readonly Place[] {
-  if (/^(handover|forming|app)|^client\/(opened|lost|after-send)|^peers\/replaced/.test(site)) {
-    return [];
-  }
-  if (site.startsWith("client/")) return ["client"];
-  if (keeps === "file") return /^(journal|server)/.test(site) ? ["leader"] : [];
-  if (
-    /^server\/(elected|before-take|after-take|window-seeded|serving)|^log\/before-(prepare|promise|accepted)|^snapshot\/(st|whole|inst)/.test(
-      site,
-    )
-  ) {
-    return ["others"];
-  }
-  return /^server|^log\/before-(accept|decide)/.test(site) ? ["leader"] : ["leader", "others"];
-}
-
-const SITES = Object.keys(FAILPOINT_SITES) as FailpointName[];
+import { followRoute, listSites, type Setup } from "./failover-routes.ts";
 
 /** Half of the failures are around disk writes, which decide what survives a crash. */
 const DISK = /^(journal|log)\/(before|after)-(write|roll)/;
 
-function failure(keeps: "log" | "file"): fc.Arbitrary<FailoverStep> {
-  const reachable = SITES.filter((site) => placesOf(site, keeps).length > 0);
-  const site = fc.oneof(
-    fc.constantFrom(...reachable.filter((each) => DISK.test(each))),
-    fc.constantFrom(...reachable.filter((each) => !DISK.test(each))),
+/** Arms a failure at a site that the setup reaches, and leads the cluster towards that site. */
+function failure(setup: Setup): fc.Arbitrary<FailoverStep[]> {
+  const reachable = listSites(setup);
+  const target = fc.oneof(
+    fc.constantFrom(...reachable.filter(({ site }) => DISK.test(site))),
+    fc.constantFrom(...reachable.filter(({ site }) => !DISK.test(site))),
   );
-  return site.chain((site) => {
+  return target.chain(({ site, routes }) => {
     const all: readonly FailpointAction[] = FAILPOINT_SITES[site].actions;
     const actions = all.filter((action) => !site.startsWith("client/") || action === "drop");
     return fc
       .record({
-        on: fc.constantFrom(...placesOf(site, keeps)),
+        route: fc.constantFrom(...routes),
         action: fc.constantFrom(...actions),
         nth: fc.constantFrom(1, 1, 1, 2, 3),
         ms: fc.constantFrom(100, 4_000),
       })
-      .map(({ on, action, nth, ms }) => ({
-        type: "fail",
-        on,
-        failure: { site, action, nth, ...(action === "delay" ? { ms } : {}) },
-      }));
+      .map(({ route, action, nth, ms }) =>
+        followRoute(route, { site, action, nth, ...(action === "delay" ? { ms } : {}) }),
+      );
   });
 }
 
@@ -71,6 +43,11 @@ const disruptions = {
     [{ type: "silence", on: "other", ms: 9_000 }],
     [{ type: "hand over" }],
     [{ type: "hand over" }],
+  ),
+  "single-log": fc.constantFrom<FailoverStep[]>(
+    [],
+    [{ type: "kill", on: "leader" }],
+    [{ type: "sleep", on: "leader", ms: 7_000 }],
   ),
   file: fc.constant<FailoverStep[]>([{ type: "kill", on: "leader" }]),
 };
@@ -106,26 +83,34 @@ const recovery = fc.constantFrom<FailoverStep[]>(
   [{ type: "restart" }],
   [{ type: "release" }, { type: "restart" }],
 );
+/** Unless the only node is serving again, the next round has nowhere to arm its failures. */
+const fullRecovery = fc.constant<FailoverStep[]>([
+  { type: "release" },
+  { type: "restart" },
+  { type: "pass", ms: 300 },
+]);
 
 /**
  * Several rounds. In each, failures are armed and clients make calls; while these are in flight, a
  * node dies, sleeps or hands over. Clients make further calls while another node takes over, and
  * after that. Then the cluster may recover, or go into the next round as it is.
  */
-export function failovers(keeps: "log" | "file"): fc.Arbitrary<FailoverStep[]> {
-  const failures = fc.array(failure(keeps), { maxLength: 2, size: "max" });
+export function failovers(setup: Setup): fc.Arbitrary<FailoverStep[]> {
+  const failures = fc
+    .array(failure(setup), { maxLength: 2, size: "max" })
+    .map((each) => each.flat());
   const round = fc.tuple(
     failures,
     calls,
     pass(1, 2, 5, 20),
     clock,
-    disruptions[keeps],
+    disruptions[setup],
     calls,
     pass(300, 2_500),
     calls,
     pass(5, 2_500),
     clock,
-    recovery,
+    setup === "log" ? recovery : fullRecovery,
   );
   const rounds = fc.array(
     round.map((parts) => parts.flat()),

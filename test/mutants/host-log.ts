@@ -79,6 +79,18 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     tests: property,
   },
   {
+    name: "a host resolves a barrier with a snapshot that may be older",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/node.ts",
+        find: '} else if (result.status === "read") {',
+        replace: '} else if (result.status !== "closed") {',
+      },
+    ],
+    tests: property,
+  },
+  {
     name: "a host trims before its snapshot is saved",
     breaks: ["host-log"],
     edits: [

@@ -509,6 +509,17 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/server/serving.test.ts"],
   },
   {
+    name: "fence: a takeover reads a view that lacks the writes of earlier leaders",
+    edits: [
+      {
+        file: "src/server/leader/take-over.ts",
+        find: "driver.confirm(epoch, { view: true })",
+        replace: "driver.confirm(epoch)",
+      },
+    ],
+    tests: ["test/unit/server/clock-limit.test.ts"],
+  },
+  {
     name: "fence: one confirmation is reused for the whole epoch",
     breaks: ["failover"],
     edits: [
@@ -680,6 +691,18 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/client/sessions.test.ts"],
   },
   {
+    name: "sessions: a compaction keeps only the latest response of a session",
+    breaks: ["one-block"],
+    edits: [
+      {
+        file: "src/oracle/drivers/file-base.ts",
+        find: "{change.serial}",
+        replace: "{change.id}",
+      },
+    ],
+    tests: ["test/unit/oracle/drivers/file-base.test.ts"],
+  },
+  {
     name: "sessions: an upgraded cluster turns claims on",
     edits: [
       {
@@ -773,6 +796,17 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
       },
     ],
     tests: TAKE_OVER.tests,
+  },
+  {
+    name: "state: a snapshot is merged into the state that it should replace",
+    edits: [
+      {
+        file: `${RULES}machine.ts`,
+        find: "      this.#tables = tables;",
+        replace: "      for (const change of tables.capture()) this.#tables.change(change);",
+      },
+    ],
+    tests: ["test/unit/oracle/snapshot.property.test.ts"],
   },
   {
     name: "state: an abandoned transaction is published",

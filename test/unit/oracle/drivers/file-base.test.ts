@@ -84,6 +84,13 @@ async function stalledBase(name: Operation["name"], nth: number): Promise<{ rele
   return { release: () => released.resolve() };
 }
 
+/** Commits until the journal has switched to the base that is being written. */
+async function finishBase(): Promise<void> {
+  const isThere = async (): Promise<boolean> =>
+    (await disk.list(DIRECTORY)).some((file) => file.includes("001fffffffffffff"));
+  while (await isThere()) await driver.submit(grant("1"));
+}
+
 /** The next process has the whole state after a power cut. */
 async function expectAllThere(): Promise<void> {
   const shown = printView(driver.view());
@@ -122,12 +129,34 @@ describe("while the base is written", () => {
     const base = await stalledBase("write", 2);
     await change();
     base.release();
-    const isThere = async (): Promise<boolean> =>
-      (await disk.list(DIRECTORY)).some((file) => file.includes("001fffffffffffff"));
-    while (await isThere()) await driver.submit(grant("1"));
+    await finishBase();
     await change();
     expect((await disk.list(DIRECTORY)).length).toBeLessThan(8);
     await expectAllThere();
+  });
+
+  test("a session keeps the response to each of its requests", async () => {
+    const stamp = { epoch: leader, now: NOW };
+    const settings = { maxClaims: 10, retentionMs: 0, maxSessions: 1 };
+    await driver.submit({ type: "claim-settings", ...stamp, settings });
+    await driver.submit({ type: "session-open", ...stamp });
+    const [id = 0] = new Map(driver.view().claims?.sessions()).keys();
+    const serials = [1, 2, 3];
+
+    const base = await stalledBase("write", 2);
+    const blocks = [{ key: "orders", count: 1 }];
+    for (const serial of serials) {
+      const request = { type: "session", id, serial, done: 0, blocks } as const;
+      await driver.submit({ type: "claim-blocks", ...stamp, requests: [request] });
+    }
+    base.release();
+    await finishBase();
+    await driver.close();
+
+    const { driver: next } = await start(disk.powerCut("drops"));
+    await next.submit(grant()); // reads the state
+    const kept = serials.filter((serial) => next.view().claims?.answer(id, serial) !== undefined);
+    expect(kept).toEqual(serials);
   });
 
   test("a server that stops abandons the base, and leaves no file behind", async () => {

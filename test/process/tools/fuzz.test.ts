@@ -20,6 +20,7 @@ test.each([
   ["host-log", 300],
   ["histories", 5_000],
   ["texts", 2_000],
+  ["paxos-journal", 500],
 ])("the fuzz target %s passes its inputs", async (name, inputs) => {
   const executions = Math.ceil(inputs * SHARE);
   const args = ["--import", "tsx", `fuzz/${name}.ts`, "--seed=1", `--executions=${executions}`];

@@ -27,10 +27,11 @@ property("plain", failsRarely);
 describe("a suite's | name", () => property("plain", failsRarely));
 for (const name of nightlyOnly("nightly")) property(name, failsRarely);
 
+// Some commands are skipped, and shrinking removes others, so the path depends on which ran.
 const add = value.map((amount) => ({
   check: () => amount % 3 === 0,
   run(model) {
-    if (++model.count === 4) throw new Error("the fourth command fails");
+    if (++model.count >= 4 && amount % 50 === 0) throw new Error("the command fails");
   },
   toString: () => "add " + amount,
 }));
@@ -66,7 +67,7 @@ test.each([
   ["plain", /^Counterexample: \[\[\d+\]\]/m],
   ["a suite's | name plain", /^Counterexample: \[\[\d+\]\]/m],
   ["nightly", /^Counterexample: \[\[\d+\]\]/m],
-  ["commands", /^Counterexample: \[(add \d+,?){4}/m],
+  ["commands", /^Counterexample: \[(add \d+,?){4} /m],
   ["afterRuns (sum)", /the sum of 2000 cases is \d+/],
 ])("the printed command repeats only the failure of %s", (name, pattern) => {
   const message = original.failures.get(name) ?? "";

@@ -42,7 +42,7 @@ import { invariant } from "../../base/invariant.ts";
 import { type DirectoryLock, resolveDirectory } from "../../disk/disk.ts";
 import { FileGuard } from "../../disk/file-guard.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
-import { storageError } from "../../disk/storage-error.ts";
+import { guardStorage, storageError } from "../../disk/storage-error.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { Recovered } from "../core/model/effects.ts";
 import type { Entry } from "../core/model/entry.ts";
@@ -111,6 +111,8 @@ export async function openRocksdb(options: RocksdbOptions): Promise<LogStorage> 
     await lock.beginWriting?.();
     await refuseMissingLogFile(directory);
     thread = await openThread(parts.log, binding);
+    // RocksDB creates its directory, but does not flush the entry that names it.
+    await guardStorage(directory, () => nodeDisk.syncDirectory(parts.log));
     const rocks = new Rocks(thread, parts.log);
     const found = await recover(rocks, wanted, directory);
     const { files, unusable } = await SnapshotFiles.open(nodeDisk, parts.snapshots);

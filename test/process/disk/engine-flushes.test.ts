@@ -83,6 +83,14 @@ function findProblems(trace: Trace, kind: string): readonly string[] {
       problems.push(`${kind}: the directory entry of ${file} was not flushed`);
     }
   }
+  for (const made of calls.filter(({ name, result }) => /^mkdir/.test(name) && result === "0")) {
+    const path = made.bytes.toString();
+    if (!writes.some(({ target }) => target.startsWith(`${path}/`))) continue;
+    const flush = calls.find((call) => isSyncOf(call, dirname(path)) && isAfter(call, made));
+    if (!isAfter(acknowledged, flush)) {
+      problems.push(`${kind}: the directory entry of ${basename(path)} was not flushed`);
+    }
+  }
   return problems;
 }
 

@@ -9,7 +9,7 @@
  */
 const TRACED_CALLS = [
   "execve,openat,write,writev,pwrite64,?pwritev,?pwritev2,sendmsg,sendto,fdatasync,fsync",
-  "?link,linkat,?rename,?renameat,?renameat2",
+  "?mkdir,mkdirat,?link,linkat,?rename,?renameat,?renameat2",
 ].join();
 
 /** The options with which strace writes what `readTrace` reads. */

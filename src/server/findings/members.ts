@@ -73,7 +73,7 @@ function checkRoundTrip({ node, slowRoundTripMs }: LogStatus): readonly Finding[
     warning(
       "links-slow",
       `round trips from node ${node} to a majority take ${formatElapsed(slowRoundTripMs)}, which exceeds the election timeout`,
-      `Check the network of node ${node}, which hands over if it leads. If such round trips are normal between your nodes, raise ${nameOption("--election-timeout")}.`,
+      `Check the network of node ${node}. If it leads, it hands over only if the other voters that it reaches are a majority. If such round trips are normal between your nodes, raise ${nameOption("--election-timeout")}.`,
       { node },
     ),
   ];

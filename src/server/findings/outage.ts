@@ -53,7 +53,7 @@ export function diagnoseOutage({ leader, logs, voters }: LeadershipView): Findin
     return urgent(
       "taking-over",
       `${leader.name} is the leader but is not serving yet`,
-      "It is taking over, which requires one durable write. If this persists, check for a slow disk or an incorrect clock.",
+      "It is taking over, which requires one durable write. If this persists, check for a slow disk, a congested link or an incorrect clock.",
     );
   }
   if (leader !== undefined) return undefined;

@@ -348,7 +348,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: `${PAXOS}storage/wal.ts`,
-        find: "  reading.replay.move(newest.ops, journal.newest);\n",
+        find: "  reading.replay.extents.moveNewestFrame(newest, journal.newest);\n",
         replace: "",
       },
     ],

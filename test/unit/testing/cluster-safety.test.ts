@@ -531,14 +531,14 @@ describe("safety: snapshots", () => {
   });
 });
 
-test("an acknowledgement may describe the disk before its latest write, but no earlier state", () => {
+test("an acknowledgement may describe the disk before several writes, until a turn has seen them end", () => {
   const { copy, flush, ack, two } = cluster();
   copy(two);
   two.image = { ...two.image, cut: 1 };
   flush(two);
-  expect(checkOf(() => ack(two))).toBe("none");
   two.image = { ...two.image, cut: 2 };
   flush(two);
+  expect(checkOf(() => ack(two))).toBe("none");
   expect(checkOf(() => ack(two))).toBe("ack-durable");
 });
 

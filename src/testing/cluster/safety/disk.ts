@@ -27,14 +27,19 @@ export interface DiskHistory {
   boot: number;
   image: Image;
   /**
-   * The image before the newest write. Messages may describe it until the process is notified that
-   * the write is complete.
+   * The images before `image`, oldest first, that messages may still describe because no step has
+   * seen the end of the next write. A turn can leave several such notifications in its inbox.
    */
-  before: Image;
+  earlier: Image[];
   /** End of the log on the disk. */
   log: LogNode;
   /** A fault has damaged the disk, so its next image may be older than `image`. */
   damaged: boolean;
+}
+
+/** Drops the images before `durable`, which is the newest one that the process knows to be stored. */
+export function forgetImagesBefore(disk: DiskHistory, durable: Image): void {
+  while (disk.earlier.length > 0 && disk.earlier[0] !== durable) disk.earlier.shift();
 }
 
 /** @throws Violation if `after` loses anything that the disk held before */
@@ -85,7 +90,7 @@ export function assertMonotonic({ node, storageId, image: held }: DiskHistory, a
 }
 
 /** Whether a disk holds less than it has claimed in earlier messages (rule I3). */
-export function wentBack(disk: Image, { promised, accepted, cut, last }: DiskClaims): boolean {
+export function wentBack(disk: DiskClaims, { promised, accepted, cut, last }: DiskClaims): boolean {
   const order = compareBallots(accepted, disk.accepted);
   const isMore = cut > disk.cut || (cut === disk.cut && last > disk.last);
   return compareBallots(promised, disk.promised) > 0 || order > 0 || (order === 0 && isMore);
@@ -166,12 +171,12 @@ export function assertStateDurable(
 /**
  * An acknowledgement, in an accepted message or a heartbeat-reply, claims that the log on disk
  * equals the leader's log through `through`. Until the process is notified of a write, the
- * acknowledgement may describe the disk before that write. Its `cut` indicates which state it
- * describes.
+ * acknowledgement may describe the disk before that write. Its ballot and `cut` indicate which
+ * state it describes.
  */
 export function assertAcceptedDurable(
   process: ObservedProcess,
-  { before }: Pick<DiskHistory, "before">,
+  { earlier }: Pick<DiskHistory, "earlier">,
   leadership: LeadershipRecord | undefined,
   {
     ballot,
@@ -180,8 +185,10 @@ export function assertAcceptedDurable(
   }: { readonly ballot: Ballot; readonly through: Slot; readonly cut: number },
 ): asserts leadership is LeadershipRecord {
   const { node, disk } = process;
-  const isNow = disk.image.cut === cut;
-  const image = isNow ? disk.image : before;
+  const isDescribed = (each: Image): boolean =>
+    each.cut === cut && sameBallot(each.accepted, ballot);
+  const isNow = isDescribed(disk.image);
+  const image = (isNow ? undefined : earlier.findLast(isDescribed)) ?? disk.image;
   if (!sameBallot(image.accepted, ballot)) {
     throw new Violation(
       "ack-durable",
@@ -230,7 +237,7 @@ export function assertAcceptedDurable(
   }
 }
 
-/** A heartbeat-reply may describe the disk as it was before the newest write. */
+/** A heartbeat-reply may describe the disk as it was before the writes that no step has seen end. */
 export function assertReplyDurable(
   process: ObservedProcess,
   disk: DiskHistory,
@@ -249,7 +256,7 @@ export function assertReplyDurable(
       },
     );
   }
-  if (last > image.last && last > disk.before.last) {
+  if (last > image.last && disk.earlier.every((each) => last > each.last)) {
     throw new Violation("ack-durable", "a heartbeat-reply claims no longer log than the disk has", {
       node,
       last,

@@ -35,7 +35,8 @@ export class Applier {
   #applyThrough: Slot;
   /** Consecutive entries from the log on disk. */
   #loaded: readonly Entry[] = [];
-  #isLoading = false;
+  /** The first slot of the load in flight. */
+  #loadingFrom: Slot | undefined;
   /** The slot for which the last load returned nothing. */
   #missing: Slot | undefined;
   /** The origin of the last entry, and its epoch: see `#epochOf`. */
@@ -115,7 +116,7 @@ export class Applier {
    * @throws OracleError TSO_STORAGE if the last read did not find the next entry.
    */
   nextLoad(): Finished["load"] {
-    if (this.#isLoading || !this.#mayApply || this.canApply) return undefined;
+    if (this.#loadingFrom !== undefined || !this.#mayApply || this.canApply) return undefined;
     const from = slot(this.#applied.slot + 1);
     if (this.#missing === from) {
       throw new OracleError(
@@ -124,15 +125,16 @@ export class Applier {
       );
     }
     mark("load-to-apply");
-    this.#isLoading = true;
+    this.#loadingFrom = from;
     this.#loaded = [];
     return { from, through: this.#applyThrough };
   }
 
   onLoaded(entries: readonly Entry[]): void {
-    this.#isLoading = false;
+    // A snapshot may have replaced these entries, so the next one to apply may be a later one.
+    if (entries.length === 0) this.#missing = this.#loadingFrom;
+    this.#loadingFrom = undefined;
     this.#loaded = entries;
-    if (entries.length === 0) this.#missing = slot(this.#applied.slot + 1);
   }
 
   /** Continues with the entry after a snapshot that has replaced the state machine's state. */

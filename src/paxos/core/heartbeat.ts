@@ -3,7 +3,7 @@
  * both directions.
  */
 import type { NodeId } from "../../base/ids.ts";
-import { learnDecided } from "./acceptor.ts";
+import { learnDecided, requestSync } from "./acceptor.ts";
 import { durableVote } from "./durable-replies.ts";
 import { sameBallot } from "./model/ballot.ts";
 import type { HeartbeatMessage, HeartbeatReplyMessage, PauseMessage } from "./model/messages.ts";
@@ -58,6 +58,9 @@ export function onHeartbeat(
     role.leader = m.ballot;
     replica.election.leaderHeardAt = replica.now;
     learnDecided(replica, role, m.decidedThrough);
+    // D3: a delayed sync can put a restarted follower in step before entries that it has already
+    // acknowledged. An idle leader would never confirm them.
+    if (replica.decidedThrough < Math.min(m.decidedThrough, replica.log.last)) requestSync(role);
   }
   notePause(replica, from, m);
   const peer = role.type === "leader" ? role.peers.get(from) : undefined;

@@ -18,6 +18,7 @@ import { NUMBERING_MUTANTS } from "./numbering.ts";
 import { ORACLE_MUTANTS } from "./oracle.ts";
 import { PROTOCOL_MUTANTS } from "./protocol.ts";
 import { REPAIR_MUTANTS } from "./repairs.ts";
+import { REPLICA_MUTANTS } from "./replicas.ts";
 import { REQUEST_MUTANTS } from "./requests.ts";
 import { SLOWNESS_MUTANTS } from "./slowness.ts";
 import { STACK_MUTANTS } from "./stack.ts";
@@ -30,6 +31,7 @@ import { TURN_MUTANTS } from "./turns.ts";
 /** The mutants, by the name of their file. */
 export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   protocol: PROTOCOL_MUTANTS,
+  replicas: REPLICA_MUTANTS,
   slowness: SLOWNESS_MUTANTS,
   timing: TIMING_MUTANTS,
   members: MEMBER_MUTANTS,

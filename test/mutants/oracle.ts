@@ -481,7 +481,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
 `,
       },
     ],
-    tests: ["test/unit/server/window.test.ts"],
+    tests: ["test/unit/server/monotonic.property.test.ts"],
   },
   {
     name: "fence: a confirmation is accepted after the leadership has ended",

@@ -1,7 +1,7 @@
 /** Asserts that a run has reached the rare paths that the product marks. */
 import { countMarks, MARKS, type Mark, marksCounted } from "../../../src/base/marks.ts";
 
-/** At least 3% of the cases reach each mark that is not listed below, so this many do not miss it. */
+/** Each mark that is not listed below is reached by at least one case in 40. */
 const CASES_BY_DEFAULT = 400;
 const COMMON = 25;
 const RARE = 15_000;

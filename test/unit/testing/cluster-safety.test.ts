@@ -56,6 +56,8 @@ class Fake implements ObservedProcess {
   sizes = SIZES;
   /** As a leader: the slot that node 2 has acknowledged, and the one that it has claimed. */
   counted = { acknowledged: 0, claimed: 0 };
+  /** The `cut` of that claim. */
+  claimedCut = 0;
   appliedThrough: Slot = slot(0);
   diskImage: Image = genesis.image;
   diskLog: Entry[] = [...genesis.entries];
@@ -88,12 +90,12 @@ class Fake implements ObservedProcess {
   }
 
   votes(): ObservedVotes {
-    const { ballot, counted } = this;
+    const { ballot, counted, claimedCut: cut } = this;
     if (ballot === undefined || counted.acknowledged === 0) {
       return { role: { type: "follower" }, claims: new Map() };
     }
     const peer = { id: node(2), state: "streaming", match: slot(counted.acknowledged) } as const;
-    const claims = { promised: ballot, accepted: ballot, cut: 0, last: slot(counted.claimed) };
+    const claims = { promised: ballot, accepted: ballot, cut, last: slot(counted.claimed) };
     return {
       role: { type: "leader", ballot, peers: new Map([[peer.id, peer]]) },
       claims: new Map([[peer.id, claims]]),
@@ -541,6 +543,25 @@ test("an acknowledgement may describe the disk before several writes, until a tu
   expect(checkOf(() => ack(two))).toBe("none");
   expect(checkOf(() => ack(two))).toBe("ack-durable");
 });
+
+test.each([
+  { cut: 0, check: "none" },
+  { cut: 1, check: "counted-claimed" },
+])(
+  "a shorter claim covers only an acknowledgement from before its cut: $check",
+  ({ cut, check }) => {
+    const { checker, copy, one, two } = cluster();
+    two.image = { ...two.image, cut };
+    copy(two);
+    checker.turned(
+      two,
+      actions(sends({ type: "accepted", ballot: ballot(1, 1), through: slot(3), cut })),
+    );
+    one.counted = { acknowledged: 3, claimed: 2 };
+    one.claimedCut = 1;
+    expect(checkOf(() => checker.turned(one, actions()))).toBe(check);
+  },
+);
 
 test("only a leader may have the entries of a promise waiting for its disk", () => {
   const options = resolveCoreOptions({

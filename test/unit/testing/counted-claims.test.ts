@@ -7,18 +7,28 @@ import { assertCountedIsClaimed } from "../../../src/testing/cluster/safety/vote
 const ballot: Ballot = { round: 2, prio: 0, node: 2 as NodeId };
 const follower = 4 as NodeId;
 
+/** The follower acknowledges the slots through 52 before a truncation, and later ones after it. */
+const cuts = [
+  { after: 0 as Slot, cut: 0 },
+  { after: 52 as Slot, cut: 1 },
+];
+
 function leader() {
   const peer = { id: follower, state: "streaming" as const, match: 52 as Slot };
   const role = { type: "leader" as const, ballot, peers: new Map([[follower, peer]]) };
   return {
     peer,
     check: (cut: number, last: number) => () =>
-      assertCountedIsClaimed(2 as NodeId, {
-        role,
-        claims: new Map([
-          [follower, { promised: ballot, accepted: ballot, cut, last: last as Slot }],
-        ]),
-      }),
+      assertCountedIsClaimed(
+        2 as NodeId,
+        {
+          role,
+          claims: new Map([
+            [follower, { promised: ballot, accepted: ballot, cut, last: last as Slot }],
+          ]),
+        },
+        [{ node: follower, cuts }],
+      ),
   };
 }
 

@@ -87,7 +87,7 @@ export class MessageChecker {
   ): void {
     const leadership = this.#chosen.leadershipWith(claim.ballot);
     assertAcceptedDurable(process, disk, leadership, claim);
-    this.#chosen.vote(leadership, process.node, process.storageId, claim.through);
+    this.#chosen.vote(leadership, process.node, process.storageId, claim);
   }
 
   /**

@@ -20,30 +20,28 @@ import {
 import { type ObservedProcess, type ObservedVotes, Violation } from "../observed.ts";
 import { ancestorAt, formatEntry, hasEntry, type LogNode, type LogTree } from "./log.ts";
 
-/** For each peer, the latest acknowledgement that the leader counts, and its `cut`. */
-const counted = new WeakMap<object, { readonly match: Slot; readonly cut: number }>();
-
 /**
  * I3. A leader's record of a follower's disk is never lower than the acknowledgement that it
  * counts, comparing ballot, cut and last in that order. Otherwise the follower would not notice
  * that its disk has lost those entries.
  */
-export function assertCountedIsClaimed(node: NodeId, { role, claims }: ObservedVotes): void {
+export function assertCountedIsClaimed(
+  node: NodeId,
+  { role, claims }: ObservedVotes,
+  votes: readonly Pick<Votes, "node" | "cuts">[],
+): void {
   if (role.type !== "leader") return;
-  for (const peer of role.peers.values()) {
-    const { id, state, match } = peer;
+  for (const { id, state, match } of role.peers.values()) {
     if (state !== "streaming") continue;
     const claimed = claims.get(id);
-    let before = counted.get(peer);
-    if (before?.match !== match) {
-      before = { match, cut: claimed?.cut ?? 0 };
-      counted.set(peer, before);
-    }
+    // The acknowledgement may have arrived after a claim with a later cut and a shorter log.
+    const cuts = votes.find((each) => each.node === id)?.cuts;
+    const cut = cuts?.findLast(({ after }) => after < match)?.cut ?? 0;
     const order =
       claimed === undefined
         ? -1
         : compareBallots(claimed.accepted, role.ballot) ||
-          claimed.cut - before.cut ||
+          claimed.cut - cut ||
           claimed.last - match;
     if (order < 0) {
       throw new Violation("counted-claimed", "a leader remembers each acknowledgement it counts", {
@@ -62,6 +60,8 @@ interface Votes {
   readonly node: NodeId;
   readonly storageId: string;
   through: Slot;
+  /** The `cut` with which the slots after `after` were first acknowledged, in ascending order. */
+  readonly cuts: { readonly after: Slot; readonly cut: number }[];
 }
 
 /** One leadership: its ballot, the leader's log, which only grows, and the votes for that log. */
@@ -193,9 +193,15 @@ export class ChosenLog {
    * Records that the disk of `node` holds the leader's log through `through`. The vote counts only
    * for entries decided by a configuration that lists this disk as a voter (rules I1 and M3).
    */
-  vote(leadership: LeadershipRecord, node: NodeId, storageId: string, through: Slot): void {
+  vote(
+    leadership: LeadershipRecord,
+    node: NodeId,
+    storageId: string,
+    { through, cut }: { readonly through: Slot; readonly cut: number },
+  ): void {
     const votes = votesOf(leadership, node, storageId);
     if (through <= votes.through) return;
+    if (cut !== votes.cuts.at(-1)?.cut) votes.cuts.push({ after: votes.through, cut });
     votes.through = through;
     if (through > leadership.chosen.slot && leadership.voters.includes(votes)) {
       this.#count(leadership);
@@ -288,7 +294,7 @@ export class ChosenLog {
 
 function votesOf({ votes }: LeadershipRecord, node: NodeId, storageId: string): Votes {
   for (const known of votes) if (known.node === node && known.storageId === storageId) return known;
-  const added = { node, storageId, through: 0 as Slot };
+  const added = { node, storageId, through: 0 as Slot, cuts: [] };
   votes.push(added);
   return added;
 }

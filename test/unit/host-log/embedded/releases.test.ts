@@ -106,6 +106,27 @@ test("an unbuildable index is reported, and is built without a call once the row
   await expect(older.machines.ledger.issue("b")).rejects.toMatchObject(REFUSED);
 });
 
+test("a call that requires a feature has no effect under an older leader, also after a rollback", async () => {
+  using pods = new Pods();
+  const older = await pods.start({ ledger });
+  const newer = await pods.start({ ledger: defineMachine({ ...LEDGER, features: ["currency"] }) });
+  const issueInPounds = () => newer.machines.ledger.issue("GBP", { requires: "currency" });
+  const notActive = /TSO_NOT_ACTIVE.*issue\+currency.*leader's release.*feature/;
+  await expect(issueInPounds()).rejects.toThrow(notActive);
+  expect(await newer.machines.ledger.issue("EUR")).toBe(1);
+
+  await newer.log.lead();
+  expect(await issueInPounds()).toBe(2);
+  expect(await older.machines.ledger.issue("EUR")).toBe(3);
+  await newer.log.compact();
+
+  const rolledBack = await pods.start({ ledger });
+  await rolledBack.log.lead();
+  await expect(issueInPounds()).rejects.toThrow(notActive);
+  expect(await rolledBack.machines.ledger.issue("EUR")).toBe(4);
+  expect(pods.events).toEqual([]);
+});
+
 test("a leader without the feed keeps it", async () => {
   using pods = new Pods();
   const newer = await pods.start({ ledger });

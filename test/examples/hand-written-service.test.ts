@@ -9,8 +9,17 @@ import { ROOT } from "../support/manual.ts";
 import { LOG_SCHEMA } from "../support/postgres/log-schema.ts";
 import { PostgresServer } from "../support/postgres/postgres-server.ts";
 import { reservePort } from "../support/processes/ports.ts";
-import { readFragment, readSample, SampleProject } from "../support/processes/sample-project.ts";
-import { Processes } from "../support/processes/server-process.ts";
+import {
+  edit,
+  readFragment,
+  readSample,
+  SampleProject,
+} from "../support/processes/sample-project.ts";
+import { Processes, type Running } from "../support/processes/server-process.ts";
+import {
+  expectEndsDespiteStalledRequest,
+  expectEndsUnderTraffic,
+} from "../support/processes/stubborn-callers.ts";
 import { isMissing } from "../support/tools.ts";
 import { until } from "../support/until.ts";
 
@@ -96,6 +105,27 @@ test("a plain replacement is refused, and an interrupted copy renumbers no order
   project.write("invoices.mts", readSample("guides/piggybacking", "// invoices.mts"));
   project.write("replacement.mts", readSample(GUIDE, "// replacement.mts"));
   expect(await project.run(REPLACEMENT)).toBe("replaced");
+});
+
+test("no caller keeps the service from ending", async () => {
+  const project = new SampleProject(processes);
+  project.write("invoices.mts", readSample("guides/piggybacking", "// invoices.mts"));
+  const memoryLog = `import { createMemoryLog } from ${JSON.stringify(join(EXAMPLE, "memory-log.ts"))};`;
+  let source = readSample(GUIDE, "createServer");
+  source = edit(source, /import .*"tsoracle\/logs\/.*/, memoryLog);
+  source = edit(source, /await createJetStreamLog[^;]+/, "{ ...createMemoryLog(), close() {} }");
+  const url = await project.localize("http://127.0.0.1:8001/invoices/order-1?cents=5");
+  async function start(variant: string): Promise<Running> {
+    const node = await project.start(variant, ["1", "--init"]);
+    await node.until("it listened", () => node.stdout.match(/^listening$/m)?.[0]);
+    await until("the order has a number", async () => {
+      const response = await fetch(url, { method: "PUT" });
+      return (await response.text()).match(/"number"/)?.[0];
+    });
+    return node;
+  }
+  await expectEndsUnderTraffic({ source, start, url });
+  await expectEndsDespiteStalledRequest({ source, start, url });
 });
 
 test.skipIf(isMissing("postgres"))("a stopped service's last invoice is verified", async () => {

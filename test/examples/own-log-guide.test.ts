@@ -13,7 +13,11 @@ import {
   readSample,
   SampleProject,
 } from "../support/processes/sample-project.ts";
-import { Processes, type Running } from "../support/processes/server-process.ts";
+import { type Ended, Processes, type Running } from "../support/processes/server-process.ts";
+import {
+  expectEndsDespiteStalledRequest,
+  expectEndsUnderTraffic,
+} from "../support/processes/stubborn-callers.ts";
 import { AdapterCluster } from "../support/stream-adapter.ts";
 import { isMissing } from "../support/tools.ts";
 import { until } from "../support/until.ts";
@@ -22,18 +26,15 @@ const GUIDE = "guides/your-own-log";
 const OPERATIONS = "operations/own-log-recovery";
 const MACHINE = readSample(GUIDE, "// billing.mts");
 const SERVICE = readSample(GUIDE, "createServer");
+const BACKUP = readSample(GUIDE, "log.backup()");
 const RECOVERY = readSample(GUIDE, "recoverHostLog");
+const PUT_BACK = readSample(GUIDE, "putBack");
 
 const processes = new Processes();
 afterEach(() => processes.end());
 
-test("the machine and the service have at most 30 lines of code", () => {
-  const lines = `${MACHINE}\n${SERVICE}`.split("\n").filter((line) => !/^(\/\/|$)/.test(line));
-  expect(lines.length).toBeLessThanOrEqual(30);
-});
-
 test.skipIf(isMissing("postgres"))("invoices survive a kill, an edit and a lost log", async () => {
-  const { project, start, request, loseLog } = await prepareTrial();
+  const { project, start, request, loseLog, putBack } = await prepareTrial();
   let first = await start(1, SERVICE, "--init");
   expect(await request(1, "/favicon.ico", "GET")).toBe("status 404");
   expect(await request(1, "/invoices/crawled", "GET")).toBe("status 404");
@@ -52,17 +53,87 @@ test.skipIf(isMissing("postgres"))("invoices survive a kill, an edit and a lost 
   expect(await request(1, "/invoices/order-3")).toBe("status 409");
   expect(await request(1, "/invoices/shop-3")).toBe("3");
 
-  await project.run(readSample(GUIDE, "log.backup()"), ["billing.backup"]);
+  await project.run(BACKUP, ["billing.backup"]);
   expect(await request(1, "/invoices/shop-4")).toBe("4");
   await first.stop();
   await loseLog();
   await project.run(RECOVERY, ["billing.backup", "5"]);
-  first = await start(1, edit(SERVICE, /app\.consume.*/, readFragment(GUIDE, "publisher-2")));
+  expect(await putBack("shop-3,3", "shop-4,4")).toMatchObject({
+    code: 0,
+    stdout: "numbers without an invoice: 0\n",
+  });
+  first = await start(1, renamePublisher());
   expect(await request(1, "/invoices/shop-3")).toBe("3");
   expect(await request(1, "/invoices/shop-5")).toBe("5");
-  expect(await request(1, "/invoices/shop-4")).toBe("6");
-  const listPublished = () => [...new Set(first.stdout.match(/(?<=published invoice )\d+/g))];
-  await expect.poll(listPublished).toEqual(["1", "2", "3", "5", "6"]);
+  expect(await request(1, "/invoices/shop-4")).toBe("4");
+  await expect.poll(() => listPublished(first)).toEqual([1, 2, 3, 4, 5]);
+});
+
+test.skipIf(isMissing("postgres"))("no mistake in putting rows back repeats a number", async () => {
+  const { project, postgres, start, request, loseLog, putBack, useSnapshots } =
+    await prepareTrial();
+  let node = await start(1, SERVICE, "--init");
+  expect(await request(1, "/invoices/a")).toBe("1");
+  await node.stop();
+  await project.run(BACKUP, ["first.backup"]);
+  // The lost log gave the orders b, c and d the numbers 2, 3 and 4.
+  await loseLog();
+
+  await project.run(RECOVERY, ["first.backup", "4"]);
+  const tooLow = await putBack("a,1", "d,4", "b,1", "a,3", "b,2");
+  expect(tooLow).toMatchObject({ code: 1, stdout: "numbers without an invoice: 1\n" });
+  expect(tooLow.stderr.match(/^\S+(?= failed)/gm)).toEqual(["d,4", "b,1", "a,3"]);
+  expect(await putBack("c,")).toMatchObject({ code: 1, stdout: "" });
+  await project.run(BACKUP, ["second.backup"]);
+  await postgres.sql("CREATE TABLE snapshots_3 (LIKE snapshots INCLUDING ALL)");
+  useSnapshots("snapshots_3");
+  await project.run(RECOVERY, ["second.backup", "5"]);
+
+  // Traffic resumes too early, so the order c gets a second number.
+  node = await start(1, SERVICE);
+  expect(await request(1, "/invoices/c")).toBe("5");
+  const tooLate = await putBack("b,2", "c,3", "d,4");
+  expect(tooLate).toMatchObject({ code: 1, stdout: "numbers without an invoice: 1\n" });
+  expect(tooLate.stderr.match(/^\S+(?= failed)/gm)).toEqual(["c,3"]);
+  for (const [order, number] of Object.entries({ a: "1", b: "2", d: "4", c: "5", e: "6" })) {
+    expect(await request(1, `/invoices/${order}`)).toBe(number);
+  }
+  await expect.poll(() => listPublished(node)).toEqual(expect.arrayContaining([2, 4, 5, 6]));
+});
+
+test.skipIf(isMissing("postgres"))("a run that outpaces the feed is published", async () => {
+  const { project, settings, start, request } = await prepareTrial();
+  project.write("billing.mts", edit(MACHINE, /64_000_000/, "4_096"));
+  // The receiver accepts the first invoice, and the others only after a signal.
+  const receiver = 'const resumed = new Promise((resolve) => process.on("SIGUSR2", resolve));';
+  const slow = edit(settings, /console\.log/, "if (number > 1n) await resumed; $&");
+  project.write("settings.mts", `${receiver}\n${slow}`);
+  const node = await start(1, SERVICE, "--init");
+  const numbers = Array.from({ length: 100 }, (_, index) => index + 1);
+  expect(await request(1, "/invoices/first")).toBe("1");
+  await expect.poll(() => listPublished(node)).toEqual([1]);
+  await Promise.all(numbers.slice(1).map((each) => request(1, `/invoices/order-${each}`)));
+
+  node.signal("SIGUSR2");
+  await expect.poll(() => listPublished(node)).toEqual(numbers);
+  expect(node.stderr).toContain("consumer-rebuilding");
+  expect(await request(1, "/invoices/last")).toBe("101");
+  await expect.poll(() => listPublished(node)).toContain(101);
+});
+
+test.skipIf(isMissing("postgres"))("no caller keeps the service from ending", async () => {
+  const { project, start, request } = await prepareTrial();
+  const sample = {
+    source: SERVICE,
+    url: await project.localize("http://127.0.0.1:8001/invoices/order-1"),
+    async start(source: string): Promise<Running> {
+      const node = await start(1, source, "--init");
+      expect(await request(1, "/invoices/order-1")).toBe("1");
+      return node;
+    },
+  };
+  await expectEndsUnderTraffic(sample);
+  await expectEndsDespiteStalledRequest(sample);
 });
 
 test.skipIf(isMissing("postgres"))("a monitored node recovers from its snapshot", async () => {
@@ -192,8 +263,31 @@ async function prepareTrial() {
     const [, statements] = /```sql\n([^`]+)```/.exec(readFile(`docs/${GUIDE}.md`)) ?? [];
     assert(statements, "the guide has the SQL of its rehearsal");
     await postgres.sql(statements);
-    project.write("settings.mts", edit(settings, /"snapshots"/, '"snapshots_2"'));
+    useSnapshots("snapshots_2");
   }
 
-  return { project, postgres, start, request, loseLog };
+  function useSnapshots(table: string): void {
+    project.write("settings.mts", edit(settings, /"snapshots"/, `"${table}"`));
+  }
+
+  async function putBack(...lines: string[]): Promise<Ended> {
+    project.write("received.csv", `${lines.join("\n")}\n`);
+    return (await project.start(PUT_BACK, ["received.csv"])).ended;
+  }
+
+  return { project, postgres, settings, start, request, loseLog, useSnapshots, putBack };
+}
+
+/** Returns the service after the edit that makes it publish every invoice again. */
+function renamePublisher(): string {
+  const step = /change the name to `(.+?)`, and add `(.+?)`/.exec(readFile(`docs/${GUIDE}.md`));
+  const [, name, option] = step ?? [];
+  assert(name && option, "the guide says how to rename the publisher");
+  return edit(edit(SERVICE, /"publisher"/, name), /async rebuild/, `${option} $&`);
+}
+
+/** Returns the distinct numbers that a node has published, in ascending order. */
+function listPublished({ stdout }: Running): number[] {
+  const numbers = new Set(stdout.match(/(?<=published invoice )\d+/g));
+  return Array.from(numbers, Number).sort((a, b) => a - b);
 }

@@ -1,0 +1,108 @@
+/**
+ * Lets the callbacks of consumers run only while the leader can have no successor. A leader that is
+ * cut off from the log reads no claim, so the end of its leadership would come too late.
+ */
+import { OracleError } from "../../base/errors.ts";
+import { LogLimiter } from "../../base/log-limiter.ts";
+import type { Logger } from "../../base/logger.ts";
+import type { Timers } from "../../timers.ts";
+import type { Term } from "../consumers/placement.ts";
+import type { EmbeddedLog } from "./options.ts";
+
+interface TermParts {
+  readonly log: EmbeddedLog;
+  readonly timers: Timers;
+  readonly logger: Logger;
+  readonly stopped: AbortSignal;
+}
+
+interface Callback {
+  readonly signal: AbortSignal;
+  readonly interrupt: (reason: OracleError) => void;
+}
+
+/** The longest interval between two checks of the term while a callback is running. */
+const CHECK_MS = 100;
+/** The interval between two checks of a term that has lapsed. */
+const RENEWAL_CHECK_MS = 10;
+/**
+ * A process that was blocked for `afterMs` could not renew its term, and gets `graceMs` to do so.
+ * Otherwise, a handler that computes would be aborted at every attempt, even on a single node.
+ */
+const BLOCKED = { afterMs: 500, graceMs: 1_000 };
+const WARNING_MS = 10_000;
+const LAPSE = "this node has not reached the log within its election timeout";
+
+export class LeaderTerm implements Term {
+  readonly #parts: TermParts;
+  readonly #limiter = new LogLimiter(WARNING_MS);
+  readonly #running = new Set<Callback>();
+  #isWatching = false;
+
+  constructor(parts: TermParts) {
+    this.#parts = parts;
+  }
+
+  get hasLapsed(): boolean {
+    return this.#remainingMs <= 0;
+  }
+
+  async waitForRenewal(signal: AbortSignal): Promise<void> {
+    while (this.hasLapsed && !signal.aborted) {
+      await this.#parts.timers.wait(RENEWAL_CHECK_MS, signal);
+      if (this.hasLapsed && !signal.aborted) this.#warn();
+    }
+  }
+
+  guard(signal: AbortSignal, interrupt: Callback["interrupt"]): () => void {
+    const callback = { signal, interrupt };
+    this.#running.add(callback);
+    if (!this.#isWatching) void this.#watch();
+    return () => {
+      this.#running.delete(callback);
+    };
+  }
+
+  /** A user's own log reports only the end of a leadership. */
+  get #remainingMs(): number {
+    return this.#parts.log.remainingTermMs?.() ?? Number.POSITIVE_INFINITY;
+  }
+
+  /** One loop serves all callbacks, so that a change needs no timer. */
+  async #watch(): Promise<void> {
+    const { timers, stopped } = this.#parts;
+    let graceEndsAt = Number.NEGATIVE_INFINITY;
+    let leftMs = this.#remainingMs;
+    this.#isWatching = true;
+    while (this.#listUninterrupted().length > 0 && !stopped.aborted) {
+      const checkedAt = timers.now();
+      await timers.wait(Math.min(Math.ceil(leftMs), CHECK_MS), stopped);
+      const now = timers.now();
+      if (now - checkedAt >= BLOCKED.afterMs) graceEndsAt = now + BLOCKED.graceMs;
+      leftMs = Math.max(this.#remainingMs, graceEndsAt - now);
+      if (leftMs <= 0) this.#interruptAll();
+    }
+    this.#isWatching = false;
+  }
+
+  #listUninterrupted(): readonly Callback[] {
+    return [...this.#running].filter(({ signal }) => !signal.aborted);
+  }
+
+  #interruptAll(): void {
+    for (const { interrupt } of this.#listUninterrupted()) {
+      this.#warn();
+      interrupt(new OracleError("TSO_LEASE_LOST", LAPSE));
+    }
+  }
+
+  #warn(): void {
+    const { timers, logger } = this.#parts;
+    const event = "consumers-paused";
+    if (!this.#limiter.admit(timers.now(), event)) return;
+    logger.warn(
+      { event },
+      `consumers are paused, because ${LAPSE}. Aborted work will be repeated. If the log is only slow, raise electionTimeoutMs on every node`,
+    );
+  }
+}

@@ -47,6 +47,11 @@ export class LeaderTerm implements Term {
     return this.#remainingMs <= 0;
   }
 
+  /** Whether no callback is running, not even one that has been abandoned. */
+  get isIdle(): boolean {
+    return this.#running.size === 0;
+  }
+
   async waitForRenewal(signal: AbortSignal): Promise<void> {
     while (this.hasLapsed && !signal.aborted) {
       await this.#parts.timers.wait(RENEWAL_CHECK_MS, signal);

@@ -3,6 +3,7 @@ import type { Mutant } from "./mutant.ts";
 const property = ["test/sim/host-log/host-log.property.test.ts"] as const;
 const disasters = ["test/sim/host-log/recovery.property.test.ts"] as const;
 const examples = ["test/unit/host-log/host-log.test.ts"] as const;
+const deferral = ["test/unit/host-log/snapshot-deferral.test.ts"] as const;
 const operations = ["test/unit/host-log/operations.test.ts"] as const;
 
 export const HOST_LOG_MUTANTS: readonly Mutant[] = [
@@ -307,5 +308,69 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     name: "a host trims behind a damaged snapshot of the right length",
     edits: [{ file: "src/host-log/snapshots.ts", find: " && crc32(bytes) === crc", replace: "" }],
     tests: operations,
+  },
+  {
+    name: "deferral: reads rewrite a state that was just saved",
+    edits: [
+      { file: "src/host-log/snapshots.ts", find: "this.#deferNext(saved.length);", replace: "" },
+    ],
+    tests: deferral,
+  },
+  {
+    name: "deferral: reads rewrite a state that was just restored",
+    edits: [{ file: "src/host-log/snapshots.ts", find: "this.#deferNext(length);", replace: "" }],
+    tests: deferral,
+  },
+  {
+    name: "deferral: a snapshot waits however large the reads are",
+    edits: [
+      { file: "src/host-log/snapshots.ts", find: "bytes < this.#deferral.bytes && ", replace: "" },
+    ],
+    tests: deferral,
+  },
+  {
+    name: "deferral: a snapshot waits without a time limit",
+    edits: [
+      {
+        file: "src/host-log/snapshots.ts",
+        find: " && world.timers.now() < this.#deferral.until",
+        replace: "",
+      },
+    ],
+    tests: deferral,
+  },
+  {
+    name: "deferral: a snapshot waits on a log with a size limit",
+    edits: [{ file: "src/host-log/options.ts", find: "isUnbounded(backend) && ", replace: "" }],
+    tests: deferral,
+  },
+  {
+    name: "deferral: a snapshot waits despite snapshotEntries",
+    edits: [
+      {
+        file: "src/host-log/options.ts",
+        find: " && options.snapshotEntries === undefined",
+        replace: "",
+      },
+    ],
+    tests: deferral,
+  },
+  {
+    name: "deferral: the entries of other writers do not count",
+    edits: [
+      {
+        file: "src/host-log/replica.ts",
+        find: '=== "host-entry" || applied.outcomes',
+        replace: '=== "record" && applied.outcomes',
+      },
+    ],
+    tests: deferral,
+  },
+  {
+    name: "deferral: the leader's commands do not count",
+    edits: [
+      { file: "src/host-log/replica.ts", find: " || applied.outcomes.length > 0", replace: "" },
+    ],
+    tests: deferral,
   },
 ];

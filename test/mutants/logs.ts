@@ -2,6 +2,7 @@ import type { Mutant } from "./mutant.ts";
 
 const jetstream = ["test/process/host-log/jetstream.test.ts"] as const;
 const postgres = ["test/process/host-log/postgres.test.ts"] as const;
+const servers = ["test/process/host-log/postgres-servers.test.ts"] as const;
 
 export const LOG_MUTANTS: readonly Mutant[] = [
   {
@@ -92,6 +93,68 @@ export const LOG_MUTANTS: readonly Mutant[] = [
         file: "src/logs/postgres/database.ts",
         find: "SET LOCAL statement_timeout = 0; ",
         replace: "",
+      },
+    ],
+    tests: postgres,
+  },
+  {
+    name: "an append to PostgreSQL ignores the settings",
+    edits: [
+      { file: "src/logs/postgres/settings.ts", find: '.join(" AND ")', replace: '.join(" OR ")' },
+    ],
+    tests: postgres,
+  },
+  {
+    name: "an append to PostgreSQL ignores acceptSettings",
+    edits: [
+      {
+        file: "src/logs/postgres/settings.ts",
+        find: "isEssential || !options.acceptSettings?.includes(setting)",
+        replace: "true",
+      },
+    ],
+    tests: postgres,
+  },
+  {
+    name: "an append to PostgreSQL does not name a standby",
+    edits: [
+      {
+        file: "src/logs/postgres/log.ts",
+        find: "error?.code === READ_ONLY_TRANSACTION",
+        replace: "false",
+      },
+    ],
+    tests: servers,
+  },
+  {
+    name: "the PostgreSQL log keeps a connection to a demoted primary",
+    edits: [
+      {
+        file: "src/logs/postgres/database.ts",
+        find: "client.release(true);",
+        replace: "client.release();",
+      },
+    ],
+    tests: servers,
+  },
+  {
+    name: "the PostgreSQL log skips a row without bytes",
+    edits: [
+      {
+        file: "src/logs/postgres/log.ts",
+        find: "if (entries.length >= 2) break;",
+        replace: "if (entries.length >= 0) continue;",
+      },
+    ],
+    tests: postgres,
+  },
+  {
+    name: "the PostgreSQL log waits silently at a row without bytes",
+    edits: [
+      {
+        file: "src/logs/postgres/log.ts",
+        find: "if (entries.length >= 2) break;",
+        replace: "if (entries.length >= 1) break;",
       },
     ],
     tests: postgres,

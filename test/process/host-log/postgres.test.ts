@@ -5,17 +5,35 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vit
 import { listBackendTests } from "../../../examples/bring-your-own-log/conformance.ts";
 import { startHost } from "../../../examples/bring-your-own-log/host.ts";
 import { encode } from "../../../examples/bring-your-own-log/ledger.ts";
+import { embedMachines } from "../../../src/app/index.ts";
+import { silentLogger } from "../../../src/base/logger.ts";
+import { isUnbounded } from "../../../src/host-log/unbounded.ts";
+import { type HostLogOptions, type LogBackend, openHostLog } from "../../../src/index.ts";
 import { createPostgresLog, type PostgresLogOptions } from "../../../src/logs/postgres/index.ts";
 import * as released from "../../fixtures/released/8e406adc/postgres-log.ts";
+import { ledger } from "../../support/host-log/defined-ledger.ts";
+import { Journal } from "../../support/host-log/hosts.ts";
 import { expectSharedLog } from "../../support/host-log/upgrade.ts";
+import { readFile } from "../../support/manual.ts";
 import { LOG_SCHEMA } from "../../support/postgres/log-schema.ts";
 import { PgBouncer } from "../../support/postgres/pgbouncer.ts";
-import { PostgresServer } from "../../support/postgres/postgres-server.ts";
+import { connectTo, PostgresServer } from "../../support/postgres/postgres-server.ts";
 import { isMissing } from "../../support/tools.ts";
 import { issue } from "../../support/wire/certificates.ts";
 import { FaultProxy } from "../../support/wire/fault-proxy.ts";
 
 const MIB = 1024 * 1024;
+
+/** Starts a node whose journal receives the entries of the table's other writers. */
+async function startNode(backend: LogBackend, init: HostLogOptions["init"] = false) {
+  const journal = new Journal();
+  const { machine, start } = embedMachines({ ledger, journal });
+  const log = await openHostLog({ backend, machine, node: 1, hostChannel: "journal", init });
+  await log.lead();
+  const app = await start(log, { logger: silentLogger });
+  onTestFinished(() => app.close());
+  return { log, app, journal, issue: app.machines.ledger.issue };
+}
 
 describe.skipIf(isMissing("postgres", "pgbouncer"))("on a PostgreSQL table", () => {
   const { cert, key } = issue("database");
@@ -110,23 +128,136 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("on a PostgreSQL table", () 
   });
 
   test("each setting that can lose an entry is refused, at a start and afterwards", async () => {
-    const { pool, names, open } = await createTables();
+    const { pool, names, open, countRows } = await createTables();
     const connection = { ...pool.options, options: "-c synchronous_commit=off" };
     await expect(open({ ...names, connection })).rejects.toThrow("synchronous_commit is off");
-    const backend = await open();
-    const expectRefusal = async (problem: string) => {
+    const pooler = await PgBouncer.start(server);
+    onTestFinished(() => pooler.close());
+    const strict = [await open(), await open({ ...names, connection: pooler.url })];
+    const accepting = await open({ acceptSettings: ["fsync"] });
+    const expectRefusal = async (problem: string, backends = [...strict, accepting]) => {
       await expect(open()).rejects.toThrow(problem);
-      await expect(backend.loadSnapshot()).rejects.toThrow(problem);
-      await expect(backend.append(encode(1))).rejects.toThrow(problem);
-      await expect(backend.saveSnapshot(1, encode(1))).rejects.toThrow(problem);
+      for (const backend of backends) {
+        await expect(backend.append(encode(1))).rejects.toThrow(problem);
+        await expect(backend.loadSnapshot()).rejects.toThrow(problem);
+        await expect(backend.saveSnapshot(1, encode(1))).rejects.toThrow(problem);
+      }
+      expect(await countRows("events")).toBe(0);
+      expect(await countRows("snapshots")).toBe(0);
     };
-    await pool.query("ALTER TABLE events SET UNLOGGED");
-    await expectRefusal("events is unlogged");
-    await pool.query("ALTER TABLE events SET LOGGED");
+    for (const table of ["events", "snapshots"]) {
+      await pool.query(`ALTER TABLE ${table} SET UNLOGGED`);
+      await expectRefusal(`${table} is unlogged`);
+      await pool.query(`ALTER TABLE ${table} SET LOGGED`);
+    }
+    onTestFinished(() => server.set("synchronous_commit", "on"));
+    for (const value of ["off", "local", "remote_write"]) {
+      await server.set("synchronous_commit", value);
+      await expectRefusal(`synchronous_commit is ${value}`);
+    }
+    await server.set("synchronous_commit", "remote_apply");
     onTestFinished(() => server.set("fsync", "on"));
     await server.set("fsync", "off");
-    await expectRefusal("fsync is off");
+    await expectRefusal("fsync is off", strict);
+    await accepting.append(encode(1));
     await (await open({ acceptSettings: ["fsync"] })).append(encode(1));
+    await server.set("fsync", "on");
+    for (const backend of strict) await backend.append(encode(1));
+    expect(await countRows("events")).toBe(4);
+  });
+
+  test("behind PgBouncer, no entry is stored by a session that another client has made unsafe", async () => {
+    const { pool, names, open, countRows } = await createTables();
+    await pool.query(
+      "ALTER TABLE events ADD commit text DEFAULT current_setting('synchronous_commit')",
+    );
+    const pooler = await PgBouncer.start(server);
+    onTestFinished(() => pooler.close());
+    const backend = await open({ ...names, connection: pooler.url });
+    // Two open transactions give the pooler two sessions, which it then uses in turn.
+    const careless = await connectTo(pooler);
+    const other = await connectTo(pooler);
+    await careless.query("BEGIN; SET synchronous_commit = off");
+    await other.query("BEGIN");
+    for (const client of [careless, other]) {
+      await client.query("COMMIT");
+      await client.end();
+    }
+    const refusals: string[] = [];
+    for (let each = 0; each < 6; each++) {
+      await backend.append(encode(1)).catch((error) => refusals.push(String(error)));
+    }
+    expect(await countRows("events WHERE commit <> 'on'")).toBe(0);
+    expect(await countRows("events")).toBe(6 - refusals.length);
+    expect(refusals).not.toEqual([]);
+    for (const refusal of refusals) expect(refusal).toContain("synchronous_commit");
+  });
+
+  test("an append takes one round trip, also on a table with a rule", async () => {
+    const { pool, names, open } = await createTables();
+    await pool.query("CREATE RULE announce AS ON INSERT TO events DO ALSO NOTIFY events");
+    let requests = 0;
+    const chunk = (bytes: Buffer) => {
+      requests += 1;
+      return bytes;
+    };
+    const proxy = await FaultProxy.start(server.address, () => ({ requests: { chunk } }));
+    onTestFinished(() => proxy.close());
+    const connection = `postgres://postgres@${proxy.address}/postgres`;
+    const backend = await open({ ...names, connection, timeoutMs: 60_000 });
+    requests = 0;
+    expect(await backend.append(encode(1))).toBe(100);
+    expect(requests).toBe(1);
+  });
+
+  test("the backend lets reads defer snapshots, also when its trim is wrapped", async () => {
+    const backend = await create();
+    const trim = (before: number) => backend.trim(Math.min(before, 1));
+    expect(isUnbounded({ ...backend, trim })).toBe(true);
+  });
+
+  test("nodes wait at a row without bytes, name it, and apply the value that it receives", async () => {
+    const { pool, open } = await createTables();
+    await pool.query("ALTER TABLE events ALTER bytes DROP NOT NULL");
+    const backend = await open();
+    const first = await startNode(backend, true);
+    await first.issue("a");
+    const { rows } = await pool.query(
+      "INSERT INTO events (bytes) VALUES ('before'), (NULL), ('after') RETURNING position",
+    );
+    await expect
+      .poll(() => JSON.stringify(first.log.status().problems))
+      .toContain(`null at position ${rows[1].position}`);
+    expect(first.journal.texts).toEqual(["before"]);
+    const waiting = first.issue("b");
+    await pool.query("UPDATE events SET bytes = 'filled' WHERE bytes IS NULL");
+    expect(await waiting).toBe(2n);
+    await first.app.close();
+    const second = await startNode(backend);
+    expect(await second.issue("c")).toBe(3n);
+    for (const { journal } of [first, second]) {
+      expect(journal.texts).toEqual(["before", "filled", "after"]);
+    }
+  });
+
+  test("an existing table gets the guide's column, and its writers stay as they are", async () => {
+    const { pool, open } = await createTables();
+    const write = (count: number) =>
+      pool.query(`INSERT INTO events (type) SELECT 'placed' FROM generate_series(1, ${count})`);
+    await pool.query("ALTER TABLE events DROP bytes, ADD type text");
+    await write(300);
+    const guide = readFile("docs/guides/postgres-log.md");
+    await pool.query(/^ALTER TABLE events ADD bytes .*/m.exec(guide)?.[0] ?? expect.fail());
+    const backend = await open();
+    const first = await startNode(backend, { position: 99 }); // The first row has position 100.
+    for (const order of "abc") {
+      await write(100);
+      await first.issue(order);
+    }
+    await first.app.close();
+    const second = await startNode(backend);
+    expect(await second.issue("d")).toBe(4n);
+    expect(second.journal.texts).toEqual(Array(600).fill(""));
   });
 
   test("wrong tables, and a missing trigger, are refused", async () => {

@@ -109,6 +109,21 @@ test.each<[string, Edits]>([
   expect((await simulate(edits, true)).applied).toBeGreaterThan(0);
 });
 
+test("each instance of a machine may have a random name, also across simulations", async () => {
+  const names: number[] = [];
+  const create = () => {
+    names.push(Math.random());
+    return new Ledger({});
+  };
+  await simulate({}, true, { create });
+  await simulate({}, true, { create });
+  expect(new Set(names).size).toBe(names.length);
+});
+
+test("a machine fails if it stores a random number", async () => {
+  await expect(simulate({ note: () => Math.random() })).rejects.toThrow(/equal-state/);
+});
+
 test("the option state may use the local time zone", async () => {
   const state = ({ invoices }: Ledger) => `${new Date(NOON_MS)} ${JSON.stringify(invoices)}`;
   expect((await simulate({}, true, { state })).applied).toBeGreaterThan(0);

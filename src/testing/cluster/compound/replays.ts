@@ -44,7 +44,8 @@ export function checkReplay<M extends StateMachine>(
 /**
  * Compares two copies with each other, not with the reference. The verdict then depends neither on
  * the computer's time zone, nor on whether a correct machine notices that `Date` is replaced, as
- * `value.constructor === Date` does.
+ * `value.constructor === Date` does. `Math.random` is not seeded, because it already differs between
+ * the copies, and a seed would repeat the random names that a test gives to scratch tables or files.
  * @throws Violation
  */
 export function checkClocks<M extends StateMachine>(
@@ -68,8 +69,8 @@ export function checkClocks<M extends StateMachine>(
   const nowMs = Date.now();
   requireEqualEffects(
     `${name} has the same effect with another date, time zone and Math.random`,
-    replayIn({ nowMs: nowMs + LATER_MS, timeZone: EAST, seed: 2 }),
-    replayIn({ nowMs, timeZone: WEST, seed: 1 }),
+    replayIn({ nowMs: nowMs + LATER_MS, timeZone: EAST }),
+    replayIn({ nowMs, timeZone: WEST }),
   );
 }
 

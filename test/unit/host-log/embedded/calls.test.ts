@@ -80,11 +80,6 @@ test("a faulty command fails alone, and takes no number", async () => {
     ...LEDGER,
     commands: {
       issue,
-      loop(state, _: undefined, tx) {
-        issue(state, "loop", tx);
-        // The bound only ends the test if the time limit is missing.
-        for (const until = performance.now() + 8_000; performance.now() < until; );
-      },
       crash(state, _: undefined, tx) {
         throw new RangeError(`invoice ${issue(state, "crash", tx)}`);
       },
@@ -93,20 +88,61 @@ test("a faulty command fails alone, and takes no number", async () => {
       },
     },
   });
-  const leader = await pods.start({ faulty });
+  await pods.start({ faulty });
   const calls = (await pods.start({ faulty })).machines.faulty;
   const code = "TSO_COMMAND_FAILED";
-  await expect(calls.loop(undefined)).rejects.toMatchObject({
-    code,
-    message: expect.stringContaining("1500 ms"),
-  });
   await expect(calls.crash(undefined)).rejects.toMatchObject({
     code,
     cause: expect.any(RangeError),
   });
   await expect(calls.stray(undefined)).rejects.toMatchObject({ code });
   expect(await calls.issue("a")).toBe(1);
-  expect(leader.listProblems()).toEqual([expect.stringContaining("loop")]);
+});
+
+test("an endless loop is stopped in its first run, even on a busy leader", async () => {
+  using pods = new Pods();
+  const faulty = defineMachine({
+    ...LEDGER,
+    commands: {
+      issue,
+      loop(state, _: undefined, tx) {
+        issue(state, "loop", tx);
+        // The bound only ends the test if the time limit is missing.
+        for (const until = performance.now() + 8_000; performance.now() < until; );
+      },
+    },
+  });
+  const leader = await pods.start({ faulty });
+  const calls = leader.machines.faulty;
+  // These rounds follow each other faster than a supervisor enforces optional limits.
+  for (const _ of countTo(40)) await calls.issue("a");
+  await expect(calls.loop(undefined)).rejects.toMatchObject({
+    code: "TSO_COMMAND_FAILED",
+    message: expect.stringContaining("1500 ms"),
+  });
+  expect(await calls.issue("a")).toBe(41);
+  expect(leader.listProblems()).toEqual([expect.stringMatching(/loop.*suspension/)]);
+});
+
+test("a result waits until a new consumer's starting point is stored", async () => {
+  using pods = new Pods();
+  await pods.start({ ledger });
+  const job = await pods.start({ ledger });
+  await job.machines.ledger.issue("before");
+  pods.appendMs = 50;
+  job.consume("ledger", "publisher", () => undefined, { from: "now" });
+  await job.machines.ledger.issue("after");
+  // The process exits as soon as it has the result.
+  await job.log.close();
+
+  const restarted = await pods.start({ ledger });
+  await restarted.log.lead();
+  const keys: unknown[] = [];
+  restarted.consume("ledger", "publisher", ({ writes }) => keys.push(writes[0]?.key), {
+    from: "now",
+  });
+  await pods.pass(2_000);
+  expect(keys).toEqual([2]);
 });
 
 test("a command may take a number and write nothing", async () => {

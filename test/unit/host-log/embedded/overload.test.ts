@@ -1,7 +1,31 @@
 import { expect, test } from "vitest";
+import { defineMachine } from "../../../../src/app/index.ts";
 import { countTo, ledger, Pods } from "./pods.ts";
 
 const SLOW_APPEND_MS = 200;
+
+/** Counts the answers of calls, and their errors by code. */
+class Outcomes {
+  readonly counts: Record<string, number> = {};
+  readonly #calls: Promise<void>[] = [];
+
+  add(call: Promise<unknown>): void {
+    const outcome = call.then(
+      () => "answered",
+      ({ code }) => String(code),
+    );
+    this.#calls.push(
+      outcome.then((name) => {
+        this.counts[name] = (this.counts[name] ?? 0) + 1;
+      }),
+    );
+  }
+
+  async settle(): Promise<Record<string, number>> {
+    await Promise.all(this.#calls);
+    return this.counts;
+  }
+}
 
 test("a burst of 2,000 small calls succeeds on a slow log", async () => {
   using pods = new Pods();
@@ -41,6 +65,92 @@ test("under sustained overload, answers continue, and no number goes to an expir
   await Promise.all(calls);
   expect([...codes]).toEqual(["TSO_OVERLOADED"]);
   expect(numbers).toEqual(countTo(await leader.read((views) => views.ledger.invoices.size)));
+});
+
+test("answers continue when short calls of several nodes have large effects", async () => {
+  using pods = new Pods();
+  const large = defineMachine({
+    state: {},
+    commands: { issue: (_, length: number, tx) => `${tx.nextNumber("invoices")}`.padEnd(length) },
+  });
+  const leader = await pods.start({ large });
+  const nodes = [leader, await pods.start({ large })];
+  pods.appendMs = 500;
+  // The nodes receive 400 calls a second, and the log takes the results of about 100.
+  const runFor = async (ms: number) => {
+    const outcomes = new Outcomes();
+    for (const _ of countTo(ms / 200)) {
+      for (const { machines } of nodes) {
+        for (const _ of countTo(40)) outcomes.add(machines.large.issue(8_000));
+      }
+      await pods.pass(200);
+    }
+    return outcomes;
+  };
+  await runFor(20_000);
+  const sustained = await (await runFor(40_000)).settle();
+  expect(Object.keys(sustained).sort()).toEqual(["TSO_OVERLOADED", "answered"]);
+  expect(sustained["answered"]).toBeGreaterThan(3_000);
+
+  // Once the queue has emptied, a burst is admitted again.
+  const burst = new Outcomes();
+  for (const _ of countTo(1_000)) burst.add(leader.machines.large.issue(1));
+  expect(await burst.settle()).toEqual({ answered: 1_000 });
+});
+
+test("a busy service has no call refused once it has recovered from an outage", async () => {
+  using pods = new Pods();
+  await pods.start({ ledger });
+  const { machines } = await pods.start({ ledger });
+  await machines.ledger.issue("first");
+  const during = new Outcomes();
+  const after = new Outcomes();
+  // The calls overlap, so that about 200 are always waiting.
+  for (let ms = 0; ms < 9_000; ms += 50) {
+    pods.appendMs = Math.max(SLOW_APPEND_MS, 2_500 - ms);
+    const outcomes = ms < 6_000 ? during : after;
+    for (const _ of countTo(20)) outcomes.add(machines.ledger.issue("a", { deadlineMs: 2_500 }));
+    await pods.pass(50);
+  }
+  expect(await during.settle()).toHaveProperty("TSO_OUTCOME_UNKNOWN");
+  expect(await after.settle()).toEqual({ answered: 1_200 });
+});
+
+test("a caller whose short deadline expires gets no other caller refused", async () => {
+  using pods = new Pods();
+  await pods.start({ ledger });
+  const { machines } = await pods.start({ ledger });
+  pods.appendMs = SLOW_APPEND_MS;
+  const patient = new Outcomes();
+  const impatient = new Outcomes();
+  for (const step of countTo(60)) {
+    const count = step === 40 ? 1_000 : 5;
+    for (const _ of countTo(count)) patient.add(machines.ledger.issue("a"));
+    impatient.add(machines.ledger.issue("a", { deadlineMs: 500 }));
+    await pods.pass(50);
+  }
+  expect(await patient.settle()).toEqual({ answered: 1_295 });
+  expect(await impatient.settle()).toHaveProperty("TSO_OUTCOME_UNKNOWN");
+});
+
+test.each([
+  ["slow appends take over half the deadline", { appendMs: 100, deadlineMs: 700, stallMs: 0 }],
+  ["the log stalls for 6 seconds", { appendMs: 50, deadlineMs: 10_000, stallMs: 6_000 }],
+])("no call is refused while all can be answered in time: %s", async (_, load) => {
+  const { appendMs, deadlineMs, stallMs } = load;
+  using pods = new Pods();
+  await pods.start({ ledger });
+  const { machines } = await pods.start({ ledger });
+  await machines.ledger.issue("first");
+  const callsPerStep = stallMs === 0 ? 35 : 10;
+  const steps = (stallMs + 3_000) / 50;
+  const outcomes = new Outcomes();
+  for (let step = 0; step < steps; step++) {
+    pods.appendMs = Math.max(appendMs, stallMs - 50 * step);
+    for (const _ of countTo(callsPerStep)) outcomes.add(machines.ledger.issue("a", { deadlineMs }));
+    await pods.pass(50);
+  }
+  expect(await outcomes.settle()).toEqual({ answered: steps * callsPerStep });
 });
 
 test("a consumer begins while commands are being refused", async () => {

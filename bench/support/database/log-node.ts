@@ -5,42 +5,55 @@
  *     node --import tsx bench/support/database/log-node.ts TASK
  */
 import { randomUUID } from "node:crypto";
-import { type HostLog, openHostLog } from "tsoracle";
-import { defineMachine, embedMachines, table } from "tsoracle/app";
-import { createPostgresLog } from "tsoracle/logs/postgres";
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+import type * as Core from "tsoracle";
+import type * as App from "tsoracle/app";
+import type * as Postgres from "tsoracle/logs/postgres";
 import type { OracleServer } from "tsoracle/server";
 import { startHost } from "../../../examples/bring-your-own-log/host.ts";
 import type { Order } from "../../../examples/bring-your-own-log/ledger.ts";
 import { processCpuUs } from "../figures.ts";
 import { runCalls } from "../sides.ts";
-import type { LogNodeRequest, LogNodeTask } from "./log-sides.ts";
+import { ELECTION_TIMEOUT_MS, type LogNodeRequest, type LogNodeTask } from "./log-sides.ts";
 
 interface LedgerNode {
-  readonly log: HostLog;
+  readonly log: Core.HostLog;
   readonly server: OracleServer;
   readonly issue: (order: string) => Promise<number | undefined>;
+  readonly close: () => Promise<void>;
 }
 
-const { kind, url, schema, node, leads }: LogNodeTask = JSON.parse(process.argv[2] ?? "");
+const { kind, url, schema, node, leads, checkout }: LogNodeTask = JSON.parse(process.argv[2] ?? "");
+const { openHostLog }: typeof Core = await import(locate(""));
+const { defineMachine, embedMachines, table }: typeof App = await import(locate("/app"));
+const { createPostgresLog }: typeof Postgres = await import(locate("/logs/postgres"));
 const backend = await createPostgresLog({
   connection: url,
   table: `${schema}.events`,
   snapshots: `${schema}.snapshots`,
 });
-const options = { backend, node, init: leads };
-const { log, server, issue }: LedgerNode =
+const options = { backend, node, init: leads, electionTimeoutMs: ELECTION_TIMEOUT_MS };
+const { log, server, issue, close }: LedgerNode =
   kind === "embedded" ? await startEmbedded() : await startHost(options);
 if (leads) {
   await log.lead();
   for await (const { type } of server.states()) if (type === "serving") break;
 }
 
-process.on("message", async ({ load }: LogNodeRequest) => {
+process.on("message", async ({ load, closes }: LogNodeRequest) => {
   if (leads && log.status().role !== "leader") throw new Error("the leader has changed");
+  if (closes) await close();
   process.send?.(load === undefined ? processCpuUs() : await runCalls(issueNewOrder, load));
 });
 process.on("disconnect", () => process.exit());
 process.send?.("ready");
+
+/** Returns the module of an entry point, such as "/app", in the build that the node uses. */
+function locate(entry: string): string {
+  if (checkout === undefined) return `tsoracle${entry}`;
+  return pathToFileURL(join(checkout, "dist", entry, "index.js")).href;
+}
 
 async function issueNewOrder(): Promise<void> {
   if ((await issue(randomUUID())) === undefined) throw new Error("an order received no number");
@@ -64,5 +77,10 @@ async function startEmbedded(): Promise<LedgerNode> {
   const { machine, start } = embedMachines({ ledger });
   const opened = await openHostLog({ ...options, machine });
   const app = await start(opened);
-  return { log: opened, server: app.server, issue: app.machines.ledger.issue };
+  return {
+    log: opened,
+    server: app.server,
+    issue: app.machines.ledger.issue,
+    close: () => app.close(),
+  };
 }

@@ -11,27 +11,44 @@ export interface LogNodeTask {
   readonly schema: string;
   readonly node: number;
   readonly leads: boolean;
+  /** The built checkout whose library an embedded node uses. @defaultValue this checkout */
+  readonly checkout?: string | undefined;
 }
 
 export interface LogNodeRequest {
   /** Without a load, the node replies with its CPU time in microseconds. */
   readonly load?: Load;
+  /** Makes the node close its application first. */
+  readonly closes?: true;
 }
 
 type Nodes = readonly Child<unknown>[];
 
+/** The library's default. */
+export const ELECTION_TIMEOUT_MS = 3_000;
+
+let logs = 0;
+
 /** Starts three nodes on a new log. The first one leads. */
-export async function startLogNodes(kind: LogNodeTask["kind"], url: string): Promise<Nodes> {
-  const schema = kind.replace("-", "_");
+export async function startLogNodes(
+  kind: LogNodeTask["kind"],
+  url: string,
+  checkout?: string,
+): Promise<Nodes> {
+  const schema = `log_${++logs}`;
   const pool = createPool(url);
   await pool.query(formatLogSchema(schema));
   await pool.end();
   const nodes: Child<unknown>[] = [];
   for (const node of [1, 2, 3]) {
-    const task: LogNodeTask = { kind, url, schema, node, leads: node === 1 };
+    const task: LogNodeTask = { kind, url, schema, node, leads: node === 1, checkout };
     nodes.push(await startChild({ script: "database/log-node.ts", args: [JSON.stringify(task)] }));
   }
   return nodes;
+}
+
+export async function closeNodes(nodes: Nodes): Promise<void> {
+  await Promise.all(nodes.map((node) => node.close()));
 }
 
 /** @param calling the nodes among which the callers are divided */
@@ -46,10 +63,17 @@ export function openLogSide(nodes: Nodes, calling: Nodes): Promise<Side> {
 }
 
 /** The duration and the percentiles are those of the slowest node. */
-async function runDivided(nodes: Nodes, { callers, seconds }: Load): Promise<RunFigures> {
+async function runDivided(
+  nodes: Nodes,
+  { callers, seconds, perSecond }: Load,
+): Promise<RunFigures> {
   const results = await Promise.all(
     nodes.map((node, index) => {
-      const load = { callers: Math.floor((callers + index) / nodes.length), seconds };
+      const load = {
+        callers: Math.floor((callers + index) / nodes.length),
+        seconds,
+        perSecond: perSecond && perSecond / nodes.length,
+      };
       return node.ask<RunFigures>({ load } satisfies LogNodeRequest);
     }),
   );

@@ -9,7 +9,7 @@ import {
   startNodes,
 } from "../cluster-sides.ts";
 import { type BenchCluster, startEtcd } from "../clusters.ts";
-import { openLogSide, startLogNodes } from "../database/log-sides.ts";
+import { closeNodes, openLogSide, startLogNodes } from "../database/log-sides.ts";
 import { type NumberingWorkload, numberingSide } from "../database/numbering-side.ts";
 import {
   type OracleNodesOptions,
@@ -122,7 +122,7 @@ export async function startSystem(
       const nodes = await startLogNodes(name, await openDatabase());
       return {
         open: (client) => openLogSide(nodes, client === "all" ? nodes : nodes.slice(0, 1)),
-        close: async () => void (await Promise.all(nodes.map((node) => node.close()))),
+        close: () => closeNodes(nodes),
       };
     }
     default:

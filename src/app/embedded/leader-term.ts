@@ -19,6 +19,8 @@ interface TermParts {
 interface Callback {
   readonly signal: AbortSignal;
   readonly interrupt: (reason: OracleError) => void;
+  /** The time before which a lapse does not interrupt it. */
+  graceEndsAt: number;
 }
 
 /** The longest interval between two checks of the term while a callback is running. */
@@ -26,8 +28,9 @@ const CHECK_MS = 100;
 /** The interval between two checks of a term that has lapsed. */
 const RENEWAL_CHECK_MS = 10;
 /**
- * A process that was blocked for `afterMs` could not renew its term, and gets `graceMs` to do so.
- * Otherwise, a handler that computes would be aborted at every attempt, even on a single node.
+ * A process that was blocked for `afterMs` could not renew its term, so the callbacks that were
+ * running get `graceMs`. Otherwise, a handler that computes would be aborted at every attempt, even
+ * on a single node.
  */
 const BLOCKED = { afterMs: 500, graceMs: 1_000 };
 const WARNING_MS = 10_000;
@@ -60,7 +63,7 @@ export class LeaderTerm implements Term {
   }
 
   guard(signal: AbortSignal, interrupt: Callback["interrupt"]): () => void {
-    const callback = { signal, interrupt };
+    const callback = { signal, interrupt, graceEndsAt: Number.NEGATIVE_INFINITY };
     this.#running.add(callback);
     if (!this.#isWatching) void this.#watch();
     return () => {
@@ -76,29 +79,24 @@ export class LeaderTerm implements Term {
   /** One loop serves all callbacks, so that a change needs no timer. */
   async #watch(): Promise<void> {
     const { timers, stopped } = this.#parts;
-    let graceEndsAt = Number.NEGATIVE_INFINITY;
-    let leftMs = this.#remainingMs;
     this.#isWatching = true;
     while (this.#listUninterrupted().length > 0 && !stopped.aborted) {
       const checkedAt = timers.now();
-      await timers.wait(Math.min(Math.ceil(leftMs), CHECK_MS), stopped);
+      const untilLapseMs = Math.min(Math.ceil(this.#remainingMs), CHECK_MS);
+      await timers.wait(untilLapseMs > 0 ? untilLapseMs : RENEWAL_CHECK_MS, stopped);
       const now = timers.now();
-      if (now - checkedAt >= BLOCKED.afterMs) graceEndsAt = now + BLOCKED.graceMs;
-      leftMs = Math.max(this.#remainingMs, graceEndsAt - now);
-      if (leftMs <= 0) this.#interruptAll();
+      for (const callback of this.#listUninterrupted()) {
+        if (now - checkedAt >= BLOCKED.afterMs) callback.graceEndsAt = now + BLOCKED.graceMs;
+        if (!this.hasLapsed || now < callback.graceEndsAt) continue;
+        this.#warn();
+        callback.interrupt(new OracleError("TSO_LEASE_LOST", LAPSE));
+      }
     }
     this.#isWatching = false;
   }
 
   #listUninterrupted(): readonly Callback[] {
     return [...this.#running].filter(({ signal }) => !signal.aborted);
-  }
-
-  #interruptAll(): void {
-    for (const { interrupt } of this.#listUninterrupted()) {
-      this.#warn();
-      interrupt(new OracleError("TSO_LEASE_LOST", LAPSE));
-    }
   }
 
   #warn(): void {

@@ -165,6 +165,11 @@ export class Hosts {
     return new Promise((resolve) => this.timers.after(ms, resolve));
   }
 
+  /** Takes time without running any timer, as synchronous code does. */
+  block(ms: number): void {
+    this.#virtual.skip(ms);
+  }
+
   [Symbol.dispose](): void {
     this.#virtual.freeze();
   }

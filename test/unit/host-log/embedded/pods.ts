@@ -13,6 +13,7 @@ import { type LogFields, silentLogger } from "../../../../src/base/logger.ts";
 import { HostLogNode } from "../../../../src/host-log/node.ts";
 import type { HostLogOptions, LogBackend } from "../../../../src/host-log/options.ts";
 import { decodeRecord } from "../../../../src/host-log/record.ts";
+import type { FaultyProcess } from "../../../support/host-log/faulty-process.ts";
 import { Hosts } from "../../../support/host-log/hosts.ts";
 
 export interface Invoice {
@@ -37,7 +38,12 @@ export const LEDGER = {
 };
 export const ledger = defineMachine(LEDGER);
 
-interface PodOptions extends Partial<HostLogOptions> {
+interface LogOptions extends Partial<HostLogOptions> {
+  /** Gives the node timers and a connection that a test can pause or cut. It ignores `appendMs`. */
+  readonly process?: FaultyProcess;
+}
+
+interface PodOptions extends LogOptions {
   /** Makes the log behave like another implementation. */
   readonly alter?: (log: EmbeddedLog) => void;
   readonly options?: EmbeddedOptions;
@@ -60,8 +66,9 @@ export class Pods implements Disposable {
   }
 
   /** Opens a log without starting the application. The first node leads. */
-  async open<M extends Machines>(machines: M, options: Partial<HostLogOptions> = {}) {
-    const { timers, prng } = this.hosts;
+  async open<M extends Machines>(machines: M, { process, ...options }: LogOptions = {}) {
+    const { prng } = this.hosts;
+    const { timers } = process ?? this.hosts;
     const node = ++this.#starts;
     const world = {
       timers,
@@ -70,7 +77,7 @@ export class Pods implements Disposable {
       writer: `pod-${node}`,
     };
     const embedded = embedInWorld(machines, { ...world, serverTimers: timers });
-    const backend: LogBackend = {
+    const backend: LogBackend = process ?? {
       ...this.hosts.backend,
       append: (bytes) => this.pass(this.appendMs).then(() => this.hosts.backend.append(bytes)),
     };

@@ -1,4 +1,5 @@
 import fc from "fast-check";
+import { expect } from "vitest";
 import { anyEmbedding } from "../../support/host-log/embedded-users.ts";
 import { anyStep, simulateHostLog } from "../../support/host-log/simulation.ts";
 import { property } from "../../support/property.ts";
@@ -7,14 +8,28 @@ const anySteps = fc.noBias(fc.array(anyStep, { minLength: 4, maxLength: 8 }));
 
 property(
   "numbers have no gap or duplicate, timestamps increase, and every host has every entry",
-  fc.asyncProperty(fc.nat(), fc.boolean(), anySteps, (seed, isConsecutive, steps) =>
-    simulateHostLog(seed, isConsecutive, steps),
-  ),
+  fc.asyncProperty(fc.nat(), fc.boolean(), anySteps, async (seed, isConsecutive, steps) => {
+    await simulateHostLog(seed, isConsecutive, steps);
+  }),
   { runs: 60, timeoutMs: 180_000 },
 );
 
+const reached = { handovers: 0, abortedWrites: 0 };
+
 property(
   "embedded machines run each call once and publish every invoice, while restarts edit their code",
-  fc.asyncProperty(fc.noBias(fc.nat()), fc.boolean(), anySteps, anyEmbedding, simulateHostLog),
-  { runs: 16, timeoutMs: 180_000 },
+  fc.asyncProperty(fc.noBias(fc.nat()), fc.boolean(), anySteps, anyEmbedding, async (...run) => {
+    const { handovers, abortedWrites } = await simulateHostLog(...run);
+    reached.handovers += handovers;
+    reached.abortedWrites += abortedWrites;
+  }),
+  {
+    runs: 16,
+    timeoutMs: 180_000,
+    afterRuns(numRuns) {
+      if (numRuns < 16) return;
+      expect(reached.handovers).toBeGreaterThan(0);
+      expect(reached.abortedWrites).toBeGreaterThan(0);
+    },
+  },
 );

@@ -129,7 +129,9 @@ test("a result waits until a new consumer's starting point is stored", async () 
   await pods.start({ ledger });
   const job = await pods.start({ ledger });
   await job.machines.ledger.issue("before");
-  pods.appendMs = 50;
+  // The consumer needs a barrier before it can store its starting point, which calls do not.
+  const barrier = job.log.barrier.bind(job.log);
+  job.log.barrier = () => pods.pass(500).then(() => barrier());
   job.consume("ledger", "publisher", () => undefined, { from: "now" });
   await job.machines.ledger.issue("after");
   // The process exits as soon as it has the result.

@@ -134,7 +134,7 @@ test("a caller whose short deadline expires gets no other caller refused", async
 });
 
 test.each([
-  ["slow appends take over half the deadline", { appendMs: 100, deadlineMs: 700, stallMs: 0 }],
+  ["slow appends take over half the deadline", { appendMs: 200, deadlineMs: 750, stallMs: 0 }],
   ["the log stalls for 6 seconds", { appendMs: 50, deadlineMs: 10_000, stallMs: 6_000 }],
 ])("no call is refused while all can be answered in time: %s", async (_, load) => {
   const { appendMs, deadlineMs, stallMs } = load;

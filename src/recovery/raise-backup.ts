@@ -54,7 +54,7 @@ export function raiseBackup(
   if (backup.fence !== EPOCH_ZERO) {
     backup.change({ type: "fence", fence: laterEpoch(backup.fence, nowMs) });
   }
-  return { ...plan, highWater, hold };
+  return { ...plan, highWater, hold, resumesImmediately: circumstances.resumesImmediately };
 }
 
 /**

@@ -1,0 +1,75 @@
+/** The warning about a listed value that the restored state has already passed. */
+import { expect, test } from "vitest";
+import { OracleTables } from "../../../src/oracle/rules/state.ts";
+import { type GrantedSince, planRestore, type Restored } from "../../../src/recovery/plan.ts";
+import { raiseBackup } from "../../../src/recovery/raise-backup.ts";
+import { buildRestoreReport } from "../../../src/recovery/report.ts";
+import { grantedSince } from "../../support/granted-since.ts";
+
+const NOW = Date.UTC(2026, 0, 1);
+const LOW = grantedSince({ list: { invoices: 11n } });
+
+function createTables(next = 4716n, keys: readonly string[] = ["invoices"]): OracleTables {
+  const tables = new OracleTables();
+  for (const key of keys) tables.change({ type: "sequence", key, first: 0n, next });
+  return tables;
+}
+
+function restore(since: GrantedSince, target = new OracleTables()): Restored {
+  return raiseBackup(createTables(), target, since, NOW);
+}
+
+function listWarnings(restored: Restored): readonly string[] {
+  return buildRestoreReport(restored, "the backup").lines.filter((line) => /too low/.test(line));
+}
+
+test("the text and the JSON of a report name the key and both values", () => {
+  const { lines, value } = buildRestoreReport(restore(LOW), "the backup");
+  const warning = expect.stringMatching(/"invoices".* 11\b.* 4716\b/);
+  expect(lines).toContainEqual(warning);
+  expect(value).toMatchObject({ warnings: expect.arrayContaining([warning]) });
+});
+
+test.each([
+  ["an exact list", grantedSince({ list: { invoices: 4716n } }), 0],
+  ["a positive skip", grantedSince({ list: { invoices: 11n }, skip: 100 }), 0],
+  ["a skip of 0", grantedSince({ list: { invoices: 11n }, skip: 0 }), 1],
+])("%s gives the right number of warnings", (_, since, count) => {
+  expect(listWarnings(restore(since))).toHaveLength(count);
+});
+
+test("the margin of an earlier import disproves nothing", () => {
+  const since = grantedSince({ list: { invoices: 4720n } });
+  expect(listWarnings(restore(since, createTables(5_000n)))).toEqual([]);
+});
+
+test("the numbers in an archive disprove a value too", () => {
+  const sequences = new Map(createTables(5n).sequences());
+  const issued = { highWater: 0, damage: [], sequences: new Map(createTables().sequences()) };
+  const state = { tables: new OracleTables(), sequences, original: sequences, issued };
+  expect(planRestore(state, LOW, NOW).disproved).toEqual([
+    { key: "invoices", listed: 11n, reached: 4716n },
+  ]);
+});
+
+test.each([
+  [10, 10],
+  [25, 11],
+])("%i low values take %i lines", (count, lines) => {
+  const keys = Array.from({ length: count }, (_, index) => `series-${index}`);
+  const since = grantedSince({ list: Object.fromEntries(keys.map((key) => [key, 1n])) });
+  const warnings = listWarnings(
+    raiseBackup(createTables(9n, keys), new OracleTables(), since, NOW),
+  );
+  expect(warnings).toHaveLength(lines);
+  expect(warnings.at(-1)).toContain(count > 10 ? " 15 more" : "series-9");
+});
+
+test("the advice suits the kind of restore", () => {
+  const resumed = raiseBackup(createTables(), new OracleTables(), LOW, NOW, {
+    resumesImmediately: true,
+  });
+  expect(listWarnings(restore(LOW))[0]).toMatch(/repeat this command.*before you start/);
+  expect(listWarnings(resumed)[0]).toMatch(/stop any server.*repeat this command/);
+  expect(listWarnings({ ...restore(LOW), isApplication: true })[0]).toContain("new directory");
+});

@@ -20,6 +20,7 @@ import { PROTOCOL_MUTANTS } from "./protocol.ts";
 import { REPAIR_MUTANTS } from "./repairs.ts";
 import { REPLICA_MUTANTS } from "./replicas.ts";
 import { REQUEST_MUTANTS } from "./requests.ts";
+import { SALVAGE_MUTANTS } from "./salvage.ts";
 import { SLOWNESS_MUTANTS } from "./slowness.ts";
 import { STACK_MUTANTS } from "./stack.ts";
 import { STATUS_MUTANTS } from "./status.ts";
@@ -47,6 +48,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   repairs: REPAIR_MUTANTS,
   "host-log": HOST_LOG_MUTANTS,
   embedded: EMBEDDED_MUTANTS,
+  salvage: SALVAGE_MUTANTS,
   kafka: KAFKA_MUTANTS,
   logs: LOG_MUTANTS,
   clients: CLIENT_MUTANTS,

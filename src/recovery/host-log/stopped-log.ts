@@ -34,27 +34,6 @@ export async function findQuietEnd(context: Context): Promise<number> {
   return end;
 }
 
-/**
- * Applies the entries after the installed snapshot, until one is missing, damaged or diverges.
- * @returns whether the log continues the resulting state, so that no later entry is part of it
- */
-export async function replay(context: Context, end: number): Promise<boolean> {
-  const { replica, options } = context;
-  let isMatched = false;
-  for await (const entry of readRange(context, replica.progress.position, end)) {
-    const { position } = replica.progress;
-    if (!isMatched) {
-      isMatched = entry.position === position && replica.recognises(entry);
-      if (!isMatched) return false;
-      continue;
-    }
-    const isAfterGap = options.backend.isConsecutive === true && entry.position > position + 1;
-    const isDamaged = isRecord(entry.bytes) && readRecord(entry) === undefined;
-    if (isAfterGap || isDamaged || replica.apply(entry).status === "diverged") break;
-  }
-  return isMatched;
-}
-
 export async function append(context: Context, bytes: Uint8Array): Promise<number> {
   const { backend, deadlineMs } = context.options;
   const position = await context.within(deadlineMs, "append", () => backend.append(bytes));

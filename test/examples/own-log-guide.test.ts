@@ -92,13 +92,16 @@ test.skipIf(isMissing("postgres"))("no mistake in putting rows back repeats a nu
   // Traffic resumes too early, so the order c gets a second number.
   node = await start(1, SERVICE);
   expect(await request(1, "/invoices/c")).toBe("5");
+  await expect.poll(() => listPublished(node)).toEqual(expect.arrayContaining([2, 5]));
+  await node.stop();
   const tooLate = await putBack("b,2", "c,3", "d,4");
   expect(tooLate).toMatchObject({ code: 1, stdout: "numbers without an invoice: 1\n" });
   expect(tooLate.stderr.match(/^\S+(?= failed)/gm)).toEqual(["c,3"]);
+  node = await start(1, SERVICE);
   for (const [order, number] of Object.entries({ a: "1", b: "2", d: "4", c: "5", e: "6" })) {
     expect(await request(1, `/invoices/${order}`)).toBe(number);
   }
-  await expect.poll(() => listPublished(node)).toEqual(expect.arrayContaining([2, 4, 5, 6]));
+  await expect.poll(() => listPublished(node)).toEqual(expect.arrayContaining([4, 6]));
 });
 
 test.skipIf(isMissing("postgres"))("a run that outpaces the feed is published", async () => {

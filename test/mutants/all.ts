@@ -6,6 +6,7 @@ import { EMBEDDED_MUTANTS } from "./embedded.ts";
 import { ENVELOPE_MUTANTS } from "./envelope.ts";
 import { FAILOVER_MUTANTS } from "./failover.ts";
 import { GUARANTEES } from "./guarantees.ts";
+import { HANDOVER_MUTANTS } from "./handover.ts";
 import { HOST_LOG_MUTANTS } from "./host-log.ts";
 import { KAFKA_MUTANTS } from "./kafka.ts";
 import { LEASE_MUTANTS } from "./leases.ts";
@@ -49,6 +50,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   "host-log": HOST_LOG_MUTANTS,
   embedded: EMBEDDED_MUTANTS,
   salvage: SALVAGE_MUTANTS,
+  handover: HANDOVER_MUTANTS,
   kafka: KAFKA_MUTANTS,
   logs: LOG_MUTANTS,
   clients: CLIENT_MUTANTS,

@@ -55,6 +55,7 @@ export const GUARANTEES = {
   indexes: "An index agrees with its table",
   feed: "A scan and the feed miss no change",
   consumers: "A consumer sees every change, in order",
+  "one-consumer": "An embedded consumer runs on one node at a time",
   "remote-calls": "A remote call takes effect exactly once",
   turns: "Callers take turns",
   rights: "A caller without the right changes nothing",

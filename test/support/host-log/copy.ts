@@ -12,7 +12,7 @@ export class Copy {
   readonly #tables = new Map<string, Map<bigint, bigint>>();
   readonly #cutUntil = new Map<FaultyProcess, number>();
   readonly #pauses = new Map<FaultyProcess, number>();
-  /** The calls of `lead()` that may have deposed a leader within its term. */
+  /** The calls of `lead()` that may have deposed a leader within its lease. */
   #forcedClaims = 0;
 
   constructor(hosts: Hosts) {
@@ -55,7 +55,7 @@ export class Copy {
     this.#pauses.set(process, (this.#pauses.get(process) ?? 0) + 1);
   }
 
-  /** @param ended resolves once the leader that the call may have deposed has no term left */
+  /** @param ended resolves once the leader that the call may have deposed has no lease left */
   onLead(ended: Promise<unknown>): void {
     this.#forcedClaims += 1;
     void ended.then(() => {

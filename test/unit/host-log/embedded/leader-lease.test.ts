@@ -134,7 +134,7 @@ describe("a consumer runs on one node at a time", () => {
     expect(pods.events).toContain("consumers-paused");
   });
 
-  test("a leader beyond its term does not take the cursor from its successor", async () => {
+  test("a leader beyond its lease does not take the cursor from its successor", async () => {
     using pods = new Pods();
     const { process, leader, follower } = await startPair(pods);
     await leader.machines.orders.put("open");
@@ -204,7 +204,7 @@ describe("a healthy leader finishes its callbacks at the first attempt", () => {
 test("a consumer continues on a log whose appends take most of the election timeout", async () => {
   using pods = new Pods();
   const { machines, consume } = await pods.start({ ledger });
-  // A term leaves room for about 25 changes.
+  // A lease leaves room for about 25 changes.
   await Promise.all(countTo(40).map(() => machines.ledger.issue("a")));
   pods.appendMs = 2_500;
   const published = new Set<unknown>();

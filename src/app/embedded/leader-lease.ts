@@ -6,10 +6,10 @@ import { OracleError } from "../../base/errors.ts";
 import { LogLimiter } from "../../base/log-limiter.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { Timers } from "../../timers.ts";
-import type { Term } from "../consumers/placement.ts";
+import type { CallbackGuard } from "../consumers/placement.ts";
 import type { EmbeddedLog } from "./options.ts";
 
-interface TermParts {
+interface LeaseParts {
   readonly log: EmbeddedLog;
   readonly timers: Timers;
   readonly logger: Logger;
@@ -23,12 +23,12 @@ interface Callback {
   graceEndsAt: number;
 }
 
-/** The longest interval between two checks of the term while a callback is running. */
+/** The longest interval between two checks of the lease while a callback is running. */
 const CHECK_MS = 100;
-/** The interval between two checks of a term that has lapsed. */
+/** The interval between two checks of a lease that has lapsed. */
 const RENEWAL_CHECK_MS = 10;
 /**
- * A process that was blocked for `afterMs` could not renew its term, so the callbacks that were
+ * A process that was blocked for `afterMs` could not renew its lease, so the callbacks that were
  * running get `graceMs`. Otherwise, a handler that computes would be aborted at every attempt, even
  * on a single node.
  */
@@ -36,13 +36,13 @@ const BLOCKED = { afterMs: 500, graceMs: 1_000 };
 const WARNING_MS = 10_000;
 const LAPSE = "this node has not reached the log within its election timeout";
 
-export class LeaderTerm implements Term {
-  readonly #parts: TermParts;
+export class LeaderLease implements CallbackGuard {
+  readonly #parts: LeaseParts;
   readonly #limiter = new LogLimiter(WARNING_MS);
   readonly #running = new Set<Callback>();
   #isWatching = false;
 
-  constructor(parts: TermParts) {
+  constructor(parts: LeaseParts) {
     this.#parts = parts;
   }
 
@@ -62,7 +62,7 @@ export class LeaderTerm implements Term {
     }
   }
 
-  guard(signal: AbortSignal, interrupt: Callback["interrupt"]): () => void {
+  register(signal: AbortSignal, interrupt: Callback["interrupt"]): () => void {
     const callback = { signal, interrupt, graceEndsAt: Number.NEGATIVE_INFINITY };
     this.#running.add(callback);
     if (!this.#isWatching) void this.#watch();
@@ -73,7 +73,7 @@ export class LeaderTerm implements Term {
 
   /** A user's own log reports only the end of a leadership. */
   get #remainingMs(): number {
-    return this.#parts.log.remainingTermMs?.() ?? Number.POSITIVE_INFINITY;
+    return this.#parts.log.remainingLeaseMs?.() ?? Number.POSITIVE_INFINITY;
   }
 
   /** One loop serves all callbacks, so that a change needs no timer. */

@@ -71,6 +71,20 @@ test("a single server is restored from a backup, above what it granted later", a
   });
   expect(existsSync(directory)).toBe(false);
 
+  writeFileSync(records, "invoices\t5\n");
+  const low = await run(
+    "import",
+    file,
+    "--data-dir",
+    inNew("low"),
+    "--sequences",
+    records,
+    "--json",
+  );
+  expect(JSON.parse(low.stdout).warnings).toContainEqual(
+    expect.stringMatching(/^"invoices" .* 5, .* 7\./),
+  );
+
   writeFileSync(records, "invoices\t12\nnew\t4\n");
   const restored = await restore("--sequences", records);
   expect(restored).toMatchObject({ code: 0, stderr: "" });

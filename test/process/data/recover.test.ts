@@ -175,6 +175,12 @@ test("a list from Windows, with keys that the disk lacks and without some that i
   expect(JSON.parse(stdout)).toMatchObject({ sequences: 4, raised: 1, created: 1, unlisted: 2 });
 });
 
+test("a listed value that the disk disproves is a warning", async () => {
+  const { code, stdout } = await recover(copy(), "--sequences", fileOf(["orders\t0\n"]), "--json");
+  expect(code).toBe(0);
+  expect(JSON.parse(stdout).warnings).toContainEqual(expect.stringMatching(/^"orders" .* 0,/));
+});
+
 test("a second run only raises, in the same cluster, and counts --skip from the same values", async () => {
   const directory = copy();
   const run = async (...args: readonly string[]) => {

@@ -12,11 +12,11 @@ describe.each(ERASED)("after another writer has changed the %s", (damage) => {
     damage,
     ({ lost, isUnanchored, report }) => {
       if (damage === "own entry" && isUnanchored) {
-        if (lost.length > 0) expect(report).toContain("rounds are lost");
+        if (lost.length > 0) expect(report).toContain("could not be kept");
         return;
       }
       expect(lost, report).toEqual([]);
-      expect(report).not.toContain("rounds are lost");
+      expect(report).not.toContain("could not be kept");
     },
   );
 });

@@ -133,7 +133,7 @@ describe("two machines that share a series, and a consumer", () => {
     using hosts = new Hosts();
     const { published, report } = await recoverAfterErasure(hosts, false, lost);
     expect(published).toEqual(["1", "3", next]);
-    expect(report).not.toMatch(/consumer|too low|rounds are lost/);
+    expect(report).not.toMatch(/consumer|too low|could not be kept/);
   });
 
   test("the report warns that the consumer's hand-written commands are lost", async () => {

@@ -45,7 +45,7 @@ describe("the records that a recovery trusts", () => {
     });
     expect(keys).toEqual(["first", "second"]);
     expect(report[0]).toContain("2 of the 2 rounds");
-    expect(report.join()).not.toContain("rounds are lost");
+    expect(report.join()).not.toContain("could not be kept");
   });
 
   test("nothing after a missing claim is kept, although only a later record reveals it", async () => {
@@ -80,7 +80,7 @@ describe("the records that a recovery trusts", () => {
     });
     expect(keys).toEqual(["first"]);
     expect(report[0]).toContain("1 of the 2 rounds");
-    expect(report[1]).toContain("1 rounds are lost");
+    expect(report[1]).toContain("1 of those rounds");
   });
 
   test("a leader whose claim arrived late may skip serials, but not up to a round", async () => {

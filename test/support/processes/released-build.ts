@@ -18,10 +18,11 @@ type Release =
   | "f2cea179" // 0.2.0
   | "0d6f3adb" // 0.3.0
   | "faf2f50f" // 0.4.0
-  | "0.6.0";
+  | "0.6.0"
+  | "0.7.0";
 
 /** The release that users upgrade from. `check-release.ts` compares it with the changelog. */
-export const PREVIOUS_RELEASE: Release = "0.6.0";
+export const PREVIOUS_RELEASE: Release = "0.7.0";
 
 /**
  * Unpacks a release into an empty directory, with links to its dependencies. Returns its command.
@@ -40,6 +41,13 @@ export function unpackReleasedBuild(directory: string, release: Release): string
     symlinkSync(folderOf(name, version), link);
   }
   return join(root, "bin/tsoracle.js");
+}
+
+/** Installs the clients of PostgreSQL and JetStream, which are optional, for an unpacked release. */
+export function linkLogClients(command: string): void {
+  for (const name of ["pg", "@nats-io"]) {
+    symlinkSync(join(INSTALLED, name), join(command, "../../node_modules", name));
+  }
 }
 
 /** Returns the URL of a file in `dist`, such as `app/index.js`, of the release with this command. */

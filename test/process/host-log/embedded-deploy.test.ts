@@ -1,123 +1,120 @@
-/** A rolling deploy of an `embedMachines` application, in which old and new processes overlap. */
-import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
+/** Rolling deploys of an `embedMachines` application, under calls that are never retried. */
 import { randomInt } from "node:crypto";
-import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { createInterface } from "node:readline";
-import { fileURLToPath } from "node:url";
-import { expect, onTestFinished, test } from "vitest";
+import { afterAll, describe, expect, onTestFailed, onTestFinished, test } from "vitest";
+import { createStream, dial } from "../../../examples/bring-your-own-log/brokers.ts";
+import { JetStreamServers } from "../../support/jetstream-servers.ts";
 import { LOG_SCHEMA } from "../../support/postgres/log-schema.ts";
 import { PostgresServer } from "../../support/postgres/postgres-server.ts";
-import type { PodSettings } from "../../support/processes/programs/embedded-pod.ts";
-import { isMissing } from "../../support/tools.ts";
+import { EmbeddedPods, type Pod, type PodLog } from "../../support/processes/embedded-pods.ts";
+import { reservePorts } from "../../support/processes/ports.ts";
+import {
+  linkLogClients,
+  locateModule,
+  PREVIOUS_RELEASE,
+  unpackReleasedBuild,
+} from "../../support/processes/released-build.ts";
+import { Processes } from "../../support/processes/server-process.ts";
+import { isNightly } from "../../support/seeds.ts";
+import { isMissing, TOOLS_ENV } from "../../support/tools.ts";
 import { until } from "../../support/until.ts";
 
-const PROGRAM = fileURLToPath(
-  new URL("../../support/processes/programs/embedded-pod.ts", import.meta.url),
-);
-const CALLERS = 4;
-/** This exceeds the calls in flight, so some of the answered calls began after the step. */
-const ANSWERS_PER_STEP = 3 * CALLERS;
+/** The `release` of a pod, which is `undefined` for the present build. */
+type Build = string | undefined;
+
+const LIMIT = { timeout: 300_000 };
+
+const processes = new Processes();
+afterAll(() => processes.end());
 
 test.skipIf(isMissing("postgres"))(
-  "rolling deploys with the same IDs and with random IDs fail no call",
-  { timeout: 300_000 },
+  "deploys that overlap processes with the same IDs and with random IDs fail no call",
+  LIMIT,
   async () => {
-    const place = await createPlace();
-    const started: Pod[] = [];
-    const running = new Set<Pod>();
-    const waitForAnswers = () => Promise.all([...running].map((pod) => pod.waitForAnswers()));
-    async function add(node: number): Promise<void> {
-      const pod = new Pod({ ...place, node, init: started.length === 0, callers: CALLERS });
-      started.push(pod);
-      running.add(pod);
-      await pod.waitForAnswers();
-      await waitForAnswers();
-    }
-    async function remove(pod: Pod): Promise<void> {
-      running.delete(pod);
-      await pod.terminate();
-      await waitForAnswers();
-    }
-
-    for (const node of [1, 2]) await add(node);
+    const pods = createPods(await startPostgres());
+    for (const node of [1, 2]) await pods.start({ node });
     // Each deploy replaces every process, and therefore also the leader.
-    for (const chooseId of [(old: Pod) => old.node, () => randomInt(2 ** 47)]) {
-      for (const old of [...running].reverse()) {
-        await add(chooseId(old));
-        await remove(old);
+    for (const chooseId of [(old: Pod) => old.options.node, () => randomInt(2 ** 47)]) {
+      for (const old of pods.running.toReversed()) {
+        await pods.start({ node: chooseId(old) });
+        await pods.stop([old]);
+        await pods.waitForAnswers();
       }
     }
-    // A process without callers stays, and publishes the last invoices.
-    started.push(new Pod({ ...place, node: 1, init: false, callers: 0 }));
-    for (const pod of [...running].reverse()) await remove(pod);
-
-    const answers = started.flatMap((pod) => pod.answers);
-    answers.sort((one, other) => parseNumber(one) - parseNumber(other));
-    expect(answers.map(parseNumber)).toEqual([...answers.keys()]);
-    const readPublished = () => [
-      ...new Set(readFileSync(place.publishedFile, "utf8").match(/.+/g)),
-    ];
-    await expect.poll(readPublished, { timeout: 60_000 }).toEqual(answers);
+    await pods.audit();
+    expect(pods.failures).toEqual([]);
   },
 );
 
-class Pod {
-  readonly node: number;
-  /** The lines `NUMBER ORDER` that the callers have received. */
-  readonly answers: string[] = [];
-  readonly #child: ChildProcessWithoutNullStreams;
-  readonly #closed: Promise<unknown>;
-  #errors = "";
+describe(`no call fails during an upgrade from ${PREVIOUS_RELEASE} and its rollback`, LIMIT, () => {
+  test.skipIf(isMissing("postgres"))("on PostgreSQL", async () => {
+    await upgradeAndRollBack(await startPostgres());
+  });
 
-  constructor(settings: PodSettings) {
-    this.node = settings.node;
-    this.#child = spawn(process.execPath, ["--import", "tsx", PROGRAM, JSON.stringify(settings)]);
-    this.#closed = once(this.#child, "close");
-    onTestFinished(() => this.#stop("SIGKILL"));
-    createInterface(this.#child.stdout).on("line", (line) => this.answers.push(line));
-    this.#child.stderr.on("data", (text) => {
-      this.#errors += text;
-    });
-  }
+  test.skipIf(!isNightly || isMissing("nats-server"))("on JetStream", async () => {
+    await upgradeAndRollBack(await startJetStream());
+  });
+});
 
-  async waitForAnswers(): Promise<void> {
-    const last = this.answers.length + ANSWERS_PER_STEP - 1;
-    await until(`node ${this.node} has more answers`, () => {
-      expect(this.#child.exitCode, this.#describe()).toBeNull();
-      return this.answers[last];
-    });
-  }
-
-  async terminate(): Promise<void> {
-    await this.#stop("SIGTERM");
-    expect(this.#child.exitCode, this.#describe()).toBe(0);
-  }
-
-  async #stop(signal: NodeJS.Signals): Promise<void> {
-    this.#child.kill(signal);
-    await this.#closed;
-  }
-
-  #describe(): string {
-    return `node ${this.node} wrote:\n${this.#errors}`;
-  }
+async function upgradeAndRollBack(log: PodLog): Promise<void> {
+  const command = unpackReleasedBuild(processes.directory(), PREVIOUS_RELEASE);
+  linkLogClients(command);
+  const release = locateModule(command, "");
+  const pods = createPods(log);
+  await pods.start({ node: 1, release });
+  await pods.start({ node: 2, release }, { node: 3, release });
+  await replaceAll(pods, release, undefined);
+  await replaceAll(pods, undefined, release);
+  await pods.audit();
+  expect(pods.failures).toEqual([]);
 }
 
-/** Creates the log and the publisher's file, which all processes share. */
-async function createPlace(): Promise<Pick<PodSettings, "url" | "publishedFile">> {
+/** Replaces a follower, a leader with a follower of each build, and then the last as a leader. */
+async function replaceAll(pods: EmbeddedPods, from: Build, to: Build): Promise<void> {
+  const replace = async (pod: Pod) => {
+    await pods.stop([pod]);
+    // The others must answer first, because a restarted leader claims immediately.
+    await pods.waitForAnswers();
+    await pods.start({ node: pod.options.node, release: to });
+  };
+  const [, follower] = await pods.findRoles();
+  await replace(follower ?? expect.fail("no pod follows"));
+  await replace(await callUnderLeader(pods, from));
+  await callUnderLeader(pods, to);
+  await replace(await callUnderLeader(pods, from));
+  expect(pods.running.map((pod) => pod.options.release)).toEqual([to, to, to]);
+}
+
+/** A busy machine can cause an election at any time, so the leader is checked after the calls. */
+function callUnderLeader(pods: EmbeddedPods, build: Build): Promise<Pod> {
+  return until(`a pod of ${build ?? "the present build"} keeps the leadership`, async () => {
+    const [before] = await pods.findRoles();
+    const hasBuild = (pod: Pod) => pod.options.release === build;
+    if (!hasBuild(before)) pods.running.find(hasBuild)?.claim();
+    await pods.waitForAnswers();
+    const [after] = await pods.findRoles();
+    return after === before && hasBuild(after) ? after : undefined;
+  });
+}
+
+function createPods(log: PodLog): EmbeddedPods {
+  const pods = new EmbeddedPods(log);
+  onTestFinished(() => pods.close());
+  onTestFailed(() => void process.stderr.write(pods.output));
+  return pods;
+}
+
+async function startPostgres(): Promise<PodLog> {
   const server = await PostgresServer.start();
   onTestFinished(() => server.close());
   await server.sql(LOG_SCHEMA);
-  const directory = mkdtempSync(join(tmpdir(), "tsoracle-deploy-"));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
-  const publishedFile = join(directory, "published");
-  writeFileSync(publishedFile, "");
-  return { url: server.url, publishedFile };
+  return { type: "postgres", url: server.url };
 }
 
-function parseNumber(line: string): number {
-  return Number.parseInt(line, 10);
+async function startJetStream(): Promise<PodLog> {
+  const servers = new JetStreamServers(await reservePorts(6), TOOLS_ENV);
+  onTestFinished(() => servers.stop());
+  const connection = await dial(servers.servers);
+  onTestFinished(() => connection.close());
+  await createStream(connection, "billing");
+  return { type: "jetstream", servers: servers.servers, stream: "billing" };
 }

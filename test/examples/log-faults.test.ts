@@ -4,7 +4,9 @@ import { createStream, dial } from "../../examples/bring-your-own-log/brokers.ts
 import { InvoiceService, PROGRAMS } from "../support/invoice-service.ts";
 import { consumeInvoices, JetStreamServers } from "../support/jetstream-servers.ts";
 import { type LogServers, runFaultSchedule } from "../support/log-faults.ts";
-import { formatLogSchema } from "../support/postgres/log-schema.ts";
+import { runPlannedStops } from "../support/planned-stops.ts";
+import { formatLogSchema, LOG_SCHEMA } from "../support/postgres/log-schema.ts";
+import { EmbeddedPods, type PodLog } from "../support/processes/embedded-pods.ts";
 import { reservePorts } from "../support/processes/ports.ts";
 import { isNightly } from "../support/seeds.ts";
 import { isMissing, TOOLS_ENV } from "../support/tools.ts";
@@ -38,6 +40,35 @@ describe.runIf(isNightly)("invoices stay dense, and resume in time", { timeout: 
     for (const service of services) await service.audit([...(await readMessages())]);
   });
 });
+
+describe.runIf(isNightly)(
+  "planned stops hand over, and lose no invoice",
+  { timeout: 900_000 },
+  () => {
+    test.skipIf(isMissing("nats-server"))("on JetStream", async () => {
+      const servers = new JetStreamServers(await reservePorts(6), TOOLS_ENV);
+      onTestFinished(() => servers.stop());
+      const connection = await dial(servers.servers);
+      onTestFinished(() => connection.close());
+      await createStream(connection, "billing");
+      await runPods(servers, { type: "jetstream", servers: servers.servers, stream: "billing" });
+    });
+
+    test.skipIf(isMissing("postgres"))("on PostgreSQL", async () => {
+      const servers = await FailoverPair.start();
+      onTestFinished(() => servers.close());
+      await servers.primary.sql(LOG_SCHEMA);
+      await runPods(servers, { type: "postgres", url: servers.url });
+    });
+  },
+);
+
+async function runPods(servers: LogServers, log: PodLog): Promise<void> {
+  const pods = new EmbeddedPods(log);
+  onTestFinished(() => pods.close());
+  onTestFailed(() => void process.stderr.write(pods.output));
+  await runPlannedStops(pods, servers, (line) => process.stdout.write(`${line}\n`));
+}
 
 async function runServices(servers: LogServers, flag: string): Promise<readonly InvoiceService[]> {
   const services: InvoiceService[] = [];

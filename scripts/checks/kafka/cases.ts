@@ -16,6 +16,8 @@ import { storeInS3 } from "../../../examples/bring-your-own-log/s3-snapshots.ts"
 import { freePorts } from "../../../examples/free-ports.ts";
 import { InvoiceService, PROGRAMS, waitUntil } from "../../../test/support/invoice-service.ts";
 import { type LogServers, runFaultSchedule } from "../../../test/support/log-faults.ts";
+import { runPlannedStops } from "../../../test/support/planned-stops.ts";
+import { EmbeddedPods } from "../../../test/support/processes/embedded-pods.ts";
 import { KafkaBrokers, readPem, SESSION_MS, USER } from "./brokers.ts";
 import { startS3Server } from "./s3-server.ts";
 import { SAFE_CONFIGS, Topics } from "./topics.ts";
@@ -229,16 +231,7 @@ test(
       await service.start();
       services.push(service);
     }
-    const servers: LogServers = {
-      count: brokers.addresses.length,
-      kill: (id) => brokers.kill(id),
-      restart: (id) => brokers.start(id),
-      freeze: (id) => brokers.signal(id, "SIGSTOP"),
-      thaw: (id) => brokers.signal(id, "SIGCONT"),
-      waitUntilHealthy: () => topics.waitForReplicas(...names),
-      appendPlainly: ({ log }, bytes) => topics.append(log, bytes),
-    };
-    await runFaultSchedule(services, servers, console.log);
+    await runFaultSchedule(services, controlBrokers(names), console.log);
     const consumer = new Consumer({
       ...client,
       groupId: "accounting",
@@ -259,6 +252,32 @@ test(
     context.diagnostic(`${counts} dense invoices in ${messages.length} messages`);
   },
 );
+
+test("planned stops hand over, and lose no invoice", LIMIT, async (context) => {
+  const topic = "planned-stops";
+  await topics.create(topic);
+  const snapshots = mkdtempSync(join(scratch, topic));
+  const pods = new EmbeddedPods({ type: "kafka", brokers: brokers.addresses, topic, snapshots });
+  context.after(() => pods.close());
+  process.on("exit", () => void pods.close());
+  await runPlannedStops(pods, controlBrokers([topic]), console.log).catch((error) => {
+    console.error(pods.output);
+    throw error;
+  });
+});
+
+/** @param names the topics that must be replicated before the next fault */
+function controlBrokers(names: readonly string[]): LogServers {
+  return {
+    count: brokers.addresses.length,
+    kill: (id) => brokers.kill(id),
+    restart: (id) => brokers.start(id),
+    freeze: (id) => brokers.signal(id, "SIGSTOP"),
+    thaw: (id) => brokers.signal(id, "SIGCONT"),
+    waitUntilHealthy: () => topics.waitForReplicas(...names),
+    appendPlainly: ({ log }, bytes) => topics.append(log, bytes),
+  };
+}
 
 async function open(topic: string, options: Partial<KafkaLogOptions> = {}): Promise<LogBackend> {
   const snapshots = mkdtempSync(join(scratch, topic));

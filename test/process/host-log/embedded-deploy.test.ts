@@ -21,7 +21,8 @@ import { until } from "../../support/until.ts";
 /** The `release` of a pod, which is `undefined` for the present build. */
 type Build = string | undefined;
 
-const LIMIT = { timeout: 300_000 };
+/** An upgrade and its rollback start nine processes, and wait for three elections. */
+const LIMIT = { timeout: 600_000 };
 
 const processes = new Processes();
 afterAll(() => processes.end());

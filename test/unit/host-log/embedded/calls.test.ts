@@ -124,6 +124,43 @@ test("an endless loop is stopped in its first run, even on a busy leader", async
   expect(leader.listProblems()).toEqual([expect.stringMatching(/loop.*suspension/)]);
 });
 
+test("an endless loop runs once, although its node resends it behind other calls", async () => {
+  using pods = new Pods();
+  let runs = 0;
+  // Virtual time does not pass while a command runs, so each run moves the clock.
+  const { timers } = pods.hosts;
+  const now = timers.now.bind(timers);
+  Object.assign(timers, { now: () => now() + 1_500 * runs });
+  const loop = () => {
+    runs += 1;
+    for (const until = performance.now() + 8_000; performance.now() < until; );
+  };
+  const faulty = defineMachine({ ...LEDGER, commands: { issue, loop } });
+  let receive = (_: Uint8Array): void => undefined;
+  await pods.start(
+    { faulty },
+    {
+      alter({ relay }) {
+        relay.listen = (listener) => {
+          receive = listener;
+        };
+      },
+    },
+  );
+  const { machines, log } = await pods.start({ faulty });
+  // The resent copy reaches the leader while it appends its round.
+  log.relay.send = (message) => {
+    receive(message);
+    return true;
+  };
+  await machines.faulty.issue("first");
+  pods.appendMs = 200;
+  const ahead = countTo(3).map(() => machines.faulty.issue("a"));
+  await expect(machines.faulty.loop(undefined)).rejects.toThrow(/TSO_COMMAND_FAILED/);
+  expect(await Promise.all(ahead)).toEqual([2, 3, 4]);
+  expect(runs).toBe(1);
+});
+
 test("a result waits until a new consumer's starting point is stored", async () => {
   using pods = new Pods();
   await pods.start({ ledger });

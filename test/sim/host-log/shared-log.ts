@@ -233,7 +233,12 @@ class Site {
         this.#answers.push({ id, order: receipt, kind: "receipt" });
       });
     }
-    if (prng.chance(0.04)) void serving.initSequence("b", 4711n).then(() => this.#keys.push("b"));
+    if (prng.chance(0.04)) {
+      void serving.initSequence("b", 4711n).then(({ ok }) => {
+        // After a failure, a later attempt can void a round, as any other user of its series can.
+        if (ok || this.#damage === "shared series") this.#keys.push("b");
+      });
+    }
     if (this.#damage === "shared series" && prng.chance(0.3)) {
       void serving.getBlocks([{ key, count: 1 }]).then((result) => {
         if (!result.ok) return;

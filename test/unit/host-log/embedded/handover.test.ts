@@ -103,7 +103,8 @@ test("neither a follower's stop nor a late copy of a marker deposes a leader", a
   await first.close();
   await timeCall(pods, second);
   const { epoch } = second.log.status();
-  const [third] = [await startPod(pods), await startPod(pods)];
+  const third = await startPod(pods);
+  await startPod(pods); // It would take over.
   await Promise.all([third.read(() => undefined), third.close()]);
   const markers = pods.hosts.log.entries.filter(
     ({ bytes }) => decodeRecord(bytes).body.type === "marker",

@@ -81,7 +81,7 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("with two PostgreSQL servers
       await expect.poll(() => next.sql(summarise)).toEqual(await old.sql(summarise));
       await next.sql("DROP SUBSCRIPTION IF EXISTS move");
       if (tool === "logical replication") {
-        await expect(startNode(next.url)).rejects.toThrow("a new entry received position 1");
+        await expect(startNode(next.url)).rejects.toThrow(/received position 1,.*postgres-log\.md/);
       }
       await next.sql(allowEntries);
 

@@ -10,6 +10,7 @@ import { reservePorts } from "../../support/processes/ports.ts";
 import {
   linkLogClients,
   locateModule,
+  PREVIOUS_RELEASE,
   unpackReleasedBuild,
 } from "../../support/processes/released-build.ts";
 import { Processes } from "../../support/processes/server-process.ts";
@@ -45,7 +46,7 @@ test.skipIf(isMissing("postgres"))(
   },
 );
 
-describe("no call fails during an upgrade from 0.7.0 and its rollback", LIMIT, () => {
+describe(`no call fails during an upgrade from ${PREVIOUS_RELEASE} and its rollback`, LIMIT, () => {
   test.skipIf(isMissing("postgres"))("on PostgreSQL", async () => {
     await upgradeAndRollBack(await startPostgres());
   });
@@ -56,7 +57,7 @@ describe("no call fails during an upgrade from 0.7.0 and its rollback", LIMIT, (
 });
 
 async function upgradeAndRollBack(log: PodLog): Promise<void> {
-  const command = unpackReleasedBuild(processes.directory(), "0.7.0");
+  const command = unpackReleasedBuild(processes.directory(), PREVIOUS_RELEASE);
   linkLogClients(command);
   const release = locateModule(command, "");
   const pods = createPods(log);

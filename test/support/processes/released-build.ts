@@ -22,7 +22,7 @@ type Release =
   | "0.7.0";
 
 /** The release that users upgrade from. `check-release.ts` compares it with the changelog. */
-export const PREVIOUS_RELEASE: Release = "0.6.0";
+export const PREVIOUS_RELEASE: Release = "0.7.0";
 
 /**
  * Unpacks a release into an empty directory, with links to its dependencies. Returns its command.

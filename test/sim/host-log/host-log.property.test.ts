@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { expect } from "vitest";
+import { expect, test } from "vitest";
 import { anyEmbedding } from "../../support/host-log/embedded-users.ts";
 import { anyStep, simulateHostLog } from "../../support/host-log/simulation.ts";
 import { property } from "../../support/property.ts";
@@ -33,3 +33,11 @@ property(
     },
   },
 );
+
+test("a copy ends up current after each leader is cut off during a write", async () => {
+  const cut = { fault: "cut-writer", target: "leader", atSite: "throw", ms: 1_200 } as const;
+  const idle = { ...cut, fault: "compact" } as const;
+  const steps = [idle, cut, idle, cut, idle, cut, idle];
+  const { abortedWrites } = await simulateHostLog(1, true, steps, { partBytes: undefined });
+  expect(abortedWrites).toBeGreaterThan(0);
+}, 180_000);

@@ -14,6 +14,7 @@ export class Copy {
   readonly #pauses = new Map<FaultyProcess, number>();
   /** The calls of `lead()` that may have deposed a leader within its lease. */
   #forcedClaims = 0;
+  readonly #awaitingWrite: ((writer: FaultyProcess) => void)[] = [];
 
   constructor(hosts: Hosts) {
     this.#hosts = hosts;
@@ -33,6 +34,7 @@ export class Copy {
     signal: AbortSignal,
   ): Promise<void> {
     const { prng, timers } = this.#hosts;
+    if (process.isFaulty) this.#awaitingWrite.shift()?.(process);
     const pauses = this.#pauses.get(process);
     const isSlow = process.isFaulty && prng.chance(0.02);
     await process.timers.wait(prng.below(isSlow ? 1_000 : 5), signal);
@@ -45,6 +47,11 @@ export class Copy {
     for (const { key, row } of writes) {
       if (!mayOverlap || row > (rows.get(key) ?? 0n)) rows.set(key, row);
     }
+  }
+
+  /** Writes are short, so a fault at a random time would rarely meet one. */
+  atNextWrite(inject: (writer: FaultyProcess) => void): void {
+    this.#awaitingWrite.push(inject);
   }
 
   onCut(process: FaultyProcess, ms: number): void {

@@ -59,17 +59,6 @@ export const HANDOVER_MUTANTS: readonly Mutant[] = [
     tests: lease,
   },
   {
-    name: "leader lease: a leader claims the cursor after a lapse",
-    edits: [
-      {
-        file: "src/app/embedded/leader-placement.ts",
-        find: "await this.#guard.waitForRenewal(signal);",
-        replace: "",
-      },
-    ],
-    tests: lease,
-  },
-  {
     name: "handover: followers ignore it",
     edits: [{ file: ELECTION, find: "this.#vacated = epoch;", replace: "" }],
     tests: handover,

@@ -44,20 +44,24 @@ test("in a rolling deploy, no call waits for a tenth of the election timeout", a
   expect(numbers).toEqual(countTo(waits.length));
 });
 
-test("after two nodes have closed together, the next start leads immediately", async () => {
-  for (let gapMs = 0; gapMs < 150; gapMs += 5) {
-    using pods = new Pods();
-    pods.appendMs = 20;
-    const leader = await startPod(pods);
-    const follower = await startPod(pods);
-    await timeCall(pods, follower);
-    await pods.pass(500);
-    await Promise.all([leader.close(), pods.pass(gapMs).then(follower.close)]);
-    await pods.pass(1_000);
-    const waitMs = await timeCall(pods, await startPod(pods));
-    expect(waitMs, `with ${gapMs} ms between the stops`).toBeLessThan(ELECTION_TIMEOUT_MS / 10);
-  }
-});
+// A node that has results to acknowledge closes later than an idle one.
+test.each(["idle", "busy"])(
+  "after a leader and its %s follower have closed together, a start leads immediately",
+  async (kind) => {
+    for (let gapMs = 0; gapMs < 150; gapMs += 10) {
+      using pods = new Pods();
+      pods.appendMs = 20;
+      const leader = await startPod(pods);
+      const follower = await startPod(pods);
+      await timeCall(pods, kind === "busy" ? follower : leader);
+      await pods.pass(500);
+      await Promise.all([leader.close(), pods.pass(gapMs).then(follower.close)]);
+      await pods.pass(1_000);
+      const waitMs = await timeCall(pods, await startPod(pods));
+      expect(waitMs, `with ${gapMs} ms between the stops`).toBeLessThan(ELECTION_TIMEOUT_MS / 10);
+    }
+  },
+);
 
 test.each([
   ["app.close()", 5_500, (pod: Pod) => pod.close()],

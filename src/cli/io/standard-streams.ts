@@ -9,6 +9,7 @@ import { closeSync, constants, fstatSync, mkdtempSync, openSync, rmSync, writeSy
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { isatty } from "node:tty";
+import { inspect } from "node:util";
 import { isErrno } from "../../disk/disk.ts";
 import { LineWriter, type Output } from "./line-writer.ts";
 
@@ -27,7 +28,11 @@ export function printLine(line: string): void {
 
 /** Returns the writer for log lines, which go to stderr. */
 export function logWriter(): LineWriter {
-  stderr ??= createLineWriter(STDERR, gapLine);
+  if (stderr === undefined) {
+    stderr = createLineWriter(STDERR, gapLine);
+    const isSocket = process.platform !== "win32" && fstatSync(STDERR, { bigint: true }).isSocket();
+    if (isSocket) keepFatalError(stderr);
+  }
   return stderr;
 }
 
@@ -62,6 +67,17 @@ export function tolerateClosedPipes(): void {
       },
     });
   }
+}
+
+/**
+ * Node reports an uncaught error with a single write, which a full non-blocking socket refuses. If
+ * the reader is behind, the error is therefore also queued with the lines that are flushed at exit.
+ */
+function keepFatalError(writer: LineWriter): void {
+  process.on("uncaughtExceptionMonitor", (error) => {
+    const isFatal = process.listenerCount("uncaughtException") === 0;
+    if (isFatal && writer.isBehind) writer.write(`${inspect(error)}\n`);
+  });
 }
 
 function gapLine(lines: number): string {

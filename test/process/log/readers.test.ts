@@ -202,6 +202,8 @@ describe("the last lines of a process arrive, also if its reader begins to read 
     const { stderr, ...ended } = await running.ended;
     expect(ended).toMatchObject({ code });
     expectAll(stderr, how);
+    // Node's own report is lost if the last line has filled the socket, so the log has a copy.
+    if (code === 1) expect(stderr).toContain("the last words\nError: thrown at the end\n");
   });
 
   test.each(endings)("a file: %s", async (how, code) => {

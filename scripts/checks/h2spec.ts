@@ -13,7 +13,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { Connection } from "../../src/http2/connection.ts";
+import { Http2Connection } from "../../src/http2/connection.ts";
 import { encodeFields } from "../../src/http2/hpack/encoder.ts";
 
 const PACKAGE = "github.com/summerwind/h2spec/cmd/h2spec@latest";
@@ -35,7 +35,7 @@ const BODY = new TextEncoder().encode("ok\n");
  * ignore further frames, and h2spec would miss the errors that it expects.
  */
 function serve(socket: Socket): void {
-  const connection = new Connection<undefined, undefined>(
+  const connection = new Http2Connection<undefined, undefined>(
     { role: "server", streamsMax: STREAMS_MAX, streamWindow: 65_535, interpret: () => undefined },
     {
       onBlock: (stream, _, isEnd) => isEnd && answer(stream),

@@ -62,7 +62,7 @@ export function assignGaps<R>(
   const assigned: Placed<R>[] = [];
   const unexplained: { gaps: readonly Gap[]; tried: number; exhausted: boolean }[] = [];
   for (const part of independentParts(gaps, claims)) {
-    const search = new Search(part.gaps, part.claims, max);
+    const search = new AssignmentSearch(part.gaps, part.claims, max);
     if (search.run()) assigned.push(...search.placed);
     else unexplained.push({ gaps: part.gaps, tried: search.tried, exhausted: search.tried < max });
   }
@@ -169,7 +169,7 @@ const SUMS_MAX = 100_000n;
  * gap first, and "had no effect" last, as that is what servers usually do. It abandons a branch as
  * soon as the remaining blocks cannot fill some gap exactly.
  */
-class Search<R> {
+class AssignmentSearch<R> {
   tried = 0;
   readonly placed: Placed<R>[] = [];
   readonly #max: number;

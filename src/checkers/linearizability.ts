@@ -152,10 +152,10 @@ interface Operation {
 type Found = "yes" | "no" | "undecided";
 
 function search(history: readonly KeyOperation[], stepsMax: number): Found {
-  return new Search(history, stepsMax).run();
+  return new LinearizationSearch(history, stepsMax).run();
 }
 
-class Search {
+class LinearizationSearch {
   /** Answered operations, ordered by `invokedAt`. */
   readonly #answered: Operation[] = [];
   /** Unanswered updates, ordered by `invokedAt`. */

@@ -8,7 +8,7 @@ import { checkKey, formatKey, u64Argument } from "./arguments.ts";
 import { CALL_OPTIONS, type CallLimits, type CallOptions, callLimits } from "./limits.ts";
 import { claimPages, leasePages, type ReadPage, sequencePages } from "./pages.ts";
 import type { ClaimInfo, LeaseInfo, SequenceInfo } from "./results.ts";
-import type { Calls } from "./routing/calls.ts";
+import type { RetriedCalls } from "./routing/calls.ts";
 import { isRefusedWith } from "./routing/verdict.ts";
 
 /** Options for `OracleClient.listClaims`. */
@@ -19,10 +19,10 @@ export interface ListClaimsOptions extends CallOptions {
 
 /** Implements the methods of `OracleClient` with the same names. */
 export class Catalogue {
-  readonly #calls: Calls;
+  readonly #calls: RetriedCalls;
   readonly #defaults: CallLimits;
 
-  constructor(calls: Calls, defaults: CallLimits) {
+  constructor(calls: RetriedCalls, defaults: CallLimits) {
     this.#calls = calls;
     this.#defaults = defaults;
   }

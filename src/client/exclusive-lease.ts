@@ -12,7 +12,7 @@ import { encodeHolder } from "./arguments.ts";
 import type { LeaseShutdown } from "./lease-shutdown.ts";
 import { elapsedMs, type Granted, type HeldGrant, RENEW_AFTER, readClocks } from "./lease-time.ts";
 import { type CallLimits, type CallOptions, callLimits } from "./limits.ts";
-import type { Calls } from "./routing/calls.ts";
+import type { RetriedCalls } from "./routing/calls.ts";
 import { isRefusedWith } from "./routing/verdict.ts";
 
 export interface ExclusiveContext {
@@ -22,9 +22,9 @@ export interface ExclusiveContext {
     /** Also works while `shutdown` is retained after the client has been closed. */
     releaseLease(id: bigint, options?: CallOptions): Promise<void>;
   };
-  readonly calls: Calls;
+  readonly calls: RetriedCalls;
   /** Unlike `calls`, these continue until a closed client disconnects. */
-  readonly cleanupCalls: Calls;
+  readonly cleanupCalls: RetriedCalls;
   readonly shutdown: LeaseShutdown;
   readonly defaults: CallLimits;
   readonly attemptTimeoutMs: number;
@@ -81,7 +81,7 @@ interface Queue {
   obstacle: OracleError | undefined;
 }
 
-const WAITERS = new WeakMap<Calls, Waiters>();
+const WAITERS = new WeakMap<RetriedCalls, Waiters>();
 
 /**
  * Returns a lease that was acquired or renewed so recently that its renewal is not due yet.

@@ -29,7 +29,7 @@ import type {
   TimeBound,
   TimestampRange,
 } from "./results.ts";
-import { Calls } from "./routing/calls.ts";
+import { RetriedCalls } from "./routing/calls.ts";
 import type { Leader } from "./routing/leader-cache.ts";
 import { type ClientWorld, createRetryContext, type RetryContext } from "./routing/retry.ts";
 import type { GetSeqOptions, SequenceOptions, SequenceRequest } from "./sequences/options.ts";
@@ -77,7 +77,7 @@ export class OracleClient implements AsyncDisposable {
   readonly #retry: RetryContext;
   readonly #leader = new Watched<Leader | undefined>(undefined);
   readonly #timestamps: TimestampQueue;
-  readonly #calls: Calls;
+  readonly #calls: RetriedCalls;
   readonly #sequences: Sequences;
   readonly #catalogue: Catalogue;
   readonly #defaults: CallLimits;
@@ -92,7 +92,7 @@ export class OracleClient implements AsyncDisposable {
       if (this.#closed === undefined) this.#leader.set(leader);
     });
     this.#timestamps = new TimestampQueue(this.#retry, { queueMax, deadlineMs });
-    this.#calls = new Calls(this.#retry, callsMax);
+    this.#calls = new RetriedCalls(this.#retry, callsMax);
     this.#catalogue = new Catalogue(this.#calls, this.#defaults);
     this.#sequences = new Sequences({
       context: this.#retry,
@@ -101,7 +101,7 @@ export class OracleClient implements AsyncDisposable {
       defaults: this.#defaults,
       checkSequences: options.checkSequences,
     });
-    const cleanupCalls = new Calls(this.#retry, callsMax);
+    const cleanupCalls = new RetriedCalls(this.#retry, callsMax);
     this.#leases = {
       client: {
         getTs: (limits) => this.getTs(limits),
@@ -467,7 +467,7 @@ export class OracleClient implements AsyncDisposable {
     await this.close();
   }
 
-  async #release(calls: Calls, id: bigint, options: CallOptions | undefined): Promise<void> {
+  async #release(calls: RetriedCalls, id: bigint, options: CallOptions | undefined): Promise<void> {
     const leaseId = u64Argument("lease id", id);
     return calls.admitAndRun(
       "releaseLease",

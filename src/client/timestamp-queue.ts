@@ -18,7 +18,7 @@ import type { CallLimits } from "./limits.ts";
 import type { TimestampRange } from "./results.ts";
 import { type Attempt, attempt, lengthen } from "./routing/attempt.ts";
 import { nextPass, type RetryContext, recordAbandoned } from "./routing/retry.ts";
-import type { Search } from "./routing/search.ts";
+import type { LeaderSearch } from "./routing/search.ts";
 import { classifyFailure, type Verdict } from "./routing/verdict.ts";
 
 export interface TimestampQueueOptions {
@@ -73,10 +73,10 @@ export class TimestampQueue {
   #arrivals: Arrivals | undefined;
   #isSending = false;
   #attempt: Attempt<GetTsResponse> | undefined;
-  #search: Search | undefined;
+  #search: LeaderSearch | undefined;
   #searchEndsAt = 0;
   /** The previous search, which can explain a timeout while the new search has seen no failure. */
-  #earlierSearch: Search | undefined;
+  #earlierSearch: LeaderSearch | undefined;
   #endPause: (() => void) | undefined;
   readonly #deadlines: DeadlineTimer;
   #closed: OracleError | undefined;
@@ -275,7 +275,7 @@ export class TimestampQueue {
     this.#batch = [];
   }
 
-  async #nextPass(search: Search): Promise<void> {
+  async #nextPass(search: LeaderSearch): Promise<void> {
     const error = await nextPass(search, this.#context, (end) => {
       this.#endPause = end;
     });
@@ -340,7 +340,7 @@ export class TimestampQueue {
    * One search serves all requests until a response arrives. A search follows at most 64 hints, so
    * an unsuccessful one is replaced after `deadlineMs` or `SEARCH_MIN_MS`, whichever is longer.
    */
-  #currentSearch(): Search {
+  #currentSearch(): LeaderSearch {
     const { timers, newSearch } = this.#context;
     const now = timers.now();
     if (this.#search === undefined || now >= this.#searchEndsAt) {

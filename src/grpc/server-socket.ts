@@ -15,7 +15,7 @@ const TURN_MS = 0.1;
  * same number of bytes can be one cheap frame or many calls.
  */
 const PART_BYTES = { min: 512, max: 4_096 };
-/** Reading pauses if `Connection.controls` exceeds this within one long read. */
+/** Reading pauses if `Http2Connection.controls` exceeds this within one long read. */
 const CONTROLS_MAX = 100;
 const CONTROLS_PAUSE_MS = 50;
 /**

@@ -43,7 +43,7 @@ interface Missed {
   readonly hint?: Uint8Array | undefined;
 }
 
-export class Calls implements Oracle {
+export class HttpRequestCalls implements Oracle {
   readonly #parts: CallParts;
   readonly #caller: Caller;
   readonly #socket: Readable;

@@ -24,7 +24,7 @@ import {
   TLS_HANDSHAKE,
   UNEXPECTED_TLS,
 } from "../net/tls-listener.ts";
-import { type CallParts, Calls } from "./calls.ts";
+import { type CallParts, HttpRequestCalls } from "./calls.ts";
 import { Forwarder, type ForwarderOptions } from "./forwarder.ts";
 import { callMachine, describeMachines, isMachinePath, type Machines } from "./machines.ts";
 import { invalid, PROBLEM_TYPE, Problem } from "./problem.ts";
@@ -61,7 +61,7 @@ interface Connection {
   latest: IncomingMessage | undefined;
 }
 
-export class HttpPort {
+export class HttpApiPort {
   /** The number of responses, by status. */
   readonly responses = new Map<number, number>();
   readonly #options: HttpPortOptions;
@@ -115,8 +115,8 @@ export class HttpPort {
   }
 
   /** @throws the system's error if it cannot listen on the address. */
-  static async listen(options: HttpPortOptions): Promise<HttpPort> {
-    const opened = new HttpPort(options);
+  static async listen(options: HttpPortOptions): Promise<HttpApiPort> {
+    const opened = new HttpApiPort(options);
     const { host, port } = options;
     await new Promise<void>((resolve, reject) => {
       // The listener stays: a later error means only that one connection was not accepted.
@@ -225,7 +225,7 @@ export class HttpPort {
       return await callMachine(machines, { path, request, body, caller }, reportBug);
     }
     const [route, parameter] = findRoute(method, path);
-    const oracle = new Calls(this.#parts, caller, socket);
+    const oracle = new HttpRequestCalls(this.#parts, caller, socket);
     const listMachines = () => (machines === undefined ? [] : describeMachines(machines, caller));
     return await route.run(body, { oracle, parameter, request, listMachines });
   }

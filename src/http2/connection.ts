@@ -31,7 +31,7 @@ import { TABLE_SIZE_ZERO } from "./hpack/encoder.ts";
 import { Output } from "./output.ts";
 import { Pings } from "./pings.ts";
 import { Receiver } from "./receiver.ts";
-import { Sender, writeBlock } from "./sender.ts";
+import { StreamSender, writeBlock } from "./sender.ts";
 import { acknowledgeSettings, applySettings, writeSettings } from "./settings.ts";
 import type { Stream } from "./stream.ts";
 import { Streams } from "./streams.ts";
@@ -57,7 +57,7 @@ const STREAMS_ASSUMED = 100;
  * `Meaning` is what `ConnectionOptions.interpret` returns for a header block; `Call` is the state
  * that the layer above attaches to a stream.
  */
-export class Connection<Meaning, Call> {
+export class Http2Connection<Meaning, Call> {
   /** The open streams, by id. */
   readonly streams: ReadonlyMap<number, Stream<Call>>;
   /**
@@ -82,7 +82,7 @@ export class Connection<Meaning, Call> {
   readonly #out = new Output();
   readonly #reader: FrameReader;
   readonly #headers: HeaderReader<Meaning>;
-  readonly #sender: Sender<Call>;
+  readonly #sender: StreamSender<Call>;
   readonly #receiver: Receiver;
   readonly #streams: Streams<Call>;
   readonly #pings: Pings;
@@ -119,7 +119,7 @@ export class Connection<Meaning, Call> {
       onEnd: (stream: Stream<Call>) => this.#onSendEnd(stream),
       onSent: (stream: Stream<Call>) => events.onSent(stream),
     };
-    this.#sender = new Sender(this.#out, this.streams, sent, options.unreadMax);
+    this.#sender = new StreamSender(this.#out, this.streams, sent, options.unreadMax);
     this.#pings = new Pings([this.#sender, this.#streams.late]);
     this.#receiver = new Receiver(this.#out, options.streamWindow);
     if (!this.#isServer) this.#out.raw(PREFACE);

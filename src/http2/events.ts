@@ -45,10 +45,10 @@ export interface ConnectionEvents<Meaning, Call> {
   onBlock(stream: Stream<Call>, block: Block<Meaning>, isEnd: boolean): void;
   /**
    * `bytes[from, to)` are never changed by this layer. The peer may send more only after
-   * `Connection.use` was called for them.
+   * `Http2Connection.use` was called for them.
    */
   onData(stream: Stream<Call>, bytes: Uint8Array, from: number, to: number, isEnd: boolean): void;
-  /** The stream has ended early, but not because of `Connection.reset`. */
+  /** The stream has ended early, but not because of `Http2Connection.reset`. */
   onLoss(stream: Stream<Call>, loss: Loss): void;
   /** All queued data of `stream` has been written. */
   onSent(stream: Stream<Call>): void;

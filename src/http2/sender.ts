@@ -34,7 +34,7 @@ interface SenderEvents<Call> {
   readonly onSent: (stream: Stream<Call>) => void;
 }
 
-export class Sender<Call> implements PingUser {
+export class StreamSender<Call> implements PingUser {
   /** Bytes that wait for flow control, on all streams. */
   waiting = 0;
   /** Number of small frames that the peer may not have read. */

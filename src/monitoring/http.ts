@@ -52,7 +52,7 @@ const HEAD_BYTES_MAX = 8_192;
 /** Maximum number of pending requests on one connection. */
 const PIPELINED_MAX = 8;
 
-export class HttpPort {
+export class BoundedHttpPort {
   /** The bound address as HOST:PORT, with the actual port. */
   readonly address: string;
   readonly #server: Server;
@@ -83,7 +83,7 @@ export class HttpPort {
     address: string,
     answer: (request: HttpRequest) => HttpAnswer | Promise<HttpAnswer>,
     limits: Partial<HttpLimits> = {},
-  ): Promise<HttpPort> {
+  ): Promise<BoundedHttpPort> {
     const [, host = "", port = ""] = /^(\S+):(\d{1,5})$/.exec(address) ?? [];
     if (host === "") {
       throw new OracleError("TSO_INVALID_OPTION", `listen "${address}" is not HOST:PORT`);
@@ -110,7 +110,7 @@ export class HttpPort {
     }
     server.removeAllListeners("error");
     server.on("error", () => undefined); // a failed accept does not affect later connections
-    return new HttpPort(host, server, all, answer);
+    return new BoundedHttpPort(host, server, all, answer);
   }
 
   /** Closes all connections immediately, including those with unread responses. */

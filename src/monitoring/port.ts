@@ -14,7 +14,13 @@ import {
   type Phase,
   readiness,
 } from "./health.ts";
-import { type HttpAnswer, HttpPort, type HttpRequest, SharedAnswer, textAnswer } from "./http.ts";
+import {
+  BoundedHttpPort,
+  type HttpAnswer,
+  type HttpRequest,
+  SharedAnswer,
+  textAnswer,
+} from "./http.ts";
 import { registerMetrics } from "./metrics/prometheus.ts";
 import { STATUS_PAGE } from "./page/page.ts";
 import { findResource } from "./routes.ts";
@@ -76,7 +82,7 @@ const PAGE: HttpAnswer = {
  */
 export class MonitoringPort {
   readonly #options: PortOptions;
-  readonly #http: HttpPort;
+  readonly #http: BoundedHttpPort;
   readonly #ownRegistry = new Registry();
   readonly #status = new SharedAnswer(() => this.#readStatus());
   #server: OracleServer | undefined;
@@ -88,14 +94,14 @@ export class MonitoringPort {
   #unregister: () => void = () => undefined;
   readonly #metrics = new SharedAnswer(() => this.#readMetrics());
 
-  private constructor(options: PortOptions, http: HttpPort) {
+  private constructor(options: PortOptions, http: BoundedHttpPort) {
     this.#options = options;
     this.#http = http;
   }
 
   /** @throws OracleError TSO_INVALID_OPTION if it cannot listen on the address. */
   static async listen(options: PortOptions): Promise<MonitoringPort> {
-    const http = await HttpPort.listen(options.listen, (request) => port.#answer(request));
+    const http = await BoundedHttpPort.listen(options.listen, (request) => port.#answer(request));
     const port = new MonitoringPort(options, http);
     return port;
   }

@@ -3,7 +3,7 @@
  * The session of a start is never replaced, so its last results would otherwise stay permanently.
  */
 import type { PeerTimers } from "../../timers.ts";
-import type { Calls } from "../calls/calls.ts";
+import type { PendingCalls } from "../calls/calls.ts";
 
 /**
  * An acknowledgement can be lost. The attempts are bounded, so that an idle node without a leader
@@ -13,14 +13,14 @@ const ATTEMPTS_MAX = 4;
 const RESEND_MS = 250;
 
 export class Acknowledgements {
-  readonly #calls: Calls;
+  readonly #calls: PendingCalls;
   readonly #timers: Pick<PeerTimers, "now">;
   /** The serial of the last result that the current attempts acknowledge. */
   #through = 0;
   #attempts = 0;
   #resendsAt = Number.NEGATIVE_INFINITY;
 
-  constructor(calls: Calls, timers: Pick<PeerTimers, "now">) {
+  constructor(calls: PendingCalls, timers: Pick<PeerTimers, "now">) {
     this.#calls = calls;
     this.#timers = timers;
   }

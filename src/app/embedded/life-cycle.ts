@@ -18,7 +18,7 @@ interface Closable {
 const DRAIN_MS = DEFAULT_DEADLINE_MS;
 const POLL_MS = 10;
 
-export class LifeCycle {
+export class EmbeddedLifeCycle {
   /** Settles once every part is closed, and rejects after a failure. */
   readonly done: Promise<void>;
   readonly #timers: Timers;

@@ -6,7 +6,7 @@ import type { ArchivedMachine } from "../archive/writing/feed-buffer.ts";
 import { Appender, type PartSizes } from "../leader/appender.ts";
 import { Pauses } from "../leader/pauses.ts";
 import type { Proposer } from "../leader/proposer.ts";
-import type { Members } from "../members/members.ts";
+import type { AppMembers } from "../members/members.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import { FeedExpiry } from "./feed-expiry.ts";
 import { LogExpiry, type LogExpiryParts } from "./log-expiry.ts";
@@ -16,7 +16,7 @@ import type { ErasureSchedule } from "./schedule.ts";
 export interface EraserParts extends LogExpiryParts {
   readonly hosted: readonly { readonly machine: DefinedMachine; readonly proposer: Proposer }[];
   readonly retired: readonly ArchivedMachine[];
-  readonly members: Members;
+  readonly members: AppMembers;
   readonly serving: Serving;
   readonly partSizes: PartSizes;
   /** Returns the wall clock, in ms since 1970. */

@@ -15,7 +15,7 @@ import type {
   Timestamps,
   Writer,
 } from "../leader/writer.ts";
-import type { Members } from "../members/members.ts";
+import type { AppMembers } from "../members/members.ts";
 import {
   listVersions,
   type PlannedActivation,
@@ -30,7 +30,7 @@ export interface SwitchingWriterParts {
   readonly rounds: Rounds;
   readonly appender: Appender;
   readonly switchover: Switchover;
-  readonly members: Members;
+  readonly members: AppMembers;
   readonly timers: PeerTimers;
   readonly logger: Logger;
   readonly onFault: (error: unknown) => void;

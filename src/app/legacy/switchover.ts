@@ -8,13 +8,13 @@ import type { NodeId } from "../../base/ids.ts";
 import type { Logger } from "../../base/logger.ts";
 import { EFFECTS_FORMAT } from "../../base/member-formats.ts";
 import type { PeerTimers } from "../../timers.ts";
-import type { Members } from "../members/members.ts";
+import type { AppMembers } from "../members/members.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 
 export type Replication = "inputs" | "effects";
 
 export interface SwitchoverParts {
-  readonly members: Members;
+  readonly members: AppMembers;
   readonly replication: Replication | undefined;
   readonly timers: PeerTimers;
   readonly logger: Logger;

@@ -7,7 +7,7 @@ import type { StoredMachine } from "../../machine/stored-machine.ts";
 import type { Quota } from "../../machine/tables/quota.ts";
 import { formatMib, HeapGuard } from "../process/heap-guard.ts";
 import { DefinedMachine } from "../replica/defined-machine.ts";
-import type { Members } from "./members.ts";
+import type { AppMembers } from "./members.ts";
 import type { MemoryLimits } from "./messages.ts";
 
 /** The size of an application's state and its limits, in bytes. */
@@ -34,7 +34,7 @@ export class Memory {
   readonly #logger: Logger;
   /** The setting that determines this process's `maxStateBytes`, for messages. */
   readonly #source: string;
-  #members: Pick<Members, "profiles"> | undefined;
+  #members: Pick<AppMembers, "profiles"> | undefined;
   #isWarned = false;
 
   constructor(
@@ -62,7 +62,7 @@ export class Memory {
   }
 
   /** Applies the limits that the members report, in addition to those of this process. */
-  watchMembers(members: Pick<Members, "profiles">): void {
+  watchMembers(members: Pick<AppMembers, "profiles">): void {
     this.#members = members;
   }
 

@@ -38,7 +38,7 @@ interface LifeCycleContext {
   readonly logger: Logger;
 }
 
-export class LifeCycle {
+export class NodeLifeCycle {
   /** Resolves after `close()`, and rejects if the node has stopped because of a failure. */
   readonly done: Promise<void>;
   readonly #parts: NodeParts;

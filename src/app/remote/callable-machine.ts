@@ -5,7 +5,7 @@ import type { CallLimits } from "../../client/limits.ts";
 import type { Call } from "../../machine/entries.ts";
 import type { Failure } from "../../machine/sessions/call-sessions.ts";
 import type { SessionInput } from "../../machine/sessions/client-draft.ts";
-import type { Calls } from "../calls/calls.ts";
+import type { PendingCalls } from "../calls/calls.ts";
 import type { ClientBatches } from "../calls/client-batches.ts";
 import type { CommandMeter } from "../calls/command-meter.ts";
 import type { CallAttributes } from "../calls/inputs.ts";
@@ -17,7 +17,7 @@ export interface CallableMachine {
   readonly machine: DefinedMachine;
   readonly queries: Queries;
   readonly requestCode: RequestCode;
-  readonly calls: Pick<Calls, "call">;
+  readonly calls: Pick<PendingCalls, "call">;
   readonly clientBatches: ClientBatches;
   /** Returns the meter of a command, or undefined if this release does not define the command. */
   meterOf(command: string): CommandMeter | undefined;

@@ -25,7 +25,7 @@ import type { PeerTimers } from "../../timers.ts";
 import { hasSchema } from "../calls/inputs.ts";
 import type { Reads } from "../calls/reads.ts";
 import { attempt, type RemoteRequest } from "../calls/request-code.ts";
-import type { Members } from "../members/members.ts";
+import type { AppMembers } from "../members/members.ts";
 import type { CallableMachine } from "./callable-machine.ts";
 import { type Exposed, nameUser, toDenied } from "./exposed.ts";
 import { Openings } from "./openings.ts";
@@ -33,7 +33,7 @@ import { decodeInput, toFailedOutcome, toReturnedOutcome } from "./outcomes.ts";
 
 export interface SessionCallsParts {
   readonly exposed: Exposed;
-  readonly members: Members;
+  readonly members: AppMembers;
   readonly reads: Reads;
   readonly serving: Serving;
   readonly timers: PeerTimers;

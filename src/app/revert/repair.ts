@@ -7,12 +7,12 @@ import { NotReady } from "../../machine/tables/indexes.ts";
 import { NEEDS_EFFECTS } from "../../machine/tables/scope.ts";
 import type { PeerTimers } from "../../timers.ts";
 import type { Reads } from "../calls/reads.ts";
-import type { Members } from "../members/members.ts";
+import type { AppMembers } from "../members/members.ts";
 import type { Memory } from "../members/memory.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 
 export interface RepairParts {
-  readonly members: Members;
+  readonly members: AppMembers;
   readonly memory: Memory;
   readonly reads: Reads;
   readonly timers: PeerTimers;
@@ -36,7 +36,7 @@ export const REASON_LENGTH_MAX = 500;
  * all of them yet, so a read waits after this error.
  * @throws OracleError TSO_NOT_ACTIVE
  */
-export function checkMembers(members: Members, { state, hasInputs }: DefinedMachine): void {
+export function checkMembers(members: AppMembers, { state, hasInputs }: DefinedMachine): void {
   if (hasInputs) throw new OracleError("TSO_NOT_ACTIVE", NEEDS_EFFECTS);
   const lacking = members.withoutAudit(state);
   if (lacking.length === 0) return;

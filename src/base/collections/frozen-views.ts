@@ -28,14 +28,14 @@ export interface FrozenEntries<K, V> extends Frozen<[K, V]> {}
 
 export class FrozenViews<T> {
   /** The views that have been neither fully read nor released. */
-  #open: readonly View<T>[] = [];
+  #open: readonly FrozenView<T>[] = [];
 
   /**
    * @param entries The live entries in insertion order, including any that are added later.
    * @param added The number of entries added so far.
    */
   open(entries: IterableIterator<Entry<T>>, added: number): Frozen<T> {
-    const view: View<T> = new View(entries, added, () => {
+    const view: FrozenView<T> = new FrozenView(entries, added, () => {
       this.#open = this.#open.filter((each) => each !== view);
     });
     this.#open = [...this.#open, view];
@@ -56,7 +56,7 @@ export class FrozenViews<T> {
   }
 }
 
-class View<T> implements Frozen<T> {
+class FrozenView<T> implements Frozen<T> {
   /** Entries with this order or a higher one were added after the view was opened. */
   readonly #end: number;
   readonly #onEnd: () => void;

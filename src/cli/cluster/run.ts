@@ -51,7 +51,7 @@ export async function checkNodeEngines(dataDir: string, { storage }: EngineFlags
  * @throws ExitError if two nodes have failed, because the third has no quorum.
  */
 export async function runCluster(plan: ClusterPlan, flags: NodeFlags): Promise<void> {
-  const cluster = new Cluster(plan, flags);
+  const cluster = new ClusterSupervisor(plan, flags);
   const stop = (signal: NodeJS.Signals): void => {
     printLine(`${signal}: stopping; a second signal kills all nodes`);
     cluster.stop();
@@ -62,7 +62,7 @@ export async function runCluster(plan: ClusterPlan, flags: NodeFlags): Promise<v
   printLine(`stopped; the next start continues with the data in ${plan.directory}`);
 }
 
-class Cluster {
+class ClusterSupervisor {
   readonly #plan: ClusterPlan;
   readonly #flags: NodeFlags;
   readonly #nodes = new Map<number, ChildProcess>();

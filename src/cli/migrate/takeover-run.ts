@@ -11,7 +11,11 @@ import { counted, isoTime } from "../../format.ts";
 import { physicalMsOf } from "../../oracle/rules/timestamp.ts";
 import { unescapeKey } from "../../recovery/lists/lines.ts";
 import { decodeText } from "../../recovery/lists/text-encoding.ts";
-import { type Answers, type OldBound, Receipt } from "../../recovery/rust/takeover-receipt.ts";
+import {
+  type OldBound,
+  Receipt,
+  type TakeoverAnswers,
+} from "../../recovery/rust/takeover-receipt.ts";
 import { inputName, readInput } from "../io/input-files.ts";
 import { print } from "../io/print.ts";
 import { Progress } from "../io/progress.ts";
@@ -73,7 +77,7 @@ async function resolveKeys({ keys, sequences }: TakeoverFlags): Promise<readonly
 }
 
 /** Responses from two clusters must never be mixed in one receipt. */
-function checkSource({ endpoints, receipt }: TakeoverFlags, answers: Answers): void {
+function checkSource({ endpoints, receipt }: TakeoverFlags, answers: TakeoverAnswers): void {
   if (answers.from.size === 0 || endpoints.some((endpoint) => answers.from.has(endpoint))) return;
   throw usageError(
     `${receipt} contains responses from ${[...answers.from].join(", ")}: use a different --receipt for a different cluster`,
@@ -177,7 +181,7 @@ async function fetchLeaseBound(client: OracleClient, ttlMs: number): Promise<num
 
 async function report(
   flags: TakeoverFlags,
-  { next, lost, bound }: Answers,
+  { next, lost, bound }: TakeoverAnswers,
   { asked, keys }: { readonly asked: number; readonly keys: readonly string[] },
 ): Promise<void> {
   const { highWater = 0, epoch = EPOCH_ZERO } = bound ?? {};

@@ -18,7 +18,7 @@ import { NO_METRICS } from "../../client/metrics.ts";
 import { type ResolvedOptions, resolveClientOptions } from "../../client/options.ts";
 import type { ReadPage } from "../../client/pages.ts";
 import { attempt } from "../../client/routing/attempt.ts";
-import { Calls } from "../../client/routing/calls.ts";
+import { RetriedCalls } from "../../client/routing/calls.ts";
 import { createRetryContext } from "../../client/routing/retry.ts";
 import { ACCESS_CODES, AdminRefusal, REPEATS } from "../../client/routing/verdict.ts";
 import { DAY_MS } from "../../format.ts";
@@ -59,7 +59,7 @@ export async function withLeader<T>(
     new Aborts(),
     () => undefined,
   );
-  const calls = new Calls(context, options.callsMax);
+  const calls = new RetriedCalls(context, options.callsMax);
   try {
     if (isAlone && (await connect(transport, first)).type !== "ready") {
       const failure = withStep(`cannot connect to ${first}`, transport.stepOf(first));
@@ -76,10 +76,10 @@ export async function withLeader<T>(
 }
 
 export class LeaderCalls {
-  readonly #calls: Calls;
+  readonly #calls: RetriedCalls;
   readonly #flags: ConnectionFlags;
 
-  constructor(calls: Calls, flags: ConnectionFlags) {
+  constructor(calls: RetriedCalls, flags: ConnectionFlags) {
     this.#calls = calls;
     this.#flags = flags;
   }

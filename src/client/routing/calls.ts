@@ -11,7 +11,7 @@ import type { Messages, Method, Reply } from "../connection/transport.ts";
 import { type CallLimits, limitsLeft } from "../limits.ts";
 import { type Attempt, attempt, lengthen } from "./attempt.ts";
 import { nextPass, type RetryContext, recordAbandoned } from "./retry.ts";
-import type { Search } from "./search.ts";
+import type { LeaderSearch } from "./search.ts";
 import {
   AdminRefusal,
   classifyFailure,
@@ -21,7 +21,7 @@ import {
   type Verdict,
 } from "./verdict.ts";
 
-export class Calls {
+export class RetriedCalls {
   readonly #context: RetryContext;
   readonly #callsMax: number;
   readonly #running = new Set<Call>();
@@ -58,7 +58,7 @@ export class Calls {
    * Like `run`, but counts the caller towards `callsMax`. Lease renewals and releases are urgent,
    * so that a busy client does not lose its leases.
    */
-  readonly admitAndRun: Calls["run"] = (method, ...rest) =>
+  readonly admitAndRun: RetriedCalls["run"] = (method, ...rest) =>
     this.admit(
       () => this.run(method, ...rest),
       method === "renewLease" || method === "releaseLease",
@@ -146,7 +146,7 @@ export class Call {
   readonly #context: RetryContext;
   readonly #method: Method;
   readonly #limits: CallLimits;
-  readonly #search: Search;
+  readonly #search: LeaderSearch;
   readonly #expiresAt: number;
   /** Functions that cancel the deadline timer and remove the abort listener. */
   readonly #releases: (() => void)[] = [];

@@ -13,7 +13,7 @@ import type { Attempt, AttemptContext } from "./attempt.ts";
 import { type Leader, LeaderCache } from "./leader-cache.ts";
 import { LeaderWatch } from "./leader-watch.ts";
 import { RetryPacer } from "./retry-pacer.ts";
-import { Search } from "./search.ts";
+import { LeaderSearch } from "./search.ts";
 
 /** Network, time and randomness, which tests replace. */
 export interface ClientWorld {
@@ -30,7 +30,7 @@ export interface RetryContext extends AttemptContext {
   readonly leaders: LeaderCache;
   readonly pacer: RetryPacer;
   readonly watch: LeaderWatch;
-  readonly newSearch: () => Search;
+  readonly newSearch: () => LeaderSearch;
 }
 
 /**
@@ -82,7 +82,7 @@ export function createRetryContext(
     leaders,
     pacer,
     watch: new LeaderWatch({ ...attempts, endpoints, secure: search.secure, leaders }),
-    newSearch: () => new Search(search, world.timers.now()),
+    newSearch: () => new LeaderSearch(search, world.timers.now()),
   };
 }
 
@@ -92,7 +92,7 @@ export function createRetryContext(
  * another pass would not help, the error is returned without waiting.
  */
 export async function nextPass(
-  search: Search,
+  search: LeaderSearch,
   { timers, pacer }: RetryContext,
   onPause: (end: () => void) => void,
 ): Promise<OracleError | undefined> {

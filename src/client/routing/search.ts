@@ -32,7 +32,7 @@ export interface SearchContext {
   readonly random: () => number;
 }
 
-export class Search {
+export class LeaderSearch {
   readonly startedAt: number;
   readonly #context: SearchContext;
   /** Endpoints that this pass has not tried yet, in order. */

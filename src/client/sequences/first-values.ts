@@ -8,7 +8,7 @@ import { formatKey, quoteTruncated } from "../arguments.ts";
 import { readSequence } from "../catalogue.ts";
 import { type CallLimits, limitsLeft } from "../limits.ts";
 import type { SequenceInfo } from "../results.ts";
-import type { Calls } from "../routing/calls.ts";
+import type { RetriedCalls } from "../routing/calls.ts";
 import type { RetryContext } from "../routing/retry.ts";
 import type { KnownSequences } from "./known-sequences.ts";
 import type { SequenceRequest } from "./options.ts";
@@ -16,12 +16,12 @@ import { waitFor } from "./wait-for.ts";
 
 export class FirstValues {
   readonly #context: RetryContext;
-  readonly #calls: Calls;
+  readonly #calls: RetriedCalls;
   readonly #known: KnownSequences;
   /** The creations in flight. Each ends by the deadline of the admitted call that began it. */
   readonly #creating = new Map<string, Promise<unknown>>();
 
-  constructor(context: RetryContext, calls: Calls, known: KnownSequences) {
+  constructor(context: RetryContext, calls: RetriedCalls, known: KnownSequences) {
     this.#context = context;
     this.#calls = calls;
     this.#known = known;

@@ -10,7 +10,7 @@ import { splitIntoBatches } from "../../oracle/rules/batches.ts";
 import type { Reading } from "../answers.ts";
 import type { CallLimits } from "../limits.ts";
 import type { SequenceBlock } from "../results.ts";
-import type { Call, Calls } from "../routing/calls.ts";
+import type { Call, RetriedCalls } from "../routing/calls.ts";
 import type { RetryContext } from "../routing/retry.ts";
 import type { KnownSequences } from "./known-sequences.ts";
 import { Refused } from "./refused.ts";
@@ -29,7 +29,7 @@ interface Waiting {
 
 export interface SequenceQueueParts {
   readonly context: RetryContext;
-  readonly calls: Calls;
+  readonly calls: RetriedCalls;
   readonly known: KnownSequences;
   /** Creates the requests for callers that can share a block. Requests in a session use `send`. */
   readonly takeShared: (key: string, callers: readonly SharingCaller[]) => void;
@@ -69,8 +69,8 @@ export class SequenceQueue {
   }
 
   /**
-   * Rejects the queued callers once `Calls` is closed. They must not wait for the scheduled flush,
-   * which never runs on a simulated node that was killed.
+   * Rejects the queued callers once `RetriedCalls` is closed. They must not wait for the scheduled
+   * flush, which never runs on a simulated node that was killed.
    */
   close(): void {
     this.#flush();

@@ -14,7 +14,7 @@ import {
 } from "../arguments.ts";
 import { type CallLimits, callLimits, limitsLeft } from "../limits.ts";
 import type { SequenceBlock, SequenceInfo } from "../results.ts";
-import type { Calls } from "../routing/calls.ts";
+import type { RetriedCalls } from "../routing/calls.ts";
 import type { RetryContext } from "../routing/retry.ts";
 import { FirstValues } from "./first-values.ts";
 import { KnownSequences } from "./known-sequences.ts";
@@ -34,7 +34,7 @@ import { SharedBlocks } from "./shared-blocks.ts";
 
 export interface SequencesParts {
   readonly context: RetryContext;
-  readonly calls: Calls;
+  readonly calls: RetriedCalls;
   /** Returns a number in [0, 1). */
   readonly random: () => number;
   /** The limits of calls without options. */
@@ -45,7 +45,7 @@ export interface SequencesParts {
 /** Implements `OracleClient.getSeq` and `OracleClient.getSeqBatch`. */
 export class Sequences {
   readonly #context: RetryContext;
-  readonly #calls: Calls;
+  readonly #calls: RetriedCalls;
   readonly #defaults: CallLimits;
   readonly #known: KnownSequences;
   readonly #firsts: FirstValues;

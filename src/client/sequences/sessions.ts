@@ -11,7 +11,7 @@ import { type BlockRequest, checkBatch } from "../arguments.ts";
 import { type CallLimits, limitsLeft } from "../limits.ts";
 import type { SequenceBlock } from "../results.ts";
 import { attempt } from "../routing/attempt.ts";
-import type { Calls } from "../routing/calls.ts";
+import type { RetriedCalls } from "../routing/calls.ts";
 import type { RetryContext } from "../routing/retry.ts";
 import {
   type LostRequest,
@@ -100,7 +100,7 @@ class SequenceSession {
 
 export class SequenceSessions {
   readonly #context: RetryContext;
-  readonly #calls: Calls;
+  readonly #calls: RetriedCalls;
   readonly #random: () => number;
   readonly #queue: SequenceQueue;
   #session: SequenceSession | undefined;
@@ -111,7 +111,12 @@ export class SequenceSessions {
   #hasWarned = false;
 
   /** @param random Returns a number in [0, 1). */
-  constructor(context: RetryContext, calls: Calls, queue: SequenceQueue, random: () => number) {
+  constructor(
+    context: RetryContext,
+    calls: RetriedCalls,
+    queue: SequenceQueue,
+    random: () => number,
+  ) {
     this.#context = context;
     this.#calls = calls;
     this.#random = random;

@@ -4,7 +4,7 @@
  */
 import type { Block } from "../../http2/block.ts";
 import { ErrorCode } from "../../http2/codes.ts";
-import type { Connection } from "../../http2/connection.ts";
+import type { Http2Connection } from "../../http2/connection.ts";
 import type { Loss } from "../../http2/events.ts";
 import type { Stream } from "../../http2/stream.ts";
 import type { Unreadable } from "./message-reader.ts";
@@ -40,7 +40,7 @@ export interface ClientCall {
   onLoss(loss: Loss): void;
 }
 
-export type ClientHttp = Connection<ResponseHead, ClientCall>;
+export type ClientHttp = Http2Connection<ResponseHead, ClientCall>;
 
 /**
  * Returns the outcome of a call whose response is not gRPC, such as a proxy's error page, or

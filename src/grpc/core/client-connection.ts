@@ -3,7 +3,7 @@
  * is responses and bytes to send.
  */
 import { ErrorCode } from "../../http2/codes.ts";
-import { Connection } from "../../http2/connection.ts";
+import { Http2Connection } from "../../http2/connection.ts";
 import type { Allowance } from "../../http2/events.ts";
 import type { ClientCall, ClientHttp } from "./client-call.ts";
 import { type ClientStream, ClientStreamCall, type ClientStreamEvents } from "./client-stream.ts";
@@ -41,7 +41,7 @@ export class ClientConnection {
 
   constructor(options: ClientConnectionOptions) {
     this.#options = options;
-    this.http = new Connection(
+    this.http = new Http2Connection(
       {
         ...(options.allowance ?? ALLOWANCE),
         role: "client",

@@ -13,8 +13,8 @@ const HEAD_BYTES = 4;
 
 /**
  * Whether the client may use such a version of h2, as tonic does. The limit on unread short frames
- * in `Sender` does not help here: h2 acknowledges a PING when it has received the replies before
- * it, even if callers on other threads have not read them yet.
+ * in `StreamSender` does not help here: h2 acknowledges a PING when it has received the replies
+ * before it, even if callers on other threads have not read them yet.
  */
 export function needsFiller(userAgent: string): boolean {
   return /\btonic\//.test(userAgent);

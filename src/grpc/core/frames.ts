@@ -1,6 +1,6 @@
 /** Encodes gRPC messages and statuses as HTTP/2 frames. */
 import { LONG_BYTES, lengthOf, type Pieces } from "../../base/encoding/pieces.ts";
-import type { Connection } from "../../http2/connection.ts";
+import type { Http2Connection } from "../../http2/connection.ts";
 import { encodeFields } from "../../http2/hpack/encoder.ts";
 import type { Stream } from "../../http2/stream.ts";
 import { PREFIX_BYTES } from "./message-reader.ts";
@@ -44,7 +44,7 @@ function statusFields(code: Status, details: string, trailers: readonly Field[])
 
 /** Sends a message as soon as flow control allows. Returns whether it has been written already. */
 export function sendMessage<Meaning, Call>(
-  http: Connection<Meaning, Call>,
+  http: Http2Connection<Meaning, Call>,
   stream: Stream<Call>,
   message: Uint8Array,
   isEnd: boolean,
@@ -66,7 +66,7 @@ export function sendMessage<Meaning, Call>(
  * must not be modified afterwards, because long ones are not copied.
  */
 export function sendParts<Meaning, Call>(
-  http: Connection<Meaning, Call>,
+  http: Http2Connection<Meaning, Call>,
   stream: Stream<Call>,
   parts: Pieces,
 ): boolean {

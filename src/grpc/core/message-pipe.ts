@@ -1,11 +1,11 @@
-import type { Connection } from "../../http2/connection.ts";
+import type { Http2Connection } from "../../http2/connection.ts";
 import type { Stream } from "../../http2/stream.ts";
 import { sendParts } from "./frames.ts";
 import { MessageReader, type ReaderOptions, type Unreadable } from "./message-reader.ts";
 
 /** Sends and receives the messages of a streaming call, on the client and on the server. */
 export class MessagePipe<Meaning, Call> {
-  readonly #http: Connection<Meaning, Call>;
+  readonly #http: Http2Connection<Meaning, Call>;
   readonly #stream: Stream<Call>;
   readonly #onMessage: (message: Uint8Array) => void;
   readonly #reader: MessageReader;
@@ -17,7 +17,7 @@ export class MessagePipe<Meaning, Call> {
   #unused = 0;
 
   constructor(
-    http: Connection<Meaning, Call>,
+    http: Http2Connection<Meaning, Call>,
     stream: Stream<Call>,
     options: ReaderOptions,
     onMessage: (message: Uint8Array) => void,

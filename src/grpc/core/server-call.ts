@@ -1,4 +1,4 @@
-import type { Connection } from "../../http2/connection.ts";
+import type { Http2Connection } from "../../http2/connection.ts";
 import type { Loss } from "../../http2/events.ts";
 import type { ReceiveBudget } from "./message-reader.ts";
 import type { RequestHead } from "./request-head.ts";
@@ -18,7 +18,7 @@ export interface ServerCall {
   onTick(age: number): void;
 }
 
-export type ServerHttp = Connection<RequestHead, ServerCall>;
+export type ServerHttp = Http2Connection<RequestHead, ServerCall>;
 
 /** The parts of a connection that a call uses. */
 export interface ServerContext {

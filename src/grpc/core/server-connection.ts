@@ -3,7 +3,7 @@
  * returns the bytes to send.
  */
 import type { Block } from "../../http2/block.ts";
-import { Connection } from "../../http2/connection.ts";
+import { Http2Connection } from "../../http2/connection.ts";
 import type { Allowance } from "../../http2/events.ts";
 import type { Stream } from "../../http2/stream.ts";
 import { type RequestHead, readRequestHead } from "./request-head.ts";
@@ -41,7 +41,7 @@ export class ServerConnection {
     const { methods, callsMax: streamsMax, messageMax, budget, onOutput, onCallRefused } = options;
     const { allowance = ALLOWANCE } = options;
     let caller: Caller = options.remote ?? ANONYMOUS_CALLER;
-    this.http = new Connection<RequestHead, ServerCall>(
+    this.http = new Http2Connection<RequestHead, ServerCall>(
       {
         ...allowance,
         role: "server",

@@ -73,7 +73,7 @@ export class MemoryNetwork {
   readonly #addedDelayMs: number;
   readonly #breakChance: number;
   readonly #places = new Map<string, Place>();
-  readonly #connections = new Set<Connection>();
+  readonly #connections = new Set<MemoryConnection>();
   /** Pairs of addresses whose connections are held: see `hold`. */
   readonly #held = new Set<string>();
 
@@ -206,7 +206,7 @@ export class MemoryNetwork {
 
   #dial(from: Party, to: string, dialler: StreamHandler): PeerStream {
     const pair = pairOf(from.address, to);
-    const connection: Connection = new Connection(pair, from, dialler, {
+    const connection: MemoryConnection = new MemoryConnection(pair, from, dialler, {
       timers: this.#timers,
       listener: () => (from.isDead ? undefined : this.#places.get(to)),
       isHeld: () => this.#held.has(pair),
@@ -247,7 +247,7 @@ interface Pipe {
 }
 
 /** One stream. When it ends at one end, it also ends at the other. */
-class Connection {
+class MemoryConnection {
   readonly pair: string;
   readonly #context: ConnectionContext;
   readonly #places: Party[];

@@ -43,7 +43,7 @@ export interface OldBound {
 }
 
 /** The contents of a receipt. */
-export class Answers {
+export class TakeoverAnswers {
   readonly from = new Set<string>();
   /** The next value of each sequence. */
   readonly next = new Map<string, bigint>();
@@ -98,7 +98,7 @@ function parseUnsigned(text: unknown, max: bigint): bigint {
 
 /** A receipt that is open for appending. */
 export class Receipt {
-  readonly answers: Answers;
+  readonly answers: TakeoverAnswers;
   /** When an earlier run last wrote to the file, in ms since 1970. */
   readonly writtenAtMs: number | undefined;
   readonly #path: string;
@@ -185,7 +185,7 @@ export class Receipt {
 }
 
 interface Found {
-  readonly answers: Answers;
+  readonly answers: TakeoverAnswers;
   /** The total length of the complete lines. */
   readonly bytes: number;
   readonly hash: Hash;
@@ -193,7 +193,7 @@ interface Found {
 
 /** @throws OracleError TSO_WRONG_FORMAT if the file is not a receipt, or is damaged. */
 function readLines(path: string, bytes: Uint8Array): Found {
-  const answers = new Answers();
+  const answers = new TakeoverAnswers();
   const hash = createHash("sha256");
   let at = 0;
   for (let number = 1; ; number++) {

@@ -41,7 +41,9 @@ export class Reflection {
   #isClosed = false;
 
   constructor(port: DescribedPort = "clients") {
-    const answers = new Answers(PROTO_FILES.filter(({ name }) => PACKAGES[port].test(name)));
+    const answers = new ReflectionAnswers(
+      PROTO_FILES.filter(({ name }) => PACKAGES[port].test(name)),
+    );
     this.methods = ["v1", "v1alpha"].map((version) => ({
       path: `/grpc.reflection.${version}.ServerReflection/ServerReflectionInfo`,
       open: (stream) => {
@@ -61,12 +63,12 @@ export class Reflection {
 
 class ReflectionCall implements ServerStreamEvents {
   readonly #stream: ServerStream;
-  readonly #answers: Answers;
+  readonly #answers: ReflectionAnswers;
   /** All open calls. */
   readonly #calls: Set<ReflectionCall>;
   #unread = 0;
 
-  constructor(stream: ServerStream, answers: Answers, calls: Set<ReflectionCall>) {
+  constructor(stream: ServerStream, answers: ReflectionAnswers, calls: Set<ReflectionCall>) {
     this.#stream = stream;
     this.#answers = answers;
     this.#calls = calls;
@@ -121,7 +123,7 @@ class ReflectionCall implements ServerStreamEvents {
 
 type Answer = Partial<Omit<ServerReflectionResponse, "validHost" | "originalRequest">>;
 
-class Answers {
+class ReflectionAnswers {
   /** Encoded responses by file name. */
   readonly #files = new Map<string, Uint8Array>();
   readonly #symbols = new Map<string, Uint8Array>();

@@ -10,7 +10,7 @@ import { EtcdError } from "./failures.ts";
 import { importInto } from "./importing.ts";
 import { holderOf, Keys } from "./keys.ts";
 import { MemberMonitor } from "./member-monitor.ts";
-import { Members } from "./members.ts";
+import { EtcdMembers } from "./members.ts";
 import { type EtcdAccess, resolveAccess } from "./options.ts";
 import { rangeRequest } from "./transactions.ts";
 import { GrpcMember, METHODS } from "./wire.ts";
@@ -35,7 +35,7 @@ export interface EtcdAdministration extends StoreAdministration {
 /** @throws OracleError TSO_INVALID_OPTION */
 export function openEtcd(access: EtcdAccess): EtcdAdministration {
   const { endpoints, login, prefix, tls } = resolveAccess(access);
-  const members = new Members(
+  const members = new EtcdMembers(
     endpoints.map((endpoint) => new GrpcMember(endpoint, tls)),
     login,
   );
@@ -45,11 +45,11 @@ export function openEtcd(access: EtcdAccess): EtcdAdministration {
 /** Exported so that tests can supply custom members. */
 export class OracleInEtcd implements EtcdAdministration {
   readonly name: string;
-  readonly #members: Members;
+  readonly #members: EtcdMembers;
   readonly #keys: Keys;
   readonly #monitor: MemberMonitor;
 
-  constructor(members: Members, keys: Keys) {
+  constructor(members: EtcdMembers, keys: Keys) {
     this.name = `etcd under ${keys.all}`;
     this.#members = members;
     this.#keys = keys;

@@ -14,7 +14,7 @@ import type { HeldLeadership } from "./election.ts";
 import { EtcdError, notApplied } from "./failures.ts";
 import { EtcdHistory, type Found, type Written } from "./history.ts";
 import type { Keys } from "./keys.ts";
-import type { MemberError, Members } from "./members.ts";
+import type { EtcdMembers, MemberError } from "./members.ts";
 import { lastWrittenAt, put, remove, removeRange, transaction } from "./transactions.ts";
 import { METHODS } from "./wire.ts";
 
@@ -39,8 +39,8 @@ export interface Begun {
   readonly isFirst: boolean;
 }
 
-export class Chain {
-  readonly #members: Members;
+export class EtcdChain {
+  readonly #members: EtcdMembers;
   readonly #keys: Keys;
   /** The last commit that is known to have taken effect. */
   #place: Place | undefined;
@@ -49,7 +49,7 @@ export class Chain {
   readonly #history: EtcdHistory;
   readonly #pace = new Pace();
 
-  constructor(members: Members, keys: Keys, history = new EtcdHistory(members, keys)) {
+  constructor(members: EtcdMembers, keys: Keys, history = new EtcdHistory(members, keys)) {
     this.#members = members;
     this.#keys = keys;
     this.#history = history;

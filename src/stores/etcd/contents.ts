@@ -5,7 +5,7 @@ import type { KeyValue } from "../../gen/etcdserverpb/rpc.ts";
 import type { OracleChange } from "../../oracle/rules/state.ts";
 import type { Head } from "../shared/head.ts";
 import { endOf, type Keys } from "./keys.ts";
-import type { Members } from "./members.ts";
+import type { EtcdMembers } from "./members.ts";
 import { rangeRequest } from "./transactions.ts";
 import { METHODS } from "./wire.ts";
 
@@ -28,7 +28,7 @@ interface Part {
  * so any member may serve the read.
  */
 export async function* readPages(
-  members: Members,
+  members: EtcdMembers,
   { cuts }: Keys,
   { prefix, revision, onProgress }: Part,
 ): AsyncGenerator<readonly KeyValue[], void, void> {
@@ -64,7 +64,7 @@ export async function* readPages(
 
 /** Reads the entire state, as a list of changes, at the revision at which `head` was written. */
 export async function readState(
-  members: Members,
+  members: EtcdMembers,
   keys: Keys,
   { head, revision }: { readonly head: Head; readonly revision: bigint },
   onProgress?: () => void,
@@ -79,7 +79,7 @@ export async function readState(
 
 /** Reads the items under one prefix and returns them in creation order. */
 async function readItems(
-  members: Members,
+  members: EtcdMembers,
   keys: Keys,
   part: Part,
 ): Promise<readonly OracleChange[]> {

@@ -15,7 +15,7 @@ import type { StepDown } from "../shared/step-down.ts";
 import { EtcdError } from "./failures.ts";
 import { type EtcdHistory, type Found, raiseFence } from "./history.ts";
 import { holderOf, type Keys } from "./keys.ts";
-import type { Members } from "./members.ts";
+import type { EtcdMembers } from "./members.ts";
 import { lastWrittenAt, missing } from "./transactions.ts";
 import { METHODS } from "./wire.ts";
 
@@ -27,7 +27,7 @@ export interface HeldLeadership {
 }
 
 export interface ElectionOptions {
-  readonly members: Members;
+  readonly members: EtcdMembers;
   readonly keys: Keys;
   readonly history: EtcdHistory;
   /** Identifies this process. */
@@ -50,7 +50,7 @@ const POLL_MS = 500;
 /** A value of `Compare.result`. */
 const GREATER = 1;
 
-export class Election {
+export class EtcdElection {
   readonly #options: ElectionOptions;
   #leadership: HeldLeadership | undefined;
   /** The lease to which the leader key is attached, or will be after the next campaign. */
@@ -309,7 +309,7 @@ export class Election {
 }
 
 interface LeaseRenewerOptions {
-  readonly members: Members;
+  readonly members: EtcdMembers;
   readonly id: bigint;
   readonly seconds: number;
   /** Called when the lease has expired and the keys attached to it have been deleted. */

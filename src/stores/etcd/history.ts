@@ -16,7 +16,7 @@ import {
   type Leader,
   leaderCodec,
 } from "./keys.ts";
-import type { Members } from "./members.ts";
+import type { EtcdMembers } from "./members.ts";
 import { get, lastWrittenAt, put, readBy, remove, transaction } from "./transactions.ts";
 import { METHODS } from "./wire.ts";
 
@@ -52,7 +52,7 @@ const ANY_MEMBER: Route = { timeoutMs: 5_000, retryMs: 2_000 };
 export class EtcdHistory {
   /** The operations with which a transaction must end, so that `check` can use its response. */
   readonly reads: readonly RequestOp[];
-  readonly #members: Members;
+  readonly #members: EtcdMembers;
   readonly #keys: Keys;
   readonly #flags: string;
   readonly #history: CommitHistory;
@@ -60,7 +60,7 @@ export class EtcdHistory {
   /** A rollback that was detected. It counts even if a later leader has covered its traces. */
   #evidence: string | undefined;
 
-  constructor(members: Members, keys: Keys) {
+  constructor(members: EtcdMembers, keys: Keys) {
     this.reads = [get(keys.leader), get(keys.fence), get(keys.head)];
     this.#members = members;
     this.#keys = keys;

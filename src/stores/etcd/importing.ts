@@ -12,12 +12,12 @@ import { type OracleChange, OracleTables } from "../../oracle/rules/state.ts";
 import type { MergeOptions } from "../shared/administration.ts";
 import { acceptedHead } from "../shared/head.ts";
 import { encodeItem } from "../shared/items.ts";
-import { Chain } from "./chain.ts";
+import { EtcdChain } from "./chain.ts";
 import { readState } from "./contents.ts";
 import type { HeldLeadership } from "./election.ts";
 import { EtcdHistory, raiseFence } from "./history.ts";
 import { createMark, holderOf, type Keys, type Leader, leaderCodec } from "./keys.ts";
-import type { Members } from "./members.ts";
+import type { EtcdMembers } from "./members.ts";
 import { lastWrittenAt, put, remove, transaction } from "./transactions.ts";
 import { METHODS } from "./wire.ts";
 
@@ -36,7 +36,7 @@ const LEASE_SECONDS = 60n;
 const ROUTE = { timeoutMs: 10_000 };
 
 interface Place {
-  readonly members: Members;
+  readonly members: EtcdMembers;
   readonly keys: Keys;
 }
 
@@ -59,7 +59,7 @@ export async function importInto(
   const held = await hold(place, history, options);
   let isPartial = held.lease === 0n;
   try {
-    const chain = new Chain(place.members, place.keys, history);
+    const chain = new EtcdChain(place.members, place.keys, history);
     const current = new OracleTables();
     for (const change of await readState(place.members, place.keys, await chain.begin(held))) {
       current.change(change);

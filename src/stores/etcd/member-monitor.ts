@@ -11,7 +11,7 @@ import type { StoreMember, StoreStatus } from "../../oracle/store-status.ts";
 import { WarningLog } from "../shared/warning-log.ts";
 import { EtcdError } from "./failures.ts";
 import { holderOf, type Keys, leaderCodec } from "./keys.ts";
-import type { Members } from "./members.ts";
+import type { EtcdMembers } from "./members.ts";
 import { rangeRequest } from "./transactions.ts";
 import { hasLinearizableReads, losesWrites, parseVersion, type Version } from "./versions.ts";
 import { collectWarnings, type Findings, type KeptHistory } from "./warnings.ts";
@@ -45,13 +45,13 @@ interface Note {
 }
 
 export interface MemberMonitorOptions {
-  readonly members: Members;
+  readonly members: EtcdMembers;
   readonly keys: Keys;
   readonly logger: Logger;
 }
 
 export class MemberMonitor {
-  readonly #members: Members;
+  readonly #members: EtcdMembers;
   readonly #keys: Keys;
   readonly #logger: Logger;
   readonly #warningLog: WarningLog;

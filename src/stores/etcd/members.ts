@@ -27,7 +27,7 @@ const AUTHENTICATE_MS = 1_000;
 /** The timeout for each step of a login, in ms. */
 const LOGIN_MS = 10_000;
 
-export class Members {
+export class EtcdMembers {
   readonly #members: readonly Member[];
   readonly #login: Login | undefined;
   #preferred = 0;

@@ -17,14 +17,14 @@ import type { StoreStatus } from "../../oracle/store-status.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { StepDown } from "../shared/step-down.ts";
 import { untilAborted } from "../shared/subscription.ts";
-import { Chain } from "./chain.ts";
+import { EtcdChain } from "./chain.ts";
 import { readState } from "./contents.ts";
-import { Election } from "./election.ts";
+import { EtcdElection } from "./election.ts";
 import { EtcdError } from "./failures.ts";
 import { EtcdHistory } from "./history.ts";
 import { Keys } from "./keys.ts";
 import { MemberMonitor } from "./member-monitor.ts";
-import { Members } from "./members.ts";
+import { EtcdMembers } from "./members.ts";
 import { type EtcdStoreOptions, type ResolvedOptions, resolveOptions } from "./options.ts";
 import { rangeRequest } from "./transactions.ts";
 import { GrpcMember, METHODS } from "./wire.ts";
@@ -75,7 +75,7 @@ export function etcdStore(options: EtcdStoreOptions): EtcdStore {
   warnOfUnknownOptions("tls", options.tls, { ca: true, cert: true, key: true, serverName: true });
   const { endpoints, login, tls, ...own } = resolveOptions(options);
   const members = endpoints.map((endpoint) => new GrpcMember(endpoint, tls));
-  return runDetached(() => new StoreOnEtcd(new Members(members, login), own, tls));
+  return runDetached(() => new StoreOnEtcd(new EtcdMembers(members, login), own, tls));
 }
 
 export type OwnOptions = Omit<ResolvedOptions, "endpoints" | "login" | "tls">;
@@ -85,17 +85,17 @@ export class StoreOnEtcd implements EtcdStore {
   readonly batchBytes = BATCH_BYTES;
   readonly claims = true;
   readonly stepDownRequests: StepDown;
-  readonly #members: Members;
+  readonly #members: EtcdMembers;
   readonly #keys: Keys;
-  readonly #election: Election;
-  readonly #chain: Chain;
+  readonly #election: EtcdElection;
+  readonly #chain: EtcdChain;
   readonly #monitor: MemberMonitor;
   readonly #logger: Logger;
   readonly #closing = new AbortController();
   #committing: Promise<unknown> = Promise.resolve();
 
   constructor(
-    members: Members,
+    members: EtcdMembers,
     { advertise, create, leaseSeconds, logger, prefix }: OwnOptions,
     tls?: ResolvedOptions["tls"],
   ) {
@@ -110,11 +110,11 @@ export class StoreOnEtcd implements EtcdStore {
     this.#members = members;
     this.#keys = new Keys(prefix);
     const history = new EtcdHistory(members, this.#keys);
-    this.#chain = new Chain(members, this.#keys, history);
+    this.#chain = new EtcdChain(members, this.#keys, history);
     this.#monitor = new MemberMonitor({ members, keys: this.#keys, logger });
     this.#monitor.start();
     this.stepDownRequests = new StepDown({ leaseSeconds, logger });
-    this.#election = new Election({
+    this.#election = new EtcdElection({
       stepDown: this.stepDownRequests,
       members: this.#members,
       keys: this.#keys,

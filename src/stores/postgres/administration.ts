@@ -16,7 +16,7 @@ import { findStateFaults, limitFaults } from "../shared/audit.ts";
 import { acceptedHead } from "../shared/head.ts";
 import { adviseRecovery } from "../shared/history.ts";
 import { Connections } from "./connections.ts";
-import { beginWrite, Database, RECOVER_FLAGS } from "./database.ts";
+import { beginWrite, RECOVER_FLAGS, StoreDatabase } from "./database.ts";
 import { BEAT_MS, beginEpoch } from "./election.ts";
 import { describeMove } from "./home.ts";
 import { Items, KEYS } from "./items.ts";
@@ -38,7 +38,7 @@ export function openPostgres(access: PostgresAccess): StoreAdministration {
 class OracleInPostgres implements StoreAdministration {
   readonly name: string;
   readonly #connections: Connections;
-  readonly #database: Database;
+  readonly #database: StoreDatabase;
   readonly #monitor: DatabaseMonitor;
 
   constructor(access: PostgresAccess) {
@@ -46,7 +46,7 @@ class OracleInPostgres implements StoreAdministration {
     const connections = new Connections(access);
     this.name = `PostgreSQL ${connections.description}, schema ${schema}`;
     this.#connections = connections;
-    this.#database = new Database(connections, namesIn(schema), silentLogger);
+    this.#database = new StoreDatabase(connections, namesIn(schema), silentLogger);
     this.#monitor = new DatabaseMonitor({
       connections,
       schema,

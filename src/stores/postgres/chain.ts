@@ -12,7 +12,7 @@ import { determineOutcome } from "../shared/head.ts";
 import { Pace, sendCopies, unsettled } from "../shared/resend.ts";
 import type { ItemWrite } from "../shared/writes.ts";
 import { PostgresError } from "./connections.ts";
-import type { Database } from "./database.ts";
+import type { StoreDatabase } from "./database.ts";
 import { hasReplacedItems } from "./home.ts";
 import { Items } from "./items.ts";
 import type { HeadRow, Place } from "./statements.ts";
@@ -20,9 +20,9 @@ import type { HeadRow, Place } from "./statements.ts";
 /** How long a write that was certainly not applied is retried after transient errors, in ms. */
 const RETRY_MS = 1_000;
 
-export class Chain {
+export class PostgresChain {
   readonly epoch: Epoch;
-  readonly #database: Database;
+  readonly #database: StoreDatabase;
   readonly #pace = new Pace();
   #place: Place;
   /** The number of the most recent attempt. */
@@ -35,7 +35,7 @@ export class Chain {
   #confirmedAt = performance.now();
   #writing: Promise<unknown> = Promise.resolve();
 
-  constructor(database: Database, place: Place) {
+  constructor(database: StoreDatabase, place: Place) {
     this.epoch = epoch(place.head.reign);
     this.#database = database;
     this.#place = place;

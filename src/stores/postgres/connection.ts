@@ -41,9 +41,9 @@ async function importClient(): Promise<typeof Client> {
   }
 }
 
-export class Connection {
+export class StoreConnection {
   readonly host: Host;
-  readonly #onClosed: (connection: Connection) => void;
+  readonly #onClosed: (connection: StoreConnection) => void;
   #socket: Socket | undefined;
   #client: Client | undefined;
   /** Rejects the operation in progress. */
@@ -52,7 +52,7 @@ export class Connection {
   #forgetCertificates: (() => void) | undefined;
   #isClosed = false;
 
-  constructor(host: Host, onClosed: (connection: Connection) => void) {
+  constructor(host: Host, onClosed: (connection: StoreConnection) => void) {
     this.host = host;
     this.#onClosed = onClosed;
   }

@@ -1,7 +1,7 @@
 /** A small pool of connections to whichever host is the primary. */
 
 import { invalidOption } from "../../base/errors.ts";
-import { Connection, type Result } from "./connection.ts";
+import { type Result, StoreConnection } from "./connection.ts";
 import { classify, combine, PostgresError, unavailable } from "./failures.ts";
 import { findObjection, type HostFacts, inspectHost, type Probed } from "./hosts.ts";
 import type { Value } from "./literals.ts";
@@ -31,7 +31,7 @@ const IDLE_MAX = 4;
 const NEXT_HOST_MS = 500;
 
 interface Opened {
-  readonly connection: Connection;
+  readonly connection: StoreConnection;
   readonly facts: HostFacts;
 }
 
@@ -42,9 +42,9 @@ export class Connections implements Queryable {
   readonly #schema: string;
   readonly #password: PostgresAccess["password"];
   /** Includes the connections that are still being established. */
-  readonly #all = new Set<Connection>();
+  readonly #all = new Set<StoreConnection>();
   /** The most recently used connection is last. */
-  #idle: Connection[] = [];
+  #idle: StoreConnection[] = [];
   /** The host of the newest connection. */
   #primary: HostFacts | undefined;
   /** The index of the host to try first. */
@@ -81,7 +81,7 @@ export class Connections implements Queryable {
 
   async #use<Row>(
     timeoutMs: number,
-    run: (connection: Connection, leftMs: () => number) => Promise<Result<Row>>,
+    run: (connection: StoreConnection, leftMs: () => number) => Promise<Result<Row>>,
   ): Promise<Row[]> {
     const deadline = performance.now() + timeoutMs;
     const connection = this.#idle.pop() ?? (await this.#acquire(timeoutMs));
@@ -144,7 +144,7 @@ export class Connections implements Queryable {
     for (const connection of this.#all) connection.destroy();
   }
 
-  #leaveIfReadOnly(connection: Connection, error: unknown): void {
+  #leaveIfReadOnly(connection: StoreConnection, error: unknown): void {
     if (!(error instanceof PostgresError) || error.code !== "25006") return;
     connection.destroy();
     if (connection.host === this.#primary?.host) this.failOver();
@@ -154,7 +154,7 @@ export class Connections implements Queryable {
     for (const connection of this.#idle.splice(0)) connection.destroy();
   }
 
-  #release(connection: Connection): void {
+  #release(connection: StoreConnection): void {
     if (connection.isClosed) return;
     if (connection.host === this.#primary?.host && this.#idle.length < IDLE_MAX) {
       this.#idle.push(connection);
@@ -167,10 +167,10 @@ export class Connections implements Queryable {
    * Connects to the first host that turns out to be usable. The attempt outlives `timeoutMs` and
    * leaves its connection in the pool, so that short timeouts cannot rule out a slow login.
    */
-  #acquire(timeoutMs: number): Promise<Connection> {
+  #acquire(timeoutMs: number): Promise<StoreConnection> {
     const { hosts } = this.#target;
     const untried = [...hosts.slice(this.#first), ...hosts.slice(0, this.#first)];
-    const attempts: Connection[] = [];
+    const attempts: StoreConnection[] = [];
     const failures = new Map<Host, PostgresError>();
     return new Promise((resolve, reject) => {
       let isAwaited = true;
@@ -208,7 +208,7 @@ export class Connections implements Queryable {
     });
   }
 
-  async #openUsable(host: Host, attempts: Connection[]): Promise<Opened> {
+  async #openUsable(host: Host, attempts: StoreConnection[]): Promise<Opened> {
     const { connection, facts } = await this.#open(host, attempts);
     const probe = (other: Host): Promise<Probed> => this.#probe(other, attempts);
     const objection = await findObjection(facts, this.#primary, this.#target, probe);
@@ -217,7 +217,7 @@ export class Connections implements Queryable {
     throw unavailable(host.endpoint, objection ?? "the connection was closed", "refused");
   }
 
-  #probe(host: Host, attempts: Connection[]): Promise<Probed> {
+  #probe(host: Host, attempts: StoreConnection[]): Promise<Probed> {
     return this.#open(host, attempts).then(
       ({ connection, facts }) => {
         connection.destroy();
@@ -228,13 +228,13 @@ export class Connections implements Queryable {
   }
 
   /** Rejects with a "refused" PostgresError, because the caller's statement was not sent. */
-  async #open(host: Host, attempts: Connection[]): Promise<Opened> {
+  async #open(host: Host, attempts: StoreConnection[]): Promise<Opened> {
     if (this.#isClosed) throw unavailable(host.endpoint, "the store is closed", "refused");
     // Each host has its own bound, so that a silent one cannot keep the others from being tried.
     if ([...this.#all].filter((each) => each.host === host).length >= CONNECTIONS_MAX) {
       throw unavailable(host.endpoint, `no response on ${CONNECTIONS_MAX} connections`, "refused");
     }
-    const connection = new Connection(host, (closed) => {
+    const connection = new StoreConnection(host, (closed) => {
       this.#all.delete(closed);
       this.#idle = this.#idle.filter((each) => each !== closed);
     });

@@ -12,7 +12,7 @@ export const RECOVER_FLAGS = "--postgres-url URL";
 /** A server sends the statements of a transaction without pauses. */
 const IDLE_MS = 5_000;
 
-export class Database {
+export class StoreDatabase {
   readonly names: Names;
   readonly history: CommitHistory;
   /** The last error, if no row has been received since. */

@@ -13,8 +13,8 @@ import { runElection, unavailable } from "../shared/election.ts";
 import { type Head, successor } from "../shared/head.ts";
 import { adviseRecovery } from "../shared/history.ts";
 import type { StepDown } from "../shared/step-down.ts";
-import { Chain } from "./chain.ts";
-import { type Database, RECOVER_FLAGS } from "./database.ts";
+import { PostgresChain } from "./chain.ts";
+import { RECOVER_FLAGS, type StoreDatabase } from "./database.ts";
 import { PostgresError } from "./failures.ts";
 import { describeMove } from "./home.ts";
 import { type HeadRow, isMissingTable } from "./statements.ts";
@@ -35,10 +35,10 @@ export interface ElectionOptions {
   readonly checkSettings: () => Promise<void>;
 }
 
-export class Election {
-  readonly #database: Database;
+export class PostgresElection {
+  readonly #database: StoreDatabase;
   readonly #options: ElectionOptions;
-  #chain: Chain | undefined;
+  #chain: PostgresChain | undefined;
   /** The token of the last campaign, which reveals a victory whose response was lost. */
   #campaignToken: string | undefined;
   /** The last sign of life of another leader, and when it was first seen. */
@@ -46,13 +46,13 @@ export class Election {
   #stepping: Promise<unknown> = Promise.resolve();
   #isResigned = false;
 
-  constructor(database: Database, options: ElectionOptions) {
+  constructor(database: StoreDatabase, options: ElectionOptions) {
     this.#database = database;
     this.#options = options;
   }
 
   /** The writes of this server's latest leadership, which may have ended. */
-  get chain(): Chain | undefined {
+  get chain(): PostgresChain | undefined {
     return this.#chain;
   }
 
@@ -122,7 +122,7 @@ export class Election {
     if (row.blocked !== undefined) return blocked(row.blocked);
     const { head, token, leader, currentHome: home } = row;
     if (head !== undefined && token === this.#campaignToken && !this.#isResigned) {
-      return this.#lead(new Chain(this.#database, { head, token, home }));
+      return this.#lead(new PostgresChain(this.#database, { head, token, home }));
     }
     const sign = `${token} ${row.beat}`;
     if (this.#lastSign?.sign !== sign) this.#lastSign = { sign, at: performance.now() };
@@ -165,14 +165,14 @@ export class Election {
     if (row.head === undefined) {
       logger.info({ event: "data-created", schema }, "the schema is empty: starting with new data");
     }
-    return this.#lead(new Chain(this.#database, place));
+    return this.#lead(new PostgresChain(this.#database, place));
   }
 
   /**
    * Follows a successful write. A leader never steps down during an outage of the database, because
    * only its chain can vouch for a new primary.
    */
-  async #lead(chain: Chain): Promise<ServedLeadership> {
+  async #lead(chain: PostgresChain): Promise<ServedLeadership> {
     this.#campaignToken = undefined;
     this.#chain = chain;
     const report = this.#options.stepDown.onLeading(chain.epoch);

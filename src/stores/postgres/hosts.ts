@@ -1,5 +1,5 @@
 /** Decides whether a host that has accepted a connection may be used. */
-import type { Connection } from "./connection.ts";
+import type { StoreConnection } from "./connection.ts";
 import { SUBSCRIBED } from "./guard.ts";
 import { isWithheld, SERVER_PARTS } from "./home.ts";
 import type { Host, Target } from "./target.ts";
@@ -25,7 +25,7 @@ const ROLE = `select case when pg_is_in_recovery() then 'replica'
 
 /** @throws PostgresError */
 export async function inspectHost(
-  connection: Connection,
+  connection: StoreConnection,
   { hosts, connectTimeoutMs }: Target,
   schema: string,
 ): Promise<HostFacts> {

@@ -3,7 +3,7 @@
  * that is prepared through the protocol needs several messages (see `literals.ts`).
  */
 import { createHash } from "node:crypto";
-import type { Connection, Result } from "./connection.ts";
+import type { Result, StoreConnection } from "./connection.ts";
 import { PostgresError } from "./failures.ts";
 import { quote, type Value } from "./literals.ts";
 
@@ -19,7 +19,7 @@ export class Prepared {
   readonly #name: string;
   readonly #ensure: string;
   /** Behind a pooler, each transaction of a connection can get another session. */
-  readonly #connections = new WeakMap<Connection, "prepared" | "pooled">();
+  readonly #connections = new WeakMap<StoreConnection, "prepared" | "pooled">();
 
   constructor(text: string) {
     // Other servers, schemas and releases may share a pooled session, so the text determines the name.
@@ -33,7 +33,7 @@ export class Prepared {
 
   /** Must not be used in an open transaction, which a missing statement would abort. */
   async run<Row>(
-    connection: Connection,
+    connection: StoreConnection,
     values: readonly Value[],
     leftMs: () => number,
   ): Promise<Result<Row>> {

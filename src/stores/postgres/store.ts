@@ -13,10 +13,10 @@ import type { OracleChange } from "../../oracle/rules/state.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
 import { StepDown } from "../shared/step-down.ts";
 import { untilAborted } from "../shared/subscription.ts";
-import type { Chain } from "./chain.ts";
+import type { PostgresChain } from "./chain.ts";
 import { Connections, PostgresError } from "./connections.ts";
-import { Database } from "./database.ts";
-import { Election } from "./election.ts";
+import { StoreDatabase } from "./database.ts";
+import { PostgresElection } from "./election.ts";
 import { DatabaseMonitor } from "./monitor.ts";
 import { type PostgresStoreOptions, resolveOptions } from "./options.ts";
 import { namesIn } from "./schema.ts";
@@ -65,9 +65,9 @@ class StoreOnPostgres implements PostgresStore {
   readonly claims = true;
   readonly stepDownRequests: StepDown;
   readonly #connections: Connections;
-  readonly #database: Database;
+  readonly #database: StoreDatabase;
   readonly #monitor: DatabaseMonitor;
-  readonly #election: Election;
+  readonly #election: PostgresElection;
   readonly #losslessFailover: boolean;
   readonly #closing = new AbortController();
 
@@ -76,11 +76,11 @@ class StoreOnPostgres implements PostgresStore {
     const connections = new Connections(options);
     this.#connections = connections;
     this.#losslessFailover = resolved.losslessFailover;
-    this.#database = new Database(connections, namesIn(resolved.schema), resolved.logger);
+    this.#database = new StoreDatabase(connections, namesIn(resolved.schema), resolved.logger);
     this.#monitor = new DatabaseMonitor({ ...resolved, connections });
     this.#monitor.start();
     this.stepDownRequests = new StepDown(resolved) satisfies StepDownRequests;
-    this.#election = new Election(this.#database, {
+    this.#election = new PostgresElection(this.#database, {
       ...resolved,
       stepDown: this.stepDownRequests,
       checkSettings: () => this.#monitor.checkSettings(),
@@ -142,7 +142,7 @@ class StoreOnPostgres implements PostgresStore {
     this.#connections.close();
   }
 
-  #chainOf(epoch: Epoch): Chain | undefined {
+  #chainOf(epoch: Epoch): PostgresChain | undefined {
     const { chain } = this.#election;
     return chain?.epoch === epoch && !chain.isEnded ? chain : undefined;
   }

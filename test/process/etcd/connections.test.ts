@@ -5,7 +5,7 @@ import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from "vitest";
 import { type ClientSecurity, clientSecurity } from "../../../src/net/tls.ts";
 import { EtcdError, notApplied } from "../../../src/stores/etcd/failures.ts";
-import { Members } from "../../../src/stores/etcd/members.ts";
+import { EtcdMembers } from "../../../src/stores/etcd/members.ts";
 import { put, rangeRequest, transaction } from "../../../src/stores/etcd/transactions.ts";
 import { GrpcMember, METHODS } from "../../../src/stores/etcd/wire.ts";
 import { EtcdCluster } from "../../support/etcd/etcd-cluster.ts";
@@ -35,13 +35,13 @@ describe.skipIf(isMissing("etcd"))("a connection to etcd", () => {
   });
   afterAll(() => etcd.close());
 
-  function open(address: string, tls?: () => ClientSecurity): Members {
-    const members = new Members([new GrpcMember(address, tls)], undefined);
+  function open(address: string, tls?: () => ClientSecurity): EtcdMembers {
+    const members = new EtcdMembers([new GrpcMember(address, tls)], undefined);
     closing.push(() => members.close());
     return members;
   }
 
-  const read = (members: Members): Promise<unknown> =>
+  const read = (members: EtcdMembers): Promise<unknown> =>
     members.callWithRetry(METHODS.range, rangeRequest(KEY), PATIENT);
 
   const pass = (socket: Socket): void =>

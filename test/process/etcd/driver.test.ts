@@ -3,7 +3,7 @@ import type { ConsensusDriver } from "../../../src/oracle/driver.ts";
 import { storeDriver } from "../../../src/oracle/drivers/store.ts";
 import { type EtcdStore, etcdStore } from "../../../src/stores/etcd/index.ts";
 import { fenceCodec, Keys } from "../../../src/stores/etcd/keys.ts";
-import { Members } from "../../../src/stores/etcd/members.ts";
+import { EtcdMembers } from "../../../src/stores/etcd/members.ts";
 import { get, put, readBy, transaction } from "../../../src/stores/etcd/transactions.ts";
 import { GrpcMember, METHODS } from "../../../src/stores/etcd/wire.ts";
 import {
@@ -28,7 +28,7 @@ describe.skipIf(isMissing("etcd"))("the oracle on three members of etcd", () => 
    */
   async function depose(prefix: string): Promise<void> {
     const { fence } = new Keys(prefix);
-    const members = new Members(
+    const members = new EtcdMembers(
       etcd.endpoints.map((endpoint) => new GrpcMember(endpoint, undefined)),
       undefined,
     );

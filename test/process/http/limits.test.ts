@@ -5,7 +5,7 @@ import { connect as connectTls } from "node:tls";
 import { expect, onTestFinished, test } from "vitest";
 import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
 import { withResolvers } from "../../../src/base/resolvers.ts";
-import { HttpPort, type HttpPortOptions } from "../../../src/http/port.ts";
+import { HttpApiPort, type HttpPortOptions } from "../../../src/http/port.ts";
 import { type Api, claimed, problem, startApi } from "../../support/http-api.ts";
 import { issue, pair } from "../../support/wire/certificates.ts";
 
@@ -31,7 +31,7 @@ async function open(address: string | undefined, bytes: string, ca?: Buffer) {
 }
 
 async function openPort(options: Partial<HttpPortOptions>): Promise<string> {
-  const port = await HttpPort.listen({
+  const port = await HttpApiPort.listen({
     host: "127.0.0.1",
     port: 0,
     tls: undefined,

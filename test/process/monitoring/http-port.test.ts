@@ -6,9 +6,9 @@ import { text } from "node:stream/consumers";
 import { afterAll, describe, expect, test } from "vitest";
 import { withResolvers } from "../../../src/base/resolvers.ts";
 import {
+  BoundedHttpPort,
   type HttpAnswer,
   type HttpLimits,
-  HttpPort,
   textAnswer,
 } from "../../../src/monitoring/http.ts";
 
@@ -21,8 +21,8 @@ afterAll(() => {
 async function open(
   limits: Partial<HttpLimits> = {},
   answer: (path: string) => HttpAnswer | Promise<HttpAnswer> = (path) => textAnswer(200, path),
-): Promise<HttpPort> {
-  const port = await HttpPort.listen("127.0.0.1:0", ({ path }) => answer(path), limits);
+): Promise<BoundedHttpPort> {
+  const port = await BoundedHttpPort.listen("127.0.0.1:0", ({ path }) => answer(path), limits);
   cleanups.push(() => port.close());
   return port;
 }
@@ -31,7 +31,7 @@ async function open(
 const LARGE: HttpAnswer = { status: 200, headers: {}, body: new Uint8Array(64 * 1024 * 1024) };
 
 /** A connection that reads nothing unless it is told to. */
-async function rawConnection({ address }: HttpPort, sent = ""): Promise<Socket> {
+async function rawConnection({ address }: BoundedHttpPort, sent = ""): Promise<Socket> {
   const [host, port] = address.split(":");
   const socket = connect({ host, port: Number(port) });
   socket.on("error", () => undefined);
@@ -56,10 +56,10 @@ async function received(socket: Socket): Promise<string> {
   return all;
 }
 
-const said = async (port: HttpPort, sent: string): Promise<string> =>
+const said = async (port: BoundedHttpPort, sent: string): Promise<string> =>
   received(await rawConnection(port, sent));
 
-async function fetched(port: HttpPort, path = "/x", agent?: Agent): Promise<string> {
+async function fetched(port: BoundedHttpPort, path = "/x", agent?: Agent): Promise<string> {
   const asked = get(`http://${port.address}${path}`, { agent: agent ?? false });
   const [answer]: IncomingMessage[] = await once(asked, "response");
   return answer === undefined ? "" : text(answer);

@@ -1,7 +1,7 @@
 /** HTTP/2 frame by frame: what a peer sends, right or wrong, and what it gets back. */
 import { invariant } from "../../../src/base/invariant.ts";
 import { errorName, Flag, FrameType, PREFACE, uint32 } from "../../../src/http2/codes.ts";
-import { Connection } from "../../../src/http2/connection.ts";
+import { Http2Connection } from "../../../src/http2/connection.ts";
 import type { ConnectionOptions } from "../../../src/http2/events.ts";
 import { encodeFields } from "../../../src/http2/hpack/encoder.ts";
 import type { Field } from "../../../src/http2/hpack/field.ts";
@@ -93,7 +93,7 @@ export const headers = (
 
 /** One end, and what it told the layer above, as text. */
 export class ConnectionUnderTest {
-  readonly connection: Connection<undefined, undefined>;
+  readonly connection: Http2Connection<undefined, undefined>;
   readonly events: string[] = [];
   /** Whether received octets are consumed immediately. */
   isUsing = true;
@@ -103,7 +103,7 @@ export class ConnectionUnderTest {
   constructor(
     options: Pick<ConnectionOptions<undefined>, "role"> & Partial<ConnectionOptions<undefined>>,
   ) {
-    this.connection = new Connection<undefined, undefined>(
+    this.connection = new Http2Connection<undefined, undefined>(
       { streamsMax: 100, streamWindow: 65_535, interpret: () => undefined, ...options },
       {
         onBlock: (stream, { isHead }, isEnd) =>

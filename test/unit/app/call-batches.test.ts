@@ -1,6 +1,6 @@
 /** Which of a process's calls share a batch. */
 import { expect, test } from "vitest";
-import { Calls } from "../../../src/app/calls/calls.ts";
+import { PendingCalls } from "../../../src/app/calls/calls.ts";
 import { defineMachine } from "../../../src/app/index.ts";
 import { instantiate } from "../../../src/app/node/open.ts";
 import type { DefinedMachine } from "../../../src/app/replica/defined-machine.ts";
@@ -13,7 +13,7 @@ const idle = defineMachine({ state: {}, commands: { pass: () => undefined } });
 test("a single call is sent immediately, and later calls from separate callbacks share a batch", async () => {
   const timers = new IdleTimers();
   const batches: number[][] = [];
-  const calls = new Calls({
+  const calls = new PendingCalls({
     machine: instantiate({ idle }).machines["idle"] as DefinedMachine,
     timers,
     session: { disk: "d", boot: 1, nonce: 1 },

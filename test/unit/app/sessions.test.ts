@@ -1,6 +1,6 @@
 /** Batches from an earlier start of a node, and from a copy of its disk. */
 import { expect, test } from "vitest";
-import { Calls } from "../../../src/app/calls/calls.ts";
+import { PendingCalls } from "../../../src/app/calls/calls.ts";
 import { defineMachine, table } from "../../../src/app/index.ts";
 import { instantiate } from "../../../src/app/node/open.ts";
 import type { DefinedMachine } from "../../../src/app/replica/defined-machine.ts";
@@ -53,6 +53,6 @@ test.each([
     toError: () => expect.unreachable(),
   };
   const session = { disk: "d", boot, nonce: 99 };
-  new Calls({ ...parts, session, onFault: ({ code }) => faults.push(code) }).collect();
+  new PendingCalls({ ...parts, session, onFault: ({ code }) => faults.push(code) }).collect();
   expect(faults).toEqual(expected);
 });

@@ -4,7 +4,7 @@ import { Aborts } from "../../../src/base/aborts.ts";
 import { LeaderCalls } from "../../../src/cli/remote/leader-calls.ts";
 import type { Reply, Transport } from "../../../src/client/connection/transport.ts";
 import { resolveClientOptions } from "../../../src/client/options.ts";
-import { Calls } from "../../../src/client/routing/calls.ts";
+import { RetriedCalls } from "../../../src/client/routing/calls.ts";
 import { createRetryContext } from "../../../src/client/routing/retry.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
 import { realTimers } from "../../../src/timers.ts";
@@ -52,7 +52,7 @@ function nodesWith(replies: readonly Reply<object>[]): {
   const options = resolveClientOptions(flags.endpoints, {});
   const world = { transport, timers: realTimers, random: () => 0.4 };
   const context = createRetryContext(options, world, new Aborts(), () => undefined);
-  return { calls: new LeaderCalls(new Calls(context, 1), flags), asked };
+  return { calls: new LeaderCalls(new RetriedCalls(context, 1), flags), asked };
 }
 
 async function settle(call: Promise<unknown>): Promise<unknown> {

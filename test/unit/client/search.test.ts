@@ -6,9 +6,9 @@ import { createPrng } from "../../../src/base/prng.ts";
 import type { ClientMetrics } from "../../../src/client/metrics.ts";
 import { type Leader, LeaderCache } from "../../../src/client/routing/leader-cache.ts";
 import {
+  LeaderSearch,
   REDIRECTS_PER_PASS,
   REDIRECTS_PER_SEARCH,
-  Search,
 } from "../../../src/client/routing/search.ts";
 import { classifyFailure, type Verdict } from "../../../src/client/routing/verdict.ts";
 import { LeaderHint } from "../../../src/gen/tsoracle/v1/tso.ts";
@@ -50,7 +50,7 @@ function createSearches(
     backoff: { baseMs: 50, maxMs: 500 },
     random: options.random ?? (() => 0),
   };
-  return { leaders, changes, counts, search: (now = 0) => new Search(context, now) };
+  return { leaders, changes, counts, search: (now = 0) => new LeaderSearch(context, now) };
 }
 
 const hint = (leaderEndpoint?: string, of?: bigint): Uint8Array =>
@@ -73,7 +73,7 @@ const failed = (detail: string): Verdict => ({
   mayBeApplied: false,
 });
 
-function passOf(search: Search): string[] {
+function passOf(search: LeaderSearch): string[] {
   const asked: string[] = [];
   for (let endpoint = search.next(); endpoint !== undefined; endpoint = search.next()) {
     asked.push(endpoint);

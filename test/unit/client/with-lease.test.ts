@@ -6,7 +6,7 @@ import { silentLogger } from "../../../src/base/logger.ts";
 import { createPrng } from "../../../src/base/prng.ts";
 import { LeaseShutdown } from "../../../src/client/lease-shutdown.ts";
 import { resolveClientOptions } from "../../../src/client/options.ts";
-import { Calls } from "../../../src/client/routing/calls.ts";
+import { RetriedCalls } from "../../../src/client/routing/calls.ts";
 import { createRetryContext } from "../../../src/client/routing/retry.ts";
 import {
   type HeldLease,
@@ -86,8 +86,8 @@ function createContext(world: ScriptedWorld, client: LeaseContext["client"]): Le
     timers: world.timers,
     logger: silentLogger,
     aborts: retry.aborts,
-    calls: new Calls(retry, options.callsMax),
-    cleanupCalls: new Calls(retry, options.callsMax),
+    calls: new RetriedCalls(retry, options.callsMax),
+    cleanupCalls: new RetriedCalls(retry, options.callsMax),
     shutdown: new LeaseShutdown(world.timers),
     defaults: { deadlineMs: options.deadlineMs, signal: undefined },
     attemptTimeoutMs: options.attemptTimeoutMs,

@@ -3,7 +3,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { ListClaimsRequest, ListClaimsResponse } from "../../../src/gen/tsoracle/node/v1/node.ts";
 import type { UnaryCall } from "../../../src/grpc/core/service.ts";
 import { memoryDriver } from "../../../src/oracle/drivers/memory.ts";
-import { PAGE_CLAIMS, Page } from "../../../src/oracle/rules/claims/page.ts";
+import { ClaimStorePage, PAGE_CLAIMS } from "../../../src/oracle/rules/claims/page.ts";
 import type { StoredClaim } from "../../../src/oracle/rules/claims/state.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { ClaimPages, KEPT_MS } from "../../../src/server/listing/claim-pages.ts";
@@ -140,7 +140,7 @@ test("a small sequence is listed and searched without reading the claims of othe
     }
     claims.take(name);
   }
-  const keyReads = vi.spyOn(Page.prototype, "keyNumber");
+  const keyReads = vi.spyOn(ClaimStorePage.prototype, "keyNumber");
   onTestFinished(() => keyReads.mockRestore());
 
   expect((await claims.page("", 100)).map(({ name }) => name)).toEqual(names);

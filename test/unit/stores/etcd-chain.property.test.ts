@@ -14,7 +14,7 @@ import type { ClaimRequest } from "../../../src/oracle/rules/claims/commands.ts"
 import type { OracleCommand, OracleOutcome } from "../../../src/oracle/rules/command.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { fenceCodec } from "../../../src/stores/etcd/keys.ts";
-import { Members } from "../../../src/stores/etcd/members.ts";
+import { EtcdMembers } from "../../../src/stores/etcd/members.ts";
 import { StoreOnEtcd } from "../../../src/stores/etcd/store.ts";
 import type { Version } from "../../../src/stores/etcd/versions.ts";
 import { FakeEtcd, type FaultRates, type Restore } from "../../support/etcd/fake-etcd.ts";
@@ -191,7 +191,7 @@ async function simulate(
       setTimeout(deafen, DEAF_MS + random.below(3 * DEAF_MS));
     };
     setTimeout(deafen, 1_000 + random.below(3 * DEAF_MS));
-    const store = new StoreOnEtcd(new Members(etcd.members(3, isDeaf), undefined), {
+    const store = new StoreOnEtcd(new EtcdMembers(etcd.members(3, isDeaf), undefined), {
       advertise: `server-${server}:1`,
       leaseSeconds: 2,
       create: true,

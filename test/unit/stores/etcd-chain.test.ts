@@ -5,11 +5,11 @@ import type { Epoch } from "../../../src/base/epoch.ts";
 import { createPrng } from "../../../src/base/prng.ts";
 import type { Committed } from "../../../src/oracle/driver.ts";
 import type { OracleChange } from "../../../src/oracle/rules/state.ts";
-import { Chain } from "../../../src/stores/etcd/chain.ts";
+import { EtcdChain } from "../../../src/stores/etcd/chain.ts";
 import type { HeldLeadership } from "../../../src/stores/etcd/election.ts";
 import { EtcdError } from "../../../src/stores/etcd/failures.ts";
 import { fenceCodec, Keys } from "../../../src/stores/etcd/keys.ts";
-import { Members } from "../../../src/stores/etcd/members.ts";
+import { EtcdMembers } from "../../../src/stores/etcd/members.ts";
 import { put, transaction } from "../../../src/stores/etcd/transactions.ts";
 import { METHODS, type Member } from "../../../src/stores/etcd/wire.ts";
 import { FakeEtcd } from "../../support/etcd/fake-etcd.ts";
@@ -22,7 +22,7 @@ const granted = (next: bigint): readonly OracleChange[] => [
 test("a commit that was stored before a take-over is reported as committed, and the next one is fenced", async () => {
   const etcd = new FakeEtcd(createPrng(1), [3, 6, 9]);
   const [member] = etcd.members(1) as [Member];
-  const others = new Members([member], undefined);
+  const others = new EtcdMembers([member], undefined);
   /** Raises the fence, as a campaign does. */
   const campaign = async (epoch: bigint): Promise<HeldLeadership> => {
     const value = fenceCodec.encode({ reign: epoch, instance: `server ${epoch}` });
@@ -43,13 +43,13 @@ test("a commit that was stored before a take-over is reported as committed, and 
       throw new EtcdError("e:1", { code: status.UNAVAILABLE, details: "the connection was lost" });
     },
   };
-  const old = new Chain(new Members([losing], undefined), keys);
+  const old = new EtcdChain(new EtcdMembers([losing], undefined), keys);
   const leadership = await campaign(1n);
   await old.begin(leadership);
   expect(await old.commit(granted(5n), leadership)).toBe("committed");
 
   afterNextWrite = async () => {
-    await new Chain(others, keys).begin(await campaign(2n));
+    await new EtcdChain(others, keys).begin(await campaign(2n));
   };
   expect(await old.commit(granted(8n), leadership)).toBe("committed");
   expect(await old.commit(granted(12n), leadership)).toBe("fenced");
@@ -70,12 +70,12 @@ async function chainWith(
     return { ...member, call };
   });
   const value = fenceCodec.encode({ reign: 1n, instance: "a" });
-  const all = new Members(members, undefined);
+  const all = new EtcdMembers(members, undefined);
   const { header } = await all.call(METHODS.txn, transaction([], [put(keys.fence, value)], []), {
     timeoutMs: 1_000,
   });
   const leadership: HeldLeadership = { epoch: 1n as Epoch, fence: header?.revision ?? 0n };
-  const chain = new Chain(all, keys);
+  const chain = new EtcdChain(all, keys);
   await chain.begin(leadership);
   isReady = true;
   return { etcd, commit: (next) => chain.commit(granted(next), leadership) };

@@ -9,10 +9,10 @@ import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import type { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { OracleInEtcd } from "../../../src/stores/etcd/administration.ts";
-import { Chain } from "../../../src/stores/etcd/chain.ts";
+import { EtcdChain } from "../../../src/stores/etcd/chain.ts";
 import type { HeldLeadership } from "../../../src/stores/etcd/election.ts";
 import { fenceCodec, Keys } from "../../../src/stores/etcd/keys.ts";
-import { Members } from "../../../src/stores/etcd/members.ts";
+import { EtcdMembers } from "../../../src/stores/etcd/members.ts";
 import { put, transaction } from "../../../src/stores/etcd/transactions.ts";
 import { METHODS } from "../../../src/stores/etcd/wire.ts";
 import { FakeEtcd } from "../../support/etcd/fake-etcd.ts";
@@ -35,8 +35,8 @@ class Oracle {
   readonly etcd = new FakeEtcd(createPrng(1), [3, 6, 9]);
   readonly machine = new OracleMachine();
   readonly #keys = new Keys("/o/");
-  readonly #members = new Members(this.etcd.members(1), undefined);
-  readonly #chain = new Chain(this.#members, this.#keys);
+  readonly #members = new EtcdMembers(this.etcd.members(1), undefined);
+  readonly #chain = new EtcdChain(this.#members, this.#keys);
   #leadership: HeldLeadership = { epoch: LEADER, fence: 0n };
 
   async start(): Promise<void> {

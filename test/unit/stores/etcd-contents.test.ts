@@ -3,7 +3,7 @@ import { expect, test, vi } from "vitest";
 import type { RangeRequest } from "../../../src/gen/etcdserverpb/rpc.ts";
 import { readPages } from "../../../src/stores/etcd/contents.ts";
 import { Keys } from "../../../src/stores/etcd/keys.ts";
-import { Members } from "../../../src/stores/etcd/members.ts";
+import { EtcdMembers } from "../../../src/stores/etcd/members.ts";
 import type { Member } from "../../../src/stores/etcd/wire.ts";
 
 const keys = new Keys("/o/");
@@ -47,7 +47,7 @@ test.each([
   const read: string[] = [];
   const onProgress = vi.fn();
   const part = { prefix, revision: 1n, onProgress };
-  const pages = readPages(new Members([member], undefined), keys, part);
+  const pages = readPages(new EtcdMembers([member], undefined), keys, part);
   for await (const page of pages) read.push(...page.map(({ key }) => String(key)));
   expect(read).toEqual(stored);
   expect(onProgress.mock.calls.length).toBeGreaterThanOrEqual(trips);

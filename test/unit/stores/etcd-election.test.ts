@@ -12,7 +12,7 @@ import { OracleInEtcd } from "../../../src/stores/etcd/administration.ts";
 import { EtcdError } from "../../../src/stores/etcd/failures.ts";
 import { raiseFence } from "../../../src/stores/etcd/history.ts";
 import { fenceCodec, Keys } from "../../../src/stores/etcd/keys.ts";
-import { Members } from "../../../src/stores/etcd/members.ts";
+import { EtcdMembers } from "../../../src/stores/etcd/members.ts";
 import { StoreOnEtcd } from "../../../src/stores/etcd/store.ts";
 import { put, transaction } from "../../../src/stores/etcd/transactions.ts";
 import { METHODS, type Member } from "../../../src/stores/etcd/wire.ts";
@@ -61,7 +61,7 @@ function serve(
       void warnings.push(`${text} ${fields.reason}`),
   };
   const members = etcd.members(1).map((member) => ({ ...member, ...change(member) }));
-  const store = new StoreOnEtcd(new Members(members, undefined), {
+  const store = new StoreOnEtcd(new EtcdMembers(members, undefined), {
     advertise: `${name}:1`,
     leaseSeconds: LEASE_SECONDS,
     create,
@@ -290,7 +290,7 @@ async function commit(server: Server, count: number): Promise<void> {
 }
 
 function merge(restoredAtMs?: number, tables = new OracleTables()): Promise<unknown> {
-  const oracle = new OracleInEtcd(new Members(etcd.members(1), undefined), new Keys("/o/"));
+  const oracle = new OracleInEtcd(new EtcdMembers(etcd.members(1), undefined), new Keys("/o/"));
   return passing(oracle.merge(tables, { digest: "recover", restoredAtMs }));
 }
 
@@ -560,7 +560,7 @@ describe("a prefix without data", () => {
 });
 
 function write(...operations: readonly RequestOp[]): Promise<unknown> {
-  const members = new Members(etcd.members(1), undefined);
+  const members = new EtcdMembers(etcd.members(1), undefined);
   return passing(members.call(METHODS.txn, transaction([], operations, []), { timeoutMs: 1_000 }));
 }
 

@@ -8,7 +8,7 @@ import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { OracleInEtcd } from "../../../src/stores/etcd/administration.ts";
 import { EtcdError } from "../../../src/stores/etcd/failures.ts";
 import { Keys } from "../../../src/stores/etcd/keys.ts";
-import { Members } from "../../../src/stores/etcd/members.ts";
+import { EtcdMembers } from "../../../src/stores/etcd/members.ts";
 import { StoreOnEtcd } from "../../../src/stores/etcd/store.ts";
 import { METHODS, type Member } from "../../../src/stores/etcd/wire.ts";
 import { FakeEtcd } from "../../support/etcd/fake-etcd.ts";
@@ -38,7 +38,7 @@ async function during<T>(work: Promise<T>): Promise<T> {
 }
 
 function oracle(members: readonly Member[] = etcd.members(1)): OracleInEtcd {
-  return new OracleInEtcd(new Members(members, undefined), keys);
+  return new OracleInEtcd(new EtcdMembers(members, undefined), keys);
 }
 
 /** Sequences that have granted `next - 1` numbers each, and a lease. */
@@ -66,7 +66,7 @@ function server(): { readonly hears: () => ServedLeadership | undefined } {
     logger: silentLogger,
     prefix: "/o/",
   };
-  const store = new StoreOnEtcd(new Members(etcd.members(1), undefined), own);
+  const store = new StoreOnEtcd(new EtcdMembers(etcd.members(1), undefined), own);
   let last: ServedLeadership | undefined;
   void (async () => {
     for await (const event of store.leadership()) last = event;

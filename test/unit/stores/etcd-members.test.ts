@@ -2,7 +2,7 @@
 import { status } from "@grpc/grpc-js";
 import { afterEach, expect, test, vi } from "vitest";
 import { EtcdError } from "../../../src/stores/etcd/failures.ts";
-import { Members } from "../../../src/stores/etcd/members.ts";
+import { EtcdMembers } from "../../../src/stores/etcd/members.ts";
 import { METHODS, type Member } from "../../../src/stores/etcd/wire.ts";
 
 const failure = (code: number, details: string): EtcdError =>
@@ -29,7 +29,7 @@ test("a stream whose token has expired gets a new one, and continues", async () 
     close: () => undefined,
   };
   const keepAlive = (login?: { readonly name: string; readonly password: string }) => {
-    const members = new Members([member], login);
+    const members = new EtcdMembers([member], login);
     const options = { onAnswer: () => true, signal: new AbortController().signal };
     return () => members.follow(METHODS.leaseKeepAlive, { id: 1n }, options);
   };
@@ -71,13 +71,13 @@ function guarded(etcd: { password: string | undefined }): Member {
   };
 }
 
-const ask = (members: Members, member = 0): Promise<unknown> =>
+const ask = (members: EtcdMembers, member = 0): Promise<unknown> =>
   members.call(METHODS.status, {}, { timeoutMs: 1_000, member });
 
 test("the first request already has a token", async () => {
   const member = guarded({ password: "p" });
   const call = vi.spyOn(member, "call");
-  await ask(new Members([member], { name: "u", password: "p" }));
+  await ask(new EtcdMembers([member], { name: "u", password: "p" }));
   expect(call.mock.calls.map(([{ path }]) => path)).toEqual([
     METHODS.authenticate.path,
     METHODS.status.path,
@@ -87,7 +87,7 @@ test("the first request already has a token", async () => {
 test("requests continue when authentication is enabled, and when the password changes", async () => {
   const etcd: { password: string | undefined } = { password: undefined };
   let password = "first";
-  const members = new Members([guarded(etcd)], { name: "u", password: async () => password });
+  const members = new EtcdMembers([guarded(etcd)], { name: "u", password: async () => password });
   await ask(members);
   etcd.password = "first";
   await ask(members);
@@ -100,7 +100,7 @@ test("requests continue when authentication is enabled, and when the password ch
 test("a login that hangs on one member does not hold up another", async () => {
   const member = guarded({ password: "p" });
   const hanging: Member = { ...member, call: () => new Promise(() => undefined) };
-  const members = new Members([hanging, member], { name: "u", password: "p" });
+  const members = new EtcdMembers([hanging, member], { name: "u", password: "p" });
   vi.useFakeTimers();
   const first = ask(members, 0).catch(String);
   await expect(ask(members, 1)).resolves.toEqual({});
@@ -113,7 +113,7 @@ test.each([
   ["it took too long", () => new Promise<string>(() => undefined)],
 ])("a password that is unavailable is a transient error: %s", async (reason, password) => {
   vi.useFakeTimers();
-  const members = new Members([guarded({ password: "p" })], { name: "u", password });
+  const members = new EtcdMembers([guarded({ password: "p" })], { name: "u", password });
   const asking = ask(members).catch((error: unknown) => error);
   await vi.advanceTimersByTimeAsync(1_000);
   expect(await asking).toMatchObject({
@@ -125,7 +125,7 @@ test.each([
 test("a slow login outlives its caller, and serves the next one", async () => {
   vi.useFakeTimers();
   const password = vi.fn(() => new Promise<string>((resolve) => setTimeout(resolve, 3_000, "p")));
-  const members = new Members([guarded({ password: "p" })], { name: "u", password });
+  const members = new EtcdMembers([guarded({ password: "p" })], { name: "u", password });
   const first = ask(members).catch(String);
   await vi.advanceTimersByTimeAsync(2_500);
   expect(await first).toContain("cannot get the password");
@@ -145,7 +145,7 @@ test("a late response counts, and cancels the copies that were sent meanwhile", 
         setTimeout(reject, timeoutMs, EtcdError.lost("e:1", "no response in time"));
       }),
   };
-  const asking = new Members([slow], undefined).callWithRetry(
+  const asking = new EtcdMembers([slow], undefined).callWithRetry(
     METHODS.status,
     {},
     { timeoutMs: 5_000 },
@@ -158,7 +158,7 @@ test("a learner is passed over", async () => {
   vi.useFakeTimers();
   const voter = guarded({ password: undefined });
   const refusal = failure(status.FAILED_PRECONDITION, "etcdserver: rpc not supported for learner");
-  const members = new Members(
+  const members = new EtcdMembers(
     [{ ...voter, call: () => Promise.reject(refusal) }, voter],
     undefined,
   );

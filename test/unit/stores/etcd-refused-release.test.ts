@@ -2,7 +2,7 @@ import { afterEach, expect, test, vi } from "vitest";
 import type { Epoch } from "../../../src/base/epoch.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
 import { createPrng } from "../../../src/base/prng.ts";
-import { Members } from "../../../src/stores/etcd/members.ts";
+import { EtcdMembers } from "../../../src/stores/etcd/members.ts";
 import { StoreOnEtcd } from "../../../src/stores/etcd/store.ts";
 import type { Version } from "../../../src/stores/etcd/versions.ts";
 import { FakeEtcd } from "../../support/etcd/fake-etcd.ts";
@@ -19,7 +19,7 @@ test("a leader commits nothing more once a member turns out to lose writes", asy
   const members = new FakeEtcd(createPrng(1), version)
     .members(1)
     .map((member) => ({ ...member, version: async () => version }));
-  const store = new StoreOnEtcd(new Members(members, undefined), {
+  const store = new StoreOnEtcd(new EtcdMembers(members, undefined), {
     advertise: "a:1",
     leaseSeconds: 3,
     create: true,

@@ -6,7 +6,7 @@ import { createPrng } from "../../../src/base/prng.ts";
 import { OracleClient } from "../../../src/client/index.ts";
 import { storeDriver } from "../../../src/oracle/drivers/store.ts";
 import { OracleServer } from "../../../src/server/index.ts";
-import { Members } from "../../../src/stores/etcd/members.ts";
+import { EtcdMembers } from "../../../src/stores/etcd/members.ts";
 import { StoreOnEtcd } from "../../../src/stores/etcd/store.ts";
 import { put, transaction } from "../../../src/stores/etcd/transactions.ts";
 import { METHODS } from "../../../src/stores/etcd/wire.ts";
@@ -26,7 +26,7 @@ afterEach(async () => {
 test.each(["d69049c"])("opens the state that commit %s stored in etcd", async (commit) => {
   const file = new URL(`../../fixtures/released/${commit}/etcd.json`, import.meta.url);
   const { keys, lastTimestamp } = JSON.parse(readFileSync(file, "utf8")) as Fixture;
-  const members = new Members(new FakeEtcd(createPrng(1), [3, 6, 9]).members(1), undefined);
+  const members = new EtcdMembers(new FakeEtcd(createPrng(1), [3, 6, 9]).members(1), undefined);
   // without the key of the server that served: that one is gone
   const left = Object.entries(keys).filter(([key]) => key !== "/tsoracle/leader");
   const puts = left.map(([key, value]) => put(Buffer.from(key), Buffer.from(value, "base64")));

@@ -7,7 +7,7 @@ import type { StoreStatus } from "../../../src/oracle/store-status.ts";
 import { EtcdError } from "../../../src/stores/etcd/failures.ts";
 import { Keys, leaderCodec } from "../../../src/stores/etcd/keys.ts";
 import { MemberMonitor } from "../../../src/stores/etcd/member-monitor.ts";
-import { Members } from "../../../src/stores/etcd/members.ts";
+import { EtcdMembers } from "../../../src/stores/etcd/members.ts";
 import type { Version } from "../../../src/stores/etcd/versions.ts";
 import { METHODS, type Member } from "../../../src/stores/etcd/wire.ts";
 
@@ -25,8 +25,8 @@ class ScriptedEtcd {
   /** What the HTTP path `/version` returns. */
   httpVersion: Version | undefined = [3, 6, 9];
 
-  members(): Members {
-    return new Members(
+  members(): EtcdMembers {
+    return new EtcdMembers(
       this.answers.map((_, at) => this.#member(at)),
       undefined,
     );

@@ -23,7 +23,7 @@ const FIRST = { bytes: 131_072, runs: 16 };
 const sortKeys = new Float64Array(PAGE_CLAIMS);
 
 /** Consecutive claims, in insertion order. */
-export class Page {
+export class ClaimStorePage {
   /** The claim names, concatenated as UTF-8. */
   #bytes: Uint8Array;
   #view: DataView;
@@ -42,7 +42,7 @@ export class Page {
   #dropped = 0;
 
   /** Allocates slightly more capacity than the previous page, `before`, needed. */
-  constructor(before: Page | undefined) {
+  constructor(before: ClaimStorePage | undefined) {
     const bytes = before?.nameBytes ?? FIRST.bytes;
     const runs = before === undefined ? FIRST.runs : before.#runs.length;
     this.#bytes = new Uint8Array(allocateLongLived(Math.ceil(1.0625 * bytes) + CLAIM_BYTES_MAX));

@@ -9,7 +9,7 @@ import { hashString } from "../../../base/collections/hash.ts";
 import { HashIndex } from "../../../base/collections/hash-index.ts";
 import { invariant } from "../../../base/invariant.ts";
 import type { Claim, ClaimRecorded } from "./claim.ts";
-import { PAGE_CLAIMS, Page } from "./page.ts";
+import { ClaimStorePage, PAGE_CLAIMS } from "./page.ts";
 
 /** Identifies a claim. Claim names are scoped to a sequence. */
 export interface ClaimName {
@@ -19,7 +19,7 @@ export interface ClaimName {
 
 export class ClaimStore {
   /** The pages by page number, in ascending order, which is the insertion order of the claims. */
-  readonly #pages = new Map<number, Page>();
+  readonly #pages = new Map<number, ClaimStorePage>();
   /** The keys of the sequences that have claims. `#keyNumbers` maps each key to its index here. */
   readonly #keys: string[] = [];
   readonly #keyNumbers = new DividedMap<string, number>();
@@ -124,17 +124,17 @@ export class ClaimStore {
     this.#views.keep({ item, order });
   }
 
-  #pageWithRoom(): Page {
+  #pageWithRoom(): ClaimStorePage {
     const order = this.#added;
     if (order % PAGE_CLAIMS === 0) {
       const number = order / PAGE_CLAIMS;
-      this.#pages.set(number, new Page(this.#pages.get(number - 1)));
+      this.#pages.set(number, new ClaimStorePage(this.#pages.get(number - 1)));
     }
     return this.#pageOf(order);
   }
 
-  #pageOf(order: number): Page {
-    return this.#pages.get(Math.floor(order / PAGE_CLAIMS)) as Page;
+  #pageOf(order: number): ClaimStorePage {
+    return this.#pages.get(Math.floor(order / PAGE_CLAIMS)) as ClaimStorePage;
   }
 
   /** Returns -1 if the sequence has never had a claim in this store. */
@@ -162,10 +162,10 @@ export class ClaimStore {
 export class StoredClaim implements ClaimRecorded {
   readonly type = "claim";
   readonly key: string;
-  readonly #page: Page;
+  readonly #page: ClaimStorePage;
   readonly #at: number;
 
-  constructor(key: string, page: Page, at: number) {
+  constructor(key: string, page: ClaimStorePage, at: number) {
     this.key = key;
     this.#page = page;
     this.#at = at;

@@ -5,6 +5,13 @@ import { type CallEffects, EMPTY_ROUND, type Round } from "./round.ts";
 import { toStoredRow } from "./tables/rows.ts";
 import { WriteSet } from "./tables/writes.ts";
 
+/**
+ * A replica recognises bookkeeping by the command's name, and a released one would put the writes of
+ * a new name into the feed. These rounds therefore borrow the name of the consumers' command. No
+ * cursor moves, because replicas apply the logged writes without running the command.
+ */
+const BOOKKEEPING_COMMAND = CURSOR_COMMAND;
+
 export interface BookkeepingWrite {
   readonly table: string;
   readonly key: string;
@@ -27,7 +34,7 @@ export function createBookkeepingRound(
   for (const { table, key, row } of rows) writes.write(table, key, row && toStoredRow(row));
   const call: CallEffects = {
     serial: revision + 1,
-    command: CURSOR_COMMAND,
+    command: BOOKKEEPING_COMMAND,
     timestamp: 0n,
     nowMs: 0,
     result: { type: "returned", value: encodeValue("a result", undefined) },
@@ -35,6 +42,8 @@ export function createBookkeepingRound(
     numbers: [],
     writes: writes.encode(),
   };
+  // The format requires a session for every call, and identifies it by `disk`. Using a node's session
+  // would consume a serial that the node gives to one of its own calls.
   const session = { disk: clusterId, boot: 0, nonce: 0 };
   return { ...EMPTY_ROUND, batches: [{ session, waitingFrom: call.serial, calls: [call] }] };
 }

@@ -42,11 +42,11 @@ const WAIT_MS_MAX = 300_000;
 const DEADLINE_MS = { usual: 10_000, max: 60_000 };
 
 export const applicationRequests = {
-  Call: strictly(CallRequest, undefined, "name or input"),
-  Query: strictly(QueryRequest, undefined, "name"),
-  OpenCallSession: strictly(OpenCallSessionRequest, undefined, "name"),
-  CallInSession: strictly(CallInSessionRequest, 3, "name"),
-  CloseCallSession: strictly(CloseCallSessionRequest, undefined, "name"),
+  Call: strictly(CallRequest, { stringsName: "name or input" }),
+  Query: strictly(QueryRequest, { stringsName: "name" }),
+  OpenCallSession: strictly(OpenCallSessionRequest, { stringsName: "name" }),
+  CallInSession: strictly(CallInSessionRequest, { nestedField: 3, stringsName: "name" }),
+  CloseCallSession: strictly(CloseCallSessionRequest, { stringsName: "name" }),
 };
 
 /** The errors that are about this node, and not about the request. */

@@ -87,9 +87,12 @@ export class Sequences {
     if (hasClaim(options)) {
       return onlyBlock(await this.#run(requests, limits, this.#claimer([block], options)));
     }
-    return this.#run(requests, limits, (left) =>
-      mayShare && left === limits ? this.#queue.share(key, count) : this.#takeBlock(block, left),
-    );
+    return this.#run(requests, limits, (left) => {
+      // `#run` passes `limits` itself unless the call has waited for its sequence to be created.
+      // Such a call must not share a request, which would give it the entire default deadline again.
+      const hasWaited = left !== limits;
+      return mayShare && !hasWaited ? this.#queue.share(key, count) : this.#takeBlock(block, left);
+    });
   }
 
   async batch(

@@ -49,7 +49,8 @@ export function knownLeader(readings: ReadinessFacts): KnownLeader | undefined {
  * one.
  */
 export function reaches(from: Links, node: number | undefined): boolean {
-  // The nodes on a host's log have no connections, and reach each other through that log.
+  // The nodes on a host's log have no connections, and reach each other through that log. A
+  // status has no field for the kind of log, so those nodes report a cluster ID with a fixed prefix.
   if (isHostLogId(from.clusterId)) return true;
   return from.node === node || from.peers.some((peer) => peer.node === node && peer.connected);
 }

@@ -31,7 +31,7 @@ const FORMAT_MAX = 255;
 /** The decoder for the requests of each method. */
 export const adminRequests = {
   ListMembers: strictly(ListMembersRequest),
-  AddLearner: strictly(AddLearnerRequest, undefined, "address"),
+  AddLearner: strictly(AddLearnerRequest, { stringsName: "address" }),
   Promote: strictly(PromoteRequest),
   RemoveNode: strictly(RemoveNodeRequest),
   ActivateFormat: strictly(ActivateFormatRequest),

@@ -30,7 +30,7 @@ const PAGES_WAITING_MAX = 16;
 export const claimRequests = {
   OpenSession: strictly(OpenSessionRequest),
   CloseSession: strictly(CloseSessionRequest),
-  ClaimSeq: strictly(ClaimSeqRequest, 1),
+  ClaimSeq: strictly(ClaimSeqRequest, { nestedField: 1 }),
   ListClaims: strictly(ListClaimsRequest),
 };
 

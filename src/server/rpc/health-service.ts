@@ -16,9 +16,9 @@ const SERVICE = "/grpc.health.v1.Health";
 
 /** The decoder for the requests of each method. */
 export const healthRequests = {
-  Check: strictly(HealthCheckRequest, undefined, "service name"),
+  Check: strictly(HealthCheckRequest, { stringsName: "service name" }),
   List: strictly(HealthListRequest),
-  Watch: strictly(HealthCheckRequest, undefined, "service name"),
+  Watch: strictly(HealthCheckRequest, { stringsName: "service name" }),
 };
 
 export function healthMethods(states: HealthStates): readonly Method[] {

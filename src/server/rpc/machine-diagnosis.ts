@@ -15,7 +15,11 @@ export const MEMORY_ADVICE =
 /** The fields that a node's own status and the status message have in common. */
 type MachineState = Omit<LogMachineStatus, "rows">;
 
-/** Released nodes send a machine's problems without codes, and a finding names no machine. */
+/**
+ * Recognises the failure by its message, whose wording is therefore part of the protocol. The status
+ * offers nothing else: released nodes send a machine's problems without codes, and the finding
+ * `migration-failed` has no field for the machine.
+ */
 export function hasFailedMigration({ problems }: MachineState): boolean {
   return problems.some((problem) => problem.includes(BECAUSE_OF_MIGRATION));
 }

@@ -52,8 +52,8 @@ export const nodeRequests = {
   PeekSeq: strictly(PeekSeqRequest),
   ListSeqs: strictly(ListSeqsRequest),
   CopyState: strictly(CopyStateRequest),
-  Revert: strictly(RevertRequest, undefined, "machine, cursor or reason"),
-  Correct: strictly(CorrectRequest, undefined, "machine, rows or reason"),
+  Revert: strictly(RevertRequest, { stringsName: "machine, cursor or reason" }),
+  Correct: strictly(CorrectRequest, { stringsName: "machine, rows or reason" }),
   ...claimRequests,
   ...leaseRequests,
 };

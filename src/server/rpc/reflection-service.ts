@@ -17,8 +17,13 @@ import { encode } from "./unary.ts";
 const REQUEST_MAX = 1_024;
 /** Maximum number of responses that the client has not read. */
 const UNREAD_MAX = 16;
+/** The number of the only field of a request that holds a message. */
+const FILE_CONTAINING_EXTENSION = 5;
 
-const readRequest = strictly(ServerReflectionRequest, 5, "name");
+const readRequest = strictly(ServerReflectionRequest, {
+  nestedField: FILE_CONTAINING_EXTENSION,
+  stringsName: "name",
+});
 
 export const reflectionRequests = { ServerReflectionInfo: readRequest };
 

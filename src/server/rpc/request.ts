@@ -14,23 +14,26 @@ interface Decoder<T> {
   decode(input: BinaryReader): T;
 }
 
+interface RequestShape {
+  /** The number, in the `.proto` file, of the field that holds nested messages, if any. */
+  readonly nestedField?: number;
+  /** What an error message calls the request's strings. @defaultValue "sequence key" */
+  readonly stringsName?: string;
+}
+
 class InvalidUtf8 extends Error {}
 
 /**
  * Creates a strict decoder, which rejects strings that are not valid UTF-8. The default decoders
  * replace invalid bytes with U+FFFD, which would merge distinct keys into one sequence.
- *
- * @param nested The number of the field that holds nested messages, if any.
- * @param texts What the request's strings are called in the error message.
  */
 export function strictly<Request>(
   decoder: Decoder<Request>,
-  nested?: number,
-  texts = "sequence key",
+  { nestedField, stringsName = "sequence key" }: RequestShape = {},
 ): ReadRequest<Request> {
   return (bytes) => {
     try {
-      checkFields(bytes, nested);
+      checkFields(bytes, nestedField);
       return { type: "read", request: decoder.decode(new BinaryReader(bytes, decodeString)) };
     } catch (error) {
       // the reader throws errors of many classes for malformed bytes
@@ -38,7 +41,7 @@ export function strictly<Request>(
         type: "malformed",
         reason:
           error instanceof InvalidUtf8
-            ? `invalid ${texts}`
+            ? `invalid ${stringsName}`
             : `malformed request: ${messageOf(error)}`,
       };
     }

@@ -36,7 +36,7 @@ export const tsoRequests = {
   GetTs: readGetTs,
   GetCurrentMaxSafe: strictly(GetCurrentMaxSafeRequest),
   GetSeq: readGetSeq,
-  GetSeqBatch: strictly(GetSeqBatchRequest, 1),
+  GetSeqBatch: strictly(GetSeqBatchRequest, { nestedField: 1 }),
   AcquireLease: strictly(AcquireLeaseRequest),
   RenewLease: strictly(RenewLeaseRequest),
   ReleaseLease: strictly(ReleaseLeaseRequest),

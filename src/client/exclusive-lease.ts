@@ -325,7 +325,7 @@ class Acquisition {
     } else {
       this.#queue.obstacle = error;
       this.#context.logger.warn(
-        { holder: this.#holder.toString(), error: error.message },
+        { event: "lease-request-failed", holder: this.#holder.toString(), error: error.message },
         "failed to request a lease; still waiting",
       );
     }

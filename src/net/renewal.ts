@@ -9,14 +9,16 @@ import { WatchedFiles, type WatchedFilesOptions } from "./watched-files.ts";
 const CHECK_MS = 10_000;
 const WARNING_DAYS = 7;
 
+/** The prefix of the log events. */
+type RenewalKind = "access" | "etcd-password" | "etcd-tls" | "peer-tls" | "tls";
+
 export interface Renewal extends Pick<WatchedFilesOptions, "files"> {
   /** The path of the certificate, if one of `files` is a certificate. */
   readonly cert?: string | undefined;
   /** Uses the changed files for new connections. Throws if they cannot be used. */
   readonly use: WatchedFilesOptions["onChange"];
   readonly logger: Logger;
-  /** The log event prefix. The event `<event>-renewed` has the path of `cert`, or else of the first file, in `<option>`. */
-  readonly event: string;
+  /** The field of `<kind>-renewed` that has the path of `cert`, or else of the first file. */
   readonly option: string;
   readonly renewed: string;
   readonly refused: string;
@@ -52,21 +54,21 @@ export async function reloadCertificates(logger: Logger): Promise<void> {
 }
 
 /** Starts watching for renewed files and for expiry. Returns a function that stops both. */
-export function watchRenewals(renewal: Renewal): () => void {
-  const { files, cert, use, logger, event, option, renewed, refused } = renewal;
+export function watchRenewals(kind: RenewalKind, renewal: Renewal): () => void {
+  const { files, cert, use, logger, option, renewed, refused } = renewal;
   const [path = ""] = cert === undefined ? files.keys() : [cert];
   let current = files;
   const watched = new WatchedFiles({
-    name: event,
+    name: kind,
     files,
     everyMs: CHECK_MS,
     onChange: (contentsOf) => {
       use(contentsOf);
       current = new Map([...files.keys()].map((each) => [each, contentsOf(each)]));
-      logger.info({ event: `${event}-renewed`, [option]: path }, renewed);
+      logger.info({ event: `${kind}-renewed`, [option]: path }, renewed);
     },
     onProblem: (details) =>
-      logger.warn({ event: `${event}-renewal-failed`, details }, `${refused}: ${details}`),
+      logger.warn({ event: `${kind}-renewal-failed`, details }, `${refused}: ${details}`),
   });
   const used = { path, files: watched };
   inUse.add(used);

@@ -47,12 +47,11 @@ export async function readServerFiles(given: ServerFiles): Promise<ReloadableTls
   return {
     tls: combineServerFiles(given, (path) => files.get(path), loadTls),
     reloadOnChange: (port, logger) =>
-      watchRenewals({
+      watchRenewals("tls", {
         files,
         cert: given.cert.path,
         use: (contentsOf) => port.renewTls(combineServerFiles(given, contentsOf, loadRenewal)),
         logger,
-        event: "tls",
         option: "tlsCert",
         renewed: "new connections use the renewed certificate",
         refused:
@@ -74,12 +73,11 @@ export async function readPeerFiles(
   return {
     tls: combinePeerFiles(given, (path) => files.get(path), host),
     reloadOnChange: (port, logger) =>
-      watchRenewals({
+      watchRenewals("peer-tls", {
         files,
         cert: given.cert.path,
         use: (contentsOf) => port.renewTls(combinePeerFiles(given, contentsOf, host)),
         logger,
-        event: "peer-tls",
         option: "peerTlsCert",
         renewed: "new peer connections use the renewed certificate",
         refused:

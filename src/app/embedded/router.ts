@@ -96,7 +96,7 @@ export class Router {
     this.#isRunning = false;
   }
 
-  #warn(event: string, message: string): void {
+  #warn(event: "machine-unknown" | "relay-failed", message: string): void {
     const { timers, logger } = this.#parts;
     if (this.#limiter.admit(timers.now(), event)) logger.warn({ event }, message);
   }

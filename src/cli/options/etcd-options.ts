@@ -95,7 +95,7 @@ export async function readEtcdOptions(flags: EtcdFlags): Promise<EtcdOptions> {
     location,
     watch: (logger) => ({
       ...location,
-      password: login?.watch(logger, "etcd"),
+      password: login?.watch(logger, "etcd-password"),
       tls: tls && watchTls(flags, files, logger),
     }),
   };
@@ -136,14 +136,13 @@ function tlsOf(
 
 function watchTls(flags: EtcdFlags, files: Files, logger: Logger): () => ClientTls {
   let tls = tlsOf(flags, (path) => files.get(path));
-  watchRenewals({
+  watchRenewals("etcd-tls", {
     files,
     cert: flags.etcdCert,
     use: (contentsOf) => {
       tls = tlsOf(flags, contentsOf, loadRenewal);
     },
     logger,
-    event: "etcd-tls",
     option: "path",
     renewed: "new connections to etcd use the renewed certificates",
     refused:

@@ -12,9 +12,9 @@ export interface PasswordFile {
   readonly password: string;
   /**
    * Watches the file until the process exits, and returns a function that gives the current
-   * password. A pipe is not watched. `store` is the prefix of the log events.
+   * password. A pipe is not watched. `kind` is the prefix of the log events.
    */
-  watch(logger: Logger, store: string): () => string;
+  watch(logger: Logger, kind: "etcd-password"): () => string;
 }
 
 /** @throws ExitError that identifies the flag and the file */
@@ -22,15 +22,14 @@ export async function readPasswordFile(flag: string, path: string): Promise<Pass
   const contents = await readInput(path, PASSWORD_MAX);
   const isFile = path !== "-" && (await stat(path)).isFile();
   let password = parsePassword(`${flag} ${path}`, contents);
-  const watch: PasswordFile["watch"] = (logger, store) => {
+  const watch: PasswordFile["watch"] = (logger, kind) => {
     if (isFile) {
-      watchRenewals({
+      watchRenewals(kind, {
         files: new Map([[path, contents]]),
         use: (contentsOf) => {
           password = parsePassword(`${flag} ${path}`, contentsOf(path));
         },
         logger,
-        event: `${store}-password`,
         option: "path",
         renewed: "the next login uses the new password",
         refused: `${flag} has changed but cannot be used; the server keeps using the previous password`,

@@ -32,14 +32,13 @@ export async function watchAccessFile(path: string, logger: Logger): Promise<Wat
   const isFile = path !== "-" && (await stat(path)).isFile();
   const stop = !isFile
     ? () => undefined
-    : watchRenewals({
+    : watchRenewals("access", {
         files: new Map([[path, contents]]),
         use: (contentsOf) => {
           rules = parseFile(path, contentsOf(path));
           server?.setAccess(rules);
         },
         logger,
-        event: "access",
         option: "path",
         renewed: "the changed access rules are in force",
         refused: "--access has changed but cannot be used; the previous rules stay in force",

@@ -4,7 +4,7 @@
  */
 
 import { LogLimiter } from "../../base/log-limiter.ts";
-import type { Logger } from "../../base/logger.ts";
+import type { LogFields, Logger } from "../../base/logger.ts";
 import { nameOption } from "../../base/option-names.ts";
 import { describeCertificate, type PeerNames, readPeerNames } from "../transport/peer-names.ts";
 
@@ -71,13 +71,14 @@ export class PeerAccess {
     const fields = { operation, certificate: names };
     if (rules === undefined) {
       this.#warn(
-        { event: "member-change-unchecked", ...fields },
+        "member-change-unchecked",
+        fields,
         `the certificate for ${names} was allowed to ${action}, although it is not valid for ${host}. Any certificate from the peer CA can do this: restrict it with ${nameOption("--access")}`,
       );
       return undefined;
     }
     const refusal = `the certificate for ${names} may not ${action}: it is not valid for ${host}, and does not belong to a user with "admin": true in the access file. Pass such a certificate with ${nameOption("--peer-tls-cert")} and ${nameOption("--peer-tls-key")}, or add this one to the "certificates" of such a user on every node. A token has no effect on the peer port`;
-    this.#warn({ event: "member-change-denied", ...fields }, refusal);
+    this.#warn("member-change-denied", fields, refusal);
     return refusal;
   }
 
@@ -95,10 +96,14 @@ export class PeerAccess {
     return `its certificate, for ${describeCertificate(certificate)}, is not valid for the host of any known member. If it is a new member and this persists, add its certificate to a user with "admin": true in this node's access file`;
   }
 
-  #warn(fields: { readonly event: string }, message: string): void {
+  #warn(
+    event: "member-change-denied" | "member-change-unchecked",
+    fields: LogFields,
+    message: string,
+  ): void {
     const { logger, now } = this.#options;
-    const line = this.#limiter.admit(now(), fields.event);
-    if (line) logger.warn({ ...fields, suppressed: line.omitted }, message);
+    const line = this.#limiter.admit(now(), event);
+    if (line) logger.warn({ event, ...fields, suppressed: line.omitted }, message);
   }
 }
 

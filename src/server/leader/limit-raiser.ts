@@ -201,7 +201,7 @@ export class LimitRaiser {
     );
   }
 
-  #warnOnce(event: string, text: string): void {
+  #warnOnce(event: "limit-ignored" | "limits-wait", text: string): void {
     if (this.#logged.has(text)) return;
     this.#logged.add(text);
     this.#parts.logger.warn({ event }, text);

@@ -2,15 +2,17 @@ import type { Logger } from "../../base/logger.ts";
 import { DAY_MS } from "../../format.ts";
 import type { StoreWarning } from "../../oracle/store-status.ts";
 
+/** The prefix of the log events. */
+type StoreKind = "etcd" | "postgres";
+
 /** Logs each warning when it first appears, and once per day while it persists. */
 export class WarningLog {
   readonly #logger: Logger;
-  readonly #kind: string;
+  readonly #kind: StoreKind;
   /** The time at which each warning was last logged. */
   readonly #written = new Map<string, number>();
 
-  /** @param storeKind The prefix of the events, such as "etcd". */
-  constructor(logger: Logger, storeKind: string) {
+  constructor(logger: Logger, storeKind: StoreKind) {
     this.#logger = logger;
     this.#kind = storeKind;
   }

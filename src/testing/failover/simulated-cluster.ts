@@ -499,7 +499,7 @@ export abstract class SimulatedCluster<Node> {
     if (this.#phase === "ended") return;
     this.#phase = "abandoned";
     this.#timers.freeze();
-    process.emitWarning(ABANDONED);
+    process.emitWarning(ABANDONED, { code: "TSO_CLUSTER_ABANDONED" });
   }
 
   #checkNotAbandoned(): void {

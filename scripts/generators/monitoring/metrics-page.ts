@@ -1,7 +1,5 @@
 import { METRICS } from "../../../src/monitoring/metrics/series.ts";
-import { ALERTS, type Alert } from "./alerts.ts";
-
-const PAGE_WIDTH = 100;
+import { ALERTS } from "./alerts.ts";
 
 const INTRODUCTION = `# Metrics and alerts
 
@@ -38,9 +36,13 @@ const NOTES = `
 const ALERT_RULES = `
 ## Alerts
 
-These alerts are defined in [\`deploy/prometheus/rules.yml\`](../../deploy/prometheus/rules.yml). A
-\`critical\` alert means that requests are failing, soon will, or may return wrong results. A
-\`warning\` can wait until working hours.
+Look an alert up by its name in [\`deploy/prometheus/rules.yml\`](../../deploy/prometheus/rules.yml),
+which has its query. Its annotation \`description\` says what is wrong and what to do, and is sent
+with the alert. A \`critical\` alert means that requests are failing, soon will, or may return wrong
+results. A \`warning\` can wait until working hours.
+
+| Alert | Severity | Fires after |
+|---|---|---|
 `;
 
 export function metricsPage(): string {
@@ -51,30 +53,12 @@ export function metricsPage(): string {
     ),
     NOTES,
     ALERT_RULES,
-    ...ALERTS.map(renderAlert),
+    ...ALERTS.map(({ name, severity, for: duration }) => row(`\`${name}\``, severity, duration)),
   ].join("");
 }
 
 function renderSeries(name: string, labels: readonly string[]): string {
   return labels.length === 0 ? `\`${name}\`` : `\`${name}{${labels.join(",")}}\``;
-}
-
-function renderAlert({ name, severity, for: duration, query, description }: Alert): string {
-  return `
-### ${name}
-
-Fires as \`${severity}\` after ${duration} of:
-
-\`\`\`text
-${wrap(query)}
-\`\`\`
-
-${wrap(description.replace(/--log warn|--[a-z-]+/g, "`$&`"))}
-`;
-}
-
-function wrap(text: string): string {
-  return text.replace(new RegExp(`(.{1,${PAGE_WIDTH}})(?: |$)`, "g"), "$1\n").trimEnd();
 }
 
 function row(...cells: readonly string[]): string {

@@ -5,7 +5,7 @@ import { FINDING_CODES } from "../../src/server/findings/finding.ts";
 import { readFile } from "../support/manual.ts";
 
 const page = readFileSync(new URL("../../docs/reference/errors.md", import.meta.url), "utf8");
-const SECTION = /^`(TSO_\w+)`\n(?:\nOutcome: `([\w-]+)`\.\n)?(.*)\n\*\*Action:\*\*(.*)$/s;
+const SECTION = /^`(TSO_\w+)`\n(?:\nOutcome: `([\w-]+)`\.\n)?(.*)\n\*Action:\*(.*)$/s;
 const sections = page.split(/^#+ /m).flatMap((text) => {
   const [, code, outcome = "not-applied", cause = "", advice = ""] = SECTION.exec(text) ?? [];
   return code === undefined ? [] : [{ code, outcome, cause, advice }];

@@ -3,6 +3,7 @@
  * paxos-piggyback, and paxos-standalone has its own file.
  */
 import { describe, expect, test } from "vitest";
+import { readShownOutput } from "../support/manual.ts";
 import { exampleOutput as output } from "../support/processes/examples.ts";
 
 describe("each example runs, and prints the expected output", () => {
@@ -84,6 +85,10 @@ describe("each example runs, and prints the expected output", () => {
     const lines = (await output("failover-demo")).split("\n");
     expect(lines.filter((line) => line.includes("not leader"))).toHaveLength(2);
     expect(lines).toContain("4 timestamps, strictly increasing");
+  });
+
+  test("adopt-a-raft-log: the series continues, also after a restart from a new snapshot", async () => {
+    expect(await output("adopt-a-raft-log/main")).toBe(readShownOutput("adopt-a-raft-log"));
   });
 
   test("custom-driver: a second writer takes over without a gap", async () => {

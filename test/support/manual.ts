@@ -21,8 +21,20 @@ export const SECTION_PAGES = ["getting-started", "guides", "operations", "refere
   .map((section) => `docs/${section}`)
   .flatMap(pagesIn);
 
+/** The index of the examples, and the READMEs in their folders. */
+export const EXAMPLE_PAGES = readdirSync(join(ROOT, "examples"), {
+  recursive: true,
+  encoding: "utf8",
+})
+  .filter((path) => path.endsWith(".md"))
+  .map((path) => join("examples", path));
+
 /** Every page of the repository. */
-export const PAGES = [...[".", "docs", "deploy", "examples"].flatMap(pagesIn), ...SECTION_PAGES];
+export const PAGES = [
+  ...[".", "docs", "deploy"].flatMap(pagesIn),
+  ...EXAMPLE_PAGES,
+  ...SECTION_PAGES,
+];
 
 /** Returns the targets of all links and images. */
 export function findLinks(markdown: string): string[] {
@@ -78,6 +90,14 @@ export function findSamples(markdown: string): Sample[] {
       },
     ];
   });
+}
+
+/** Returns the output that the README in a folder of `examples` shows for its program. */
+export function readShownOutput(folder: string): string {
+  const page = `examples/${folder}/README.md`;
+  const [, output] = /^Output:\n\n```text\n(.*?)^```/ms.exec(readFile(page)) ?? [];
+  if (output === undefined) throw new Error(`${page} shows no output`);
+  return output;
 }
 
 /** Flattens lists and quotations, so that a code block in a numbered step is found too. */

@@ -1,7 +1,7 @@
 /**
  * Snapshot isolation with `getTs`. Eight writers transfer money between ten accounts, and two
  * readers add up the balances, while the leader of a three-process oracle is killed. The store is
- * in `mvcc-store.ts`, and `docs/guides/snapshot-isolation.md` explains it.
+ * in the folder `snapshot-isolation`, whose README explains it.
  *
  *     npx tsx examples/snapshot-isolation.ts
  */
@@ -13,7 +13,7 @@ import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { OracleClient } from "tsoracle/client";
 import { freePorts } from "./free-ports.ts";
-import { MvccStore, WriteConflict } from "./mvcc-store.ts";
+import { MvccStore, WriteConflict } from "./snapshot-isolation/mvcc-store.ts";
 
 const ACCOUNTS = Array.from({ length: 10 }, (_, index) => `account-${index}`);
 const TOTAL = 1_000;

@@ -1,8 +1,12 @@
 import { setImmediate } from "node:timers/promises";
 import { Timestamps } from "tsoracle/client";
 import { describe, expect, test } from "vitest";
-import { MvccStore, type Transaction, WriteConflict } from "../../examples/mvcc-store.ts";
-import { readFile } from "../support/manual.ts";
+import {
+  MvccStore,
+  type Transaction,
+  WriteConflict,
+} from "../../examples/snapshot-isolation/mvcc-store.ts";
+import { readShownOutput } from "../support/manual.ts";
 import { exampleOutput } from "../support/processes/examples.ts";
 
 test("snapshot-isolation: every snapshot has the same sum while the leader is killed", async () => {
@@ -19,11 +23,9 @@ test("snapshot-isolation: every snapshot has the same sum while the leader is ki
   ]);
 });
 
-test("the guide shows the store that the example runs", () => {
-  const source = readFile("examples/mvcc-store.ts");
-  expect(readFile("docs/guides/snapshot-isolation.md")).toContain(
-    source.slice(source.indexOf("export ")),
-  );
+test("the earlier of two writers keeps its snapshot, and is aborted", async () => {
+  const output = await exampleOutput("snapshot-isolation/conflict");
+  expect(output).toBe(readShownOutput("snapshot-isolation"));
 });
 
 describe("while the response with a commit timestamp is delayed", () => {

@@ -1,4 +1,4 @@
-/** A key-value store with snapshot isolation. `docs/guides/snapshot-isolation.md` explains it. */
+/** A key-value store with snapshot isolation. README.md explains it. */
 import { setTimeout } from "node:timers/promises";
 import type { OracleClient } from "tsoracle/client";
 

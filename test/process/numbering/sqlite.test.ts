@@ -1,15 +1,17 @@
-/** The guide's SQLite program, in processes that share its file. */
+/** The SQLite example, alone and in processes that share its file. */
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import Database from "libsql";
 import { expect, onTestFinished, test } from "vitest";
-import { findSamples, ROOT, readFile } from "../../support/manual.ts";
+import { ROOT, readFile, readShownOutput } from "../../support/manual.ts";
 import { addressOf, serve } from "../../support/oracle/served.ts";
+import { edit } from "../../support/processes/sample-project.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 
 const ROWS = 40;
 
-test("two processes of the guide's SQLite program store and number every row", async () => {
+/** Returns a user's project, and the example's source with the address of a new server. */
+async function createProject() {
   const processes = new Processes();
   const served = await serve({ startMs: Date.now() });
   onTestFinished(async () => {
@@ -22,10 +24,23 @@ test("two processes of the guide's SQLite program store and number every row", a
   for (const name of ["libsql", "tsx"]) {
     symlinkSync(join(ROOT, "node_modules", name), join(cwd, "node_modules", name));
   }
-  const samples = findSamples(readFile("docs/guides/numbering.md"));
-  const { source } = samples.find((each) => each.source.includes("libsql")) ?? expect.fail();
+  const example = readFile("examples/numbering-sqlite/main.ts");
+  const source = edit(example, /127\.0\.0\.1:50551/, addressOf(served.server));
+  const run = () =>
+    processes.start(["--import", "tsx", "invoices.mts"], { program: process.execPath, cwd });
+  return { cwd, source, run };
+}
+
+test("the SQLite example prints what its README shows", async () => {
+  const { cwd, source, run } = await createProject();
+  writeFileSync(join(cwd, "invoices.mts"), source);
+  expect(await run().ended).toMatchObject({ code: 0, stdout: readShownOutput("numbering-sqlite") });
+});
+
+test("two processes of the SQLite example store and number every row", async () => {
+  const { cwd, source, run } = await createProject();
   // Each process waits for the file `start`, so that their writes overlap.
-  const repeated = source.replace("127.0.0.1:50551", addressOf(served.server)).replace(
+  const repeated = source.replace(
     /^const row = .*?\n\n/ms,
     `import { existsSync } from "node:fs";
     import { setTimeout as delay } from "node:timers/promises";
@@ -35,8 +50,7 @@ test("two processes of the guide's SQLite program store and number every row", a
   );
   writeFileSync(join(cwd, "invoices.mts"), repeated);
   const start = async () => {
-    const options = { program: process.execPath, cwd };
-    const running = processes.start(["--import", "tsx", "invoices.mts"], options);
+    const running = run();
     await running.until("it has opened the database", () => running.stdout || undefined);
     return running;
   };

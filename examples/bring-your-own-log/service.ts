@@ -1,7 +1,6 @@
 /**
  * One process of an invoicing service, which publishes each invoice as JSON.
- * docs/guides/hand-written-service.md shows how to run three. It takes the flags of connect.ts,
- * and these:
+ * README.md shows how to run three. It takes the flags of connect.ts, and these:
  *
  *     --peers A,B,C          the HTTP addresses of all processes, in the same order on each
  *     --node N               this process's place in that list, from 1

@@ -1,11 +1,11 @@
-/** The shutdown and the replacement that docs/guides/hand-written-service.md describes. */
+/** The shutdown of both examples of docs/guides/hand-written-service.md, and its replacement. */
 import { join } from "node:path";
 import { openHostLog } from "tsoracle";
 import { createPostgresLog } from "tsoracle/logs/postgres";
 import { afterEach, expect, onTestFinished, test } from "vitest";
 import { createMachines } from "../../examples/bring-your-own-log/host.ts";
 import { encode, Ledger } from "../../examples/bring-your-own-log/ledger.ts";
-import { ROOT } from "../support/manual.ts";
+import { ROOT, readFile } from "../support/manual.ts";
 import { LOG_SCHEMA } from "../support/postgres/log-schema.ts";
 import { PostgresServer } from "../support/postgres/postgres-server.ts";
 import { reservePort } from "../support/processes/ports.ts";
@@ -25,6 +25,7 @@ import { until } from "../support/until.ts";
 
 const GUIDE = "guides/hand-written-service";
 const EXAMPLE = join(ROOT, "examples/bring-your-own-log");
+const LEDGER = readFile("examples/hand-written-service/invoices.ts");
 
 /** It imports modules that exist only on the manual's pages. */
 const REPLACEMENT = `
@@ -107,11 +108,18 @@ test("a plain replacement is refused, and an interrupted copy renumbers no order
   expect(await project.run(REPLACEMENT)).toBe("replaced");
 });
 
+test("the minimal service has the ledger that the manual explains", () => {
+  const shown = readSample("guides/piggybacking", "// invoices.mts");
+  // The linter allows no empty block in an example.
+  const linted = shown.replaceAll("discard() {}", "discard: () => undefined");
+  expect(LEDGER).toContain(linted.slice(linted.indexOf("import ")));
+});
+
 test("no caller keeps the service from ending", async () => {
   const project = new SampleProject(processes);
-  project.write("invoices.mts", readSample("guides/piggybacking", "// invoices.mts"));
+  project.write("invoices.ts", LEDGER);
   const memoryLog = `import { createMemoryLog } from ${JSON.stringify(join(EXAMPLE, "memory-log.ts"))};`;
-  let source = readSample(GUIDE, "createServer");
+  let source = readFile("examples/hand-written-service/node.ts");
   source = edit(source, /import .*"tsoracle\/logs\/.*/, memoryLog);
   source = edit(source, /await createJetStreamLog[^;]+/, "{ ...createMemoryLog(), close() {} }");
   const url = await project.localize("http://127.0.0.1:8001/invoices/order-1?cents=5");

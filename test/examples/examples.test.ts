@@ -92,14 +92,10 @@ describe("each example runs, and prints the expected output", () => {
   });
 
   test("custom-driver: a second writer takes over without a gap", async () => {
-    expect(await output("custom-driver")).toBe(
-      [
-        "A grants invoices 0 (3 of them)",
-        "B has taken over, and grants invoices 3 (2 of them)",
-        "A is refused: 9 FAILED_PRECONDITION: not leader",
-        "B continues with 5 (1 of them)",
-        "",
-      ].join("\n"),
-    );
+    expect(await output("custom-driver")).toBe(readShownOutput("custom-store"));
+  });
+
+  test("custom-store: the store passes the drivers' suite", async () => {
+    expect(await output("custom-store/conformance")).toMatch(/ pass [1-9]\d*\b.* fail 0\b/s);
   });
 });

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
-const guide = readFileSync(join(root, "docs/guides/jetstream.md"), "utf8");
+const guide = readFileSync(join(root, "docs/reference/platforms.md"), "utf8");
 const [, version] = /tests on nats-server (2\.\d+\.\d+)/.exec(guide) ?? [];
 assert(version, "the guide names the oldest tested nats-server");
 

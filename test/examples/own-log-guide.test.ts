@@ -27,8 +27,8 @@ const OPERATIONS = "operations/own-log-recovery";
 const MACHINE = readSample(GUIDE, "// billing.mts");
 const SERVICE = readSample(GUIDE, "createServer");
 const BACKUP = readSample(GUIDE, "log.backup()");
-const RECOVERY = readSample(GUIDE, "recoverHostLog");
-const PUT_BACK = readSample(GUIDE, "putBack");
+const RECOVERY = readSample(OPERATIONS, "recoverHostLog");
+const PUT_BACK = readSample(OPERATIONS, "putBack");
 
 const processes = new Processes();
 afterEach(() => processes.end());
@@ -141,7 +141,7 @@ test.skipIf(isMissing("postgres"))("no caller keeps the service from ending", as
 
 test.skipIf(isMissing("postgres"))("a monitored node recovers from its snapshot", async () => {
   const { project, start, request, loseLog } = await prepareTrial();
-  const ports = edit(readFragment(OPERATIONS, "endpointOf"), /\$\{9000 \+ node\}/, "9001");
+  const ports = edit(readFragment(GUIDE, "endpointOf"), /\$\{9000 \+ node\}/, "9001");
   const monitored = `import { serveMonitoring } from "tsoracle/monitoring";
     ${edit(SERVICE, /const app = .*/, ports)}`;
   const node = await start(1, monitored, "--init");
@@ -263,7 +263,7 @@ async function prepareTrial() {
   }
 
   async function loseLog(): Promise<void> {
-    const [, statements] = /```sql\n([^`]+)```/.exec(readFile(`docs/${GUIDE}.md`)) ?? [];
+    const [, statements] = /```sql\n([^`]+)```/.exec(readFile(`docs/${OPERATIONS}.md`)) ?? [];
     assert(statements, "the guide has the SQL of its rehearsal");
     await postgres.sql(statements);
     useSnapshots("snapshots_2");
@@ -283,7 +283,9 @@ async function prepareTrial() {
 
 /** Returns the service after the edit that makes it publish every invoice again. */
 function renamePublisher(): string {
-  const step = /change the name to `(.+?)`, and add `(.+?)`/.exec(readFile(`docs/${GUIDE}.md`));
+  const step = /change the name to `(.+?)`, and add `(.+?)`/.exec(
+    readFile(`docs/${OPERATIONS}.md`),
+  );
   const [, name, option] = step ?? [];
   assert(name && option, "the guide says how to rename the publisher");
   return edit(edit(SERVICE, /"publisher"/, name), /async rebuild/, `${option} $&`);

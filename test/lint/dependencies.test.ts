@@ -48,7 +48,7 @@ test("the setting for pnpm names every runtime or peer dependency that has an in
     .map((path) => ({ name: path.replace(/.*node_modules\//, ""), isDev: packages[path].dev }))
     .filter(({ name, isDev }) => !isDev || name in packages[""].peerDependencies)
     .map(({ name }) => name);
-  const [setting = ""] = /^allowBuilds:[^`]*/m.exec(read("docs/getting-started/install.md")) ?? [];
+  const [setting = ""] = /^allowBuilds:[^`]*/m.exec(read("docs/reference/platforms.md")) ?? [];
   expect(parse(setting).allowBuilds).toEqual(
     Object.fromEntries(names.map((name) => [name, false])),
   );

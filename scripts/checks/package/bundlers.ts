@@ -9,7 +9,7 @@ import { BACKENDS, manifest, run, writeFiles } from "./user.ts";
 
 type Environment = Readonly<Record<string, string>>;
 
-const GUIDE = "docs/guides/application.md";
+const GUIDE = "docs/guides/web-frameworks.md";
 const INSTALL = ["install", "--ignore-scripts", "--prefer-offline"];
 const NEXT_PACKAGES = ["next@16.5.3", "react@19.3.1", "react-dom@19.3.1"];
 const NEXT = "node_modules/next/dist/bin/next";

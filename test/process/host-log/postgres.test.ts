@@ -246,7 +246,7 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("on a PostgreSQL table", () 
       pool.query(`INSERT INTO events (type) SELECT 'placed' FROM generate_series(1, ${count})`);
     await pool.query("ALTER TABLE events DROP bytes, ADD type text");
     await write(300);
-    const guide = readFile("docs/guides/postgres-log.md");
+    const guide = readFile("docs/guides/shared-log.md");
     await pool.query(/^ALTER TABLE events ADD bytes .*/m.exec(guide)?.[0] ?? expect.fail());
     const backend = await open();
     const first = await startNode(backend, { position: 99 }); // The first row has position 100.

@@ -120,7 +120,7 @@ test("errors, schemas and metrics work across two copies of the package", async 
  * environment is that of a first start in production, unless `env` overrides it.
  */
 async function runRecipe(main: string, env = {}) {
-  const samples = findSamples(readFile("docs/guides/application.md"));
+  const samples = findSamples(readFile("docs/guides/web-frameworks.md"));
   const code = samples.find(({ source }) => source.includes("globalThis"))?.source ?? "";
   const project = createProject({
     "first.mts": code,

@@ -48,7 +48,7 @@ test("the page's commands find, revert and restore a mistaken delete", async () 
   await expect.poll(findArchivedMs).toBeGreaterThan(endedMs);
   writeFileSync(join(cwd, "next.csv"), "key,next\ninvoices,3\n");
 
-  const archives = readFile("docs/operations/backup.md")
+  const archives = readFile("docs/operations/archive.md")
     .split(/^##+ /m)
     .filter((section) => /^(Verify it|Take a single backup)/.test(section));
   const recovery = readFile("docs/operations/application-recovery.md");

@@ -9,16 +9,17 @@ const [page = ""] = readFile("docs/getting-started/quickstart.md").split("## Sta
 const processes = new Processes();
 afterAll(() => processes.end());
 
-/** Starts the bare command, as `npm start` does, but on a free port. Returns its address. */
+/** Starts the server as the page does, but on a free port. Returns its address. */
 function start(): Promise<string> {
   const env = { TSORACLE_LISTEN: "127.0.0.1:0" };
-  return processes.start([], { cwd: processes.directory(), env }).serving();
+  const [, command = "missing"] = /^npx tsoracle (serve .*)$/m.exec(page) ?? [];
+  return processes.start(command.split(" "), { cwd: processes.directory(), env }).serving();
 }
 
 test("the quickstart's commands behave as documented", async () => {
   const env = { TSORACLE_ENDPOINTS: await start() };
   const outputs = new Map<string, string>();
-  for (const [, command = ""] of page.matchAll(/^node bin\/tsoracle\.js (.*?)(?: +#|$)/gm)) {
+  for (const [, command = ""] of page.matchAll(/^npx tsoracle (?!serve)(.*?)(?: +#|$)/gm)) {
     const { code, stdout, stderr } = await processes.run(command.split(" "), { env });
     expect({ command, code, stderr }).toEqual({ command, code: 0, stderr: "" });
     outputs.set(command, stdout);

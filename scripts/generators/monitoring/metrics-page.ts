@@ -29,7 +29,7 @@ const NOTES = `
   requests were refused.
 - \`tsoracle_disk_free_bytes\` is the result of the latest check. Cluster nodes check every second,
   and \`serve file\` checks after a commit.
-- Apart from \`tsoracle_archive_failing\`, the [archive's metrics](../operations/monitoring.md#archive)
+- Apart from \`tsoracle_archive_failing\`, the [archive's metrics](../operations/application-monitoring.md#archive)
   need the option \`archive\`. The two timestamps are absent while nothing can be restored.
 `;
 

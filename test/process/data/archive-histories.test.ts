@@ -262,7 +262,7 @@ test("a command that release 0.3.0 archived is reverted by its cursor, once", as
 });
 
 test.skipIf(isMissing("rclone"))("the manual's script copies an archive under writes", async () => {
-  const [, section = ""] = readFile("docs/operations/backup.md").split(/^### (?:Copy|Limits)/m);
+  const [, section = ""] = readFile("docs/operations/archive.md").split(/^## (?:Copy|Limits)/m);
   const script = [...section.matchAll(/```sh\n(.*?)```/gs)].map(([, block]) => block).join("");
   const command = `tsoracle() { "${process.execPath}" "${locate("bin/tsoracle.js")}" "$@"; }\n`;
   const remote = { RCLONE_CONFIG_STORE_TYPE: "alias", RCLONE_CONFIG_STORE_REMOTE: at("bucket") };

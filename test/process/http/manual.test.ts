@@ -20,7 +20,7 @@ afterEach(() => processes.end());
 describe.skipIf(isMissing("curl"))("the curl commands", () => {
   test("of the README allocate a number, and return it again", async () => {
     const quickstart = readFile("docs/getting-started/quickstart.md");
-    const [, args = ""] = /`npm start -- (--http-listen .*?)`/.exec(quickstart) ?? [];
+    const [, args = ""] = /`npx tsoracle serve file (--http-listen .*?)`/.exec(quickstart) ?? [];
     const run = await serve(args);
     const [{ script } = { script: "" }] = findCommands(quickstart);
     expect(JSON.parse(await run(script))).toMatchObject({ start: "0", known: false });

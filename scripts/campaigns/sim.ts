@@ -1,6 +1,6 @@
 /**
  * Simulates clusters and single nodes in virtual time, with one run per seed
- * (docs/guides/testing.md). Stops at the first failed run, saves its settings in
+ * (docs/internals/testing.md). Stops at the first failed run, saves its settings in
  * `sim-failure-<profile>-<seed>.json`, and prints the violation and the commands that repeat,
  * print, draw and shrink the run.
  *

@@ -1,7 +1,7 @@
 /**
  * Simulates the full stack, with one run per seed: the log, the envelope, the oracle behind the
  * server code, an application that allocates numbers, and clients whose responses are checked
- * (docs/guides/testing.md). At the first failed run, prints how to repeat it and exits with 1.
+ * (docs/internals/testing.md). At the first failed run, prints how to repeat it and exits with 1.
  *
  *     npm run stack -- [--seeds N] [--from S] [--seconds N] [--profile P]
  *

@@ -50,9 +50,13 @@ test.each(PAGES)("%s links only to files of the archive and to existing headings
   expect(broken.map(({ link }) => link)).toEqual([]);
 });
 
-test("the index links to every page", () => {
-  const linked = relativeLinks("docs/README.md").map(({ path }) => path);
-  expect(SECTION_PAGES.filter((page) => !linked.includes(page))).toEqual([]);
+test("every page is in the manual's index, or in that of the design notes", () => {
+  const unlisted = SECTION_PAGES.filter((page) => {
+    const isDesignNote = /^docs\/internals\/(?!README)/.test(page);
+    const index = isDesignNote ? "docs/internals/README.md" : "docs/README.md";
+    return !relativeLinks(index).some(({ path }) => path === page);
+  });
+  expect(unlisted).toEqual([]);
 });
 
 test("every page and heading that a message, a comment or a deployment file mentions exists", () => {

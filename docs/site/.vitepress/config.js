@@ -10,11 +10,18 @@ function readSections() {
   const [, ...sections] = read("docs/README.md").split(/^## /m);
   return sections.map((section) => ({
     text: section.split("\n")[0],
-    collapsed: /^(Platforms|Further tasks|Reference|Internals)\n/.test(section),
-    items: [...section.matchAll(/^- \[(.+?)\]\((.+?)\.md\)/gm)].map(([, text, path]) => ({
-      text,
-      link: join("/docs", path),
-    })),
+    // Only the paths, which are the numbered lists, are open.
+    collapsed: !/^1\. /m.test(section),
+    items: findListedPages(section, "/docs"),
+  }));
+}
+
+/** Returns the link with which each list item begins. */
+function findListedPages(markdown, folder) {
+  const links = markdown.matchAll(/^ *(?:-|\d+\.) \[(.+?)\]\((.+?)\.md(#.+?)?\)/gm);
+  return [...links].map(([, text, path, anchor = ""]) => ({
+    text,
+    link: join(folder, path).replace(/README$/, "") + anchor,
   }));
 }
 
@@ -52,6 +59,10 @@ export default defineConfig({
       { text: "Examples", link: "/examples/" },
       { text: "Changelog", link: "/CHANGELOG" },
     ],
-    sidebar: { "/api/": readEntryPoints(), "/": readSections() },
+    sidebar: {
+      "/api/": readEntryPoints(),
+      "/docs/internals/": findListedPages(read("docs/internals/README.md"), "/docs/internals"),
+      "/": readSections(),
+    },
   },
 });

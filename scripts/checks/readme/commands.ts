@@ -17,15 +17,13 @@ const readme = readFile("README.md");
 export const CHECKS: ReadonlyMap<string, Check> = new Map<string, Check>([
   ["npm install && npm run demo", checkDemo],
   ["npm test", checkTests],
-  // The first command has already run this one.
-  ["npm run demo", () => undefined],
   ["npx tsx examples/own-log.ts", checkOwnLog],
   ["npm run cluster", (clone, command) => checkServer(clone, command, /--endpoints (\S+)\n/)],
-  ["npx tsx examples/paxos-piggyback.ts", checkPiggyback],
   ["npm run properties", checkProperties],
+  ["npm start", (clone, command) => checkServer(clone, command, /serving on (\S+)\n/)],
   ["npx tsx ledger.mts --init", checkLedger],
   ["npx tsx ledger.mts", checkLedger],
-  ["npm start", (clone, command) => checkServer(clone, command, /serving on (\S+)\n/)],
+  ["npx tsx examples/paxos-piggyback.ts", checkPiggyback],
 ]);
 
 function checkDemo(clone: string, command: string): void {

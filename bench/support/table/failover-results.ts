@@ -25,6 +25,6 @@ function formatWait(summary: Line | undefined, electionTimeoutMs: number): reado
   const medianMs = Number(summary["medianMs"]);
   return [
     `${formatNumber(medianMs, 9)} (${formatNumber(Number(summary["worstMs"]), 9)})`,
-    `**${(medianMs / electionTimeoutMs).toFixed(2)}**`,
+    `${(medianMs / electionTimeoutMs).toFixed(2)}`,
   ];
 }

@@ -61,7 +61,7 @@ function formatCells(row: Row, lines: readonly Line[]): readonly string[] {
     ...head,
     formatNumber(findRate(row.other), 3),
     formatNumber(findRate(row.ours), 3),
-    `**${show("perSecond")}** (${show("lowest")}–${show("highest")})`,
+    `${show("perSecond")} (${show("lowest")}–${show("highest")})`,
   ];
   if (row.callers > 1 || row.floor === undefined) return cells;
   const floor = `${formatTime(1 / findRate("floor"))}\u00a0${formatFloor(row.floor)}`;

@@ -55,7 +55,7 @@ test("a run replaces only the tables that it measured", () => {
   const { page } = writeSections(PAGE, SECTIONS, createRun(ROWS));
   const replaced = /<!-- (etcd|conditions):start -->.*<!-- \1:end -->/gs;
   expect(page.replace(replaced, "")).toBe(PAGE.replace(replaced, ""));
-  expect(readTable(page, "etcd").body[0]?.join(" ")).toContain("1,000 2,000 **2.0**");
+  expect(readTable(page, "etcd").body[0]?.join(" ")).toContain("1,000 2,000 2.0");
 });
 
 test.each(COMPARISONS)(

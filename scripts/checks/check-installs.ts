@@ -2,7 +2,8 @@
  * Installs the package with npm, pnpm and yarn from an archive, a checkout and a git URL (the last
  * commit), and runs a test program and the README's. Then runs the former and an application's tests in
  * Jest, and bundles programs with esbuild, webpack and Next.js. This takes minutes, because a package
- * manager that builds from a git URL first installs all development dependencies.
+ * manager that builds from a git URL first installs all development dependencies. Finally, it installs
+ * the package next to other releases of each optional peer, which needs PostgreSQL and nats-server.
  *
  *     npx tsx scripts/checks/check-installs.ts [NAME]    # only the cases whose name contains NAME
  */
@@ -15,6 +16,7 @@ import { promisify } from "node:util";
 import { createExposingCluster } from "../../test/support/processes/exposing-cluster.ts";
 import { Processes } from "../../test/support/processes/server-process.ts";
 import { checkNext, checkStandaloneNext, checkWebpack } from "./package/bundlers.ts";
+import { listPeerChecks } from "./package/peers.ts";
 import { manifest, pack, root, run, TOOLS, writeFiles, writeProgram } from "./package/user.ts";
 
 interface Way {
@@ -62,12 +64,14 @@ try {
   run(folder, "git", ["clone", "--quiet", root, checkout]);
   symlinkSync(join(root, "node_modules"), join(checkout, "node_modules"));
   const chosen = [...ways(tarball), ...jest(tarball)].filter(({ name }) => name.includes(wanted));
-  const bundles = Object.entries(bundlers(tarball)).filter(([name]) => name.includes(wanted));
-  if (chosen.length + bundles.length === 0) throw new Error(`no case has "${wanted}" in its name`);
+  const others = [...Object.entries(bundlers(tarball)), ...listPeerChecks(tarball)].filter(
+    ([name]) => name.includes(wanted),
+  );
+  if (chosen.length + others.length === 0) throw new Error(`no case has "${wanted}" in its name`);
   prepareTools(chosen);
   if (chosen.some(({ name }) => name.endsWith("checkout"))) run(checkout, "npm", ["run", "build"]);
   for (const way of chosen) await attempt(way.name, (user) => checkWay(user, way));
-  for (const [name, check] of bundles) await attempt(name, check);
+  for (const [name, check] of others) await attempt(name, check);
 } finally {
   rmSync(folder, { recursive: true });
 }

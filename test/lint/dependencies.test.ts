@@ -41,6 +41,11 @@ describe.each([
   });
 });
 
+test("no release of an optional peer in an application blocks the installation", () => {
+  const ranges = Object.entries(manifest.peerDependencies);
+  expect(ranges.filter(([, range]) => range !== "*")).toEqual([]);
+});
+
 test("the setting for pnpm names every runtime or peer dependency that has an install script", () => {
   const { packages } = JSON.parse(read("package-lock.json"));
   const names = Object.keys(packages)

@@ -10,6 +10,7 @@ export const manifest: {
   readonly name: string;
   readonly version: string;
   readonly exports: Readonly<Record<string, unknown>>;
+  readonly devDependencies: Readonly<Record<string, string>>;
   readonly peerDependencies: Readonly<Record<string, string>>;
   readonly typesVersions: { readonly "*": Readonly<Record<string, readonly string[]>> };
 } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));

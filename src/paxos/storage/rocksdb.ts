@@ -1,7 +1,7 @@
 /**
  * An optional storage engine that keeps the log of a `PaxosNode` in RocksDB. It is intended for
  * teams that already operate RocksDB and know its tools. Use `openRocksdb` in place of `openWal`,
- * after installing the package `@nxtedition/rocksdb`.
+ * after installing the package `@nxtedition/rocksdb@12.2.12`.
  *
  * Each entry is stored under a separate key, and one more key holds the rest of the node's state.
  * Every write is one atomic, flushed batch. The engine passes the same conformance suite as the
@@ -82,7 +82,7 @@ export interface RocksdbOptions extends NodeIdOptions {
 const RESERVE_BYTES = 64 * 1024 * 1024;
 /**
  * Opens or creates a node's data directory with the RocksDB engine. The boot counter is incremented
- * durably before the promise resolves. Requires the package `@nxtedition/rocksdb`.
+ * durably before the promise resolves. Requires the package `@nxtedition/rocksdb@12.2.12`.
  *
  * @throws OracleError with one of these codes:
  * - TSO_LOCKED if another process has the directory open.

@@ -4,6 +4,7 @@ import { Socket } from "node:net";
 import type { Client, QueryResult } from "pg";
 import { invalidOption } from "../../base/errors.ts";
 import { followCertificates } from "../../net/expiry.ts";
+import { checkPgVersion } from "../../pg-version.ts";
 import { readPassword, readTlsFiles, readTlsOptions } from "./credentials.ts";
 import { classify, PostgresError, unavailable } from "./failures.ts";
 import { bindValues, type Value } from "./literals.ts";
@@ -32,7 +33,9 @@ export async function checkPg(): Promise<void> {
 async function importClient(): Promise<typeof Client> {
   // Only within `try` does every bundler accept a package that is not installed.
   try {
-    return (await import("pg")).default.Client;
+    const pg = (await import("pg")).default;
+    checkPgVersion(pg);
+    return pg.Client;
   } catch (cause) {
     throw invalidOption(
       "the PostgreSQL store needs the package pg, which could not be loaded: run `npm install pg`",

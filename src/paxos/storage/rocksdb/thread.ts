@@ -39,6 +39,12 @@ export interface RocksResponse {
 const { createRequire } = process.getBuiltinModule("node:module");
 
 const PACKAGE = "@nxtedition/rocksdb";
+/**
+ * The only supported release. Writes are flushed by a private method of the binding, and another
+ * release could ignore its option `sync` without any error.
+ */
+const VERSION = "12.2.12";
+const INSTALL = `run \`npm install ${PACKAGE}@${VERSION} --save-exact\`, or use the wal engine`;
 const PROBE_MS = 60_000;
 
 /**
@@ -63,7 +69,8 @@ let probed: Promise<string> | undefined;
 
 /**
  * Returns the path of the RocksDB binding. The first call tests the binding in a child process.
- * @throws OracleError TSO_INVALID_OPTION if it is not installed or does not work on this machine.
+ * @throws OracleError TSO_INVALID_OPTION if it is not installed, is another release, or does not
+ * work on this machine.
  */
 export function findRocksBinding(): Promise<string> {
   probed ??= probe().catch((error: unknown) => {
@@ -86,12 +93,13 @@ async function probe(): Promise<string> {
       );
     }
     throw invalidOption(
-      `the rocksdb engine needs the package ${PACKAGE}, which is not installed: run \`npm install ${PACKAGE}\`, or use the wal engine`,
+      `the rocksdb engine needs the package ${PACKAGE}, which is not installed: ${INSTALL}`,
       {
         cause: error,
       },
     );
   }
+  checkVersion(binding);
   try {
     const { stdout } = await promisify(execFile)(process.execPath, ["-e", PROBE, binding], {
       timeout: PROBE_MS,
@@ -106,6 +114,22 @@ async function probe(): Promise<string> {
     );
   }
   return binding;
+}
+
+function checkVersion(binding: string): void {
+  const version = readVersion(binding);
+  if (version === VERSION) return;
+  throw invalidOption(
+    `the rocksdb engine needs ${PACKAGE} ${VERSION}, but ${version ?? "an unknown release"} is installed, whose writes are not known to be durable: ${INSTALL}`,
+  );
+}
+
+function readVersion(binding: string): string | undefined {
+  try {
+    return createRequire(binding)("./package.json").version;
+  } catch {
+    return undefined; // The supported release has its manifest next to its entry point.
+  }
 }
 
 function firstLine(error: unknown): string {

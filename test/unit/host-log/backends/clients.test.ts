@@ -1,15 +1,6 @@
-import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { checkClient } from "../../../../src/logs/jetstream/client.ts";
 import { captureWarnings } from "../../../support/warnings.ts";
-
-test.for(["@nats-io/jetstream", "@nats-io/transport-node", "@platformatic/kafka"])(
-  "no release of %s in an application blocks the installation",
-  (name) => {
-    const manifest = readFileSync(new URL("../../../../package.json", import.meta.url), "utf8");
-    expect(JSON.parse(manifest).peerDependencies[name]).toBe("*");
-  },
-);
 
 test("only an unsupported NATS client causes a warning, and none is refused", () => {
   const warnings = captureWarnings();

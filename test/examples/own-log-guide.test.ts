@@ -172,7 +172,7 @@ test.skipIf(isMissing("postgres"))("a running node saves the only copy of the st
   const node = await start(1, SERVICE, "--init");
   expect(await request(1, "/invoices/order-1")).toBe("1");
   expect(await request(1, "/invoices/order-2")).toBe("2");
-  await postgres.sql("DROP TABLE events, snapshots; DROP FUNCTION take_turns");
+  await postgres.sql("DROP TABLE events, snapshots");
   await until("the node misses its table", () => postgres.log.match(/events" does not exist/)?.[0]);
 
   await postgres.sql(LOG_SCHEMA);

@@ -150,6 +150,6 @@ test("reports how to install the missing package", async () => {
     await openRocksdb({ directory: "/nowhere", node: 1 }).catch((error) => console.log(error.message));`;
   const { stdout } = await run(process.execPath, ["--input-type=module", "-e", program]);
   expect(stdout).toBe(
-    "TSO_INVALID_OPTION: the rocksdb engine needs the package @nxtedition/rocksdb, which is not installed: run `npm install @nxtedition/rocksdb@12.2.12 --save-exact`, or use the wal engine\n",
+    "TSO_INVALID_OPTION: the rocksdb engine needs the package @nxtedition/rocksdb, which is not installed: run `npm install @nxtedition/rocksdb@12.2.12 -E`, or use the wal engine\n",
   );
 });

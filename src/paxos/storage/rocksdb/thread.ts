@@ -44,7 +44,7 @@ const PACKAGE = "@nxtedition/rocksdb";
  * release could ignore its option `sync` without any error.
  */
 const VERSION = "12.2.12";
-const INSTALL = `run \`npm install ${PACKAGE}@${VERSION} --save-exact\`, or use the wal engine`;
+const INSTALL = `run \`npm install ${PACKAGE}@${VERSION} -E\`, or use the wal engine`;
 const PROBE_MS = 60_000;
 
 /**

@@ -84,7 +84,7 @@ test.skipIf(isMissing("nats-server"))(
 );
 
 async function startBrokers() {
-  const { cert, key } = issue("broker", { by: CA, host: "localhost" });
+  const { cert, key } = issue("broker", { by: CA, host: "localhost", hasLoopback: true });
   const brokers = new Brokers(await reservePorts(6), TOOLS_ENV, {
     tls: { cert_file: writeFile("cert.pem", cert), key_file: writeFile("key.pem", key) },
     authorization: { user: CLIENT.user, password: CLIENT.pass },

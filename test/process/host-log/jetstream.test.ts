@@ -214,7 +214,7 @@ async function startSecureServer(): Promise<JetStreamLogOptions["connection"]> {
   const processes = new Processes();
   onTestFinished(() => processes.end());
   const directory = processes.directory();
-  const { cert, key } = issue("nats", { host: "localhost" });
+  const { cert, key } = issue("nats", { host: "localhost", hasLoopback: true });
   writeFileSync(join(directory, "cert.pem"), cert);
   writeFileSync(join(directory, "key.pem"), key);
   const port = await reservePort();

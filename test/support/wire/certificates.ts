@@ -23,6 +23,11 @@ interface Wishes {
   readonly usage?: "serverAuth" | "clientAuth";
   /** By default, the certificate is for 127.0.0.1. */
   readonly host?: string;
+  /**
+   * Adds 127.0.0.1 to `host`. The NATS client names no host if it dials an address, and Node then
+   * verifies "localhost" in release 20, but that address in release 26.
+   */
+  readonly hasLoopback?: boolean;
   readonly isRsa?: boolean;
 }
 
@@ -32,9 +37,10 @@ export function issue(name: string, wishes: Wishes = {}): Issued {
     ? generateKeyPairSync("rsa", { modulusLength: 2048 })
     : generateKeyPairSync("ec", { namedCurve: "P-256" });
   const ecdsaWithSha256 = sequence(oid("2a8648ce3d040302"));
-  const address = host === undefined ? der(0x87, hex("7f000001")) : der(0x82, Buffer.from(host));
+  const names = host === undefined ? [] : [der(0x82, Buffer.from(host))];
+  if (host === undefined || wishes.hasLoopback) names.push(der(0x87, hex("7f000001")));
   const extensions = [
-    isCa ? extension("551d13", hex("0101ff")) : extension("551d11", address),
+    isCa ? extension("551d13", hex("0101ff")) : extension("551d11", Buffer.concat(names)),
     ...(usage === undefined
       ? []
       : [extension("551d25", oid(`2b060105050703${usage === "serverAuth" ? "01" : "02"}`))]),

@@ -99,7 +99,11 @@ async function demonstrate(): Promise<void> {
       events.push(event);
       console.log(`  ${name} ${event.text}`);
     });
-    worker.on("exit", (code) => code === 0 || process.exit(1));
+    worker.on("exit", (code, signal) => {
+      if (code === 0) return;
+      console.error(`worker ${name} has ended with ${signal ?? `code ${code}`}`);
+      process.exit(1);
+    });
     process.prependListener("exit", () => worker.kill("SIGKILL"));
     return worker;
   }

@@ -32,7 +32,7 @@ test(`a field is added to ${ROWS} rows under load, and only calls that require i
   const processes = new Processes();
   const root = processes.directory();
   symlinkSync(join(ROOT, "node_modules"), join(root, "node_modules"));
-  const before = await importSample(root, "application", "Validate inputs");
+  const before = await importSample(root, "commands", "Validate inputs");
   const after = await importSample(root, "application-upgrades", "Add a field");
   const issue: (state: object, order: Order, tx: object) => Invoice = before.ledger.commands.issue;
   const old = defineMachine({

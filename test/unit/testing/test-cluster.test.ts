@@ -86,7 +86,7 @@ test("a new cluster abandons one that has not ended, and is unaffected by it", a
   });
   const warnings = captureWarnings();
   const { cluster, write } = await start();
-  expect(warnings()).toEqual([[undefined, expect.stringContaining("abandoned")]]);
+  expect(warnings()).toEqual([["TSO_CLUSTER_ABANDONED", expect.stringContaining("abandoned")]]);
   await expect(old.cluster.pass(1)).rejects.toMatchObject({ code: "TSO_CLOSED" });
   await old.cluster.end();
 

@@ -2,7 +2,9 @@ import { randomBytes } from "node:crypto";
 import { markAsDrill } from "../base/drills.ts";
 import { epochParts } from "../base/epoch.ts";
 import { type NodeId, slot } from "../base/ids.ts";
+import type { Disk } from "../disk/disk.ts";
 import { encodeSnapshot } from "../disk/snapshot-format.ts";
+import { guardStorage } from "../disk/storage-error.ts";
 import { captureSections } from "../envelope/snapshot.ts";
 import type { SnapshotView } from "../log.ts";
 import { OracleMachine } from "../oracle/rules/machine.ts";
@@ -11,7 +13,9 @@ import type { Ballot } from "../paxos/core/model/ballot.ts";
 import { createEntry } from "../paxos/core/model/entry.ts";
 import { type Charter, membersOf } from "../paxos/forming/charter.ts";
 import { genesisOf } from "../paxos/forming/genesis.ts";
+import { readLineage } from "../paxos/storage/lineage.ts";
 import type { NewDirectory } from "../paxos/storage/offline/new-directory.ts";
+import { concealClusterId } from "../paxos/transport/peer-admission.ts";
 import type { ApplicationState } from "./backup-file.ts";
 
 export interface FirstNode {
@@ -69,6 +73,20 @@ export function firstNode(
       },
     ],
   };
+}
+
+/** M10. Records the clusters that a restored one replaces, before its directory is complete. */
+export async function storePredecessors(
+  disk: Disk,
+  directory: string,
+  clusterId: string,
+  replaced: readonly string[],
+): Promise<void> {
+  if (replaced.length === 0) return;
+  await guardStorage(directory, async () => {
+    const lineage = await readLineage(disk, directory);
+    await lineage.addPredecessors(clusterId, [...new Set(replaced)].map(concealClusterId));
+  });
 }
 
 /** Returns the ID of a restored or recovered cluster. */

@@ -72,7 +72,7 @@ export async function importState(
     if (since?.above !== undefined) {
       throw usageError("--above requires --sequences FILE or --skip N");
     }
-    return { changes: await merge(location, tables, digest) };
+    return { changes: await merge(location, tables, { digest }) };
   }
   if (application !== undefined) {
     if (!("directory" in location)) throw applicationError(source.name, application);
@@ -86,7 +86,8 @@ export async function importState(
   const restored = raiseBackup(tables, target, since, restoredAtMs, {
     resumesImmediately: isBlocked,
   });
-  const changes = await merge(location, tables, digest, restoredAtMs);
+  const restoredFrom = backup?.running?.clusterId;
+  const changes = await merge(location, tables, { digest, restoredAtMs, restoredFrom });
   return { changes, restored, needsNewClients: tables.fence === EPOCH_ZERO };
 }
 
@@ -176,14 +177,20 @@ function computeDigest(tables: OracleTables): string {
   return hash.digest("hex");
 }
 
+interface Provenance {
+  readonly digest: string;
+  readonly restoredAtMs?: number;
+  /** The cluster of a backup. A store does not record it, because it cannot become a node. */
+  readonly restoredFrom?: string | undefined;
+}
+
 async function merge(
   location: StateLocation,
   tables: OracleTables,
-  digest: string,
-  restoredAtMs?: number,
+  { digest, restoredAtMs, restoredFrom }: Provenance,
 ): Promise<readonly OracleChange[]> {
   if ("directory" in location) {
-    return importIntoFileDirectory({ directory: location.directory }, tables);
+    return importIntoFileDirectory({ directory: location.directory }, tables, restoredFrom);
   }
   return withStore(location.store, (store) =>
     mergeIntoStore(store, tables, { digest, restoredAtMs }),

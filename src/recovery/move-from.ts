@@ -33,6 +33,7 @@ import {
   readMove,
   writeMove,
 } from "../oracle/drivers/moved.ts";
+import { listRestoredFrom, nameRestoreMarker } from "../oracle/drivers/restored-from.ts";
 import { findRustDirectory } from "../oracle/drivers/rust/directory.ts";
 import { takeOverRustDirectory } from "../oracle/drivers/rust/migration.ts";
 import type { ListedNode } from "../paxos/forming/messages.ts";
@@ -45,7 +46,7 @@ import {
   completeDirectory,
   isIncomplete,
 } from "../paxos/storage/offline/new-directory.ts";
-import { firstNode, randomId } from "./first-node.ts";
+import { firstNode, randomId, storePredecessors } from "./first-node.ts";
 
 /** A record in the new directory, from which later starts know that the move is complete. */
 const MOVED_FROM: MovePlace = { name: "MOVED-FROM", unfinished: "MOVED-FROM.tmp" };
@@ -65,6 +66,8 @@ export interface MoveOptions {
   /** The storage engine (`--storage`). */
   readonly engine: StorageEngine;
   readonly logger: Logger;
+  /** Called before restored data is moved. It rejects if one of these clusters is still running. */
+  readonly refuseOldNodes?: (restoredFrom: readonly string[]) => Promise<void>;
   /** @defaultValue this machine's file system */
   readonly disk?: ReplacingDisk | undefined;
 }
@@ -112,7 +115,9 @@ export async function moveFrom(options: MoveOptions): Promise<void> {
       logger.warn({ event: "directory-lock-weak", directory: from }, warning);
     }
     const earlier = await readMove(disk, from, MOVED_TO);
-    if (earlier === undefined) await buildAndSeal(paths, membership);
+    const restoredFrom = await listRestoredFrom(disk, from);
+    if (restoredFrom.length > 0) await options.refuseOldNodes?.(restoredFrom);
+    if (earlier === undefined) await buildAndSeal(paths, membership, restoredFrom);
     else await checkInterrupted(paths, earlier);
     await disk.syncDirectory(from); // A killed run may have left the seal only in the page cache.
     if (failpointsArmed()) await failpoint("move/sealed");
@@ -135,6 +140,7 @@ function requireOnlyNode({ node, peers, join }: MoveOptions["membership"]): Node
 async function buildAndSeal(
   paths: MovePaths,
   membership: MoveOptions["membership"],
+  restoredFrom: readonly string[],
 ): Promise<void> {
   const node = requireOnlyNode(membership);
   const { disk, from, to, allowedFiles } = paths;
@@ -145,6 +151,7 @@ async function buildAndSeal(
     command: `tsoracle serve paxos --data-dir ${to} --move-from ${from}`,
     ...firstNode({ clusterId, node, address: membership.address }, tables),
   });
+  await storePredecessors(disk, to, clusterId, restoredFrom);
   const move: Move = { clusterId, node, from, to };
   await writeMove(disk, to, MOVED_FROM, move);
   if (failpointsArmed()) await failpoint("move/built");
@@ -212,10 +219,12 @@ async function checkEarlierMove({ disk, from, to, allowedFiles }: MovePaths): Pr
   const own = await readMove(disk, to, MOVED_FROM);
   const isSame = sealed !== undefined && sealed.clusterId === own?.clusterId;
   // The operator may have deleted the old directory, which is no longer needed.
-  const isGone = async (): Promise<boolean> =>
-    sealed === undefined &&
-    own?.from === from &&
-    !(await hasJournal({ disk, directory: from, allowedFiles }));
+  const isGone = async (): Promise<boolean> => {
+    if (sealed !== undefined || own?.from !== from) return false;
+    const markers = (await listRestoredFrom(disk, from)).map(nameRestoreMarker);
+    const names = new Set([...allowedFiles, ...markers]);
+    return !(await hasJournal({ disk, directory: from, allowedFiles: names }));
+  };
   if (isSame || (await isGone())) return completeDirectory(disk, to);
   throw usageError(
     `--data-dir ${to} already contains a node's data, which did not come from --move-from ${from}: ` +

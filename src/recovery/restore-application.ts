@@ -6,11 +6,9 @@ import { guardStorage } from "../disk/storage-error.ts";
 import { listOriginRows, type OriginRow } from "../machine/origins.ts";
 import { OracleTables } from "../oracle/rules/state.ts";
 import { ALONE } from "../paxos/forming/member-list.ts";
-import { readLineage } from "../paxos/storage/lineage.ts";
 import { buildDirectory, completeDirectory } from "../paxos/storage/offline/new-directory.ts";
-import { concealClusterId } from "../paxos/transport/peer-admission.ts";
 import type { ApplicationState } from "./backup-file.ts";
-import { createClusterId, firstNode } from "./first-node.ts";
+import { createClusterId, firstNode, storePredecessors } from "./first-node.ts";
 import { addOrigin, describeLastCommand } from "./new-origin.ts";
 import type { Archived, GrantedSince, Restored } from "./plan.ts";
 import { raiseBackup } from "./raise-backup.ts";
@@ -65,7 +63,8 @@ export async function restoreApplication(
       command: "restoreBackup, or tsoracle import",
       ...firstNode(node, tables, machines),
     });
-    if (!drill) await storePredecessors(disk, directory, node.clusterId, [origin, ...earlier]);
+    const replaced = drill ? [] : listReplaced([origin, ...earlier]);
+    await storePredecessors(disk, directory, node.clusterId, replaced);
     await completeDirectory(disk, directory);
   } finally {
     await lock.release();
@@ -86,17 +85,6 @@ export async function restoreApplication(
  * M10. A restore replaces its ancestors, and also the other clusters in its archives, such as the
  * result of an earlier attempt.
  */
-async function storePredecessors(
-  disk: Disk,
-  directory: string,
-  clusterId: string,
-  origins: readonly Pick<OriginRow, "parentId" | "seen">[],
-): Promise<void> {
-  const replaced = new Set(
-    origins.flatMap(({ parentId, seen }) => [parentId, ...seen.map((end) => end.clusterId)]),
-  );
-  await guardStorage(directory, async () => {
-    const lineage = await readLineage(disk, directory);
-    await lineage.addPredecessors(clusterId, [...replaced].map(concealClusterId));
-  });
+function listReplaced(origins: readonly Pick<OriginRow, "parentId" | "seen">[]): readonly string[] {
+  return origins.flatMap(({ parentId, seen }) => [parentId, ...seen.map((end) => end.clusterId)]);
 }

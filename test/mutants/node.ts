@@ -292,6 +292,18 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     tests: MOVE,
   },
   {
+    name: "move: a restored cluster forgets the one that it replaces",
+    breaks: ["retired-files"],
+    edits: [
+      {
+        file: "src/recovery/move-from.ts",
+        find: "  await storePredecessors(disk, to, clusterId, restoredFrom);\n",
+        replace: "",
+      },
+    ],
+    tests: MOVE,
+  },
+  {
     name: "move: a seal that a killed run has left is not flushed",
     breaks: ["retired-files"],
     edits: [

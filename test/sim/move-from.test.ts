@@ -10,10 +10,14 @@ import { silentLogger } from "../../src/base/logger.ts";
 import { createPrng } from "../../src/base/prng.ts";
 import type { Disk } from "../../src/disk/disk.ts";
 import type { ConsensusDriver } from "../../src/oracle/driver.ts";
-import { fileDriver } from "../../src/oracle/drivers/file.ts";
+import { fileDriver, importIntoFileDirectory } from "../../src/oracle/drivers/file.ts";
+import { MOVED_TO, readMove } from "../../src/oracle/drivers/moved.ts";
 import { resolveLimits } from "../../src/oracle/rules/limits.ts";
+import { OracleTables } from "../../src/oracle/rules/state.ts";
 import { isLogDirectory } from "../../src/paxos/storage/directory.ts";
+import { readLineage } from "../../src/paxos/storage/lineage.ts";
 import { withStoppedWal } from "../../src/paxos/storage/offline/stopped-wal.ts";
+import { concealClusterId } from "../../src/paxos/transport/peer-admission.ts";
 import { moveFrom } from "../../src/recovery/move-from.ts";
 import { readStoppedState } from "../../src/recovery/state/stopped-node.ts";
 import { FaultyDisk } from "../../src/testing/faulty-disk.ts";
@@ -28,13 +32,15 @@ const address = "127.0.0.1:7001";
 const MEMBERSHIP = { node, address, peers: [{ id: node, address }], join: undefined, dataDir: NEW };
 const LIMITS = resolveLimits({ maxKeys: 50_000, maxHolderBytes: 1_000 });
 const SEED = 3;
+const RESTORED_FROM = "0123456789abcdef0123456789abcdef";
 
 const move = (disk: FaultyDisk): Promise<void> =>
   moveFrom({ from: OLD, membership: MEMBERSHIP, engine: "wal", logger: silentLogger, disk });
 
-/** What the single node has on disk, after a run of three processes. */
+/** What the single node has on disk, after a restore and a run of three processes. */
 async function singleNode(): Promise<FaultyDisk> {
   const disk = new FaultyDisk();
+  await importIntoFileDirectory({ directory: OLD, disk }, new OracleTables(), RESTORED_FROM);
   for (const steps of drawRun({ seed: SEED, commands: 60, processes: 3, limits: LIMITS })
     .processes) {
     const driver = await open(disk);
@@ -68,6 +74,10 @@ async function open(disk: Disk): Promise<ConsensusDriver> {
 }
 
 async function moved(disk: Disk): Promise<string> {
+  const { clusterId = "" } = (await readMove(disk, OLD, MOVED_TO)) ?? {};
+  expect((await readLineage(disk, NEW)).predecessorsOf(clusterId)).toEqual([
+    concealClusterId(RESTORED_FROM),
+  ]);
   return withStoppedWal({ directory: NEW, disk }, async (log) => {
     const { tables, undecided } = await readStoppedState(log);
     expect(undecided).toBe(0);
@@ -137,4 +147,17 @@ test("a move that dies at any moment leaves one directory that serves, or none, 
     }
   }
   expect(Math.min(...Object.values(left)), JSON.stringify(left)).toBeGreaterThan(3);
+});
+
+test.each([
+  [RESTORED_FROM, ["RESTORED-FROM-0123456789abcdef0123456789abcdef"]],
+  ["host-log", []],
+  ["/../../elsewhere", []],
+])("a repeated restore of cluster %s durably leaves the files %j", async (clusterId, markers) => {
+  let disk = new FaultyDisk();
+  for (const _ of ["first", "repeated"]) {
+    await importIntoFileDirectory({ directory: OLD, disk }, new OracleTables(), clusterId);
+    disk = disk.powerCut("drops");
+    expect((await disk.list(OLD)).filter((name) => !name.startsWith("wal-"))).toEqual(markers);
+  }
 });

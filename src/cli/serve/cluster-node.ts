@@ -102,7 +102,18 @@ async function openStorage(
   await checkPeerPort(flags, membership);
   if (flags.moveFrom !== undefined) {
     const { moveFrom } = await import("../../recovery/move-from.ts");
-    await moveFrom({ from: flags.moveFrom, membership, engine: flags.storage, logger });
+    const { refuseOldNodes } = await import("../../recovery/old-nodes.ts");
+    await moveFrom({
+      from: flags.moveFrom,
+      membership,
+      engine: flags.storage,
+      logger,
+      refuseOldNodes: async (restoredFrom) => {
+        // This port admits nobody, so access rules do not apply to it.
+        const port = await createPeerPort(flags, membership.address, { logger, hasAccess: false });
+        await refuseOldNodes(port.transport, restoredFrom);
+      },
+    });
   }
   const storage = await openEngine(
     { directory: dataDir, engine: flags.storage, formatOption: formatStorageFlag },

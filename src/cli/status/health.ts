@@ -46,6 +46,8 @@ export interface ClusterReport {
    */
   readonly health: "ok" | "degraded" | "down";
   readonly summary: string;
+  /** Present if the nodes belong to several clusters. That counts as `down`, even if each serves. */
+  readonly isSplit?: true;
   /**
    * How many nodes may stop without stopping the service. It is `undefined` for servers without a
    * log, and if it depends on nodes that were not queried.
@@ -123,6 +125,7 @@ export function readCluster(
     return {
       health: "down",
       summary: `down: these nodes do not form one cluster: ${clusters.join("; ")}`,
+      isSplit: true,
       mayFail: 0,
       findings: [],
       notes: [],

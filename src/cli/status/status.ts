@@ -62,6 +62,12 @@ export function addStatus(program: Command): void {
       if (unreachable.length > 0) {
         throw new ExitError(EXIT.failed, `no response from ${unreachable.join(", ")}`);
       }
+      if (report.isSplit) {
+        throw new ExitError(
+          EXIT.failed,
+          "these nodes do not form one cluster, so they can grant the same numbers",
+        );
+      }
       if (report.health === "down") {
         throw new ExitError(EXIT.failed, "these nodes cannot serve clients");
       }

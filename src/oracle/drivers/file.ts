@@ -21,6 +21,7 @@ import { PHYSICAL_MS_MAX } from "../rules/timestamp.ts";
 import { frameOf, type Image, imageCodec, Replay } from "./file-ops.ts";
 import { FileStore } from "./file-store.ts";
 import { refuseMoved } from "./moved.ts";
+import { listRestoredFrom, markRestored, nameRestoreMarker } from "./restored-from.ts";
 import { takenOverFiles } from "./rust/directory.ts";
 import { storeDriver } from "./store.ts";
 
@@ -155,6 +156,7 @@ export async function readLockedFileDirectory(
 /**
  * Imports the state of another oracle in one atomic write, because a partial import would cause
  * some values to be granted again. Creates the directory if it is missing.
+ * @param restoredFrom The cluster of which `imported` is a backup, if any.
  * @returns The changes that were made, or an empty list if the directory already had all of the
  * data.
  * @throws OracleError in the same cases as `fileDriver`, and TSO_INVALID_ARGUMENT if the two states
@@ -163,12 +165,15 @@ export async function readLockedFileDirectory(
 export async function importIntoFileDirectory(
   options: FileDriverOptions,
   imported: OracleTables,
+  restoredFrom?: string,
 ): Promise<readonly OracleChange[]> {
+  const { disk = nodeDisk, directory } = options;
   const store = await openFileStore(options);
   try {
     const current = new OracleTables();
     for (const change of await store.open(store.epoch)) current.change(change);
     const changes = importChanges(current, imported);
+    if (restoredFrom !== undefined) await markRestored(disk, directory, restoredFrom);
     if (changes.length > 0) await store.commit(changes, store.epoch);
     return changes;
   } finally {
@@ -231,7 +236,10 @@ async function journalPlace({ disk = nodeDisk, directory, segmentBytes }: FileDr
   if (segmentBytes !== undefined) {
     integerOption("segmentBytes", segmentBytes, { from: 4096, through: 1024 * 1024 * 1024 });
   }
-  const allowedFiles = await takenOverFiles(disk, directory);
+  const allowedFiles = new Set([
+    ...(await takenOverFiles(disk, directory)),
+    ...(await listRestoredFrom(disk, directory)).map(nameRestoreMarker),
+  ]);
   await refuseMoved(disk, directory);
   return { disk, directory, segmentBytes, remedy: REMEDY, allowedFiles };
 }

@@ -405,7 +405,9 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
   onRefused(hello: HelloFrame | undefined, refusal: Refusal): void {
     if (hello === undefined) return; // the peer has not identified itself
     // members may dial a joining node before it has stored its id
-    if (this.#admission.self.node === NO_NODE) return;
+    if (this.#admission.self.node === NO_NODE) {
+      return this.#report((to) => to.onRefused?.(hello.claim));
+    }
     if (refusal.fault === "duplicate-process") this.#endSuperseded(hello.claim);
     this.#onRefusal(hello.claim.node, refusal);
   }

@@ -1,0 +1,99 @@
+/** The backup of a `serve paxos` cluster is restored, although two old nodes still have their data. */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { OracleClient } from "../../../src/client/index.ts";
+import { type Machine, Machines } from "../../support/processes/machines.ts";
+
+/** Node 1 has lost its disk after number 0 was granted. The restored data continues at 101. */
+async function restoreAfterLoss() {
+  const cluster = await Machines.of(4);
+  onTestFinished(() => cluster.end());
+  const run = async (...args: string[]) => {
+    const { code, stderr } = await cluster.processes.run(args);
+    expect(code, stderr).toBe(0);
+  };
+  cluster.found(3);
+  const leader = await cluster.waitForLeader();
+  expect(await takeNumber(cluster.all.slice(0, 3))).toBe(0n);
+  const backup = join(cluster.processes.directory(), "oracle.backup");
+  await run("backup", backup, "--endpoints", leader.endpoint);
+  await cluster.node(1).kill();
+  cluster.node(1).loseDisk();
+  const restore = async () => {
+    const directory = cluster.processes.directory();
+    await run("import", backup, "--data-dir", directory, "--skip", "100");
+    return directory;
+  };
+  return { cluster, restore, old: [cluster.node(2), cluster.node(3)] };
+}
+
+function moveFlags({ address, endpoint }: Machine, from: string) {
+  return [
+    ...["--node-id", "1", "--peers", `1=${address}`, "--tso-peers", `1=${endpoint}`],
+    ...["--move-from", from],
+  ];
+}
+
+async function takeNumber(machines: readonly Machine[]) {
+  const endpoints = machines.map(({ endpoint }) => endpoint);
+  await using client = OracleClient.connect(endpoints, { deadlineMs: 60_000 });
+  return (await client.getSeq("invoices")).start;
+}
+
+test("old nodes that return stop, also if a single server ran on the restored data first", async () => {
+  const { cluster, restore, old } = await restoreAfterLoss();
+  await Promise.all(old.map((each) => each.kill()));
+  const first = cluster.node(1);
+  const restored = await restore();
+  const flags = ["--state-dir", restored, "--listen", first.endpoint];
+  const single = cluster.processes.start(["serve", "file", ...flags]);
+  expect(await takeNumber([first])).toBe(101n);
+  await single.stop();
+  first.start(moveFlags(first, restored));
+  expect(await takeNumber([first])).toBe(102n);
+
+  for (const ended of await Promise.all(old.map((each) => each.startExpectingExit()))) {
+    expect(ended).toMatchObject({ code: 2, stderr: expect.stringContaining("SUPERSEDED") });
+  }
+  expect(await takeNumber([first])).toBe(103n);
+});
+
+test("a running cluster is neither replaced, nor disturbed by a rehearsal at another address", async () => {
+  const { cluster, restore, old } = await restoreAfterLoss();
+  const first = cluster.node(1);
+  const restored = await restore();
+  const refusal = await first.startExpectingExit(moveFlags(first, restored));
+  expect(refusal).toMatchObject({ code: 2, stderr: expect.stringContaining("still running at") });
+  for (const { address } of old) expect(refusal.stderr).toContain(address);
+  expect(existsSync(first.directory)).toBe(false);
+  expect(await takeNumber(old)).toBe(1n);
+
+  const spare = cluster.node(4);
+  spare.start(moveFlags(spare, restored));
+  expect(await takeNumber([spare])).toBe(101n);
+  expect(await takeNumber(old)).toBe(2n);
+  const both = [spare, ...old].map(({ endpoint }) => endpoint).join(",");
+  expect(await cluster.processes.run(["status", "--endpoints", both])).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining("can grant the same numbers"),
+  });
+});
+
+test("a second restore of one backup does not replace the running result of the first", async () => {
+  const { cluster, restore, old } = await restoreAfterLoss();
+  await Promise.all(old.map((each) => each.kill()));
+  const [first, spare] = [cluster.node(1), cluster.node(4)];
+  first.start(moveFlags(first, await restore()));
+  expect(await takeNumber([first])).toBe(101n);
+  spare.join(first.address);
+  await spare.memberId();
+  await spare.kill();
+  spare.loseDisk();
+
+  expect(await spare.startExpectingExit(moveFlags(spare, await restore()))).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining(`still running at ${first.address}`),
+  });
+  expect(await takeNumber([first])).toBe(102n);
+});

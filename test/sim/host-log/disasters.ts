@@ -169,6 +169,7 @@ class Run {
 
     const { last: oldEnd, entries } = hosts.log;
     const inFlight = entries.findLast(({ bytes }) => isCommands(bytes));
+    const applied = follower.host.journal.texts;
     this.#failOver(disaster, kept);
     const firstNew = hosts.log.last + 1;
     const written: string[] = [];
@@ -178,7 +179,14 @@ class Run {
     }
     if (disaster.repeatsAppend && inFlight) await hosts.backend.append(inFlight.bytes);
     const isWitnessed = loses !== "nothing" && witnesses !== "none";
-    if (isWitnessed) await this.#keepCalling();
+    if (isWitnessed) {
+      // This precedes the later trims of nodes that keep serving.
+      const looksTrimmed = hosts
+        .pass(50)
+        .then(() => loses === "tail" && hosts.log.entries[0]?.position === oldEnd + 1);
+      await this.#keepCalling();
+      await this.#restartNode(await looksTrimmed, [...applied, ...written]);
+    }
     this.#killAll();
     await hosts.pass(100);
     // A trim that was in flight at the loss deletes by the old positions. No recovery can undo that.
@@ -257,13 +265,28 @@ class Run {
     await this.#hosts.pass(1_200);
   }
 
-  /** Callers keep trying every node, and a supervisor then restarts one. */
+  /** Callers keep trying every node. */
   async #keepCalling(): Promise<void> {
     const alive = this.nodes.filter(({ process }) => !process.isKilled);
     for (let round = 0; round < 30; round++) {
       await Promise.all([this.#hosts.pass(100), ...alive.map(({ host }) => this.#issue(host))]);
     }
-    await expect(this.#hosts.start(OPTIONS)).rejects.toThrow("TSO_STORAGE");
+  }
+
+  /**
+   * A supervisor restarts a node, which must refuse the log. But a trim in flight can delete all
+   * that was kept, so that the lost entries look trimmed too. The node may then start, if it has
+   * every record.
+   */
+  async #restartNode(looksTrimmed: boolean, records: readonly string[]): Promise<void> {
+    const host = await this.#hosts.start(OPTIONS).catch((error) => {
+      expect(String(error)).toContain("TSO_STORAGE");
+    });
+    if (!host) return;
+    expect(looksTrimmed, "a node has started, although the loss was evident").toBe(true);
+    expect(host.journal.texts).toEqual(expect.arrayContaining([...records]));
+    expect(host.journal.lines.map(({ number }) => number)).toContain(this.numbers.at(-1));
+    await host.log.close();
   }
 
   async #issue(host: Host): Promise<string> {

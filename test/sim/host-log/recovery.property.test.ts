@@ -35,3 +35,10 @@ test.each<[string, boolean, Partial<Disaster>]>([
     await simulateDisasters(seed, isConsecutive, [{ ...LOST_TAIL, ...conditions }]);
   }
 });
+
+test("nodes keep every record if a trim in flight makes a lost tail look trimmed", async () => {
+  await simulateDisasters(1106111956, false, [
+    { ...LOST_TAIL, loses: "nothing", witnesses: "overtaken follower" },
+    { ...LOST_TAIL, witnesses: "all", source: "last backup" },
+  ]);
+});

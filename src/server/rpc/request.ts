@@ -17,7 +17,7 @@ interface Decoder<T> {
 interface RequestShape {
   /** The number, in the `.proto` file, of the field that holds nested messages, if any. */
   readonly nestedField?: number;
-  /** What an error message calls the request's strings. @defaultValue "sequence key" */
+  /** The name of the request's strings in error messages. @defaultValue "sequence key" */
   readonly stringsName?: string;
 }
 

@@ -81,7 +81,8 @@ export class Copy {
   runNode(args: readonly string[], timeoutMs = TIMEOUT_MS): SpawnSyncReturns<string> {
     return spawnSync(process.execPath, args, {
       cwd: this.folder,
-      env: { ...process.env, ALL_REPETITIONS: "true" },
+      // Without a seed, a property would kill a rare mutant in only some runs.
+      env: { SEED: "1", ...process.env, ALL_REPETITIONS: "true" },
       encoding: "utf8",
       timeout: timeoutMs,
       killSignal: "SIGKILL",

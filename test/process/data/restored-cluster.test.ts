@@ -83,7 +83,8 @@ test("a running cluster is neither replaced, nor disturbed by a rehearsal at ano
 test("a second restore of one backup does not replace the running result of the first", async () => {
   const { cluster, restore, old } = await restoreAfterLoss();
   await Promise.all(old.map((each) => each.kill()));
-  const [first, spare] = [cluster.node(1), cluster.node(4)];
+  const first = cluster.node(1);
+  const spare = cluster.node(4);
   first.start(moveFlags(first, await restore()));
   expect(await takeNumber([first])).toBe(101n);
   spare.join(first.address);

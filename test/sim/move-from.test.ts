@@ -12,6 +12,7 @@ import type { Disk } from "../../src/disk/disk.ts";
 import type { ConsensusDriver } from "../../src/oracle/driver.ts";
 import { fileDriver, importIntoFileDirectory } from "../../src/oracle/drivers/file.ts";
 import { MOVED_TO, readMove } from "../../src/oracle/drivers/moved.ts";
+import { markRestored } from "../../src/oracle/drivers/restored-from.ts";
 import { resolveLimits } from "../../src/oracle/rules/limits.ts";
 import { OracleTables } from "../../src/oracle/rules/state.ts";
 import { isLogDirectory } from "../../src/paxos/storage/directory.ts";
@@ -40,7 +41,8 @@ const move = (disk: FaultyDisk): Promise<void> =>
 /** What the single node has on disk, after a restore and a run of three processes. */
 async function singleNode(): Promise<FaultyDisk> {
   const disk = new FaultyDisk();
-  await importIntoFileDirectory({ directory: OLD, disk }, new OracleTables(), RESTORED_FROM);
+  await disk.makeDirectory(OLD);
+  await markRestored(disk, OLD, RESTORED_FROM);
   for (const steps of drawRun({ seed: SEED, commands: 60, processes: 3, limits: LIMITS })
     .processes) {
     const driver = await open(disk);

@@ -11,6 +11,9 @@ export const SCENARIOS = "test/sim/scenarios.test.ts";
 /** The scenarios take seconds, unless a mutant makes nodes exchange messages forever. */
 const SCENARIOS_MS = 30_000;
 
+/** This test changes `TZ`, which has no effect in a worker thread. */
+const TIME_ZONES = "test/sim/machine-replays.test.ts";
+
 /** Excludes the limit of a simulated cluster's `until`, which is in virtual time. */
 const REAL_TIMEOUT =
   /timed out(?! after \d+ s waiting until)|Property interrupted|STACK_TRACE_ERROR/;
@@ -82,7 +85,7 @@ function runTests(file: string, pattern: string, copy: Copy): readonly JsonAsser
     `--testNamePattern=${pattern}`,
     "--maxWorkers=1",
     // A thread in an endless loop ends with its process, but a fork would remain.
-    `--pool=${startsProcesses ? "forks" : "threads"}`,
+    `--pool=${startsProcesses || file === TIME_ZONES ? "forks" : "threads"}`,
   ];
   const testResults = runVitest(args, copy, file === SCENARIOS ? SCENARIOS_MS : undefined);
   if (testResults === undefined) return [];

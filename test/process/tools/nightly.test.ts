@@ -8,6 +8,7 @@ import { afterAll, expect, test } from "vitest";
 import { Results } from "../../../scripts/campaigns/nightly/results.ts";
 import { runNode } from "../../../scripts/campaigns/nightly/run-node.ts";
 import { selectProfiles } from "../../../scripts/campaigns/sim/options.ts";
+import { MARKS } from "../../../src/base/marks.ts";
 import { isNightly } from "../../support/seeds.ts";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
@@ -105,7 +106,9 @@ test.runIf(isNightly)(
   () => {
     const first = nightly("--seeds", "1");
     expect(first.stdout).toContain("aimed: seeds 1 to 1\n");
-    expect(first.stdout).toMatch(/FAILED: marks that were not reached: .*snapshot-resume/);
+    // Which marks a single seed misses changes with the simulator.
+    const [, missed = ""] = /FAILED: marks that were not reached: (.+)/.exec(first.stdout) ?? [];
+    expect(Object.keys(MARKS)).toEqual(expect.arrayContaining(missed.split(", ")));
     expect(first.status).toBe(1);
     expect(report()).toMatch(/\n\| partitions \| 1 to 1 \| 1 \| [\d,]+ \|/);
 

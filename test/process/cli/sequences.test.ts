@@ -133,8 +133,8 @@ describe("a file of sequences", () => {
     const text = Array.from({ length: MANY }, (_, index) => `key ${index}\t${index + 1}\n`).join(
       "",
     );
-    const from = ["init", "--from", fileOf(text), "--timeout", "1s"];
-    const first = seq(from, server.address);
+    const from = ["init", "--from", fileOf(text)];
+    const first = seq([...from, "--timeout", "1s"], server.address);
     await sequencesOf(server.address, 1);
     await server.kill();
     expect(await first).toMatchObject({
@@ -145,9 +145,9 @@ describe("a file of sequences", () => {
       ),
     });
     const again = await processes.serve(directory);
-    const { code, stdout } = await seq(from, again.address);
+    const { code, stdout, stderr } = await seq(from, again.address);
     const [, set, before] = / sequences: (\d+) set, (\d+) already set/.exec(stdout) ?? [];
-    expect({ code, sum: Number(set) + Number(before) }).toEqual({ code: 0, sum: MANY });
+    expect({ code, sum: Number(set) + Number(before) }, stderr).toEqual({ code: 0, sum: MANY });
     expect(Number(before)).toBeGreaterThan(0);
     expect(Number(set)).toBeGreaterThan(0);
     const lines = new Set((await listOf(again.address)).trimEnd().split("\n"));

@@ -226,7 +226,7 @@ export async function flood(
   seconds: number,
 ): Promise<Flooded> {
   const endsAt = performance.now() + 1_000 * seconds;
-  const left = (): number => endsAt - performance.now();
+  const left = (): number => Math.max(0, endsAt - performance.now());
   const reasons = new Set<string>();
   let bytes = 0;
   let ended = 0;

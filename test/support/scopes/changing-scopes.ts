@@ -12,6 +12,8 @@ import type { Founders } from "./members.ts";
 interface Changing {
   readonly founders: Founders;
   readonly changes: readonly MemberChange[];
+  /** Replaces the scope's own, with which the search would take more than 20 minutes. */
+  readonly campaigners?: Scope["campaigners"];
 }
 
 const HINTS = ["reject", "nack", "heartbeat"] as const;
@@ -56,7 +58,7 @@ const CHANGES: Readonly<Record<string, Readonly<Record<string, Changing>>>> = {
   "three-ballots-back": { promote, shrink },
   "three-ballots-round": { promote, shrink },
   "two-ballots-hints": { promote },
-  "two-ballots-heartbeat": { join, promote },
+  "two-ballots-heartbeat": { join, promote: { ...promote, campaigners: [[1], [3]] } },
   "two-ballots-fetch": { promote },
   "two-ballots-no-memory": { promote, demote },
   "two-ballots-rounds": { join, promote },
@@ -112,7 +114,7 @@ function withOneChange(scopes: readonly Scope[]): readonly Scope[] {
       ...scope,
       ...changing,
       name: `${scope.name}+${change}`,
-      campaigners: withPromoted(scope.campaigners, changing.changes),
+      campaigners: changing.campaigners ?? withPromoted(scope.campaigners, changing.changes),
       bounds: { ...scope.bounds, changes: 1 },
     })),
   );

@@ -1,3 +1,4 @@
+import { join } from "node:path";
 import { isError, type OracleError } from "../base/errors.ts";
 import { isSystemFile } from "./foreign-files.ts";
 
@@ -132,6 +133,15 @@ export async function listIfExists(disk: Disk, directory: string): Promise<reado
     if (isErrno(error, "ENOENT")) return [];
     throw error;
   }
+}
+
+/** Durably creates an empty file unless it exists. The caller must hold the directory lock. */
+export async function createMarker(disk: Disk, directory: string, name: string): Promise<void> {
+  if (!(await disk.list(directory)).includes(name)) {
+    const file = await disk.create(join(directory, name));
+    await file.close();
+  }
+  await disk.syncDirectory(directory);
 }
 
 export async function removeIfExists(disk: Disk, path: string): Promise<void> {

@@ -25,6 +25,11 @@ import {
 } from "../disk/disk.ts";
 import { hasJournal } from "../disk/journal.ts";
 import { nodeDisk } from "../disk/node-disk.ts";
+import {
+  checkRefusedRestore,
+  describeRunningCluster,
+  markRefusedRestore,
+} from "../disk/refused-restore.ts";
 import { readLockedFileDirectory } from "../oracle/drivers/file.ts";
 import {
   MOVED_TO,
@@ -33,7 +38,7 @@ import {
   readMove,
   writeMove,
 } from "../oracle/drivers/moved.ts";
-import { listRestoredFrom, nameRestoreMarker } from "../oracle/drivers/restored-from.ts";
+import { listRestoredFrom, listRestoreMarkers } from "../oracle/drivers/restored-from.ts";
 import { findRustDirectory } from "../oracle/drivers/rust/directory.ts";
 import { takeOverRustDirectory } from "../oracle/drivers/rust/migration.ts";
 import type { ListedNode } from "../paxos/forming/messages.ts";
@@ -66,8 +71,8 @@ export interface MoveOptions {
   /** The storage engine (`--storage`). */
   readonly engine: StorageEngine;
   readonly logger: Logger;
-  /** Called before restored data is moved. It rejects if one of these clusters is still running. */
-  readonly refuseOldNodes?: (restoredFrom: readonly string[]) => Promise<void>;
+  /** Called before restored data is moved. It returns the running nodes of these clusters. */
+  readonly findOldNodes?: (restoredFrom: readonly string[]) => Promise<readonly string[]>;
   /** @defaultValue this machine's file system */
   readonly disk?: ReplacingDisk | undefined;
 }
@@ -116,7 +121,7 @@ export async function moveFrom(options: MoveOptions): Promise<void> {
     }
     const earlier = await readMove(disk, from, MOVED_TO);
     const restoredFrom = await listRestoredFrom(disk, from);
-    if (restoredFrom.length > 0) await options.refuseOldNodes?.(restoredFrom);
+    await refuseOldNodes(paths, options, restoredFrom);
     if (earlier === undefined) await buildAndSeal(paths, membership, restoredFrom);
     else await checkInterrupted(paths, earlier);
     await disk.syncDirectory(from); // A killed run may have left the seal only in the page cache.
@@ -127,6 +132,20 @@ export async function moveFrom(options: MoveOptions): Promise<void> {
     await lock.release();
   }
   logger.info({ event: "data-moved", from, to }, `the data of ${from} was moved to ${to}`);
+}
+
+/** @throws ExitError or OracleError if an old node is running, or was at an earlier attempt */
+async function refuseOldNodes(
+  { disk, from }: MovePaths,
+  { findOldNodes }: MoveOptions,
+  restoredFrom: readonly string[],
+): Promise<void> {
+  await checkRefusedRestore(disk, from);
+  if (restoredFrom.length === 0 || findOldNodes === undefined) return;
+  const running = await findOldNodes(restoredFrom);
+  if (running.length === 0) return;
+  const marker = await markRefusedRestore(disk, from);
+  throw usageError(describeRunningCluster(running, marker));
 }
 
 /** @throws ExitError unless the node is the sole founder of a new cluster */
@@ -221,7 +240,7 @@ async function checkEarlierMove({ disk, from, to, allowedFiles }: MovePaths): Pr
   // The operator may have deleted the old directory, which is no longer needed.
   const isGone = async (): Promise<boolean> => {
     if (sealed !== undefined || own?.from !== from) return false;
-    const markers = (await listRestoredFrom(disk, from)).map(nameRestoreMarker);
+    const markers = await listRestoreMarkers(disk, from);
     const names = new Set([...allowedFiles, ...markers]);
     return !(await hasJournal({ disk, directory: from, allowedFiles: names }));
   };

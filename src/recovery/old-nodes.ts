@@ -3,7 +3,6 @@
  * nor the options of the move have the old members' addresses, so this waits for them to dial.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { usageError } from "../base/exit-codes.ts";
 import { NO_NODE } from "../paxos/core/model/configuration.ts";
 import { resolvePeerTransportOptions } from "../paxos/transport/options.ts";
 import { concealClusterId } from "../paxos/transport/peer-admission.ts";
@@ -16,12 +15,12 @@ const LISTEN_MS = connectTimeoutMs + 2 * reconnectMaxMs;
 
 /**
  * @param restoredFrom the clusters whose backups the data came from
- * @throws ExitError if a node of such a cluster, or of an earlier replacement, dials the peer port
+ * @returns the nodes of such a cluster, or of an earlier replacement, that dial the peer port
  */
-export async function refuseOldNodes(
+export async function findOldNodes(
   open: OpenTransport,
   restoredFrom: readonly string[],
-): Promise<void> {
+): Promise<readonly string[]> {
   const replaced = new Set([...restoredFrom, ...restoredFrom.map(concealClusterId)]);
   const running = new Set<string>();
   await listenForCallers(open, ({ node, address, clusterId = "", predecessors = [] }) => {
@@ -29,7 +28,7 @@ export async function refuseOldNodes(
       running.add(address ?? `node ${node}`);
     }
   });
-  if (running.size > 0) throw usageError(describeRefusal([...running].sort()));
+  return [...running].sort();
 }
 
 /** Listens as a node that has not joined a cluster yet, which has no effect on its callers. */
@@ -51,17 +50,4 @@ async function listenForCallers(
   );
   await delay(LISTEN_MS);
   await transport.close();
-}
-
-/** The directory goes first, or a supervisor would move it as soon as the old nodes stop. */
-function describeRefusal(addresses: readonly string[]): string {
-  return [
-    `--move-from has restored data, but the cluster that it would replace is still running at ${addresses.join(", ")}`,
-    "Nothing was changed",
-    "If that data has already served production, only stop those nodes, and repeat this command",
-    "Otherwise, move the restored directory aside",
-    "If a majority of that cluster's disks is intact, nothing needs a restore: start this node on an empty directory with --join, and run `tsoracle admin replace OLD NEW` with the IDs from `tsoracle admin members`",
-    "To replace that cluster instead, stop all its nodes and then restore again with a new list, because they may have issued numbers since this restore",
-    "See docs/operations/recovery.md",
-  ].join(". ");
 }

@@ -103,6 +103,18 @@ export const MEMBER_MUTANTS: readonly Mutant[] = [
     tests: [RESTORED_MEMBER],
   },
   {
+    name: "a refused restore starts once the old nodes have stopped (M10)",
+    breaks: ["retired-files"],
+    edits: [
+      {
+        file: "src/paxos/storage/lineage.ts",
+        find: "  await checkRefusedRestore(disk, directory);\n",
+        replace: "",
+      },
+    ],
+    tests: [RESTORED_MEMBER],
+  },
+  {
     name: "a restored node probes only at its first attempt to start (M10)",
     breaks: ["retired-files"],
     edits: [

@@ -304,6 +304,38 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     tests: MOVE,
   },
   {
+    name: "move: a refused restore is moved at the next attempt",
+    breaks: ["retired-files"],
+    edits: [
+      {
+        file: "src/recovery/move-from.ts",
+        find: "  await checkRefusedRestore(disk, from);\n",
+        replace: "",
+      },
+    ],
+    tests: MOVE,
+  },
+  {
+    name: "move: a refused restore starts as a single server",
+    breaks: ["retired-files"],
+    edits: [
+      {
+        file: "src/oracle/drivers/file.ts",
+        find: "  await checkRefusedRestore(disk, options.directory);\n",
+        replace: "",
+      },
+    ],
+    tests: MOVE,
+  },
+  {
+    name: "move: the marker of a refused restore is not flushed",
+    breaks: ["retired-files"],
+    edits: [
+      { file: "src/disk/disk.ts", find: "  await disk.syncDirectory(directory);\n", replace: "" },
+    ],
+    tests: MOVE,
+  },
+  {
     name: "move: a seal that a killed run has left is not flushed",
     breaks: ["retired-files"],
     edits: [

@@ -151,6 +151,15 @@ test("a move that dies at any moment leaves one directory that serves, or none, 
   expect(Math.min(...Object.values(left)), JSON.stringify(left)).toBeGreaterThan(3);
 });
 
+test("data that was refused for a running old node serves in no way after a power cut", async () => {
+  const disk = await singleNode();
+  const options = { from: OLD, membership: MEMBERSHIP, logger: silentLogger, disk };
+  const refused = moveFrom({ ...options, engine: "wal", findOldNodes: async () => ["old:7001"] });
+  await expect(refused).rejects.toThrow("still running at old:7001");
+  await expect(move(disk.powerCut("drops"))).rejects.toThrow(`${OLD}/RESTORE-REFUSED`);
+  await expect(open(disk.powerCut("drops"))).rejects.toThrow(`${OLD}/RESTORE-REFUSED`);
+});
+
 test.each([
   [RESTORED_FROM, ["RESTORED-FROM-0123456789abcdef0123456789abcdef"]],
   ["host-log", []],

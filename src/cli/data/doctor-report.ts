@@ -1,6 +1,7 @@
 /** Reads the files of a stopped node for `tsoracle doctor`. */
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
+import { findRefusedRestore } from "../../disk/refused-restore.ts";
 import { counted } from "../../format.ts";
 import { inspectFileDirectory } from "../../oracle/drivers/file.ts";
 import { formatBallot } from "../../paxos/core/model/ballot.ts";
@@ -31,9 +32,11 @@ export interface Inspection {
 
 export async function inspectNode(directory: string): Promise<Inspection> {
   await checkFinished(nodeDisk, directory);
-  return (await isLogDirectory(nodeDisk, directory))
-    ? inspectClusterNode(directory)
-    : inspectSingleNode(directory);
+  const inspection = (await isLogDirectory(nodeDisk, directory))
+    ? await inspectClusterNode(directory)
+    : await inspectSingleNode(directory);
+  const refusal = await findRefusedRestore(nodeDisk, directory);
+  return { ...inspection, fault: inspection.fault ?? refusal };
 }
 
 async function inspectClusterNode(directory: string): Promise<Inspection> {

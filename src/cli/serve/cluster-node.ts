@@ -102,16 +102,16 @@ async function openStorage(
   await checkPeerPort(flags, membership);
   if (flags.moveFrom !== undefined) {
     const { moveFrom } = await import("../../recovery/move-from.ts");
-    const { refuseOldNodes } = await import("../../recovery/old-nodes.ts");
+    const { findOldNodes } = await import("../../recovery/old-nodes.ts");
     await moveFrom({
       from: flags.moveFrom,
       membership,
       engine: flags.storage,
       logger,
-      refuseOldNodes: async (restoredFrom) => {
+      findOldNodes: async (restoredFrom) => {
         // This port admits nobody, so access rules do not apply to it.
         const port = await createPeerPort(flags, membership.address, { logger, hasAccess: false });
-        await refuseOldNodes(port.transport, restoredFrom);
+        return findOldNodes(port.transport, restoredFrom);
       },
     });
   }

@@ -12,6 +12,7 @@ import {
   openJournal,
 } from "../../disk/journal.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
+import { checkRefusedRestore } from "../../disk/refused-restore.ts";
 import { guardStorage } from "../../disk/storage-error.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import type { ConsensusDriver } from "../driver.ts";
@@ -21,7 +22,7 @@ import { PHYSICAL_MS_MAX } from "../rules/timestamp.ts";
 import { frameOf, type Image, imageCodec, Replay } from "./file-ops.ts";
 import { FileStore } from "./file-store.ts";
 import { refuseMoved } from "./moved.ts";
-import { listRestoredFrom, markRestored, nameRestoreMarker } from "./restored-from.ts";
+import { listRestoreMarkers, markRestored } from "./restored-from.ts";
 import { takenOverFiles } from "./rust/directory.ts";
 import { storeDriver } from "./store.ts";
 
@@ -61,7 +62,7 @@ const FILE_OPTIONS = {
  * the directory has been opened, starting at 1.
  * @throws OracleError TSO_LOCKED if another process has the directory open; TSO_STORAGE if the
  * directory is damaged or the disk fails; TSO_WRONG_FORMAT if the directory contains other data or
- * was written by a newer release.
+ * was written by a newer release; TSO_INVALID_OPTION if its restored data has been refused.
  */
 export async function fileDriver(options: FileDriverOptions): Promise<ConsensusDriver> {
   warnOfUnknownOptions("fileDriver", options, FILE_OPTIONS);
@@ -194,6 +195,7 @@ export async function readImportTarget(options: FileDriverOptions): Promise<Orac
 async function openFileStore(options: FileDriverOptions): Promise<FileStore> {
   const { disk = nodeDisk, create = true, logger = silentLogger } = options;
   const configured = await journalPlace(options);
+  await checkRefusedRestore(disk, options.directory);
   const directory = await resolveDirectory(disk, options.directory);
   const place = { ...configured, directory, configuredPath: options.directory };
   const parts = { disk, directory, logger };
@@ -238,7 +240,7 @@ async function journalPlace({ disk = nodeDisk, directory, segmentBytes }: FileDr
   }
   const allowedFiles = new Set([
     ...(await takenOverFiles(disk, directory)),
-    ...(await listRestoredFrom(disk, directory)).map(nameRestoreMarker),
+    ...(await listRestoreMarkers(disk, directory)),
   ]);
   await refuseMoved(disk, directory);
   return { disk, directory, segmentBytes, remedy: REMEDY, allowedFiles };

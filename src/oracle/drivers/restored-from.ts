@@ -3,19 +3,24 @@
  * cluster which takes over that directory can stop their nodes (rule M10). Each record is the name
  * of an empty file, which a crash cannot leave half written.
  */
-import { join } from "node:path";
-import { type Disk, listIfExists } from "../../disk/disk.ts";
+import { createMarker, type Disk, listIfExists } from "../../disk/disk.ts";
+import { RESTORE_REFUSED } from "../../disk/refused-restore.ts";
 import { guardStorage } from "../../disk/storage-error.ts";
 
 const MARKER = /^RESTORED-FROM-([0-9a-f]{32})$/;
 
-export function nameRestoreMarker(clusterId: string): string {
-  return `RESTORED-FROM-${clusterId}`;
+/** Returns the names of the files that restores and their refusals have left in the directory. */
+export async function listRestoreMarkers(
+  disk: Disk,
+  directory: string,
+): Promise<readonly string[]> {
+  const names = await guardStorage(directory, () => listIfExists(disk, directory));
+  return names.filter((name) => MARKER.test(name) || name === RESTORE_REFUSED);
 }
 
 /** Returns the IDs of the clusters that the directory was restored from. */
 export async function listRestoredFrom(disk: Disk, directory: string): Promise<readonly string[]> {
-  const names = await guardStorage(directory, () => listIfExists(disk, directory));
+  const names = await listRestoreMarkers(disk, directory);
   return names.flatMap((name) => MARKER.exec(name)?.[1] ?? []);
 }
 
@@ -25,14 +30,8 @@ export async function markRestored(
   directory: string,
   clusterId: string,
 ): Promise<void> {
-  const name = nameRestoreMarker(clusterId);
+  const name = `RESTORED-FROM-${clusterId}`;
   // A host's log has another form of ID, and no nodes that dial a peer port.
   if (!MARKER.test(name)) return;
-  await guardStorage(directory, async () => {
-    if (!(await listIfExists(disk, directory)).includes(name)) {
-      const file = await disk.create(join(directory, name));
-      await file.close();
-    }
-    await disk.syncDirectory(directory);
-  });
+  await guardStorage(directory, () => createMarker(disk, directory, name));
 }

@@ -3,7 +3,7 @@
  * Once its peer port is open, every old node that dials it stops permanently.
  */
 import { invalidOption, OracleError } from "../../base/errors.ts";
-import { nameOption } from "../../base/option-names.ts";
+import { describeRunningCluster } from "../../disk/refused-restore.ts";
 import { ALONE } from "../forming/member-list.ts";
 import { answerCodec, questionCodec } from "../joining/messages.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
@@ -43,7 +43,10 @@ export async function refuseRunningPredecessors(
     }),
   );
   const running = found.flat();
-  if (running.length > 0) throw invalidOption(describeRefusal(running));
+  if (running.length > 0) {
+    const marker = await storage.lineage?.markRefusedRestore?.();
+    throw invalidOption(describeRunningCluster(running, marker));
+  }
 }
 
 /**
@@ -60,19 +63,6 @@ async function findClusterAt(address: string, probe: Probe): Promise<string | un
     if (error instanceof OracleError && error.code === "TSO_WRONG_FORMAT") return undefined;
     throw error;
   }
-}
-
-/** The directory goes first, or a supervisor would start it as soon as the old nodes stop. */
-function describeRefusal(addresses: readonly string[]): string {
-  return [
-    `this node has restored data, but the cluster that it would replace is still running at ${addresses.join(", ")}`,
-    "If this node has already served production, keep its data, and only stop those nodes",
-    "Otherwise, keep this node stopped, move its data directory aside, and keep its archive",
-    `If a majority of that cluster's disks is intact, nothing needs a restore: start this node on an empty directory with ${nameOption("--join")}, and run \`tsoracle admin replace OLD NEW\` with the IDs from \`tsoracle admin members\``,
-    "To replace that cluster instead, stop all its nodes and then restore again, because they may have issued numbers since this restore",
-    "For a drill, restore with the option drill (--drill)",
-    "See docs/operations/recovery.md",
-  ].join(". ");
 }
 
 function listPredecessors(storage: LogStorage): readonly string[] {

@@ -9,6 +9,7 @@ import { join } from "node:path";
 import { encodeUtf8 } from "../../base/encoding/bytes.ts";
 import { invalidOption } from "../../base/errors.ts";
 import { type Disk, isErrno, listIfExists } from "../../disk/disk.ts";
+import { checkRefusedRestore, markRefusedRestore } from "../../disk/refused-restore.ts";
 
 const PREDECESSORS = "PREDECESSORS";
 const SUPERSEDED = "SUPERSEDED";
@@ -29,6 +30,8 @@ export interface Lineage {
   addPredecessors(clusterId: string, predecessors: readonly string[]): Promise<void>;
   /** Prevents the directory from being opened again. @returns the path of the marker file */
   markSuperseded(reason: string): Promise<string>;
+  /** The same for restored data whose predecessor is still running. @internal */
+  markRefusedRestore?(): Promise<string>;
 }
 
 export async function readLineage(disk: Disk, directory: string): Promise<Lineage> {
@@ -47,6 +50,7 @@ export async function readLineage(disk: Disk, directory: string): Promise<Lineag
       await append(disk, directory, SUPERSEDED, `${reason}\n`);
       return join(directory, SUPERSEDED);
     },
+    markRefusedRestore: () => markRefusedRestore(disk, directory),
   };
 }
 
@@ -64,10 +68,11 @@ export async function findSuperseded(
   return { path, detail: describeSuperseded(reason, path) };
 }
 
-/** @throws OracleError TSO_INVALID_OPTION if the directory has the marker */
-export async function refuseSuperseded(disk: Disk, directory: string): Promise<void> {
+/** @throws OracleError TSO_INVALID_OPTION if the data is superseded, or a refused restore */
+export async function refuseMarkedDirectory(disk: Disk, directory: string): Promise<void> {
   const marker = await findSuperseded(disk, directory);
   if (marker !== undefined) throw invalidOption(marker.detail);
+  await checkRefusedRestore(disk, directory);
 }
 
 /** @param path the path of the marker, or undefined if it could not be written */

@@ -49,7 +49,7 @@ import type { Entry } from "../core/model/entry.ts";
 import type { Image, PersistBatch } from "../core/model/image.ts";
 import { DATABASE, prepareDirectory, resolveLayout } from "./directory.ts";
 import { checkDirectoryOption, DiskStorage, type OpenedDirectory } from "./disk-storage.ts";
-import { readLineage, refuseSuperseded } from "./lineage.ts";
+import { readLineage, refuseMarkedDirectory } from "./lineage.ts";
 import type { EntryRange, LogStorage } from "./log-storage.ts";
 import { newAddressesIn } from "./new-addresses.ts";
 import { chooseNodeId, type NodeIdOptions, resolveNodeId, type WantedNode } from "./node-id.ts";
@@ -102,7 +102,7 @@ export async function openRocksdb(options: RocksdbOptions): Promise<LogStorage> 
     path: resolve(resolveLayout(options.directory).log, DATABASE),
     isData: (name: string) => name === "CURRENT",
   };
-  await refuseSuperseded(nodeDisk, directory);
+  await refuseMarkedDirectory(nodeDisk, directory);
   const parts = await prepareDirectory(nodeDisk, directory, "rocksdb");
   await mkdir(parts.log, { recursive: true });
   const lock = await nodeDisk.lock(parts.log);

@@ -22,7 +22,7 @@ import { type LogDirectory, prepareDirectory, resolveLayout } from "./directory.
 import { checkDirectoryOption, DiskStorage, type OpenedDirectory } from "./disk-storage.ts";
 import type { Extents } from "./extents.ts";
 import { DAMAGE_REMEDY, JournalReader, readEntries, stateCodec } from "./journal-reader.ts";
-import { readLineage, refuseSuperseded } from "./lineage.ts";
+import { readLineage, refuseMarkedDirectory } from "./lineage.ts";
 import { encodeOp, locateOps } from "./log-ops.ts";
 import { LogReplay } from "./log-replay.ts";
 import type { EntryRange, LogStorage } from "./log-storage.ts";
@@ -77,7 +77,7 @@ export async function openWal(options: WalOptions): Promise<LogStorage> {
   const directory = await resolveDirectory(disk, options.directory);
   const configuredPath = resolveLayout(options.directory).log;
   return guardStorage(directory, async () => {
-    await refuseSuperseded(disk, directory);
+    await refuseMarkedDirectory(disk, directory);
     const parts = await prepareDirectory(disk, directory, "wal");
     const place = {
       disk,

@@ -1,5 +1,5 @@
 /** The backup of a `serve paxos` cluster is restored, although two old nodes still have their data. */
-import { existsSync } from "node:fs";
+import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { OracleClient } from "../../../src/client/index.ts";
@@ -25,7 +25,7 @@ async function restoreAfterLoss() {
     await run("import", backup, "--data-dir", directory, "--skip", "100");
     return directory;
   };
-  return { cluster, restore, old: [cluster.node(2), cluster.node(3)] };
+  return { cluster, backup, restore, old: [cluster.node(2), cluster.node(3)] };
 }
 
 function moveFlags({ address, endpoint }: Machine, from: string) {
@@ -70,7 +70,7 @@ test("a running cluster is neither replaced, nor disturbed by a rehearsal at ano
   expect(await takeNumber(old)).toBe(1n);
 
   const spare = cluster.node(4);
-  spare.start(moveFlags(spare, restored));
+  spare.start(moveFlags(spare, await restore()));
   expect(await takeNumber([spare])).toBe(101n);
   expect(await takeNumber(old)).toBe(2n);
   const both = [spare, ...old].map(({ endpoint }) => endpoint).join(",");
@@ -78,6 +78,31 @@ test("a running cluster is neither replaced, nor disturbed by a rehearsal at ano
     code: 1,
     stderr: expect.stringContaining("can grant the same numbers"),
   });
+});
+
+test("refused data stays refused after the old nodes stop, until its marker is deleted", async () => {
+  const { cluster, backup, restore, old } = await restoreAfterLoss();
+  const first = cluster.node(1);
+  const restored = await restore();
+  const marker = join(restored, "RESTORE-REFUSED");
+  const refusal = { code: 2, stderr: expect.stringContaining(marker) };
+  expect(await first.startExpectingExit(moveFlags(first, restored))).toMatchObject(refusal);
+  await Promise.all(old.map((each) => each.kill()));
+
+  const run = (...args: string[]) => cluster.processes.run([...args, "--data-dir", restored]);
+  expect(await run("doctor")).toMatchObject({ ...refusal, code: 1 });
+  expect(await run("import", backup, "--skip", "100")).toMatchObject(refusal);
+  expect(await first.startExpectingExit(moveFlags(first, restored))).toMatchObject(refusal);
+  const single = ["serve", "file", "--state-dir", restored, "--listen", first.endpoint];
+  expect(await cluster.processes.run(single)).toMatchObject(refusal);
+  expect(await run("seq", "list")).toMatchObject({
+    code: 0,
+    stdout: expect.stringContaining("101"),
+  });
+
+  rmSync(marker);
+  first.start(moveFlags(first, restored));
+  expect(await takeNumber([first])).toBe(101n);
 });
 
 test("a second restore of one backup does not replace the running result of the first", async () => {

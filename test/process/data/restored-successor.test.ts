@@ -1,6 +1,6 @@
 /** What a restored application and a drill do to the cluster whose data they have. */
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { afterAll, expect, onTestFinished, test } from "vitest";
@@ -81,12 +81,14 @@ test.each(
       peerTransport,
       peerTls,
     });
-    await restoreBackup({ file: at("backup"), directory: at("new"), skip: 10 });
+    for (const name of ["new", "joining", "embedded"]) {
+      await restoreBackup({ file: at("backup"), directory: at(name), skip: 10 });
+    }
     await expect(startFirst("new")).rejects.toMatchObject(refusal);
-    const joining = start("new", { join: { through: other, address: own } });
+    const joining = start("joining", { join: { through: other, address: own } });
     await expect(joining).rejects.toMatchObject(refusal);
     const embedded = PaxosNode.start({
-      storage: await openWal({ directory: at("new"), node: 1 }),
+      storage: await openWal({ directory: at("embedded"), node: 1 }),
       transport: grpcTransport({ listen: own, tls: peerTls, implementation: peerTransport }),
       machine: envelope({ oracle: new OracleMachine() }),
       peers,
@@ -96,6 +98,24 @@ test.each(
     await old.machines.board.pin("b");
   },
 );
+
+test("M10: a refused restore must be repeated, even after the old nodes have stopped", async () => {
+  const { at, run, old, refusal, start, startFirst } = await prepare();
+  await run("import backup --data-dir new --skip 10");
+  await expect(startFirst("new")).rejects.toMatchObject(refusal);
+  await old.close();
+
+  const stderr = expect.stringContaining("RESTORE-REFUSED");
+  expect(await run("doctor --data-dir new")).toMatchObject({ code: 1, stderr });
+  writeFileSync(at("next.csv"), "key,next\ninvoices,20\n");
+  const corrected = await run("recover --data-dir new --sequences next.csv");
+  expect(corrected).toMatchObject({ code: 2, stderr });
+  await expect(startFirst("new")).rejects.toThrow("RESTORE-REFUSED");
+  await expect(start("new", {})).rejects.toThrow("RESTORE-REFUSED");
+
+  await run("import backup --data-dir again --skip 20");
+  await (await startFirst("again")).machines.board.pin("b");
+});
 
 test.each(PEER_TRANSPORTS)(
   "M10: a silent address does not block a restored node, and a later old node stops, over %s",

@@ -51,6 +51,7 @@ property(
         await expectToServe(cluster);
       } else {
         await expectRefusal(cluster, having("running"));
+        await deleteMarker(cluster);
         await expectRefusal(cluster, having("running"));
       }
       await cluster.pass(REDIAL_MS);
@@ -60,11 +61,21 @@ property(
   { runs: 40 },
 );
 
+test("M10: a refused node stays refused after the old nodes have stopped, and after a power cut", async () => {
+  await using cluster = await TestCluster.start({ machines });
+  cluster.swapDisk(1, await restore(cluster));
+  await expectRefusal(cluster, OTHERS);
+  for (const id of OTHERS) cluster.kill(id);
+  cluster.swapDisk(1, takeDisk(cluster).powerCut("drops"));
+  await expectFailedStart(cluster, "was still running at an earlier start");
+});
+
 test("M10: a restored node that has served at its address no longer yields to old nodes", async () => {
   await using cluster = await TestCluster.start({ machines });
   cluster.swapDisk(1, await restore(cluster));
   await expectRefusal(cluster, OTHERS);
   for (const id of OTHERS) cluster.kill(id);
+  await deleteMarker(cluster);
   const node = await cluster.deploy(1, machines);
   await cluster.until("it has moved", () => node.status().members[0]?.address === peerAddress(1));
   await node.machines.tickets.take(undefined);
@@ -109,11 +120,23 @@ async function expectToServe(cluster: Cluster): Promise<void> {
 }
 
 async function expectRefusal(cluster: Cluster, running: readonly number[]): Promise<void> {
+  await expectFailedStart(cluster, running.map(peerAddress).join(", "));
+}
+
+async function expectFailedStart(cluster: Cluster, message: string): Promise<void> {
   cluster.restart(1);
   await cluster.until("the start ends", () => cluster.isRunning(1) || cluster.faults.length > 0);
   expect(cluster.isRunning(1)).toBe(false);
-  expect(cluster.faults.splice(0)).toEqual([
-    expect.stringContaining(running.map(peerAddress).join(", ")),
-  ]);
+  expect(cluster.faults.splice(0)).toEqual([expect.stringContaining(message)]);
   cluster.kill(1);
+}
+
+function takeDisk(cluster: Cluster): FaultyDisk {
+  return cluster.swapDisk(1, new FaultyDisk()) ?? expect.fail("node 1 has no disk");
+}
+
+async function deleteMarker(cluster: Cluster): Promise<void> {
+  const disk = takeDisk(cluster).powerCut("keeps");
+  await disk.remove(`${DIRECTORY}/RESTORE-REFUSED`);
+  cluster.swapDisk(1, disk);
 }

@@ -30,7 +30,7 @@ import {
   SEALED,
   writeEngine,
 } from "../directory.ts";
-import { readLineage, refuseSuperseded } from "../lineage.ts";
+import { readLineage, refuseMarkedDirectory } from "../lineage.ts";
 import { buildDirectory, discardDirectory, type NewDirectory } from "./new-directory.ts";
 
 /** The file that overrides the addresses of the old cluster's members, if it exists. */
@@ -57,7 +57,7 @@ export async function prepareReplacement(
   directory: string,
   content: NewDirectory & { readonly command: string },
 ): Promise<void> {
-  await refuseSuperseded(disk, directory);
+  await refuseMarkedDirectory(disk, directory);
   const old = oldPlace(directory);
   if ((await listIfExists(disk, old)).length > 0) {
     throw new OracleError(

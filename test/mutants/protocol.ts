@@ -829,4 +829,27 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
       },
     ],
   },
+  {
+    name: "A2: a stale sync replaces decided entries",
+    breaks: ["agreement"],
+    edits: [
+      {
+        file: `${CORE}acceptor.ts`,
+        find: "if (cutFrom <= replica.decidedThrough) return rejectStaleSync(replica, from, m);",
+        replace: "",
+      },
+    ],
+    tests: ["test/sim/scenarios.test.ts"],
+  },
+  {
+    name: "A2: a stale sync is requested again if its base contradicts a decided entry",
+    edits: [
+      {
+        file: `${CORE}acceptor.ts`,
+        find: "if (m.base <= replica.decidedThrough) return rejectStaleSync(replica, from, m);",
+        replace: "",
+      },
+    ],
+    tests: ["test/sim/scenarios.test.ts"],
+  },
 ];

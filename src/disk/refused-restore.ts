@@ -1,6 +1,6 @@
 /**
  * Marks restored data whose start was refused because the old cluster was still running (rule M10).
- * That cluster goes on issuing numbers, so the data must stay refused after it has stopped.
+ * That cluster can issue more numbers, so the data must stay refused after it has stopped.
  */
 import { join } from "node:path";
 import { invalidOption } from "../base/errors.ts";

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { EPOCH_ZERO } from "../base/epoch.ts";
 import { OracleError } from "../base/errors.ts";
 import { type ExitError, usageError } from "../base/exit-codes.ts";
+import type { ReplacingDisk } from "../disk/disk.ts";
 import { nodeDisk } from "../disk/node-disk.ts";
 import { isoTime } from "../format.ts";
 import { importIntoFileDirectory, readImportTarget } from "../oracle/drivers/file.ts";
@@ -20,6 +21,11 @@ import { readRustInput } from "./rust/input.ts";
 import { readReceipt } from "./rust/takeover-receipt.ts";
 import type { StateLocation } from "./state/location.ts";
 import { mergeIntoStore, withStore } from "./state/store.ts";
+
+type ImportTarget = StateLocation & {
+  /** Replaces the file system and the clock, for a source that contains only an oracle. */
+  readonly simulated?: { readonly disk: ReplacingDisk; readonly nowMs: number };
+};
 
 export interface ImportSource {
   /** The name by which messages refer to the source. */
@@ -47,7 +53,7 @@ export interface Imported {
  * @throws ExitError, without changing anything, if a backup has neither.
  */
 export async function importState(
-  location: StateLocation,
+  location: ImportTarget,
   source: ImportSource,
   since?: GrantedSince,
   reporter: Reporter = silentReporter,
@@ -55,7 +61,8 @@ export async function importState(
     backup: ApplicationBackup & { exportedAtMs?: number },
   ) => Promise<ApplicationBackup>,
 ): Promise<Imported> {
-  if ("directory" in location) await refuseClusterNode(location.directory);
+  const { simulated } = location;
+  if ("directory" in location) await refuseClusterNode(location.directory, simulated?.disk);
   const { tables, digest, backup, application } = await readImportable(source, reporter);
   if (applyArchive !== undefined && application === undefined) {
     throw usageError(
@@ -82,7 +89,7 @@ export async function importState(
     return importApplication(location.directory, latest, since);
   }
   const { target, isBlocked } = await readTarget(location);
-  const restoredAtMs = Date.now();
+  const restoredAtMs = simulated?.nowMs ?? Date.now();
   const restored = raiseBackup(tables, target, since, restoredAtMs, {
     resumesImmediately: isBlocked,
   });
@@ -133,10 +140,11 @@ async function importApplication(
 
 /** Reads the target's state before the import, without changing it. The state may be empty. */
 async function readTarget(
-  location: StateLocation,
+  location: ImportTarget,
 ): Promise<{ readonly target: OracleTables; readonly isBlocked: boolean }> {
   if ("directory" in location) {
-    return { target: await readImportTarget(location), isBlocked: false };
+    const place = { directory: location.directory, disk: location.simulated?.disk };
+    return { target: await readImportTarget(place), isBlocked: false };
   }
   const { tables, holder } = await withStore(location.store, (store) => store.read());
   return { target: tables, isBlocked: holder.type === "rollback" };
@@ -185,12 +193,13 @@ interface Provenance {
 }
 
 async function merge(
-  location: StateLocation,
+  location: ImportTarget,
   tables: OracleTables,
   { digest, restoredAtMs, restoredFrom }: Provenance,
 ): Promise<readonly OracleChange[]> {
   if ("directory" in location) {
-    return importIntoFileDirectory({ directory: location.directory }, tables, restoredFrom);
+    const place = { directory: location.directory, disk: location.simulated?.disk };
+    return importIntoFileDirectory(place, tables, restoredFrom);
   }
   return withStore(location.store, (store) =>
     mergeIntoStore(store, tables, { digest, restoredAtMs }),
@@ -213,8 +222,8 @@ function missingNumbersError(file: string, { exportedAtMs }: ExportHead): ExitEr
 }
 
 /** The state of a cluster node may change only through the replicated log. */
-async function refuseClusterNode(directory: string): Promise<void> {
-  if (!(await isLogDirectory(nodeDisk, directory))) return;
+async function refuseClusterNode(directory: string, disk: ReplacingDisk = nodeDisk): Promise<void> {
+  if (!(await isLogDirectory(disk, directory))) return;
   throw usageError(
     `${directory} belongs to a cluster node (it contains ${join(directory, "ENGINE")}), but an import requires a new directory, or that of a single server. Stop the node and move its directory aside, or choose another. An application then starts on the new directory, and a cluster without one needs \`tsoracle serve paxos --move-from\``,
   );

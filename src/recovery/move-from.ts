@@ -10,8 +10,7 @@
  * may have issued more values from it in the meantime. Otherwise a retry only performs step 3.
  */
 
-import { realpath } from "node:fs/promises";
-import { basename, dirname, join, relative, resolve } from "node:path";
+import { dirname, join, relative, resolve } from "node:path";
 import { EXIT, ExitError, usageError } from "../base/exit-codes.ts";
 import { failpoint, failpointsArmed } from "../base/failpoints.ts";
 import type { NodeId } from "../base/ids.ts";
@@ -22,6 +21,7 @@ import {
   listIfExists,
   type ReplacingDisk,
   removeIfExists,
+  resolveDirectory,
 } from "../disk/disk.ts";
 import { hasJournal } from "../disk/journal.ts";
 import { nodeDisk } from "../disk/node-disk.ts";
@@ -100,7 +100,7 @@ export async function moveFrom(options: MoveOptions): Promise<void> {
   if (options.from === "") throw usageError("--move-from is empty: specify a directory");
   const from = resolve(options.from);
   const to = resolve(membership.dataDir);
-  const paths = { disk, from, to, allowedFiles: await namesInside(from, to) };
+  const paths = { disk, from, to, allowedFiles: await namesInside(disk, from, to) };
   if (await isLogDirectory(disk, to)) return checkEarlierMove(paths);
   if (engine !== "wal") {
     throw usageError(
@@ -265,22 +265,13 @@ async function checkSource({ disk, from }: MovePaths): Promise<void> {
 }
 
 /** @throws ExitError if both are the same directory */
-async function namesInside(from: string, to: string): Promise<ReadonlySet<string>> {
-  const [name = ""] = relative(await resolveRealPath(from), await resolveRealPath(to)).split("/");
+async function namesInside(disk: Disk, from: string, to: string): Promise<ReadonlySet<string>> {
+  const path = relative(await resolveDirectory(disk, from), await resolveDirectory(disk, to));
+  const [name = ""] = path.split("/");
   if (name === "") {
     throw usageError(
       `--data-dir and --move-from are both ${from}: specify a new directory, such as ${join(from, "node")}`,
     );
   }
   return new Set(name === ".." ? [] : [name]);
-}
-
-/** Resolves symbolic links, even if the directory does not exist yet. */
-async function resolveRealPath(path: string): Promise<string> {
-  try {
-    return await realpath(path);
-  } catch (error) {
-    if (!isErrno(error, "ENOENT") || dirname(path) === path) throw error;
-    return join(await resolveRealPath(dirname(path)), basename(path));
-  }
 }

@@ -2,11 +2,11 @@
  * Keeps `--move-from` from replacing a cluster that is still running (rule M10). Neither a backup
  * nor the options of the move have the old members' addresses, so this waits for them to dial.
  */
-import { setTimeout as delay } from "node:timers/promises";
 import { NO_NODE } from "../paxos/core/model/configuration.ts";
 import { resolvePeerTransportOptions } from "../paxos/transport/options.ts";
 import { concealClusterId } from "../paxos/transport/peer-admission.ts";
 import type { OpenTransport, PeerIdentity } from "../paxos/transport/transport.ts";
+import { type PeerTimers, realTimers } from "../timers.ts";
 import { randomId } from "./first-node.ts";
 
 const { connectTimeoutMs, reconnectMaxMs } = resolvePeerTransportOptions();
@@ -20,10 +20,11 @@ const LISTEN_MS = connectTimeoutMs + 2 * reconnectMaxMs;
 export async function findOldNodes(
   open: OpenTransport,
   restoredFrom: readonly string[],
+  timers: PeerTimers = realTimers,
 ): Promise<readonly string[]> {
   const replaced = new Set([...restoredFrom, ...restoredFrom.map(concealClusterId)]);
   const running = new Set<string>();
-  await listenForCallers(open, ({ node, address, clusterId = "", predecessors = [] }) => {
+  await listenForCallers(open, timers, ({ node, address, clusterId = "", predecessors = [] }) => {
     if ([clusterId, ...predecessors].some((id) => replaced.has(id))) {
       running.add(address ?? `node ${node}`);
     }
@@ -34,6 +35,7 @@ export async function findOldNodes(
 /** Listens as a node that has not joined a cluster yet, which has no effect on its callers. */
 async function listenForCallers(
   open: OpenTransport,
+  timers: PeerTimers,
   onRefused: (caller: PeerIdentity) => void,
 ): Promise<void> {
   const ignore = (): void => undefined;
@@ -48,6 +50,6 @@ async function listenForCallers(
       onProblem: ignore,
     },
   );
-  await delay(LISTEN_MS);
+  await new Promise<void>((resolve) => timers.after(LISTEN_MS, resolve));
   await transport.close();
 }

@@ -3,8 +3,9 @@ import { messageOf, OracleError } from "../../base/errors.ts";
 import { ExitError } from "../../base/exit-codes.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { Logger } from "../../base/logger.ts";
+import type { Prng } from "../../base/prng.ts";
 import { channel } from "../../channels/channel.ts";
-import { isErrno, resolveDirectory } from "../../disk/disk.ts";
+import { isErrno, type ReplacingDisk, resolveDirectory } from "../../disk/disk.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { envelope } from "../../envelope/envelope.ts";
 import type { LogStatus } from "../../log-status.ts";
@@ -15,7 +16,11 @@ import { membersOn } from "../../paxos/node/member-addresses.ts";
 import { PaxosNode } from "../../paxos/node/node.ts";
 import { openEngine } from "../../paxos/storage/engines.ts";
 import type { LogStorage } from "../../paxos/storage/log-storage.ts";
+import type { OpenTransport } from "../../paxos/transport/transport.ts";
+import { moveFrom } from "../../recovery/move-from.ts";
+import { findOldNodes } from "../../recovery/old-nodes.ts";
 import type { AccessRules } from "../../server/access/rules.ts";
+import type { PeerTimers } from "../../timers.ts";
 import { exitCodeOf } from "../io/exit-codes.ts";
 import { formatStorageFlag } from "../options/engines.ts";
 import { addressOf } from "../options/node-addresses.ts";
@@ -25,6 +30,18 @@ import type { ServePaxosFlags } from "./options.ts";
 import { checkPeerPort, createPeerPort, type PeerPort } from "./peer-port.ts";
 import { type Backend, runServer } from "./run-server.ts";
 
+interface NodeContext {
+  readonly logger: Logger;
+  readonly access: () => AccessRules | undefined;
+  /** Replaces the file system, the peer port, the timers and the source of randomness. */
+  readonly simulated?: {
+    readonly disk: ReplacingDisk;
+    readonly transport: OpenTransport;
+    readonly timers: PeerTimers;
+    readonly random: Prng;
+  };
+}
+
 /** Returns after SIGINT or SIGTERM, once everything is closed. */
 export async function runNode(flags: ServePaxosFlags): Promise<void> {
   const membership = resolveMembership(flags);
@@ -33,18 +50,21 @@ export async function runNode(flags: ServePaxosFlags): Promise<void> {
   );
 }
 
-async function openNode(
+/** Opens the data and starts the node, without its ports for clients. */
+export async function openNode(
   flags: ServePaxosFlags,
   membership: Membership,
-  { logger, access }: { readonly logger: Logger; readonly access: () => AccessRules | undefined },
-): Promise<Backend> {
+  context: NodeContext,
+): Promise<Backend & { readonly node: PaxosNode }> {
+  const { logger, access, simulated } = context;
   const { peers, endpoints, endpoint, join, dataDir } = membership;
   const machine = new OracleMachine();
-  const hasAccess = access() !== undefined;
-  const { storage, peerPort } = await openStorage(flags, membership, { logger, hasAccess });
+  const { storage, peerPort } = await openStorage(flags, membership, context);
   const node = await PaxosNode.start({
     storage,
-    transport: peerPort.transport,
+    transport: simulated?.transport ?? peerPort.transport,
+    timers: simulated?.timers,
+    random: simulated?.random,
     machine: envelope({ oracle: machine }),
     peers: peers.length === 0 ? undefined : peers,
     join,
@@ -52,7 +72,7 @@ async function openNode(
     init: flags.init,
     electionTimeoutMs: flags.electionTimeout,
     core: { tickMs: flags.tickInterval },
-    dumpDirectory: await resolveDirectory(nodeDisk, dataDir),
+    dumpDirectory: simulated ? undefined : await resolveDirectory(nodeDisk, dataDir),
     access,
     logger,
   }).catch((error: unknown) => {
@@ -86,7 +106,7 @@ async function openNode(
       })),
     };
   };
-  return { driver, logStatus, handOver: () => handOver(node, logger), close };
+  return { node, driver, logStatus, handOver: () => handOver(node, logger), close };
 }
 
 /**
@@ -96,27 +116,32 @@ async function openNode(
 async function openStorage(
   flags: ServePaxosFlags,
   membership: Membership,
-  { logger, hasAccess }: { readonly logger: Logger; readonly hasAccess: boolean },
+  { logger, access, simulated }: NodeContext,
 ): Promise<{ readonly storage: LogStorage; readonly peerPort: PeerPort }> {
   const { node, join, dataDir } = membership;
-  await checkPeerPort(flags, membership);
+  const disk = simulated?.disk ?? nodeDisk;
+  const hasAccess = access() !== undefined;
+  await checkPeerPort(flags, membership, disk);
   if (flags.moveFrom !== undefined) {
-    const { moveFrom } = await import("../../recovery/move-from.ts");
-    const { findOldNodes } = await import("../../recovery/old-nodes.ts");
     await moveFrom({
       from: flags.moveFrom,
       membership,
       engine: flags.storage,
       logger,
+      disk,
       findOldNodes: async (restoredFrom) => {
         // This port admits nobody, so access rules do not apply to it.
         const port = await createPeerPort(flags, membership.address, { logger, hasAccess: false });
-        return findOldNodes(port.transport, restoredFrom);
+        return findOldNodes(
+          simulated?.transport ?? port.transport,
+          restoredFrom,
+          simulated?.timers,
+        );
       },
     });
   }
   const storage = await openEngine(
-    { directory: dataDir, engine: flags.storage, formatOption: formatStorageFlag },
+    { directory: dataDir, engine: flags.storage, formatOption: formatStorageFlag, disk },
     { node, join: join !== undefined },
   );
   for (const repair of storage.repairs) {

@@ -1,5 +1,6 @@
 /** Derives a node's transport to its peers from the flags of `tsoracle serve paxos`. */
 import type { Logger } from "../../base/logger.ts";
+import type { Disk } from "../../disk/disk.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { hostOf } from "../../net/host.ts";
 import { warnOfUnprotectedPeers } from "../../paxos/joining/peer-access.ts";
@@ -23,8 +24,9 @@ export interface PeerPort {
 export async function checkPeerPort(
   flags: ServePaxosFlags,
   { dataDir, address }: Membership,
+  disk: Disk = nodeDisk,
 ): Promise<void> {
-  if (!(await isLogDirectory(nodeDisk, dataDir))) await resolvePeerPort(flags, address);
+  if (!(await isLogDirectory(disk, dataDir))) await resolvePeerPort(flags, address);
 }
 
 /**

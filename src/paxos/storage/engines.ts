@@ -1,4 +1,5 @@
 /** Opens a data directory with the engine that a user has chosen. RocksDB is loaded on first use. */
+import type { Disk } from "../../disk/disk.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { guardStorage } from "../../disk/storage-error.ts";
 import { isLogDirectory, otherEngineError, readEngine } from "./directory.ts";
@@ -13,13 +14,17 @@ export interface EngineChoice {
   readonly engine: DiskEngine;
   /** Returns the option that selects an engine, as the user would write it. */
   readonly formatOption: (engine: DiskEngine) => string;
+  /** RocksDB always uses the real file system. @defaultValue this machine's file system */
+  readonly disk?: Disk | undefined;
 }
 
 /** @throws OracleError as `checkEngine` and the engine do */
 export async function openEngine(choice: EngineChoice, node: NodeIdOptions): Promise<LogStorage> {
   await checkEngine(choice);
-  const open = choice.engine === "wal" ? openWal : (await import("./rocksdb.ts")).openRocksdb;
-  return open({ directory: choice.directory, ...node });
+  const { directory, engine, disk } = choice;
+  if (engine === "wal") return openWal({ directory, disk, ...node });
+  const { openRocksdb } = await import("./rocksdb.ts");
+  return openRocksdb({ directory, ...node });
 }
 
 /**
@@ -31,9 +36,10 @@ export async function checkEngine({
   directory,
   engine,
   formatOption,
+  disk = nodeDisk,
 }: EngineChoice): Promise<void> {
   checkDirectoryOption(directory);
-  const stored = await guardStorage(directory, () => findStoredEngine(directory));
+  const stored = await guardStorage(directory, () => findStoredEngine(disk, directory));
   if (stored !== undefined && stored !== engine) {
     const origin = stored === "wal" ? ", which every restored or recovered directory needs" : "";
     throw otherEngineError(
@@ -45,8 +51,8 @@ export async function checkEngine({
 }
 
 /** Returns `undefined` for any other directory, which the engine creates or refuses. */
-async function findStoredEngine(directory: string): Promise<DiskEngine | undefined> {
-  if (!(await isLogDirectory(nodeDisk, directory))) return undefined;
-  const { keptBy } = await readEngine(nodeDisk, directory);
+async function findStoredEngine(disk: Disk, directory: string): Promise<DiskEngine | undefined> {
+  if (!(await isLogDirectory(disk, directory))) return undefined;
+  const { keptBy } = await readEngine(disk, directory);
   return DISK_ENGINES.find((each) => each === keptBy);
 }

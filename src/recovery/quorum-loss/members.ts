@@ -57,11 +57,12 @@ export async function refuseRunningMembers(
   { readTls, oldMachinesAreOff }: ProbeOptions,
   members: readonly Member[],
   own: string,
+  findListener: typeof whoListens = whoListens,
 ): Promise<void> {
   const tls = await readTls(own);
   await Promise.all(
     members.map(async ({ id: node, storageId, address }) => {
-      const listener = await whoListens(address, { node, storageId }, tls);
+      const listener = await findListener(address, { node, storageId }, tls);
       if (listener.type === "same" || listener.type === "another") {
         throw new ExitError(
           EXIT.failed,

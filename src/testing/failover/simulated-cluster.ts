@@ -350,6 +350,18 @@ export abstract class SimulatedCluster<Node> {
     return previous;
   }
 
+  /** Returns a node's disk, which is valid until the node ends. @internal */
+  diskOf(id: number): FaultyDisk {
+    const disk = this.#disks.get(id) ?? new FaultyDisk();
+    this.#disks.set(id, disk);
+    return disk;
+  }
+
+  /** Creates a peer port on the simulated network. @internal */
+  protected createTransport(address: string): OpenTransport {
+    return this.#network.transport(address);
+  }
+
   /** The timers of virtual time, for code outside the nodes. @internal */
   get timers(): PeerTimers {
     return this.#timers;
@@ -543,8 +555,7 @@ export abstract class SimulatedCluster<Node> {
 
   async #open(id: number, process: VirtualProcess): Promise<void> {
     const isFirstStart = !this.#disks.has(id);
-    const disk = this.#disks.get(id) ?? new FaultyDisk();
-    this.#disks.set(id, disk);
+    const disk = this.diskOf(id);
     disk.before = ({ name }) =>
       name === "datasync"
         ? this.pass(this.#flushDelayMs + FLUSH_MS_MAX * this.#prng.next())
@@ -553,7 +564,7 @@ export abstract class SimulatedCluster<Node> {
       disk,
       founders: this.#founders,
       isFirstStart,
-      transport: this.#network.transport(peerAddress(id)),
+      transport: this.createTransport(peerAddress(id)),
       timers: process.timers(this.#timers),
       createRandom: () => createPrng(this.#prng.below(2 ** 32)),
       clock: () => this.#startMs + this.now + (this.#clocksOffMs[id - 1] ?? 0),

@@ -61,7 +61,7 @@ export async function recoverFrom(
       reporter: silentReporter,
       oldMachinesAreOff: true,
       readTls: async () => undefined,
-      simulated: { disk, nowMs: life.nowMs },
+      simulated: { disk, nowMs: life.nowMs, whoListens: async () => ({ type: "nobody" }) },
     });
   } catch (error) {
     const isRefusal = error instanceof ExitError && error.exitCode === EXIT.usage;

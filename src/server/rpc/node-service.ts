@@ -169,7 +169,7 @@ function toSequence(key: string, answer: Answer<ReadySequence>): Answer<InitSeqR
   return ok({ sequence: { key, ...sequence }, epoch: epochParts(epoch) });
 }
 
-async function captureState(serving: Serving): Promise<Answer<Captured>> {
+export async function captureState(serving: Serving): Promise<Answer<Captured>> {
   const result = await serving.readView();
   if (!result.ok) return result;
   if (serving.readBackup !== undefined) return ok({ file: serving.readBackup() });

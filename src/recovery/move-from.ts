@@ -96,22 +96,18 @@ interface MovePaths {
  * elsewhere, or if the node's own directory contains other data
  */
 export async function moveFrom(options: MoveOptions): Promise<void> {
-  const { membership, engine, logger, disk = nodeDisk } = options;
+  const { membership, logger, disk = nodeDisk } = options;
   if (options.from === "") throw usageError("--move-from is empty: specify a directory");
   const from = resolve(options.from);
   const to = resolve(membership.dataDir);
   const paths = { disk, from, to, allowedFiles: await namesInside(disk, from, to) };
-  if (await isLogDirectory(disk, to)) return checkEarlierMove(paths);
-  if (engine !== "wal") {
-    throw usageError(
-      `--move-from supports only the wal storage engine: remove --storage ${engine}`,
-    );
-  }
-  await checkSource(paths);
-  if ((await readMove(disk, from, MOVED_TO)) === undefined) {
-    requireOnlyNode(membership);
-    await checkFreeSpace(disk, to);
-    await takeOverRustDirectory({ directory: from, disk, logger });
+  if (await isAlreadyMoved(paths)) return completeDirectory(disk, to);
+  // Restored data listens for old nodes before any other check can fail. Otherwise, a corrected
+  // attempt would succeed once those nodes have granted more numbers and stopped.
+  const listensFirst = await isUnmovedRestore(paths);
+  if (!listensFirst) {
+    await checkMove(paths, options);
+    if (!(await isSealed(paths))) await takeOverRustDirectory({ directory: from, disk, logger });
   }
   const lock = await disk.lock(from);
   try {
@@ -122,6 +118,7 @@ export async function moveFrom(options: MoveOptions): Promise<void> {
     const earlier = await readMove(disk, from, MOVED_TO);
     const restoredFrom = await listRestoredFrom(disk, from);
     await refuseOldNodes(paths, options, restoredFrom);
+    if (listensFirst) await checkMove(paths, options);
     if (earlier === undefined) await buildAndSeal(paths, membership, restoredFrom);
     else await checkInterrupted(paths, earlier);
     await disk.syncDirectory(from); // A killed run may have left the seal only in the page cache.
@@ -132,6 +129,35 @@ export async function moveFrom(options: MoveOptions): Promise<void> {
     await lock.release();
   }
   logger.info({ event: "data-moved", from, to }, `the data of ${from} was moved to ${to}`);
+}
+
+/** @throws ExitError if the options or the directories do not allow the move */
+async function checkMove(paths: MovePaths, { engine, membership }: MoveOptions): Promise<void> {
+  const { disk, from, to } = paths;
+  if (await isLogDirectory(disk, to)) {
+    throw usageError(
+      `--data-dir ${to} already contains a node's data, which did not come from --move-from ${from}: ` +
+        `to keep using that data, remove --move-from; to move the data of ${from}, specify an empty directory`,
+    );
+  }
+  if (engine !== "wal") {
+    throw usageError(
+      `--move-from supports only the wal storage engine: remove --storage ${engine}`,
+    );
+  }
+  await checkSource(paths);
+  if (await isSealed(paths)) return;
+  requireOnlyNode(membership);
+  await checkFreeSpace(disk, to);
+}
+
+async function isSealed({ disk, from }: MovePaths): Promise<boolean> {
+  return (await readMove(disk, from, MOVED_TO)) !== undefined;
+}
+
+async function isUnmovedRestore(paths: MovePaths): Promise<boolean> {
+  if ((await listSource(paths)).length === 0 || (await isSealed(paths))) return false;
+  return (await listRestoredFrom(paths.disk, paths.from)).length > 0;
 }
 
 /** @throws ExitError or OracleError if an old node is running, or was at an earlier attempt */
@@ -232,31 +258,30 @@ async function checkInterrupted({ disk, from, to }: MovePaths, earlier: Move): P
   );
 }
 
-/** On a start after the move, checks that the node's directory contains the data of `from`. */
-async function checkEarlierMove({ disk, from, to, allowedFiles }: MovePaths): Promise<void> {
+/** Whether an earlier start has moved the data of `from` into the node's directory. */
+async function isAlreadyMoved({ disk, from, to, allowedFiles }: MovePaths): Promise<boolean> {
+  if (!(await isLogDirectory(disk, to))) return false;
   const sealed = await readMove(disk, from, MOVED_TO);
   const own = await readMove(disk, to, MOVED_FROM);
-  const isSame = sealed !== undefined && sealed.clusterId === own?.clusterId;
+  if (sealed !== undefined) return sealed.clusterId === own?.clusterId;
+  if (own?.from !== from) return false;
   // The operator may have deleted the old directory, which is no longer needed.
-  const isGone = async (): Promise<boolean> => {
-    if (sealed !== undefined || own?.from !== from) return false;
-    const markers = await listRestoreMarkers(disk, from);
-    const names = new Set([...allowedFiles, ...markers]);
-    return !(await hasJournal({ disk, directory: from, allowedFiles: names }));
-  };
-  if (isSame || (await isGone())) return completeDirectory(disk, to);
-  throw usageError(
-    `--data-dir ${to} already contains a node's data, which did not come from --move-from ${from}: ` +
-      `to keep using that data, remove --move-from; to move the data of ${from}, specify an empty directory`,
-  );
+  const markers = await listRestoreMarkers(disk, from);
+  const names = new Set([...allowedFiles, ...markers]);
+  return !(await hasJournal({ disk, directory: from, allowedFiles: names }));
 }
 
-/** @throws ExitError if there is nothing to move */
-async function checkSource({ disk, from }: MovePaths): Promise<void> {
-  const names = await listIfExists(disk, from).catch((error: unknown) => {
+function listSource({ disk, from }: MovePaths): Promise<readonly string[]> {
+  return listIfExists(disk, from).catch((error: unknown) => {
     if (isErrno(error, "ENOTDIR")) return [];
     throw error;
   });
+}
+
+/** @throws ExitError if there is nothing to move */
+async function checkSource(paths: MovePaths): Promise<void> {
+  const { disk, from } = paths;
+  const names = await listSource(paths);
   if (names.some((name) => name.endsWith(".seg") || name === MOVED_TO.name)) return;
   if ((await findRustDirectory(disk, from)).stage !== "absent") return;
   throw usageError(

@@ -304,6 +304,45 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     tests: MOVE,
   },
   {
+    name: "move: wrong options end the move of restored data before it listens",
+    breaks: ["retired-files"],
+    edits: [
+      {
+        file: "src/recovery/move-from.ts",
+        find: "= await isUnmovedRestore(paths);",
+        replace: "= false;",
+      },
+    ],
+    tests: MOVE,
+  },
+  {
+    name: "restore: a node that joins a rehearsal stops production",
+    edits: [
+      { file: "src/cli/serve/cluster-node.ts", find: "joinersSpareOldNodes: true,", replace: "" },
+    ],
+    tests: ["test/sim/operator/operator.test.ts"],
+  },
+  {
+    name: "restore: the restored member spares old nodes",
+    breaks: ["retired-files"],
+    edits: [
+      { file: `${PAXOS}node/receiver.ts`, find: " && !isFounder(options.storage)", replace: "" },
+    ],
+    tests: ["test/sim/operator/operator.test.ts"],
+  },
+  {
+    name: "recover: a node that has joined spares old nodes",
+    breaks: ["retired-files"],
+    edits: [
+      {
+        file: `${PAXOS}transport/peer-admission.ts`,
+        find: " && !succeeds(this.#self, claim)",
+        replace: "",
+      },
+    ],
+    tests: ["test/sim/operator/operator.test.ts"],
+  },
+  {
     name: "move: a refused restore is moved at the next attempt",
     breaks: ["retired-files"],
     edits: [

@@ -3,7 +3,7 @@
  * kill or a power cut, and is repeated. Never can both directories serve, and nothing that the
  * single node granted is forgotten.
  */
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { epoch } from "../../src/base/epoch.ts";
 import type { NodeId } from "../../src/base/ids.ts";
 import { silentLogger } from "../../src/base/logger.ts";
@@ -18,8 +18,9 @@ import { OracleTables } from "../../src/oracle/rules/state.ts";
 import { isLogDirectory } from "../../src/paxos/storage/directory.ts";
 import { readLineage } from "../../src/paxos/storage/lineage.ts";
 import { withStoppedWal } from "../../src/paxos/storage/offline/stopped-wal.ts";
+import { openWal } from "../../src/paxos/storage/wal.ts";
 import { concealClusterId } from "../../src/paxos/transport/peer-admission.ts";
-import { moveFrom } from "../../src/recovery/move-from.ts";
+import { type MoveOptions, moveFrom } from "../../src/recovery/move-from.ts";
 import { readStoppedState } from "../../src/recovery/state/stopped-node.ts";
 import { FaultyDisk } from "../../src/testing/faulty-disk.ts";
 import { crashingDisk, isCrash } from "../support/disk/crashes.ts";
@@ -151,13 +152,39 @@ test("a move that dies at any moment leaves one directory that serves, or none, 
   expect(Math.min(...Object.values(left)), JSON.stringify(left)).toBeGreaterThan(3);
 });
 
-test("data that was refused for a running old node serves in no way after a power cut", async () => {
+test("data that was refused for a running old node stays refused after a power cut", async () => {
   const disk = await singleNode();
   const options = { from: OLD, membership: MEMBERSHIP, logger: silentLogger, disk };
   const refused = moveFrom({ ...options, engine: "wal", findOldNodes: async () => ["old:7001"] });
   await expect(refused).rejects.toThrow("still running at old:7001");
   await expect(move(disk.powerCut("drops"))).rejects.toThrow(`${OLD}/RESTORE-REFUSED`);
   await expect(open(disk.powerCut("drops"))).rejects.toThrow(`${OLD}/RESTORE-REFUSED`);
+});
+
+describe.each<[string, Partial<MoveOptions>]>([
+  ["list only this node", { membership: { ...MEMBERSHIP, join: { through: [address] } } }],
+  ["only the wal storage engine", { engine: "rocksdb" }],
+  ["already contains a node's data", { membership: { ...MEMBERSHIP, dataDir: "/used" } }],
+])("restored data whose move fails with '%s'", (message, mistake) => {
+  const attempt = async (disk: FaultyDisk, running: readonly string[]) => {
+    await (await openWal({ directory: "/used", node, disk })).close();
+    const options = { from: OLD, membership: MEMBERSHIP, logger: silentLogger, disk };
+    await moveFrom({ ...options, engine: "wal", findOldNodes: async () => running, ...mistake });
+  };
+
+  test("stays refused if an old node was running", async () => {
+    const disk = await singleNode();
+    await expect(attempt(disk, ["old:7001"])).rejects.toThrow("still running at old:7001");
+    await expect(move(disk)).rejects.toThrow(`${OLD}/RESTORE-REFUSED`);
+  });
+
+  test("is moved by the corrected command if none was running", async () => {
+    const disk = await singleNode();
+    const original = await serveFile(disk, 0);
+    await expect(attempt(disk, [])).rejects.toThrow(message);
+    await move(disk);
+    expect(await moved(disk)).toBe(original);
+  });
 });
 
 test.each([

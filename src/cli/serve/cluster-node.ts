@@ -70,6 +70,7 @@ export async function openNode(
     join,
     endpoint,
     init: flags.init,
+    joinersSpareOldNodes: true,
     electionTimeoutMs: flags.electionTimeout,
     core: { tickMs: flags.tickInterval },
     dumpDirectory: simulated ? undefined : await resolveDirectory(nodeDisk, dataDir),

@@ -36,3 +36,8 @@ export function createIdentity({
 export function clusterIdOf({ founding }: LogStorage): string | undefined {
   return founding.type === "formed" ? founding.charter.clusterId : undefined;
 }
+
+/** The only founder of a restored cluster is the node that received the restored data. */
+export function isFounder({ founding, node }: LogStorage): boolean {
+  return founding.type === "formed" && founding.charter.founders.some(({ id }) => id === node);
+}

@@ -3,17 +3,33 @@ import { invalidOption, messageOf, type OracleError } from "../../base/errors.ts
 import { describeSuperseded } from "../storage/lineage.ts";
 import type { ResolvedNodeOptions } from "./options.ts";
 
-export class LineageKeeper {
-  readonly #options: Pick<ResolvedNodeOptions, "storage" | "logger">;
-  #written: Promise<unknown> = Promise.resolve();
+/** How long a conflict is reported after the last call of an old node, which redials sooner. */
+const CONFLICT_MS = 30_000;
 
-  constructor(options: Pick<ResolvedNodeOptions, "storage" | "logger">) {
+export class LineageKeeper {
+  readonly #options: Pick<ResolvedNodeOptions, "storage" | "logger" | "timers">;
+  #written: Promise<unknown> = Promise.resolve();
+  #conflict: { readonly detail: string; readonly endsAt: number } | undefined;
+
+  constructor(options: Pick<ResolvedNodeOptions, "storage" | "logger" | "timers">) {
     this.#options = options;
   }
 
   /** Resolves when all writes started so far have finished. */
   get written(): Promise<unknown> {
     return this.#written;
+  }
+
+  /** Describes the conflict with a replaced cluster that is still running, if there is one. */
+  get conflict(): string | undefined {
+    const { detail, endsAt = 0 } = this.#conflict ?? {};
+    return this.#options.timers.now() < endsAt ? detail : undefined;
+  }
+
+  /** Keeps the first description, so that the status does not alternate between the old nodes. */
+  noteConflict(detail: string): void {
+    const endsAt = this.#options.timers.now() + CONFLICT_MS;
+    this.#conflict = { detail: this.conflict ?? detail, endsAt };
   }
 
   /**

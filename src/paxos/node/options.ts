@@ -125,6 +125,11 @@ export interface PaxosNodeOptions {
    * @internal
    */
   readonly configuredPeers?: PeerList | undefined;
+  /**
+   * Whether, after a restore, only the restored member stops old nodes (rule M10).
+   * @internal
+   */
+  readonly joinersSpareOldNodes?: boolean | undefined;
 }
 
 /** Options for joining a running cluster. */
@@ -157,6 +162,7 @@ export interface ResolvedNodeOptions {
   /** Sorted by id. Empty for a node that can only join. */
   readonly peers: readonly ListedNode[];
   readonly configuredPeers: readonly ListedNode[];
+  readonly joinersSpareOldNodes: boolean;
   readonly join: ResolvedJoin | undefined;
   readonly endpoint: string | undefined;
   readonly init: boolean | undefined;
@@ -188,6 +194,7 @@ const NAMES: Readonly<Record<keyof PaxosNodeOptions, true>> = {
   host: true,
   access: true,
   configuredPeers: true,
+  joinersSpareOldNodes: true,
 };
 
 /**
@@ -246,6 +253,7 @@ export function resolveNodeOptions(options: PaxosNodeOptions): ResolvedNodeOptio
     logger: detachLogger(logger),
     timers,
     peers,
+    joinersSpareOldNodes: options.joinersSpareOldNodes === true,
     configuredPeers: resolvePeerList(options.configuredPeers ?? peers, undefined),
     host: options.host,
     access: options.access ?? (() => undefined),

@@ -3,6 +3,7 @@
 import { answerForming } from "../forming/forming.ts";
 import type { FormingMessage } from "../forming/messages.ts";
 import type { PeerIdentity, TransportReceiver } from "../transport/transport.ts";
+import { isFounder } from "./identity.ts";
 import type { Lifecycle } from "./lifecycle.ts";
 import type { ResolvedNodeOptions } from "./options.ts";
 import { isNewlyRestored, refuseRunningPredecessors } from "./predecessors.ts";
@@ -39,6 +40,8 @@ export function createReceiver(
     onDamaged: () => lifecycle.runtime?.countDropped("damaged"),
     onNotice: (detail) => options.logger.warn({ event: "peer-notice" }, detail),
     onSuperseded: (successor) => lifecycle.onSuperseded(successor),
+    sparesOldNodes: options.joinersSpareOldNodes && !isFounder(options.storage),
+    onOldNodeSpared: (detail) => lifecycle.lineage.noteConflict(detail),
     onPredecessors: (clusterId, predecessors) => lifecycle.lineage.store(clusterId, predecessors),
     onQuestion: (question, certificateFault, certificate) =>
       questions.answer(question, { certificateFault, certificate }),

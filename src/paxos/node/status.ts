@@ -62,7 +62,7 @@ export interface NodeStatus {
   readonly peers: readonly PeerStatus[];
   /**
    * Messages that explain why the cluster cannot be formed, why this node has skipped an entry, or
-   * why it cannot take, store or serve snapshots.
+   * why it cannot take, store or serve snapshots. They also report a replaced cluster that still runs.
    */
   readonly problems: readonly string[];
   /** The number of messages that this node has ignored, by reason. */

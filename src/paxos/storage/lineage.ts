@@ -81,7 +81,7 @@ export function describeSuperseded(reason: string, path: string | undefined): st
     path === undefined
       ? "No marker file could be written, so make sure that the node is not started again"
       : `The file ${path} prevents the node from starting`;
-  return `${reason}. This node must never serve again: it would repeat numbers that the new cluster issues. ${guard}. Stop the other old nodes too. Keep the data until you have compared it with the new cluster (\`tsoracle export\`): it may contain numbers that the recovery missed. To reuse this machine, move the directory aside and join the new cluster (docs/operations/recovery.md)`;
+  return `${reason}. ${guard}. If the new cluster is a test or a mistake, and has never served production, stop it permanently, delete any SUPERSEDED file, and start this node again. Otherwise, this node must never serve again: it would repeat numbers that the new cluster issues. Stop the other old nodes too. Keep the data until you have compared it with the new cluster (\`tsoracle export\`): it may contain numbers that the recovery missed. To reuse this machine, move the directory aside and join the new cluster (docs/operations/recovery.md)`;
 }
 
 async function append(disk: Disk, directory: string, name: string, text: string): Promise<void> {

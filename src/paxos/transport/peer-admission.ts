@@ -21,9 +21,11 @@ export interface Refusal {
   readonly detail: string;
   /** This process, if its cluster has replaced the cluster of the refused process. */
   readonly successor?: PeerIdentity | undefined;
+  /** Whether the refused process belongs to a replaced cluster, but is not told to stop. */
+  readonly isSpared?: boolean;
 }
 
-interface LineageEvents extends Pick<TransportReceiver, "onPredecessors"> {
+interface LineageEvents extends Pick<TransportReceiver, "onPredecessors" | "sparesOldNodes"> {
   onSuperseded?(successor: PeerIdentity, dialled: NodeId | undefined): void;
 }
 
@@ -70,6 +72,15 @@ export class PeerAdmission {
   /** M10. Refuses a node of another cluster that shares a history with this one. */
   refusalOfRelative(claim: PeerIdentity): Refusal | undefined {
     const self = revealPredecessor(this.#self, claim);
+    // A restore conceals its predecessors, whereas a recovery lists them plainly.
+    const isRestoredFromCaller = succeeds(self, claim) && !succeeds(this.#self, claim);
+    if (isRestoredFromCaller && this.#events.sparesOldNodes === true) {
+      return {
+        fault: "wrong-cluster",
+        detail: `${describeProcess(claim)} belongs to cluster ${claim.clusterId}, but ${describeProcess(self)} to cluster ${self.clusterId}, which was restored from its backup. Both can grant the same numbers: stop the one that is not production`,
+        isSpared: true,
+      };
+    }
     if (succeeds(self, claim)) {
       return {
         fault: "wrong-cluster",

@@ -118,6 +118,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     this.#random = random;
     this.#wire = wire;
     this.#admission = new PeerAdmission(claim, {
+      sparesOldNodes: receiver.sparesOldNodes,
       onSuperseded: (successor, dialled) => {
         // M10. This node dials an unlisted peer only because that peer has dialled it.
         if (dialled !== undefined && this.#peers.get(dialled)?.isUnlisted) return;
@@ -408,6 +409,7 @@ export class StreamTransport implements PeerTransport, LaneOwner, AcceptOwner {
     if (this.#admission.self.node === NO_NODE) {
       return this.#report((to) => to.onRefused?.(hello.claim));
     }
+    if (refusal.isSpared) this.#report((to) => to.onOldNodeSpared?.(refusal.detail));
     if (refusal.fault === "duplicate-process") this.#endSuperseded(hello.claim);
     this.#onRefusal(hello.claim.node, refusal);
   }

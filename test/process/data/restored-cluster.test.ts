@@ -3,11 +3,13 @@ import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { OracleClient } from "../../../src/client/index.ts";
+import { peerFlagsOf } from "../../support/member-certificates.ts";
 import { type Machine, Machines } from "../../support/processes/machines.ts";
+import { nightlyOnly } from "../../support/seeds.ts";
 
 /** Node 1 has lost its disk after number 0 was granted. The restored data continues at 101. */
-async function restoreAfterLoss() {
-  const cluster = await Machines.of(4);
+async function restoreAfterLoss(flags: readonly string[] = []) {
+  const cluster = await Machines.of(4, flags);
   onTestFinished(() => cluster.end());
   const run = async (...args: string[]) => {
     const { code, stderr } = await cluster.processes.run(args);
@@ -57,6 +59,15 @@ test("old nodes that return stop, also if a single server ran on the restored da
     expect(ended).toMatchObject({ code: 2, stderr: expect.stringContaining("SUPERSEDED") });
   }
   expect(await takeNumber([first])).toBe(103n);
+
+  // The error describes the way back, for a restore that was only a test.
+  await first.kill();
+  for (const each of old) {
+    expect(each.process.stderr).toContain("delete any SUPERSEDED file");
+    rmSync(join(each.directory, "SUPERSEDED"));
+    each.start();
+  }
+  expect(await takeNumber(old)).toBe(1n);
 });
 
 test("a running cluster is neither replaced, nor disturbed by a rehearsal at another address", async () => {
@@ -79,6 +90,30 @@ test("a running cluster is neither replaced, nor disturbed by a rehearsal at ano
     stderr: expect.stringContaining("can grant the same numbers"),
   });
 });
+
+test.each([
+  ["TLS", peerFlagsOf("node")],
+  ...nightlyOnly<[string, readonly string[]]>(
+    ["plaintext", []],
+    ["TLS and grpc-js", [...peerFlagsOf("node"), "--peer-transport", "grpc-js"]],
+  ),
+])(
+  "a node that joins a rehearsal at a member's address stops no node, with %s",
+  async (_, flags) => {
+    const { cluster, restore, old } = await restoreAfterLoss(flags);
+    const spare = cluster.node(4);
+    const joiner = cluster.node(1);
+    spare.start(moveFlags(spare, await restore()));
+    joiner.join(spare.address);
+    for (const { endpoint } of [joiner, ...old]) {
+      await expect
+        .poll(() => cluster.processes.run(["status", "--json", "--endpoints", endpoint]))
+        .toMatchObject({ stdout: expect.stringContaining("restored from its backup") });
+    }
+    expect(await takeNumber(old)).toBe(1n);
+    expect(await takeNumber([spare])).toBe(101n);
+  },
+);
 
 test("refused data stays refused after the old nodes stop, until its marker is deleted", async () => {
   const { cluster, backup, restore, old } = await restoreAfterLoss();

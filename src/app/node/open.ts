@@ -60,6 +60,8 @@ export interface World {
   readonly transport?: OpenTransport;
   /** Replaces the options of the peer port. `address` is this node's address in the cluster. */
   readonly createTransport?: (address: string) => Promise<OpenTransport>;
+  /** Returns why the node may only join a cluster, if so. Throws if it must not start. */
+  readonly checkRequiredData?: (storage: LogStorage) => string | undefined;
   readonly partBytes?: number | undefined;
   readonly diskRoom?: PaxosNodeOptions["diskRoom"];
 }
@@ -291,8 +293,9 @@ async function openLog(
   let foundingObstacle: string | undefined;
   let peerPort: PeerPort;
   try {
+    const missingData = world.checkRequiredData?.(storage);
     checkStorage(storage, options);
-    foundingObstacle = await checkNewCluster(storage, options, world);
+    foundingObstacle = (await checkNewCluster(storage, options, world)) ?? missingData;
     peerPort =
       world.transport === undefined
         ? await createPeerPort(storage, options, world)

@@ -74,6 +74,11 @@ export function readSwitches(command: Command): void {
   }
 }
 
+/** Whether an environment variable is unset, or has a value that disables a boolean option. */
+export function isSwitchedOff(variable: string): boolean {
+  return SWITCH[process.env[variable] ?? ""] === false;
+}
+
 /** Creates an option with an environment variable, such as TSORACLE_STATE_DIR for `--state-dir`. */
 export function option(flags: string, description: string): Option {
   const created = new Option(flags, description);

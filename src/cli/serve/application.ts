@@ -18,6 +18,7 @@ import { loadApplication } from "../options/machines.ts";
 import { requireFlag, resolveMembership } from "./membership.ts";
 import { LISTEN_DEFAULT, type ServePaxosFlags } from "./options.ts";
 import { checkPeerPort, createPeerPort, type PeerPort } from "./peer-port.ts";
+import { checkBeforeCreating, checkRequiredData, warnOfIgnoredVariable } from "./required-data.ts";
 import {
   attachServer,
   createShutdownLimit,
@@ -57,12 +58,14 @@ export async function runApplication(path: string, flags: ServePaxosFlags): Prom
   }
   const isAlone = CLUSTER_FLAGS.every((name) => flags[name] === undefined);
   const { listen, advertise, ...placement } = await (isAlone ? placeAlone : placeInCluster)(flags);
+  await checkBeforeCreating(flags, nodeDisk);
   const { start, ...fromCode } = await loadApplication(path);
   if (flags.tickInterval !== undefined && fromCode.core?.tickMs !== undefined) {
     throw usageError(`--tick-interval and core.tickMs in ${path} are the same option: remove one`);
   }
   await withSetup({ ...flags, listen }, async (setup) => {
     const { logger, access } = setup;
+    warnOfIgnoredVariable(flags, logger);
     const { archiveDir, archiveKeepDays: keepDays } = flags;
     const options: NodeOptions = {
       ...fromCode,
@@ -83,7 +86,11 @@ export async function runApplication(path: string, flags: ServePaxosFlags): Prom
       peerPort = await createPeerPort(flags, address, { logger, hasAccess: access !== undefined });
       return peerPort.transport;
     };
-    const node = await AppNode.inWorld(options, { timers: realTimers, createTransport });
+    const node = await AppNode.inWorld(options, {
+      timers: realTimers,
+      createTransport,
+      checkRequiredData: (storage) => checkRequiredData(flags, storage, logger),
+    });
     const stopReloading = [peerPort?.reloadOnChange(), attachServer(node.server, setup)];
     try {
       await runUntilEnd(node, start, setup);
@@ -95,7 +102,8 @@ export async function runApplication(path: string, flags: ServePaxosFlags): Prom
 
 async function placeAlone(flags: ServePaxosFlags): Promise<Placement> {
   const directory = requireFlag("--data-dir <dir>", flags.dataDir);
-  if (flags.init !== true && !(await isLogDirectory(nodeDisk, directory))) {
+  const mayNeedInit = flags.init !== true && flags.requireData !== true;
+  if (mayNeedInit && !(await isLogDirectory(nodeDisk, directory))) {
     throw usageError(
       `${directory} has no data, and neither --peers nor --join is set. For the first start of a single node, pass --init once. ${INIT_WARNING}`,
     );

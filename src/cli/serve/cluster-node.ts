@@ -28,6 +28,7 @@ import { withAdminPort } from "./admin-port.ts";
 import { listedEndpoint, type Membership, resolveMembership } from "./membership.ts";
 import type { ServePaxosFlags } from "./options.ts";
 import { checkPeerPort, createPeerPort, type PeerPort } from "./peer-port.ts";
+import { checkBeforeCreating, checkRequiredData, warnOfIgnoredVariable } from "./required-data.ts";
 import { type Backend, runServer } from "./run-server.ts";
 
 interface NodeContext {
@@ -40,6 +41,13 @@ interface NodeContext {
     readonly timers: PeerTimers;
     readonly random: Prng;
   };
+}
+
+interface OpenedStorage {
+  readonly storage: LogStorage;
+  readonly peerPort: PeerPort;
+  /** Why the node may only join a cluster, if so. */
+  readonly foundingObstacle: string | undefined;
 }
 
 /** Returns after SIGINT or SIGTERM, once everything is closed. */
@@ -59,14 +67,16 @@ export async function openNode(
   const { logger, access, simulated } = context;
   const { peers, endpoints, endpoint, join, dataDir } = membership;
   const machine = new OracleMachine();
-  const { storage, peerPort } = await openStorage(flags, membership, context);
+  warnOfIgnoredVariable(flags, logger);
+  const { storage, peerPort, foundingObstacle } = await openStorage(flags, membership, context);
   const node = await PaxosNode.start({
     storage,
     transport: simulated?.transport ?? peerPort.transport,
     timers: simulated?.timers,
     random: simulated?.random,
     machine: envelope({ oracle: machine }),
-    peers: peers.length === 0 ? undefined : peers,
+    // Without a list of founders, a node can only join.
+    peers: peers.length === 0 || foundingObstacle !== undefined ? undefined : peers,
     join,
     endpoint,
     init: flags.init,
@@ -99,8 +109,10 @@ export async function openNode(
   };
   const logStatus = (): LogStatus => {
     const { members, ...status } = node.status();
+    const isWaiting = foundingObstacle !== undefined && status.founding === "unformed";
     return {
       ...status,
+      problems: isWaiting ? [foundingObstacle, ...status.problems] : status.problems,
       members: members.map((member) => ({
         ...member,
         endpoint: member.endpoint ?? listedEndpoint(membership, member),
@@ -118,11 +130,12 @@ async function openStorage(
   flags: ServePaxosFlags,
   membership: Membership,
   { logger, access, simulated }: NodeContext,
-): Promise<{ readonly storage: LogStorage; readonly peerPort: PeerPort }> {
+): Promise<OpenedStorage> {
   const { node, join, dataDir } = membership;
   const disk = simulated?.disk ?? nodeDisk;
   const hasAccess = access() !== undefined;
   await checkPeerPort(flags, membership, disk);
+  await checkBeforeCreating(flags, disk);
   if (flags.moveFrom !== undefined) {
     await moveFrom({
       from: flags.moveFrom,
@@ -149,9 +162,11 @@ async function openStorage(
     logger.warn({ event: "storage-opened", directory: dataDir }, repair);
   }
   try {
+    const foundingObstacle = checkRequiredData(flags, storage, logger);
     const known = addressOf(membersOn(storage) ?? [], storage.node);
     const address = known === "" ? membership.address : known;
-    return { storage, peerPort: await createPeerPort(flags, address, { logger, hasAccess }) };
+    const peerPort = await createPeerPort(flags, address, { logger, hasAccess });
+    return { storage, peerPort, foundingObstacle };
   } catch (error) {
     await storage.close();
     throw error;

@@ -48,6 +48,7 @@ export interface ServePaxosFlags extends Omit<ServeFlags, "listen">, PeerTlsFlag
   readonly tsoPeers?: string;
   readonly dataDir?: string;
   readonly init?: boolean;
+  readonly requireData?: boolean;
   readonly moveFrom?: string;
   readonly join?: string;
   readonly advertise?: string;

@@ -86,6 +86,12 @@ export function addServePaxos(serveCommand: Command): void {
       new Option("--init", "allow a --peers list with a single node to form a new cluster"),
     )
     .addOption(
+      new Option(
+        "--require-data",
+        "never form a new cluster, even with --init: without data, join with --join, or exit. Set it once the cluster has formed",
+      ),
+    )
+    .addOption(
       option(
         "--app <module>",
         "run an application: a module whose default export comes from defineApplication. Without the options of a cluster, it runs as a single node",
@@ -136,7 +142,9 @@ export function addServePaxos(serveCommand: Command): void {
     "address to listen on for clients (default: this node's address in --tso-peers)",
   );
   addServeOptions(command, listen).action(async (_: unknown, command: Command) => {
-    const flags = await readServeFlags<ServePaxosFlags>(command);
+    const given = await readServeFlags<ServePaxosFlags>(command);
+    // The image always passes --init to a sole node. Without effect, it needs no warning.
+    const flags = given.requireData === true ? { ...given, init: false } : given;
     if (flags.electionTimeout !== undefined && flags.tickInterval !== undefined) {
       throw usageError(
         `--election-timeout ${formatDuration(flags.electionTimeout)} and --tick-interval ${formatDuration(flags.tickInterval)} both set the election timeout: remove --tick-interval`,

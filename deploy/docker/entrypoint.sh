@@ -34,6 +34,9 @@ serve | cluster)
   if [ -n "${TLS_DIR:-}${CLIENT_CA_FILE:-}" ] || is_on CLIENT_MTLS "${CLIENT_MTLS:-}"; then
     fail "TLS_DIR, CLIENT_MTLS and CLIENT_CA_FILE do not apply to the separate command \"$1\": pass only options and set DRIVER, or remove these variables and use the command's TLS options"
   fi
+  if is_on REQUIRE_DATA "${REQUIRE_DATA:-}"; then
+    fail "REQUIRE_DATA does not apply to the separate command \"$1\": pass only options and set DRIVER, or replace the variable with --require-data"
+  fi
   exec tsoracle "$@"
   ;;
 *) exec tsoracle "$@" ;;
@@ -177,6 +180,12 @@ fi
 choose window-ahead "${WINDOW_AHEAD:-}"
 choose failover-advance "${FAILOVER_ADVANCE:-}"
 
+if is_on REQUIRE_DATA "${REQUIRE_DATA:-}"; then
+  # `serve paxos` ignores this variable, so it must not take precedence.
+  if [ "$driver" = paxos ] || [ -n "$app" ]; then unset TSORACLE_REQUIRE_DATA; fi
+  is_set require-data || add --require-data
+fi
+
 # Rust tsoracle accepts a case-insensitive filter such as `info,tsoracle_server=debug`, and falls
 # back to info if the filter is invalid. This server has one global level, so only the first part
 # is used.
@@ -236,7 +245,6 @@ for name in $(awk 'BEGIN { for (name in ENVIRON) if (name ~ /^TSORACLE_[A-Z0-9_]
     [ "$driver" = paxos ] || [ -n "$app" ] || note "$name has no effect on a server with DRIVER $driver"
     ;;
   ADVERTISE) [ "$driver" != file ] || [ -n "$app" ] || note "$name has no effect on a server with DRIVER $driver" ;;
-  REQUIRE_DATA) [ "$driver" != paxos ] || note "$name has no effect on a server with DRIVER $driver" ;;
   esac
 done
 

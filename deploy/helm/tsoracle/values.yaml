@@ -91,6 +91,9 @@ server:
   shutdownGrace: 10s # +
   # + The --election-timeout of a cluster, such as 500ms. Empty for the server's default.
   electionTimeout: ""
+  # + Set this once the first installation serves. Otherwise, pods that all find no data start every
+  # sequence at 0. With it, a pod without data can only join a running cluster.
+  requireData: false
 
 persistence:
   # 2Gi is enough for a node with the default limits. An upgrade does not resize volumes: it prints

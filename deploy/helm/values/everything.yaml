@@ -6,7 +6,7 @@ image: { pullSecrets: [{ name: registry }] }
 networkPolicy:
   clientsFrom: [{ namespaceSelector: { matchLabels: { team: payments } } }]
   metricsFrom: [{ namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: monitoring } } }]
-server: { electionTimeout: 300ms }
+server: { electionTimeout: 300ms, requireData: true }
 admissionPolicy: { enabled: true }
 spread: preferred
 nodeSelector: { disk: ssd }

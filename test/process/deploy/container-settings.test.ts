@@ -145,8 +145,32 @@ test("a variable of another driver is reported", () => {
     expectRefusal({ [name]: "x" }, ["DRIVER is missing", name]);
     expect(run({ DRIVER: "file", [name]: "x" }).stderr).toContain(`${name} has no effect`);
   }
-  expect(run({ ...POD, TSORACLE_REQUIRE_DATA: "true" }).stderr).toContain("has no effect");
   expect(run({ ...POD, TSORACLE_ELECTION_TIMEOUT: "300ms" }).stderr).toBe("");
+});
+
+describe("REQUIRE_DATA", () => {
+  const ON = { REQUIRE_DATA: "true" };
+
+  test.each([
+    ["a single server", {}, true],
+    ["a server on PostgreSQL", { DRIVER: "postgres" }, true],
+    ["a cluster node", POD, false],
+    ["a single node of an application", { TSORACLE_APP: "app.mjs" }, false],
+  ])("applies to %s, and yields only to settings that it reads", (_, own, readsVariable) => {
+    const isPassed = (more: Variables) => "--require-data" in flagsOf({ ...own, ...more });
+    expect(isPassed({ TSORACLE_REQUIRE_DATA: "true" })).toBe(false);
+    expect(isPassed({ REQUIRE_DATA: "false" })).toBe(false);
+    expect(isPassed(ON)).toBe(true);
+    expect(isPassed({ ...ON, TSORACLE_REQUIRE_DATA: "true" })).toBe(!readsVariable);
+    const config = create("tsoracle.json", '{ "require-data": false }');
+    expect(isPassed({ ...ON, TSORACLE_CONFIG: config })).toBe(false);
+  });
+
+  test("is refused if it would not be enforced", () => {
+    expectRefusal({ REQUIRE_DATA: "yes" }, ["REQUIRE_DATA", "true or false"]);
+    expectRefusal(ON, ["REQUIRE_DATA", "--require-data"], ["serve", "paxos"]);
+    expect(run(ON, ["init"])).toMatchObject({ status: 0, args: ["init"] });
+  });
 });
 
 describe("a directory other than DATA_DIR", () => {

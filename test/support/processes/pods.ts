@@ -82,6 +82,11 @@ export class Pods {
     this.#values = ",tls.clientMtls=true,tls.clientCaSecretName=clients,access.secretName=access";
   }
 
+  /** Sets `server.requireData` for the pods that start from now on. */
+  requireData(): void {
+    this.#values += ",server.requireData=true";
+  }
+
   /** Runs the invoicing example, with its values for the chart. */
   runExample(): void {
     this.#archives = this.#processes.directory();

@@ -130,6 +130,10 @@ spec:
               value: {{ .Values.server.logLevel | quote }}
             - name: TSORACLE_SHUTDOWN_GRACE
               value: {{ .Values.server.shutdownGrace | quote }}
+            {{- if .Values.server.requireData }}
+            - name: REQUIRE_DATA
+              value: "true"
+            {{- end }}
             {{- with .Values.server.electionTimeout }}
             - name: TSORACLE_ELECTION_TIMEOUT
               value: {{ . | quote }}

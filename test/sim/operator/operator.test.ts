@@ -6,14 +6,14 @@ import { readOutcomes, writeOutcomes } from "./outcomes.ts";
 import { PROCEDURES, type Procedure } from "./procedures.ts";
 import { Trial } from "./trial.ts";
 
-const SAMPLE_EVERY = 40;
+const SAMPLE_EVERY = 60;
 const isUpdate = process.env["UPDATE"] === "1";
 const NAMES = [...SEQUENCES, ...SINGLE_SLIPS].map(({ name }) => name);
 
 describe("a procedure without a slip succeeds", () => {
   for (const procedure of PROCEDURES) {
     test(procedure.name, async () => {
-      expect(await findOutcomes(procedure)).toEqual(["ok"]);
+      expect(await findOutcomes(procedure)).toEqual(["ok", "ok"]);
     });
   }
 });
@@ -35,10 +35,10 @@ describe("a slip has its stored outcome (UPDATE=1 rewrites them)", () => {
 });
 
 async function findOutcomes(procedure: Procedure) {
-  const trial = new Trial(procedure);
-  try {
-    return [await trial.run()];
-  } finally {
-    await trial.machines.end();
+  const outcomes = [];
+  for (const requiresData of [false, true]) {
+    const trial = new Trial(procedure, { requiresData });
+    outcomes.push(await trial.run().finally(() => trial.machines.end()));
   }
+  return outcomes;
 }

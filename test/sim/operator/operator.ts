@@ -22,6 +22,8 @@ const RESTORED = "/restored";
 const PATIENCE_MS = 5_000;
 
 export class Operator {
+  /** Whether the configuration has `require-data`. A start without that file never has it. */
+  requiresData = false;
   readonly #machines: Machines;
   readonly #listRecords: () => GrantedSince;
   readonly #backup: Uint8Array[] = [];
@@ -116,6 +118,7 @@ export class Operator {
     return {
       dataDir,
       ...addresses,
+      requireData: this.requiresData,
       ...(join.length > 0 && { join: join.map(peerAddress).join() }),
     };
   }

@@ -12,6 +12,8 @@ const HEADER = `# What production's callers experience when the operator of a st
 # stops       Production does not serve at the end, or after a further restart of all nodes.
 # unfinished  A step was refused, but production serves.
 # ok          Every step has succeeded, and production serves.
+#
+# The first column is for the default options, and the second for a cluster with require-data.
 `;
 
 /** The outcomes of each case, by its name. */

@@ -9,7 +9,9 @@ export const LEASE_MUTANTS: readonly Mutant[] = [
   {
     name: "exclusive lease: superseded leases are ignored",
     breaks: ["exclusive-leases"],
-    edits: [{ file: SERVER, find: " ?? live[0];", replace: ";" }],
+    edits: [
+      { file: SERVER, find: " ?? findLive(view.leases(), request.holder, clock);", replace: ";" },
+    ],
     tests: COMPETITION,
   },
   {

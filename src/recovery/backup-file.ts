@@ -41,6 +41,8 @@ export interface ApplicationState {
   /** The cluster whose state this is. */
   readonly clusterId: string;
   readonly entry: number;
+  /** When the backup was taken, in ms, even if an archive has been applied to it since. */
+  readonly exportedAtMs?: number;
   /** The sections can be read in any order, repeatedly, or not at all. */
   readonly machines: ReadonlyMap<string, Pick<StateMachine, "capture">>;
   /** The channels that have had an entry. */
@@ -182,7 +184,7 @@ class BackupReader {
     return {
       head: { exportedAtMs, highWater, sequences, leases, running: { entry, clusterId } },
       tables,
-      application: { clusterId, entry, machines: this.#machines, used: this.#used },
+      application: { clusterId, entry, exportedAtMs, machines: this.#machines, used: this.#used },
     };
   }
 

@@ -13,7 +13,8 @@ const PART_CHANGES = 1_000;
 const ATTEMPTS = 3;
 
 export interface Backup {
-  readonly head: ExportHead;
+  /** The file's head, and the stored clock of its state in ms. */
+  readonly head: ExportHead & { readonly clock: number };
   readonly bytes: number;
   /** The SHA-256 hash of the entire file. */
   readonly sha256: string;
@@ -44,8 +45,12 @@ export async function backUpState(
     try {
       if (head === undefined) return await writeApplicationBackup(chunks, write);
       const hash = createHash("sha256");
-      const bytes = await write(hashChunks(copyBytes(head, chunks), hash));
-      return { head, bytes, sha256: hash.digest("hex") };
+      let clock = 0;
+      const file = copyBytes(head, chunks, (stored) => {
+        clock = stored;
+      });
+      const bytes = await write(hashChunks(file, hash));
+      return { head: { ...head, clock }, bytes, sha256: hash.digest("hex") };
     } catch (error) {
       if (!(error instanceof CopyLost) || attempt === ATTEMPTS) throw error;
     }
@@ -67,9 +72,9 @@ export async function writeApplicationBackup(
     reader.finish();
   }
   const bytes = await write(hashChunks(checked(), hash));
-  const { head, application } = reader.finish();
+  const { head, tables, application } = reader.finish();
   const machines = [...(application?.machines.keys() ?? [])];
-  return { head, bytes, sha256: hash.digest("hex"), machines };
+  return { head: { ...head, clock: tables.clock }, bytes, sha256: hash.digest("hex"), machines };
 }
 
 async function* hashChunks(

@@ -91,6 +91,7 @@ export async function importState(
   const { target, isBlocked } = await readTarget(location);
   const restoredAtMs = simulated?.nowMs ?? Date.now();
   const restored = raiseBackup(tables, target, since, restoredAtMs, {
+    exportedAtMs: backup?.exportedAtMs,
     resumesImmediately: isBlocked,
   });
   const restoredFrom = backup?.running?.clusterId;

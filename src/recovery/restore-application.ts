@@ -35,6 +35,7 @@ export async function restoreApplication(
   const { tables, application, archived } = backup;
   const { drill = false } = since;
   const restored = raiseBackup(tables, new OracleTables(), since, nowMs, {
+    exportedAtMs: application.exportedAtMs,
     isFromDrill: isDrill(application.clusterId),
     hasArchivedCommands: (archived?.highWater ?? 0) > 0,
   });

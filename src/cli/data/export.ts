@@ -4,10 +4,11 @@ import type { ReplayOptions } from "../../app/archive/reading/replay.ts";
 import { usageError } from "../../base/exit-codes.ts";
 import { invariant } from "../../base/invariant.ts";
 import { counted } from "../../format.ts";
+import { describeBackupClock } from "../../recovery/clock-lead.ts";
 import type { Imported } from "../../recovery/import.ts";
 import { sequenceLine } from "../../recovery/lists/lines.ts";
 import type { Restored } from "../../recovery/plan.ts";
-import { buildRestoreReport, type Report } from "../../recovery/report.ts";
+import { addWarnings, buildRestoreReport, type Report } from "../../recovery/report.ts";
 import type { StateLocation } from "../../recovery/state/location.ts";
 import { createArchivesOption, createUntilOption } from "../archive/archive.ts";
 import { inputName, openImport } from "../io/input-files.ts";
@@ -324,15 +325,20 @@ export function addBackup(program: Command): void {
         );
         return { ...backup, leftOut: backup.machines === undefined ? known : [] };
       });
-      const { exportedAtMs, running, ...holds } = head;
+      const { exportedAtMs, running, clock, ...holds } = head;
       const at = new Date(exportedAtMs).toISOString();
       const value = { file, at, ...running, ...holds, bytes, sha256, machines };
-      await printAlongside(file, flags, { ...value, ...(leftOut.length > 0 && { leftOut }) }, [
+      const lines = [
         `backed up ${flags.endpoints.join(", ")} to ${outputName(file)}: ${counted(holds.sequences, "sequence")}, ${counted(holds.leases, "lease")}, high water ${holds.highWater} ms, ${bytes} bytes`,
         `the state ${running?.entry === undefined ? "" : `after entry ${running.entry} of cluster ${running.clusterId}, `}at ${at}`,
         `sha256 ${sha256}`,
         ...describeMachines(machines, leftOut),
-      ]);
+      ];
+      const report = addWarnings(
+        { value: { ...value, ...(leftOut.length > 0 && { leftOut }) }, lines },
+        describeBackupClock(clock, exportedAtMs),
+      );
+      await printAlongside(file, flags, report.value, report.lines);
     });
 }
 

@@ -101,6 +101,7 @@ export function addRecover(program: Command): void {
         report = await recoverStore({
           location: location.store,
           since,
+          reach: flags,
           reporter: stderrReporter,
           onFound,
         });
@@ -110,6 +111,7 @@ export function addRecover(program: Command): void {
         report = await recover({
           ...offlineOptions(location.directory, flags),
           since,
+          reach: flags,
           instances: await loadMachines(flags),
           compareArchives: flags.archive && (await openArchives(flags.archive)),
           onDisk: onFound,

@@ -3,9 +3,12 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { OracleClient } from "../../../src/client/index.ts";
+import { HOUR_MS } from "../../../src/format.ts";
+import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { physicalMsOf } from "../../../src/oracle/rules/timestamp.ts";
 import { EtcdCluster } from "../../support/etcd/etcd-cluster.ts";
 import { expectUsageError, runInProcess } from "../../support/in-process.ts";
+import { backupOf } from "../../support/oracle/backup.ts";
 import { PostgresServer } from "../../support/postgres/postgres-server.ts";
 import { reservePort } from "../../support/processes/ports.ts";
 import { type Ended, Processes, type Server } from "../../support/processes/server-process.ts";
@@ -125,6 +128,23 @@ for (const [kind, start] of [
           JSON.parse((await run("doctor", "--json")).stdout).blocked,
       };
     }
+
+    test("import and recover advise an --above that covers a stored clock that is ahead", async () => {
+      const { run, serve } = open("ahead");
+      const tables = new OracleTables();
+      tables.change({ type: "clock", clock: Date.now() + HOUR_MS });
+      const file = join(processes.directory(), "backup");
+      writeFileSync(file, await backupOf(tables, Date.now()));
+      const advice = /--above (\d+)/;
+      expect((await run("import", file, "--skip", "0")).stdout).toMatch(advice);
+      expect((await run("recover", "--sequences", writeList("a\t1\n"))).stdout).toMatch(advice);
+
+      const [, above = ""] = advice.exec((await run("recover")).stdout) ?? [];
+      const { warnings } = parse(await run("recover", "--skip", "1", "--above", above, "--json"));
+      expect(warnings.join()).not.toMatch(advice);
+      const first = await withClient(await serve(), (client) => client.getTs());
+      expect(physicalMsOf(first)).toBeGreaterThan(Date.now() + HOUR_MS + 300_000);
+    });
 
     test("a store stays blocked through every mistake, and a waiting server then resumes", async () => {
       const { run, serve, list, blocked } = open("lost");

@@ -10,7 +10,14 @@ import { OracleError } from "../base/errors.ts";
 import type { DirectoryLock, Disk } from "./disk.ts";
 import type { Frame, FrameAddress, FrameContent } from "./frame.ts";
 import { Journal } from "./journal-writer.ts";
-import { damaged, listSegments, type Recovered, recoverSegments, segmentName } from "./recovery.ts";
+import {
+  damaged,
+  KEEP_FILES,
+  listSegments,
+  type Recovered,
+  recoverSegments,
+  segmentName,
+} from "./recovery.ts";
 import { guardStorage } from "./storage-error.ts";
 
 export interface JournalOptions {
@@ -246,9 +253,11 @@ function replayOne(
     replay(frame);
   } catch (error) {
     if (!(error instanceof OracleError)) throw error;
+    // `replayAll` appends the remedy only to TSO_STORAGE.
+    const what = error.code === "TSO_STORAGE" ? error.detail : `${error.detail}. ${KEEP_FILES}`;
     throw new OracleError(
       error.code,
-      damaged(join(directory, segmentName(frame.segment)), frame.opsAt, error.detail).detail,
+      damaged(join(directory, segmentName(frame.segment)), frame.opsAt, what).detail,
       { cause: error },
     );
   }

@@ -299,6 +299,10 @@ function checkHeader(path: string, number: number, bytes: Uint8Array): SegmentHe
   return header;
 }
 
+/** Without its newest segment, a journal is valid but outdated, which no start can detect. */
+export const KEEP_FILES =
+  "Do not delete or move any of the files, because values could then be granted twice";
+
 /** Creates an error that reports the file, the offset and the damage. */
 export function damaged(path: string, offset: number, what: string): OracleError {
   return new OracleError("TSO_STORAGE", `${path} at byte ${offset}: ${what}`);

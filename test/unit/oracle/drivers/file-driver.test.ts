@@ -342,7 +342,7 @@ describe("refuses with a clear error, and without writing:", () => {
   test("a newest segment that was cut off", async () => {
     const { disk } = await twoSegments();
     disk.truncate(segmentPath(2), 1_024);
-    await expectRefusal(disk, "TSO_STORAGE", /wal-0+2\.seg at byte /);
+    await expectRefusal(disk, "TSO_STORAGE", /wal-0+2\.seg at byte .*Do not delete/);
   });
 
   test("a journal of a later release, which is named", async () => {
@@ -374,6 +374,7 @@ describe("refuses with a clear error, and without writing:", () => {
     for (const create of [true, false]) {
       const refusal = await refusalOf(fileDriver({ ...inMemory(disk), create }));
       expect(refusal).toMatchObject({ code, message: expect.stringMatching(message) });
+      if (/\.seg at byte/.test(String(refusal))) expect(String(refusal)).toContain("Do not delete");
       expect(await contentsOf(disk)).toEqual(before);
     }
   }

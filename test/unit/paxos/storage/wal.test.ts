@@ -151,7 +151,7 @@ describe("refuses with the file, the offset and a remedy:", () => {
     const reason = await refusal();
     expect(reason).toMatch(says);
     expect(reason).toMatch(
-      /TSO_STORAGE: \/data\/log\/wal-[0-9a-f]{16}\.seg at byte \d+: .*Nothing was changed\. .*Keep this node stopped/,
+      /TSO_STORAGE: \/data\/log\/wal-[0-9a-f]{16}\.seg at byte \d+: .*Nothing was changed\. Do not delete .*Keep this node stopped/,
     );
   });
 });
@@ -174,6 +174,17 @@ test("entries of the newest frame are read from the copy that the start wrote, b
   expect(
     await again.read({ after: slot(last.slot - 1), through: last.slot, maxBytes: 1_000 }),
   ).toMatchObject([{ slot: last.slot, chain: last.chain }]);
+});
+
+test("damage that appears after the start forbids deleting the segment too", async () => {
+  await write([entry()], {});
+  const names = (await disk.list("/data/log")).filter((name) => name.endsWith(".seg"));
+  const bytes = disk.bytesOf(`/data/log/${names.at(-1)}`);
+  const at = Buffer.from(bytes).indexOf(encodeUtf8(`entry ${last.slot}`));
+  bytes.fill(0, at, at + 4);
+  await expect(
+    storage.read({ after: slot(last.slot - 1), through: last.slot, maxBytes: 1_000 }),
+  ).rejects.toThrow(/\.seg at byte .*Do not delete/);
 });
 
 test("of two processes that create a directory concurrently, one opens it, and the other finds it locked", async () => {

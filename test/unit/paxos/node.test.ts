@@ -520,6 +520,7 @@ describe("a node that cannot take part reports why, and does no harm:", () => {
     expect(warnings()[0]).toMatchObject({
       level: "warn",
       silent: "2=node-2:7000,3=node-3:7000",
+      text: expect.stringMatching(/loopback.*--peer-listen/),
     });
   });
 

@@ -83,6 +83,9 @@ run it again with a corrected list (for an application, into a new directory).
 Timestamps resume above the current time plus the longest lease TTL. Restore a
 backup only if the old server, or its entire cluster, is permanently lost.`;
 
+const MEMBER_WARNING =
+  "this is the state of one member, but `tsoracle import` treats the file as complete, and would repeat any values that the other members issued later. If the cluster is running, use `tsoracle backup` instead. Otherwise, export the member with the newest log (see --help), or import with --sequences or --skip";
+
 interface ExportFlags extends LocationFlags, MachinesFlags {
   readonly json?: boolean;
 }
@@ -122,7 +125,7 @@ export function addExport(program: Command): void {
       const through = stopped && { through: stopped.through, undecided: stopped.undecided };
       const leftOut = stopped?.channels ?? [];
       const value = { file, bytes, highWater, sequences, leases, ...through, loss };
-      await printAlongside(file, flags, { ...value, ...(leftOut.length > 0 && { leftOut }) }, [
+      const lines = [
         `exported ${describeLocation(location)} to ${outputName(file)}: ${describeContents(tables)}, ${bytes} bytes`,
         ...(stopped === undefined ? [] : [`the state ${describePosition(stopped)}`]),
         ...describeLeftOut(leftOut),
@@ -131,7 +134,12 @@ export function addExport(program: Command): void {
           : [
               `warning: ${loss}. The file is a backup: importing it requires --sequences or --skip`,
             ]),
-      ]);
+      ];
+      const report = addWarnings(
+        { value: { ...value, ...(leftOut.length > 0 && { leftOut }) }, lines },
+        stopped?.hasPeers ? [MEMBER_WARNING] : [],
+      );
+      await printAlongside(file, flags, report.value, report.lines);
     });
 }
 

@@ -4,7 +4,11 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, expect, test } from "vitest";
+import { startNode } from "../../../src/app/index.ts";
+import { silentLogger } from "../../../src/base/logger.ts";
 import { unpack } from "../../support/disk/unpack.ts";
+import { machines } from "../../support/ledger-machines.ts";
+import { reservePort } from "../../support/processes/ports.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 
 /** Commit 4bad028 has stored it. */
@@ -46,8 +50,28 @@ test.each([1, 2, 3])(
     });
     const file = join(root, "oracle.export");
     const exported = await processes.run(["export", "--data-dir", directory, file]);
-    expect(exported.stdout).toMatch(new RegExp(`: ${HOLDS}, \\d+ bytes\nthe state ${PLACE}\n$`));
+    expect(exported.stdout).toMatch(new RegExp(`: ${HOLDS}, \\d+ bytes\nthe state ${PLACE}\n`));
+    expect(exported.stdout).toMatch(/\nwarning: .*`tsoracle backup`.*\n$/);
 
     expect(contentsOf(directory)).toEqual(before);
   },
 );
+
+test("the export of a cluster's only voter is complete, and does not advise a backup", async () => {
+  const directory = join(processes.directory(), "node");
+  const listen = `127.0.0.1:${await reservePort()}`;
+  const node = await startNode({
+    directory,
+    machines,
+    init: true,
+    oracle: { listen },
+    logger: silentLogger,
+  });
+  await processes.run(["ts", "--endpoints", listen]).finally(() => node.close());
+  expect(
+    await processes.run(["export", "--data-dir", directory, `${directory}.export`]),
+  ).toMatchObject({
+    code: 0,
+    stdout: expect.not.stringContaining("tsoracle backup"),
+  });
+});

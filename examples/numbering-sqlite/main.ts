@@ -35,7 +35,7 @@ const client = OracleClient.connect("127.0.0.1:50551");
 const numbers = client.numbering({ table, first: 1n });
 const sweeper = numbers.sweepEvery(5_000);
 
-const row = { id: crypto.randomUUID(), key: "invoices/shop/2026" };
+const row = { id: crypto.randomUUID(), key: "trial/invoices/shop/2026" };
 const insert = db.prepare("INSERT INTO invoices (id, key) VALUES (?, ?)");
 db.transaction(() => insert.run([row.id, row.key])).immediate();
 console.log(`invoice ${await numbers.assign(row)}, ${(await numbers.audit(row.key)).status}`);

@@ -26,8 +26,8 @@ test("the quickstart's commands behave as documented", async () => {
   }
   expect(Object.fromEntries(outputs)).toMatchObject({
     "ts -n 3": expect.stringMatching(/^(\d{18}\n){3}$/),
-    "seq next tickets -n 2": "0\n1\n",
-    "seq next tickets --claim order-17": "2\n",
+    "seq next trial/tickets -n 2": "0\n1\n",
+    "seq next trial/tickets --claim order-17": "2\n",
     status: expect.stringMatching(/^ok/),
   });
 });

@@ -137,7 +137,8 @@ async function checkMove(paths: MovePaths, { engine, membership }: MoveOptions):
   if (await isLogDirectory(disk, to)) {
     throw usageError(
       `--data-dir ${to} already contains a node's data, which did not come from --move-from ${from}: ` +
-        `to keep using that data, remove --move-from; to move the data of ${from}, specify an empty directory`,
+        `to keep using that data, remove --move-from; to move the data of ${from}, specify an empty directory. ` +
+        "A node that has only waited for its peers also leaves files there: move those aside",
     );
   }
   if (engine !== "wal") {

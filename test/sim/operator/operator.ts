@@ -189,12 +189,15 @@ export class Operator {
       if (leader === undefined || wanted.length < on.length) continue;
       const leaving = members.find((each) => each.isVoter && !wanted.includes(each));
       const learner = wanted.find(({ isVoter }) => !isVoter);
-      if (leaving?.id === leader.node) await leader.transferLeadership();
-      else if (leaving !== undefined)
+      if (leaving?.id === leader.node) {
+        await leader.transferLeadership();
+      } else if (leaving !== undefined) {
         await leader.changeMembers({ type: "remove", id: leaving.id });
-      else if (learner !== undefined)
+      } else if (learner !== undefined) {
         await leader.changeMembers({ type: "promote", id: learner.id });
-      else return true;
+      } else {
+        return true;
+      }
     }
     return false;
   }

@@ -59,7 +59,7 @@ export function buildSuccessorReport(
     ...(uncertain.size === 0
       ? []
       : [
-          `${uncertain.size} may resume at a higher value: some of their entries can be read only by the application`,
+          `${uncertain.size} may resume at a higher value than shown: their compound entries can be replayed only with --machines`,
         ]),
   ];
   const counts = { raised: raised.length, unlisted: unlisted.length };

@@ -1,6 +1,6 @@
 /**
  * An application that takes numbers and stores orders in one entry loses a majority of its disks.
- * Only its own machines can read such entries, and `tsoracle recover` has none of them.
+ * Only its own machines can read such entries, and `tsoracle recover` has them only with `--machines`.
  */
 import { afterEach, expect, test } from "vitest";
 import { decodeUtf8Strict, encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
@@ -43,13 +43,11 @@ async function start(id: number, snapshotEntries: number) {
 }
 
 const SKIPPED = grantedSince({ skip: 1_000 });
+const PARTLY_LISTED = grantedSince({ list: { alone: 50n }, skip: 10 });
 const LISTED = grantedSince({ list: { alone: 50n, mixed: 50n, together: 50n } });
 
-test.each([
-  ["each sequence resumes after the skipped values", 100_000, SKIPPED, [1_005, 1_006, 1_002]],
-  ["the same after a snapshot", 5, SKIPPED, [1_005, 1_006, 1_002]],
-  ["none continues below the list, some above it", 100_000, LISTED, [50, 54, 52]],
-] as const)("%s", async (_, snapshotEntries, missing, expected) => {
+/** Leaves `alone` at 5, `mixed` at 6 and `together` at 2, and crashes every node. */
+async function loseCluster(snapshotEntries: number): Promise<void> {
   world = new NodeWorld();
   const { orders: first } = await start(1, snapshotEntries);
   for (const id of [2, 3]) await start(id, snapshotEntries);
@@ -77,10 +75,38 @@ test.each([
   }
   await world.until("node 1 has both", () => first.commands.length === 2);
   for (const id of world.ids) world.crash(id);
+}
 
+test("without the machines, a sequence of a compound entry is not raised to a given value", async () => {
+  await loseCluster(100_000);
+  const survivor = await withStoppedWal({ directory: "/data", disk: world.disk(1) }, readSurvivor);
+  const state = { ...survivor, original: survivor.sequences };
+  for (const since of [LISTED, { ...LISTED, skip: 10 }]) {
+    expect(() => planRestore(state, since, NOW_MS)).toThrow(
+      /for "mixed", "together",.* --machines .* --skip N/,
+    );
+  }
+  const planWithArchive = (key: string, next: bigint) => () => {
+    const issued = { sequences: new Map([[key, { first: 0n, next }]]), highWater: 0, damage: [] };
+    return planRestore({ ...state, issued }, SKIPPED, NOW_MS);
+  };
+  expect(planWithArchive("mixed", 6n)).toThrow(/for "mixed",.* --machines .* --archive/);
+  expect(planWithArchive("mixed", 2n)).not.toThrow();
+  expect(planWithArchive("alone", 50n)).not.toThrow();
+});
+
+test.each([
+  ["each sequence resumes after the skipped values", 100_000, SKIPPED, [1_005, 1_006, 1_002]],
+  ["the same after a snapshot", 5, SKIPPED, [1_005, 1_006, 1_002]],
+  ["no sequence moves if nothing is missing", 100_000, grantedSince({}), [5, 6, 2]],
+  ["a list of the other keys needs no machines", 100_000, PARTLY_LISTED, [50, 16, 12]],
+  ["with the machines, each sequence resumes at its listed value", 100_000, LISTED, [50, 50, 50]],
+] as const)("%s", async (_, snapshotEntries, missing, expected) => {
+  await loseCluster(snapshotEntries);
+  const instances = { oracle: new OracleMachine(), machines: { orders: new Orders() } };
   const disk = world.disk(1);
   await withStoppedWal({ directory: "/data", disk }, async (log) => {
-    const survivor = await readSurvivor(log);
+    const survivor = await readSurvivor(log, undefined, missing === LISTED ? instances : undefined);
     const plan = planRestore({ ...survivor, original: survivor.sequences }, missing, NOW_MS);
     const commandsOf = new RecoveryCommands(survivor.tables, plan).execute;
     const content = await loneVoter(log, { address: "node-1:7000", nowMs: NOW_MS, commandsOf });

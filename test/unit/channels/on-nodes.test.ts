@@ -146,6 +146,27 @@ test("a member whose machine has no check reports the compound entry that it ski
   }
 });
 
+test.each(["draft", "check"])(
+  "a compound entry whose machine has no %s is not appended, so no later release applies it",
+  async (method) => {
+    const createMachine = () => Object.assign(new TallyMachine(), { [method]: undefined });
+    for (const id of world.ids) {
+      await world.start(id, {
+        machine: envelope({ stock: createMachine(), app: createMachine() }),
+      });
+    }
+    const { node } = await world.leader();
+    const app = channel(node, "app");
+    const command = encodeUtf8("a1");
+    expect(await app.proposeTogether([], command)).toMatchObject({ type: "applied" });
+    const { last } = node.status();
+    await expect(app.proposeTogether([{ channel: "stock", command }], command)).rejects.toThrow(
+      `TSO_INVALID_ARGUMENT: invalid entry: ${method === "draft" ? "stock" : "app"} has no ${method}`,
+    );
+    expect(node.status()).toMatchObject({ last, problems: [] });
+  },
+);
+
 function leaderId(): number {
   return (
     world.ids.find(

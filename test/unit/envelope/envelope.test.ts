@@ -33,6 +33,24 @@ describe("the names of an envelope's machines", () => {
   });
 });
 
+describe("an instance of a machine can serve several envelopes", () => {
+  test("concurrently, if it is stateless", () => {
+    const echo = Object.assign(new TallyMachine(), { apply: (command: Uint8Array) => command });
+    for (const each of [envelope({ echo }), envelope({ echo })]) {
+      const outcome = entryOutcomeCodec.decode(each.apply(entry("echo a1"), AT));
+      expect(outcome).toEqual({ type: "applied", results: [encodeUtf8("a1")] });
+    }
+  });
+
+  test("after a start that applied nothing, and after the program has emptied it", () => {
+    const app = new TallyMachine();
+    envelope({ app });
+    const first = envelope({ app }).apply(entry("app a1"), AT);
+    app.tallies.clear();
+    expect(envelope({ app }).apply(entry("app a1"), AT)).toEqual(first);
+  });
+});
+
 describe("an invalid compound entry is refused in the same way everywhere, and changes nothing", () => {
   test.each<readonly [string, readonly string[], RegExp]>([
     ["its last part shares a channel", ["first a1", "last a1", "last a1"], /shares a channel/],

@@ -86,9 +86,8 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: SNAPSHOT,
-        find: "views.map((view) => copyChunks(view.chunks()))",
-        replace:
-          "[...machines.values()].map((machine, index) => (index === 0 ? views[0] : machine.capture()).chunks())",
+        find: "copyChunks(view.chunks())",
+        replace: "(name === channels[0] ? view : machines.get(name).capture()).chunks()",
       },
     ],
     tests: MODEL,

@@ -1,11 +1,12 @@
 import { expect, test } from "vitest";
 import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import { epoch } from "../../../src/base/epoch.ts";
+import { OracleError, WrongRelease } from "../../../src/base/errors.ts";
 import { slot } from "../../../src/base/ids.ts";
 import { CHUNK_BYTES_MAX } from "../../../src/disk/snapshot-format.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { frameCodec } from "../../../src/envelope/frame.ts";
-import type { RestoreSink, StateMachine } from "../../../src/log.ts";
+import type { RestoreSink, SnapshotView, StateMachine } from "../../../src/log.ts";
 import { TallyMachine } from "../../support/paxos/tally-machine.ts";
 
 test("a chunk may be as long as a log allows, and is restored unchanged", async () => {
@@ -70,6 +71,61 @@ test("two machines that fail to finish cause one rejection, and none that is unh
   } finally {
     process.off("unhandledRejection", note);
   }
+});
+
+const cause = Object.assign(new Error("boom"), { code: "EIO" });
+const ignore = (): void => undefined;
+const reject = () => Promise.reject(cause);
+function fail(): never {
+  throw cause;
+}
+
+function withView(view: Partial<SnapshotView>): StateMachine {
+  return { ...holder([]), capture: () => ({ chunks: () => [], release: ignore, ...view }) };
+}
+
+function withSink(sink: Partial<RestoreSink>): StateMachine {
+  return holder([Uint8Array.of(1)], sink);
+}
+
+async function saveAndRestore(ledger: StateMachine): Promise<void> {
+  const machine = envelope({ healthy: holder([]), ledger });
+  const view = machine.capture();
+  const sink = machine.stage();
+  for await (const chunk of view.chunks()) await sink.write(chunk);
+  view.release();
+  (await sink.finish()).install();
+}
+
+test.each<[string, StateMachine]>([
+  ["capture", { ...holder([]), capture: fail }],
+  ["chunks", withView({ chunks: fail })],
+  ["chunks", withView({ chunks: () => ({ [Symbol.iterator]: () => ({ next: fail }) }) })],
+  ["chunks", withView({ chunks: () => ({ [Symbol.asyncIterator]: () => ({ next: reject }) }) })],
+  ["release", withView({ release: fail })],
+  ["stage", { ...holder([]), stage: fail }],
+  ["write", withSink({ write: fail })],
+  ["write", withSink({ write: reject })],
+  ["finish", withSink({ finish: fail })],
+  ["finish", withSink({ finish: reject })],
+  ["install", withSink({ finish: () => ({ install: fail, discard: ignore }) })],
+  ["install", withSink({ finish: async () => ({ install: fail, discard: ignore }) })],
+])("an error in %s() names the channel and the method (case %#)", async (method, ledger) => {
+  await expect(saveAndRestore(ledger)).rejects.toMatchObject({
+    message: `boom (in the snapshot method ${method}() of channel ledger)`,
+    code: "EIO",
+    cause,
+  });
+});
+
+test("an OracleError keeps its class and code, and that of a wrong release is unchanged", async () => {
+  const restore = (error: Error) =>
+    saveAndRestore(withSink({ write: () => Promise.reject(error) }));
+  const damaged = restore(new OracleError("TSO_WRONG_FORMAT", "a bad row"));
+  await expect(damaged).rejects.toBeInstanceOf(OracleError);
+  await expect(damaged).rejects.toThrow(/^TSO_WRONG_FORMAT: a bad row .*write.* ledger/);
+  const newer = new WrongRelease("a newer row");
+  await expect(restore(newer)).rejects.toBe(newer);
 });
 
 /** A machine whose snapshot and restore the test controls. */

@@ -122,7 +122,8 @@ export interface PeerStatus {
    */
   readonly dropped: number;
   /**
-   * The channels of this node that the peer's state machine lacks. Proposals on them are refused.
+   * The channels of this node that the peer's state machine lacks. Proposals on them are refused,
+   * unless they already have entries, at which that peer stops.
    */
   readonly lacking: readonly string[];
   /** The entry formats that the peer can read. Undefined until it has reported them. */

@@ -173,6 +173,22 @@ describe("a channel that one member does not have", () => {
     expect(await propose("app", "after")).toMatchObject({ type: "applied" });
     await applied("app", ["after"], [1, 2]);
   });
+
+  test("still takes proposals after a member's rollback, once it was used", async () => {
+    for (const id of world.ids) await run(id, NEW);
+    await propose("app", "one");
+    await applied("app", ["one"]);
+    // Node 3 misses the channel's first entry, so it reports its channels before it stops.
+    world.crash(3);
+    expect(await propose("audit", "first")).toMatchObject({ type: "applied" });
+    await run(3, OLD);
+    await expect(world.running(3).node.done).rejects.toThrow("is for channel audit");
+    world.forget(3);
+    expect((await world.leader()).node.membersWithoutChannel("audit")).toEqual([3]);
+    expect(await propose("audit", "second")).toMatchObject({ type: "applied" });
+    await run(3, NEW);
+    await applied("audit", ["first", "second"]);
+  });
 });
 
 describe("a channel that was not used yet", () => {

@@ -134,8 +134,8 @@ export const STACK_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: SNAPSHOT,
-        find: "const views = [...machines.values()].map(",
-        replace: "const views = [...machines.values()].slice(0, 1).map(",
+        find: "const views = [...machines].map(",
+        replace: "const views = [...machines].slice(0, 1).map(",
       },
       {
         file: SNAPSHOT,

@@ -124,7 +124,7 @@ describe("an application with a custom machine alongside the oracle", () => {
     const outcome = await channel(node, "orders").proposeTogether([number], order);
     expect(outcome.type).toBe("applied");
     await expect(stateOf(node)).rejects.toThrow(
-      /^TSO_WRONG_FORMAT: entry 4 is a compound entry for oracle and orders, and only the application that has both machines can determine its outcome: start that application and query it$/,
+      /^TSO_WRONG_FORMAT: entry 4 is a compound entry for oracle and orders, and only the application that has both machines can determine its outcome: start that application and query it, or specify --machines MODULE if this command has that option$/,
     );
   });
 

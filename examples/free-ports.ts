@@ -2,7 +2,10 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 
-/** Returns `count` different ports that are free now. Another program could still take one. */
+/**
+ * Returns `count` different ports that are free now. Another program could still take one. Take all
+ * ports in one call, because a second call can return the same ports again.
+ */
 export async function freePorts(count: number): Promise<number[]> {
   const servers = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"));
   await Promise.all(servers.map((server) => once(server, "listening")));

@@ -15,7 +15,10 @@ export interface LocalPostgres {
 const VERSIONS = "/usr/lib/postgresql";
 
 /** The server is stopped, and its files are removed, when this process exits. */
-export async function startLocalPostgres(settings = ""): Promise<LocalPostgres> {
+export async function startLocalPostgres(
+  settings = "",
+  chosenPort?: number,
+): Promise<LocalPostgres> {
   const directory = mkdtempSync(join(tmpdir(), "tsoracle-postgres-"));
   const data = join(directory, "data");
   const options = { ...handOver(directory), cwd: directory };
@@ -28,7 +31,7 @@ export async function startLocalPostgres(settings = ""): Promise<LocalPostgres> 
     rmSync(directory, { recursive: true });
   });
   pgCtl("initdb", "-o", "--username postgres --auth trust --no-sync");
-  const [port] = await freePorts(1);
+  const port = chosenPort ?? (await freePorts(1))[0];
   const start = ["--log", "log", "-o", `-h 127.0.0.1 -p ${port} -k '' ${settings}`];
   pgCtl("start", ...start);
   return {

@@ -6,13 +6,14 @@
  *
  *     npx tsx examples/on-etcd.ts
  */
-import { type ChildProcess, spawn } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { OracleClient, type OracleError } from "tsoracle/client";
+import { startChild } from "./children.ts";
 import { freePorts } from "./free-ports.ts";
 
 const directory = mkdtempSync(`${tmpdir()}/on-etcd-`);
@@ -24,21 +25,15 @@ const endpoints = [6, 7].map((index) => `127.0.0.1:${ports[index]}`);
 const tsoracle = fileURLToPath(
   new URL("bin/tsoracle.js", import.meta.resolve("tsoracle/package.json")),
 );
-const processes: ChildProcess[] = [];
 
-process.on("SIGINT", () => process.exit(130));
-process.on("exit", () => {
-  for (const each of processes) each.kill("SIGKILL");
-  rmSync(directory, { recursive: true, maxRetries: 10 });
-});
+process.on("exit", () => rmSync(directory, { recursive: true, maxRetries: 10 }));
 
 function start(command: string, args: readonly string[]): ChildProcess {
-  const started = spawn(command, args, { stdio: "ignore" });
+  const started = startChild(command, args);
   started.on("error", ({ message }) => {
     console.error(`${message}: install Debian's etcd-server, or set ETCD to the path of etcd`);
     process.exit(1);
   });
-  processes.push(started);
   return started;
 }
 

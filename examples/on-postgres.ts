@@ -5,15 +5,16 @@
  *
  *     npx tsx examples/on-postgres.ts
  */
-import { spawn } from "node:child_process";
 import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { OracleClient } from "tsoracle/client";
+import { startChild } from "./children.ts";
 import { freePorts } from "./free-ports.ts";
 import { startLocalPostgres } from "./local-postgres.ts";
 
-const postgres = await startLocalPostgres();
-const endpoints = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
+const [postgresPort, ...ports] = await freePorts(3);
+const postgres = await startLocalPostgres("", postgresPort);
+const endpoints = ports.map((port) => `127.0.0.1:${port}`);
 const tsoracle = fileURLToPath(
   new URL("bin/tsoracle.js", import.meta.resolve("tsoracle/package.json")),
 );
@@ -21,10 +22,7 @@ const tsoracle = fileURLToPath(
 // All servers have the same command line, except for their addresses.
 const servers = endpoints.map((endpoint) => {
   const args = ["serve", "postgres", "--listen", endpoint, "--postgres-url", postgres.url];
-  return spawn(process.execPath, [tsoracle, ...args, "--no-metrics"], { stdio: "ignore" });
-});
-process.on("exit", () => {
-  for (const server of servers) server.kill("SIGKILL");
+  return startChild(process.execPath, [tsoracle, ...args, "--no-metrics"]);
 });
 
 const client = OracleClient.connect(endpoints, { deadlineMs: 60_000 });

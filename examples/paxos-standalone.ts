@@ -5,13 +5,14 @@
  *
  *     npx tsx examples/paxos-standalone.ts
  */
-import { type ChildProcess, spawn } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { OracleClient, type OracleError } from "tsoracle/client";
+import { startChild } from "./children.ts";
 import { freePorts } from "./free-ports.ts";
 
 const directory = mkdtempSync(`${tmpdir()}/paxos-standalone-`);
@@ -41,14 +42,10 @@ function start(id: number): void {
     "--data-dir",
     `${directory}/${id}`,
   ];
-  nodes.set(id, spawn(process.execPath, [tsoracle, ...args], { stdio: "ignore" }));
+  nodes.set(id, startChild(process.execPath, [tsoracle, ...args, "--no-metrics"]));
 }
 
-process.on("SIGINT", () => process.exit(130));
-process.on("exit", () => {
-  for (const node of nodes.values()) node.kill("SIGKILL");
-  rmSync(directory, { recursive: true, maxRetries: 10 });
-});
+process.on("exit", () => rmSync(directory, { recursive: true, maxRetries: 10 }));
 
 // Some calls wait for a process to start, which can take long on a busy machine.
 const deadlineMs = 60_000;

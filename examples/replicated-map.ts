@@ -8,19 +8,22 @@
  *     npx tsx examples/replicated-map.ts NODE PEERS LISTEN DIR
  * starts one node. PEERS is 1=HOST:PORT,2=HOST:PORT,3=HOST:PORT, the same for all nodes.
  */
-import { type ChildProcess, spawn } from "node:child_process";
-import { once } from "node:events";
+import type { ChildProcess } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { fileURLToPath } from "node:url";
 import * as grpc from "@grpc/grpc-js";
 import { grpcTransport, openWal, PaxosNode, SnapshotMap, type StateMachine } from "tsoracle";
+import { startChild } from "./children.ts";
 import { freePorts } from "./free-ports.ts";
 
 const json = {
   to: (value: unknown): Buffer => Buffer.from(JSON.stringify(value)),
   from: (bytes: Uint8Array) => JSON.parse(Buffer.from(bytes).toString()),
 };
+
+/** A caller can send any JSON value. */
+type Request = { readonly key?: unknown; readonly value?: unknown } | null;
 
 /**
  * The replicated state. Every node applies the same commands in the same order, so all nodes have
@@ -57,6 +60,15 @@ class MapMachine implements StateMachine {
   }
 }
 
+/**
+ * Validates a request before it is proposed. In the log, `null` would make `apply` throw and stop
+ * every node. A snapshot would turn a missing key into `null`, and the nodes would then differ.
+ */
+function toCommand(request: Request): Uint8Array | undefined {
+  const { key, value } = request ?? {};
+  return typeof key === "string" && typeof value === "string" ? json.to({ key, value }) : undefined;
+}
+
 const method = (path: string) => ({
   path,
   requestStream: false,
@@ -87,14 +99,17 @@ async function serve(id: number, peers: string, listen: string, directory: strin
     transport: grpcTransport({ listen: addresses.get(`${id}`) ?? "" }),
   });
 
+  const invalid = (details: string) => ({ code: grpc.status.INVALID_ARGUMENT, details });
   const server = new grpc.Server();
   server.addService(service, {
     // A successful response means that the entry is durable on a majority of the nodes.
     put: async (
-      { request }: grpc.ServerUnaryCall<object, object>,
+      { request }: grpc.ServerUnaryCall<Request, object>,
       reply: grpc.sendUnaryData<object>,
     ) => {
-      const outcome = await node.propose(json.to(request));
+      const command = toCommand(request);
+      if (command === undefined) return reply(invalid("key and value must be strings"));
+      const outcome = await node.propose(command);
       if (outcome.type === "applied") return reply(null, json.from(outcome.result));
       // "unknown": the command may still be applied
       const code = outcome.type === "unknown" ? grpc.status.UNKNOWN : grpc.status.UNAVAILABLE;
@@ -102,17 +117,21 @@ async function serve(id: number, peers: string, listen: string, directory: strin
     },
     // Any node can serve reads: after the barrier, it has applied all previously decided entries.
     get: async (
-      { request }: grpc.ServerUnaryCall<{ key: string }, object>,
+      { request }: grpc.ServerUnaryCall<Request, object>,
       reply: grpc.sendUnaryData<object>,
     ) => {
+      const key = request?.key;
+      if (typeof key !== "string") return reply(invalid("key must be a string"));
       await node.barrier().then(
-        () => reply(null, { value: machine.map.get(request.key) }),
+        () => reply(null, { value: machine.map.get(key) }),
         (error: Error) => reply({ code: grpc.status.UNAVAILABLE, details: error.message }),
       );
     },
   });
-  await new Promise((resolve) =>
-    server.bindAsync(listen, grpc.ServerCredentials.createInsecure(), resolve),
+  await new Promise((resolve, reject) =>
+    server.bindAsync(listen, grpc.ServerCredentials.createInsecure(), (error, port) =>
+      error === null ? resolve(port) : reject(error),
+    ),
   );
   console.log(`node ${id} serves on ${listen}`);
   for await (const { role } of node.leadership()) if (role === "leader") console.log("leads");
@@ -159,8 +178,10 @@ function client(addresses: readonly string[]) {
 
 async function demo(): Promise<void> {
   const root = mkdtempSync(`${tmpdir()}/replicated-map-`);
-  const peerPorts = await freePorts(3);
-  const ports = await freePorts(3);
+  process.on("exit", () => rmSync(root, { recursive: true, maxRetries: 10 }));
+  const allPorts = await freePorts(6);
+  const peerPorts = allPorts.slice(0, 3);
+  const ports = allPorts.slice(3);
   const peers = peerPorts.map((port, index) => `${index + 1}=127.0.0.1:${port}`).join(",");
   const nodes: ChildProcess[] = [];
   let leader = 0;
@@ -174,7 +195,7 @@ async function demo(): Promise<void> {
       `127.0.0.1:${ports[index]}`,
       `${root}/${index + 1}`,
     ];
-    const node = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "inherit"] });
+    const node = startChild(process.execPath, args);
     node.stdout?.on("data", (text: Buffer) => {
       if (text.includes("leads")) leader = index;
     });
@@ -205,10 +226,6 @@ async function demo(): Promise<void> {
     }
   }
   console.log(`all 200 keys are read from each of the 3 nodes: ${missing} missing`);
-
-  for (const node of nodes) node.kill("SIGKILL");
-  await Promise.all(nodes.map((node) => node.exitCode ?? node.signalCode ?? once(node, "exit")));
-  rmSync(root, { recursive: true });
   process.exit(missing === 0 ? 0 : 1);
 }
 

@@ -5,13 +5,13 @@
  *
  *     npx tsx examples/snapshot-isolation.ts
  */
-import { spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { OracleClient } from "tsoracle/client";
+import { startChild } from "./children.ts";
 import { freePorts } from "./free-ports.ts";
 import { MvccStore, WriteConflict } from "./snapshot-isolation/mvcc-store.ts";
 
@@ -99,14 +99,9 @@ async function startCluster() {
     endpoints.map((endpoint, index) => {
       const node = ["--node-id", `${index + 1}`, "--data-dir", `${directory}/${index + 1}`];
       const args = [...serve, ...cluster, ...node];
-      return [endpoint, spawn(process.execPath, args, { stdio: "ignore" })];
+      return [endpoint, startChild(process.execPath, args)];
     }),
   );
-  process.on("SIGINT", () => process.exit(130));
-  process.on("SIGTERM", () => process.exit(143));
-  process.on("exit", () => {
-    for (const node of started.values()) node.kill("SIGKILL");
-    rmSync(directory, { recursive: true, maxRetries: 10 });
-  });
+  process.on("exit", () => rmSync(directory, { recursive: true, maxRetries: 10 }));
   return started;
 }

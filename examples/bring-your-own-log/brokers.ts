@@ -1,5 +1,6 @@
 /** Three JetStream servers on loopback, with temporary directories. */
 import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -48,6 +49,16 @@ export class Brokers {
       env: this.#env,
       stdio: "ignore",
     });
+  }
+
+  /** Waits for `work`, but rejects if a server exits first, as it does if it cannot listen. */
+  whileRunning<T>(work: Promise<T>): Promise<T> {
+    const exits = this.processes.map(async (child, index): Promise<never> => {
+      if (child.exitCode === null) await once(child, "exit");
+      const addresses = `${this.servers[index]} or ${this.#routes[index]}`;
+      throw new Error(`nats-server has exited: check whether ${addresses} is already in use`);
+    });
+    return Promise.race([work, ...exits]);
   }
 
   stop(): void {

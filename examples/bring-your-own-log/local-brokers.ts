@@ -17,8 +17,10 @@ const { Brokers, createBucket, createStream, dial } = await import("./brokers.ts
 process.on("SIGINT", () => process.exit(130));
 process.on("SIGTERM", () => process.exit(143));
 const brokers = new Brokers(await freePorts(6));
-const connection = await dial(brokers.servers);
-for (const stream of ["billing", "invoices"]) await createStream(connection, stream);
+const connection = await brokers.whileRunning(dial(brokers.servers));
+for (const stream of ["billing", "invoices"]) {
+  await brokers.whileRunning(createStream(connection, stream));
+}
 await createBucket(connection, "billing-2");
 await connection.close();
 console.log(`export BROKERS=${brokers.servers.join(",")}`);

@@ -90,8 +90,8 @@ async function startLog() {
   process.on("SIGINT", () => process.exit(130));
   process.on("SIGTERM", () => process.exit(143));
   const brokers = new Brokers(await freePorts(6));
-  const connection = await dial(brokers.servers);
-  await createStream(connection, "billing");
+  const connection = await brokers.whileRunning(dial(brokers.servers));
+  await brokers.whileRunning(createStream(connection, "billing"));
   await connection.close();
   console.log("the log is a stream on three JetStream servers");
   const servers = [...brokers.servers];

@@ -26,6 +26,7 @@ class Ledger implements StateMachine {
 
   apply(command: Uint8Array, { earlier }: AppliedAt): Uint8Array {
     const { id, number = Number(blockStarts(earlier[0])[0]) } = json.from(command);
+    if (!Number.isSafeInteger(number)) return json.to("an invoice needs a number");
     this.invoices.set(id, number);
     return json.to(number);
   }
@@ -49,6 +50,12 @@ class Ledger implements StateMachine {
   }
 }
 
+/** Validates the ID before it is proposed, because a snapshot turns a missing key into `null`. */
+function toCommand(id: unknown, number?: number): Uint8Array {
+  if (typeof id !== "string") throw new TypeError("an invoice's ID must be a string");
+  return json.to({ id, number });
+}
+
 type Shop = FailoverCluster<{ readonly ledger: Ledger }>;
 
 /** Writes the invoice and takes its number in one entry of the log. */
@@ -56,7 +63,7 @@ async function writeTogether(shop: Shop, id: string): Promise<boolean> {
   const log = shop.node(await shop.serves()).channel("ledger");
   const outcome = await log.proposeTogether(
     [{ channel: "oracle", command: takeBlocks({ key: "invoices", count: 1 }) }],
-    json.to({ id }),
+    toCommand(id),
   );
   return outcome.type === "applied" || outcome.type === "refused"; // refused: already written
 }
@@ -69,7 +76,7 @@ async function writeTogether(shop: Shop, id: string): Promise<boolean> {
 async function writeApart(shop: Shop, id: string, client = shop.client()): Promise<boolean> {
   const { start } = await client.getSeq("invoices", 1, { deadlineMs: 100 });
   const log = shop.node(await shop.serves()).channel("ledger");
-  return (await log.propose(json.to({ id, number: Number(start) }))).type === "applied";
+  return (await log.propose(toCommand(id, Number(start)))).type === "applied";
 }
 
 /**

@@ -8,7 +8,7 @@
 import type { SnapshotView, StateMachine } from "tsoracle";
 import { SimulationFailure, simulateMachine, Violation } from "tsoracle/testing";
 
-type Command = { readonly item: string; readonly add?: number; readonly reserve?: number };
+type Command = { readonly item: string; readonly add: number; readonly reserve: number };
 
 const json = (value: unknown): Uint8Array => Buffer.from(JSON.stringify(value));
 const parse = (bytes: Uint8Array) => JSON.parse(Buffer.from(bytes).toString());
@@ -18,7 +18,7 @@ class Warehouse implements StateMachine {
   stock = new Map<string, { count: number; reserved: number }>();
 
   apply(command: Uint8Array): Uint8Array {
-    const { item, add = 0, reserve = 0 }: Command = parse(command);
+    const { item, add, reserve }: Command = parse(command);
     const { count, reserved } = this.stock.get(item) ?? { count: 0, reserved: 0 };
     const isEnough = reserved + reserve <= count + add;
     if (isEnough) this.stock.set(item, { count: count + add, reserved: reserved + reserve });
@@ -46,6 +46,16 @@ class Warehouse implements StateMachine {
   }
 }
 
+/** Validates a request before it is proposed, because a snapshot turns a missing key into `null`. */
+function toCommand(request: unknown): Uint8Array {
+  const { item, add = 0, reserve = 0 } = Object(request);
+  const areCounts = [add, reserve].every((count) => Number.isSafeInteger(count) && count >= 0);
+  if (typeof item !== "string" || !areCounts) {
+    throw new TypeError("item must be a string, and add and reserve must be whole numbers");
+  }
+  return json({ item, add, reserve });
+}
+
 /**
  * A warehouse with a typical bug: its snapshots omit the reservations. Only nodes that are restored
  * from a snapshot have the wrong state.
@@ -63,7 +73,7 @@ function simulate(seed: number, create: () => Warehouse) {
     create,
     events: 500,
     command: (random) =>
-      json(
+      toCommand(
         random.chance(0.5)
           ? { item: random.pick(["nut", "bolt"]), add: 3 }
           : { item: random.pick(["nut", "bolt"]), reserve: 2 },

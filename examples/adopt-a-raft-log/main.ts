@@ -12,17 +12,34 @@ import { AdoptedState, type Kind } from "./adopted-state.ts";
 const encode = (value: unknown): Uint8Array => Buffer.from(JSON.stringify(value));
 const decode = (bytes: Uint8Array) => JSON.parse(Buffer.from(bytes).toString());
 
+/** Existing writers append directly to the log, so the machine itself validates each command. */
+function readCommand(bytes: Uint8Array): { order: string | undefined; paid: number } | undefined {
+  try {
+    const { order, paid = 0 } = decode(bytes);
+    if (order !== undefined && typeof order !== "string") return undefined;
+    return Number.isSafeInteger(paid) ? { order, paid } : undefined;
+  } catch {
+    return undefined; // An exception in `apply` would stop every node.
+  }
+}
+
 class Ledger implements StateMachine {
   /** An order's index is its invoice number. */
   books = { orders: [] as string[], paid: 0 };
 
-  check(_command: Uint8Array, at: AppliedAt): Uint8Array | undefined {
+  check(command: Uint8Array, at: AppliedAt): Uint8Array | undefined {
+    const order = readCommand(command)?.order;
+    if (order === undefined) return encode("only a valid order takes a number");
+    const existing = this.books.orders.indexOf(order);
+    if (existing !== -1) return encode(existing); // A retry receives the original number.
     const [number] = blockStarts(at.earlier[0]);
     return number === BigInt(this.books.orders.length) ? undefined : encode("wrong number");
   }
 
   apply(command: Uint8Array): Uint8Array {
-    const { order, paid = 0 } = decode(command);
+    const fields = readCommand(command);
+    if (fields === undefined) return encode("invalid command");
+    const { order, paid } = fields;
     this.books.paid += paid;
     return encode(order === undefined ? "paid" : this.books.orders.push(order) - 1);
   }

@@ -9,7 +9,7 @@ import {
   takeBlocks,
 } from "tsoracle";
 import { OracleServer } from "tsoracle/server";
-import { decode, encode, Ledger, SEQUENCE } from "./ledger.ts";
+import { decode, encodeInvoice, Ledger, SEQUENCE } from "./ledger.ts";
 
 export type Host = Awaited<ReturnType<typeof startHost>>;
 
@@ -49,7 +49,7 @@ export async function startHost({ listen, ...options }: HostOptions, ledger = ne
       id: string,
       { publishes }: { publishes?: boolean } = {},
     ): Promise<number | undefined> {
-      const command = encode({ type: "invoice", id, publishes });
+      const command = encodeInvoice(id, publishes);
       const outcome = await invoices.proposeTogether([number], command);
       const isRefused = outcome.type === "refused" && outcome.channel === "ledger";
       return outcome.type === "applied" || isRefused ? decode(outcome.result).invoice : undefined;

@@ -33,6 +33,12 @@ export const OUTBOX_LIMIT = 10_000;
 export const encode = (value: unknown): Uint8Array => Buffer.from(JSON.stringify(value));
 export const decode = (bytes: Uint8Array) => JSON.parse(Buffer.from(bytes).toString());
 
+/** Validates an invoice before it is proposed. In the log, an invalid ID would stop every host. */
+export function encodeInvoice(id: unknown, publishes?: boolean): Uint8Array {
+  if (typeof id !== "string") throw new TypeError("an order's ID must be a string");
+  return encode({ type: "invoice", id, publishes });
+}
+
 export class Ledger implements StateMachine {
   orders = new SnapshotMap<string, Order>();
   /** The unpublished invoices by order ID, in the order of their numbers. */
@@ -65,7 +71,9 @@ export class Ledger implements StateMachine {
       return new Uint8Array();
     }
     const [number] = blockStarts(at.earlier[0]);
-    if ((type !== "order" && type !== "invoice") || typeof id !== "string") {
+    // Other writers' fields are not validated, and a snapshot would turn `Infinity` into `null`.
+    const hasValidFields = typeof id === "string" && Number.isFinite(cents);
+    if ((type !== "order" && type !== "invoice") || !hasValidFields) {
       if (number !== undefined) throw new Error(`the unknown command ${type} has taken a number`);
       return new Uint8Array(); // Throwing at another writer's entry would stop every start.
     }

@@ -9,6 +9,8 @@ test("paxos-piggyback: invoices and their numbers survive a kill together", asyn
   const text = await exampleOutput("paxos-piggyback");
   const [, killed] = /node ([123]) is killed/.exec(text) ?? [];
   const [, successor] = /node ([123]) is the new leader/.exec(text) ?? [];
+  const [, before = "", after = ""] = /(\d+) < (\d+)/.exec(text) ?? [];
+  expect(BigInt(after)).toBeGreaterThan(BigInt(before));
   expect(killed).toBeDefined();
   expect(successor).toBeDefined();
   expect(successor).not.toBe(killed);
@@ -24,6 +26,7 @@ test("paxos-piggyback: invoices and their numbers survive a kill together", asyn
       /^invoices without a response are retried: \d+ were already written and keep their numbers$/,
     ),
     `node ${successor} is the new leader, and the next invoice has number 201`,
+    `timestamps increase across the failover: ${before} < ${after}`,
     expect.stringMatching(
       `^node ${killed} has restarted, with [1-9]\\d* invoices from a snapshot and the rest from the log$`,
     ),

@@ -185,7 +185,8 @@ async function demo(): Promise<void> {
   const peers = peerPorts.map((port, index) => `${index + 1}=127.0.0.1:${port}`).join(",");
   const nodes: ChildProcess[] = [];
   let leader = 0;
-  const start = (index: number): void => {
+  /** Resolves when the node listens, which its first output reports. */
+  const start = async (index: number): Promise<void> => {
     const args = [
       "--import",
       "tsx",
@@ -200,8 +201,9 @@ async function demo(): Promise<void> {
       if (text.includes("leads")) leader = index;
     });
     nodes[index] = node;
+    await new Promise((resolve) => node.stdout?.once("data", resolve));
   };
-  for (const index of [0, 1, 2]) start(index);
+  await Promise.all([0, 1, 2].map(start));
   const call = client(ports.map((port) => `127.0.0.1:${port}`));
 
   for (let count = 1; count <= 100; count++) {
@@ -218,7 +220,7 @@ async function demo(): Promise<void> {
     await call("put", { key: `key ${count}`, value: `value ${count}` });
   }
   console.log("100 more keys are written. Node", leader + 1, "is the new leader");
-  start(killed);
+  await start(killed);
   let missing = 0;
   for (const callNode of ports.map((port) => client([`127.0.0.1:${port}`]))) {
     for (let count = 1; count <= 200; count++) {

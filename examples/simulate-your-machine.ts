@@ -46,7 +46,7 @@ class Warehouse implements StateMachine {
   }
 }
 
-/** Validates a request before it is proposed, because a snapshot turns a missing key into `null`. */
+/** Validates a request before it is proposed. A snapshot would turn a missing key into `null`. */
 function toCommand(request: unknown): Uint8Array {
   const { item, add = 0, reserve = 0 } = Object(request);
   const areCounts = [add, reserve].every((count) => Number.isSafeInteger(count) && count >= 0);

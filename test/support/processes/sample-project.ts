@@ -14,23 +14,23 @@ const ADDRESS = /[\w.-]+:\d{4,5}\b/g;
 export class SampleProject {
   /** The real address for each of the manual's. An address that is missing gets a free port. */
   readonly addresses = new Map<string, string>();
+  readonly directory: string;
   readonly #processes: Processes;
-  readonly #directory: string;
   #programs = 0;
 
   constructor(processes: Processes) {
     this.#processes = processes;
-    this.#directory = processes.directory();
-    const modules = join(this.#directory, "node_modules");
+    this.directory = processes.directory();
+    const modules = join(this.directory, "node_modules");
     mkdirSync(modules);
     symlinkSync(ROOT, join(modules, "tsoracle"));
-    for (const name of ["zod", "@nats-io"]) {
+    for (const name of ["zod", "@nats-io", "tsx"]) {
       symlinkSync(join(ROOT, "node_modules", name), join(modules, name));
     }
   }
 
   write(file: string, contents: string | Uint8Array): void {
-    writeFileSync(join(this.#directory, file), contents);
+    writeFileSync(join(this.directory, file), contents);
   }
 
   /** Replaces every `HOST:PORT`. */
@@ -47,7 +47,7 @@ export class SampleProject {
     this.write(`${file}.mts`, await this.localize(source));
     // Compiling here saves the second that tsx would add to each start.
     await build({
-      cwd: this.#directory,
+      cwd: this.directory,
       input: `./${file}.mts`,
       external: /^(tsoracle|zod|@nats-io)\b/,
       platform: "node",
@@ -56,7 +56,7 @@ export class SampleProject {
     });
     return this.#processes.start([`${file}.mjs`, ...args], {
       program: process.execPath,
-      cwd: this.#directory,
+      cwd: this.directory,
       env: { FORCE_COLOR: "0", ...env },
     });
   }
@@ -74,7 +74,7 @@ export class SampleProject {
 
   async serve(line: string, address: string): Promise<Running> {
     const local = await this.localize(`serve ${line} --listen ${address}`);
-    const server = this.#processes.start(local.split(" "), { cwd: this.#directory });
+    const server = this.#processes.start(local.split(" "), { cwd: this.directory });
     await server.serving();
     return server;
   }
@@ -92,7 +92,7 @@ export class SampleProject {
   }
 
   async #runCommand(line: string): Promise<Ended> {
-    return runInProcess((await this.localize(line)).split(" "), { cwd: this.#directory });
+    return runInProcess((await this.localize(line)).split(" "), { cwd: this.directory });
   }
 }
 

@@ -30,18 +30,18 @@ test("the invoices stay dense through a restore and a recovery from quorum loss"
   const payment = '{"type":"pay","orderId":"a"}';
   expect(await cluster.send(payment)).toEqual({ number: "0", cents: 1200, paid: true });
   await cluster.expectInvoices([2, 3]);
-  await cluster.shell(findCommand("tsoracle backup"));
+  await cluster.command(`${findCommand("tsoracle backup")} --endpoints ${ENDPOINTS}`);
   await cluster.expectInvoices([4]); // The backup lacks this invoice, so only the list covers it.
 
   await cluster.loseDisks([1, 2, 3], 5);
-  await cluster.shell(findCommand("tsoracle import"));
+  expect(await cluster.command(findCommand("tsoracle import"))).toContain("invoices\t0\t5");
   await cluster.start(SERVICE);
   await cluster.promote([2, 3]);
   await cluster.expectInvoices([5, 3, 2, 6, 7]);
 
   await cluster.loseDisks([2, 3], 8);
   const recover = findCommand("tsoracle recover");
-  await cluster.shell(edit(recover, /^\S+ (.*) --machines.*/, "$1"), 2);
+  await expect(cluster.command(edit(recover, / --machines.*/, ""))).rejects.toThrow("--machines");
   await cluster.shell(recover);
   // A release with a lower limit must still answer the retries of earlier orders.
   await cluster.start(edit(SERVICE, /1_000_000/, "1000"));
@@ -109,14 +109,18 @@ class GuideCluster {
     for (const id of ids) await admin(`promote ${id}`);
   }
 
-  async shell(line: string, expectedCode = 0): Promise<void> {
+  /** Runs a `tsoracle` command in this process, which is faster than `shell`. */
+  command(line: string): Promise<string> {
+    return this.#project.command(edit(line, /.*npx tsoracle /, ""));
+  }
+
+  async shell(line: string): Promise<void> {
     const script = line.replace("npx tsoracle", `"${process.execPath}" "${COMMAND}"`);
     const { code, stderr } = await processes.run(["-c", script], {
       program: "sh",
       cwd: this.#project.directory,
-      env: { TSORACLE_ENDPOINTS: await this.#project.localize(ENDPOINTS) },
     });
-    expect(code, stderr).toBe(expectedCode);
+    expect(code, stderr).toBe(0);
   }
 }
 

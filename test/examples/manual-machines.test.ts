@@ -22,7 +22,7 @@ const MACHINES = [
         create: () => new Ledger(),
         state: ({ invoices }) => describeRows(invoices),
         numbers: {
-          take: (command) => (decode(command).type === "pay" ? [] : [{ key: "invoices", count: 1 }]),
+          take: (bytes) => (decode(bytes).type === "pay" ? [] : [{ key: "invoices", count: 1 }]),
           list: ({ invoices }) => [...invoices.values()].map(({ number }) => BigInt(number)),
           idempotent: true,
         },
@@ -34,7 +34,10 @@ const MACHINES = [
     source: `
       ${edit(readSample("guides/simulation", "class Warehouse"), /^for \(let seed.*/ms, "")}
       const validate = (body) => toCommand(decode(body));
-      const options = { create: () => new Warehouse(), state: ({ stock }) => describeRows(stock) };`,
+      const options = {
+        create: () => new Warehouse(),
+        state: ({ stock }) => describeRows(stock),
+      };`,
   },
 ];
 

@@ -25,6 +25,18 @@ export const HANDOVER_MUTANTS: readonly Mutant[] = [
     tests: lease,
   },
   {
+    name: "leader lease: a lapse abandons the handler",
+    breaks: ["one-consumer"],
+    edits: [
+      {
+        file: "src/app/consumers/delivery.ts",
+        find: "(reason) => this.#end(reason)",
+        replace: "(reason) => this.#interrupt(reason)",
+      },
+    ],
+    tests: lease,
+  },
+  {
     name: "leader lease: it counts from the reading of a record",
     breaks: ["one-consumer"],
     edits: [

@@ -152,6 +152,51 @@ describe("a consumer runs on one node at a time", () => {
   });
 });
 
+describe("a callback that ignores its signal during a stall of the log", () => {
+  /** The first callback stalls the log of a single node, and takes `firstMs`. */
+  async function startCopy(pods: Pods, callback: string, firstMs: number) {
+    const process = new FaultyProcess(pods.hosts);
+    const app = await pods.start({ orders }, { process });
+    const written: unknown[] = [];
+    const signals: AbortSignal[] = [];
+    const copy = async (status: unknown, signal: AbortSignal) => {
+      if (signals.push(signal) === 1) {
+        await app.machines.orders.put("paid");
+        process.cut(3_500);
+        await pods.pass(firstMs);
+      }
+      written.push(status);
+    };
+    const rebuild = (_: unknown, { signal }: { signal: AbortSignal }) => copy("open", signal);
+    await app.machines.orders.put("open");
+    app.consume(
+      "orders",
+      "copy",
+      ({ writes: [write] }, { signal }) => copy(write?.type === "set" && write.row, signal),
+      callback === "rebuild" ? { rebuild } : FROM_START,
+    );
+    await pods.pass(20_000);
+    expect(signals[0]?.reason).toMatchObject({ code: "TSO_LEASE_LOST" });
+    return { app, written };
+  }
+
+  test.each(["handler", "rebuild"])("a %s is not overtaken by its own node", async (callback) => {
+    using pods = new Pods();
+    const { written } = await startCopy(pods, callback, 12_000);
+    expect(written).toEqual(["open", "paid"]);
+  });
+
+  test.each(["a close", "a new leader"])("a handler that hangs is abandoned at %s", async (end) => {
+    using pods = new Pods();
+    const { app } = await startCopy(pods, "handler", 600_000);
+    expect(pods.events).not.toContain("consumer-abandoned");
+    if (end === "a close") await app.close();
+    else await (await pods.start({ orders })).log.lead();
+    await pods.pass(5_000);
+    expect(pods.events).toContain("consumer-abandoned");
+  });
+});
+
 describe("a healthy leader finishes its callbacks at the first attempt", () => {
   interface Conditions {
     readonly nodes?: number;

@@ -183,6 +183,12 @@ export const SALVAGE_MUTANTS: readonly Mutant[] = [
     tests: RULES,
   },
   {
+    name: "a salvage stops only the machine whose round conflicts",
+    breaks: ["embedded"],
+    edits: [{ file: SALVAGE, find: "isInDoubt ||= ", replace: "isInDoubt ||= !isVoid && " }],
+    tests: RULES,
+  },
+  {
     name: "a salvage does not name the hand-written machines",
     edits: [{ file: SALVAGE, find: "[...omitted.machines]", replace: "[]" }],
     tests: RULES,

@@ -52,9 +52,10 @@ export function marker(header: Header): Uint8Array {
   return encode(header, { type: "marker" });
 }
 
-/** Returns a round on revision `base` that begins the sequence `key`, which shows that it was kept. */
-export function round(base: number, key: string, machine = "ledger"): Uint8Array {
-  const sequences = [{ key, before: undefined, after: { first: 0n, next: 1n } }];
+/** Returns a round on revision `base` that takes a number of `key`, which shows that it was kept. */
+export function round(base: number, key: string, machine = "ledger", number = 0n): Uint8Array {
+  const before = number === 0n ? undefined : { first: 0n, next: number };
+  const sequences = [{ key, before, after: { first: 0n, next: number + 1n } }];
   const bytes = roundCodec.encode({ sequences, batches: [] });
   const command = entryCodec.encode({ type: "effects", base, index: 0, isLast: true, bytes });
   return encodeEffectsFrame([{ channel: `defined-${machine}`, command }]);

@@ -216,15 +216,28 @@ describe("the commands between the rounds", () => {
     expect(keys).toEqual(["first"]);
   });
 
-  test("all machines stop at a round whose sequence another caller has used", async () => {
+  test.each([
+    ["before", 0n],
+    ["after", 1n],
+  ])("all machines stop at a round that ran %s a client used its sequence", async (_, number) => {
     const { keys, report } = await recoverEntries([
       oracleEntry(take("shared")),
       round(0, "first"),
-      round(1, "shared"),
+      round(1, "shared", "ledger", number),
       round(0, "later", "other"),
     ]);
     expect(keys).toEqual(["first"]);
     expect(report[0]).toContain("1 of the 3 rounds");
+  });
+
+  test("a void attempt stops no machine if clients have used only other sequences", async () => {
+    const { keys } = await recoverEntries([
+      oracleEntry(take("receipts")),
+      round(0, "first"),
+      round(1, "first"),
+      round(0, "later", "other"),
+    ]);
+    expect(keys).toEqual(["first", "later"]);
   });
 
   test("a round is lost if other callers may have left no room for its sequence", async () => {

@@ -41,3 +41,10 @@ test("a copy ends up current after each leader is cut off during a write", async
   const { abortedWrites } = await simulateHostLog(1, true, steps, { partBytes: undefined });
   expect(abortedWrites).toBeGreaterThan(0);
 }, 180_000);
+
+test("a leader runs one handler at a time while the log stalls during slow writes", async () => {
+  const stall = { fault: "stall-log", target: "leader", atSite: "throw", ms: 50 } as const;
+  const steps = [stall, stall, stall];
+  const { outlastedStalls } = await simulateHostLog(1, true, steps, { partBytes: undefined });
+  expect(outlastedStalls).toBeGreaterThan(0);
+}, 180_000);

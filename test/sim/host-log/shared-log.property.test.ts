@@ -36,6 +36,7 @@ function checkRecoveries(name: string, damage: Damage, checkLosses?: (outcome: O
     fc.asyncProperty(fc.noBias(fc.nat()), fc.boolean(), async (seed, isConsecutive) => {
       const outcome = await simulateSharedLog(damage, seed, isConsecutive);
       expect(outcome, outcome.report).toMatchObject({ wrong: [], mixed: [], isRepeated: false });
+      expect(outcome.unbilled, "orders that nobody will invoice again").toEqual([]);
       checkLosses?.(outcome);
       if (outcome.report.includes("rounds that remain")) salvages += 1;
     }),

@@ -26,6 +26,8 @@ export interface Outcome {
   readonly wrong: readonly string[];
   /** The rows that do not continue one chain of orders. */
   readonly mixed: readonly string[];
+  /** The orders that another machine records as invoiced, although the ledger lacks them. */
+  readonly unbilled: readonly string[];
   /** Whether the first number after the recovery was already in use. */
   readonly isRepeated: boolean;
   /** Whether the log lacks the last record of the snapshot's leader, and a claim comes next. */
@@ -49,6 +51,12 @@ const ledger = defineMachine({
   },
 });
 
+/** Records an order once it has its invoice, as a consumer's cursor does. */
+const shop = defineMachine({
+  state: { invoiced: table<string, boolean>() },
+  commands: { markInvoiced: ({ invoiced }, order: string) => void invoiced.set(order, true) },
+});
+
 export async function simulateSharedLog(
   damage: Damage,
   seed: number,
@@ -63,7 +71,7 @@ export async function simulateSharedLog(
   const isUnanchored = lacksAnchor(hosts, progress);
   damageLog(hosts, damage, progress.position);
 
-  const { machine, oracle } = embedMachines({ ledger, journal: new Journal() });
+  const { machine, oracle } = embedMachines({ ledger, shop, journal: new Journal() });
   const { report } = await hosts.recover({
     ...OPTIONS,
     machine,
@@ -108,7 +116,7 @@ class Site {
   async start(init = false) {
     const process = new FaultyProcess(this.#hosts);
     const host = await this.#hosts.startEmbedded(
-      { ledger },
+      { ledger, shop },
       { ...OPTIONS, init, backend: process },
       { timers: process.timers, partBytes: this.#partBytes },
     );
@@ -163,6 +171,7 @@ class Site {
     const rows = await app.read((views) =>
       [...views.ledger.rows.entries()].map(([id, { order, after }]) => ({ id, order, after })),
     );
+    const invoiced = await app.read((views) => [...views.shop.invoiced.keys()]);
     const receipts = journal.lines
       .filter(({ number }) => number !== undefined)
       .map(({ number, text }) => ({ id: `receipts#${number}`, order: text }));
@@ -176,6 +185,7 @@ class Site {
       lost: invoices.map(({ id }) => id).filter((id) => !isStored(id)),
       wrong: [...rows, ...receipts].filter((row) => this.#contradicts(row)).map(({ id }) => id),
       mixed: rows.filter(breaksChain).map(({ id }) => id),
+      unbilled: invoiced.filter((order) => !rows.some((row) => row.order === order)),
       isRepeated: isStored(next) || answers.some(({ id }) => id === next),
     };
   }
@@ -224,7 +234,9 @@ class Site {
     const { app } = prng.chance(0.5) ? leader : pickFrom(prng, this.#nodes);
     app.machines.ledger
       .issue({ order, key })
-      .then((id) => this.#answers.push({ id, order, kind: "invoice" }), ignore);
+      .then((id) => this.#answers.push({ id, order, kind: "invoice" }))
+      .then(() => app.machines.shop.markInvoiced(order))
+      .catch(ignore);
     if (prng.chance(0.2)) {
       const receipt = `receipt for ${order}`;
       void leader.issue(receipt).then((outcome) => {

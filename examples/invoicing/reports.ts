@@ -11,13 +11,17 @@ import pg from "pg";
 import { OracleError } from "tsoracle/app";
 import type { Invoice, LedgerNode } from "./service.ts";
 
-// The lock is needed because concurrent CREATE TABLE IF NOT EXISTS statements can conflict.
+// The lock lets consumers start concurrently. A table `invoices` without a cursor belongs to another
+// program, and must cause an error, because a scan would delete its rows.
 const SCHEMA = `
   SELECT pg_advisory_xact_lock(hashtext('invoices_cursor'));
-  CREATE TABLE IF NOT EXISTS invoices (
-    tenant text, "order" text, customer text, cents bigint, year int, number bigint, paid boolean,
-    PRIMARY KEY (tenant, "order"), UNIQUE (tenant, year, number) DEFERRABLE);
-  CREATE TABLE IF NOT EXISTS invoices_cursor AS SELECT NULL::text AS cursor`;
+  DO $$ BEGIN
+    IF to_regclass('invoices_cursor') IS NOT NULL THEN RETURN; END IF;
+    CREATE TABLE invoices (
+      tenant text, "order" text, customer text, cents bigint, year int, number bigint, paid boolean,
+      PRIMARY KEY (tenant, "order"), UNIQUE (tenant, year, number) DEFERRABLE);
+    CREATE TABLE invoices_cursor AS SELECT NULL::text AS cursor;
+  END $$`;
 const OR_UPDATE = `ON CONFLICT (tenant, "order") DO UPDATE SET (customer, cents, year, number, paid) =
   (excluded.customer, excluded.cents, excluded.year, excluded.number, excluded.paid)`;
 const FROM_JSON = "SELECT * FROM json_populate_recordset(NULL::invoices, $1)";

@@ -48,7 +48,18 @@ async function expectCopy(expected: Row[]): Promise<void> {
 }
 
 await put([["a", 1, "a"]]);
-void copyToPostgres(node as never, url, new AbortController().signal);
+
+// The copy waits for as long as another program has a table with its name.
+await db.query("CREATE TABLE invoices (id int)");
+const report = console.error;
+const failure = await new Promise<string>((resolve) => {
+  console.error = resolve;
+  void copyToPostgres(node as never, url, new AbortController().signal);
+});
+assert.match(failure, /"invoices" already exists/);
+await db.query("DROP TABLE invoices");
+console.error = report;
+
 await poll("the first scan", async () => {
   const { rows } = await db.query("SELECT to_regclass('invoices') AS name");
   return rows[0].name === null ? undefined : (await db.query("SELECT 1 FROM invoices")).rows[0];

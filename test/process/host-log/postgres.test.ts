@@ -18,6 +18,7 @@ import { readFile } from "../../support/manual.ts";
 import { LOG_SCHEMA } from "../../support/postgres/log-schema.ts";
 import { PgBouncer } from "../../support/postgres/pgbouncer.ts";
 import { connectTo, PostgresServer } from "../../support/postgres/postgres-server.ts";
+import { readSample } from "../../support/processes/sample-project.ts";
 import { isMissing } from "../../support/tools.ts";
 import { issue } from "../../support/wire/certificates.ts";
 import { FaultProxy } from "../../support/wire/fault-proxy.ts";
@@ -258,6 +259,40 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("on a PostgreSQL table", () 
     const second = await startNode(backend);
     expect(await second.issue("d")).toBe(4n);
     expect(second.journal.texts).toEqual(Array(600).fill(""));
+  });
+
+  describe("the guide's SQL, pasted into psql", () => {
+    const dump = async (schema: string) =>
+      (await server.dump(schema)).replace(/^\\(un)?restrict .*/gm, ""); // These keys are random.
+
+    test.each([
+      ["events exists", "CREATE TABLE events (id int)", LOG_SCHEMA],
+      ["snapshots exists", "CREATE TABLE snapshots (bytes bytea)", LOG_SCHEMA],
+      ["its transaction is rolled back", "", `BEGIN; ${LOG_SCHEMA} ROLLBACK;`],
+    ])("changes nothing if %s", async (_, existing, pasted) => {
+      const schema = `test_${++count}`;
+      await server.paste(`CREATE SCHEMA ${schema}; SET search_path = ${schema}; ${existing}`);
+      const before = await dump(schema);
+      await server.paste(`SET search_path = ${schema}; ${pasted}`);
+      expect(await dump(schema)).toBe(before);
+    });
+
+    test.each(["your-own-log", "postgres-log"])(
+      "begins a new series next to a trial, with the names that %s shows",
+      async (page) => {
+        const { schema, open } = await createTables();
+        const trial = await startNode(await open(), true);
+        expect(await trial.issue("trial")).toBe(1n);
+        await trial.app.close();
+
+        const renamed = LOG_SCHEMA.replace(/events|snapshots/g, "real_$&");
+        await server.paste(`SET search_path = ${schema}; ${renamed}`);
+        const shown = readSample(`guides/${page}`, "const backend").matchAll(/(\w+): "(\w+)"/g);
+        const names = Array.from(shown, ([, option, name]) => [option, `real_${name}`]);
+        const production = await startNode(await open(Object.fromEntries(names)), true);
+        expect(await production.issue("real")).toBe(1n);
+      },
+    );
   });
 
   test("wrong tables, and a missing trigger, are refused", async () => {

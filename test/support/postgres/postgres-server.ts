@@ -207,6 +207,12 @@ export class PostgresServer {
     ]);
   }
 
+  /** Runs statements as if they were pasted into psql, which continues after an error. */
+  async paste(statements: string): Promise<void> {
+    const file = this.#place.write("pasted.sql", statements);
+    await this.#place.run("psql", ["--dbname", this.url, "--file", file, "--no-psqlrc"]);
+  }
+
   /** Ends the server and removes its files. */
   close(): Promise<void> {
     return this.#place.close();

@@ -58,7 +58,7 @@ function checkLink(
     found.push(
       warning(
         "channel-missing",
-        `node ${node} lacks channel ${list(lacking)}, so proposals to it are refused`,
+        `node ${node} lacks channel ${list(lacking)}, so proposals to it are refused unless it already has entries`,
         `Start node ${node} with the same program as the others.`,
         { node },
       ),

@@ -345,7 +345,7 @@ const readings: readonly (readonly [
       }),
     ],
     "degraded: node 2 leads, 3 of 3 in sync; query all voters before you stop one",
-    ["node 3 lacks channel audit, so proposals to it are refused"],
+    ["node 3 lacks channel audit, so proposals to it are refused unless it already has entries"],
   ],
   ["a single server", [server("a:1", {})], "ok: a:1 serves"],
   [

@@ -99,7 +99,7 @@ describe("each warning gives its figures and a remedy", () => {
     ],
     [
       "warning",
-      "node 3 lacks channel orders, so proposals to it are refused",
+      "node 3 lacks channel orders, so proposals to it are refused unless it already has entries",
       {
         server: serverReadings({
           log: logStatus({ peers: [peerStatus(3, { lacking: ["orders"] })] }),

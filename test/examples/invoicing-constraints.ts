@@ -51,6 +51,7 @@ await put([["a", 1, "a"]]);
 
 // The copy waits for as long as another program has a table with its name.
 await db.query("CREATE TABLE invoices (id int)");
+// biome-ignore lint/suspicious/noConsole: the example reports its failures there
 const report = console.error;
 const failure = await new Promise<string>((resolve) => {
   console.error = resolve;

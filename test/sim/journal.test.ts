@@ -366,7 +366,7 @@ describe("a failure while opening", () => {
     const told = await refusalOf(refused);
     expect(told.cause).toBe(refusal);
     expect(told.message).toMatch(
-      /^TSO_WRONG_FORMAT: \/data\/wal-0{15}1\.seg at byte 600: an entry of a kind unknown here$/,
+      /^TSO_WRONG_FORMAT: \/data\/wal-0{15}1\.seg at byte 600: an entry of a kind unknown here\. Do not delete or move any of the files, because values could then be granted twice$/,
     );
     expect(new Set(operations)).toEqual(new Set(["lock", "list", "read"]));
     expect(await entriesOn(disk)).toEqual([1, 2, 3]);

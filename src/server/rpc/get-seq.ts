@@ -2,6 +2,7 @@
 import { epochParts } from "../../base/epoch.ts";
 import { GetSeqRequest, GetSeqResponse } from "../../gen/tsoracle/v1/tso.ts";
 import type { UnaryCall } from "../../grpc/core/service.ts";
+import { blockStart } from "../../oracle/rules/blocks.ts";
 import { forbidsTaking, type RuledUnaryMethod } from "../access/method-rules.ts";
 import { User } from "../access/user.ts";
 import type { ActiveLeadership } from "../leader/gate.ts";
@@ -71,8 +72,9 @@ class GetSeqCall implements BlocksRequest {
     return this.#call.isAwaited;
   }
 
-  granted([start = 0n]: readonly bigint[], { epoch }: ActiveLeadership): void {
+  granted(starts: readonly bigint[], { epoch }: ActiveLeadership): void {
     const [{ key, count }] = this.group;
+    const start = blockStart(starts, 0);
     const message = encode(GetSeqResponse, { key, start, count, epoch: epochParts(epoch) });
     this.meter.reply(this.#call, message);
   }

@@ -19,6 +19,7 @@ import {
   RenewLeaseResponse,
 } from "../../gen/tsoracle/v1/tso.ts";
 import { Status } from "../../grpc/core/status.ts";
+import { blockStart } from "../../oracle/rules/blocks.ts";
 import { ANY_USER, HOLD_LEASE, type RuledUnaryMethod, TAKE_ALL } from "../access/method-rules.ts";
 import { UNRESTRICTED } from "../access/user.ts";
 import type { Serving } from "../requests/serving.ts";
@@ -78,7 +79,7 @@ function createMethods(serving: Serving): readonly RuledUnaryMethod[] {
         return ok({
           grants: entries.map(({ key, count }, index) => ({
             key,
-            start: starts[index] ?? 0n,
+            start: blockStart(starts, index),
             count,
           })),
           epoch: epochParts(epoch),

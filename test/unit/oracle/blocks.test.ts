@@ -12,7 +12,7 @@ import {
   type TakenBlock,
   takeBlocks,
 } from "../../../src/oracle/blocks.ts";
-import { commandCodec } from "../../../src/oracle/rules/codec.ts";
+import { commandCodec, outcomeCodec } from "../../../src/oracle/rules/codec.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
@@ -112,6 +112,15 @@ test("a key or count that cannot be encoded is the caller's mistake", () => {
       `TSO_INVALID_ARGUMENT: takeBlocks({ key, count }): expected ${found}`,
     );
   }
+});
+
+test("a grant without a start violates an invariant, and is not read as number 0", () => {
+  const describeRetry = (...starts: bigint[]): string => {
+    const answers = [{ type: "granted", starts, isRepeated: true }] as const;
+    return describeRefusal(outcomeCodec.encode({ type: "claimed", answers }));
+  };
+  expect(describeRetry(0n)).toBe("claim-known (first 0)");
+  expect(() => describeRetry()).toThrow("every granted block has a start");
 });
 
 test("a result without numbers is distinguished from one with numbers", () => {

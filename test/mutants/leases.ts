@@ -92,4 +92,28 @@ export const LEASE_MUTANTS: readonly Mutant[] = [
     ],
     tests: CASES,
   },
+  {
+    name: "exclusive lease: a grant after a failed call counts as fresh",
+    breaks: ["exclusive-leases"],
+    edits: [
+      {
+        file: "src/client/exclusive-lease.ts",
+        find: "isFirst && !hasWaited",
+        replace: "!hasWaited",
+      },
+    ],
+    tests: COMPETITION,
+  },
+  {
+    name: "exclusive lease: renewals queue by ID instead of by name",
+    breaks: ["exclusive-leases"],
+    edits: [
+      {
+        file: SERVER,
+        find: "this.#inTurn(known.holder,",
+        replace: "this.#parts.commands.inTurn(String(id),",
+      },
+    ],
+    tests: COMPETITION,
+  },
 ];

@@ -1,26 +1,54 @@
-import { describe, expect, test } from "vitest";
-import { simulateLeases, simulateTurns } from "../support/client/lease-simulation.ts";
-import { seedsUpTo } from "../support/seeds.ts";
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import {
+  type LeaseReport,
+  simulateLeases,
+  simulateTurns,
+} from "../support/client/lease-simulation.ts";
+import { property } from "../support/property.ts";
+import { isNightly, seedsUpTo } from "../support/seeds.ts";
 
-describe.each([
-  ["log", 5],
-  ["file", 20],
-] as const)("with a %s", (keeps, seeds) => {
-  test.for(seedsUpTo(seeds))(
-    "exclusive holders never overlap, and tokens rise: seed %i",
+/** A long TTL outlasts a waiter's 30-second call, and outages lie on both sides of that time. */
+const SETUPS = [
+  { keeps: "file", length: "short", ttls: [1_000, 3_000], faults: 20, quickRuns: 12, runs: 20 },
+  { keeps: "file", length: "long", ttls: [40_000, 60_000], faults: 10, quickRuns: 2, runs: 3 },
+  { keeps: "log", length: "short", ttls: [1_000, 3_000], faults: 15, quickRuns: 1, runs: 3 },
+] as const;
 
-    async (seed) => {
-      const { violations, outcomes } = await simulateLeases(seed, keeps);
-      expect(violations).toEqual([]);
-      expect(outcomes).toContain("returned");
-    },
+for (const { keeps, length, ttls, faults, quickRuns, runs } of SETUPS) {
+  const reports: LeaseReport[] = [];
+  property(
+    `with a ${keeps} and ${length} leases, exclusive holders never overlap, and tokens rise`,
+    fc.asyncProperty(
+      fc.noShrink(fc.noBias(fc.nat())),
+      fc.constantFrom<number[]>(...ttls),
+      async (seed, ttlMs) => {
+        const report = await simulateLeases(seed, keeps, { ttlMs, faults });
+        expect(report.violations).toEqual([]);
+        reports.push(report);
+      },
+    ),
+    { runs: isNightly ? 3 * runs : runs, quickRuns, afterRuns: () => expectCoverage(reports) },
   );
+}
 
+function expectCoverage(reports: readonly LeaseReport[]): void {
+  const outcomes = reports.flatMap((report) => report.outcomes);
+  if (reports.length >= 2) expect(outcomes).toContain("returned");
+  if (reports.length < 12) return;
+  for (const each of ["aborted", "TSO_LEASE_LOST", "TSO_LEASE_HELD"])
+    expect(outcomes).toContain(each);
+  expect(
+    reports.some(({ repeats }) => repeats > 0),
+    "a grant is repeated",
+  ).toBe(true);
+}
+
+for (const keeps of ["log", "file"] as const) {
   test.for(seedsUpTo(5))(
-    "no worker has two turns while another waits: seed %i",
-
+    `with a ${keeps}, no worker has two turns while another waits: seed %i`,
     async (seed) => {
       expect(await simulateTurns(seed, keeps)).toBe(1);
     },
   );
-});
+}

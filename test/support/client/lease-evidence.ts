@@ -1,0 +1,107 @@
+/** Records what the servers have promised about leases, from the messages of all clients. */
+import type { Messages } from "../../../src/client/connection/transport.ts";
+import type { SentRequest } from "./tapped-client.ts";
+
+/** The servers round their clocks to whole milliseconds. */
+export const ROUNDING_MS = 2;
+
+/** All times are virtual, in ms. */
+interface Grant {
+  readonly name: string;
+  readonly ttlMs: number;
+  readonly isExclusive: boolean;
+  /** When the caller sent its first request. The lease cannot have begun earlier. */
+  readonly firstAskedAt: number;
+  /** When the first request that returned this lease was sent, and when it was answered. */
+  readonly askedAt: number;
+  readonly answeredAt: number;
+  /** When the latest successful renewal was sent. */
+  renewedAt: number;
+  /** When the first release was sent. */
+  releasedAt: number;
+}
+
+export class LeaseEvidence {
+  /** The number of responses that repeated an earlier grant. */
+  repeats = 0;
+  readonly #clock: { readonly now: number };
+  readonly #report: (problem: string) => void;
+  readonly #grants = new Map<bigint, Grant>();
+  /** By holder epoch. */
+  readonly #firstAskedAt = new Map<bigint, number>();
+
+  constructor(clock: { readonly now: number }, report: (problem: string) => void) {
+    this.#clock = clock;
+    this.#report = report;
+  }
+
+  /** Returns the longest time for which a holder can still be sure of its lease, in ms. */
+  findProvenMs(id: bigint): number {
+    const grant = this.#grants.get(id);
+    if (grant === undefined) return Number.NEGATIVE_INFINITY;
+    return Math.max(grant.askedAt, grant.renewedAt) + grant.ttlMs - this.#clock.now;
+  }
+
+  /** Records a request, and returns the function that records its response. */
+  onRequest({ method, request }: SentRequest): (response: unknown) => void {
+    const { now } = this.#clock;
+    if (method === "acquireLease" || method === "acquireExclusiveLease") {
+      return this.#onAcquisition(request, method === "acquireExclusiveLease");
+    }
+    const isOfLease = method === "renewLease" || method === "releaseLease";
+    const grant = isOfLease ? this.#grants.get(request.leaseId) : undefined;
+    if (grant !== undefined && method === "releaseLease") {
+      grant.releasedAt = Math.min(grant.releasedAt, now);
+    }
+    return () => {
+      if (grant === undefined || method !== "renewLease") return;
+      grant.renewedAt = Math.max(grant.renewedAt, now);
+    };
+  }
+
+  /** Checks that each exclusive grant waited for the release or the expiry of all earlier leases. */
+  checkGrants(): void {
+    for (const [id, { name, isExclusive, answeredAt }] of this.#grants) {
+      for (const [otherId, other] of this.#grants) {
+        if (!isExclusive || otherId >= id || other.name !== name) continue;
+        const expiresAt = Math.max(other.firstAskedAt, other.renewedAt) + other.ttlMs;
+        if (Math.min(expiresAt, other.releasedAt) > answeredAt + ROUNDING_MS) {
+          this.#report(`${id} was granted at ${answeredAt}, but ${otherId} lasted to ${expiresAt}`);
+        }
+      }
+    }
+  }
+
+  #onAcquisition(
+    { holder, holderEpoch, ttlMs }: Messages["acquireLease"]["request"],
+    isExclusive: boolean,
+  ): (response: unknown) => void {
+    const askedAt = this.#clock.now;
+    const firstAskedAt = this.#firstAskedAt.get(holderEpoch) ?? askedAt;
+    this.#firstAskedAt.set(holderEpoch, firstAskedAt);
+    return (response) => {
+      const id = readGrantedId(response);
+      if (id === undefined) return;
+      if (this.#grants.has(id)) {
+        this.repeats += 1;
+        return;
+      }
+      this.#grants.set(id, {
+        name: holder.toString(),
+        ttlMs: Number(ttlMs),
+        isExclusive,
+        firstAskedAt,
+        askedAt,
+        answeredAt: this.#clock.now,
+        renewedAt: 0,
+        releasedAt: Number.POSITIVE_INFINITY,
+      });
+    };
+  }
+}
+
+function readGrantedId(response: unknown): bigint | undefined {
+  const answer = response as Messages["acquireLease" | "acquireExclusiveLease"]["response"];
+  if ("leaseId" in answer) return answer.leaseId;
+  return answer.granted ? answer.lease?.id : undefined;
+}

@@ -109,4 +109,22 @@ export const NUMBERING_MUTANTS: readonly Mutant[] = [
     ],
     tests: POSTGRES,
   },
+  {
+    name: "numbering: assign trusts a complete row without reading it",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/client/numbering/numbering.ts",
+        find: "  checkKeyedRow,",
+        replace: "  checkKeyedRow, checkPendingRow,",
+      },
+      {
+        file: "src/client/numbering/numbering.ts",
+        find: "await table.find(row)",
+        replace:
+          '"createdAt" in row ? { status: "pending", ...checkPendingRow(row) } : await table.find(row)',
+      },
+    ],
+    tests: PROPERTY,
+  },
 ];

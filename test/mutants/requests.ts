@@ -73,4 +73,17 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     ],
     tests: ["test/unit/server/requests.test.ts"],
   },
+  {
+    name: "requests: abandoned timestamps go to later callers",
+    breaks: ["fresh-timestamps"],
+    edits: [
+      {
+        file: "src/client/timestamp-queue.ts",
+        find: "for (const waiter of this.#batch) {\n      if (!waiter.isSettled) {",
+        replace:
+          "for (const waiter of [...this.#batch, ...this.#waiting]) {\nif (waiter.isSettled) continue;\nif (next + BigInt(waiter.count - 1) > this.#last) break;\n{",
+      },
+    ],
+    tests: ["test/unit/client/timestamp-queue.test.ts"],
+  },
 ];

@@ -18,7 +18,7 @@ import type { Flaw } from "../../support/client/flawed-answer.ts";
 import { property } from "../../support/property.ts";
 
 const CONFIGURED = ["a:1", "b:1", "c:1"];
-const NODES = [...CONFIGURED, "d:1"]; // one that only hints name
+const NODES = [...CONFIGURED, "d:1"]; // Only hints name the last node.
 
 /** How much later than its deadline a call may end. */
 const GRACE_MS = 250;
@@ -38,8 +38,10 @@ const anyHint = fc.constantFrom<HintKind[]>(
   "no epoch",
   "nowhere",
 );
-const anyCode = fc.constantFrom(...Array.from({ length: 16 }, (_, index): status => index + 1));
-const anyFlaw = fc.constantFrom<Flaw[]>("count", "key", "epoch", "range", "empty");
+const CODES = Array.from({ length: 16 }, (_, index): status => index + 1);
+const FLAWS: readonly Flaw[] = ["count", "key", "epoch", "range", "empty"];
+const anyCode = fc.constantFrom(...CODES);
+const anyFlaw = fc.constantFrom(...FLAWS);
 const anyConduct: fc.Arbitrary<Conduct> = fc.oneof(
   { weight: 6, arbitrary: fc.constant<Conduct>({ type: "honest" }) },
   {
@@ -91,8 +93,16 @@ const anyArrival: fc.Arbitrary<Arrival> = fc.record({
     {
       weight: 2,
       arbitrary: fc.record({
-        type: fc.constantFrom("range" as const, "batch" as const),
-        count: fc.constantFrom(1, 2, 5, 1_000, 100_000, 262_144),
+        type: fc.constant("range" as const),
+        count: fc.constantFrom(1, 2, 5, 1_000, 100_000, 262_143, 262_144),
+      }),
+    },
+    {
+      // A batch only lists the timestamps of a range, which is slow for large counts.
+      weight: 1,
+      arbitrary: fc.record({
+        type: fc.constant("batch" as const),
+        count: fc.constantFrom(1, 2, 5, 1_000),
       }),
     },
     { weight: 6, arbitrary: fc.record({ type: fc.constantFrom("seq" as const, "seqs" as const) }) },
@@ -110,7 +120,7 @@ const anyArrival: fc.Arbitrary<Arrival> = fc.record({
     },
   ),
   deadlineMs: fc.oneof(fc.constant(10_000), fc.integer({ min: 1, max: 6_000 })),
-  abortAfter: fc.option(fc.integer({ min: 0, max: 4_000 }), { nil: undefined, freq: 4 }),
+  abortAfter: fc.option(fc.oneof(fc.nat(30), fc.nat(4_000)), { nil: undefined, freq: 4 }),
 });
 const anyTurmoil = fc.record({
   at: anyTime,
@@ -127,6 +137,11 @@ const anyLife = fc.record({
   seed: fc.integer(),
   secure: fc.boolean(),
   sessions: fc.boolean(),
+  options: fc.record({
+    attemptTimeoutMs: fc.constantFrom(undefined, 500),
+    queueMax: fc.constantFrom(undefined, undefined, 3),
+    callsMax: fc.constantFrom(undefined, undefined, 3),
+  }),
   script: fc.array(anyBehaviour, { maxLength: 30 }),
   arrivals: fc.array(anyArrival, { minLength: 1, maxLength: 25 }),
   turmoil: fc.array(anyTurmoil, { maxLength: 8 }),
@@ -138,7 +153,44 @@ type Life = typeof anyLife extends fc.Arbitrary<infer T> ? T : never;
 property(
   "whatever the nodes do, every call ends in time with a correct result",
   fc.asyncProperty(anyLife, checkLife),
+  { quickRuns: 100 },
 );
+
+/** Every reply that is not a result. A random script rarely pairs one with a given kind of call. */
+const FAILURES: readonly Conduct[] = [
+  ...CODES.map((code) => ({ type: "status", code, done: true }) as const),
+  ...FLAWS.map((how) => ({ type: "wrong", how, done: true }) as const),
+  { type: "silent", done: true },
+  { type: "dropped", done: true },
+];
+
+property(
+  "after any failed attempt, a write is not repeated unsafely or wrongly reported as not applied",
+  fc.asyncProperty(anyConduct, async (second) => {
+    for (const first of FAILURES) {
+      for (const type of ["seq", "seqs", "acquire", "renew", "release"] as const) {
+        await checkAttempts({ type }, [first, second], false);
+      }
+      await checkAttempts({ type: "seq" }, [{ type: "honest" }, first, second], true);
+    }
+  }),
+  { runs: 8, quickRuns: 4 },
+);
+
+async function checkAttempts(
+  asked: Asked,
+  conducts: readonly Conduct[],
+  sessions: boolean,
+): Promise<void> {
+  const script = conducts.map((what) => ({ workMs: 1, replyMs: 1, what, hint: "right" }) as const);
+  const world = new ScriptedWorld({ nodes: NODES, script, random: () => 0.5, sessions });
+  world.lead("a:1");
+  const client = OracleClient.inWorld(["a:1"], { attemptTimeoutMs: 100 }, world);
+  const arrival = { at: 0, asked, deadlineMs: 400, abortAfter: undefined };
+  const call = start(client, world, arrival, asked.type);
+  await world.run(1_000);
+  checkCall(call, world);
+}
 
 /** A call and its result, with their times in virtual ms and in steps of the world. */
 interface Call {
@@ -159,7 +211,7 @@ async function checkLife(life: Life): Promise<void> {
   const prng = createPrng(life.seed);
   const { script, sessions } = life;
   const world = new ScriptedWorld({ nodes: NODES, script, random: () => prng.next(), sessions });
-  const client = OracleClient.inWorld(CONFIGURED, life.secure ? { tls: true } : {}, world);
+  const client = OracleClient.inWorld(CONFIGURED, { ...life.options, tls: life.secure }, world);
   const calls: Call[] = [];
   world.lead(life.firstLeader);
   for (const { at, what } of life.turmoil) {

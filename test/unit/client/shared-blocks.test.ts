@@ -216,6 +216,7 @@ property(
       expect(endedAt - startedAt).toBeLessThanOrEqual(10_250);
     }
   }),
+  { quickRuns: 100 },
 );
 
 function sumOf(calls: readonly Call[]): number {

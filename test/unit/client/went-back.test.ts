@@ -75,11 +75,12 @@ property(
       }),
       changes: fc.array(fc.record({ atMs, leader: fc.constantFrom(...NODES) }), { maxLength: 3 }),
       back: fc.bigInt({ min: 0n, max: 3n }),
+      before: path,
       after: path,
     }),
-    async ({ sessions, seed, script, calls, changes, back, after }) => {
+    async ({ sessions, seed, script, calls, changes, back, before, after }) => {
       const { world, client, settle } = start({ sessions, seed });
-      await settle(client.getSeq(KEY));
+      await settle(client.getSeq(KEY), PATHS.claimed(client, "first"));
       world.replaceScript(script);
       const errors: OracleError[] = [];
       for (const { atMs, leader } of changes) world.at(world.now + atMs, () => world.lead(leader));
@@ -95,7 +96,9 @@ property(
         expect(each).not.toMatchObject({ code: WENT_BACK });
       }
 
-      await settle(client.getSeq(KEY));
+      await settle(before(client, "last"));
+      // The older block of a repeated claim must not lower what the client expects.
+      await settle(PATHS.claimed(client, "first"));
       const next = world.rewind(KEY, back);
       const [result] = await settle(after(client, "new"));
       if (back === 0n) {
@@ -119,6 +122,7 @@ property(
       expect(await settle(client.getSeq("orders"))).toMatchObject([{ key: "orders" }]);
     },
   ),
+  { quickRuns: 60 },
 );
 
 test("each caller of a shared block finds its own values in the error", async () => {

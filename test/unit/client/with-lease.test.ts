@@ -43,12 +43,13 @@ function leased(script: readonly { readonly answer: Answer; readonly takesMs: nu
     const isOver = name === "renew" && world.now >= expiresAt;
     if (how === "granted" && !isOver) {
       expiresAt = world.now + TTL_MS;
-      bound += calls % 2 === 0 ? -5 : 20; // as servers do not, and a holder must not notice
+      bound += calls % 2 === 0 ? -5 : 20; // A holder must ignore a bound that decreases.
     }
     await unlessAborted(
       signal,
       how === "silent" ? new Promise(() => undefined) : until(world, world.now + takesMs / 2),
     );
+    if (how === "lost") expiresAt = -1;
     if (how === "lost" || isOver) throw new OracleError("TSO_LEASE_LOST", "superseded");
     if (how === "unreachable") throw new OracleError("TSO_DEADLINE", "no connection");
     return { id: 7n, upperBoundMs: bound };
@@ -431,6 +432,7 @@ property(
     if (held?.signal.aborted === true) expect(error).toMatchObject({ code: "TSO_LEASE_LOST" });
     expect(last).toBeGreaterThan(0);
   }),
+  { quickRuns: 100 },
 );
 
 test("the caller may reuse the holder's buffer as soon as the call returns", async () => {

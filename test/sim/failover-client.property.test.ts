@@ -22,6 +22,8 @@ import { property } from "../support/property.ts";
 
 const MINUTE_MS = 60_000;
 const DAY_MS = 86_400_000;
+/** Every call is within this limit, but a block that several calls share may exceed it. */
+const LOW_MAX_COUNT = 5;
 const DEADLINE_MS = 2_000;
 /** A call may end this much later than its deadline. */
 const GRACE_MS = 250;
@@ -74,7 +76,7 @@ const anyPlan = fc.record({
     { minLength: 2, maxLength: 8 },
   ),
   faultRate: fc.constantFrom(0.4, 0.6, 0.8),
-  maxCount: fc.constantFrom(5, 65_536),
+  maxCount: fc.constantFrom(LOW_MAX_COUNT, 65_536),
   callsMax: fc.constantFrom(undefined, undefined, undefined, 4),
   sessions: fc.constantFrom("kept", "evicted", "refused"),
   /** A client replaces an idle session after one hour, and the server ends it after two. */
@@ -224,8 +226,14 @@ class Shop {
   }
 
   #onError(order: Order, { code, outcome, claim, message }: OracleError): void {
-    const { sessions } = this.#plan;
+    const { sessions, maxCount } = this.#plan;
     reached.add(code);
+    const isSharedRetry = order.call.form === "no options" && order.claim !== undefined;
+    if (isSharedRetry && code === "TSO_INVALID_ARGUMENT" && maxCount === LOW_MAX_COUNT) {
+      // The shared block exceeds the server's limit, so the lost request must have taken nothing.
+      order.mayBeApplied = false;
+      return;
+    }
     if (claim !== undefined) reached.add("error.claim");
     order.claim = claim ?? order.claim;
     order.mayBeApplied ||= outcome === "unknown";

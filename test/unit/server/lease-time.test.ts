@@ -162,6 +162,26 @@ test("a lease that is on its way to the store when the same leadership is announ
   expect(world.driver.view().lease(id)).toBeDefined();
 });
 
+test("a claim that is being batched when the same leadership is announced again does not expire early", async () => {
+  const world = await startServing({ claims: { retentionMs: HOUR_MS, dateOnArrival: true } });
+  const { claims } = world.serving;
+  // This stores the claim settings, and leaves nothing that depends on the stored clock.
+  await claims.closeSession(value(await claims.openSession()).id);
+  world.clock.now += 20 * HOUR_MS;
+  await world.serving.getTs(1);
+  const request = { type: "claim", name: "order", blocks: [{ key: "a", count: 1 }] } as const;
+  const asked = claims.take([request]);
+  world.driver.loseLeader();
+  for await (const { type } of world.serving.states()) if (type === "not-serving") break;
+  world.driver.lead(epoch(1n));
+  expect(value(await asked).answers).toMatchObject([{ starts: [0n] }]);
+  const types = world.commands.map(({ type }) => type);
+  expect(types.slice(-2)).toEqual(["take-over", "claim-blocks"]);
+  world.clock.now += 0.75 * HOUR_MS;
+  await world.pass(60_000);
+  expect(value(await claims.take([request])).answers).toMatchObject([{ starts: [0n] }]);
+});
+
 test("the wall clock is followed immediately after days without a leader, also with a stored lease", async () => {
   const world = await startServing();
   await world.serving.acquireLease(LEASE);

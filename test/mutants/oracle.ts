@@ -484,6 +484,27 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     tests: ["test/unit/server/monotonic.property.test.ts"],
   },
   {
+    name: "take-over: a write with an unknown outcome opens the first window",
+    breaks: ["timestamps"],
+    edits: [
+      {
+        file: "src/server/leader/take-over.ts",
+        find: '  if (advanced.type !== "applied") return advanced;',
+        replace: `  if (advanced.type === "unknown") {
+    return { type: "taken-over", floor, highWater: asked.wallMs + failoverAdvanceMs, leaseClock };
+  }
+  if (advanced.type !== "applied") return advanced;`,
+      },
+    ],
+    tests: ["test/unit/server/monotonic.property.test.ts"],
+  },
+  {
+    name: "take-over: a leadership that resumes in the same epoch starts another lease clock",
+    breaks: ["claims"],
+    edits: [{ file: "src/server/leader/take-over.ts", find: "earlierClock ??", replace: "" }],
+    tests: ["test/unit/server/lease-time.test.ts"],
+  },
+  {
     name: "fence: a confirmation is accepted after the leadership has ended",
     breaks: ["failover"],
     edits: [

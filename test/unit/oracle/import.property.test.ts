@@ -1,5 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { epoch } from "../../../src/base/epoch.ts";
 import { ExportReader, exportBytes } from "../../../src/oracle/portable.ts";
 import { importChanges } from "../../../src/oracle/rules/import.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
@@ -53,6 +54,80 @@ property(
     expect(observe(taken)).toEqual(observe(state));
     expect(importChanges(taken, state)).toEqual([]);
   }),
+);
+
+/** States that can be merged, in which each value may be ahead of the other state's or behind it. */
+const anyState = fc
+  .record({
+    clock: fc.nat(9),
+    highWater: fc.nat(9),
+    fence: fc.bigInt(0n, 3n),
+    forgottenMs: fc.nat(3),
+    sessionsOpened: fc.nat(3),
+    /** A sequence that has granted nothing may have any first value. */
+    counter: fc.option(fc.record({ granted: fc.nat(3), unusedFirst: fc.bigInt(0n, 9n) })),
+    held: fc.option(
+      fc.record({
+        id: fc.nat(1),
+        bound: fc.nat(3),
+        expiresAtMs: fc.integer({ min: 10, max: 20 }),
+        supersededBy: fc.constantFrom(undefined, 2n),
+      }),
+    ),
+  })
+  .map(({ clock, highWater, fence, forgottenMs, sessionsOpened, counter, held }) => {
+    const settings = { maxClaims: 9, retentionMs: 3_600_000, maxSessions: 9 };
+    const tables = tablesOf(
+      { type: "clock", clock },
+      { type: "high-water", highWater },
+      { type: "fence", fence: epoch(fence) },
+      { type: "claim-settings", settings, undatedUntilMs: 0 },
+      { type: "claims-forgotten", throughMs: forgottenMs },
+      { type: "sessions-opened", through: sessionsOpened },
+    );
+    if (held !== null) tables.change(lease({ ...held, holder: Uint8Array.of(held.id) }));
+    if (counter === null) return [...tables.capture()];
+    const { granted, unusedFirst } = counter;
+    const first = granted > 0 ? 1n : unusedFirst;
+    tables.change(sequence("a", first, first + BigInt(granted)));
+    if (granted > 0) tables.change(claimed(`order ${granted}`, BigInt(granted), 0));
+    return [...tables.capture()];
+  });
+
+property(
+  "an import lowers no counter, skips no value, and shortens no lease or claim of either state",
+  fc.property(anyState, anyState, (ours, theirs) => {
+    const current = tablesOf(...ours);
+    const imported = tablesOf(...theirs);
+    const both = merged(current, imported);
+    for (const state of [current, imported]) {
+      for (const name of ["clock", "highWater", "fence"] as const) {
+        expect(both[name], name).toBeGreaterThanOrEqual(state[name]);
+      }
+      for (const name of ["forgottenMs", "sessionsOpened"] as const) {
+        expect(both.claims[name], name).toBeGreaterThanOrEqual(state.claims[name]);
+      }
+      for (const { id, bound, expiresAtMs, supersededBy } of state.leases()) {
+        const kept = both.lease(id) ?? expect.fail(`lease ${id} is lost`);
+        expect(kept.bound).toBeGreaterThanOrEqual(bound);
+        if (supersededBy !== undefined) expect(kept.supersededBy).toBe(supersededBy);
+        // An earlier copy of a lease does not return the time that has passed since.
+        if (state === imported && bound <= (current.lease(id)?.bound ?? -1)) continue;
+        expect(kept.expiresAtMs - both.clock).toBeGreaterThanOrEqual(expiresAtMs - state.clock);
+      }
+      for (const { key, name, first, atMs } of state.claims.claims()) {
+        const kept = both.claims.claim(key, name) ?? expect.fail(`${name} is lost`);
+        expect(kept.first).toBe(first);
+        if (state === imported && current.claims.claim(key, name) !== undefined) continue;
+        expect(both.clock - kept.atMs).toBeLessThanOrEqual(state.clock - atMs);
+      }
+    }
+    const counters = [current, imported].flatMap((state) => state.sequence("a") ?? []);
+    counters.sort((a, b) => Number(b.next - a.next));
+    const furthest = counters.find(({ first, next }) => next > first) ?? counters[0];
+    expect(both.sequence("a")).toEqual(furthest);
+  }),
+  { runs: 200, quickRuns: 200 },
 );
 
 property(

@@ -9,11 +9,13 @@ import { property } from "../../support/property.ts";
 property(
   "the machine returns the model's outcome for every command, and then holds the same state",
   fc.property(anyLife, (steps) => compareWithModel(steps)),
+  { quickRuns: 100, coreRuns: 25 },
 );
 
 property(
   "the machine and the model agree on leases, through changes of leader",
   fc.property(anyLeaseLife, (steps) => compareWithModel(steps)),
+  { quickRuns: 100, coreRuns: 25 },
 );
 
 property(

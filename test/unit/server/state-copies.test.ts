@@ -1,11 +1,14 @@
 /** Copies of a state that keeps changing. */
+import fc from "fast-check";
 import { expect, test } from "vitest";
 import { Status } from "../../../src/grpc/core/status.ts";
 import { copyBytes, type ExportHead, ExportReader } from "../../../src/oracle/portable.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { KEPT_MS, StateCopies } from "../../../src/server/listing/state-copies.ts";
 import { ok } from "../../../src/server/shared/answer.ts";
+import { restored } from "../../support/oracle/oracle-life.ts";
 import { ManualTimers } from "../../support/oracle/serving.ts";
+import { property } from "../../support/property.ts";
 
 const KEYS = 2_500;
 
@@ -84,6 +87,42 @@ test("a copy is the state of one moment, whatever changes while it is read, and 
   expect(new Set([...read.tables.sequences()].map(([, { next }]) => next))).toEqual(new Set([2n]));
   expect(read.tables.sequenceCount).toBe(KEYS);
 });
+
+const anyInterruption = fc.constantFrom("change", "lost answer", "other reader", "wait");
+
+property(
+  "a backup is the state at its first request, or fails, whatever happens between its parts",
+  fc.asyncProperty(
+    fc.array(fc.array(anyInterruption, { maxLength: 3 }), { minLength: 3, maxLength: 3 }),
+    async (interruptions) => {
+      const world = new World();
+      const chunks: Uint8Array[] = [];
+      await world.part(7n, 0);
+      let hasWaited = false;
+      for (const [part, events] of interruptions.entries()) {
+        for (const event of events) {
+          if (event === "change") world.step();
+          if (event === "lost answer") await world.copies.read({ copy: 7n, part });
+          if (event === "other reader") await world.copies.read({ copy: 8n, part: 0 });
+          if (event === "wait" && part > 0) await world.timers.pass(KEPT_MS / 2);
+          hasWaited ||= event === "wait";
+        }
+        const answer = await world.copies.read({ copy: 7n, part });
+        // A copy is discarded after a long wait, or for another reader once it is complete.
+        if (!answer.ok) {
+          expect(hasWaited || part === 2).toBe(true);
+          return;
+        }
+        expect(answer.value.isLast).toBe(part === 2);
+        chunks.push(...answer.value.chunks);
+      }
+      const values = Array.from(restored(chunks).state.sequences(), ([, { next }]) => next);
+      expect(values).toHaveLength(KEYS);
+      expect(new Set(values)).toEqual(new Set([1n]));
+    },
+  ),
+  { runs: 15, quickRuns: 15 },
+);
 
 test("a file is not finished if the server sent something else than it had announced", async () => {
   const world = new World();

@@ -272,3 +272,17 @@ test("a state whose base has several parts survives a power cut at each disk ope
     `durability, a base of ${Math.ceil(keys / 1_000)} parts: ${operations} crashes, ${inFlight} with a commit in flight\n`,
   );
 });
+
+test("a start that cannot write a base fails with TSO_STORAGE", async () => {
+  const disk = new FaultyDisk({
+    before: ({ name, path }) => {
+      if (name === "write" && path.endsWith("wal-001fffffffffffff.tmp")) throw new Error("ENOSPC");
+    },
+  });
+  const restartRepeatedly = async (): Promise<void> => {
+    for (let starts = 0; starts < 10; starts++) {
+      await (await fileDriver({ directory: DIRECTORY, segmentBytes: 4_096, disk })).close();
+    }
+  };
+  await expect(restartRepeatedly()).rejects.toMatchObject({ code: "TSO_STORAGE" });
+});

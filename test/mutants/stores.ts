@@ -2,7 +2,7 @@
 import type { Mutant } from "./mutant.ts";
 
 const HEAD = ["test/unit/stores/head.property.test.ts"] as const;
-const ETCD_CHAIN = ["test/unit/stores/etcd-chain.property.test.ts"] as const;
+const OUTCOMES = ["test/unit/stores/outcomes.property.test.ts"] as const;
 const ETCD_ELECTION = ["test/unit/stores/etcd-election.test.ts"] as const;
 const POSTGRES = ["test/process/postgres/store.test.ts"] as const;
 
@@ -49,7 +49,7 @@ export const STORE_MUTANTS: readonly Mutant[] = [
         replace: "false",
       },
     ],
-    tests: ETCD_CHAIN,
+    tests: OUTCOMES,
   },
   {
     name: "stores: a claim is not written",
@@ -73,7 +73,7 @@ export const STORE_MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    tests: ETCD_CHAIN,
+    tests: OUTCOMES,
   },
   {
     name: "stores: etcd: a delayed copy of a commit is applied again",
@@ -85,7 +85,7 @@ export const STORE_MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    tests: ETCD_CHAIN,
+    tests: OUTCOMES,
   },
   {
     name: "stores: etcd: a lost response counts as a refusal",
@@ -97,7 +97,7 @@ export const STORE_MUTANTS: readonly Mutant[] = [
         replace: 'if (fate === "lost") return notApplied(error);',
       },
     ],
-    tests: ETCD_CHAIN,
+    tests: OUTCOMES,
   },
   {
     name: "stores: etcd: a failed commit shares its number with the next one",

@@ -78,6 +78,15 @@ export class FakeEtcd {
     return Array.from({ length: count }, (_, at) => this.#member(`member-${at}:1`, isDeaf));
   }
 
+  /** Returns a member that answers calls immediately, and without faults. */
+  instantMember(): Member {
+    return {
+      ...this.#member("instant:1", () => false),
+      call: async <Request, Answer>({ path }: Method<Request, Answer>, request: Request) =>
+        this.#answer(path, request) as Answer,
+    };
+  }
+
   /** Leases that have been granted, ever. */
   get grants(): number {
     return Number(this.#nextLease - 1n);
@@ -246,8 +255,9 @@ export class FakeEtcd {
 
   #range({ key, rangeEnd, limit, keysOnly }: RangeRequest): RangeResponse {
     const isAsked = isIn({ key, rangeEnd });
-    const found = [...this.#keys.values()]
-      .filter((each) => isAsked(each.key.toString()))
+    const found = [...this.#keys]
+      .filter(([name]) => isAsked(name))
+      .map(([, stored]) => stored)
       .sort((a, b) => Buffer.compare(a.key, b.key));
     const kvs = limit === 0n ? found : found.slice(0, Number(limit));
     return {

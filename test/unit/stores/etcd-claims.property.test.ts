@@ -17,6 +17,7 @@ import { put, transaction } from "../../../src/stores/etcd/transactions.ts";
 import { METHODS } from "../../../src/stores/etcd/wire.ts";
 import { FakeEtcd } from "../../support/etcd/fake-etcd.ts";
 import { property } from "../../support/property.ts";
+import { anyCommit, buildCommand, printState } from "../../support/stores/stored-commands.ts";
 
 const HOUR_MS = 3_600_000;
 const START_MS = 1_700_000_000_000;
@@ -73,83 +74,17 @@ class Oracle {
 const settings = { maxClaims: 1_000, retentionMs: HOUR_MS, maxSessions: 3 };
 const keepClaims = { type: "claim-settings", epoch: LEADER, now: START_MS, settings } as const;
 
-/** All of a state, in an order that does not depend on its history. */
-function contentsOf(tables: OracleTables): readonly string[] {
-  const text = (change: unknown): string =>
-    JSON.stringify(change, (_, value) => (typeof value === "bigint" ? `${value}` : value));
-  return Array.from(tables.capture(), text).sort();
-}
-
-type Step = (oracle: Oracle, now: number) => OracleCommand;
-
-const key = fc.constantFrom("a", "a/b", "a:", "ä", "1:a");
-const name = fc.constantFrom("x", "b/x", "/x", ":", "ö\0");
-const id = fc.integer({ min: 1, max: 4 });
-
-const anyStep: fc.Arbitrary<Step> = fc.oneof(
-  {
-    weight: 4,
-    arbitrary: fc.tuple(key, name).map(
-      ([key, name]): Step =>
-        (_, now) => {
-          const request = {
-            type: "claim",
-            blocks: [{ key, count: 2 }],
-            name,
-            sinceMs: now,
-          } as const;
-          return { type: "claim-blocks", epoch: LEADER, now, requests: [request] };
-        },
-    ),
-  },
-  {
-    weight: 6,
-    arbitrary: fc
-      .record({ key, id, ahead: fc.integer({ min: 1, max: 3 }), done: fc.nat({ max: 12 }) })
-      .map(
-        ({ key, id, ahead, done }): Step =>
-          ({ machine }, now) => {
-            const serial = Math.max(done, ...machine.state.claims.serials(id)) + ahead;
-            const blocks = [{ key, count: 1 }];
-            const request = { type: "session", blocks, id, serial, done } as const;
-            return { type: "claim-blocks", epoch: LEADER, now, requests: [request] };
-          },
-      ),
-  },
-  {
-    weight: 2,
-    arbitrary: fc.constant<Step>((_, now) => ({ type: "session-open", epoch: LEADER, now })),
-  },
-  id.map(
-    (id): Step =>
-      () => ({ type: "session-close", epoch: LEADER, id }),
-  ),
-  fc.constant<Step>(({ machine }, now) => ({
-    type: "claims-tidy",
-    epoch: LEADER,
-    now,
-    claims: [...machine.state.claims.claims()],
-    sessions: [...machine.state.claims.sessions()].map(([id]) => id),
-  })),
-);
-
 property(
   "another server reads the claims and sessions that were committed",
-  fc.asyncProperty(
-    fc.array(fc.array(anyStep, { minLength: 1, maxLength: 6 }), { maxLength: 8 }),
-    async (batches) => {
-      const oracle = new Oracle();
-      await oracle.start();
-      await oracle.commit(keepClaims);
-      let now = START_MS;
-      for (const batch of batches) {
-        now += HOUR_MS / 2;
-        // a step sees the state before its batch
-        await oracle.commit(...batch.map((step) => step(oracle, now)));
-      }
-      expect(contentsOf(await oracle.read())).toEqual(contentsOf(oracle.machine.state));
-    },
-  ),
+  fc.asyncProperty(fc.array(anyCommit, { maxLength: 8 }), async (batches) => {
+    const oracle = new Oracle();
+    await oracle.start();
+    await oracle.commit(keepClaims);
+    const { state } = oracle.machine;
+    for (const batch of batches)
+      await oracle.commit(...batch.map((step) => buildCommand(step, state)));
+    expect(printState(await oracle.read())).toEqual(printState(state));
+  }),
 );
 
 test("an earlier release reads the state until there are claims, and refuses it then", async () => {

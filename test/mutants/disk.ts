@@ -5,6 +5,7 @@ const CRASHES = ["test/sim/journal-crashes.test.ts"] as const;
 const DAMAGE = ["test/sim/journal-damage.test.ts"] as const;
 const GROWTH = ["test/sim/journal-growth.property.test.ts"] as const;
 const JOURNAL = ["test/sim/journal.test.ts"] as const;
+const WAL = ["test/sim/wal-replay.property.test.ts"] as const;
 const STRACE = ["test/process/disk/durability-strace.test.ts"] as const;
 const ENGINE_FLUSHES = ["test/process/disk/engine-flushes.test.ts"] as const;
 const LOCK_INSIDE = ["test/process/disk/lock-inside.test.ts"] as const;
@@ -145,7 +146,30 @@ setTimeout(() => segment.file.datasync().catch(() => {}), 1000);`,
         replace: "> from) this.#runs.pop();",
       },
     ],
-    tests: ["test/sim/wal-replay.property.test.ts"],
+    tests: WAL,
+  },
+  {
+    name: "disk: the WAL skips a write whose ballots have the same rounds",
+    breaks: ["durability"],
+    edits: [
+      {
+        file: "src/paxos/storage/wal.ts",
+        find: "await this.#append({ ...this.state, image }, ops);",
+        replace: `const keyOf = (of) =>
+  [of.promised.round, of.accepted.round, of.decidedThrough, of.compactedThrough].join();
+if (ops.length === 0 && !this.#mustRoll && keyOf(this.state.image) === keyOf(image)) return;
+await this.#append({ ...this.state, image }, ops);`,
+      },
+    ],
+    tests: WAL,
+  },
+  {
+    name: "disk: the names of snapshots are not flushed at startup",
+    breaks: ["durability"],
+    edits: [
+      { file: "src/paxos/storage/snapshot-files.ts", find: "usable.length > 0", replace: "false" },
+    ],
+    tests: ["test/unit/paxos/storage/wal.test.ts"],
   },
   {
     name: "disk: the header of a short segment has the full length",

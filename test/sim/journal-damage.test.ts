@@ -3,6 +3,7 @@
  * record must never be lost unnoticed.
  */
 import { crc32 } from "node:zlib";
+import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { createPrng } from "../../src/base/prng.ts";
 import { isErrno } from "../../src/disk/disk.ts";
@@ -21,6 +22,7 @@ import {
   SEGMENT_BYTES,
   segmentPath,
 } from "../support/disk/journals.ts";
+import { property } from "../support/property.ts";
 
 /**
  * Entries of one sector each: segments 1 and 2 are full, and segment 3 has the entries 15 to 18.
@@ -385,6 +387,73 @@ test("one flipped bit anywhere in the needed segments is refused, or makes no di
   expect(counts.refused).toBeGreaterThan(3_000);
   expect(counts.harmless).toBeGreaterThan(1_000);
 });
+
+const anyAppend = fc.record({
+  bytes: fc.oneof(fc.constant(0), fc.nat(1_500), fc.nat(5_000)),
+  before: fc.constantFrom("nothing", "nothing", "nothing", "roll", "restart"),
+});
+const anyDamage = fc.record({
+  type: fc.constantFrom("flip", "zero", "copy", "truncate", "remove", "foreign"),
+  /** The distance from the newest segment. */
+  age: fc.oneof(fc.constant(0), fc.nat(9)),
+  position: fc.noBias(fc.nat()),
+  bit: fc.nat(7),
+});
+
+property(
+  "damage is refused without a write, or loses at most a last frame that looks torn",
+  fc.asyncProperty(
+    fc.array(anyAppend, { maxLength: 12 }),
+    fc.array(anyDamage, { minLength: 1, maxLength: 20, size: "max" }),
+    async (appends, damages) => {
+      const write = async (disk: FaultyDisk): Promise<number> => {
+        let journal = await makeJournal(disk);
+        for (const [index, { bytes, before }] of appends.entries()) {
+          if (before === "restart") {
+            await journal.close();
+            journal = (await reopen(disk)).journal;
+          }
+          await journal.append(contentOf(index + 2, { bytes }), { roll: before === "roll" });
+        }
+        await journal.close();
+        return journal.segment;
+      };
+      const intact = new FaultyDisk();
+      const foreign = new FaultyDisk();
+      const newest = await write(intact);
+      await write(foreign);
+      for (const { type, age, position, bit } of damages) {
+        const disk = intact.powerCut("keeps");
+        const segment = newest - (age % newest);
+        const path = segmentPath(segment);
+        const bytes = disk.bytesOf(path);
+        const offset = position % (bytes.findLastIndex((byte) => byte !== 0) + 1);
+        const sector = offset - (offset % SECTOR);
+        // Nothing in a directory proves that a newer segment existed.
+        if (type === "remove" && segment === newest) continue;
+        if (type === "remove") await disk.remove(path);
+        else if (type === "flip") flip(disk, segment, offset, bit);
+        else if (type === "zero") bytes.fill(0, sector, sector + SECTOR);
+        else if (type === "copy") bytes.copyWithin(sector, bit * SECTOR, (bit + 1) * SECTOR);
+        else if (type === "truncate") disk.truncate(path, bit < 4 ? sector : offset);
+        else bytes.set(foreign.bytesOf(path));
+        const looksTorn =
+          segment === newest && bytes.subarray(sector, sector + SECTOR).every((byte) => byte === 0);
+        const before = await contentsOf(disk);
+        const found = await entriesOn(disk).catch((error: unknown) => error);
+        if (Array.isArray(found)) {
+          const isTorn = looksTorn && found.length === appends.length;
+          expect(found).toEqual(range(1, appends.length + (isTorn ? 0 : 1)));
+          if (type === "foreign") expect(newest, "segments of two directories").toBe(1);
+        } else {
+          expect(found).toMatchObject({ code: "TSO_STORAGE" });
+          expect(await contentsOf(disk)).toEqual(before);
+        }
+      }
+    },
+  ),
+  { runs: 100, quickRuns: 100 },
+);
 
 const directory = { path: DIRECTORY, offset: 0 };
 

@@ -1,9 +1,10 @@
 /**
- * `serve file` on a directory of the original tsoracle, on the faulty disk: the process dies before
- * each disk operation of the take-over, by a kill or a power cut. Never can both programs serve,
- * and no number is granted twice or left out.
+ * `serve file` takes over a directory of Rust tsoracle, and a kill or a power cut ends the process
+ * before each disk operation in turn. The two programs can never both serve, and no number is
+ * granted twice or skipped.
  */
-import { expect, test } from "vitest";
+import fc from "fast-check";
+import { expect } from "vitest";
 import { createPrng } from "../../src/base/prng.ts";
 import type { DirectoryLock } from "../../src/disk/disk.ts";
 import type { ConsensusDriver } from "../../src/oracle/driver.ts";
@@ -20,12 +21,12 @@ import {
   replaceFile,
   stateFile,
 } from "../support/oracle/original-server.ts";
+import { property } from "../support/property.ts";
 
 const DIRECTORY = "/data";
 const HIGH_WATER = 1_800_000_000_000;
 const NOW = HIGH_WATER - 1_000;
 const NEXT = 40n;
-const SEED = 5;
 const LEASE = {
   id: HIGH_WATER - 60_000,
   holder: Uint8Array.of(7),
@@ -95,9 +96,13 @@ async function grantOurs(
   return (view.sequence("a")?.next ?? 0n) - 1n;
 }
 
-test("a take-over that dies at any moment leaves one program that can serve, or none, and the next start finishes it", {
-  timeout: 120_000,
-}, async () => {
+property(
+  "an interrupted take-over leaves at most one program able to serve, and the next start finishes it",
+  fc.asyncProperty(fc.noShrink(fc.nat()), interruptEachOperation),
+  { runs: 1 },
+);
+
+async function interruptEachOperation(seed: number): Promise<void> {
   const left = await originalDisk();
   const whole = left.powerCut("keeps");
   const before = whole.operations;
@@ -113,7 +118,7 @@ test("a take-over that dies at any moment leaves one program that can serve, or 
   ]);
   expect(await grantOne(whole.powerCut("keeps"), DIRECTORY, "a")).toBeUndefined();
 
-  const prng = createPrng(SEED);
+  const prng = createPrng(seed);
   const able = { original: 0, none: 0, ours: 0 };
   for (const operation of range(1, operations)) {
     const disk = left.powerCut("keeps");
@@ -143,4 +148,4 @@ test("a take-over that dies at any moment leaves one program that can serve, or 
     }
   }
   expect(Math.min(...Object.values(able))).toBeGreaterThan(3);
-});
+}

@@ -1,17 +1,22 @@
-import { describe, expect, test } from "vitest";
+import fc from "fast-check";
+import { expect } from "vitest";
 import { simulateSingleNode } from "../../src/testing/single-node.ts";
+import { property } from "../support/property.ts";
 
-describe("a simulated single node", () => {
-  test("keeps every guarantee in 60 runs with power cuts", async () => {
-    let powerCuts = 0;
-    for (let seed = 1; seed <= 60; seed++) {
-      const report = await simulateSingleNode(seed);
-      expect(
-        report.violations,
-        `seed ${seed}: npm run sim -- --single-node --seed ${seed} --seeds 1`,
-      ).toEqual([]);
-      powerCuts += report.powerCuts;
-    }
-    expect(powerCuts).toBeGreaterThan(60);
-  });
-});
+let powerCuts = 0;
+
+property(
+  "a simulated single node keeps every guarantee through power cuts",
+  fc.asyncProperty(fc.noShrink(fc.noBias(fc.nat())), async (seed) => {
+    const report = await simulateSingleNode(seed);
+    expect(report.violations, `npm run sim -- --single-node --seed ${seed} --seeds 1`).toEqual([]);
+    powerCuts += report.powerCuts;
+  }),
+  {
+    runs: 60,
+    quickRuns: 20,
+    afterRuns: (numRuns) => {
+      if (numRuns >= 60) expect(powerCuts).toBeGreaterThan(numRuns);
+    },
+  },
+);

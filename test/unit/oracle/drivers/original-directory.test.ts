@@ -10,7 +10,12 @@ import { HIGH_WATER_MIN } from "../../../../src/oracle/drivers/rust/state.ts";
 import type { OracleTables } from "../../../../src/oracle/rules/state.ts";
 import { PHYSICAL_MS_MAX } from "../../../../src/oracle/rules/timestamp.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
-import { denseFile, replaceFile, stateFile } from "../../../support/oracle/original-server.ts";
+import {
+  denseFile,
+  leasesFile,
+  replaceFile,
+  stateFile,
+} from "../../../support/oracle/original-server.ts";
 import { property } from "../../../support/property.ts";
 
 const directory = "/data";
@@ -91,6 +96,45 @@ property(
     },
   ),
   { runs: 30 },
+);
+
+property(
+  "every lease that has not expired keeps its bound and its expiry, and timestamps exceed all bounds",
+  fc.asyncProperty(
+    fc.array(
+      fc.record({
+        boundAheadMs: fc.integer({ min: -2, max: 2 }),
+        leftMs: fc.constantFrom(-60_000, -1, 0, 1, 4_000),
+        ttlMs: fc.constantFrom(5_000, 300_000),
+      }),
+      { maxLength: 4 },
+    ),
+    async (drawn) => {
+      const leases = drawn.map(({ boundAheadMs, leftMs, ttlMs }, index) => ({
+        id: HIGH_WATER - 100 + index,
+        holder: Uint8Array.of(index),
+        holderEpoch: 1n,
+        ttlMs,
+        bound: HIGH_WATER + boundAheadMs,
+        expiresAtMs: HIGH_WATER + leftMs,
+      }));
+      disk = new FaultyDisk();
+      await disk.makeDirectory(directory);
+      await write("state", stateFile(HIGH_WATER));
+      await write("dense", denseFile([]));
+      await write("leases", leasesFile(leases.map((lease) => ({ ...lease, isSuperseded: false }))));
+      await takeOverRustDirectory({ directory, disk, lockFile, now: () => HIGH_WATER });
+      const tables = await readFileDirectory({ directory, disk });
+      expect(tables.clock).toBeLessThanOrEqual(HIGH_WATER);
+      for (const { id, bound, expiresAtMs } of leases) {
+        expect(tables.highWater).toBeGreaterThanOrEqual(bound);
+        if (expiresAtMs > HIGH_WATER)
+          expect(tables.lease(id)).toMatchObject({ bound, expiresAtMs });
+        else expect(tables.lease(id)).toBeUndefined();
+      }
+    },
+  ),
+  { runs: 30, quickRuns: 30 },
 );
 
 test("the driver alone never begins at 0 alongside the files of Rust tsoracle", async () => {

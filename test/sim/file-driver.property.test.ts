@@ -18,6 +18,7 @@ import {
   printState,
 } from "../support/stores/stored-commands.ts";
 
+const OPTIONS = { directory: "/data", segmentBytes: 4_096 };
 const reached = new Reached();
 
 const anyProcess = fc.record({
@@ -39,10 +40,9 @@ property(
         const node = await expected.start(disk);
         let isWorking = await expected.commit(node, buildTakeOver(node.epoch, expected.state));
         for (const steps of commits) {
-          isWorking &&= await expected.commit(
-            node,
-            steps.map((step) => buildCommand(step, expected.state)),
-          );
+          if (!isWorking) break;
+          const commands = steps.map((step) => buildCommand(step, expected.state));
+          isWorking = await expected.commit(node, commands);
         }
         // A failed close loses nothing, which the next start checks.
         if (isClosed) await node.driver.close().catch(() => undefined);
@@ -85,8 +85,6 @@ property(
   ),
   { runs: 4, quickRuns: 4 },
 );
-
-const OPTIONS = { directory: "/data", segmentBytes: 4_096 };
 
 interface Node {
   readonly driver: ConsensusDriver;

@@ -38,16 +38,22 @@ export async function runProcess(
   run: () => Promise<void>,
 ): Promise<FaultyDisk> {
   let seen = 0;
+  /** The system errors that the fault explains. */
+  const causes: string[] = [];
   disk.before = ({ name, path }) => {
     if (type === "none" || (target !== "any" && target !== name)) return;
     // A snapshot with an unreadable description counts as damaged, and may be replaced.
     if (name === "read" && path.endsWith(".meta")) return;
     if (seen++ !== after) return;
+    causes.push(`${type}: ${path}`);
+    // A temporary file that could not be removed blocks its name until the next start.
+    if (name === "remove") causes.push(`EEXIST: ${path}`);
     if (type !== "crash") throw systemError(type, path);
     disk.kill();
   };
   await run().catch((error: unknown) => {
-    const isInjected = error instanceof OracleError && error.message.includes(`${type}: `);
+    const isInjected =
+      error instanceof OracleError && causes.some((cause) => error.message.includes(cause));
     if (!isInjected && !isCrash(error)) throw error;
   });
   if (end === "kill") return disk.kill();

@@ -11,6 +11,7 @@ const STORAGE = [
   "test/sim/wal-clusters.test.ts",
 ] as const;
 const NODE = ["test/unit/paxos/node.test.ts"] as const;
+const NODES_PROPERTY = ["test/sim/nodes.property.test.ts"] as const;
 const SNAPSHOTS = ["test/unit/paxos/snapshots/node-snapshots.test.ts"] as const;
 const SNAPSHOT_FAULTS = ["test/unit/paxos/snapshots/snapshot-faults.test.ts"] as const;
 const CHANNELS = ["test/unit/paxos/joining/member-channels.test.ts"] as const;
@@ -29,6 +30,25 @@ const UNUSED_SNAPSHOTS = ["test/unit/paxos/snapshots/unused-snapshots.test.ts"] 
 const TRANSPORT = ["test/unit/paxos/transport-conformance.test.ts"] as const;
 
 export const NODE_MUTANTS: readonly Mutant[] = [
+  {
+    name: "R6: a confirmation joins a round that is in flight",
+    breaks: ["failover"],
+    edits: [
+      {
+        file: `${PAXOS}node/runtime.ts`,
+        find: "  async confirm(epoch: Epoch): Promise<boolean> {",
+        replace: `  readonly #rounds = new Map<Epoch, Promise<boolean>>();
+  confirm(epoch: Epoch): Promise<boolean> {
+    const round =
+      this.#rounds.get(epoch) ?? this.#confirm(epoch).finally(() => this.#rounds.delete(epoch));
+    this.#rounds.set(epoch, round);
+    return round;
+  }
+  async #confirm(epoch: Epoch): Promise<boolean> {`,
+      },
+    ],
+    tests: NODES_PROPERTY,
+  },
   {
     name: "E7: followers ignore a pause",
     edits: [

@@ -223,6 +223,6 @@ export class NodeWorld {
   }
 }
 
-function addressOf(id: number): string {
+export function addressOf(id: number): string {
   return `node-${id}:7000`;
 }

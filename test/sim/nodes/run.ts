@@ -92,6 +92,7 @@ class Run implements Surroundings {
       for (const place of this.#places) {
         if (place.caller?.epoch !== undefined || prng.chance(0.3)) this.#call(place);
       }
+      if (prng.chance(0.2)) this.#track(this.#writeThenRead());
       await this.#pass(prng.next() * prng.pick([3, 30]));
     }
     this.#checkNodes();
@@ -100,6 +101,12 @@ class Run implements Surroundings {
   #call({ caller }: Place): void {
     if (caller === undefined) return;
     for (let left = this.prng.pick([1, 2, 4]); left > 0; left--) this.#track(caller.callAtRandom());
+  }
+
+  /** Reads on every node while the followers lack only the latest decision. */
+  async #writeThenRead(): Promise<void> {
+    if ((await this.#leader?.caller?.propose()) === undefined) return;
+    await Promise.all(this.#places.map(({ caller }) => caller?.read()));
   }
 
   #track(call: Promise<unknown>): void {

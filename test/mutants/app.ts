@@ -28,6 +28,18 @@ const RELEASES = ["test/unit/app/releases.test.ts"] as const;
 
 export const APP_MUTANTS: readonly Mutant[] = [
   {
+    name: "app: a snapshot omits the sessions that have no results",
+    breaks: ["commands"],
+    edits: [
+      {
+        file: "src/machine/state.ts",
+        find: 'yield chunkCodec.encode({ type: "session", id, applied });',
+        replace: 'if (results.size > 0) yield chunkCodec.encode({ type: "session", id, applied });',
+      },
+    ],
+    tests: ["test/unit/app/sessions.property.test.ts"],
+  },
+  {
     name: "app: code-free state: the release decides which tables a migration keeps",
     breaks: ["commands"],
     edits: [

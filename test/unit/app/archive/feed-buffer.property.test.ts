@@ -63,5 +63,5 @@ property(
       expect(backlog.isEmpty).toBe(true);
     },
   ),
-  { runs: 500 },
+  { runs: 500, quickRuns: 100 },
 );

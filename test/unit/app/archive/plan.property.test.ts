@@ -82,6 +82,7 @@ property(
     expect(plan.steps[0]?.base).toEqual(timeline.at(-1));
     expect(plan.issued.sequences.get("n")?.next).toBe(BigInt(highest));
   }),
+  { quickRuns: 100 },
 );
 
 property(
@@ -96,6 +97,7 @@ property(
       expect(listChosen(fromMs - 1)).toEqual(new Set());
     }
   }),
+  { quickRuns: 100 },
 );
 
 property(
@@ -133,4 +135,5 @@ property(
       expect([...raised, ...created]).toMatchObject([{ key: "n", next: BigInt(highest + skip) }]);
     },
   ),
+  { quickRuns: 100 },
 );

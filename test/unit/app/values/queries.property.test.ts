@@ -131,7 +131,7 @@ property(
       index.entries(range),
     );
   }),
-  { runs: 500 },
+  { runs: 500, quickRuns: 100 },
 );
 
 const ROWS = ["a", "b", "c", "d"].map((key) => [key, { a: 1, b: 1 }] as const);

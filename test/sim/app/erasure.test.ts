@@ -1,5 +1,6 @@
 /** `eraseWithinDays`, checked by searching every file of the nodes and their archives. */
 import { join } from "node:path";
+import fc from "fast-check";
 import { expect, test } from "vitest";
 import { type NodeOptions, resolveOptions } from "../../../src/app/node/options.ts";
 import { listIfExists } from "../../../src/disk/disk.ts";
@@ -8,6 +9,7 @@ import { DIRECTORY } from "../../../src/testing/failover/node.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { bank, startBank } from "../../support/bank.ts";
 import { ARCHIVE, copyArchive, listPaths, restore } from "../../support/disk/archives.ts";
+import { property } from "../../support/property.ts";
 import { nightlyOnly } from "../../support/seeds.ts";
 
 type Run = Awaited<ReturnType<typeof startBank>>;
@@ -49,29 +51,38 @@ async function overwrite({ cluster }: Run): Promise<void> {
 
 test.each([0, ...nightlyOnly(7_000, 14_000, 20_000)])(
   "a value that is overwritten after %i ms leaves an idle cluster, and its consumer continues",
-
-  async (afterMs) => {
-    await using run = await startBank({ eraseWithinDays });
-    const { cluster } = run;
-    const handled: string[] = [];
-    cluster.node(2).consume("a", "mail", ({ command }) => handled.push(command), { from: "start" });
-    await cluster.pass(afterMs);
-    await overwrite(run);
-    for (let passed = 0; passed < WITHIN_MS - 2_000; passed += 1_000) {
-      await cluster.pass(1_000);
-      expect(cluster.ids.flatMap((id) => cluster.node(id).status().problems)).toEqual([]);
-    }
-    await run.set({ x: 1 });
-    await cluster.pass(500);
-    expect(handled).toEqual(["note", "note", "set"]);
-    const { readTable } = await restore(await copyArchive(run.archives.get(1) ?? expect.fail()));
-    expect([...readTable("a", "notes").values(), ...readTable("a", "accounts").values()]).toEqual([
-      KEPT,
-      1,
-    ]);
-    await expectErased(run);
-  },
+  (afterMs) => checkErasure(3, afterMs),
 );
+
+property(
+  "a value that is overwritten at any time leaves an idle node, and its consumer continues",
+  fc.asyncProperty(fc.noShrink(fc.nat(20_000)), (afterMs) => checkErasure(1, afterMs)),
+  { runs: 1 },
+);
+
+async function checkErasure(nodes: number, afterMs: number): Promise<void> {
+  await using run = await startBank({ eraseWithinDays, nodes });
+  const { cluster } = run;
+  const handled: string[] = [];
+  cluster
+    .node(Math.min(2, nodes))
+    .consume("a", "mail", ({ command }) => handled.push(command), { from: "start" });
+  await cluster.pass(afterMs);
+  await overwrite(run);
+  for (let passed = 0; passed < WITHIN_MS - 2_000; passed += 1_000) {
+    await cluster.pass(1_000);
+    expect(cluster.ids.flatMap((id) => cluster.node(id).status().problems)).toEqual([]);
+  }
+  await run.set({ x: 1 });
+  await cluster.pass(500);
+  expect(handled).toEqual(["note", "note", "set"]);
+  const { readTable } = await restore(await copyArchive(run.archives.get(1) ?? expect.fail()));
+  expect([...readTable("a", "notes").values(), ...readTable("a", "accounts").values()]).toEqual([
+    KEPT,
+    1,
+  ]);
+  await expectErased(run);
+}
 
 test("frequent deploys and a retired machine do not delay an erasure", async () => {
   await using run = await startBank({ eraseWithinDays });

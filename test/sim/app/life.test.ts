@@ -2,18 +2,20 @@
  * The whole life of an application. `npm run life` runs more seeds. A failure that it finds gets a
  * scenario in `test/unit/app`, because the run of a seed changes with the timing.
  */
+import fc from "fast-check";
 import { test } from "vitest";
 import { type Action, simulateLife } from "../../support/life/simulation.ts";
-import { nightlyOnly, seedsUpTo } from "../../support/seeds.ts";
+import { property } from "../../support/property.ts";
+import { isNightly, nightlyOnly, seedsUpTo } from "../../support/seeds.ts";
 
-test.each(seedsUpTo(12))("whatever reports success agrees with the model, with seed %i", (seed) =>
-  simulateLife(seed),
+test.each(seedsUpTo(12))(
+  "every operation that reports success agrees with the model, with seed %i",
+  (seed) => simulateLife(seed),
 );
 
 /** Actions that every run covers, whichever ones the seeds above draw. */
 const COMBINATIONS: readonly (readonly [string, readonly Action[]])[] = [
   ["a clock jump neither prunes nor prolongs a base", ["migrate", "turn a clock", "age"]],
-  ["a restore follows one history, and repairs a copy", ["add a machine", "restore a point"]],
   ["another cluster's archive is refused", ["share a directory", "start a drill"]],
   ["a marked drill leaves no trace", ["start a marked drill", "lose all disks"]],
   ["a recovery uses the freshest copy", ["lose two disks", "lose all disks"]],
@@ -21,10 +23,8 @@ const COMBINATIONS: readonly (readonly [string, readonly Action[]])[] = [
   ["no caller stops the others", ["run a bulk job", "query slowly", "overload"]],
   ["a retired machine and a copy are complete", ["retire", "copy a live archive"]],
   ["rolled-back data volumes repeat no archived number", ["roll back volumes"]],
-  ["one member's archive stops a cluster that was rolled back", ["roll back machines"]],
   ["a bucket that has received two archives restores the newer one", ["replace an archive"]],
   ["an old backup repeats no number of newer archives", ["restore an old backup"]],
-  ["a restore repeats no number of an omitted archive whose member joins", ["omit archives"]],
   ["a recovery repeats no archived number from getSeq", ["recover a stale disk"]],
   ["old nodes issue nothing alongside their restored successor", ["start old nodes"]],
   ["a healthy majority keeps serving when one member is restored", ["restore one member"]],
@@ -35,3 +35,19 @@ const COMBINATIONS: readonly (readonly [string, readonly Action[]])[] = [
 test.each(COMBINATIONS)("%s", async (_, actions) => {
   for (const seed of [1, ...nightlyOnly(2, 3, 4)]) await simulateLife(seed, actions);
 });
+
+/** These combinations are properties, so that the quick tier has restores and outdated data. */
+const DISASTERS: typeof COMBINATIONS = [
+  ["a restore follows one history, and repairs a copy", ["add a machine", "restore a point"]],
+  ["one member's archive stops a cluster that was rolled back", ["roll back machines"]],
+  ["a restore repeats no number of an omitted archive whose member joins", ["omit archives"]],
+];
+
+for (const [name, actions] of DISASTERS) {
+  const seeds = fc.noShrink(fc.noBias(fc.integer({ min: 1, max: 1_000_000 })));
+  property(
+    name,
+    fc.asyncProperty(seeds, (seed) => simulateLife(seed, actions)),
+    { runs: isNightly ? 4 : 1 },
+  );
+}

@@ -1,4 +1,4 @@
-/** Timestamps and fencing tokens of a cluster whose data has returned to an old copy. */
+/** Numbers, timestamps and fencing tokens of a cluster whose data has returned to an old copy. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { withResolvers } from "../../../src/base/resolvers.ts";
@@ -9,7 +9,7 @@ import { restoreApplication } from "../../../src/recovery/restore-application.ts
 import { DIRECTORY, SHORT_WINDOWS } from "../../../src/testing/failover/node.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { restore } from "../../support/disk/archives.ts";
-import { handWritten, start } from "../../support/disk/rollbacks.ts";
+import { handWritten, STOPPED, start } from "../../support/disk/rollbacks.ts";
 import { property } from "../../support/property.ts";
 
 const LONGEST_TTL_MS = 300_000;
@@ -28,6 +28,8 @@ interface Incident {
   readonly clockStepMs: number;
   /** The duration of each operation on the archive after the rollback. */
   readonly archiveDelayMs: number;
+  /** Whether the first requests after the rollback are for numbers. */
+  readonly beginsWithNumbers?: boolean;
   readonly steps: readonly (typeof STEPS)[number][];
 }
 
@@ -122,7 +124,7 @@ test("a restart with a hung archive delays no renewal, and raises nothing", asyn
 });
 
 property(
-  "timestamps and tokens rise through a rollback, and stay within one lease of the clock",
+  "a rollback repeats no number, and timestamps and tokens rise within one lease of the clock",
   fc.asyncProperty(
     fc.record({
       seed: fc.integer({ min: 1, max: 1_000_000 }),
@@ -130,6 +132,7 @@ property(
       ttlMs: fc.constantFrom(5_000, 100_000, LONGEST_TTL_MS),
       clockStepMs: fc.constantFrom(0, HOUR_MS),
       archiveDelayMs: fc.integer({ min: 0, max: 40 }),
+      beginsWithNumbers: fc.noBias(fc.boolean()),
       steps: fc.array(fc.constantFrom(...STEPS), { maxLength: 6 }),
     }),
     checkIncident,
@@ -143,7 +146,7 @@ async function checkIncident(incident: Incident): Promise<void> {
   const { cluster } = run;
   const actions = createActions(run, nodes);
   const rollBack = await run.copyData();
-  await run.issue();
+  const issued = await run.issue();
   await actions.lease(ttlMs);
   await actions.election();
   await actions.lease();
@@ -158,11 +161,24 @@ async function checkIncident(incident: Incident): Promise<void> {
   run.volumeOf(nodes).before = () =>
     new Promise<void>((done) => cluster.timers.after(archiveDelayMs, done));
   await run.boot();
+  if (incident.beginsWithNumbers) await expectNoNumbers(run);
   for (const step of steps) await actions[step]();
+  if (!steps.includes("acceptance")) await expectNoNumbers(run);
   await actions.acceptance();
+  expect(await run.issue(), "the sequence continues after the archive").toBe(issued + 1n);
   await actions.command();
   await actions.timestamp();
   await actions.lease();
+}
+
+async function expectNoNumbers({ cluster, issue }: Run): Promise<void> {
+  const calls = [
+    issue(),
+    cluster.node(1).oracle.getSeq("invoices"),
+    cluster.client().getSeq("invoices", 1, { claim: "order" }),
+    cluster.connect().machines.a.issue("invoices"),
+  ];
+  await Promise.all(calls.map((call) => expect(call).rejects.toThrow(STOPPED)));
 }
 
 /** Leaves the cluster down, on data that lacks a command and a lease. */

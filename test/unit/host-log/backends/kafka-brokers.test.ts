@@ -1,5 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
+import type { Entry } from "../../../../src/host-log/replica.ts";
 import { Brokers } from "../../../../src/logs/kafka/brokers.ts";
 import { append } from "../../../../src/logs/kafka/log.ts";
 import { Partition } from "../../../../src/logs/kafka/partition.ts";
@@ -23,6 +24,71 @@ async function start(bootstrapBrokers = ADDRESSES) {
   const countOpen = () => kafka.connections.filter((each) => each.isConnected()).length;
   return { kafka, brokers, partition, read, countOpen };
 }
+
+const TRANSACTIONAL = 0x10;
+const CONTROL = 0x20;
+
+const anyWrite = fc.record({
+  producerId: fc.constantFrom(1n, 2n),
+  type: fc.constantFrom("plain", "transactional", "transactional", "commit", "abort"),
+  count: fc.integer({ min: 1, max: 3 }),
+});
+type Write = typeof anyWrite extends fc.Arbitrary<infer T> ? T : never;
+
+/** Stores interleaved transactions, commits those left open, and returns the committed entries. */
+function storeWrites(kafka: SimulatedKafka, writes: readonly Write[]): Entry[] {
+  const committed: Entry[] = [];
+  const open = new Map<bigint, { firstOffset: bigint; entries: Entry[] }>();
+  const end = (producerId: bigint, type: "commit" | "abort") => {
+    const transaction = open.get(producerId);
+    if (transaction === undefined) return;
+    open.delete(producerId);
+    const lastOffset = kafka.store([ENTRY], { attributes: TRANSACTIONAL | CONTROL, producerId });
+    if (type === "commit") committed.push(...transaction.entries);
+    else kafka.aborted.push({ producerId, firstOffset: transaction.firstOffset, lastOffset });
+  };
+  for (const [id, { producerId, type, count }] of writes.entries()) {
+    if (type === "commit" || type === "abort") {
+      end(producerId, type);
+      continue;
+    }
+    const values = Array.from({ length: count }, (_, at) => Buffer.of(id, at));
+    const firstOffset = kafka.store(
+      values,
+      type === "plain" ? {} : { attributes: TRANSACTIONAL, producerId },
+    );
+    const entries = values.map((bytes, at) => ({ position: Number(firstOffset) + at + 1, bytes }));
+    if (type === "plain") committed.push(...entries);
+    else if (open.has(producerId)) open.get(producerId)?.entries.push(...entries);
+    else open.set(producerId, { firstOffset, entries });
+  }
+  for (const producerId of open.keys()) end(producerId, "commit");
+  return committed.sort((a, b) => a.position - b.position);
+}
+
+property(
+  "a Kafka read returns each committed message once and in order, from any position",
+  fc.asyncProperty(
+    fc.noBias(fc.array(anyWrite, { maxLength: 24, size: "max" })),
+    fc.record({ from: fc.integer({ min: 1, max: 12 }), deleted: fc.nat(8) }),
+    fc.constantFrom(1, 2, 5, 100),
+    async (writes, { from, deleted }, batchesPerFetch) => {
+      const { kafka, brokers, partition } = await start();
+      const committed = [{ position: 1, bytes: ENTRY }, ...storeWrites(kafka, writes)];
+      kafka.startOffset = BigInt(Math.min(deleted, Number(kafka.endOffset)));
+      kafka.batchesPerFetch = batchesPerFetch;
+      const pages: (readonly Entry[])[] = [];
+      for await (const page of readPartition(partition, from, new AbortController().signal)) {
+        if (pages.push(page) > kafka.replicated.length) break;
+      }
+      brokers.close();
+      expect(pages.flat()).toEqual(
+        committed.filter(({ position }) => position >= from && position > deleted),
+      );
+    },
+  ),
+  { runs: 200, quickRuns: 200 },
+);
 
 const fault = fc.record({
   broker: fc.nat(2),

@@ -44,6 +44,7 @@ property(
     await trimSnapshots(storage, 121);
     expect(await storage.list()).toEqual(["1-notes.txt"]);
   }),
+  { quickRuns: 100 },
 );
 
 test.each([

@@ -13,7 +13,25 @@ export class SimulatedKafka {
   readonly connections: SimulatedConnection[] = [];
   /** The messages that survive a failover. */
   readonly replicated: Batch[] = [];
+  /** The aborted transactions, each with the offset of the control batch that ends it. */
+  readonly aborted: { producerId: bigint; firstOffset: bigint; lastOffset: bigint }[] = [];
+  /** The offset before which the messages are deleted. It can be in the middle of a batch. */
+  startOffset = 0n;
+  batchesPerFetch = Number.POSITIVE_INFINITY;
   leader = { id: 0, epoch: 0 };
+
+  get endOffset(): bigint {
+    return findEnd(this.replicated.at(-1));
+  }
+
+  /** Stores one batch, and returns its first offset. */
+  store(values: readonly Uint8Array[], { attributes = 0, producerId = -1n } = {}): bigint {
+    const firstOffset = this.endOffset;
+    const records = values.map((value, offsetDelta) => ({ offsetDelta, value }));
+    const lastOffsetDelta = values.length - 1;
+    this.replicated.push({ attributes, producerId, firstOffset, lastOffsetDelta, records });
+    return firstOffset;
+  }
 
   elect(id: number): void {
     this.leader = { id, epoch: this.leader.epoch + 1 };
@@ -23,7 +41,11 @@ export class SimulatedKafka {
     const client = {
       Connection: SimulatedConnection.bind(undefined, this),
       parseBroker: (address: unknown) => address,
-      findErrorBy: () => undefined,
+      findErrorBy: (error: Error, _: string, id: string) =>
+        error.message === id ? error : undefined,
+      listOffsetsV4: defineRequest(() => ({
+        topics: [{ partitions: [{ offset: this.startOffset }] }],
+      })),
       metadataV12: defineRequest((broker) => this.#describe(broker)),
       produceV7: defineRequest((broker, acks: number, _: number, [sent]: [{ value: Buffer }]) =>
         this.#produce(broker, acks, sent.value),
@@ -43,16 +65,9 @@ export class SimulatedKafka {
   }
 
   #produce(broker: number, acks: number, value: Uint8Array) {
-    const firstOffset = BigInt(this.replicated.length);
+    const firstOffset = this.endOffset;
     if (broker === this.leader.id) {
-      const records = [{ offsetDelta: 0, value }];
-      this.replicated.push({
-        attributes: 0,
-        producerId: -1n,
-        firstOffset,
-        lastOffsetDelta: 0,
-        records,
-      });
+      this.store([value]);
     } else if (this.states[broker] !== "isolated" || acks === -1) {
       throw new Error("the message was not replicated");
     }
@@ -63,9 +78,23 @@ export class SimulatedKafka {
     if (broker !== this.leader.id || ![-1, this.leader.epoch].includes(currentLeaderEpoch)) {
       throw new Error("the leader has changed");
     }
-    const records = this.replicated.slice(Number(fetchOffset));
-    return { responses: [{ partitions: [{ abortedTransactions: null, records }] }] };
+    if (fetchOffset < this.startOffset || fetchOffset > this.endOffset) {
+      throw new Error("OFFSET_OUT_OF_RANGE");
+    }
+    const records = this.replicated
+      .filter((batch) => findEnd(batch) > fetchOffset)
+      .slice(0, this.batchesPerFetch);
+    const end = findEnd(records.at(-1));
+    const aborted = this.aborted.filter(
+      (each) => each.lastOffset >= fetchOffset && each.firstOffset < end,
+    );
+    const abortedTransactions = aborted.length === 0 ? null : aborted;
+    return { responses: [{ partitions: [{ abortedTransactions, records }] }] };
   }
+}
+
+function findEnd(batch: Batch | undefined): bigint {
+  return batch === undefined ? 0n : batch.firstOffset + BigInt(batch.lastOffsetDelta + 1);
 }
 
 interface Wanted {

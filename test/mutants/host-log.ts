@@ -1,6 +1,7 @@
 import type { Mutant } from "./mutant.ts";
 
 const property = ["test/sim/host-log/host-log.property.test.ts"] as const;
+const answers = ["test/sim/host-log/answers.property.test.ts"] as const;
 const disasters = ["test/sim/host-log/recovery.property.test.ts"] as const;
 const examples = ["test/unit/host-log/host-log.test.ts"] as const;
 const deferral = ["test/unit/host-log/snapshot-deferral.test.ts"] as const;
@@ -17,7 +18,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
         replace: ' || (body.type === "claim" && seen.epoch !== epoch)) return false',
       },
     ],
-    tests: property,
+    tests: answers,
   },
   {
     name: "a host applies a repeated append",
@@ -41,7 +42,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
         replace: "return true;",
       },
     ],
-    tests: property,
+    tests: answers,
   },
   {
     name: "a host takes a later snapshot as proof of a trim",
@@ -65,7 +66,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
         replace: "leads()",
       },
     ],
-    tests: property,
+    tests: answers,
   },
   {
     name: "a host takes a timeout for a refusal",
@@ -77,7 +78,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
         replace: 'settle({ type: "not-applied", reason: "superseded" })',
       },
     ],
-    tests: property,
+    tests: answers,
   },
   {
     name: "a host resolves a barrier with a snapshot that may be older",
@@ -85,11 +86,42 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     edits: [
       {
         file: "src/host-log/node.ts",
-        find: '} else if (result.status === "read") {',
-        replace: '} else if (result.status !== "closed") {',
+        find: "} else if (barrier !== undefined) {",
+        replace:
+          '} else if (result.status === "snapshot") { barrier?.resolve(); } else if (barrier) {',
       },
     ],
-    tests: property,
+    tests: answers,
+  },
+  {
+    name: "a host skips only a copy of the last record",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/replica.ts",
+        find: "serial > leader.serial",
+        replace: "serial !== leader.serial",
+      },
+    ],
+    tests: answers,
+  },
+  {
+    name: "a host proposes in another epoch than the caller has named",
+    breaks: ["host-log"],
+    edits: [{ file: "src/host-log/node.ts", find: "epoch !== current.epoch", replace: "false" }],
+    tests: answers,
+  },
+  {
+    name: "a host reports an aborted proposal in flight as not applied",
+    breaks: ["host-log"],
+    edits: [
+      {
+        file: "src/host-log/requests.ts",
+        find: '? "not-applied" : "unknown"',
+        replace: '? "not-applied" : "not-applied"',
+      },
+    ],
+    tests: answers,
   },
   {
     name: "a host trims before its snapshot is saved",
@@ -102,7 +134,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
           'await this.#context.options.backend.trim(position); await failpoint("host-log/before-save");',
       },
     ],
-    tests: property,
+    tests: answers,
   },
   {
     name: "a host ignores a writer's digest",

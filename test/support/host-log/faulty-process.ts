@@ -4,6 +4,26 @@ import { extendTimers } from "../../../src/testing/failover/idle-timers.ts";
 import type { Timers } from "../../../src/timers.ts";
 import type { Hosts } from "./hosts.ts";
 
+type Operation = Exclude<keyof LogBackend, "isConsecutive">;
+
+export const REQUEST_FAULTS = [
+  "lose request",
+  "lose reply",
+  "delay request",
+  "delay reply",
+  "repeat late",
+  "fail but arrive late",
+] as const;
+
+/** A fault of one future request. */
+interface RequestFault {
+  readonly operation: Operation;
+  /** The number of requests of that operation that pass first. */
+  readonly skips: number;
+  readonly fault: (typeof REQUEST_FAULTS)[number];
+  readonly ms: number;
+}
+
 export class FaultyProcess implements LogBackend {
   readonly timers: Timers;
   readonly isConsecutive: boolean | undefined;
@@ -15,6 +35,9 @@ export class FaultyProcess implements LogBackend {
   readonly #hosts: Hosts;
   #pausedUntil = 0;
   #cutUntil = 0;
+  #readsHeldUntil = 0;
+  /** The faults of the next requests of each operation, in order. */
+  readonly #planned = new Map<Operation, (RequestFault | undefined)[]>();
 
   constructor(hosts: Hosts) {
     const clockOffMs = hosts.prng.below(300);
@@ -51,14 +74,25 @@ export class FaultyProcess implements LogBackend {
     this.#cutUntil = this.#hosts.timers.now() + ms;
   }
 
+  /** Holds only its reads, so that it falls behind while its appends still arrive. */
+  holdReads(ms: number): void {
+    this.#readsHeldUntil = this.#hosts.timers.now() + ms;
+  }
+
+  plan(fault: RequestFault): void {
+    const faults = this.#planned.get(fault.operation) ?? [];
+    faults[fault.skips] = fault;
+    this.#planned.set(fault.operation, faults);
+  }
+
   append(bytes: Uint8Array): Promise<number> {
-    return this.#send(() => this.#hosts.backend.append(bytes));
+    return this.#send("append", () => this.#hosts.backend.append(bytes));
   }
 
   /** Builds each page from two requests, so that a trim can fall into its middle. */
   async *read(from: number, signal: AbortSignal): ReturnType<LogBackend["read"]> {
     const fetch = (position: number, count: number) =>
-      this.#send(async () => {
+      this.#send("read", async () => {
         for await (const page of this.#hosts.backend.read(position, signal)) {
           return page.slice(0, count);
         }
@@ -84,28 +118,34 @@ export class FaultyProcess implements LogBackend {
 
   saveSnapshot(position: number, bytes: Uint8Array): Promise<unknown> {
     if (!this.canSave) return Promise.reject(new Error("the request was lost"));
-    return this.#send(() => this.#hosts.backend.saveSnapshot(position, bytes));
+    return this.#send("saveSnapshot", () => this.#hosts.backend.saveSnapshot(position, bytes));
   }
 
   loadSnapshot(): Promise<Uint8Array | undefined> {
-    return this.#send(() => this.#hosts.backend.loadSnapshot());
+    return this.#send("loadSnapshot", () => this.#hosts.backend.loadSnapshot());
   }
 
   trim(before: number): Promise<unknown> {
-    return this.#send(() => this.#hosts.backend.trim(before));
+    return this.#send("trim", () => this.#hosts.backend.trim(before));
   }
 
-  async #send<T>(request: () => Promise<T>): Promise<T> {
+  async #send<T>(operation: Operation, request: () => Promise<T>): Promise<T> {
     const hosts = this.#hosts;
     const drawMs = () => hosts.prng.below(this.#isUnlucky(0.01) ? 2_500 : 4);
     const resume = (ms: number) => new Promise<void>((resolve) => this.timers.after(ms, resolve));
     await resume(0);
-    await hosts.pass(Math.max(drawMs(), this.#cutUntil - hosts.timers.now()));
-    if (this.#isUnlucky(0.02)) throw new Error("the request was lost");
+    const { fault, ms = 0 } = this.#planned.get(operation)?.shift() ?? {};
+    const heldUntil = Math.max(this.#cutUntil, operation === "read" ? this.#readsHeldUntil : 0);
+    await hosts.pass(Math.max(drawMs(), heldUntil - hosts.timers.now()));
+    if (fault === "delay request") await hosts.pass(ms);
+    if (fault === "repeat late" || fault === "fail but arrive late")
+      void hosts.pass(ms).then(request);
+    const isLost = fault === "lose request" || fault === "fail but arrive late";
+    if (isLost || this.#isUnlucky(0.02)) throw new Error("the request was lost");
     if (this.#isUnlucky(0.1)) void hosts.pass(hosts.prng.pick([0, 20, 3_000])).then(request);
     const reply = await request();
-    await resume(drawMs());
-    if (this.#isUnlucky(0.03)) throw new Error("the reply was lost");
+    await resume(fault === "delay reply" ? ms : drawMs());
+    if (fault === "lose reply" || this.#isUnlucky(0.03)) throw new Error("the reply was lost");
     return reply;
   }
 

@@ -7,6 +7,7 @@ import { decodeRecord, encodeRecord } from "../../../src/host-log/record.ts";
 import type { Entry } from "../../../src/host-log/replica.ts";
 import fixture from "../../fixtures/formats/host-log.json" with { type: "json" };
 import { fromHex, toHex } from "../../support/decoding.ts";
+import { FaultyProcess } from "../../support/host-log/faulty-process.ts";
 import { Hosts, Journal } from "../../support/host-log/hosts.ts";
 
 const toText = (bytes: Uint8Array) => Buffer.from(Buffer.from(bytes).toString());
@@ -66,6 +67,20 @@ describe.each([true, false])("with consecutive positions: %s", (isConsecutive) =
     await hosts.backend.trim(await hosts.write("later"));
     await expect(hosts.start()).rejects.toThrow("has no snapshot");
     await expect(hosts.start({ init: true })).rejects.toThrow("may be missing");
+  });
+
+  test("a barrier waits for the entries after a snapshot that its follower restores", async () => {
+    using hosts = new Hosts({ isConsecutive });
+    const leader = await startLeader(hosts);
+    const process = new FaultyProcess(hosts);
+    const follower = await hosts.start({ backend: process });
+    process.holdReads(500);
+    await hosts.pass(100);
+    await leader.issue("in the snapshot");
+    await leader.log.compact();
+    await leader.issue("after the snapshot");
+    await follower.log.barrier();
+    expect(follower.journal.texts).toEqual(["first", "in the snapshot", "after the snapshot"]);
   });
 
   test("init is reported once the log has a snapshot", async () => {

@@ -1,0 +1,33 @@
+import fc from "fast-check";
+import { expect } from "vitest";
+import { property } from "../../support/property.ts";
+import { anyPlan, checkAnswers } from "./answers.ts";
+
+const QUICK_RUNS = 80;
+const reached = new Set<string>();
+
+property(
+  "every outcome, barrier, confirmation, lease, snapshot and trim agrees with the log",
+  fc.asyncProperty(fc.noBias(anyPlan), (plan) => checkAnswers(plan, reached)),
+  {
+    runs: 100,
+    quickRuns: QUICK_RUNS,
+    afterRuns(numRuns) {
+      if (numRuns < QUICK_RUNS) return;
+      const required = [
+        ...[
+          "applied",
+          "confirmed",
+          "a deposed leader is asked",
+          "a barrier across a restore",
+          "an election",
+        ],
+        ...["aborted", "deadline", "snapshot"].map((reason) => `unknown: ${reason}`),
+        ...["aborted", "not-leader", "epoch-differs", "too-large"].map(
+          (reason) => `not-applied: ${reason}`,
+        ),
+      ];
+      expect(required.filter((name) => !reached.has(name))).toEqual([]);
+    },
+  },
+);

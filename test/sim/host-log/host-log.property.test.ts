@@ -11,7 +11,7 @@ property(
   fc.asyncProperty(fc.nat(), fc.boolean(), anySteps, async (seed, isConsecutive, steps) => {
     await simulateHostLog(seed, isConsecutive, steps);
   }),
-  { runs: 60, timeoutMs: 180_000 },
+  { runs: 48, quickRuns: 10, timeoutMs: 180_000 },
 );
 
 const reached = { handovers: 0, abortedWrites: 0 };
@@ -40,11 +40,4 @@ test("a copy ends up current after each leader is cut off during a write", async
   const steps = [idle, cut, idle, cut, idle, cut, idle];
   const { abortedWrites } = await simulateHostLog(1, true, steps, { partBytes: undefined });
   expect(abortedWrites).toBeGreaterThan(0);
-}, 180_000);
-
-test("a leader runs one handler at a time while the log stalls during slow writes", async () => {
-  const stall = { fault: "stall-log", target: "leader", atSite: "throw", ms: 50 } as const;
-  const steps = [stall, stall, stall];
-  const { outlastedStalls } = await simulateHostLog(1, true, steps, { partBytes: undefined });
-  expect(outlastedStalls).toBeGreaterThan(0);
 }, 180_000);

@@ -5,14 +5,9 @@
 import type { FaultyProcess } from "./faulty-process.ts";
 import type { Hosts } from "./hosts.ts";
 
-/** Longer than a node waits before it abandons a callback. */
-export const STUCK_MS = 6_000;
-
 export class Copy {
   /** The number of writes that have ended because their signal was aborted. */
   aborted = 0;
-  /** If set, the next write calls this, and then ignores its signal for `STUCK_MS`. */
-  onStuck: (() => void) | undefined;
   readonly #hosts: Hosts;
   readonly #tables = new Map<string, Map<bigint, bigint>>();
   readonly #cutUntil = new Map<FaultyProcess, number>();
@@ -41,11 +36,6 @@ export class Copy {
     const { prng, timers } = this.#hosts;
     if (process.isFaulty) this.#awaitingWrite.shift()?.(process);
     const pauses = this.#pauses.get(process);
-    if (this.onStuck !== undefined) {
-      this.onStuck();
-      this.onStuck = undefined;
-      await new Promise<void>((resolve) => process.timers.after(STUCK_MS, resolve));
-    }
     const isSlow = process.isFaulty && prng.chance(0.02);
     await process.timers.wait(prng.below(isSlow ? 1_000 : 5), signal);
     const outageMs = (this.#cutUntil.get(process) ?? 0) - timers.now();

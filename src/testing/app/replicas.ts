@@ -1,6 +1,5 @@
 /** Runs a machine without a log, for `checkMachine`. */
 import { inspect } from "node:util";
-import { crc32 } from "node:zlib";
 import { encodeInput } from "../../app/calls/inputs.ts";
 import { findWriteLimit } from "../../app/process/heap.ts";
 import { runIgnoringPromises } from "../../app/process/started-promises.ts";
@@ -17,7 +16,9 @@ import { decodeValue } from "../../machine/encoding/values.ts";
 import { entryCodec } from "../../machine/entries.ts";
 import { formatCalled } from "../../machine/features.ts";
 import { Fork } from "../../machine/fork.ts";
-import { EMPTY_ROUND, type Round, roundCodec } from "../../machine/round.ts";
+import { type CallEffects, EMPTY_ROUND, type Round, roundCodec } from "../../machine/round.ts";
+import { decodeRow } from "../../machine/tables/indexes.ts";
+import { decodeWrites } from "../../machine/tables/writes.ts";
 import { causes, type Thrown } from "../../machine/transaction.ts";
 import { DEFAULT_LIMITS, LIMIT_RANGES } from "../../oracle/rules/limits.ts";
 import { OracleMachine } from "../../oracle/rules/machine.ts";
@@ -33,10 +34,12 @@ export interface Step {
   readonly nowMs?: number;
 }
 
-/** What one step did. Two replicas must agree on `result` and `writes`. */
+/** What one step did. Two replicas must agree on `result` and `changes`. */
 export interface Effect {
   readonly result: string;
-  readonly writes?: number | undefined;
+  readonly changes?: Pick<CallEffects, "numbers" | "writes">;
+  /** The message of a deliberate refusal. */
+  readonly refusal?: string;
   /** Set if the step did not succeed. It is empty for a deliberate refusal. */
   readonly failure?: string | undefined;
   /** Set if the command ran, and threw anything but a refusal. */
@@ -63,6 +66,28 @@ export function show(value: unknown): string {
   return inspect(value, { ...unlimited, breakLength: Number.POSITIVE_INFINITY, compact: true });
 }
 
+/** Describes each block of numbers that a step took, and each row that it wrote. */
+export function listChanges({ changes }: Effect): string[] {
+  if (changes === undefined) return [];
+  const numbers = changes.numbers.map(({ key, start, count }) => {
+    const block = count === 1 ? start : `${start} to ${start + BigInt(count - 1)}`;
+    return `took ${block} from ${show(key)}`;
+  });
+  const rows = Array.from(decodeWrites(changes.writes), ({ table, key, row }) =>
+    row === undefined
+      ? `deleted ${table}[${show(key)}]`
+      : `set ${table}[${show(key)}] to ${show(decodeRow(row))}`,
+  );
+  return [...numbers, ...rows];
+}
+
+/** Quotes printable ASCII, such as JSON, and shows anything else in hexadecimal. */
+function showBytes(bytes: Uint8Array): string {
+  const buffer = Buffer.from(bytes);
+  const text = buffer.toString("latin1");
+  return /^[ -~]*$/.test(text) ? `'${text}'` : `0x${buffer.toString("hex")}`;
+}
+
 export function createHandWritten(machine: StateMachine): Replica {
   return {
     machine,
@@ -70,7 +95,7 @@ export function createHandWritten(machine: StateMachine): Replica {
       if (!isBytes(input)) throw new TypeError("a command must be a Uint8Array");
       const failure = machine.refuses?.(input);
       if (failure !== undefined) return { result: "refused", failure };
-      return { result: Buffer.from(machine.apply(input.slice(), at(index))).toString("hex") };
+      return { result: showBytes(machine.apply(input.slice(), at(index))) };
     },
   };
 }
@@ -147,8 +172,10 @@ function describeCall({ batches }: Round): Effect {
   invariant(call !== undefined, "a call with a new serial runs");
   const { result, numbers, writes } = call;
   if (result.type === "returned") {
-    return { result: show(decodeValue(result.value)), writes: crc32(show(numbers), crc32(writes)) };
+    return { result: show(decodeValue(result.value)), changes: { numbers, writes } };
   }
-  if (result.code === "TSO_COMMAND_REFUSED") return { result: result.code, failure: "" };
+  if (result.code === "TSO_COMMAND_REFUSED") {
+return { result: result.code, failure: "", refusal: result.detail };
+}
   return { result: result.code, failure: result.detail, thrown: { error: causes.get(result) } };
 }

@@ -1,128 +1,187 @@
 /**
- * Tests how an application survives the loss of its leader. A ledger writes invoices with numbers
- * from an oracle on the same log, while the leader is killed at each failpoint in turn. All nodes
- * run in this process, in virtual time. See `docs/guides/testing.md`.
+ * A fast-check property: a ledger keeps its invoice numbers while nodes fail at failpoints, take
+ * snapshots and restart from them. All nodes run in this process, in virtual time. To test your own
+ * state machine, replace parts 1 and 2. See `docs/guides/testing.md`.
  *
  *     npx tsx examples/break-your-failover.ts
+ *     SEED=7 RUNS=100 npx tsx examples/break-your-failover.ts
  */
-import type { AppliedAt, StateMachine } from "tsoracle";
-import { blockStarts, takeBlocks } from "tsoracle";
-import { FAILPOINT_SITES, FailoverCluster, type FailpointName } from "tsoracle/testing";
+import assert from "node:assert/strict";
+import * as fc from "fast-check";
+import type { AppliedAt, Channel, RestoreSink, SnapshotView, StateMachine } from "tsoracle";
+import { blockStarts, SnapshotMap, takeBlocks } from "tsoracle";
+import { FailoverCluster } from "tsoracle/testing";
 
-const json = {
-  to: (value: unknown): Uint8Array => Buffer.from(JSON.stringify(value)),
-  from: (bytes: Uint8Array | undefined) => JSON.parse(Buffer.from(bytes ?? []).toString()),
-};
+const encode = (value: unknown): Uint8Array => Buffer.from(JSON.stringify(value));
+const decode = (bytes: Uint8Array) => JSON.parse(Buffer.from(bytes).toString());
 
-/** Stores the number of each invoice by its ID. */
+// Part 1: the machine.
+
 class Ledger implements StateMachine {
-  invoices = new Map<string, number>();
+  invoices = new SnapshotMap<string, { number: number; cents: number }>();
 
-  /** Refuses a retry of an invoice that is already written, and returns its original number. */
-  check(command: Uint8Array): Uint8Array | undefined {
-    const { id } = json.from(command);
-    return this.invoices.has(id) ? json.to(this.invoices.get(id)) : undefined;
+  /** A refused entry takes no number. A retry is refused with its original invoice. */
+  check(command: Uint8Array, at: AppliedAt): Uint8Array | undefined {
+    const { id, cents } = decode(command);
+    if (this.invoices.has(id)) return encode(this.invoices.get(id));
+    if (cents <= 0) return encode({ error: "the amount must be positive" });
+    if (blockStarts(at.earlier[0]).length !== 1) return encode({ error: "no invoice number" });
+    return undefined;
   }
 
-  apply(command: Uint8Array, { earlier }: AppliedAt): Uint8Array {
-    const { id, number = Number(blockStarts(earlier[0])[0]) } = json.from(command);
-    if (!Number.isSafeInteger(number)) return json.to("an invoice needs a number");
-    this.invoices.set(id, number);
-    return json.to(number);
+  apply(command: Uint8Array, at: AppliedAt): Uint8Array {
+    const refusal = this.check(command, at);
+    if (refusal !== undefined) return refusal;
+    const { id, cents } = decode(command);
+    const invoice = { number: Number(blockStarts(at.earlier[0])[0]), cents };
+    this.invoices.set(id, invoice);
+    return encode(invoice);
   }
 
-  capture() {
-    const frozen = json.to([...this.invoices]);
-    return { chunks: () => [frozen], release: () => undefined };
+  capture(): SnapshotView {
+    const view = this.invoices.freeze();
+    // To see the property fail, read `this.invoices` instead of `view` in `chunks`.
+    return { chunks: () => Array.from(view, encode), release: () => view.release() };
   }
 
-  stage() {
-    let invoices: Ledger["invoices"] = new Map();
-    const install = (): void => void Object.assign(this, { invoices });
-    const write = (chunk: Uint8Array): void => {
-      invoices = new Map(json.from(chunk));
+  stage(): RestoreSink {
+    const invoices: Ledger["invoices"] = new SnapshotMap();
+    const install = () => {
+      this.invoices = invoices;
     };
     return {
-      write,
+      write(chunk) {
+        const [id, invoice] = decode(chunk);
+        invoices.set(id, invoice);
+      },
       finish: () => ({ install, discard: () => undefined }),
       discard: () => undefined,
     };
   }
 }
 
-/** Validates the ID before it is proposed, because a snapshot turns a missing key into `null`. */
-function toCommand(id: unknown, number?: number): Uint8Array {
+/** The ledger trusts its commands, so a request is validated before it is proposed. */
+function toCommand(id: unknown, cents: unknown): Uint8Array {
   if (typeof id !== "string") throw new TypeError("an invoice's ID must be a string");
-  return json.to({ id, number });
+  if (!Number.isSafeInteger(cents)) throw new TypeError("cents must be an integer");
+  return encode({ id, cents });
 }
 
-type Shop = FailoverCluster<{ readonly ledger: Ledger }>;
+// Part 2: its requests, and what must hold.
 
-/** Writes the invoice and takes its number in one entry of the log. */
-async function writeTogether(shop: Shop, id: string): Promise<boolean> {
-  const log = shop.node(await shop.serves()).channel("ledger");
-  const outcome = await log.proposeTogether(
-    [{ channel: "oracle", command: takeBlocks({ key: "invoices", count: 1 }) }],
-    toCommand(id),
-  );
-  return outcome.type === "applied" || outcome.type === "refused"; // refused: already written
+const createMachine = () => new Ledger();
+
+/** Include requests that the machine refuses, and any that modify or delete earlier records. */
+const anyRequest = fc.record({ cents: fc.constantFrom(5, 900, 0) });
+
+/** Proposes one request. Its retries have the same `id`, which no other request has. */
+function propose(log: Channel, id: string, { cents }: Request) {
+  const number = { channel: "oracle", command: takeBlocks({ key: "invoices", count: 1 }) };
+  return log.proposeTogether([number], toCommand(id, cents));
 }
 
-/**
- * Takes a number, then writes the invoice. This is deliberately wrong: after a timeout of 100 ms,
- * it requests a new number. Retrying with `error.claim` would return the number that the failed
- * request may have taken.
- */
-async function writeApart(shop: Shop, id: string, client = shop.client()): Promise<boolean> {
-  const { start } = await client.getSeq("invoices", 1, { deadlineMs: 100 });
-  const log = shop.node(await shop.serves()).channel("ledger");
-  return (await log.propose(toCommand(id, Number(start)))).type === "applied";
+/** Lists every field, so that one that a snapshot omits is noticed. Spread each map. */
+function describeState({ invoices }: Machine): string {
+  return JSON.stringify([...invoices]);
 }
 
-/**
- * Writes ten invoices, retrying each until it is written, while the leader is killed at `site`.
- * Returns the numbers without an invoice; `undefined` if the leader never reached `site`.
- */
-async function missingNumbers(
-  site: FailpointName,
-  write: (shop: Shop, id: string) => Promise<boolean>,
-): Promise<readonly number[] | undefined> {
-  const shop: Shop = await FailoverCluster.start({ machines: () => ({ ledger: new Ledger() }) });
+/** Compares the state with the answer that each request received, by its ID. */
+function checkAnswers({ invoices }: Machine, answers: ReadonlyMap<string, Uint8Array>): void {
+  const numbers = Array.from(invoices.values(), ({ number }) => number).sort((a, b) => a - b);
+  assert.deepEqual(numbers, [...numbers.keys()]); // 0, 1, 2 and so on
+  for (const [id, answer] of answers) assert.equal(invoices.get(id)?.number, decode(answer).number);
+}
+
+// Part 3: the property, which is the same for every machine.
+
+type Generated<A> = A extends fc.Arbitrary<infer Value> ? Value : never;
+type Request = Generated<typeof anyRequest>;
+type Machine = ReturnType<typeof createMachine>;
+type Cluster = FailoverCluster<{ readonly machine: Machine }>;
+
+/** `docs/reference/failpoints.md` lists all sites and actions. */
+const anyRound = fc.record({
+  place: fc.constantFrom("leader" as const, "others" as const),
+  site: fc.constantFrom(
+    "log/before-write",
+    "log/after-write",
+    "log/after-sends",
+    "log/before-apply",
+    "log/after-apply",
+    "snapshot/captured",
+    "snapshot/written",
+  ),
+  action: fc.constantFrom("kill", "delay:3s"),
+  nth: fc.integer({ min: 1, max: 3 }),
+  requests: fc.array(anyRequest, { minLength: 8, maxLength: 16 }),
+  restarted: fc.constantFrom(1, 2, 3),
+});
+
+const totals = { applied: 0, failures: 0, snapshots: 0 };
+
+async function runCase(seed: number, rounds: Generated<typeof anyRound>[]): Promise<void> {
+  const cluster: Cluster = await FailoverCluster.start({
+    seed,
+    machines: () => ({ machine: createMachine() }),
+    core: { snapshotEntries: 5 },
+  });
+  const answers = new Map<string, Uint8Array>();
   try {
-    shop.arm("leader", [{ site, action: "kill", nth: 2 }]);
-    for (let invoice = 1; invoice <= 10; invoice++) {
-      await shop.until(`invoice ${invoice} is written`, () =>
-        write(shop, `invoice ${invoice}`).catch(() => false),
-      );
+    for (const [round, { place, site, action, nth, requests, restarted }] of rounds.entries()) {
+      const armed = cluster.arm(place, `${site}=${action}@${nth}`);
+      // The requests overlap, so that entries arrive while a snapshot is being written.
+      const calls = requests.map(async (request, index) => {
+        const id = `request-${round}-${index}`;
+        await cluster.pass(index * 5);
+        answers.set(id, await send(cluster, id, request));
+      });
+      await Promise.all(calls);
+      // A faulty snapshot has no effect until a node starts from it.
+      cluster.kill(restarted);
+      await checkNodes(cluster, answers);
+      totals.failures += armed.happened.size;
     }
-    await shop.heal();
-    if (!shop.happened.has(site)) return undefined;
-    const numbers = [...shop.node(await shop.serves()).machines.ledger.invoices.values()];
-    return Array.from({ length: Math.max(...numbers) + 1 }, (_, number) => number).filter(
-      (number) => !numbers.includes(number),
-    );
+    totals.snapshots += cluster.reached.get("snapshot/written") ?? 0;
   } finally {
-    await shop.end();
+    await cluster.end();
   }
 }
 
-const sites = (Object.keys(FAILPOINT_SITES) as FailpointName[]).filter((site) =>
-  /^(log|journal|server)\//.test(site),
-);
-for (const [name, write] of Object.entries({
-  "in one entry": writeTogether,
-  "one after the other": writeApart,
-})) {
-  const results: string[] = [];
-  for (const site of sites) {
-    const missing = await missingNumbers(site, write);
-    if (missing !== undefined) {
-      results.push(
-        missing.length === 0 ? "" : `\n  ${site}: no invoice has number ${missing.join(", ")}`,
-      );
-    }
+/** Retries on the current leader until the machine answers. */
+function send(cluster: Cluster, id: string, request: Request): Promise<Uint8Array> {
+  return cluster.until(`${id} is answered`, async () => {
+    const leader = cluster.node(await cluster.serves());
+    const outcome = await propose(leader.channel("machine"), id, request);
+    if (outcome.type === "applied") totals.applied++;
+    return "result" in outcome && outcome.result;
+  });
+}
+
+/** Restarts the nodes that have stopped, waits until they have caught up, and checks them all. */
+async function checkNodes(cluster: Cluster, answers: Map<string, Uint8Array>): Promise<void> {
+  await cluster.heal();
+  const snapshots = await cluster.states(); // These include the oracle's next numbers.
+  assert.deepEqual(cluster.faults, []);
+  const first = cluster.node(1).machines.machine;
+  for (const id of cluster.ids) {
+    const { machine } = cluster.node(id).machines;
+    assert.deepEqual(describeState(machine), describeState(first));
+    checkAnswers(machine, answers);
   }
-  console.log(
-    `number and invoice ${name}, killed at ${results.length} failpoints: ${results.join("") || "no number is lost"}`,
+  assert.ok(
+    new Set(snapshots).size === 1,
+    "the nodes' snapshots differ: check that later commands cannot change what capture() returns",
   );
 }
+
+const { SEED = "1", RUNS = "10" } = process.env;
+const anyRounds = fc.array(anyRound, { minLength: 1, maxLength: 4 });
+await fc.assert(fc.asyncProperty(fc.nat(), anyRounds, runCase), {
+  seed: Number(SEED),
+  numRuns: Number(RUNS),
+  endOnFailure: true, // Remove this to shrink a failure, which can take minutes.
+});
+
+const summary = `${totals.applied} commands, ${totals.failures} failures and ${totals.snapshots} snapshots`;
+assert.ok(!Object.values(totals).includes(0), `the cases prove nothing, with ${summary}`);
+console.log(`${RUNS} cases passed, with ${summary}`);

@@ -1,6 +1,6 @@
 /**
  * `scripts/checks/check-readme.ts` runs the demo and own-log, `test/smoke/three-nodes.test.ts` runs
- * paxos-piggyback, and paxos-standalone has its own file.
+ * paxos-piggyback, and paxos-standalone and break-your-failover have their own files.
  */
 import { describe, expect, test } from "vitest";
 import { readShownOutput } from "../support/manual.ts";
@@ -47,21 +47,6 @@ describe("each example runs, and prints the expected output", () => {
     const [, found] = /found: '(.*)'/.exec(text) ?? [];
     const [, expected] = /expected: '(.*)'/.exec(text) ?? [];
     expect(JSON.parse(found ?? "")).not.toEqual(JSON.parse(expected ?? ""));
-  });
-
-  test("break-your-failover: invoices keep their numbers where both are one entry, and lose some where they are not", async () => {
-    const [together = "", apart = "", ...lost] = (await output("break-your-failover"))
-      .trimEnd()
-      .split("\n");
-    expect(together).toMatch(
-      /^number and invoice in one entry, killed at [1-9]\d* failpoints: no number is lost$/,
-    );
-    expect(apart).toMatch(
-      /^number and invoice one after the other, killed at [1-9]\d* failpoints: $/,
-    );
-    expect(lost).toContainEqual(
-      expect.stringMatching(/^ {2}server\/after-sequence: no invoice has number \d+$/),
-    );
   });
 
   test("replicated-map: no key is lost when the leader is killed", async () => {

@@ -59,18 +59,18 @@ const CASES: Record<string, (file: string) => Promise<void>> = {
     });
   },
   "break-your-failover.ts": async (file) => {
-    const { create, toCommand } = load(file, "Ledger", "type Shop");
-    const apart: Subject<Machine<{ invoices: Table<number> }>> = {
+    const { create, toCommand } = load(file, "Ledger", "// Part 2");
+    const alone: Subject<Machine<{ invoices: Table<{ number: number }> }>> = {
       create,
-      valid: [{ id: "ID", number: 1 }],
-      validate: (body) => ({ bytes: toCommand(decode(body).id, decode(body).number) }),
+      valid: [{ id: "ID", cents: 1 }],
+      validate: (body) => ({ bytes: toCommand(decode(body).id, decode(body).cents) }),
       state: ({ invoices }) => [...invoices],
     };
-    await simulate(apart);
+    await simulate(alone);
     await simulate({
-      ...apart,
-      validate: (body) => ({ bytes: toCommand(decode(body).id), takesNumber: true }),
-      numbers: ({ invoices }) => invoices.values(),
+      ...alone,
+      validate: (body) => ({ bytes: alone.validate(body)?.bytes, takesNumber: true }),
+      numbers: ({ invoices }) => [...invoices.values()].map(({ number }) => number),
     });
   },
   "adopt-a-raft-log/main.ts": async (file) => {

@@ -155,7 +155,11 @@ function ways(tarball: string): readonly Way[] {
 function jest(tarball: string): readonly Way[] {
   const install = [
     ...["npm", "install", "--ignore-scripts", "--prefer-offline", tarball],
-    ...["jest@30.5.2", "@babel/preset-env@7.29.20", `fast-check@${manifest.devDependencies["fast-check"]}`],
+    ...[
+      "jest@30.5.2",
+      "@babel/preset-env@7.29.20",
+      `fast-check@${manifest.devDependencies["fast-check"]}`,
+    ],
   ];
   const application = readFileSync(
     join(root, "scripts/checks/package/jest-application.js"),

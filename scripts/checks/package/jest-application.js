@@ -55,17 +55,21 @@ test(
   TIMEOUT_MS,
 );
 
-test("checkMachine finds a series that follows the local year, and restores the time zone", async () => {
-  const check = (getYear) => {
-    const issue = (_tables, _input, tx) => tx.nextNumber(`invoices/${getYear(tx.now)}`);
-    const machine = defineMachine({ state: {}, commands: { issue } });
-    return checkMachine(machine, { commands: { issue: fc.nat() }, seed: 1, runs: 3 });
-  };
-  const before = new Date(0).toString();
-  await check((date) => date.getUTCFullYear());
-  await expect(check((date) => date.getFullYear())).rejects.toThrow("depends on the time zone");
-  expect(new Date(0).toString()).toBe(before);
-}, TIMEOUT_MS);
+test(
+  "checkMachine finds a series that follows the local year, and restores the time zone",
+  async () => {
+    const check = (getYear) => {
+      const issue = (_tables, _input, tx) => tx.nextNumber(`invoices/${getYear(tx.now)}`);
+      const machine = defineMachine({ state: {}, commands: { issue } });
+      return checkMachine(machine, { commands: { issue: fc.nat() }, seed: 1, runs: 3 });
+    };
+    const before = new Date(0).toString();
+    await check((date) => date.getUTCFullYear());
+    await expect(check((date) => date.getFullYear())).rejects.toThrow("depends on the time zone");
+    expect(new Date(0).toString()).toBe(before);
+  },
+  TIMEOUT_MS,
+);
 
 test.failing("a test times out, and leaves its cluster running", async () => {
   const cluster = await TestCluster.start({ machines });

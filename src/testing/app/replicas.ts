@@ -175,7 +175,7 @@ function describeCall({ batches }: Round): Effect {
     return { result: show(decodeValue(result.value)), changes: { numbers, writes } };
   }
   if (result.code === "TSO_COMMAND_REFUSED") {
-return { result: result.code, failure: "", refusal: result.detail };
-}
+    return { result: result.code, failure: "", refusal: result.detail };
+  }
   return { result: result.code, failure: result.detail, thrown: { error: causes.get(result) } };
 }

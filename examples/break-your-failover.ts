@@ -80,9 +80,12 @@ function propose(log: Channel, id: string, { cents }: Request) {
   return log.proposeTogether([number], toCommand(id, cents));
 }
 
-/** Lists every field, so that one that a snapshot omits is noticed. Spread each map. */
-function describeState({ invoices }: Machine): string {
-  return JSON.stringify([...invoices]);
+/**
+ * Lists every field, so that one that a snapshot omits is noticed. Spread each `SnapshotMap`,
+ * because `assert` cannot see its entries.
+ */
+function describeState({ invoices }: Machine): unknown {
+  return { invoices: [...invoices] };
 }
 
 /** Compares the state with the answer that each request received, by its ID. */
@@ -174,7 +177,7 @@ async function checkNodes(cluster: Cluster, answers: Map<string, Uint8Array>): P
   );
 }
 
-const { SEED = "1", RUNS = "10" } = process.env;
+const { SEED = "1", RUNS = "20" } = process.env;
 const anyRounds = fc.array(anyRound, { minLength: 1, maxLength: 4 });
 await fc.assert(fc.asyncProperty(fc.nat(), anyRounds, runCase), {
   seed: Number(SEED),

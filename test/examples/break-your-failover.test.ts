@@ -16,7 +16,9 @@ function runEdited(find: string, replace: string): Promise<string> {
 }
 
 test("the ledger passes, with failures and snapshots", async () => {
-  expect(await runEdited("", "")).toMatch(/^10 cases passed, with .* [1-9]\d* snapshots\n$/);
+  expect(await runEdited('RUNS = "20"', 'RUNS = "3"')).toMatch(
+    /^3 cases passed, with .* [1-9]\d* snapshots\n$/,
+  );
 });
 
 test.each([

@@ -3,12 +3,16 @@ import { describe, expect, test } from "vitest";
 import { fillMutantsColumn, PAGE, readRows } from "../../scripts/generators/mutant-counts/page.ts";
 import { selectMutants } from "../mutants/all.ts";
 import { GUARANTEES } from "../mutants/guarantees.ts";
+import { listTestsThatImport } from "../support/test-files.ts";
 
 const root = new URL("../../", import.meta.url);
 const reference = readFileSync(new URL("docs/reference/guarantees.md", root), "utf8");
 const guarantees = reference.match(/(?<=^### ).*/gm) ?? [];
 const page = readFileSync(PAGE, "utf8");
 const rows = readRows(page);
+const propertyFiles = listTestsThatImport("property.ts");
+
+const listFiles = (cell: string) => [...cell.matchAll(/`([^`]+)`/g)].map(([, file = ""]) => file);
 
 test("the mutants use the headings of docs/reference/guarantees.md", () => {
   expect(Object.values(GUARANTEES)).toEqual(guarantees);
@@ -30,8 +34,10 @@ describe("docs/internals/guarantee-tests.md", () => {
     for (const filter of filters) expect(selectMutants([filter]), filter).not.toEqual([]);
   });
 
-  test.each(rows)("%s", (title = "", _reason, tests = "", mutants = "") => {
-    const files = [...tests.matchAll(/`([^`]+)`/g)].map(([, file = ""]) => file);
+  test.each(rows)("%s", (title = "", _reason, properties = "", tests = "", mutants = "") => {
+    expect(properties, "the row names a property, or says why it has none").toMatch(/^`|^None: ./);
+    for (const file of listFiles(properties)) expect(propertyFiles).toContain(file);
+    const files = [...listFiles(properties), ...listFiles(tests)];
     expect(files.length, "the row lists its tests").toBeGreaterThan(0);
     for (const file of files) expect(existsSync(new URL(file, root)), file).toBe(true);
     const counts = (mutants.match(/\d+/g) ?? []).map(Number);

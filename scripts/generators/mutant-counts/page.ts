@@ -14,7 +14,8 @@ export function readRows(page: string): string[][] {
 
 export function fillMutantsColumn(page: string): string {
   const rows = readRows(page).map(
-    ([title = "", reason, tests]) => `| ${title} | ${reason} | ${tests} | ${countMutants(title)} |`,
+    ([title = "", reason, properties, tests]) =>
+      `| ${title} | ${reason} | ${properties} | ${tests} | ${countMutants(title)} |`,
   );
   return page.replace(ROWS, () => rows.join("\n"));
 }

@@ -155,16 +155,20 @@ class Shop {
     );
     await Promise.all(claimed.map((order) => this.#attempt(client, order, {})));
     expect(this.#violations).toEqual([]);
-    for (const key of ["plain", "offset"] as const)
+    for (const key of ["plain", "offset"] as const) {
       this.#checkSequence(key, (await client.peekSeq(key))?.next);
+    }
   }
 
   async #runTurns(): Promise<void> {
     const cluster = this.#cluster;
     const running: Promise<void>[] = [];
     for (const { client, calls, pauseMs, next } of this.#plan.turns) {
-      // Only calls without options share a block, so each of them gets a partner.
-      const all = [...calls, ...calls.filter(({ form }) => form === "no options")];
+      // Only calls without options share a block, so each gets partners, whose counts vary.
+      const partners = calls
+        .filter(({ form }) => form === "no options")
+        .flatMap((call) => [call, { ...call, count: this.#prng.pick([1, 3, 4]) }]);
+      const all = [...calls, ...partners];
       running.push(...all.map((call) => this.#order(this.#clients[client], call)));
       await cluster.pass(pauseMs);
       if (next === "close") {
@@ -379,9 +383,11 @@ property(
         onError: () => undefined,
       });
       const inserted = Array.from({ length: rows }, (_, id) => insert(id));
-      if (failure === "assign")
+      if (failure === "assign") {
         await Promise.all(inserted.map((row) => expect(numbers.assign(row)).rejects.toThrow()));
-      else expect((await numbers.sweep()).numbered).toBe(isBroken ? 0 : rows);
+      } else {
+        expect((await numbers.sweep()).numbered).toBe(isBroken ? 0 : rows);
+      }
 
       isBroken = false;
       const next = (first ?? 0n) + BigInt(rows);

@@ -58,6 +58,14 @@ const anyStep = fc.record({
         type: fc.constantFrom("isolate", "delay input", "crash", "close", "transfer"),
       }),
     },
+    {
+      weight: 2,
+      arbitrary: fc.record({
+        type: fc.constant("close after"),
+        /** The node is closed in whichever role this fault has left it. */
+        earlier: fc.constantFrom("isolate", "delay input"),
+      }),
+    },
     fc.record({ type: fc.constantFrom("crash all", "empty disk", "suspend") }),
     fc.record({ type: fc.constantFrom("join", "promote", "demote", "remove") }),
   ),

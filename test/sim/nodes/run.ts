@@ -185,6 +185,12 @@ class Run implements Surroundings {
       case "close":
         await place.caller?.node.close().catch(() => undefined); // a fault may cut the power first
         return this.#crash(place, lastsMs);
+      case "close after": {
+        const target = places.indexOf(place);
+        await this.#inject({ fault: { type: fault.earlier }, target, lastsMs: lastsMs + 50 });
+        await this.#serve(lastsMs);
+        return this.#inject({ fault: { type: "close" }, target, lastsMs: 0 });
+      }
       case "suspend":
         return world.timers.sleep(lastsMs);
       case "empty disk":

@@ -11,6 +11,8 @@ import type {
 
 /** The highest value of a tally. A command that would exceed it is refused. */
 export const TALLY_MAX = 9;
+/** The tally whose results and refusals are empty. */
+export const SILENT_TALLY = "_";
 
 /** The command `a3` adds 3 to the tally `a` and returns its new value. */
 export class TallyMachine implements StateMachine {
@@ -83,9 +85,10 @@ function add(
   if (text === "throw") throw new Error("this machine has a bug");
   const key = text.slice(0, 1);
   const value = (tallies.get(key) ?? 0) + Number(text.slice(1));
-  if (value > TALLY_MAX) return { accepted: false, result: encodeUtf8(`${key} is full`) };
+  const toResult = (message: string) => encodeUtf8(key === SILENT_TALLY ? "" : message);
+  if (value > TALLY_MAX) return { accepted: false, result: toResult(`${key} is full`) };
   tallies.set(key, value);
-  return { accepted: true, result: encodeUtf8(`${key}${value}`) };
+  return { accepted: true, result: toResult(`${key}${value}`) };
 }
 
 async function* slowly(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {

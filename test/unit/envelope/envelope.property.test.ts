@@ -11,7 +11,7 @@ import { slot } from "../../../src/base/ids.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { type EntryOutcome, entryOutcomeCodec, frameCodec } from "../../../src/envelope/frame.ts";
 import type { AppliedAt, Prepared, StateMachine } from "../../../src/log.ts";
-import { TALLY_MAX, TallyMachine } from "../../support/paxos/tally-machine.ts";
+import { SILENT_TALLY, TALLY_MAX, TallyMachine } from "../../support/paxos/tally-machine.ts";
 import { property } from "../../support/property.ts";
 
 interface Addition {
@@ -28,7 +28,7 @@ const AT: AppliedAt = { slot: slot(1), epoch: epoch(1n), earlier: [] };
 
 const anyAddition: fc.Arbitrary<Addition> = fc.record({
   channel: fc.constantFrom(...CHANNELS),
-  key: fc.constantFrom("a", "b"),
+  key: fc.constantFrom("a", SILENT_TALLY),
   number: fc.integer({ min: 1, max: 4 }),
 });
 const anyEntry = fc.oneof(
@@ -50,6 +50,7 @@ property(
       expect(world.machines.map(({ open }) => open)).toEqual([0, 0, 0]);
     }
   }),
+  { quickRuns: 100, coreRuns: 25 },
 );
 
 property(
@@ -167,7 +168,7 @@ function foretell(
   for (const [part, { channel, key, number }] of entry.entries()) {
     const sum = (next[channel]?.[key] ?? 0) + number;
     if (sum > TALLY_MAX) {
-      const result = encodeUtf8(`${key} is full`);
+      const result = encodeUtf8(key === SILENT_TALLY ? "" : `${key} is full`);
       return {
         outcome:
           entry.length === 1
@@ -177,11 +178,8 @@ function foretell(
       };
     }
     next = { ...next, [channel]: { ...next[channel], [key]: sum } };
-    results.push(
-      part > 0 && part === entry.length - 1
-        ? [`${key}${sum}`, ...results].join(" after ")
-        : `${key}${sum}`,
-    );
+    const own = key === SILENT_TALLY ? "" : `${key}${sum}`;
+    results.push(part === entry.length - 1 ? [own, ...results].join(" after ") : own);
   }
   return { outcome: { type: "applied", results: results.map(encodeUtf8) }, sums: next };
 }

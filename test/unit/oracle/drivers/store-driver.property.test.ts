@@ -86,6 +86,8 @@ class World {
   /** Each call also uses a new sequence, which shows whether that call was stored. */
   readonly refusedKeys: string[] = [];
   readonly granted = new Set<bigint | undefined>();
+  /** The epoch of each request that has passed the fence, in order of arrival. */
+  readonly admitted: Epoch[] = [];
   /** The shared counter as far as callers know. */
   acknowledged = 0n;
   fence = 0n;
@@ -119,6 +121,12 @@ class World {
     return arrive !== undefined;
   }
 
+  admit(leader: Epoch): boolean {
+    if (leader !== this.fence) return false;
+    this.admitted.push(leader);
+    return true;
+  }
+
   open(leader: Epoch): readonly OracleChange[] {
     if (leader < this.fence) throw new OracleError("TSO_FENCED", "the fence is higher");
     this.fence = leader;
@@ -129,7 +137,7 @@ class World {
     if (fate === "refused" || fate === "too large") {
       return { notApplied: fate, isTooLarge: fate === "too large" };
     }
-    if (leader !== this.fence) return "fenced";
+    if (!this.admit(leader)) return "fenced";
     for (const change of changes) this.tables.change(change);
     return "committed";
   }
@@ -145,7 +153,7 @@ class Server {
 
   constructor(world: World, { confirms, batchBytes }: Options) {
     const confirm: FencedStore["confirm"] = (leader) =>
-      world.send((fate) => (fate === "refused" ? undefined : leader === world.fence));
+      world.send((fate) => (fate === "refused" ? undefined : world.admit(leader)));
     const store: FencedStore = {
       batchBytes,
       open: (leader) => world.send(() => world.open(leader)),
@@ -184,10 +192,15 @@ class Server {
   async confirm(view: boolean): Promise<void> {
     const world = this.#world;
     const { fence, acknowledged } = world;
+    const admittedBefore = world.admitted.length;
     const leader = this.#epoch;
     if (!(await this.driver.confirm(leader, { view }))) return;
     reached.note("confirmed");
     world.check(leader >= fence, "an epoch that had ended is not confirmed");
+    world.check(
+      world.admitted.includes(leader, admittedBefore),
+      "a confirmation rests on a request that arrived after the call began",
+    );
     world.check(!view || this.checkView() >= acknowledged, "a confirmed view is current");
   }
 

@@ -48,6 +48,21 @@ test.each([
   deepStrictEqual(decodeValue(Buffer.from(hex, "hex")), sample);
 });
 
+// These are the boundaries of the range that msgpackr 2.1.4 and later encode differently.
+test.each([
+  [2 ** 32 * 1_000 - 1, "d7ffee2e1f00ffffffff"],
+  [2 ** 32 * 1_000 + 1, "c70cff000f42400000000100000000"],
+  [2 ** 34 * 1_000 - 1, "c70cff3b8b87c000000003ffffffff"],
+  [2 ** 34 * 1_000, "c70cff000000000000000400000000"],
+])("the Date at %i ms has its released bytes", (unixMs, hex) => {
+  expect(encode(new Date(unixMs)).toString("hex")).toBe(hex);
+  deepStrictEqual(decodeValue(Buffer.from(hex, "hex")), new Date(unixMs));
+});
+
+test("Dates after 2106 have msgpackr's bytes while its buffer grows", () => {
+  check(Array.from({ length: 10_000 }, (_, at) => new Date(2 ** 32 * 1_000 + at)));
+});
+
 test.each([
   [15, "af", "c40f", "9f", "8f"],
   [16, "b0", "c410", "dc0010", "de0010"],

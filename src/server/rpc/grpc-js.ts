@@ -21,7 +21,10 @@ import { bareHost } from "../../net/host.ts";
 import { isLoopbackHost } from "../../net/loopback.ts";
 
 /** @throws Error if `server` already has one of the methods. */
-export function mountOnGrpcJs(server: Server, methods: readonly UnaryMethod[]): void {
+export function mountOnGrpcJs(
+  server: Pick<Server, "addService">,
+  methods: readonly UnaryMethod[],
+): void {
   const definition: Record<string, ServiceDefinition[string]> = {};
   const implementation: UntypedServiceImplementation = {};
   for (const method of methods) {
@@ -49,7 +52,7 @@ export function mountOnGrpcJs(server: Server, methods: readonly UnaryMethod[]): 
  * processed calls, which leaves gaps in sequences. grpc-js does not expose this limit, so it is set
  * in the internal options from which grpc-js creates its HTTP/2 server. Node 20 ignores it.
  */
-function allowResets(server: Server): void {
+function allowResets(server: object): void {
   const options: unknown = Reflect.get(server, "commonServerOptions");
   if (typeof options === "object" && options !== null) {
     Object.assign(options, { streamResetBurst: RESETS_MAX, streamResetRate: RESETS_MAX });

@@ -3,8 +3,8 @@
  * commit), and runs a test program and the README's. Then runs the former and an application's tests in
  * Jest, and bundles programs with esbuild, webpack and Next.js. This takes minutes, because a package
  * manager that builds from a git URL first installs all development dependencies. Finally, it installs
- * the package with other releases of msgpackr, grpc-js and each optional peer, which needs PostgreSQL
- * and nats-server.
+ * the package with other releases of msgpackr, grpc-js and each optional peer, which needs
+ * PostgreSQL and nats-server.
  *
  *     npx tsx scripts/checks/check-installs.ts [NAME]    # only the cases whose name contains NAME
  */

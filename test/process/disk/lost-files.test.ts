@@ -1,5 +1,6 @@
 /** Data that is moved or deleted under a running node, and RocksDB without its log file. */
 import { execFileSync } from "node:child_process";
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { defineMachine, startNode, table } from "tsoracle/app";
 import { afterAll, describe, expect, onTestFinished, test } from "vitest";
@@ -83,11 +84,13 @@ for (const storage of ["wal", "rocksdb"] as const) {
 }
 
 test("a node on wal closes although its directory was deleted", async () => {
-  const { start, shell } = prepare();
+  const { directory, start, shell } = prepare();
   const node = await start("wal");
   await node.machines.ledger.issue("before");
   shell("rm -r data");
   await node.close();
+  await expect(node.done).resolves.toBeUndefined();
+  expect(existsSync(directory), "closing does not recreate the directory").toBe(false);
 });
 
 describe.skipIf(lacksRocksdb)("a stopped node on RocksDB", () => {

@@ -277,7 +277,12 @@ describe("closing", () => {
   test("is not held up at all by a client that is idle", async () => {
     const world = await served();
     await nextTimestamp(world.client);
-    await world.server.close({ graceMs: 600_000 });
+    const closing = world.server.close({ graceMs: 600_000 });
+    const onClosed = vi.fn();
+    closing.then(onClosed, onClosed);
+    await expect.poll(() => onClosed, { timeout: 10_000 }).toHaveBeenCalled();
+    await closing;
+    expect((await world.client.call("GetTs", { count: 1 })).code).toBe(status.UNAVAILABLE);
   });
 
   test("can be repeated, concurrently or later, and works with `await using`", async () => {

@@ -314,10 +314,18 @@ function recordErrors() {
 test("a command that stores Date.now() is reported once two replicas have read different times", async () => {
   const cluster = await start({ replication: "inputs", machines: storing(() => Date.now()) });
   const node = cluster.node(1);
-  const isReported = (id: number) =>
-    !cluster.isRunning(id) || cluster.node(id).status().problems.length > 0;
+  // If two replicas read the same time, the third is outvoted, and stops with a fault.
+  const listReports = () => [
+    ...cluster.faults,
+    ...cluster.ids.flatMap((id) =>
+      cluster.isRunning(id) ? cluster.node(id).status().problems : [],
+    ),
+  ];
   await cluster.until("the difference is reported", async () => {
     await node.machines.notes.add().catch(() => undefined);
-    return cluster.ids.some(isReported);
+    return listReports().length > 0;
   });
+  expect(listReports()).toContainEqual(
+    expect.stringMatching(/machine notes on node \d differs from node \d.*not deterministic/),
+  );
 });

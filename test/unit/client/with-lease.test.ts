@@ -294,13 +294,16 @@ test("the function is not called if the lease was lost, or the call aborted, whi
 });
 
 test("the next renewal is sent in time even if renewals are slow", async () => {
-  const { world, hold } = leased([
+  const { world, events, hold, isHeldByServer } = leased([
     { answer: "granted", takesMs: 2 },
     ...Array.from({ length: 20 }, () => ({ answer: "granted" as const, takesMs: 3_500 })),
   ]);
-  const result = hold(() => until(world, 60_000));
+  const result = hold(() => until(world, 60_000).then(isHeldByServer));
   await world.run(70_000);
-  await result;
+  expect(await result, "the server still holds the lease").toBe(true);
+  // A renewal takes more than a third of the TTL, so the next one is due as soon as it ends.
+  const renewals = events.filter((event) => event.startsWith("renew"));
+  expect(renewals).toHaveLength(Math.ceil((60_000 - TTL_MS / 3) / 3_500));
 });
 
 test("an error of the function is thrown, and the lease is released", async () => {

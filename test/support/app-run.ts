@@ -97,7 +97,10 @@ export class Run {
   /** The numbers that `getSeq` took from the ledger's sequence. */
   readonly numbers: Operation<bigint>[] = [];
   readonly timestamps: Operation<bigint>[] = [];
-  /** With their IDs in the log. A removed node that was started with `join` refuses to restart. */
+  /**
+   * The nodes that may have been removed, with their IDs in the log. A removed node that was
+   * started with `join` refuses to restart.
+   */
   readonly maybeRemoved = new Map<number, number>();
   readonly releases = new Map<number, number>();
   readonly #prng = createPrng(1);

@@ -1,14 +1,13 @@
 /**
- * Pages in a headless Chromium of the system. playwright-core drives it, and brings none of its
- * own.
+ * Opens pages in the system's headless Chromium. playwright-core drives it, and bundles no browser.
  */
 
 import { createRequire } from "node:module";
 import { CHROMIUM } from "./tools.ts";
 
 /**
- * As much of playwright-core as is used: its own types need the DOM's, which the sources are not
- * checked with.
+ * The subset of playwright-core that tests use. Its own types need the DOM library, which the type
+ * check excludes.
  */
 interface Playwright {
   readonly chromium: {
@@ -41,10 +40,10 @@ export interface BrowserPage {
   };
   goto(url: string): Promise<unknown>;
   close(): Promise<void>;
-  /** @param script whose value is sent back. */
+  /** Evaluates `script` in the page, and returns its value. */
   evaluate<Value>(script: string): Promise<Value>;
   screenshot(options?: { readonly fullPage: boolean }): Promise<Uint8Array>;
-  /** The element as screen readers find it. */
+  /** Gives access to the element's accessibility tree. */
   locator(selector: string): { ariaSnapshot(): Promise<string> };
   click(selector: string): Promise<void>;
   textContent(selector: string): Promise<string | null>;
@@ -59,7 +58,7 @@ const FLAGS = [
   ...["--disable-background-networking", "--disable-component-update", "--disable-sync"],
 ];
 
-/** With an empty profile, which goes when it is closed. */
+/** Launches Chromium with an empty profile, which is deleted when the browser closes. */
 export function launchChromium(): Promise<Browser> {
   const { chromium }: Playwright = require("playwright-core");
   return chromium.launch({ executablePath: CHROMIUM, args: FLAGS });

@@ -1,7 +1,7 @@
 /**
- * Scenarios as text: blocks of commands, `----`, and what they print, a blank line between blocks,
- * `#` for comments. A test runs the commands and compares. With UPDATE=1 the file is rewritten with
- * what was printed: read the difference before it is committed.
+ * Runs text scenarios. Each block has commands, a `----` line and the expected output. Blank lines
+ * separate blocks, and `#` starts a comment. With UPDATE=1, the file is rewritten with the actual
+ * output, so review the diff before you commit it.
  */
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 
@@ -18,7 +18,7 @@ export function listScenarios(): readonly { readonly name: string; readonly file
     .map((path) => ({ name: path.replace(/\.txt$/, ""), file: new URL(path, folder) }));
 }
 
-/** @returns the file as it is, and as it would be if it told of what happens. */
+/** @returns the file's contents, and the same scenario with the actual output */
 export function runScenario(
   file: URL,
   run: (command: readonly string[]) => string,

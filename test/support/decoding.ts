@@ -1,6 +1,6 @@
 /**
- * What every decoder owes: bytes that it cannot read are refused by one error, and what it reads is
- * of the type it claims.
+ * Checks the contract of every decoder: it rejects invalid bytes with TSO_WRONG_FORMAT, and
+ * otherwise returns a value of its declared type.
  */
 
 import { crc32 } from "node:zlib";
@@ -14,8 +14,8 @@ const U64_MAX = 2n ** 64n - 1n;
 const EPOCHS = new Set(["epoch", "fence", "by"]);
 
 /**
- * "refused" by TSO_WRONG_FORMAT, or "decoded" into a value that is well formed and encodes and
- * decodes to itself. Throws otherwise.
+ * Returns "refused" for TSO_WRONG_FORMAT, or "decoded" for a well-formed value that survives a
+ * round trip. Throws in any other case.
  */
 export function checkDecoder<T>(codec: Codec<T>, bytes: Uint8Array): "refused" | "decoded" {
   const decoded = tryDecode(codec, bytes);
@@ -29,7 +29,7 @@ export function checkDecoder<T>(codec: Codec<T>, bytes: Uint8Array): "refused" |
   return "decoded";
 }
 
-/** `undefined` where the bytes are refused as they must be; any other error is thrown on. */
+/** Returns `undefined` if the codec throws TSO_WRONG_FORMAT, and rethrows any other error. */
 export function tryDecode<T>(
   codec: Codec<T>,
   bytes: Uint8Array,
@@ -81,8 +81,8 @@ export function fromHex(hex: string): Uint8Array {
 }
 
 /**
- * Nothing but whole numbers from 0 up, 64 bits, well-formed text, bytes, true and false, lists and
- * objects of these.
+ * Allows only non-negative integers within their range, well-formed strings, bytes, booleans, and
+ * arrays and objects of these.
  */
 function checkWellFormed(name: string, value: unknown): void {
   if (typeof value === "number") {

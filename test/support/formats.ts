@@ -30,7 +30,7 @@ export const MS = 1_798_000_000_000;
 export interface Row {
   readonly value: unknown;
   readonly write: () => Uint8Array | string | Promise<Uint8Array | string>;
-  /** Returns what `value` is. */
+  /** Decodes the frozen bytes. The result must equal `value`. */
   readonly read: (frozen: Uint8Array) => unknown;
 }
 export type Rows = Readonly<Record<string, Row>>;
@@ -101,7 +101,7 @@ export function tallyIn(frozen: Uint8Array): number | undefined {
   return app.tallies.get("a");
 }
 
-/** A file in a directory, whose other files are not read. */
+/** Returns the row for a file that is read independently of the rest of its directory. */
 export function file<T>(
   name: string,
   write: (disk: ReplacingDisk, value: T) => Promise<void>,

@@ -6,7 +6,7 @@ interface Said extends Partial<Omit<GrantedSince, "list" | "skip">> {
   readonly skip?: number | undefined;
 }
 
-/** What an operator tells `import` or `recover`, with the defaults of their flags. */
+/** Builds an operator's input to `import` or `recover`, with the defaults of their flags. */
 export function grantedSince({ list, skip, ...flags }: Said): GrantedSince {
   const sequences = Object.entries(list ?? {}).map(([key, next], at) => ({
     line: at + 1,

@@ -1,7 +1,7 @@
 /** Programs of Debian's package `prometheus`. */
 import { spawnSync } from "node:child_process";
 
-/** @returns what promtool objects to, with its output; nothing if all is well. */
+/** @returns promtool's exit code and output if it fails, or an empty string if it succeeds */
 export function promtool(args: readonly string[], input = ""): string {
   const { status, stdout, stderr } = spawnSync("promtool", args, { input, encoding: "utf8" });
   return status === 0 ? "" : `promtool ended with ${status}\n${stdout}${stderr}`;

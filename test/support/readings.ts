@@ -1,4 +1,6 @@
-/** What a node of a cluster of three, or a single server, reads of itself, to be varied. */
+/**
+ * Sample status readings of a single server and of a three-node cluster, which tests can override.
+ */
 import { epoch } from "../../src/base/epoch.ts";
 import type { LogStatus } from "../../src/log-status.ts";
 import type { ProcessReadings } from "../../src/monitoring/process-readings.ts";
@@ -11,7 +13,7 @@ export const START_MS = Date.UTC(2026, 0, 2, 12);
 const { serving } = runServing();
 const IDLE = readingsOf({ serving, version: "1.0.0", startedAtMs: START_MS });
 
-/** Of a single server that serves. */
+/** Returns the readings of a single server that is serving. */
 export function serverReadings(changes: Partial<ServerReadings> = {}): ServerReadings {
   const readings: ServerReadings = {
     ...IDLE,
@@ -27,7 +29,7 @@ export function serverReadings(changes: Partial<ServerReadings> = {}): ServerRea
   return { ...readings, findings: listFindings(readings, START_MS) };
 }
 
-/** Of node 1, which leads nodes 2 and 3. */
+/** Returns the log status of node 1, which leads nodes 2 and 3. */
 export function logStatus(changes: Partial<LogStatus> = {}): LogStatus {
   const ids = [1, 2, 3];
   return {
@@ -63,7 +65,7 @@ export function peerStatus(node: number, changes: Partial<Peer> = {}): Peer {
   return { node, connected: true, problem: undefined, lag: 0, lacking: [], ...changes };
 }
 
-/** Of node 2, which follows node 1. */
+/** Returns the readings of node 2, which follows node 1. */
 export function followerReadings(changes: Partial<LogStatus> = {}): ServerReadings {
   return serverReadings({
     serving: false,

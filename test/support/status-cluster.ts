@@ -106,7 +106,7 @@ export class StatusCluster {
     return [...this.#nodes.values()].find(({ server }) => server.state.type === "serving")?.id;
   }
 
-  /** Callers that take timestamps and numbers until the end, and rest between their calls. */
+  /** Starts callers that take timestamps and numbers, with pauses, until `close`. */
   call(callers: number): void {
     const call = async (caller: number): Promise<void> => {
       while (!this.#isOver) {

@@ -1,9 +1,9 @@
 import { setTimeout as delay } from "node:timers/promises";
 
-/** For one step to be seen: only a hang takes as long. */
+/** The timeout for one wait, which only a hang should reach. */
 const PATIENCE_MS = 60_000;
 
-/** Looks again and again, until there is something. */
+/** Polls `look` until it returns a value other than `undefined`. */
 export async function until<T>(
   what: string,
   look: () => T | undefined | Promise<T | undefined>,

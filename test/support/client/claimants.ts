@@ -1,6 +1,6 @@
 /**
- * Callers that ask for numbers until they have them, for tests in which connections break and
- * servers die. Half of them have claims of their own; the others ask with that of an error.
+ * Callers that retry until they receive their numbers, for tests in which connections break and
+ * servers die. Some calls supply a claim, and the others retry with the claim from their error.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Prng } from "../../../src/base/prng.ts";
@@ -24,9 +24,9 @@ function nameOf(number: number): string {
 
 export class Claimants {
   readonly #options: ClaimantOptions;
-  /** By claim, the first of its values. */
+  /** The first number of each claim's block. */
   readonly #taken = new Map<string, bigint>();
-  /** What no claim may do, in sentences. */
+  /** Descriptions of the violations found so far. */
   readonly violations: string[] = [];
   /** Calls that failed, and were repeated. */
   failures = 0;
@@ -53,7 +53,7 @@ export class Claimants {
     );
   }
 
-  /** Whether each number from 0 on belongs to exactly one claim. */
+  /** Checks that each number from 0 belongs to exactly one claim, and returns all violations. */
   check(): readonly string[] {
     const owners = new Map<bigint, string>();
     for (const [name, start] of this.#taken) {
@@ -73,7 +73,7 @@ export class Claimants {
     const earlier = random.chance(0.2) ? 1 + random.below(this.#names) : this.#names;
     const name = nameOf(earlier);
     for (;;) {
-      // a new client now and then, as after a restart of its process
+      // Each attempt uses a new client, as after a restart of the caller's process.
       const client = OracleClient.connect(this.#options.endpoints(), CLIENT_OPTIONS);
       try {
         for (let calls = 0; calls < 20; calls++) {
@@ -91,7 +91,9 @@ export class Claimants {
     }
   }
 
-  /** New claims that travel together, at times with a date, until each has its number. */
+  /**
+   * Sends new claims concurrently, sometimes with `since`, and retries until each has its number.
+   */
   async #takeMany(): Promise<void> {
     const { endpoints, key, random } = this.#options;
     let names = Array.from({ length: 8 + random.below(24) }, () => nameOf(++this.#names));
@@ -114,7 +116,7 @@ export class Claimants {
     }
   }
 
-  /** Calls without a claim. Where one fails, another client asks for what it may have taken. */
+  /** Makes calls without a claim. If one fails, a new client retries with the error's claim. */
   async #takePlain(): Promise<void> {
     const { endpoints, key, random } = this.#options;
     let claim: string | undefined;

@@ -11,7 +11,7 @@ export interface Invoice extends PendingRow {
   number: bigint | null;
 }
 
-/** It has no constraints, so that it cannot hide a duplicate. */
+/** A table without constraints, so that it cannot hide a duplicate. */
 export class InvoiceTable {
   readonly rows = new Map<string, Invoice>();
 

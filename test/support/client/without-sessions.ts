@@ -1,9 +1,9 @@
-/** Servers of `tsoracle.v1` alone, which know no method that opens a session. */
+/** Imitates servers that implement only `tsoracle.v1`, and so cannot open sessions. */
 import type { Http2Server, ServerHttp2Stream } from "node:http2";
 import { status } from "@grpc/grpc-js";
 import type { Transport } from "../../../src/client/connection/transport.ts";
 
-/** `transport`, as if its servers kept no sessions. */
+/** Wraps `transport` so that its servers appear not to support sessions. */
 export function withoutSessions(transport: Transport): Transport {
   const send: Transport["send"] = (endpoint, method, request, done) => {
     if (method !== "openSession") return transport.send(endpoint, method, request, done);
@@ -21,7 +21,7 @@ export function withoutSessions(transport: Transport): Transport {
   };
 }
 
-/** Calls `handle` for each request that a server without sessions would look at. */
+/** Refuses `OpenSession` as unimplemented, and passes all other requests to `handle`. */
 export function onRequest(server: Http2Server, handle: (stream: ServerHttp2Stream) => void): void {
   server.on("stream", (stream, headers) => {
     if (!String(headers[":path"]).endsWith("/OpenSession")) return handle(stream);

@@ -3,8 +3,8 @@ import type { DirectoryLock, Disk, DiskFile } from "../../../src/disk/disk.ts";
 import { DiskCrashed, type FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 
 /**
- * `before`: the operation is not done. `after`: it is done, and the process never hears of it.
- * Operations are counted from 1.
+ * The operation at which a process crashes, counted from 1. With `before`, the operation has no
+ * effect. With `after`, it takes effect, but the process never sees the result.
  */
 export interface CrashPoint {
   readonly operation: number;
@@ -12,8 +12,8 @@ export interface CrashPoint {
 }
 
 /**
- * The disk as a process sees it that dies. `faulty` is what it leaves: `powerCut` and `kill` tell
- * what the next process finds.
+ * Returns the disk of a process that crashes at the given point. Afterwards, `faulty.powerCut` or
+ * `faulty.kill` returns the disk that the next process finds.
  */
 export function crashingDisk(faulty: FaultyDisk, { operation, when }: CrashPoint): Disk {
   if (when === "before") {
@@ -30,8 +30,8 @@ export function crashingDisk(faulty: FaultyDisk, { operation, when }: CrashPoint
 }
 
 /**
- * A disk that calls `done` after each operation that succeeded; what that throws is what the caller
- * sees.
+ * Wraps a disk to call `done` after each successful operation. If `done` throws, the operation
+ * rejects with that error.
  */
 function observedDisk(disk: Disk, done: () => void): Disk {
   const observed = async <T>(operation: Promise<T>): Promise<T> => {
@@ -72,7 +72,7 @@ export function withoutLock(disk: Disk): Disk {
   return { ...observedDisk(disk, () => undefined), lock: async () => lock };
 }
 
-/** What an operation fails with in a process that is dead: its own error, wrapped or not. */
+/** Whether the error, or one of its causes, is a simulated crash. */
 export function isCrash(error: unknown): boolean {
   return error instanceof DiskCrashed || (error instanceof Error && isCrash(error.cause));
 }

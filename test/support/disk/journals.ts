@@ -10,7 +10,7 @@ import { segmentName } from "../../../src/disk/recovery.ts";
 import type { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 
 export const DIRECTORY = "/data";
-/** Seven sectors for frames behind the header. */
+/** A segment has room for its header and seven sectors of frames. */
 export const SEGMENT_BYTES = 4_096;
 
 const FILLING = 0x5a;
@@ -20,11 +20,11 @@ export interface Opened {
   /** What was replayed, in order. */
   readonly entries: readonly number[];
   readonly kinds: readonly Frame["kind"][];
-  /** How often the journal was opened or made, this time included. */
+  /** The number of times that the journal has been created or opened, including this one. */
   readonly opens: number;
 }
 
-/** Entry `entry`, and `bytes` more to make the frame longer. */
+/** Returns the frame content for `entry`, with `bytes` bytes of padding. */
 export function contentOf(entry: number, { bytes = 0, opens = 1 } = {}): FrameContent {
   return {
     meta: metaOf(opens),
@@ -37,7 +37,7 @@ export function makeJournal(disk: Disk, { segmentBytes = SEGMENT_BYTES } = {}): 
   return createJournal({ disk, directory: DIRECTORY, segmentBytes }, contentOf(1));
 }
 
-/** A journal that holds entries 1 to `entries`, a sector each, and is closed. */
+/** Writes a journal with entries 1 to `entries`, one per sector, and closes it. */
 export async function filledDisk(disk: FaultyDisk, entries: number): Promise<FaultyDisk> {
   const journal = await makeJournal(disk);
   for (let entry = 2; entry <= entries; entry++) await journal.append(contentOf(entry));
@@ -71,7 +71,7 @@ export async function reopen(disk: Disk, { segmentBytes = SEGMENT_BYTES } = {}):
   return { journal, entries, kinds, opens };
 }
 
-/** Opens and closes again. @returns the entries found */
+/** Opens and closes the journal, and returns the entries that it replayed. */
 export async function entriesOn(disk: Disk): Promise<readonly number[]> {
   const { journal, entries } = await reopen(disk);
   await journal.close();
@@ -87,7 +87,7 @@ export function segmentPath(number: number): string {
   return `${DIRECTORY}/${segmentName(number)}`;
 }
 
-/** The error that `work` rejects with, which is one of ours. */
+/** Returns the `OracleError` with which `work` rejects. Throws on any other outcome. */
 export async function refusalOf(work: Promise<unknown>): Promise<OracleError> {
   const error = await work.then(
     () => undefined,

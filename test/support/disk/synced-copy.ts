@@ -1,18 +1,18 @@
 /**
- * A real disk with a copy beside it that gets only what was synced: bytes with `datasync`, names
- * with `syncDirectory`. So a process that is killed leaves both what a kill leaves, and what a
- * power cut would have left in the worst case.
+ * Wraps a real disk, and maintains a copy that receives only synced data: contents at `datasync`,
+ * and names at `syncDirectory`. After the process is killed, the copy shows what a power cut would
+ * have left in the worst case.
  */
 import { cpSync, rmSync } from "node:fs";
 import { link, mkdir, mkdtemp, open, readdir, rm, writeFile } from "node:fs/promises";
 import { join, relative } from "node:path";
 import type { Disk, DiskFile } from "../../../src/disk/disk.ts";
 
-/** The copy of a file, whatever names it has. */
+/** The copy of a file, which is independent of the file's names. */
 interface Copy {
-  /** A name that no other process uses, and that stays. */
+  /** A permanent path that no other process uses. */
   readonly path: string;
-  /** Written to the file, and not to this. */
+  /** The writes that have reached the file, but not yet this copy. */
   unsynced: Written[];
 }
 
@@ -25,19 +25,19 @@ function copyOf(directory: string): string {
   return `${directory}.synced`;
 }
 
-/** The power was cut: `directory` holds only what had been synced. It must not be open. */
+/** Simulates a power cut by replacing `directory`, which must not be open, with its synced copy. */
 export function loseUnsynced(directory: string): void {
   rmSync(directory, { recursive: true, force: true });
   cpSync(copyOf(directory), directory, { recursive: true });
 }
 
-/** `disk`, with a copy of all that is in `directory`. */
+/** Wraps `disk` to maintain a synced copy of `directory`. */
 export function withSyncedCopy(disk: Disk, directory: string): Disk {
   const inCopy = (path: string): string => join(copyOf(directory), relative(directory, path));
   const isCopied = (path: string): boolean => !relative(directory, path).startsWith("..");
   /**
-   * By the names that the files have now, and by those that they have in the copy. Of files that
-   * this process has made, opened or named.
+   * The files that this process has created, opened or named. `current` is keyed by their present
+   * names, and `synced` by their names in the copy.
    */
   const current = new Map<string, Copy>();
   const synced = new Map<string, Copy>();

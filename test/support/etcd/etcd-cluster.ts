@@ -1,4 +1,4 @@
-/** Real members of etcd on loopback, on ports of the system. */
+/** A real etcd cluster on loopback, with ports that the system assigns. */
 
 import { cpSync, mkdtempSync, rmSync } from "node:fs";
 import { connect } from "node:net";

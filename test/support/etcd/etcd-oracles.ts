@@ -1,4 +1,4 @@
-/** Servers of `tsoracle serve etcd` in processes of their own, on one etcd cluster. */
+/** Separate `tsoracle serve etcd` processes that share one etcd cluster. */
 import { reservePorts } from "../processes/ports.ts";
 import { StoreOracles } from "../stores/store-oracles.ts";
 import type { EtcdCluster } from "./etcd-cluster.ts";

@@ -1,4 +1,4 @@
-/** A small defined machine for a host's log, and what tests read of it. */
+/** A small defined machine for a host's log, and functions that inspect it. */
 import { defineMachine, type EmbeddedApp, table } from "../../../src/app/index.ts";
 import { decodeRecord } from "../../../src/host-log/record.ts";
 import type { Entry } from "../../../src/host-log/replica.ts";

@@ -81,7 +81,7 @@ export class Hosts {
     this.backend = this.log.connect(isConsecutive);
   }
 
-  /** Gives later starts an empty storage for snapshots, and returns the newest of the old one. */
+  /** Gives later starts an empty snapshot store, and returns the old store's newest snapshot. */
   async replaceStorage(): Promise<Uint8Array> {
     const newest = await this.backend.loadSnapshot();
     this.backend = this.log.connect(this.backend.isConsecutive === true);

@@ -20,7 +20,7 @@ export class LossyLog {
     if (reusesPositions) this.last = position;
   }
 
-  /** Returns a backend with a new, empty storage for snapshots. */
+  /** Returns a backend with an empty snapshot store. */
   connect(isConsecutive: boolean): LogBackend {
     const snapshots = new Map<number, Uint8Array>();
     const listFrom = (from: number) => this.entries.filter(({ position }) => position >= from);

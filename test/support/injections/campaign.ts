@@ -19,9 +19,9 @@ import { injectIntoSingleNode } from "./single-injections.ts";
  * harder to trace to one failure.
  */
 const BATCH = 25;
-/** Few clients: the nodes need the processors, as they are restarted again and again. */
+/** The load is light, because the nodes need the CPU for their frequent restarts. */
 const LOAD: Load = { processes: 2, callers: 24, progress: 30 };
-/** Short, because a node that ends would wait this long for each dropped call. */
+/** The grace period is short, because a stopping node waits this long for a dropped call. */
 const NODE_ARGS = ["--shutdown-grace", "1s"] as const;
 
 export interface BatchOptions {
@@ -63,8 +63,8 @@ function split<T>(items: readonly T[], count: number): readonly (readonly T[])[]
 }
 
 /**
- * @param batch one of `batchesOf`
- * @returns the problems; where there are any, the history and the nodes' logs are kept
+ * @param batch an element of the result of `batchesOf`
+ * @returns the problems. If there are any, the history and the nodes' logs are saved.
  */
 export function runBatch(
   batch: readonly Injection[],

@@ -20,12 +20,10 @@ import { type Outcome, timed, waitForFailure } from "./outcome.ts";
 
 const PROGRAM = fileURLToPath(new URL("../processes/programs/failing-client.ts", import.meta.url));
 const CALLERS = 8;
-/** Numbers of callers; all other clients have smaller ones. */
+/** The next caller ID. The callers of all other clients have lower IDs. */
 let nextCaller = 1_000_000;
 
-/**
- * @throws Error where the cluster does not continue, or the clients end without a reason
- */
+/** @throws Error if the cluster stops serving, or the client process exits unexpectedly */
 export async function injectIntoClient(
   run: ClusterRun,
   injection: Injection,
@@ -74,7 +72,7 @@ async function restartLeader({ cluster }: ClusterRun, clients: Running): Promise
   await cluster.waitForCatchUp();
 }
 
-/** The process has ended, so its calls without an answer have ended, too. */
+/** Builds the history of a process that has exited. Its unanswered calls count as ended. */
 function seenIn(news: readonly ClientNews[]): Seen {
   const seen = new Seen();
   const open = new Map<number, Seen["sequences"][number]>();

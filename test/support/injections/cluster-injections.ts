@@ -15,7 +15,7 @@ import { type Injection, isFatal, prngOf } from "./injection.ts";
 import { type Trigger, triggerOf } from "./matrix.ts";
 import { KILL_STALLED, type Outcome, timed, waitForFailure } from "./outcome.ts";
 
-/** @throws Error where the cluster does not recover, or a node ends without a reason */
+/** @throws Error if the cluster does not recover, or a node exits unexpectedly */
 export function injectIntoCluster(
   run: ClusterRun,
   injection: Injection,
@@ -172,7 +172,7 @@ class ClusterInjection {
     });
   }
 
-  /** Two of the three nodes must be enough to serve; where fewer run, the others are started. */
+  /** Waits until clients are served. Nodes are restarted only if fewer than two are running. */
   async #serveAgain(): Promise<void> {
     const progress = this.#run.progress().then(() => true);
     progress.catch(() => undefined); // awaited below, but it may reject before that
@@ -186,7 +186,7 @@ class ClusterInjection {
     const { action, ms = 0 } = this.#injection.failure;
     this.#cluster.links.heal();
     for (const each of this.#all) await each.order({ type: "disarm" });
-    if (action === "delay") await delay(ms); // one may have begun a moment ago
+    if (action === "delay") await delay(ms); // A delay may have just begun.
     await this.#restart();
     for (const node of this.#armed.keys()) this.#cluster.node(node).mayEnd = false;
     await this.#cluster.waitForCatchUp();

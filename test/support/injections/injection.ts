@@ -1,6 +1,6 @@
 /**
- * One failure that is injected at one failpoint, on a node with one role: written as text and read
- * from it, or drawn from a seed.
+ * An injection is one failure at one failpoint, on a node with a given role. This module formats
+ * and parses injections, and generates them from a seed.
  */
 import { createPrng, type Prng } from "../../../src/base/prng.ts";
 import { canWait } from "../../../src/testing/failpoints/arm.ts";
@@ -18,7 +18,7 @@ export interface Injection {
 
 const CODES = ["EIO", "ENOSPC", "EDQUOT"] as const;
 
-/** `leader:journal/after-write=kill@2` */
+/** Formats an injection, as in `leader:journal/after-write=kill@2`. */
 export function injectionText({ role, failure }: Injection): string {
   return `${role}:${formatFailures([failure])}`;
 }
@@ -44,7 +44,7 @@ export function parseInjections(text: string): readonly Injection[] {
 }
 
 /**
- * Draws what the cell leaves open: when the failure happens, how long it takes, which error it is.
+ * Chooses the parameters that the cell does not specify: the timing, the duration and the error.
  */
 function drawInjection(cell: Cell, prng: Prng): Injection {
   const { site, action, role } = cell;
@@ -53,8 +53,8 @@ function drawInjection(cell: Cell, prng: Prng): Injection {
   const nth = isFrequent ? 1 + prng.below(5) : 1;
   switch (action) {
     case "delay":
-      // While the leader's whole process stands still for so long, another node is elected; the old
-      // leader does not know that when it resumes.
+      // This delay blocks the leader's process until another node has been elected. The old leader
+      // resumes without knowing that.
       if (role === "leader" && !canWait(site) && prng.chance(0.5)) {
         return { role, failure: { ...failure, ms: 1_500 + prng.below(1_400), nth } };
       }
@@ -80,7 +80,10 @@ export function drawInjections(cells: readonly Cell[], seed: number): readonly I
   return drawn.sort((a, b) => a.rank - b.rank).map(({ injection }) => injection);
 }
 
-/** Depends on the injection alone, so that it does the same in a batch and by itself. */
+/**
+ * Returns a generator that depends only on the seed and the injection, so that an injection behaves
+ * the same alone as in a batch.
+ */
 export function prngOf(seed: number, injection: Injection): Prng {
   let hash = seed;
   for (const character of injectionText(injection)) {

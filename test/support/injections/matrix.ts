@@ -116,7 +116,7 @@ const TRIGGERS: Readonly<Record<FailpointName, Triggers>> = {
   "app/before-propose": {},
   "app/before-part": {},
   "archive/before-flush": {}, // test/unit/app/archive/archive.property.test.ts
-  // test/sim/host-log/host-log.property.test.ts
+  // test/sim/host-log/host-log.property.test.ts covers these sites.
   "host-log/before-save": {},
   "host-log/before-trim": {},
   "host-log/before-install": {},
@@ -129,14 +129,14 @@ export interface Cell {
   readonly role: Role;
 }
 
-/** The part of the table that is asked for. `site` is the beginning of a name. */
+/** A filter for the cells of the table. `site` is a prefix of a site's name. */
 export interface Selection {
   readonly site?: string | undefined;
   readonly action?: string | undefined;
   readonly role?: string | undefined;
 }
 
-/** @throws RangeError where the selection matches no cell */
+/** @throws RangeError if the selection matches no cell */
 export function cellsOf({
   site: prefix = "",
   action: wantedAction,

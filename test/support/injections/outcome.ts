@@ -7,10 +7,7 @@ export interface Outcome extends SiteCount {
   readonly servedAgainMs: number;
 }
 
-/**
- * A site that is not reached within this time counts as unreachable. Whatever leads to a site takes
- * less.
- */
+/** A site that is not reached within this time counts as unreachable. Every trigger takes less. */
 const REACH_MS = 20_000;
 /** How long a failure that happens with a probability stays armed after its first time. */
 const SPELL_MS = 300;
@@ -39,7 +36,10 @@ export async function waitForFailure(armed: readonly ArmedNode[], prng: Prng): P
   return true;
 }
 
-/** @returns how long it took, in ms. @throws Error where that is too long */
+/**
+ * @returns the duration of `progress`, in ms
+ * @throws Error if that exceeds `RECOVERY_MS`
+ */
 export async function timed(progress: () => Promise<void>): Promise<number> {
   const began = performance.now();
   await progress();

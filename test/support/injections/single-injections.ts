@@ -11,7 +11,7 @@ import { type Injection, isFatal, prngOf } from "./injection.ts";
 import { triggerOf } from "./matrix.ts";
 import { KILL_STALLED, type Outcome, timed, waitForFailure } from "./outcome.ts";
 
-/** @throws Error where the server does not serve again, or ends without a reason */
+/** @throws Error if the server does not serve again, or exits unexpectedly */
 export async function injectIntoSingleNode(
   run: ClusterRun<SingleNode>,
   injection: Injection,

@@ -7,7 +7,9 @@ const WORK_MS = 25;
 const LIGHT_WAIT_MS = 1_000;
 /** An idle cluster needs up to about 2.5 s, and a pause would last 62 s. */
 const ELECTION_MS = 5_000;
-/** Its calls queue for 1.5 s, which is longer than a node waits before it answers a client. */
+/**
+ * The crowd's calls queue for 1.5 s, which is longer than a node waits before it answers a client.
+ */
 const CROWD = { clients: 15, workMs: 100 };
 /** A new client queues for its session and for its call, and tries each node in the meantime. */
 const NEW_CLIENT_MS = 10_000;

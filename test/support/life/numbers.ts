@@ -24,7 +24,7 @@ export class Numbers {
     this.protect([next]);
   }
 
-  /** After a loss of data, excuses the repetition of the numbers that none of `sources` has. */
+  /** After a loss of data, allows the numbers that none of `sources` has to be issued again. */
   keepOnly(sources: readonly NextNumbers[]): void {
     this.floor = findHighest(sources);
     this.#issued.clear();

@@ -1,6 +1,6 @@
 /**
- * Puts restored, recovered or rolled-back data into production. It may stop only after a mistake,
- * and must then resume through either way out.
+ * Puts restored, recovered or rolled-back data into production. The cluster may stop only after an
+ * operator's mistake, and must resume once the operator accepts the loss or restores again.
  */
 import assert from "node:assert/strict";
 import { assignArchive } from "../../../src/app/archive/writing/assign.ts";
@@ -101,7 +101,10 @@ export async function resume(life: Deployment, successor: Successor): Promise<vo
   await assignArchives(life, overlooked);
 }
 
-/** Asks for a number in each way. The model checks those that are granted. */
+/**
+ * Requests a number with a command and with `getSeq`, and returns whether either is refused. The
+ * model checks the numbers that are granted.
+ */
 async function isRefusing(life: Deployment): Promise<boolean> {
   const calls = [life.put("a"), life.takeTickets(1)];
   return (await Promise.all(calls.map(isRefused))).includes(true);
@@ -141,7 +144,7 @@ async function checkStopped(life: Deployment): Promise<void> {
   }
 }
 
-/** The first way out: one command, on the archive of any member. */
+/** Resumes a stopped cluster by assigning the archive of any one member to it. */
 async function acceptLoss(life: Deployment): Promise<void> {
   const { clusterId = "" } = (await life.findLeader()).status();
   await assignArchive(life.volumeOf(life.pick(PODS)).disk, ARCHIVE, clusterId);
@@ -152,8 +155,8 @@ async function acceptLoss(life: Deployment): Promise<void> {
 }
 
 /**
- * The second way out. If the outdated cluster has archived a history too, a restore of all archives
- * may follow either one, or leave the choice to the operator.
+ * Resumes a stopped cluster with another restore. If the outdated cluster has archived a history
+ * too, a restore of all archives may follow either one, or leave the choice to the operator.
  */
 async function restoreAgain(
   life: Deployment,

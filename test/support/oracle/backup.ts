@@ -2,7 +2,7 @@ import { copyBytes } from "../../../src/oracle/portable.ts";
 import { snapshotChunks } from "../../../src/oracle/rules/snapshot.ts";
 import type { OracleTables } from "../../../src/oracle/rules/state.ts";
 
-/** As `tsoracle backup` writes it: of a running oracle. */
+/** Returns the file that `tsoracle backup` would write for a running oracle with this state. */
 export async function backupOf(tables: OracleTables, exportedAtMs: number): Promise<Uint8Array> {
   const { highWater, sequenceCount: sequences, leaseCount: leases } = tables;
   const running = { entry: 7, clusterId: "c1".repeat(16) };

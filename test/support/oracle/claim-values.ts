@@ -10,7 +10,7 @@ import type {
 } from "../../../src/oracle/rules/claims/commands.ts";
 
 const is = <const Name extends string>(name: Name): fc.Arbitrary<Name> => fc.constant(name);
-/** Often small enough that two of them meet. */
+/** The values are often small, so that they collide. */
 const whole = fc.oneof(fc.nat(3), fc.nat(2 ** 31 - 1));
 const u64 = whole.map(BigInt);
 const text = fc.constantFrom("a", "b", "order é", "x".repeat(256), "");

@@ -29,7 +29,7 @@ import { PostgresServer } from "../postgres/postgres-server.ts";
 import { reservePorts } from "../processes/ports.ts";
 import { until } from "../until.ts";
 
-/** Only a hang takes as long, in ms. */
+/** A timeout that only a hang should reach, in ms. */
 export const PATIENCE_MS = 60_000;
 
 type Clients = readonly [OracleClient, OracleClient];

@@ -23,7 +23,7 @@ export class OracleLife {
     this.machine = machine;
   }
 
-  /** The command that `step` makes of the machine's present state. */
+  /** Resolves `step` to a command, using the machine's current state. */
   issue(step: Step): Issued {
     return issue(step, this.machine.state, this.ids);
   }
@@ -74,7 +74,7 @@ export function unbuffered<T>(value: T): T {
   return structuredClone(value);
 }
 
-/** The oracle uses nothing of this but the epoch. */
+/** Returns an entry's context, of which the oracle uses only the epoch. */
 export function at(epoch: Epoch): AppliedAt {
   return { slot: slot(1), epoch, earlier: [] };
 }

@@ -1,6 +1,6 @@
 /**
- * Random sequences of commands for an oracle. Each step is relative to the state that it meets, so
- * that limits, fences and deadlines are hit often.
+ * Random sequences of commands for an oracle. Each step is relative to the current state, so that
+ * limits, fences and deadlines are hit often.
  */
 import fc from "fast-check";
 import { type Epoch, epoch } from "../../../src/base/epoch.ts";
@@ -238,8 +238,8 @@ export const anyFormat1Life = lives(anyFormat1Step, 60);
 export const anyLeaseLife = lives(anyLeaseStep, 80);
 
 /**
- * The command that `step` makes in the state `landmarks`. `ids` are those of all leases ever
- * granted, the newest last.
+ * Resolves `step` to a command in the state `landmarks`. `ids` lists all leases ever granted,
+ * oldest first.
  */
 export function issue(step: Step, landmarks: Landmarks, ids: readonly number[]): Issued {
   const named = step.by.epoch === "none" ? undefined : offset(landmarks.fence, step.by.epoch);

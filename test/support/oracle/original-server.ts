@@ -1,7 +1,4 @@
-/**
- * The single server of the original tsoracle, as far as its files tell: how it writes them, and
- * what it makes of a directory when it starts.
- */
+/** Models how a single Rust tsoracle server writes its files, and how it reads them at startup. */
 import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
 import { crc32c } from "../../../src/disk/crc32c.ts";
 import { isErrno, type ReplacingDisk } from "../../../src/disk/disk.ts";
@@ -31,7 +28,7 @@ export function leasesFile(leases: readonly RustLease[]): Uint8Array {
   return sealed("TSOO", [u32(leases.length), ...records]);
 }
 
-/** The file with the checksum of its bytes. */
+/** Returns the bytes followed by their checksum. */
 export function withChecksum(bytes: Uint8Array): Uint8Array {
   return new Uint8Array(Buffer.concat([bytes, u32(crc32c(bytes))]));
 }
@@ -58,7 +55,9 @@ function u64(value: number | bigint): Uint8Array {
   return bytes;
 }
 
-/** Writes a file as the original does: under another name first, each step durable. */
+/**
+ * Writes a file as Rust tsoracle does: under a temporary name first, with a sync after each step.
+ */
 export async function replaceFile(
   disk: ReplacingDisk,
   directory: string,
@@ -75,17 +74,17 @@ export async function replaceFile(
   await disk.syncDirectory(directory);
 }
 
-/** What a run of the original has granted. */
+/** What one run of Rust tsoracle has granted. */
 export interface Granted {
   readonly number: bigint;
-  /** Its timestamps were above this, ms, and at most `through`. */
+  /** The run's timestamps were greater than `above` and at most `through`, in ms. */
   readonly above: number;
   readonly through: number;
 }
 
 /**
- * Starts on the directory, takes one number of `key`, and stops. Returns undefined if it refuses
- * the directory. It begins at 0 where it finds no file.
+ * Simulates a run of Rust tsoracle that grants one number of `key`. A missing file makes it start
+ * from 0. Returns `undefined` if it would refuse the directory.
  */
 export async function grantOne(
   disk: ReplacingDisk,

@@ -28,13 +28,13 @@ export interface Served {
   readonly server: OracleServer;
   readonly client: RawClient;
   readonly clock: { now: number };
-  /** A connection of its own. */
+  /** Opens a separate connection. */
   connect(): RawClient;
-  /** Ends calls immediately. */
+  /** Closes the server without waiting for calls in flight. */
   close(): Promise<void>;
 }
 
-/** Serves, unless `memory.leads` is false. */
+/** Starts a server, which leads unless `memory.leads` is false. */
 export async function serve({
   memory,
   startMs = START_MS,
@@ -115,7 +115,7 @@ export function epochOf(message: Value): bigint {
   return (asUint64(message["hi"]) << 64n) | asUint64(message["lo"]);
 }
 
-/** The fields of a reply; fails the test where the call failed. */
+/** Returns the fields of a reply, or throws if the call failed. */
 export function granted({ code, message, response }: Reply): Fields {
   if (code !== 0 || response === undefined) throw new Error(`answered with ${code}: ${message}`);
   return response;

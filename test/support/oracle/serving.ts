@@ -28,7 +28,7 @@ export const NOT_LEADER = {
 };
 export const LEASE = { holder: new Uint8Array([1]), holderEpoch: 5n, ttlMs: 10_000n };
 
-/** The longest time for which a clock stands still while time passes. */
+/** The largest step by which `elapse` advances the clock. */
 const STEP_MS = 50;
 
 export interface ServingWorldOptions extends Partial<OracleServerOptions> {
@@ -122,7 +122,7 @@ export class ManualTimers implements ServerTimers {
   #now = 0;
   readonly #due = new Set<{ at: number; readonly run: () => void; readonly everyMs?: number }>();
 
-  /** How many are set. */
+  /** The number of pending timers. */
   get count(): number {
     return this.#due.size;
   }
@@ -171,7 +171,7 @@ export class ManualTimers implements ServerTimers {
   }
 }
 
-/** Returns once it serves, in its first leadership, with a window of a second. */
+/** Starts a `Serving` with a window of one second, and waits until it serves its first epoch. */
 export async function startServing(options: ServingWorldOptions = {}): Promise<ServingWorld> {
   const world = runServing({ windowAheadMs: 1_000, failoverAdvanceMs: 1_000, ...options });
   await settle();
@@ -179,7 +179,7 @@ export async function startServing(options: ServingWorldOptions = {}): Promise<S
   return world;
 }
 
-/** Lets everything happen that needs no time to pass. */
+/** Runs the pending work that does not wait for a timer. */
 export async function settle(): Promise<void> {
   for (let turns = 0; turns < 5; turns++) await new Promise((resolve) => setImmediate(resolve));
 }
@@ -193,7 +193,7 @@ export function hintOf(answer: Answer<unknown>): Hint | "absent" {
   return readHint(new Uint8Array(Buffer.from(value, "base64")));
 }
 
-/** The value of an answer; fails the test where it is a refusal. */
+/** Returns the value of an answer, or throws if it is a refusal. */
 export function value<T>(answer: Answer<T>): T {
   if (!answer.ok) {
     throw new Error(`answered with ${answer.failure.code}: ${answer.failure.details}`);

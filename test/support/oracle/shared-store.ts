@@ -112,7 +112,7 @@ export class SharedProcess implements FencedStore {
     this.watched.end();
   }
 
-  /** The driver promises one call at a time. */
+  /** Runs `call`, and checks that the driver never makes concurrent calls. */
   async #alone<T>(call: () => Promise<T>): Promise<T> {
     if (this.#calling) throw new OracleError("TSO_STORAGE", "two calls at a time");
     this.#calling = true;

@@ -172,7 +172,7 @@ class ElectionWorld {
 
   #start(node: Omit<Node, "turn">): Turn {
     node.boot += 1;
-    // One run for each entry is valid too, if longer than necessary.
+    // One run per entry is valid, although adjacent runs could be merged.
     const runs = node.log.map(({ slot, origin }) => ({ from: slot, origin }));
     return new Turn({
       recovered: {

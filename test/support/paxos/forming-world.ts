@@ -87,7 +87,10 @@ export class FormingWorld {
   readonly #formed: Charter[] = [];
   #drawn = 0;
 
-  /** Names a place for a process: by its id or, if there are several, by its id and a letter. */
+  /**
+   * Registers a place for a process. Its name is the node ID, followed by a letter if several
+   * places share that ID.
+   */
   place(name: string, place: Place): void {
     this.#places.set(name, { ...place, list: resolvePeerList(place.list, place.id as NodeId) });
     this.#disks.set(name, this.#newDisk());
@@ -122,7 +125,7 @@ export class FormingWorld {
     return this.#processes.get(name)?.writing !== undefined;
   }
 
-  /** The charter that the disk holds as formed. */
+  /** Returns the disk's charter, if its cluster has formed. */
   formed(name: string): Charter | undefined {
     const { founding } = this.disk(name);
     return founding.type === "formed" ? founding.charter : undefined;

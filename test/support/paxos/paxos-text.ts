@@ -1,4 +1,4 @@
-/** Short texts for messages and nodes: a ballot is `round.node`, an entry `slot@round.node`. */
+/** Formats messages and nodes. A ballot is `round.node`, and an entry is `slot@round.node`. */
 import type { Slot } from "../../../src/base/ids.ts";
 import type { Ballot } from "../../../src/paxos/core/model/ballot.ts";
 import type { Entry } from "../../../src/paxos/core/model/entry.ts";

@@ -392,7 +392,7 @@ function checkEntry(entry: Entry): void {
   );
 }
 
-/** What the codec promises for entries, checked independently of it. */
+/** Checks the codec's guarantees for entries, without using the codec. */
 function checkPiece(
   anchor: {
     readonly base?: Slot;

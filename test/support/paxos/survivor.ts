@@ -19,23 +19,32 @@ export const SNAPSHOT = "5".repeat(32);
 export interface Survivor {
   readonly charter: Charter;
   readonly configuration: Configuration;
-  /** All that the log held, compacted ones too. */
+  /** All entries of the log, including compacted ones. */
   readonly entries: readonly Entry[];
 }
 
 export interface SurvivorOptions {
   readonly commands: readonly Uint8Array[];
-  /** The last entries, which this node does not know to be decided. @defaultValue 0 */
+  /**
+   * The number of final entries that this node does not know to be decided.
+   * @defaultValue 0
+   */
   readonly undecided?: number;
-  /** A member was about to come: the log ends with that, undecided. @defaultValue false */
+  /**
+   * Whether the log ends with an undecided entry that adds a member.
+   * @defaultValue false
+   */
   readonly isGrowing?: boolean;
-  /** Of the three nodes. @defaultValue none that anything is asked at */
+  /**
+   * The addresses of the three nodes.
+   * @defaultValue placeholders on loopback
+   */
   readonly addresses?: readonly string[];
-  /** With a snapshot of these bytes through this entry, after which the log begins. */
+  /** A snapshot through the given slot. The log begins after that slot. */
   readonly snapshot?: { readonly through: number; readonly bytes: Uint8Array };
 }
 
-/** On a wal, whose directory is `/data`. */
+/** Writes the survivor's log to a wal in `/data`. */
 export async function survivorOn(disk: Disk, options: SurvivorOptions): Promise<Survivor> {
   return writeSurvivor(
     await openWal({ directory: "/data", node: SURVIVOR, disk, segmentBytes: 4_096 }),

@@ -79,7 +79,7 @@ export class PostgresServer {
     return `127.0.0.1:${this.port}`;
   }
 
-  /** For the superuser. `urlOf` makes others. */
+  /** The superuser's URL. Use `urlOf` for other logins. */
   get url(): string {
     return urlOf([this]);
   }

@@ -12,9 +12,9 @@ import { Processes } from "../processes/server-process.ts";
 import { until } from "../until.ts";
 
 const KEY = "invoices";
-/** Only a hang takes as long, in ms. */
+/** A timeout that only a hang should reach, in ms. */
 const PATIENCE_MS = 60_000;
-/** How long a call is given to show that it is not answered, in ms. */
+/** How long a call must stay unanswered to count as refused, in ms. */
 const REFUSAL_MS = 500;
 
 export const test = base.extend<{ scene: Scene }>({
@@ -33,7 +33,7 @@ interface Closable {
 export class Scene {
   readonly #opened: Closable[] = [];
 
-  /** Closes it at the end of the test, before everything that was added earlier. */
+  /** Closes the resource at the end of the test, before those that were added earlier. */
   async add<T extends Closable>(opening: T | Promise<T>): Promise<T> {
     const opened = await opening;
     this.#opened.push(opened);

@@ -107,7 +107,7 @@ export class Workplace {
     if (this.#user !== undefined) chownSync(path, this.#user.uid, this.#user.gid);
   }
 
-  /** Without the developer's `PG*` variables, which could point a tool at another database. */
+  /** Omits the developer's `PG*` variables, which could point a tool at another database. */
   #spawnOptions(): { cwd: string; env: NodeJS.ProcessEnv; uid?: number; gid?: number } {
     return { cwd: this.path, env: { PATH: TOOLS_ENV.PATH, LC_ALL: "C" }, ...this.#user };
   }

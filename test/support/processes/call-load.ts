@@ -1,4 +1,4 @@
-/** Callers of one client that call again as soon as they are answered, and what they were told. */
+/** Runs concurrent callers on one client without pauses, and records their results. */
 
 import { checkTimestampOrder } from "../../../src/checkers/oracle.ts";
 import { checkSequence } from "../../../src/checkers/sequences.ts";
@@ -21,7 +21,10 @@ export class CallLoad {
   readonly #callers: readonly Promise<void>[];
   #isOver = false;
 
-  /** `callers`: for each kind of call. `key`: of a sequence that has granted nothing yet. */
+  /**
+   * @param callers the number of callers for each kind of call
+   * @param key a sequence that has not been used yet
+   */
   constructor(client: OracleClient, callers: number, key = "orders") {
     this.#key = key;
     const asks = {
@@ -34,9 +37,8 @@ export class CallLoad {
   }
 
   /**
-   * Returns when so many more calls of each kind were answered.
-   *
-   * @throws Error where a call has failed.
+   * Waits until `count` more calls of each kind have been answered.
+   * @throws Error if a call has failed
    */
   async progress(count: number): Promise<void> {
     const goals = KINDS.map((kind) => [kind, this.#answers[kind].length + count] as const);
@@ -47,8 +49,8 @@ export class CallLoad {
   }
 
   /**
-   * Ends the load. Returns the calls that failed, and what no correct oracle could have answered:
-   * sequence values that are missing or doubled, and timestamps that do not rise.
+   * Stops the load. Returns the failed calls and the violations: missing or duplicate sequence
+   * numbers, and timestamps that do not increase.
    */
   async end(): Promise<readonly unknown[]> {
     this.#isOver = true;
@@ -70,7 +72,7 @@ export class CallLoad {
     ];
   }
 
-  /** For people. */
+  /** Returns a readable summary of the call counts and the worst latencies. */
   figures(): string {
     return KINDS.map((kind) => {
       const worstNs = this.#answers[kind].reduce(
@@ -81,7 +83,7 @@ export class CallLoad {
     }).join("; ");
   }
 
-  /** A caller ends with the first call that fails: its client may be closed. */
+  /** A caller stops at its first failure, because its client may have been closed. */
   async #call(kind: Kind, ask: () => Promise<bigint>): Promise<void> {
     while (!this.#isOver) {
       const invokedAt = process.hrtime.bigint();

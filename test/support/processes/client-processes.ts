@@ -1,4 +1,4 @@
-/** Processes of clients, and what they have told so far. */
+/** Runs client processes, and collects the histories that they report. */
 import { type ChildProcess, fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { Seen } from "./client-history.ts";
@@ -8,7 +8,9 @@ import { programOf } from "./programs.ts";
 const PROGRAM = fileURLToPath(new URL("./programs/client-process.ts", import.meta.url));
 
 export class ClientProcesses {
-  /** By process: standstills, and with them lateness, are a matter of one. */
+  /**
+   * The history of each process. They are separate, because a stall delays only its own process.
+   */
   readonly seen: readonly Seen[];
   readonly #children: readonly ChildProcess[];
   readonly #ended: Promise<readonly (number | null)[]>;
@@ -37,7 +39,7 @@ export class ClientProcesses {
     });
   }
 
-  /** Whether one of them has ended. */
+  /** Whether any of the processes has exited. */
   get isOver(): boolean {
     return this.#isOver;
   }
@@ -46,23 +48,23 @@ export class ClientProcesses {
     return this.#children.flatMap(({ pid }) => (pid === undefined ? [] : [pid]));
   }
 
-  /** Begins to count anew. */
+  /** Resets `counted`. */
   countFromNow(): void {
     this.#since = process.hrtime.bigint();
     this.#counted = 0;
   }
 
-  /** Calls that brought a value, and were made after the count began. */
+  /** The number of successful calls that began after `countFromNow`. */
   get counted(): number {
     return this.#counted;
   }
 
-  /** "rush": every caller has a call in flight all the time. */
+  /** Sets the callers' pace. With "rush", every caller always has a call in flight. */
   pace(pace: Pace): void {
     for (const child of this.#children) if (child.connected) child.send(pace);
   }
 
-  /** Returns what they ended with, when all of their calls have. */
+  /** Lets the calls in flight finish, and returns the exit codes of the processes. */
   async stop(): Promise<readonly (number | null)[]> {
     this.pace("stop");
     return this.#ended;

@@ -1,7 +1,7 @@
 /**
- * Callers who ask one node each, whoever leads, on connections that stay open. So a leader that
- * stood still wakes up with requests in its sockets that were made after its successor had
- * answered: clients that follow the leader hardly ever do that.
+ * Callers that each keep a connection to one node, whether or not it leads. A paused leader
+ * therefore resumes with requests in its sockets that were sent after its successor had answered.
+ * Clients that follow the leader rarely cause this case.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { status } from "@grpc/grpc-js";
@@ -10,7 +10,7 @@ import { packTimestamp } from "../../../src/oracle/rules/timestamp.ts";
 import { Seen } from "./client-history.ts";
 import { type Answer, Stubs, timesOf } from "./stubs.ts";
 
-/** A request that waits longer is given up, and the next one is newer. */
+/** A request is abandoned after this time, so that a paused node keeps receiving newer ones. */
 const DEADLINE_MS = 200;
 const PAUSE_MS = 10;
 
@@ -23,7 +23,7 @@ export class DirectCallers {
     this.#callers = Promise.all(endpoints.map((endpoint) => this.#call(endpoint)));
   }
 
-  /** What they were told. */
+  /** Stops the callers, and returns their history. */
   async stop(): Promise<Seen> {
     this.#isOver = true;
     await this.#callers;
@@ -35,7 +35,7 @@ export class DirectCallers {
     while (!this.#isOver) {
       const answers = await Promise.all([this.#getTs(stubs), this.#getFrontier(stubs)]);
       if (answers.some((answer) => !answer.ok && answer.error.code === status.UNAVAILABLE)) {
-        stubs.close(); // a channel that was refused takes its time to try again
+        stubs.close(); // A refused channel would back off before reconnecting.
         stubs = new Stubs(endpoint);
       }
       await delay(PAUSE_MS);
@@ -67,7 +67,7 @@ export class DirectCallers {
         atMs: BigInt(Date.now()),
         epoch,
         ...timesOf(answer),
-      }); // zeros: it does not lead
+      }); // A node that does not lead returns zeros.
     }
     return answer;
   }

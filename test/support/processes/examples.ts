@@ -4,7 +4,7 @@ import { promisify } from "node:util";
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 
-/** Runs an example as its first lines say, and returns its output. Rejects unless it ends with 0. */
+/** Runs an example with tsx, and returns its output. Rejects unless the exit code is 0. */
 export function exampleOutput(name: string, ...args: readonly string[]): Promise<string> {
   return nodeOutput("--import", "tsx", `examples/${name}.ts`, ...args);
 }

@@ -76,7 +76,7 @@ function podAnswers({ pods = 0, down = {} }: Installed): readonly (readonly [str
     });
 }
 
-/** What Helm asks of the API server. */
+/** Returns the API server's responses to Helm's requests, by path. */
 function answers(installed: Installed): Readonly<Record<string, object | undefined>> {
   const { pods, driver = "paxos", isApplication = false } = installed;
   const env = [
@@ -137,7 +137,7 @@ function answers(installed: Installed): Readonly<Record<string, object | undefin
   };
 }
 
-/** As `helm upgrade` renders it. */
+/** Renders the chart as `helm upgrade` would. */
 export async function renderUpgrade(
   installed: Installed,
   ...args: readonly string[]

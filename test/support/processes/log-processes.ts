@@ -8,7 +8,7 @@ import type { Arm, Asked, LoadFigures, LogProcessOptions, Told } from "./program
 import { Running } from "./server-process.ts";
 
 const PROGRAM = fileURLToPath(new URL("./programs/log-process.ts", import.meta.url));
-/** For one step to be seen: only a hang takes as long. */
+/** The timeout for one step, which only a hang should reach. */
 const PATIENCE_MS = 60_000;
 
 interface Line {
@@ -52,7 +52,7 @@ export class LogProcess extends Running {
     return (await this.#ask({ text, blockMs })) as { readonly type: string };
   }
 
-  /** All that is decided by now. */
+  /** Returns all commands that have been decided so far. */
   async commands(): Promise<readonly string[]> {
     const endsAt = performance.now() + PATIENCE_MS;
     for (;;) {
@@ -75,7 +75,7 @@ export class LogProcess extends Running {
     return (await this.#ask({ load })) as LoadFigures;
   }
 
-  /** It dies when it reaches the site for the `nth` time from now on. */
+  /** Makes the process kill itself when it reaches the site for the `nth` time from now. */
   async arm(arm: Arm): Promise<void> {
     await this.#ask({ what: "status", arm });
   }
@@ -117,7 +117,7 @@ export class LogProcesses {
     });
   }
 
-  /** Proposes at whoever of them leads, until it is applied. */
+  /** Proposes `text` on the current leader, and retries until it is applied. */
   async apply(nodes: readonly LogProcess[], text: string): Promise<void> {
     for (;;) {
       const leader = await this.until("one of them leads", () => nodes.find(({ leads }) => leads));

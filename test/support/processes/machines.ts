@@ -9,7 +9,7 @@ import { ManagedNode, NodeGroup } from "./node-group.ts";
 import { reservePort } from "./ports.ts";
 import type { Ended, Running } from "./server-process.ts";
 
-/** With this reason a node may end by itself. */
+/** The only reason for which a node may exit without being stopped. */
 const REMOVED = /was removed from cluster/;
 
 export class Machine extends ManagedNode {
@@ -37,7 +37,7 @@ export class Machine extends ManagedNode {
     return !this.mayEnd;
   }
 
-  /** Runs `serve paxos` on its directory. Without arguments, with those of the last start. */
+  /** Runs `serve paxos` on the machine's directory, by default with the previous arguments. */
   start(args: readonly string[] = this.#args): Running {
     this.#args = args;
     return this.launch();
@@ -49,14 +49,14 @@ export class Machine extends ManagedNode {
     return this.start(["--join", through, ...listen, ...args]);
   }
 
-  /** Starts a node that must not run. */
+  /** Starts a node that is expected to refuse to run, and waits for its exit. */
   async startExpectingExit(args?: readonly string[]): Promise<Ended> {
     const running = this.start(args);
     this.mayEnd = true;
     return running.ended;
   }
 
-  /** The node must have ended. */
+  /** Deletes the data directory. The node must have exited. */
   loseDisk(): void {
     rmSync(this.directory, { recursive: true });
   }
@@ -86,7 +86,7 @@ export class Machines extends NodeGroup<number, Machine> {
     return machines;
   }
 
-  /** Where the first machines listen for the other nodes, as `--join` takes them. */
+  /** Returns the peer addresses of the first `count` machines, in the format of `--join`. */
   addresses(count: number): string {
     return this.all
       .slice(0, count)
@@ -94,7 +94,7 @@ export class Machines extends NodeGroup<number, Machine> {
       .join(",");
   }
 
-  /** Starts the founders, each with a command line that serves an empty disk as well. */
+  /** Starts the founders, with arguments that also work after the loss of a disk. */
   found(count: number, args: readonly string[] = []): void {
     const founders = this.all.slice(0, count);
     const list = (of: (machine: Machine) => string): string =>
@@ -110,12 +110,12 @@ export class Machines extends NodeGroup<number, Machine> {
     }
   }
 
-  /** Begins `tsoracle admin`, for the cluster of these machines. */
+  /** Starts `tsoracle admin` with the endpoints of these machines. */
   admin(...args: readonly string[]): Running {
     return this.processes.start(["admin", ...args, "--endpoints", this.endpoints.join(",")]);
   }
 
-  /** Runs a server without a cluster. @returns where it serves clients */
+  /** Starts a standalone server, and returns its address for clients. */
   async serveAlone(): Promise<string> {
     return (await this.processes.serve(this.processes.directory())).address;
   }

@@ -1,6 +1,4 @@
-/**
- * What the nodes of a cluster hold after a run: read from their disks, as of one entry of the log.
- */
+/** Reads the nodes' states from their disks after a run, and compares them at the same slot. */
 import { slot } from "../../../src/base/ids.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
@@ -13,13 +11,13 @@ import { printView } from "../oracle/oracle-runs.ts";
 import { until } from "../until.ts";
 import { NODES, type OracleCluster } from "./oracle-cluster.ts";
 
-/** What a batch of reads may bring, in bytes. */
+/** The maximum size of one read from the log, in bytes. */
 const READ_BYTES = 1024 * 1024;
 
 /**
- * Compares what nodes say of their state when all have applied as much, then stops them and
- * compares what is on their disks. For a cluster without clients.
- * @returns how they differ
+ * Waits until all nodes have applied the same slot, and compares their reported states. Then stops
+ * them, and compares their disks. The cluster must have no active clients.
+ * @returns the differences
  */
 export async function compareStates(cluster: OracleCluster): Promise<readonly string[]> {
   const { through, told } = await until("all nodes have applied as much", async () => {
@@ -45,7 +43,7 @@ export async function compareStates(cluster: OracleCluster): Promise<readonly st
   ];
 }
 
-/** From a little before the first one on. */
+/** Returns excerpts of the strings that start shortly before their first difference. */
 function differences(what: string, texts: readonly string[]): readonly string[] {
   const [first = ""] = texts;
   const at = Math.min(
@@ -62,7 +60,7 @@ function differences(what: string, texts: readonly string[]): readonly string[] 
   );
 }
 
-/** The oracle's state as the entry `through` left it. */
+/** Returns the oracle's state after slot `through`. */
 async function stateOf(directory: string, node: number, through: number): Promise<string> {
   const oracle = new OracleMachine();
   const machine = envelope({ oracle });

@@ -13,24 +13,24 @@ import type { Ended, Running } from "./server-process.ts";
 export const NODES = [1, 2, 3] as const;
 export type NodeNumber = (typeof NODES)[number];
 
-/** From one node to the next, where they can be broken. */
+/** The clock offset between consecutive nodes, if the option `fails` is set. */
 const CLOCKS_APART_MS = 700;
 const SYNCED_NODE = fileURLToPath(new URL("./programs/synced-node.ts", import.meta.url));
 
 export interface ClusterOptions {
-  /** Keeps what `cutPower` needs. The nodes run from their source then. */
+  /** Keeps the synced copies that `cutPower` needs. The nodes then run from source. */
   readonly losesPower?: boolean | undefined;
-  /** Nodes can be broken at failpoints: see `ArmedNode`. */
+  /** Allows `ArmedNode` to inject failures at failpoints. */
   readonly fails?: boolean | undefined;
-  /** Of the command, beside those that make it a node of this cluster. */
+  /** Arguments for every node, in addition to those that configure the cluster. */
   readonly args?: readonly string[] | undefined;
-  /** Asked at each start of a node: further arguments. */
+  /** Returns additional arguments for each start of a node. */
   readonly startArgs?: ((node: NodeNumber) => readonly string[]) | undefined;
   /** The environment of each node's first process. */
   readonly env?: ((node: NodeNumber) => Readonly<Record<string, string>> | undefined) | undefined;
   /**
-   * Asked at each start of a node: the file of another build's command, which it runs then.
-   * `undefined`: the present build.
+   * Selects the build for each start of a node. Returns the path of another build's command, or
+   * `undefined` for the current build.
    */
   readonly command?: ((node: NodeNumber) => string | undefined) | undefined;
 }
@@ -90,9 +90,9 @@ export class OracleCluster extends NodeGroup<NodeNumber> {
   }
 
   /**
-   * As an operator restarts a node: SIGTERM, a start once it has ended, and patience until all
-   * nodes are in step.
-   * @throws Error where it does not end with exit code 0.
+   * Performs one step of a rolling restart: sends SIGTERM, restarts the node after it exits, and
+   * waits until all nodes have caught up.
+   * @throws Error if the exit code is not 0
    */
   async restartInTurn(node: NodeNumber): Promise<Ended> {
     this.signal(node, "SIGTERM");
@@ -105,10 +105,7 @@ export class OracleCluster extends NodeGroup<NodeNumber> {
     return ended;
   }
 
-  /**
-   * All nodes are gone at one instant, and with them whatever they had not synced. Then they are
-   * started again.
-   */
+  /** Kills all nodes simultaneously, discards their unsynced data, and restarts them. */
   async cutPower(): Promise<void> {
     for (const node of NODES) this.signal(node, "SIGKILL");
     await Promise.all(NODES.map((node) => this.ended(node)));
@@ -130,7 +127,7 @@ export class OracleCluster extends NodeGroup<NodeNumber> {
     return readCluster(await Promise.all(answers));
   }
 
-  /** Returns when all nodes run, follow one leader, and have nearly all that it has. */
+  /** Waits until all nodes are running, follow one leader, and have nearly caught up with it. */
   async waitForCatchUp(): Promise<void> {
     let last = "";
     const hasCaughtUp = async (): Promise<true | undefined> => {
@@ -142,7 +139,7 @@ export class OracleCluster extends NodeGroup<NodeNumber> {
       return (mayFail === 1 && isHealthy) || undefined;
     };
     try {
-      // nodes that start need the processor themselves
+      // Infrequent polling leaves the CPU to the nodes that are starting.
       await until("all nodes are in sync", hasCaughtUp, 50);
     } catch (cause) {
       throw new Error(`not all nodes are in sync: ${last}`, { cause });

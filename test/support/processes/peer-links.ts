@@ -56,7 +56,7 @@ export class PeerLinks {
     return `${this.proxies.get(node)?.address}`;
   }
 
-  /** Holds back all data and closes until `heal`. */
+  /** Delays the link's data, and the closing of its connections, until `heal`. */
   hold(link: Link): void {
     this.#held.add(nameOf(link));
   }
@@ -153,14 +153,14 @@ function nameOf({ from, to }: Link): string {
 const PREFACE_BYTES = 24;
 const FRAME_HEAD_BYTES = 9;
 const DATA = 0;
-/** In front of each message of gRPC. */
+/** The length of the prefix of each gRPC message. */
 const MESSAGE_HEAD_BYTES = 5;
 
-/** The beginning of a connection between peers, as far as the hello. */
+/** Parses the start of a peer connection, through its hello. */
 class Opening {
   #bytes = Buffer.alloc(0);
 
-  /** Takes what comes next; returns the hello, once it is there. */
+  /** Consumes the next chunk, and returns the hello once it is complete. */
   read(bytes: Buffer): HelloFrame | undefined {
     this.#bytes = Buffer.concat([this.#bytes, bytes]);
     for (let at = PREFACE_BYTES; at + FRAME_HEAD_BYTES <= this.#bytes.length; ) {

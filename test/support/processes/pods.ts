@@ -1,6 +1,6 @@
 /**
- * The pods of the Helm chart as processes on this machine: what the chart renders, the command line
- * that the container's entrypoint makes of it, and for each name in it a port of the loopback.
+ * Runs the Helm chart's pods as local processes. It renders the chart, derives each command line
+ * with the container's entrypoint, and replaces each address with a port on loopback.
  */
 import { spawnSync } from "node:child_process";
 import { chmodSync, copyFileSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -18,7 +18,7 @@ export function readNodeOptions(directory: string): string {
   return readFileSync(join(directory, "tsoracle.options"), "utf8");
 }
 
-/** What the entrypoint would run, argument by argument. `directory` is first on its path. */
+/** Returns the arguments that the entrypoint would run. `directory` is first on its `PATH`. */
 export function commandLine(
   directory: string,
   variables: Readonly<Record<string, string>>,
@@ -35,13 +35,13 @@ export function commandLine(
   return { status, args: stdout.trimEnd().split("\n"), stderr };
 }
 
-/** The variables of the container, but for those that Kubernetes fills in. */
+/** Returns the container's environment variables, except those that Kubernetes fills in. */
 function variablesIn(manifest: string): Readonly<Record<string, string>> {
   const pairs = manifest.matchAll(/^ +- name: ([A-Z_]+)\n +value: "?([^"\n]*)"?$/gm);
   return Object.fromEntries([...pairs].map(([, name, value]) => [name, value]));
 }
 
-/** Ports that each pod has for itself: here they have one address. */
+/** The ports of each pod. They are remapped, because all local pods share one IP address. */
 const PORTS = { tso: 50551, peer: 51001, metrics: 9551 } as const;
 const PODS_MAX = 5;
 
@@ -49,9 +49,9 @@ export class Pods {
   readonly #processes = new Processes();
   readonly #tls: string;
   readonly #volumes = new Map<number, string>();
-  /** The variables of the container, by the values of the chart. */
+  /** A cache of the container's environment variables, keyed by the chart's values. */
   readonly #rendered = new Map<string, Readonly<Record<string, string>>>();
-  /** The newest of each pod. */
+  /** The latest container of each pod. */
   readonly #containers = new Map<number, Running>();
   readonly #ports: readonly number[];
   /** Further values of the chart, each with a leading comma. */
@@ -104,7 +104,7 @@ export class Pods {
     return { endpoints: `127.0.0.1:${this.#port("tso", pod)}`, tls };
   }
 
-  /** Starts the container of a pod, as the chart with these values has it. */
+  /** Starts a pod's container, as the chart configures it for these values. */
   start(pod: number, replicas: number, driver = "paxos"): Running {
     const volume = this.#volumes.get(pod) ?? join(this.#processes.directory(), "data");
     this.#volumes.set(pod, volume);
@@ -142,7 +142,7 @@ export class Pods {
       : (this.#volumes.get(pod) ?? "");
   }
 
-  /** The machine of a pod is gone, with what was on it. */
+  /** Kills a pod and deletes its data volume, as if its machine had been lost. */
   async loseVolume(pod: number): Promise<void> {
     await this.#containers.get(pod)?.kill();
     rmSync(this.#volumes.get(pod) ?? "", { recursive: true });
@@ -165,7 +165,10 @@ export class Pods {
     return Object.fromEntries(given);
   }
 
-  /** What Kubernetes fills in or mounts, and what lets any Node run the example from the checkout. */
+  /**
+   * Returns the variables for what Kubernetes would fill in or mount, and the options with which
+   * any version of Node can run the example from the checkout.
+   */
   #exampleVariables(pod: number): Readonly<Record<string, string>> {
     if (this.#archives === undefined) return {};
     return {
@@ -196,7 +199,7 @@ export class Pods {
     return this.#ports[Object.keys(PORTS).indexOf(name) * PODS_MAX + pod];
   }
 
-  /** The same text with addresses of this machine. */
+  /** Replaces the pods' addresses in `text` with addresses on loopback. */
   #onLoopback(text: string, own: number): string {
     let changed = text;
     for (const name of Object.keys(PORTS) as (keyof typeof PORTS)[]) {

@@ -1,17 +1,19 @@
-/** Ports that stay with a test while nothing listens on them: before a start, after a kill. */
+/**
+ * Reserves ports for a test while nothing listens on them, such as before a start or after a kill.
+ */
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 
-/** Long runs make cluster after cluster: the ports of the oldest go back to the system. */
+/** Long runs create many clusters, so the oldest reservations beyond this limit are released. */
 export const RESERVED_MAX = 256;
 
 /** For each port, both ends of a connection to it. */
 const holders: (readonly Socket[])[] = [];
 
 /**
- * Returns `count` ports of the system that refuse connections until a server is started on them.
- * The system does not give a port to anybody else while a connection that was accepted on it is
- * open, so one is kept open.
+ * Returns `count` ports that refuse connections until a server listens on them. Each is reserved by
+ * an open connection, because the system does not reassign a port while a connection that was
+ * accepted on it is open.
  */
 export function reservePorts(count: number): Promise<number[]> {
   return Promise.all(Array.from({ length: count }, reservePort));
@@ -25,7 +27,7 @@ export async function reservePort(): Promise<number> {
   const [[accepted]] = await Promise.all([once(server, "connection"), once(caller, "connect")]);
   server.close(); // stops listening immediately
   holders.push([caller.unref(), accepted.unref()]);
-  // the caller first: the end that closes first keeps its port for another minute
+  // The caller closes first, because the end that does so holds its port for another minute.
   if (holders.length > RESERVED_MAX) for (const end of holders.shift() ?? []) end.destroy();
   return port;
 }

@@ -1,6 +1,6 @@
 /**
- * How long processes were ready to run while others had the processors, as Linux counts it. On a
- * machine that others use as well, this is the part of a delay that the processes did not cause.
+ * Measures how long runnable processes waited for a CPU, as reported by Linux. On a shared machine,
+ * this is the part of a delay that the processes did not cause.
  */
 import { readFileSync } from "node:fs";
 
@@ -8,7 +8,7 @@ const SAMPLE_MS = 20;
 
 export class ProcessorWaits {
   readonly #pids: () => readonly number[];
-  /** What each process has waited in all, ns. */
+  /** The total waiting time of each process, in ns. */
   readonly #known = new Map<number, number>();
   readonly #samples: { readonly at: bigint; readonly waitedNs: number }[] = [];
   readonly #timer: NodeJS.Timeout;
@@ -18,7 +18,7 @@ export class ProcessorWaits {
     this.#timer = setInterval(() => this.#sample(), SAMPLE_MS).unref();
   }
 
-  /** The sum over all processes, ms. */
+  /** Returns the total waiting time of all processes in the interval, in ms. */
   between(from: bigint, to: bigint): number {
     return this.#samples
       .filter(({ at }) => at >= from && at <= to)
@@ -33,18 +33,18 @@ export class ProcessorWaits {
     let waitedNs = 0;
     for (const pid of this.#pids()) {
       const waited = waitedBy(pid);
-      waitedNs += Math.max(0, waited - (this.#known.get(pid) ?? waited)); // less once it has ended
+      waitedNs += Math.max(0, waited - (this.#known.get(pid) ?? waited)); // An exit resets it.
       this.#known.set(pid, waited);
     }
     this.#samples.push({ at: process.hrtime.bigint(), waitedNs });
   }
 }
 
-/** Of its main thread, which runs all JavaScript. 0 on systems that do not count it. */
+/** Returns the waiting time of the main thread in ns, or 0 if the system does not report it. */
 function waitedBy(pid: number): number {
   try {
     return Number(readFileSync(`/proc/${pid}/schedstat`, "utf8").split(" ")[1]);
   } catch {
-    return 0; // it has ended
+    return 0; // The process has exited.
   }
 }

@@ -1,7 +1,7 @@
 /**
- * Programs of the tests that run as processes of their own. `vitest.config.ts` has them compiled
- * once for each test run, because a program that tsx compiles while it starts costs a core a second
- * more, and the tests start hundreds. Where nothing was compiled, tsx runs them.
+ * Test programs that run as separate processes. `vitest.config.ts` compiles them once per run,
+ * because tsx would add a second of CPU time to each of hundreds of starts. If they have not been
+ * compiled, tsx runs them.
  */
 import { execFileSync } from "node:child_process";
 import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -11,7 +11,7 @@ import { fileURLToPath } from "node:url";
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 const FOLDER = "COMPILED_TEST_PROGRAMS";
 
-/** Called by vitest before the first test. Returns what it calls after the last one. */
+/** Compiles the programs before vitest runs the first test, and returns the teardown function. */
 export function setup(): () => void {
   const cache = join(root, "node_modules/.cache"); // packages can be imported from there
   mkdirSync(cache, { recursive: true });
@@ -24,7 +24,7 @@ export function setup(): () => void {
   return () => rmSync(folder, { recursive: true, force: true });
 }
 
-/** The program whose source this is, as node can run it with these arguments of its own. */
+/** Returns the path and the Node options with which to run the program in `source`. */
 export function programOf(source: string): {
   readonly path: string;
   readonly execArgv: readonly string[];

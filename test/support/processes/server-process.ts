@@ -1,6 +1,6 @@
 /**
- * The real command as child processes: started, waited for, ended by their pids. Whatever is still
- * there when a test ends is killed.
+ * Runs the real command in child processes, and stops them by pid. Any process that remains at the
+ * end of a test is killed.
  */
 import { type ChildProcess, type IOType, spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -16,38 +16,35 @@ const STALLS = new URL("./programs/stalls.js", import.meta.url).href;
 const FAILING = new URL("./programs/failing-node.js", import.meta.url).href;
 
 export interface StartOptions {
-  /**
-   * Beside what the tests themselves were started with, less everything that is meant for the
-   * command.
-   */
+  /** Variables that are added to those of `commandEnvironment`. */
   readonly env?: Readonly<Record<string, string>> | undefined;
   readonly cwd?: string | undefined;
   readonly uid?: number | undefined;
-  /** Put before the command, as `strace -f`. */
+  /** A prefix for the command line, such as `strace -f`. */
   readonly wrapper?: readonly string[] | undefined;
-  /** Run instead of the command, from its source: a program of the tests' own. */
+  /** The source file of a test program to run instead of the command. */
   readonly script?: string | undefined;
   /** An executable to run instead of the command. It inherits the whole environment. */
   readonly program?: string | undefined;
-  /** Opens a channel for messages. */
+  /** Opens an IPC channel. */
   readonly ipc?: boolean | undefined;
-  /** Lets `stall` stop the process at a named place of the real code. */
+  /** Allows `stall` to pause the process at a failpoint. */
   readonly stalls?: boolean | undefined;
-  /** Lets an `ArmedNode` break the process at named places of the real code. */
+  /** Allows `ArmedNode` to inject failures at failpoints. */
   readonly fails?: boolean | undefined;
-  /** Instead of pipes that are read. */
+  /** Replaces the pipe that captures the standard output. */
   readonly stdout?: IOType | number | undefined;
 }
 
 export interface Ended {
-  /** `undefined` where a signal ended it. */
+  /** The exit code, or `undefined` if a signal ended the process. */
   readonly code: number | undefined;
   readonly signal: NodeJS.Signals | undefined;
   readonly stdout: string;
   readonly stderr: string;
 }
 
-/** All that run: the test runner itself may be ended. */
+/** All running processes, which are killed if the test runner exits. */
 const alive = new Set<Running>();
 process.once("exit", () => {
   for (const each of alive) each.killNow();
@@ -56,7 +53,7 @@ process.once("exit", () => {
 /** One running command. */
 export class Running {
   readonly child: ChildProcess;
-  /** Once it is gone and all it wrote is read. */
+  /** Resolves when the process has exited and all its output has been read. */
   readonly ended: Promise<Ended>;
   stdout = "";
   stderr = "";
@@ -74,7 +71,7 @@ export class Running {
       uid,
       env: { ...(program === undefined ? commandEnvironment() : process.env), ...env },
       stdio: ["ignore", stdout, "pipe", ...(hasChannel ? (["ipc"] as const) : [])],
-      // a group of its own, so that the wrapper does not leave the command behind
+      // A separate process group lets the command be killed together with its wrapper.
       detached: wrapper.length > 0,
     });
     this.#isGroup = wrapper.length > 0;
@@ -143,15 +140,15 @@ export class Running {
     else this.child.kill("SIGKILL");
   }
 
-  /** Asks it to end, and waits. */
+  /** Sends SIGTERM, and waits for the exit. */
   async stop(): Promise<Ended> {
     if (!this.#isOver) this.child.kill("SIGTERM");
     return this.ended;
   }
 
   /**
-   * Waits until `isThere` says so; fails if the process ends first. It is called whenever something
-   * was written, or said by a stall.
+   * Waits until `isThere` returns a value, and rejects if the process exits first. `isThere` is
+   * called after each output or IPC message.
    */
   async until<T>(what: string, isThere: () => T | undefined): Promise<T> {
     for (;;) {
@@ -173,14 +170,14 @@ export class Running {
   }
 
   /**
-   * The address that it says it serves on. A single node answers then; one of a cluster listens,
-   * and may never lead.
+   * Waits for the address that the server prints. A single node is then serving, whereas a
+   * cluster's node is only listening, and may never lead.
    */
   serving(): Promise<string> {
     return this.until("it served", () => /^serving on (\S+)\n/m.exec(this.stdout)?.[1]);
   }
 
-  /** As `serving`, for a node that has become leader. It logs this at the level info. */
+  /** Like `serving`, but also waits until the node leads. The log level must include `info`. */
   async leading(): Promise<string> {
     await this.logged("serving");
     return this.serving();
@@ -194,15 +191,15 @@ export class Running {
   }
 
   /**
-   * Holds up whatever next comes to this failpoint, until `release`. Takes effect before this
-   * returns.
+   * Stalls the next operation that reaches this failpoint, until `release`. Resolves once the
+   * failpoint is armed.
    */
   async stall(failpoint: string, how: "stall" | "drop" = "stall"): Promise<void> {
     this.#said.delete(`reached ${failpoint}`);
     await this.#ask(`${how} ${failpoint}`);
   }
 
-  /** Until something stands at the failpoint. */
+  /** Waits until an operation has reached the failpoint. */
   async stalled(failpoint: string): Promise<void> {
     await this.until(`something came to ${failpoint}`, () =>
       this.#said.has(`reached ${failpoint}`) ? true : undefined,
@@ -241,7 +238,7 @@ export interface Server extends Running {
   readonly address: string;
 }
 
-/** What a test started and made. `end()` kills and removes what is left. */
+/** Tracks a test's processes and directories. `end()` kills and removes those that remain. */
 export class Processes {
   readonly #running = new Set<Running>();
   readonly #directories: string[] = [];
@@ -286,7 +283,7 @@ export class Processes {
   }
 }
 
-/** The lines of a log, as far as they are whole; what else stands in it is left out. */
+/** Parses the complete JSON lines of a log, and ignores all other output. */
 export function logLines(stderr: string): readonly Readonly<Record<string, unknown>>[] {
   return stderr
     .split("\n")

@@ -1,7 +1,7 @@
 /**
- * The generated stubs as a client with nothing of ours in between: one connection, no retries,
- * every status as it came. Each answer has the times just before the call and just after the
- * answer, by the clock that all processes of a machine share.
+ * A client that uses the generated stubs directly, with one connection, no retries and unmodified
+ * statuses. Each answer has the call's start and end times, on the monotonic clock that all
+ * processes of a machine share.
  */
 import { type Client, credentials, Metadata, type ServiceError } from "@grpc/grpc-js";
 import { NodeServiceDefinition } from "../../../src/gen/tsoracle/node/v1/node.ts";
@@ -13,7 +13,7 @@ export type Answer<Response> = { readonly invokedAt: bigint; readonly respondedA
   | { readonly ok: false; readonly error: ServiceError }
 );
 
-/** Only what hangs takes so long. */
+/** A timeout that only a hang should reach. */
 const HANG_MS = 60_000;
 
 export class Stubs {

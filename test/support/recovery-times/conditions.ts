@@ -36,7 +36,10 @@ export interface Condition extends ClusterShape {
   readonly limitMs?: number;
 }
 
-/** The followers are a fast majority, but the leader takes one of them for stopped, and stays (T4). */
+/**
+ * The followers form a fast majority, but the leader considers one of them stopped, and so does not
+ * step down (T4).
+ */
 const SLOW_CUT_LEADER = [cut(LEADER, LAST), slowDown(LEADER)];
 
 /**

@@ -1,4 +1,4 @@
-/** What a user notices of a fault, as a time. */
+/** Measures the effect of a fault on users, as a duration. */
 import { COMMAND_EVERY_MS, type TimedCluster } from "./timed-cluster.ts";
 
 /** By default, a measurement ends at this time, even if the cluster has not recovered. */
@@ -6,7 +6,7 @@ export const LIMIT_MS = 300_000;
 
 export interface Figure {
   readonly label: string;
-  /** An increase up to this one is never clearly worse. */
+  /** An increase of at most this much never counts as a regression. */
   readonly negligibleMs: number;
   /** @returns the figure in ms, up to `limitMs` */
   measure(cluster: TimedCluster, limitMs: number): Promise<number>;

@@ -1,7 +1,7 @@
 /**
- * The scopes again, each with one change of the members in it. It can happen at any moment at which
- * a leader accepts it, and every message, write, crash and campaign before, during and after it.
- * Two voters and a learner have fewer states than three voters, so the larger scopes begin so.
+ * Variants of the scopes with one membership change each. The change can happen whenever a leader
+ * accepts it, interleaved with every message, write, crash and campaign. The larger scopes start
+ * with two voters and a learner, which have fewer states than three voters.
  */
 import type { NodeId } from "../../../src/base/ids.ts";
 import type { MemberChange } from "../../../src/paxos/core/model/configuration.ts";
@@ -12,7 +12,7 @@ import type { Founders } from "./members.ts";
 interface Changing {
   readonly founders: Founders;
   readonly changes: readonly MemberChange[];
-  /** Replaces the scope's own, with which the search would take more than 20 minutes. */
+  /** Overrides the scope's campaigners, with which the search would take more than 20 minutes. */
   readonly campaigners?: Scope["campaigners"];
 }
 
@@ -23,7 +23,7 @@ const three = 3 as NodeId;
 const VOTERS: Founders = ["voter", "voter", "voter"];
 const WITH_LEARNER: Founders = ["voter", "voter", "learner"];
 
-/** Any of three voters: one that leads, campaigns, or does neither. */
+/** Removes any of three voters, whether it is a leader, a candidate or a follower. */
 const remove: Changing = {
   founders: VOTERS,
   changes: [one, two, three].map((id) => ({ type: "remove", id })),
@@ -37,7 +37,7 @@ const promote: Changing = {
   founders: WITH_LEARNER,
   changes: [{ type: "promote", id: three }],
 };
-/** One voter is left, or two of two. */
+/** `shrink` goes from two voters to one, and `grow` from one to two. */
 const shrink: Changing = {
   founders: WITH_LEARNER,
   changes: [one, two].map((id) => ({ type: "remove", id })),
@@ -51,7 +51,7 @@ const join: Changing = {
   changes: [{ type: "add-learner", storageId: storageOf(three), address: "" }],
 };
 
-/** By scope, the changes that it is explored with, each alone. */
+/** The changes for each scope. Each change is explored separately. */
 const CHANGES: Readonly<Record<string, Readonly<Record<string, Changing>>>> = {
   "one-ballot": { join, promote, move },
   "two-ballots": { join, shrink, promote, grow, demote, remove },
@@ -93,7 +93,7 @@ const SECOND_CHANGES: readonly Scope[] = [
   },
 ];
 
-/** Those with a million states or more: they come last, where a time limit may stop them. */
+/** The scopes with a million states or more. They run last, because a time limit may stop them. */
 const LONG: ReadonlySet<string> = new Set([
   ...["second-change+grow", "one-ballot-crash+promote", "one-ballot-crash+grow"],
   ...["two-ballots-proposal+promote", "two-ballots-rounds+promote", "two-ballots-crash+shrink"],
@@ -131,7 +131,7 @@ function withPromoted(
   );
 }
 
-/** The founders, and what a leader may be asked for. */
+/** Describes the founders, and the membership changes that a leader may be asked to make. */
 export function membersText({ founders, changes = [] }: Scope): string {
   if (founders === undefined) return "3 nodes";
   const members = founders.map((role, index) => `${index + 1} ${role}`);

@@ -23,7 +23,7 @@ export interface Scope {
   readonly name: string;
   /** The nodes that may start the first campaign, the second one, and so on. */
   readonly campaigners: readonly (readonly number[])[];
-  /** What has happened before; its events count for the bounds. */
+  /** The events before the exploration starts. They count towards the bounds. */
   readonly prologue?: Prologue | undefined;
   /** How often each event may happen, at all nodes together. */
   readonly bounds: Readonly<Record<Bounded, number>>;
@@ -47,9 +47,9 @@ export interface Exploration {
   readonly states: number;
   readonly transitions: number;
   readonly depth: number;
-  /** States of a single node. */
+  /** The number of distinct states of single nodes. */
   readonly locals: number;
-  /** The same together with the messages that the node has sent and its history. */
+  /** The number of distinct combinations of a node's state, sent messages and history. */
   readonly places: number;
   readonly messages: number;
   /** Steps of the core. */

@@ -151,7 +151,7 @@ export function thaw(frozen: Frozen, node: NodeId, options: CoreOptions): PaxosR
   const { unsaved, ...rest } = frozen.rest;
   const { state } = replica;
   state.election.highestBallotRound = frozen.highestBallotRound;
-  // So that the next tick writes `decidedThrough`, even if nothing else is to be written.
+  // This makes the next tick write `decidedThrough`, even if there is nothing else to write.
   const decidedUnsavedSince = unsaved === true ? 1 - options.decidedFlushTicks : undefined;
   Object.assign(state, copyOf(rest), {
     images,
@@ -222,12 +222,12 @@ function longAgo({ retransmitTicks }: CoreOptions): number {
 
 const texts = new WeakMap<object, string>();
 
-/** A text that is equal for equal values. An entry is identified by its chain. */
+/** Returns a string that is equal for equal values. An entry is identified by its chain. */
 export function textOf(value: unknown): string {
   if (typeof value !== "object" || value === null) return `${value}`;
   if (Array.isArray(value)) return `[${value.map(textOf).join()}]`;
   if (value instanceof Map) {
-    // In the order of the map, because rules iterate over it.
+    // The map's order is preserved, because rules iterate over it.
     return `{${[...value].map(([key, item]) => `${textOf(key)}=${textOf(item)}`).join()}}`;
   }
   if (value instanceof Set) return `{${[...value].map(textOf).sort().join()}}`;
@@ -254,7 +254,7 @@ function recordText(value: object): string {
   return `${text})`;
 }
 
-/** The text of all values of a frozen replica. */
+/** Serialises all values of a frozen replica. */
 export function frozenText({
   boot: number,
   disk,

@@ -39,7 +39,7 @@ export interface NodeHistory {
   readonly decided: Log;
 }
 
-/** Three numbers below this fit into one exact number: the key of `#sound`. */
+/** Three IDs below this limit fit into one safe integer, which is the key of `#sound`. */
 const HISTORIES_MAX = 0x2_0000;
 
 export class HistoryChecker {

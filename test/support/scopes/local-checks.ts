@@ -52,7 +52,10 @@ export function written(node: NodeId, disk: Disk, log: Log, image: Image): Disk 
 
 type Image = Disk["image"];
 
-/** D2, W6. Members are those of the last decided slot, and nothing follows undecided ones. */
+/**
+ * Checks D2 and W6: the configuration is that of the last decided slot, and no entry follows an
+ * undecided configuration.
+ */
 function assertMembers(node: NodeId, { configuration, decidedThrough }: Image, log: Log): void {
   const decided = configAt(log, decidedThrough);
   const details = { node, version: configuration.version, decidedThrough, last: log.last };

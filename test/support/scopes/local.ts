@@ -97,7 +97,7 @@ export interface LocalOptions {
   readonly core: CoreOptions;
   readonly nodes: readonly NodeId[];
   readonly founders: Founders;
-  /** What a leader may be asked for. */
+  /** The membership changes that a leader may be asked to make. */
   readonly changes: readonly MemberChange[];
   /** Types of messages that are always lost. */
   readonly lost: ReadonlySet<ProtocolMessage["type"]>;

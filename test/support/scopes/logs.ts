@@ -101,7 +101,7 @@ export function configAt(log: Log, at: Slot): Configuration {
   return configuration;
 }
 
-/** The longest common beginning of both logs. */
+/** Returns the longest common prefix of the two logs. */
 export function commonPrefix(a: Log, b: Log): Log {
   let left = prefix(a, b.last);
   let right = prefix(b, a.last);

@@ -6,7 +6,7 @@ import type { Member } from "../../../src/paxos/core/model/configuration.ts";
 import type { ReplicaState } from "../../../src/paxos/core/state.ts";
 import { storageOf } from "./frozen.ts";
 
-/** By node, from 1. A node that is no founder has a disk that joins (rule M8). */
+/** The role of each node, starting with node 1. A node that is not a founder joins later (M8). */
 export type Founders = readonly (Member["role"] | "joins")[];
 
 export function membersOf(founders: Founders): readonly Member[] {
@@ -17,8 +17,9 @@ export function membersOf(founders: Founders): readonly Member[] {
 }
 
 /**
- * M2, M6. A leader changes the members only if enough of them are connected and know that the
- * present ones are decided. Heartbeats tell it that, which a scope has no messages for.
+ * Simulates the heartbeat replies that scopes omit. A leader changes the membership only if these
+ * show that enough members are connected, and know that the current configuration is decided (M2,
+ * M6).
  */
 export function hearFrom(replica: ReplicaState, informed: readonly NodeId[]): void {
   const { configuration, election, now, role } = replica;

@@ -1,13 +1,13 @@
 /**
- * What has happened before an exploration begins. So it can reach what takes many steps, such as a
- * second change of members while a node still knows only the members before the first one.
+ * Plays a fixed series of events before an exploration, so that it can reach deep states, such as a
+ * second membership change while a node still has the configuration from before the first.
  */
 import type { Act } from "./local.ts";
 import type { Place, Places } from "./places.ts";
 
 /**
- * Node 1 does one thing after the other. Nodes 1 and 2 finish each of them, and node 3 hears
- * nothing: what was sent to it may still arrive later.
+ * The actions that node 1 performs in order. Nodes 1 and 2 complete each one. Node 3 receives
+ * nothing, but the messages to it may still arrive later.
  */
 export type Prologue = readonly ("campaign" | "propose" | "configure")[];
 

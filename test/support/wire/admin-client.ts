@@ -1,4 +1,6 @@
-/** A client of `--admin-listen` that is made from the .proto file alone, as tools of others are. */
+/**
+ * A client for `--admin-listen` that is built only from the .proto file, as third-party tools are.
+ */
 import { fileURLToPath } from "node:url";
 import {
   type Client,
@@ -22,7 +24,7 @@ const loaded = loadSync("tsoracle/admin/v1/admin.proto", {
   keepCase: true,
 });
 
-/** Where a node listens that was started with `ADMIN_ANYWHERE`. */
+/** Returns the admin address of a node that was started with `ADMIN_ANYWHERE`. */
 export function adminAddress(running: Running): Promise<string> {
   return running.until(
     "it said where administrators find it",

@@ -1,7 +1,4 @@
-/**
- * A proxy of `tsoracle.v1` that may answer something else than the server behind it: to plant what
- * no correct server does.
- */
+/** A `tsoracle.v1` proxy that can alter responses, to imitate an incorrect server. */
 import { Server, ServerCredentials, type ServerUnaryCall, type sendUnaryData } from "@grpc/grpc-js";
 import {
   type TsoServiceDefinition as Definition,
@@ -18,7 +15,10 @@ type ResponseOf<M extends MethodName> = ReturnType<
   Definition["methods"][M]["responseType"]["decode"]
 >;
 
-/** Throws a grpc-js `ServiceError` where the server refuses, and may do so itself. */
+/**
+ * Handlers by method. `ask` throws a grpc-js `ServiceError` if the server refuses, and a handler
+ * may throw one too.
+ */
 export type Alterations = {
   readonly [M in MethodName]?: (
     request: RequestOf<M>,

@@ -1,4 +1,4 @@
-/** A call without a network: what its method answered. */
+/** Calls a gRPC method without a network, and captures its response. */
 import {
   ANONYMOUS_CALLER,
   type Caller,
@@ -15,8 +15,8 @@ export interface CallAnswer {
 }
 
 /**
- * The request is gone when its method returns, and the answer when `reply` does: as with bytes
- * that a connection uses again.
+ * The request's bytes are valid only until the method returns, and the response's only until
+ * `reply` returns, as on a connection that reuses its buffers.
  */
 export function callMethod(
   methods: readonly UnaryMethod[],

@@ -9,7 +9,7 @@ import { type ClientTls, clientSecurity } from "../../../src/net/tls.ts";
 import { STREAM, UNARY } from "./grpc-peers.ts";
 
 const MESSAGE_MAX = 4 * 1024 * 1024;
-/** No test lasts so long. */
+/** A timeout that no test reaches. */
 const NEVER_MS = 3_600_000;
 
 interface CallOptions {
@@ -24,17 +24,17 @@ interface Answer {
 
 interface OpenCall {
   readonly stream: ClientStream;
-  /** All that came so far. */
+  /** The messages received so far. */
   readonly messages: readonly Buffer[];
   readonly ended: Promise<CallEnd>;
-  /** The next message that comes. */
+  /** Waits for the next message. */
   next(): Promise<Buffer>;
 }
 
-/** Our `ClientSocket` on a connection of its own, with promises in place of its events. */
+/** Wraps a `ClientSocket` on a dedicated connection, and exposes its events as promises. */
 export class Caller {
   readonly socket: ClientSocket;
-  /** Why no more calls can be made, once that is so. */
+  /** Resolves with the reason when the connection stops accepting calls. */
   readonly gone: Promise<string>;
   readonly closed: Promise<void>;
   readonly #authority: string;

@@ -1,7 +1,4 @@
-/**
- * Both ends of gRPC with any octets for input: what they make of them, and whether anything is left
- * over.
- */
+/** Feeds arbitrary bytes to the gRPC client and server, and checks their behaviour and clean-up. */
 import { isDeepStrictEqual } from "node:util";
 import { invariant } from "../../../src/base/invariant.ts";
 import { ClientConnection } from "../../../src/grpc/core/client-connection.ts";
@@ -14,7 +11,7 @@ import { toHex } from "../decoding.ts";
 import { headOf } from "./grpc-wire.ts";
 import { concatenate, framesIn } from "./http2-wire.ts";
 
-/** Octets of a message. */
+/** The maximum size of a message, in bytes. */
 const MESSAGE_MAX = 4_096;
 
 interface End {
@@ -23,9 +20,9 @@ interface End {
     take(): readonly Uint8Array[];
     readonly fault: unknown;
   };
-  /** What the layer above was told. */
+  /** The events that were reported to the layer above. */
   readonly log: readonly string[];
-  /** Ends the connection, and throws where something is left of it. */
+  /** Closes the connection, and throws if it has leaked anything. */
   finish(): void;
 }
 
@@ -97,7 +94,7 @@ export function createServerEnd(): End {
   };
 }
 
-/** With five calls that have been made: three unary ones, and two of any number of messages. */
+/** Creates a client with five calls in flight: three unary and two streaming. */
 export function createClientEnd(): End {
   const log: string[] = [];
   const ends = new Map<string, number>();
@@ -158,8 +155,7 @@ export function createClientEnd(): End {
 }
 
 /**
- * Throws where an end does not stand `octets`, or takes them for something else when they come one
- * by one.
+ * Throws if `octets` cause an internal error, or if the result differs when they arrive one by one.
  */
 export function checkOctets(
   create: () => End,
@@ -172,8 +168,8 @@ export function checkOctets(
   invariant(isDeepStrictEqual(runs[0], runs[1]), "octets one by one mean what whole frames mean", {
     runs,
   });
-  // Frames that come in one piece are answered together, which may cut and order the answers in
-  // another way.
+  // Frames in one chunk are answered together, which can split and order the responses differently,
+  // so these results are not compared.
   for (const pieces of [[octets], cutAt(octets, cuts)]) run(create(), pieces);
 }
 
@@ -205,7 +201,7 @@ export function cutAt(octets: Uint8Array, cuts: readonly number[]): readonly Uin
   return places.slice(1).map((to, index) => octets.subarray(places[index], to));
 }
 
-/** `octets` in pieces of a frame each, as far as there are whole ones. */
+/** Splits `octets` at the frame boundaries. The last chunk may be an incomplete frame. */
 function framesOf(octets: Uint8Array): readonly Uint8Array[] {
   const pieces: Uint8Array[] = [];
   let at = octets[0] === PREFACE[0] ? Math.min(PREFACE.length, octets.length) : 0;
@@ -219,7 +215,7 @@ function framesOf(octets: Uint8Array): readonly Uint8Array[] {
   return pieces;
 }
 
-/** What both ends say to each other when all goes well, turn by turn. */
+/** Returns the bytes that the client and the server send in a successful exchange. */
 export function realTraffic(): {
   readonly fromClient: Uint8Array;
   readonly fromServer: Uint8Array;

@@ -1,6 +1,6 @@
 /**
- * What the tests share that hold our gRPC against that of others: a service of octets, and a way to
- * see that a stream stands still.
+ * Helpers for the interoperability tests with other gRPC implementations: a service with raw byte
+ * messages, and a way to detect a stalled stream.
  */
 import { createHash } from "node:crypto";
 
@@ -8,15 +8,15 @@ export const UNARY = "/interop.Test/Unary";
 export const STREAM = "/interop.Test/Stream";
 
 /**
- * Whitespace at both ends, characters of two, three and four octets, and what the escapes are made
- * of.
+ * A status message with whitespace at both ends, characters of two to four bytes, and percent
+ * signs.
  */
 export const SPECIAL_MESSAGE = "\t\ntest 100 % with whitespace\r\nand Unicode é ☺ 😈 %41 \t\n ";
 
-/** Of the interop case `large_unary`: more than the first windows of HTTP/2, both ways. */
+/** The sizes of the interop case `large_unary`. Both exceed HTTP/2's initial windows. */
 export const LARGE = { request: 271_828, response: 314_159 };
 
-/** Of the interop case `ping_pong`. */
+/** The message sizes of the interop case `ping_pong`. */
 export const TURNS = [
   { request: 27_182, response: 31_415 },
   { request: 8, response: 9 },
@@ -24,10 +24,10 @@ export const TURNS = [
   { request: 45_904, response: 58_979 },
 ];
 
-/** For grpc-js, which wants messages turned into octets: they are. */
+/** The serialiser that grpc-js requires. These messages are already bytes. */
 export const asBuffer = (octets: Uint8Array): Buffer => Buffer.from(octets);
 
-/** `length` octets that are not the same when a part of them is lost, repeated or moved. */
+/** Returns `length` pseudorandom bytes, so that a lost, repeated or moved part is detected. */
 export function pattern(length: number, seed = 0): Buffer {
   const octets = Buffer.alloc(length);
   let state = seed + 1;
@@ -46,12 +46,12 @@ export function marks(messages: readonly Uint8Array[]): readonly string[] {
   );
 }
 
-/** Round trips on the same connection without any progress: what could move has moved. */
+/** The number of round trips without progress after which a stream counts as stalled. */
 const STILL_TRIPS = 10;
 
 /**
- * Waits until `progress` stays as it is, however often `roundTrip` shows that both ends have read
- * all that could be sent. Returns it.
+ * Waits until `progress` stays constant over several round trips, and returns its value. Each
+ * `roundTrip` shows that both ends have read everything that could be sent.
  */
 export async function waitForStall(
   progress: () => number,

@@ -1,6 +1,6 @@
 /**
- * Calls of gRPC frame by frame: a client that says anything to a server of ours, a server that says
- * anything to a client of ours, or the two joined.
+ * Drives gRPC calls frame by frame. Tests can send arbitrary frames to our server or our client, or
+ * connect the two.
  */
 import type { CallEnd } from "../../../src/grpc/core/client-call.ts";
 import { ClientConnection } from "../../../src/grpc/core/client-connection.ts";
@@ -16,7 +16,7 @@ import { concatenate, type Frame, frame, framesIn, headers, settings } from "./h
 export const headOf = (path: string, metadata: readonly Field[] = []): Uint8Array =>
   requestBlock({ isSecure: false, authority: "here", path, userAgent: "test", metadata });
 
-/** A message with its prefix, either of which may lie. */
+/** Adds the gRPC prefix to a message. A test can pass an incorrect flag or length. */
 export function prefixed(
   message: Uint8Array | readonly number[],
   flag = 0,
@@ -27,7 +27,7 @@ export function prefixed(
   return octets;
 }
 
-/** DATA frames with `octets`, as many as it takes. */
+/** Splits `octets` into as many DATA frames as necessary. */
 export function dataOf(id: number, octets: Uint8Array, isEnd: boolean): Uint8Array {
   const parts: Uint8Array[] = [];
   for (let at = 0; at === 0 || at < octets.length; at += 16_384) {
@@ -44,12 +44,10 @@ export function dataOf(id: number, octets: Uint8Array, isEnd: boolean): Uint8Arr
   return concatenate(parts);
 }
 
-/**
- * What a server said on one stream, as text: its fields, the octets of its data, how it was reset.
- */
+/** A server's output on one stream, as strings: its header fields, its data and any reset. */
 export type StreamOutput = readonly string[];
 
-/** A server of ours, and a client that need not keep the rules. */
+/** Our server, driven by a client that may violate the protocol. */
 export class ServerUnderTest {
   readonly budget = new ReceiveBudget(1_000_000);
   /** Calls that were refused before they reached a method. */
@@ -74,13 +72,13 @@ export class ServerUnderTest {
     this.send(PREFACE, settings());
   }
 
-  /** Returns the frames that are answered. */
+  /** Sends bytes to the server, and returns the frames of its response. */
   send(...octets: readonly Uint8Array[]): readonly Frame[] {
     for (const part of octets) this.server.http.receive(part);
     return framesIn(concatenate(this.server.http.take()));
   }
 
-  /** Makes a call with other fields than usual, or without some, and returns what is said to it. */
+  /** Makes a call with changed or omitted header fields, and returns the server's response. */
   call(
     change: Readonly<Record<string, string | undefined>>,
     body: Uint8Array,
@@ -119,12 +117,12 @@ export class ServerUnderTest {
   }
 }
 
-/** A client of ours, and a server that need not keep the rules. */
+/** Our client, driven by a server that may violate the protocol. */
 export class ClientUnderTest {
   readonly client: ClientConnection;
-  /** How calls ended, in that order. */
+  /** The results of the calls, in order of completion. */
   readonly ends: { readonly end: CallEnd; readonly message: Uint8Array | undefined }[] = [];
-  /** That, and when the connection took no more calls. */
+  /** The completions of calls and the connection's GOAWAY, in order. */
   readonly events: string[] = [];
 
   constructor(...first: readonly Uint8Array[]) {
@@ -138,7 +136,7 @@ export class ClientUnderTest {
     this.send(settings(), ...first);
   }
 
-  /** Returns how to give the call up. */
+  /** Starts a call, and returns a function that cancels it. */
   call(): () => void {
     return this.client.call(headOf("/t.T/Echo"), Uint8Array.of(1, 2, 3), (end, message) => {
       this.events.push("end");
@@ -160,7 +158,7 @@ export const RESPONSE_FIELDS: readonly Field[] = [
   ["content-type", "application/grpc"],
 ];
 
-/** Both ends, ours. */
+/** Our client and our server, connected in memory. */
 export class ConnectedPair {
   readonly budget = new ReceiveBudget(64_000_000);
   readonly server: ServerConnection;
@@ -184,7 +182,7 @@ export class ConnectedPair {
     this.exchange();
   }
 
-  /** Until neither has anything to say. Returns how many octets each said. */
+  /** Exchanges data until both ends are idle. Returns the number of bytes that each has sent. */
   exchange(): { readonly fromClient: number; readonly fromServer: number } {
     let fromClient = 0;
     let fromServer = 0;

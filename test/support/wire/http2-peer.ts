@@ -1,6 +1,6 @@
 /**
- * An end of an HTTP/2 connection that is made by hand: frames as octets, in any order, and what
- * comes back frame by frame. It shares no code with `src`.
+ * A minimal HTTP/2 peer that sends raw frames in any order, and parses the frames that it receives.
+ * It shares no code with `src`.
  */
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
@@ -47,7 +47,7 @@ export function frame(
   return octets;
 }
 
-/** A number in four octets, as windows, codes and settings have it. */
+/** Encodes a 32-bit integer, as used in window updates, error codes and settings. */
 export function u32(value: number): Buffer {
   const octets = Buffer.alloc(4);
   octets.writeUInt32BE(value);
@@ -67,7 +67,9 @@ export function settings(values: Readonly<Record<number, number>> = {}): Buffer 
   );
 }
 
-/** A literal field that changes no table: its name from the static table, or spelled out. */
+/**
+ * Encodes a literal field without indexing. `name` is a string or an index into the static table.
+ */
 export function literal(name: number | string, value: string): Buffer {
   const spelled =
     typeof name === "string"
@@ -76,7 +78,7 @@ export function literal(name: number | string, value: string): Buffer {
   return Buffer.concat([...spelled, text(value)]);
 }
 
-/** Up to 16,509 characters. */
+/** Encodes an HPACK string literal of up to 16,509 octets. */
 function text(value: string): Buffer {
   const octets = Buffer.from(value);
   const rest = octets.length - 127;
@@ -86,7 +88,7 @@ function text(value: string): Buffer {
   ]);
 }
 
-/** What a call of `method` begins with: POST, http, its path, and what gRPC wants. */
+/** Returns the header block of a gRPC call to `method`. */
 export function callBlock(method: string, ...more: readonly Uint8Array[]): Buffer {
   return Buffer.concat([
     Buffer.of(0x83, 0x86),
@@ -97,7 +99,7 @@ export function callBlock(method: string, ...more: readonly Uint8Array[]): Buffe
   ]);
 }
 
-/** A whole call: headers, with `more` fields, the message, the end. */
+/** Returns the frames of a complete request, with `more` as additional header fields. */
 export function callFrames(
   stream: number,
   method: string,
@@ -112,21 +114,18 @@ export function callFrames(
 
 export class Http2Peer {
   readonly socket: Socket;
-  /** Called with each frame that comes; what it returns is not waited for. */
+  /** Called with each received frame. Its result is not awaited. */
   onFrame: ((frame: Frame) => void) | undefined;
   /** Whether PINGs and SETTINGS are answered, as they must be. */
   isPolite = true;
   goaway: { readonly last: number; readonly code: number; readonly reason: string } | undefined;
-  /** Once the connection is gone, whoever ended it. */
+  /** Resolves when either end has closed the connection. */
   readonly ended: Promise<void>;
   #rest = Buffer.alloc(0);
   /** Octets that come before the first frame. */
   #preface: number;
 
-  /**
-   * Takes over a socket that is connected, as a client or as the server. Its errors are no news:
-   * whoever cares waits for its end.
-   */
+  /** Takes over a connected socket. Socket errors are ignored, because tests observe `ended`. */
   constructor(socket: Socket, role: "client" | "server" = "client") {
     this.socket = socket;
     this.#preface = role === "server" ? PREFACE.length : 0;
@@ -135,7 +134,7 @@ export class Http2Peer {
     this.ended = new Promise((resolve) => socket.once("close", () => resolve()));
   }
 
-  /** Connects, and says what a client says first. */
+  /** Connects, and sends the client's preface and settings. */
   static async open(
     address: string,
     own: Readonly<Record<number, number>> = {},
@@ -195,7 +194,7 @@ export class Http2Peer {
 const SETTINGS_ANSWER = frame(Type.SETTINGS, ACK);
 const pingAnswer = (payload: Uint8Array): Buffer => frame(Type.PING, ACK, 0, payload);
 
-/** A TCP connection to HOST:PORT, on which nothing has been said. */
+/** Opens a TCP connection to HOST:PORT, and sends nothing. */
 export async function connected(address: string): Promise<Socket> {
   const colon = address.lastIndexOf(":");
   const socket = connect({

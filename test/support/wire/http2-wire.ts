@@ -1,4 +1,4 @@
-/** HTTP/2 frame by frame: what a peer sends, right or wrong, and what it gets back. */
+/** Sends valid and invalid HTTP/2 frames to a connection, and parses its responses. */
 import { invariant } from "../../../src/base/invariant.ts";
 import { errorName, Flag, FrameType, PREFACE, uint32 } from "../../../src/http2/codes.ts";
 import { Http2Connection } from "../../../src/http2/connection.ts";
@@ -34,7 +34,7 @@ export function frame(
   return octets;
 }
 
-/** Whole frames, and nothing else. */
+/** Parses `octets`, which must consist of complete frames. */
 export function framesIn(octets: Uint8Array): readonly Frame[] {
   const frames: Frame[] = [];
   for (let at = 0; at < octets.length; ) {
@@ -91,13 +91,13 @@ export const headers = (
     encodeFields(fields),
   );
 
-/** One end, and what it told the layer above, as text. */
+/** One end of a connection, with a record of the events that it reports to the layer above. */
 export class ConnectionUnderTest {
   readonly connection: Http2Connection<undefined, undefined>;
   readonly events: string[] = [];
   /** Whether received octets are consumed immediately. */
   isUsing = true;
-  /** Called when all that waited has left. */
+  /** Called when a stream's queued data has all been sent. */
   onSent: (stream: Stream<undefined>) => void = () => undefined;
 
   constructor(
@@ -122,7 +122,7 @@ export class ConnectionUnderTest {
     );
   }
 
-  /** The frames that leave, without a client's preface. */
+  /** Returns the outgoing frames, without a client's preface. */
   take(): readonly Frame[] {
     const octets = concatenate(this.connection.take());
     return framesIn(
@@ -132,7 +132,7 @@ export class ConnectionUnderTest {
     );
   }
 
-  /** What is answered to `octets`. */
+  /** Delivers `octets`, and returns the frames that are sent in response. */
   answer(...octets: readonly Uint8Array[]): readonly Frame[] {
     for (const part of octets) this.connection.receive(part);
     return this.take();
@@ -143,7 +143,7 @@ export class ConnectionUnderTest {
   }
 }
 
-/** A connection after the peer's first words. */
+/** Returns a connection that has received the peer's preface and settings, followed by `first`. */
 export function openConnection(
   options: ConstructorParameters<typeof ConnectionUnderTest>[0],
   ...first: readonly Uint8Array[]
@@ -162,7 +162,7 @@ export function errorsIn(frames: readonly Frame[]): readonly string[] {
   });
 }
 
-/** Octets of DATA for each stream; padding, which we never send, would count. */
+/** Counts the DATA octets of one stream. Padding would be included, but we never send any. */
 export function dataOctets(frames: readonly Frame[], id: number): number {
   return frames.reduce(
     (sum, each) => sum + (each.type === FrameType.DATA && each.id === id ? each.payload.length : 0),

@@ -1,6 +1,6 @@
 /**
- * HPACK as RFC 7541 describes it, without a thought for speed: what the decoder is compared with,
- * and blocks of every form to compare it on.
+ * An unoptimised reference decoder for HPACK (RFC 7541), and generators of header blocks of every
+ * form, on which our decoder is compared with it.
  */
 import { isDeepStrictEqual } from "node:util";
 import fc from "fast-check";
@@ -10,10 +10,7 @@ import type { Field } from "../../../src/http2/hpack/field.ts";
 import { CODE_LENGTHS } from "../../../src/http2/hpack/huffman.ts";
 import { STATIC_TABLE } from "../../../src/http2/hpack/static-table.ts";
 
-/**
- * The code of each symbol as text of 0 and 1: counted up, and lengthened where the next one is
- * longer.
- */
+/** The canonical Huffman code of each symbol, as a string of binary digits. */
 const CODES: readonly string[] = (() => {
   const codes: string[] = [];
   let next = 0n;
@@ -31,8 +28,8 @@ const CODES: readonly string[] = (() => {
 const SYMBOLS = new Map(CODES.map((code, symbol) => [code, symbol]));
 
 /**
- * Decodes the blocks of one connection in both ways, up to the first that is refused. Throws where
- * they differ.
+ * Decodes one connection's blocks with both decoders, up to the first that is refused. Throws if
+ * the results differ.
  */
 export function checkDecoding(blocks: readonly Uint8Array[], listMax: number): void {
   const decoder = new HpackDecoder({ listMax, interpret: (list) => list });
@@ -179,7 +176,7 @@ export function textOctets(text: string, isHuffman: boolean): number[] {
   return [...integerOctets(7, 0x80, coded.length), ...coded];
 }
 
-/** Any octets as text, some of them long enough to drive others from the table. */
+/** Strings of arbitrary octets. Some are long enough to evict entries from the dynamic table. */
 export const anyText: fc.Arbitrary<string> = fc.oneof(
   fc.string({
     unit: fc.integer({ min: 0, max: 255 }).map((octet) => String.fromCharCode(octet)),
@@ -191,7 +188,7 @@ export const anyText: fc.Arbitrary<string> = fc.oneof(
 const anyString = fc
   .tuple(anyText, fc.boolean())
   .map(([text, isHuffman]) => textOctets(text, isHuffman));
-/** Of the static table, or among the newest of the other one. */
+/** An index into the static table, or of one of the newest entries in the dynamic table. */
 const anyIndex = fc.oneof(fc.integer({ min: 1, max: 61 }), fc.integer({ min: 62, max: 66 }));
 const anyForm = fc.constantFrom([6, 0x40], [6, 0x40], [4, 0x00], [4, 0x10]);
 const anyLiteral = fc.oneof(
@@ -210,7 +207,7 @@ const anyResize = fc
   .oneof(fc.constantFrom(0, 4096), fc.integer({ min: 0, max: 4097 }))
   .map((size) => integerOctets(5, 0x20, size));
 
-/** A header block, valid but for what its indices find. */
+/** A well-formed header block, whose indices may refer to missing entries. */
 export const anyBlock: fc.Arbitrary<Uint8Array> = fc
   .tuple(
     fc.oneof(

@@ -29,9 +29,9 @@ export interface Fields {
 export interface Reply {
   readonly code: number;
   readonly message: string;
-  /** Everything but `optional` fields and messages has a value, as proto3 has it. */
+  /** As in proto3, absent fields have default values, except for `optional` fields and messages. */
   readonly response: Fields | undefined;
-  /** The trailer of a leader's hint, as it came. */
+  /** The undecoded trailer with the leader hint. */
   readonly hint: Uint8Array | undefined;
 }
 
@@ -48,7 +48,7 @@ interface Method {
   readonly response: string;
 }
 
-/** An answer that has not come by then never will: what is waited for here takes milliseconds. */
+/** A timeout that only a hang should reach, because these calls take milliseconds. */
 const HANG_MS = 20_000;
 
 const messages = new Map<string, readonly Field[]>();
@@ -129,7 +129,10 @@ export function encodeRequest(method: string, request: Fields): Uint8Array {
   return encode(methodOf(method).request, request);
 }
 
-/** @throws Error for bytes that are no such message: nothing is forgiven. */
+/**
+ * Decodes strictly.
+ * @throws Error if the bytes are not a valid message of this type
+ */
 export function decode(message: string, bytes: Uint8Array): Fields {
   const fields = fieldsOf(message);
   const result: Record<string, Value> = {};
@@ -259,7 +262,7 @@ function fieldsOf(message: string): readonly Field[] {
   return found;
 }
 
-/** As much of the language as our files use. */
+/** Parses the subset of the protobuf language that our files use. */
 function readProto(text: string): void {
   const tokens = text.replace(/\/\/.*$/gm, "").match(/[\w.]+|"[^"]*"|[{}();=]/g) ?? [];
   let at = 0;

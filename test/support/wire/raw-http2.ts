@@ -1,4 +1,4 @@
-/** Calls below gRPC: any bytes in a stream, any bytes on the socket. */
+/** Sends arbitrary bytes below the gRPC layer, on an HTTP/2 stream or directly on a socket. */
 import { once } from "node:events";
 import {
   type ClientHttp2Session,
@@ -10,7 +10,7 @@ import {
 } from "node:http2";
 import { connect as connectSocket, type Socket } from "node:net";
 
-/** How a stream ended: `grpcStatus` is absent where it was reset or was not gRPC's. */
+/** How a stream ended. `grpcStatus` is absent after a reset, or if the response was not gRPC. */
 export interface Ended {
   readonly httpStatus: number | undefined;
   readonly grpcStatus: number | undefined;
@@ -26,11 +26,11 @@ export interface Exchange {
 export async function openSession(address: string): Promise<ClientHttp2Session> {
   const session = connect(`http://${address}`);
   await once(session, "connect");
-  session.on("error", () => undefined); // a server may end a session that misbehaves: whoever cares waits for "close"
+  session.on("error", () => undefined); // The server may end the session. Tests await "close".
   return session;
 }
 
-/** Sends a request as it stands, and ends it. */
+/** Sends a request exactly as given, and ends the stream. */
 export function exchange(
   session: ClientHttp2Session,
   { path, body, headers }: Exchange,
@@ -84,7 +84,7 @@ export function openAndReset(session: ClientHttp2Session, path: string): void {
   stream.close(constants.NGHTTP2_CANCEL);
 }
 
-/** A gRPC message: a flag, four bytes of length, and the bytes. Either of the first two may lie. */
+/** Frames a gRPC message with a flag and a four-byte length. A test can override either one. */
 export function grpcFrame(
   message: Uint8Array,
   { flag = 0, length = message.length }: { readonly flag?: number; readonly length?: number } = {},
@@ -95,11 +95,11 @@ export function grpcFrame(
   return Buffer.concat([head, message]);
 }
 
-/** A connection on which nothing has been said. */
+/** Opens a TCP connection, and sends nothing. */
 export async function openSocket(address: string): Promise<Socket> {
   const colon = address.lastIndexOf(":");
   const socket = connectSocket(Number(address.slice(colon + 1)), address.slice(0, colon));
   await once(socket, "connect");
-  socket.on("error", () => undefined); // a reset is an answer too
+  socket.on("error", () => undefined); // The server may reset the connection.
   return socket;
 }

@@ -1,7 +1,6 @@
 /**
- * A process of clients: many callers who share an `OracleClient` and ask for everything that it
- * has, one thing after the other, until the parent says "stop". What they asked and were told goes
- * to the parent, for the checkers.
+ * A client process. Its callers share an `OracleClient`, and each makes calls of every kind, one at
+ * a time, until the parent sends "stop". The history is sent to the parent for checking.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { OracleError } from "../../../../src/base/errors.ts";
@@ -24,38 +23,43 @@ import { watchStandstills } from "../standstills.ts";
 /** The first argument, as JSON. */
 export interface ClientProcessOptions {
   readonly endpoints: readonly string[];
-  /** Of sequences. */
+  /** The keys of the shared sequences. */
   readonly keys: readonly [string, ...string[]];
   readonly callers: number;
-  /** Callers of all processes have numbers of their own, from here on. */
+  /** The ID of this process's first caller. IDs are unique across processes. */
   readonly firstCaller: number;
   readonly seed: number;
-  /** Every client knows all endpoints. By default some know one, and no leader. */
+  /**
+   * Gives every client all endpoints. By default, some start with one endpoint and no known leader.
+   */
   readonly knowsAll?: boolean | undefined;
 }
 
 /**
- * From the parent: whether callers wait between two calls, or have ended with the one they are at.
+ * The parent's instruction: pause between calls, call continuously, or stop after the current call.
  */
 export type Pace = "calm" | "rush" | "stop";
 
-/** Most calls may ride out an election; some have no time for that. */
+/** Most deadlines are long enough to outlast an election, but some are not. */
 const DEADLINES_MS = { long: 6_000, short: [2_000, 400] } as const;
 const TTL_MS = { from: 5_000, through: 8_000 };
-/** One in so many callers holds leases. */
+/** One in this many callers holds leases. */
 const HOLDERS = 8;
-/** One in so many comes anew with each call: it has heard of no leader, and asks any node. */
+/**
+ * One in this many callers uses a new client for each call, which knows no leader and asks any
+ * node.
+ */
 const NEWCOMERS = 32;
-/** More than a server gives in one call. */
+/** A count that exceeds the server's limit for one call. */
 const TOO_MANY = 65_537;
 const TELL_MS = 100;
-/** Up to so long a caller waits between two calls. */
+/** The maximum pause between a caller's calls. */
 const THINK_MS = 1_000;
 
-/** What became of a call: its answer, and its times. */
+/** The outcome and the timing of a call. */
 interface Told<T> extends TimedRequest {
   readonly outcome: CallOutcome;
-  /** Where the outcome is "value". */
+  /** The result, if the outcome is "value". */
   readonly value?: T;
 }
 
@@ -121,7 +125,8 @@ class Caller {
     kind: CallKind,
     ask: (limits: { readonly deadlineMs: number }) => Promise<T>,
   ): Promise<Told<T>> {
-    // each of these that is given up is a riddle for the checker
+    // Sequence calls rarely get a short deadline, because each abandoned one enlarges the checker's
+    // search.
     const isHurried = this.#random.chance(kind.startsWith("getSeq") ? 0.02 : 0.3);
     const deadlineMs = isHurried ? this.#random.pick(DEADLINES_MS.short) : DEADLINES_MS.long;
     const invokedAt = process.hrtime.bigint();
@@ -177,7 +182,7 @@ class Caller {
     );
   }
 
-  /** Counts that differ tell many batches apart. */
+  /** Uses random counts, which help the checker to distinguish batches. */
   async #getSeqBatch(): Promise<void> {
     const { keys } = this.#options;
     const first = this.#random.below(keys.length);
@@ -240,16 +245,13 @@ class Caller {
     );
   }
 
-  /** Mostly renewals of what it holds. */
+  /** Makes a lease call, which is usually a renewal. */
   #askForLease(): Promise<void> {
     if (this.#lease === undefined || this.#random.chance(0.05)) return this.#acquire();
     return this.#random.chance(0.05) ? this.#release(this.#lease) : this.#renew(this.#lease);
   }
 
-  /**
-   * Sometimes again for the epoch that holds it, sometimes for a higher one, which takes over from
-   * it.
-   */
+  /** Acquires a lease with either the current holder epoch, or a higher one that supersedes it. */
   async #acquire(): Promise<void> {
     if (this.#lease === undefined || this.#random.chance(0.5)) this.#holderEpoch += 1n;
     const { number, holderEpoch } = { number: this.#number, holderEpoch: this.#holderEpoch };

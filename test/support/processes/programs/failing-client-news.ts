@@ -1,4 +1,4 @@
-/** What a process of clients that fail is told (`failing-client.ts`), and what it writes. */
+/** The options and the output format of `failing-client.ts`. */
 import { deserialize } from "node:v8";
 import type { Seen } from "../client-history.ts";
 
@@ -7,9 +7,9 @@ export interface FailingClientOptions {
   readonly endpoints: readonly string[];
   readonly keys: readonly [string, ...string[]];
   readonly callers: number;
-  /** No other process has these numbers. */
+  /** The ID of this process's first caller. IDs are unique across processes. */
   readonly firstCaller: number;
-  /** As `parseFailures` reads them. */
+  /** The failures, in the format of `parseFailures`. */
   readonly failures: string;
   readonly seed: number;
 }
@@ -18,8 +18,8 @@ export type Sequence = Seen["sequences"][number];
 
 export type ClientNews =
   /**
-   * Of one caller after the other: what it asks, and then the same with what became of it. Nothing
-   * did where it was refused.
+   * A caller reports each request before sending it, and again with its outcome. A refused request
+   * had no effect.
    */
   | { readonly type: "asks"; readonly request: Sequence }
   | { readonly type: "told"; readonly request: Sequence; readonly isRefused: boolean }

@@ -1,7 +1,7 @@
 /**
- * A process of clients that is broken at a failpoint. It writes each request for blocks down before
- * it makes it: one without an answer when the process dies is as uncertain as one that was given
- * up. It ends when it is asked to, and its calls have ended.
+ * A client process with an injected failure. It reports each sequence request before sending it,
+ * because a request in flight at a crash has an unknown outcome, like an abandoned one. When asked
+ * to stop, it finishes its calls and exits.
  */
 import { writeSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
@@ -14,10 +14,10 @@ import { ownKey } from "../client-history.ts";
 import type { ClientNews, FailingClientOptions, Sequence } from "./failing-client-news.ts";
 
 const DEADLINE_MS = 3_000;
-/** Up to so long a caller waits between two calls. */
+/** The maximum pause between a caller's calls. */
 const THINK_MS = 50;
 
-/** Synchronously: the process may be gone before anything else can leave it. */
+/** Writes synchronously, because the process may die before an asynchronous write completes. */
 function say(news: ClientNews): void {
   writeSync(1, `${serialize(news).toString("base64")}\n`);
 }
@@ -57,7 +57,10 @@ async function getSeqBatch(
   });
 }
 
-/** Time that ran out, and outcomes that are unknown. */
+/**
+ * Returns the error, and reports it as wrong unless it is a timeout, a missing leader or an unknown
+ * outcome.
+ */
 function orExpected(error: unknown): OracleError {
   if (!(error instanceof OracleError)) throw error;
   if (!["TSO_DEADLINE", "TSO_NO_LEADER", "TSO_OUTCOME_UNKNOWN"].includes(error.code)) {
@@ -78,7 +81,7 @@ async function run({
   process.once("SIGTERM", () => {
     isOver = true;
   });
-  // In the words of `failing-node.js`.
+  // These lines have the same format as those of `failing-node.js`.
   const tell = (failpoints: string, what: object): number =>
     writeSync(2, `${JSON.stringify({ failpoints, ...what })}\n`);
   const armed = armFailures(failures, {
@@ -94,7 +97,7 @@ async function run({
       if (random.chance(0.5)) {
         await getTs(client);
       } else {
-        // counts that differ tell many batches apart
+        // Random counts help the checker to distinguish batches.
         const shared = { key: random.pick(keys), count: 1 + random.below(2_000) };
         await getSeqBatch(client, caller, [{ key: ownKey(caller), count: 1 }, shared]);
       }

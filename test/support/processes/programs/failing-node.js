@@ -1,5 +1,5 @@
-// Loaded into the command by `--import`: arms failpoints when the parent says so, and writes to
-// stderr what happened, also just before the process dies of it.
+// Loaded into the command by `--import`. It arms failpoints at the parent's request, and reports
+// each failure on stderr, including one that kills the process.
 import { writeSync } from "node:fs";
 import { armFailpoint } from "../../../../dist/base/failpoints.js";
 import { Journal } from "../../../../dist/disk/journal-writer.js";
@@ -12,8 +12,8 @@ let armed;
 let stopWaiting = () => {};
 let isRolling = false;
 
-// The command has no options for these: a snapshot is taken every 100,000 entries, and a segment is
-// full at 32 MiB.
+// The command has no flags for the snapshot interval (100,000 entries) or the segment size (32
+// MiB), so these patches make snapshots and new segments happen sooner.
 const { start } = PaxosNode;
 PaxosNode.start = (options) =>
   start.call(PaxosNode, { ...options, core: { ...options.core, snapshotEntries: 400 } });
@@ -24,8 +24,8 @@ Journal.prototype.append = function (content, options) {
   return append.call(this, content, { ...options, roll });
 };
 
-// Clocks differ: a node that takes over must not rely on its own. Leases last by a clock that the
-// server is given, so where this is empty it keeps its own two.
+// The clocks are skewed to test that a new leader does not rely on its own. A custom clock also
+// times leases, so an empty CLOCK_BEHIND_MS leaves the server its wall and monotonic clocks.
 const { FAILPOINTS_AT_START: atStart, CLOCK_BEHIND_MS: behindMs = "0" } = process.env;
 const { start: serve } = OracleServer;
 if (behindMs !== "") {
@@ -41,7 +41,7 @@ process.on("message", (/** @type {import("./failing-node.ts").NodeOrder} */ orde
   if (order.type === "disarm") disarm();
   say({ failpoints: order.type });
 });
-process.channel?.unref(); // the command ends as it would without a test
+process.channel?.unref(); // The IPC channel must not keep the process alive.
 
 /** @param {import("./failing-node.ts").ArmOrder} order */
 function arm({ failures, seed, after, rolls = false }) {
@@ -75,7 +75,7 @@ function disarm() {
   if (counts.length > 0) say({ failpoints: "counted", counts });
 }
 
-/** Synchronously: the process may be gone before anything else can leave it. */
+/** Writes synchronously, because the process may die before an asynchronous write completes. */
 function say(told) {
   writeSync(2, `${JSON.stringify({ time: new Date().toISOString(), ...told })}\n`);
 }

@@ -1,6 +1,6 @@
 /**
- * Failpoints of a process that was started with `fails: true`: what `failing-node.js` does there is
- * asked for, and read, here.
+ * Controls the failpoints of a process that was started with `fails: true`, by sending instructions
+ * to `failing-node.js` and reading its reports.
  */
 import type { FailpointName } from "../../../../src/base/failpoint-sites.ts";
 import {
@@ -11,13 +11,13 @@ import { logLines, type Running } from "../server-process.ts";
 
 export interface ArmOrder {
   readonly type: "arm";
-  /** As `parseFailures` reads them. */
+  /** The failures, in the format of `parseFailures`. */
   readonly failures: string;
   readonly seed: number;
-  /** Only from the moment on that this site is reached. */
+  /** Delays arming until this site is reached. */
   readonly after?: FailpointName | undefined;
   /**
-   * From then on, the next frame of the journal begins a new segment, as if the last one were full.
+   * Makes the journal's first frame after arming begin a new segment, as if the last one were full.
    */
   readonly rolls?: boolean | undefined;
 }
@@ -41,7 +41,7 @@ export class ArmedNode {
     this.#from = from;
   }
 
-  /** Returns when it is armed. */
+  /** Arms a failure in a running process, and waits for the confirmation. */
   static async arm(
     running: Running,
     failure: ScheduledFailure,
@@ -52,7 +52,7 @@ export class ArmedNode {
     return armed;
   }
 
-  /** For a process that is about to start. */
+  /** Returns the environment variables that arm a failure at startup. */
   static atStart(
     failure: ScheduledFailure,
     options: Omit<ArmOrder, "type" | "failures">,
@@ -71,7 +71,7 @@ export class ArmedNode {
     const { running } = this;
     const from = nextLine(running);
     if (running.isOver || !running.child.connected) return;
-    running.child.send(order, () => undefined); // one that has just died is told nothing
+    running.child.send(order, () => undefined); // Sending fails if the process has just died.
     await running.until(
       `it did: ${order.type}`,
       () =>
@@ -86,7 +86,7 @@ export class ArmedNode {
     return this.#lines().some(({ failpoints }) => failpoints === "happened");
   }
 
-  /** Whether the process ends, or has ended, because something went wrong that it cannot fix. */
+  /** Whether the process has exited, or has logged a fatal error. */
   get isEnding(): boolean {
     return (
       this.running.isOver ||
@@ -94,7 +94,9 @@ export class ArmedNode {
     );
   }
 
-  /** As far as the process could tell. */
+  /**
+   * How often the site was reached and the failure happened, according to the process's reports.
+   */
   get count(): SiteCount {
     const lines = this.#lines();
     const counts = lines.flatMap(({ failpoints, counts }) =>

@@ -1,6 +1,6 @@
 /**
- * Logs more than a pipe holds in one burst, and ends in the way that its argument names. On stdout:
- * when the lines are written.
+ * Logs more than a pipe can hold in one burst, prints "written" on stdout, and exits in the way
+ * that its argument names.
  */
 import { createLogger } from "../../../../src/cli/io/logger.ts";
 import { printError, printLine } from "../../../../src/cli/io/standard-streams.ts";

@@ -1,6 +1,6 @@
 /**
- * A process that tries to take a directory, once for each line on stdin, and prints `holds` or the
- * code of its error. It keeps what it took until it is killed or stdin ends.
+ * Tries to lock a directory once for each line on stdin, and prints `holds` or the error code. It
+ * keeps the lock until it is killed or stdin ends.
  */
 import { createInterface } from "node:readline";
 
@@ -11,7 +11,7 @@ const take = {
     const { lockDirectory } = await import("../../../../dist/disk/lock.js");
     return () => lockDirectory(directory);
   },
-  // only the lock that is in the directory, as in a network namespace of its own
+  // Takes only the lock inside the directory, as if it ran in a separate network namespace.
   inside: async () => {
     const { lockInside } = await import("../../../../dist/disk/lock-inside.js");
     return () => lockInside(directory);

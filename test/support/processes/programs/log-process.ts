@@ -1,6 +1,7 @@
 /**
- * A node of the log as a process: what it logs and who leads goes to stdout, a JSON object a line;
- * a parent proposes by messages. After a fatal error, it prints the reason and exits with 1.
+ * Runs a log node. It prints log events and leadership changes on stdout as JSON lines, and
+ * receives proposals from its parent over IPC. After a fatal error, it prints the reason and exits
+ * with 1.
  */
 import { Buffer } from "node:buffer";
 import type { FailpointName } from "../../../../src/base/failpoint-sites.ts";
@@ -20,28 +21,28 @@ export interface LogProcessOptions extends Pick<PaxosNodeOptions, "init" | "core
   readonly listen: string;
   readonly directory: string;
   readonly segmentBytes?: number | undefined;
-  /** Its machine keeps so many commands, and counts the others. */
+  /** The number of recent commands that the state machine must keep. */
   readonly forgets?: number | undefined;
   readonly transport?: PeerTransportOptions | undefined;
-  /** It kills itself there. */
+  /** The failpoint at which the process kills itself. */
   readonly dies?: Arm | undefined;
 }
 
-/** From the parent, and back. */
+/** A request from the parent. The response carries the same `number`. */
 export interface Asked {
   readonly number: number;
-  /** To be proposed; the whole list is asked for if there is none. */
+  /** The command to propose. Without one, the request reads all commands. */
   readonly text?: string | undefined;
   readonly what?: "status" | undefined;
   /** Blocks for `blockMs` in an announced pause, and then proposes `text`. */
   readonly blockMs?: number | undefined;
   readonly arm?: Arm | undefined;
-  /** So many proposals a second, for so long. */
+  /** Generates proposals at this rate, for this duration. */
   readonly load?:
     | { readonly perSecond: number; readonly seconds: number; readonly bytes?: number }
     | undefined;
 }
-/** What a load saw. */
+/** The measurements of a run under load. */
 export interface LoadFigures {
   readonly applied: number;
   readonly others: number;
@@ -144,7 +145,7 @@ function statusOf(node: PaxosNode): object {
   return { ...node.status(), heapBytes: heapUsed, rssBytes: rss };
 }
 
-/** Proposals at their times, whether or not those before have been answered. */
+/** Sends proposals at a fixed rate, without waiting for earlier ones to be answered. */
 async function underLoad(
   node: PaxosNode,
   { perSecond, seconds, bytes = 100 }: NonNullable<Asked["load"]>,
@@ -186,7 +187,9 @@ async function underLoad(
   };
 }
 
-/** What is decided by now, or why that cannot be told. */
+/**
+ * Returns the commands that have been decided so far, or the error message if the barrier fails.
+ */
 async function all(node: PaxosNode, machine: BlobMachine): Promise<unknown> {
   try {
     await node.barrier();

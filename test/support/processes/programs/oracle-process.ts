@@ -1,6 +1,6 @@
 /**
- * A node of a log that carries an oracle, and serves it, as a process. It says on stdout where; and
- * ends with 1, and the reason on stderr, where it must not continue.
+ * Runs a log node that serves an oracle, and prints its address on stdout. After a fatal error, it
+ * prints the reason on stderr and exits with 1.
  */
 import { channel } from "../../../../src/channels/channel.ts";
 import { createLogger } from "../../../../src/cli/io/logger.ts";

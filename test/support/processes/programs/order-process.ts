@@ -15,7 +15,7 @@ const CHECK_VIOLATION = "23514";
 const client = OracleClient.connect(endpoint, { deadlineMs: 60_000 });
 const db = new pg.Pool({ connectionString });
 const die = (): void => void process.kill(process.pid, "SIGKILL");
-/** The order whose number this process takes, but does not live to store. */
+/** The order for which this process takes a number, and then dies before storing it. */
 let fatalId: string | undefined;
 
 const numbers = client.numbering<string>({

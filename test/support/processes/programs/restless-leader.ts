@@ -1,6 +1,6 @@
 /**
- * A server whose leadership changes as fast as it can serve, with all of its log. On stdout: how
- * often, and how many lines of the log were dropped.
+ * A server that changes leadership as fast as possible, with debug logging. It prints the numbers
+ * of changes and of dropped log lines on stdout.
  */
 import { setImmediate as turn } from "node:timers/promises";
 import { createLogger } from "../../../../src/cli/io/logger.ts";
@@ -8,7 +8,7 @@ import { droppedLogLines, printLine } from "../../../../src/cli/io/standard-stre
 import { memoryDriver } from "../../../../src/oracle/drivers/memory.ts";
 import { OracleServer } from "../../../../src/server/index.ts";
 
-/** Fills the log sooner than the lines of the server alone. */
+/** Padding that fills the log faster than the server's own lines would. */
 const FILLER = "x".repeat(500);
 
 const logger = createLogger("debug");

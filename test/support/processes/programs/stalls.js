@@ -1,5 +1,5 @@
-// Loaded into the command by `--import`: stops the real code at a failpoint when the test says so,
-// and tells when something stands there.
+// Loaded into the command by `--import`. It stalls the real code at a failpoint at the test's
+// request, and reports when that failpoint is reached.
 import { armFailures } from "../../../../dist/testing/failpoints/arm.js";
 
 /** @type {Map<string, import("../../../../src/testing/failpoints/arm.ts").ArmedFailures>} */
@@ -17,4 +17,4 @@ process.on("message", (message) => {
   }
   process.send?.(`done ${message}`);
 });
-process.channel?.unref(); // the command ends as it would without a test
+process.channel?.unref(); // The IPC channel must not keep the process alive.

@@ -1,4 +1,4 @@
-/** The command, on a disk of which a copy is kept that has only what was synced. */
+/** Runs the command, and maintains a copy of its data directory that contains only synced data. */
 import { main } from "../../../../src/cli/main.ts";
 import { nodeDisk } from "../../../../src/disk/node-disk.ts";
 import { withSyncedCopy } from "../../disk/synced-copy.ts";

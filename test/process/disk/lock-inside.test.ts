@@ -120,7 +120,7 @@ describe.runIf(process.platform === "linux")("the lock in a directory", () => {
     await socket.release();
   });
 
-  test("a journal waits for one of another machine to stop, and that one stops", async () => {
+  test("taking over another machine's lock waits, and stops the previous writer", async () => {
     const directory = processes.directory();
     const first = await createJournal({ disk: nodeDisk, directory }, CONTENT);
     // what another machine sees: a socket that refuses, with the name of another boot

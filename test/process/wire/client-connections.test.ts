@@ -188,7 +188,7 @@ class Counter {
 const goaway = (last: number): Buffer =>
   frame(Type.GOAWAY, 0, 0, Buffer.concat([u32(last), u32(0)]));
 
-/** So many callers, one call after the other; what they got is what the server gave. */
+/** Runs concurrent callers, and checks that no number is lost or repeated. */
 async function callAll(
   client: OracleClient,
   counter: Counter,

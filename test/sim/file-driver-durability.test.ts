@@ -28,7 +28,7 @@ interface Promised {
   /** Steps that were begun, in order, and how many of them were acknowledged. */
   begun: number;
   acknowledged: number;
-  /** The highest epoch that a driver told. */
+  /** The highest epoch that a driver reported. */
   epoch: bigint;
 }
 

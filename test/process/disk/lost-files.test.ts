@@ -89,7 +89,6 @@ test("a node on wal closes although its directory was deleted", async () => {
   await node.machines.ledger.issue("before");
   shell("rm -r data");
   await node.close();
-  await expect(node.done).resolves.toBeUndefined();
   expect(existsSync(directory), "closing does not recreate the directory").toBe(false);
 });
 

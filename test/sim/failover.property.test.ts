@@ -1,6 +1,6 @@
 /**
- * The real node, journal, server and client on a simulated cluster: whatever fails around a change
- * of leader, a correct oracle could have given all answers.
+ * Runs the real node, journal, server and client on a simulated cluster. Whatever fails during a
+ * change of leader, the answers must be ones that a correct oracle could have given.
  */
 import fc from "fast-check";
 import { expect, test } from "vitest";

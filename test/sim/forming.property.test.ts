@@ -15,7 +15,7 @@ import { property } from "../support/property.ts";
 interface Life {
   readonly count: number;
   readonly wipes: boolean;
-  /** By index of a node: how its list differs from the others'. */
+  /** The nodes, by index, whose member list differs from the others', and how it differs. */
   readonly odd: readonly (readonly [node: number, how: "fewer" | "more" | "elsewhere"])[];
   /** A second process with the id at this index, at an address that is in no list. */
   readonly double: number | undefined;
@@ -41,8 +41,8 @@ const ACTS = {
     onNode(world, at, (name) => world.isUp(name) || world.restart(name)),
   wipe: (world: FormingWorld, at: number) => onNode(world, at, (name) => world.wipe(name)),
   /**
-   * Every node ticks, and all messages and writes that follow arrive; or all but those from or to
-   * one node.
+   * Ticks every node, and completes the resulting messages and writes. In some rounds, the messages
+   * from or to one node are lost.
    */
   round: (world: FormingWorld, at: number) => world.rounds(1, lossOf(world, at)),
 };
@@ -132,8 +132,8 @@ property(
 );
 
 /**
- * From here on all messages arrive, and stopped processes are started. Twice, because the reason
- * for which a process exited may be gone by then, or its message may have arrived late.
+ * Restarts stopped processes and delivers all messages. This is done twice, because a process may
+ * exit again for a temporary reason, or because of a late message.
  */
 function heal(world: FormingWorld): void {
   for (const _ of ["first", "again"]) {

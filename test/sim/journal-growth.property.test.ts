@@ -17,7 +17,10 @@ import { property } from "../support/property.ts";
 
 const KIB = 1024;
 const SEGMENT_BYTES = 4096 * KIB;
-/** One block of zeros that is in flight, the missing zeros, the frame and the directory. */
+/**
+ * The flushes that an append may wait for: one each for the block of zeros in flight, the remaining
+ * zeros, the frame and the directory.
+ */
 const FLUSHES_MAX = 4;
 
 /** Creates a journal on a disk that needs one turn of the event loop for each flush. */

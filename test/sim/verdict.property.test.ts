@@ -1,4 +1,4 @@
-/** What an operator relies on: if the status says that nodes may fail, they may. */
+/** If the status says that some nodes may fail, the cluster must survive their failure. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { NodeId } from "../../src/base/ids.ts";
@@ -16,12 +16,12 @@ import { TestCluster } from "../../src/testing/app/test-cluster.ts";
 import { endpointOf } from "../../src/testing/failover/node.ts";
 import { property } from "../support/property.ts";
 
-/** The manual promises a true verdict for faults that have lasted this long. */
+/** The manual promises a correct verdict for faults that have lasted this long. */
 const LASTED_MS = 10_000;
 const GIB = 2 ** 30;
 
 type Cluster = TestCluster<Record<never, never>>;
-/** Begins a fault, and returns what ends it unless `heal` does. */
+/** Injects a fault. Returns a function that ends it, unless `heal` already does. */
 type Inject = (cluster: Cluster, id: number, other: number) => unknown;
 
 const slowDisk =
@@ -174,7 +174,7 @@ test("disks that become slow when the leader dies are reported, also without a l
   expect(listCodes(cluster, first)).toContain("disk-too-slow");
 });
 
-test("a hung disk shows on the leader alone, to the command of 0.4.0, and on nodes of 0.4.0", async () => {
+test("a hung disk is reported by the leader alone, and with the CLI or nodes of 0.4.0", async () => {
   await using cluster = await start(1, 3);
   const [leader = 0, follower = 0] = listLeaderFirst(cluster);
   expect(await readOldNodes(cluster)).toMatchObject({ health: "ok", mayFail: 1 });

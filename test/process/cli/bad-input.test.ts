@@ -1,4 +1,4 @@
-/** Input that no client should send. Whatever it is, others are served, and no sequence moves. */
+/** Invalid input must neither block other clients nor advance a sequence. */
 import type { Socket } from "node:net";
 import { gzipSync } from "node:zlib";
 import { status } from "@grpc/grpc-js";
@@ -32,7 +32,7 @@ import {
 
 const U32_MAX = 0xffff_ffff;
 const WITNESS = "witness";
-/** The boundaries of every number that is checked, converted or counted on the way. */
+/** The boundaries of the integer ranges that the server checks or converts between. */
 const EDGES: readonly bigint[] = [
   0n,
   1n,
@@ -49,7 +49,7 @@ const EDGES: readonly bigint[] = [
 let served: Served;
 let address: string;
 let witness: RawClient;
-/** Every sequence there is, before a test. */
+/** The state of all sequences before each test. */
 let before: ReadonlyMap<string, unknown>;
 
 beforeAll(async () => {
@@ -63,7 +63,7 @@ beforeEach(() => {
 });
 afterEach(expectUnharmed);
 
-/** Another client is served as if nothing had happened. */
+/** Checks that another client is still served, and that no sequence has changed. */
 async function expectUnharmed(): Promise<void> {
   const first = await nextTimestamp(witness);
   expect(await nextTimestamp(witness)).toBe(first + 1n);
@@ -78,18 +78,18 @@ const text = (value: string): Uint8Array => new TextEncoder().encode(value);
 
 describe("keys", () => {
   test.each([
-    ["nothing", new Uint8Array()],
+    ["0 bytes", new Uint8Array()],
     ["129 bytes", text("k".repeat(129))],
     ["129 bytes of 65 characters", text(`${"é".repeat(64)}k`)],
     ["130 bytes of 33 characters", text(`${"\u{1f600}".repeat(32)}é`)],
-    ["a byte that begins nothing", Uint8Array.of(0xff)],
-    ["a continuation of nothing", Uint8Array.of(0x6b, 0x80)],
+    ["an invalid leading byte", Uint8Array.of(0xff)],
+    ["a stray continuation byte", Uint8Array.of(0x6b, 0x80)],
     ["a character cut short", Uint8Array.of(0x6b, 0xe2, 0x82)],
     ["a NUL in two bytes", Uint8Array.of(0xc0, 0x80)],
     ["a high surrogate alone", Uint8Array.of(0xed, 0xa0, 0x80)],
     ["a low surrogate alone", Uint8Array.of(0xed, 0xb0, 0x80)],
     ["two surrogates in three bytes each", Uint8Array.of(0xed, 0xa0, 0xbd, 0xed, 0xb8, 0x80)],
-    ["a character beyond the last", Uint8Array.of(0xf4, 0x90, 0x80, 0x80)],
+    ["a code point above U+10FFFF", Uint8Array.of(0xf4, 0x90, 0x80, 0x80)],
     ["five bytes for a character", Uint8Array.of(0xf8, 0x88, 0x80, 0x80, 0x80)],
     ["UTF-16", Uint8Array.of(0xff, 0xfe, 0x6b, 0x00)],
   ])("a key of %s is refused by every method that takes one", async (_, key) => {
@@ -105,7 +105,7 @@ describe("keys", () => {
   });
 
   test("the last value wins if a message has the key field twice", async () => {
-    // As protobuf has it: so no check may look at the first.
+    // Protobuf uses the last value, so validation must not rely on the first.
     const message = join(field(1, "valid"), field(1, Uint8Array.of(0xff)), field(2, 1));
     expect(await served.client.send("GetSeq", message)).toMatchObject({
       code: status.INVALID_ARGUMENT,
@@ -154,7 +154,7 @@ describe("numbers", () => {
     }
   });
 
-  describe("of 64 bits", () => {
+  describe("64-bit fields", () => {
     const holder = text("holder");
     test.each(EDGES)(
       "%d as a time to live, a holder epoch or a lease ID gets a definite outcome",
@@ -213,12 +213,11 @@ describe("bytes that protobuf does not allow", () => {
     ["GetSeqBatch", "an entry that ends after the message", "0a0a0a016b1001"],
     ["GetSeq", "a group that never ends", "0a016b10011b"],
     ["GetSeq", "ten thousand groups", `0a016b1001${"1b".repeat(10_000)}${"1c".repeat(10_000)}`],
-    // Here a reader that stops, or reads on, would see another request in the same bytes than other
-    // readers do.
+    // If these were accepted, different decoders could read different requests from the same bytes.
     ["GetTs", "a field with the number 0, and what follows it", "080100ffff"],
     ["GetTs", "the end of a group that never began, and what follows it", "08010cffff"],
-    ["GetTs", "a text with the field number 0", "08010200"],
-    ["GetTs", "a field number above the last one", "88808080800101"],
+    ["GetTs", "a string with the field number 0", "08010200"],
+    ["GetTs", "a field number above the maximum", "88808080800101"],
     ["GetSeqBatch", "an entry whose last number lies outside it", "0a040a016b1000"],
     ["GetSeqBatch", "an entry whose last number is also a field after it", "0a040a016b101000"],
   ])("%s refuses %s", async (method, _, hex) => {
@@ -229,7 +228,7 @@ describe("bytes that protobuf does not allow", () => {
     });
   });
 
-  // Of a length, only the lower 32 bits are looked at.
+  // A decoder that used only the lower 32 bits would read this length as 0.
   test("GetTs refuses a length beyond 32 bits", async () => {
     const reply = await served.client.send("GetTs", Buffer.from("08017a8080808010", "hex"));
     expect(reply).toMatchObject({ code: status.INVALID_ARGUMENT });
@@ -265,8 +264,7 @@ describe("size", () => {
   });
 
   test("a lease keeps no more of its request than the holder", async () => {
-    // Beside the holder, an unknown field: it must not stay in memory for as long as the
-    // lease does.
+    // The request also has a large unknown field, which the lease must not keep in memory.
     const request = join(
       field(1, "holder of little"),
       field(3, 5_000n),
@@ -284,11 +282,11 @@ describe("size", () => {
   ])("the error message of %s does not grow with the key", async (method, request) => {
     const { code, message } = await served.client.send(method, request("k".repeat(100_000)));
     expect([status.INVALID_ARGUMENT, status.NOT_FOUND]).toContain(code);
-    // it travels in a header, and many clients accept 8 KiB of headers
+    // The message is sent in a header, and many clients limit headers to 8 KiB.
     expect(message.length).toBeLessThan(4_000);
   });
 
-  // In the header, every byte that is not ASCII takes three.
+  // Percent-encoding turns each non-ASCII byte into three bytes of the header.
   test("the error message for a non-ASCII key fits in a header", async () => {
     const key = "\u20ac".repeat(30_000);
     const { message } = await served.client.send(
@@ -309,12 +307,12 @@ describe("streams", () => {
     ["no message", { body: [] }],
     ["a part of a length", { body: [grpcFrame(good).subarray(0, 3)] }],
     ["a length and nothing more", { body: [grpcFrame(good).subarray(0, 5)] }],
-    ["less than the length says", { body: [grpcFrame(good, { length: 10 })] }],
+    ["a message shorter than its declared length", { body: [grpcFrame(good, { length: 10 })] }],
     ["a length of 4 GiB", { body: [grpcFrame(good, { length: U32_MAX })] }],
     ["two messages", { body: [grpcFrame(good), grpcFrame(good)] }],
     ["noise in a frame", { body: [grpcFrame(noise)] }],
     ["noise without a frame", { body: [noise] }],
-    ["noise said to be compressed", { body: [grpcFrame(noise, { flag: 1 })], headers: gzip }],
+    ["noise marked as compressed", { body: [grpcFrame(noise, { flag: 1 })], headers: gzip }],
     [
       "a compressed message cut short",
       { body: [grpcFrame(gzipSync(good).subarray(0, 12), { flag: 1 })], headers: gzip },
@@ -324,13 +322,10 @@ describe("streams", () => {
       { body: [grpcFrame(good, { flag: 1 })], headers: { "grpc-encoding": "noise" } },
     ],
     [
-      "64 MiB in 64 KiB",
+      "64 MiB compressed to 64 KiB",
       { body: [grpcFrame(gzipSync(Buffer.alloc(64 * 2 ** 20)), { flag: 1 })], headers: gzip },
     ],
-    [
-      "a deadline that is no time",
-      { body: [grpcFrame(good)], headers: { "grpc-timeout": "soon" } },
-    ],
+    ["a malformed deadline", { body: [grpcFrame(good)], headers: { "grpc-timeout": "soon" } }],
     [
       "another content type",
       { body: [grpcFrame(good)], headers: { "content-type": "text/plain" } },
@@ -340,20 +335,21 @@ describe("streams", () => {
     const { grpcStatus, httpStatus } = await exchange(session, { path, ...request });
     expect(grpcStatus ?? httpStatus).not.toBe(status.OK);
     expect(grpcStatus === undefined ? httpStatus : 0).not.toBe(200);
+    // The connection is still usable.
     expect(await exchange(session, { path, body: [grpcFrame(good)] })).toMatchObject({
       grpcStatus: status.OK,
-    }); // on the same connection
+    });
     session.destroy();
   });
 
   test.each([
-    ["a flag that says compressed where nothing is", { body: [grpcFrame(good, { flag: 1 })] }],
+    ["a plain message marked as compressed", { body: [grpcFrame(good, { flag: 1 })] }],
     ["an unknown flag", { body: [grpcFrame(good, { flag: 7 })] }],
     [
       "a message and a part of another",
       { body: [Buffer.concat([grpcFrame(good), new Uint8Array(3)])] },
     ],
-    ["metadata that is no base64", { body: [grpcFrame(good)], headers: { "noise-bin": "%%%" } }],
+    ["metadata that is not base64", { body: [grpcFrame(good)], headers: { "noise-bin": "%%%" } }],
     ["40 KiB of metadata", { body: [grpcFrame(good)], headers: { noise: "k".repeat(40_000) } }],
     ["another HTTP method", { body: [], headers: { ":method": "GET" } }],
   ])("a call with %s is answered", async (_, request) => {
@@ -376,7 +372,7 @@ describe("streams", () => {
   test("thousands of calls that are opened and reset do not block other clients", async () => {
     const session = await openSession(address);
     let opened = 0;
-    // A server may refuse to continue with such a client: it ends the session.
+    // The server may close the session of such a client.
     while (opened < 5_000 && !session.closed && !session.destroyed) {
       openAndReset(session, path);
       opened += 1;
@@ -439,7 +435,7 @@ describe("sockets", () => {
       Buffer.concat([PREFACE, SETTINGS, frame(1, 4, 1, noise.subarray(0, 100))]),
     ],
     [
-      "a continuation of nothing",
+      "a stray CONTINUATION frame",
       Buffer.concat([PREFACE, SETTINGS, frame(9, 0, 1, noise.subarray(0, 100))]),
     ],
   ])("a connection that begins with %s receives GOAWAY", async (_, bytes) => {
@@ -472,7 +468,7 @@ describe("sockets", () => {
   );
 });
 
-/** Until the other side says GOAWAY, or closes. */
+/** Waits until the server sends GOAWAY or closes the connection. */
 async function untilGoaway(socket: Socket): Promise<void> {
   let received = Buffer.alloc(0);
   for await (const chunk of socket) {
@@ -522,7 +518,7 @@ const anyBytes = fc.oneof(
 );
 
 property(
-  "no bytes make a method fail as if the server were broken, or stop it",
+  "arbitrary request bytes neither cause a server error nor stop the server",
   fc.asyncProperty(anyBytes, async (bytes) => {
     const replies = await Promise.all(
       METHODS.map(async (method) => ({ method, ...(await served.client.send(method, bytes)) })),

@@ -37,7 +37,7 @@ const RENAMED: readonly [Indexes, ...Indexes[]] = [
   { c: { fields: ["code"], unique: true } },
   { a: { fields: ["group"] }, d: { fields: ["code"], unique: true } },
 ];
-/** The rows that no step writes are so large that each build stops in the middle of the table. */
+/** The rows that no step writes are large, so that each index build pauses partway through. */
 const FIRST_ROWS = [0, 1, 2.5, 3, 4.5, 5.5, 7, 9, 11].map(
   (key): Write => [
     key,

@@ -26,7 +26,7 @@ const REDIAL_MS = 3_000;
 const peerState = fc.constantFrom("running", "stopped", "silent", "empty", "drill");
 
 property(
-  "M10: a restored node is refused exactly if an old node answers, and then stops nobody",
+  "M10: a restored node is refused if and only if an old node answers, and stops no running node",
   fc.asyncProperty(
     fc.record({
       seed: fc.nat(),

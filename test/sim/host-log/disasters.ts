@@ -33,7 +33,7 @@ interface Aftermath {
   readonly written: readonly string[];
   /** Whether a record can be ahead of even the newest snapshot. */
   readonly hasLaterRecords: boolean;
-  /** Whether a node could tell the loss from a trim. */
+  /** Whether a node could distinguish the loss from a trim. */
   readonly isEvident: boolean;
   /** Whether the log still has several of the leader's records from before the loss. */
   readonly hasHistory: boolean;
@@ -79,7 +79,8 @@ export async function simulateDisasters(
     for (const { bytes } of late) await hosts.backend.append(bytes);
     await run.serve();
 
-    // A true list leaves no gap. The only exception is an entry whose caller got no response.
+    // An accurate list of next values leaves no gap, except for entries whose callers got no
+    // response.
     const { journal, log } = run.nodes[2].host;
     await log.barrier();
     const stored = journal.lines.flatMap(({ number }) => number ?? []);
@@ -144,7 +145,7 @@ class Run {
     }
   }
 
-  /** Ends with all nodes stopped. */
+  /** Injects the disaster's loss, and then stops all nodes. */
   async lose(disaster: Disaster): Promise<Aftermath> {
     const { loses, witnesses, source } = disaster;
     const hosts = this.#hosts;
@@ -180,7 +181,7 @@ class Run {
     if (disaster.repeatsAppend && inFlight) await hosts.backend.append(inFlight.bytes);
     const isWitnessed = loses !== "nothing" && witnesses !== "none";
     if (isWitnessed) {
-      // This precedes the later trims of nodes that keep serving.
+      // Inspect the log early, before the nodes that keep serving trim it further.
       const looksTrimmed = hosts
         .pass(50)
         .then(() => loses === "tail" && hosts.log.entries[0]?.position === oldEnd + 1);

@@ -25,7 +25,7 @@ const LOST_TAIL: Disaster = {
 
 // The property draws each of these combinations too rarely for one run.
 test.each<[string, boolean, Partial<Disaster>]>([
-  ["a witness reads on past reused positions", true, { witnesses: "overtaken follower" }],
+  ["a witness continues reading past reused positions", true, { witnesses: "overtaken follower" }],
   ["an emptied log continues at later positions", false, { loses: "log" }],
   ["the log continues a backup up to an alarm", true, { source: "last backup" }],
   ["a backup has only a part of the lost tail", true, { source: "backup of the tail" }],

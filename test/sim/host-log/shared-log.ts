@@ -38,7 +38,7 @@ export interface Outcome {
 const OPTIONS = { electionTimeoutMs: 400, deadlineMs: 1_500 };
 const ignore = () => undefined;
 
-/** Each row names the order before it, so that a mixture of two histories shows. */
+/** Each row names the previous order, so that a mixture of two histories can be detected. */
 const ledger = defineMachine({
   state: { rows: table<string, { order: string; after: string }>(), last: table<number, string>() },
   commands: {

@@ -31,7 +31,7 @@ import type { Who } from "./world.ts";
 type AnyChanges = fc.Arbitrary<readonly Change[]>;
 type AnyTwist = fc.Arbitrary<Twist>;
 
-/** The hops that entries travel before a partition: not at all, to the followers, or back too. */
+/** The hops that entries travel before a partition: none, to the followers, or there and back. */
 const anyReach = fc.constantFrom(0, 0, 1, 2, 2, 3, 4);
 
 export function anyWork(changes: AnyChanges) {

@@ -6,7 +6,7 @@ const CASES_BY_DEFAULT = 400;
 const COMMON = 25;
 const RARE = 15_000;
 
-/** The number of cases that must reach a mark. */
+/** The number of cases after which a run must have reached each mark. */
 const CASES: Partial<Record<Mark, number>> = {
   "adopt-foreign-suffix": COMMON,
   "deposed-by-prepare": COMMON,
@@ -23,7 +23,7 @@ const CASES: Partial<Record<Mark, number>> = {
   "no-progress-abdicate": RARE,
   "snapshot-resume": RARE,
   "transfer-timeout": RARE,
-  // The transport detects this (I2), and the cases have none.
+  // The transport detects this (I2), and the cases run without a transport.
   "duplicate-process": Infinity,
   // The source's log must end exactly where the fetch begins. Facts that replace it extend further.
   "adopt-source-cut-short": Infinity,
@@ -32,7 +32,7 @@ const CASES: Partial<Record<Mark, number>> = {
 export class Coverage {
   readonly #reached = new Set<Mark>();
 
-  /** Marks have one counter at a time, so nothing is recorded while another one is running. */
+  /** Runs a case and records its marks, unless another counter of marks is already active. */
   record(run: () => void): void {
     const marks = marksCounted() ? undefined : countMarks();
     try {

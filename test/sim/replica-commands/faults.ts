@@ -32,7 +32,7 @@ export function partition(world: World, group: readonly ClusterNode[], cut: Cut 
   };
 }
 
-/** F7. Loses the node's entries, and tells it so, in place of any partition. */
+/** F7. Drops the node's bulk messages, and reports its lanes as stalled. Replaces any partition. */
 export function stallLanes(world: World, node: ClusterNode): void {
   world.network.isCut = ({ from, message }) => from === node.id && laneOf(message) === "bulk";
   for (const { id: peer } of world.nodes) {

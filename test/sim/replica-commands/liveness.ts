@@ -1,4 +1,4 @@
-/** The end of every case. */
+/** The liveness check that ends every case. */
 import { heal } from "./faults.ts";
 import { must } from "./rules/watched.ts";
 import type { World } from "./world.ts";

@@ -36,7 +36,7 @@ export class Network {
   /** The messages so far, by receiver and type. */
   readonly #sent: Map<MessageType, Waiting[]>[] = [];
   #sends = 0;
-  /** The type of which each node loses one message, and the nodes that have lost theirs. */
+  /** The message type that each node loses once, and the nodes that have already lost it. */
   #losing: { readonly type: MessageType; readonly losers: Set<NodeId> } | undefined;
 
   constructor(habits: ReadonlySet<Habit>, dice: Dice) {

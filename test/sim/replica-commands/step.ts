@@ -3,7 +3,7 @@ import fc from "fast-check";
 import type { Change } from "./callers.ts";
 import { ALL_HOPS, type Who, type World } from "./world.ts";
 
-/** A step is valid in every state, so any part of a case is a case. */
+/** A step is valid in every state, so shrinking can remove any steps from a case. */
 export interface Step {
   /** What happens, in complete sentences. */
   readonly text: string;

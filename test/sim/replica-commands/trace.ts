@@ -1,4 +1,4 @@
-/** The events of a case, which a failure prints. They become text only then. */
+/** The events of a case. They are formatted only if the case fails. */
 import type { NodeId } from "../../../src/base/ids.ts";
 import type { Input } from "../../../src/paxos/core/model/effects.ts";
 import type { PaxosMessage } from "../../../src/paxos/core/model/messages.ts";

@@ -15,7 +15,7 @@ export function elect(world: World, candidate: ClusterNode, hops?: number): void
   world.flow(hops);
 }
 
-/** Gives the leader one request after the other. `compacting` take snapshots in between. */
+/** Sends the leader one request at a time. The nodes in `compacting` take snapshots in between. */
 export function completeWork(
   world: World,
   { proposals, changes = [] }: Work,
@@ -66,7 +66,7 @@ export function settle(world: World, ticks: number): void {
   world.waitUntil(ticks, () => isAtRest(world));
 }
 
-/** Most compound steps do little unless a leader works. */
+/** Restores a leader if the case has calm starts. Most compound steps do little without one. */
 export function calmDown(world: World): void {
   if (world.habits.has("calm-starts")) restoreLeader(world);
 }

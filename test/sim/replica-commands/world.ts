@@ -49,7 +49,7 @@ export class World {
   readonly stalledJobs = new Set<Job[] | undefined>();
   /** The node that has suffered the latest fault. */
   victim = 1;
-  /** What happens between this turn and the next. */
+  /** The callbacks to run before the next turn. */
   readonly #due: (() => void)[] = [];
   /** The inputs of the current turn, and the promise and configuration before it. */
   #step: { inputs: readonly Input[]; promised?: unknown; configuration?: unknown } = { inputs: [] };

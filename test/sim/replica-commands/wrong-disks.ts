@@ -16,7 +16,9 @@ export class WrongDisks {
     return this.#own.has(id);
   }
 
-  /** Such a disk completes no write, so it never claims more than the node's own disk holds. */
+  /**
+   * A rolled-back disk completes no write, so it never claims more than the original disk holds.
+   */
   isRolledBack({ id, disk }: ClusterNode): boolean {
     return this.#own.get(id)?.storageId === disk.storageId;
   }

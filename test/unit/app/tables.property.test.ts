@@ -27,7 +27,7 @@ const { value } = fc.letrec((tie) => ({
 }));
 
 property(
-  "a value is decoded as an equal one",
+  "a value survives encoding and decoding",
   fc.property(value, (each) => {
     expect(decodeValue(encodeValue("a value", each))).toStrictEqual(each);
   }),

@@ -1,4 +1,4 @@
-/** Epochs, texts, random numbers, failpoints, invariants, options and errors. */
+/** Epochs, UTF-8, random numbers, failpoints, invariants, options and errors. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { compareUtf8, decodeUtf8Strict, encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
@@ -44,7 +44,7 @@ describe("an epoch", () => {
 
 describe("UTF-8", () => {
   property(
-    "of well-formed text is decoded as it was encoded",
+    "encoding and decoding preserve a well-formed string",
     fc.property(fc.string({ unit: "binary" }), (text) => {
       expect(decodeUtf8Strict(encodeUtf8(text))).toBe(text);
       expect(decodeUtf8Strict(encodeUtf8(`\ufeff${text}`)), "a byte order mark is text").toBe(
@@ -59,13 +59,13 @@ describe("UTF-8", () => {
     ["a longer form than needed", [0xc0, 0x80]],
     ["a surrogate", [0xed, 0xa0, 0x80]],
     ["beyond U+10FFFF", [0xf4, 0x90, 0x80, 0x80]],
-    ["a byte that is in no text", [0x61, 0xff]],
-  ])("that is not well-formed is refused: %s", (_, bytes) => {
+    ["a byte that never occurs in UTF-8", [0x61, 0xff]],
+  ])("decoding refuses malformed input: %s", (_, bytes) => {
     expect(decodeUtf8Strict(Uint8Array.from(bytes))).toBeUndefined();
   });
 
   property(
-    "has the order of compareUtf8",
+    "byte order matches compareUtf8",
     fc.property(
       fc.string({ unit: "binary" }),
       fc.string({ unit: "binary" }),
@@ -78,7 +78,7 @@ describe("UTF-8", () => {
     ),
   );
 
-  test("puts a character of two UTF-16 units above those of one", () => {
+  test("byte order puts surrogate pairs after all other characters", () => {
     expect(compareUtf8("\u{1f600}", "\uffff")).toBeGreaterThan(0);
   });
 });

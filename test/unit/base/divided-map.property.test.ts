@@ -33,8 +33,8 @@ property(
 );
 
 test.each<readonly [string, (index: number) => string | number]>([
-  ["claims that end alike", (index) => `8:invoices${index}-2026`],
-  ["claims that begin alike", (index) => `8:invoices2026-${index}`],
+  ["claims with a common suffix", (index) => `8:invoices${index}-2026`],
+  ["claims with a common prefix", (index) => `8:invoices2026-${index}`],
   ["every thousandth number", (index) => 1_000 * index],
 ])("the parts of a divided map stay small: %s", (_, keyOf) => {
   const map = new DividedMap<string | number, number>();

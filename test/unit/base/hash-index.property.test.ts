@@ -35,7 +35,7 @@ class Names {
   }
 }
 
-/** So many that parts are divided and filled again. */
+/** The steps add enough keys to split the index's parts and fill them again. */
 const steps = fc.array(
   fc.record({
     type: fc.constantFrom("add", "add", "delete"),
@@ -55,7 +55,7 @@ const hashes: readonly (readonly [string, (name: string) => number])[] = [
 
 for (const [name, hash] of hashes) {
   property(
-    `it finds exactly the keys that were added and not deleted, with hashes ${name}`,
+    `the index finds exactly the keys that were added and not deleted, with hashes ${name}`,
     fc.property(steps, (all) => {
       const names = new Names(hash);
       const model = new Map<string, number>();
@@ -75,7 +75,7 @@ for (const [name, hash] of hashes) {
   );
 }
 
-test("keys in several chunks are found, and new ones are not taken for them", () => {
+test("keys in several chunks are found, and absent keys are not", () => {
   const numbered = (prefix: string) => Array.from({ length: 100_000 }, (_, at) => prefix + at);
   const names = new Names();
   for (const name of numbered("order-")) names.add(name);
@@ -83,7 +83,7 @@ test("keys in several chunks are found, and new ones are not taken for them", ()
   expect(numbered("other-").every((name) => names.find(name) === -1)).toBe(true);
 });
 
-test("orders may be above 32 bits", () => {
+test("order numbers may exceed 32 bits", () => {
   const orders = [2 ** 32 - 2, 2 ** 32 - 1, 2 ** 32, 2 ** 40 + 7];
   const index = new HashIndex<number>({ isAt: (order, key) => order === key, textOf: String });
   for (const order of orders) index.add(order, 5, order);

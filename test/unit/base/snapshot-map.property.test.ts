@@ -14,7 +14,7 @@ const keys = fc
     { weight: 1, arbitrary: fc.tuple(fc.nat({ max: 400 }), fc.nat({ max: 300 })) },
   )
   .map(([from, length]) => Array.from({ length }, (_, at) => from + at));
-/** Which view: the newest one, or an earlier one. */
+/** Selects a view by counting back from the newest one. */
 const back = fc.nat({ max: 2 });
 const count = fc.oneof(fc.nat({ max: 6 }), fc.nat({ max: 200 }));
 const anyStep = fc.oneof(
@@ -111,11 +111,12 @@ test("a frozen view can be read only once", () => {
   expect(() => [...view]).toThrow("a frozen map is read once");
 });
 
-test("a deleted value takes no memory, though its neighbours stay", async () => {
+test("a deleted value is garbage-collected while its neighbours remain", async () => {
   const map = new SnapshotMap<string, object>().set("stays", {}).set("goes", {});
   const value = new WeakRef(map.get("goes") ?? {});
   map.delete("goes");
-  await turn(); // until then a WeakRef keeps its target
+  // A WeakRef keeps its target alive until the current turn ends.
+  await turn();
   setFlagsFromString("--expose-gc");
   runInNewContext("gc")();
   expect(value.deref()).toBeUndefined();

@@ -1,4 +1,4 @@
-/** The reader of written times. */
+/** Parsing of dates and times. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { parseTime } from "../../../src/base/time.ts";
@@ -76,7 +76,7 @@ test.each([
   ["2024-03-04T13:05:00.1239Z", "2024-03-04T13:05:00.123Z"],
   ["1969-12-31T23:59:59.9999Z", "1969-12-31T23:59:59.999Z"],
   ["2016-12-31T23:59:60Z", "2016-12-31T23:59:59Z"],
-])("%s is cut to %s, and marked", (text, cut) => {
+])("%s is truncated to %s, and marked as inexact", (text, cut) => {
   expect(parseTime(text)).toEqual({ status: "instant", ms: Date.parse(cut), isExact: false });
 });
 

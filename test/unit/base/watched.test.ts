@@ -55,7 +55,7 @@ describe("a watched value", () => {
   });
 });
 
-describe("the end", () => {
+describe("ending a watched value", () => {
   test("ends all readers, present and later, without another value", async () => {
     const watched = new Watched(1);
     const waiting = watched.values();

@@ -125,7 +125,7 @@ describe("a proposal that is aborted", () => {
     const second = orders.propose(encodeUtf8("b"), { signal: patience.signal });
     const third = orders.propose(encodeUtf8("c"));
     await turnOver();
-    // the channel saw the abort just before
+    // The abort fires as the first proposal settles and makes room for the second.
     void log.proposed[0]?.answer.promise.then(() => patience.abort());
     await log.settle();
     expect(await second).toEqual({ type: "not-applied", reason: "aborted" });
@@ -225,7 +225,7 @@ describe("a compound entry", () => {
     [0, "oracle"],
     [1, "bills"],
     [2, "orders"],
-  ])("that part %i refused names its channel, %s", async (part, name) => {
+  ])("names the channel if part %i (%s) is refused", async (part, name) => {
     const result = encodeUtf8("no");
     expect(await together({ type: "refused", part, result })).toEqual({
       type: "refused",
@@ -234,7 +234,7 @@ describe("a compound entry", () => {
     });
   });
 
-  test("that is invalid rejects with TSO_INVALID_ARGUMENT", async () => {
+  test("rejects with TSO_INVALID_ARGUMENT if it is invalid", async () => {
     await expect(together({ type: "malformed", detail: "bills has no draft" })).rejects.toThrow(
       "TSO_INVALID_ARGUMENT: invalid entry: bills has no draft",
     );
@@ -244,14 +244,14 @@ describe("a compound entry", () => {
 describe("invalid arguments are refused before anything is encoded, and take no room", () => {
   const command = encodeUtf8("a");
   test.each<readonly [string, Parameters<ReturnType<typeof channel>["proposeTogether"]>, string]>([
-    ["a text for a command", [[], "a" as never], "the command for orders is a String"],
+    ["a string instead of a command", [[], "a" as never], "the command for orders is a String"],
     [
-      "nothing for an earlier command",
+      "an undefined earlier command",
       [[{ channel: "oracle", command: undefined as never }], command],
       "the command for oracle is undefined",
     ],
     [
-      "a name that no machine can have: every node would stop at it",
+      "an invalid channel name, which would stop every node",
       [[{ channel: "Oracle", command }], command],
       'channel "Oracle": a name has',
     ],

@@ -13,7 +13,7 @@ import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 import { TALLY_MAX, TallyMachine } from "../../support/paxos/tally-machine.ts";
 
-/** A snapshot every ten entries, in small pieces, and no entries in memory for peers that lag. */
+/** A snapshot every ten entries, in small chunks, and no cached entries for peers that lag. */
 const SMALL = {
   snapshotEntries: 10,
   snapshotBytes: 100_000,

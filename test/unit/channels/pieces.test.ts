@@ -1,6 +1,6 @@
 /**
- * The objects that a host passes to each other: a wrong one is refused where it is passed, with the
- * name of what belongs there, not at the first call of a method.
+ * An object of the wrong type is refused when the host passes it, before any of its methods is
+ * called. The error names the expected type.
  */
 import { expect, test } from "vitest";
 import { channel } from "../../../src/channels/channel.ts";

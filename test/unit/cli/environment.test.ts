@@ -1,4 +1,4 @@
-/** Variables that begin with TSORACLE_, and what a pod's environment holds of other services. */
+/** TSORACLE_ environment variables, including those that Kubernetes sets for services. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { createProgram } from "../../../src/cli/main.ts";
@@ -7,7 +7,7 @@ import { property } from "../../support/property.ts";
 
 const program = await createProgram();
 
-/** A label as DNS has it, which is how Kubernetes names services and their ports. */
+/** Generates a DNS label, as Kubernetes uses for the names of services and ports. */
 const label = (first: string, most: number): fc.Arbitrary<string> =>
   fc.stringMatching(new RegExp(`^${first}(?:[a-z0-9-]{0,${most - 2}}[a-z0-9])?$`));
 const service = fc.oneof(
@@ -25,7 +25,7 @@ const port: fc.Arbitrary<Port> = fc.record({
   protocol: fc.constantFrom("TCP", "UDP", "SCTP"),
 });
 
-/** What the kubelet sets for a service. */
+/** Returns the names of the variables that the kubelet sets for a service. */
 function variablesOf(name: string, ports: readonly Port[]): readonly string[] {
   const upper = (text: string): string => text.toUpperCase().replaceAll("-", "_");
   const prefix = upper(name);
@@ -51,7 +51,7 @@ property(
   }),
 );
 
-test("no option's variable ends like one of a service", () => {
+test("no option's variable has the suffix of a Kubernetes service variable", () => {
   const variables = everyVariable(program);
   expect(variables).toContain("TSORACLE_LISTEN");
   const ends = /_SERVICE_HOST$|_SERVICE_PORT(?:_|$)|_PORT$|_PORT_\d+_/;

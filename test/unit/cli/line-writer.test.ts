@@ -6,10 +6,10 @@ import { property } from "../../support/property.ts";
 beforeEach(() => void vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] }));
 afterEach(() => void vi.useRealTimers());
 
-/** A reader: how many bytes it has room for, or why it takes none. */
+/** The number of bytes that the reader can accept, or the error with which a write fails. */
 type Reader = number | "EAGAIN" | "ENOSPC" | "EPIPE";
 
-/** A pipe between the writer and a reader that changes. */
+/** A pipe whose reader the test controls. */
 class Pipe {
   text = "";
   reader: Reader = 0;
@@ -57,12 +57,13 @@ property(
       }
       if (pipe.reader !== "EPIPE") continue;
       hasLostReader = true;
-      vi.advanceTimersByTime(100); // the writer notices, and starts a new line for the next reader
+      // The writer notices the broken pipe, and starts a new line for the next reader.
+      vi.advanceTimersByTime(100);
       if (!pipe.text.endsWith("\n")) pipe.text += "\n";
     }
     const isOverfull = count * width > WAITING_BYTES_MAX;
     if (!hasLostReader && !isOverfull) expect(writer.dropped).toBe(0);
-    // a reader that is there again gets the rest, and then everything immediately
+    // A reader that returns receives the buffered lines, and later lines without delay.
     pipe.reader = Number.POSITIVE_INFINITY;
     vi.advanceTimersByTime(10_000);
     writer.write(`${count++} x.\n`);

@@ -22,15 +22,15 @@ const NODES = [1, 2, 3];
 const endpointOf = (node: number): string => `10.0.0.${node}:50551`;
 
 interface NodeOptions extends Partial<Omit<StatusResponse, "log" | "store">> {
-  /** Whom it follows, or itself. */
+  /** The ID of the node's leader, which may be the node itself. */
   readonly leader?: number;
   readonly round?: number;
-  /** Peers that it has no connection to, and why. */
+  /** The connection error for each peer that the node cannot reach. */
   readonly cut?: Readonly<Record<number, string>>;
   readonly log?: Partial<LogStatus>;
 }
 
-/** An answer of a node of three, as the server makes it. */
+/** Builds the status response of one node in a cluster of three. */
 function node(
   id: number,
   { leader, round = 1, cut = {}, log, ...overrides }: NodeOptions = {},
@@ -102,7 +102,7 @@ const silent = (id: number): NodeResponse => ({
   problem: `connect ECONNREFUSED ${endpointOf(id)}`,
 });
 
-/** A server that decides without a log that could say something. */
+/** Builds the response of a server that reports no log status. */
 function server(endpoint: string, overrides: Partial<StatusResponse>): NodeResponse {
   const answer = node(1, { leader: 1 });
   if (answer.type === "unreachable") throw new TypeError("it answers");
@@ -129,12 +129,12 @@ const readings: readonly (readonly [
     "ok: node 2 leads, 3 of 3 in sync, 1 node may fail",
   ],
   [
-    "the leader alone was asked, and tells of the others",
+    "only the leader was queried, and it reports on its peers",
     [node(2, { leader: 2 })],
     "ok: node 2 leads, 3 of 3 in sync; query all voters before you stop one",
   ],
   [
-    "an application is not ready, although it is no entry behind",
+    "an application is not ready, although its log is up to date",
     [node(1, { leader: 2, log: { problems: [CATCHING_UP] } }), node(2, { leader: 2 })],
     "degraded: node 2 leads, 2 of 3 in sync, no node may fail",
     [`node 1: ${CATCHING_UP}`],
@@ -161,7 +161,7 @@ const readings: readonly (readonly [
     ["node 1 and node 2 cannot reach node 3: connect ECONNREFUSED 10.0.0.3:50552"],
   ],
   [
-    "a node stands still, and its peers have not noticed",
+    "a node is unresponsive, and its peers have not noticed",
     [node(1, { leader: 2 }), node(2, { leader: 2 }), silent(3)],
     "degraded: node 2 leads, 2 of 3 in sync, no node may fail",
   ],
@@ -176,7 +176,7 @@ const readings: readonly (readonly [
     ["node 3 is 12,000 entries behind"],
   ],
   [
-    "a follower is as far behind as answers may be apart",
+    "a follower's lag is within the tolerance for responses taken at different times",
     [
       node(1, { leader: 2 }),
       node(2, { leader: 2 }),
@@ -204,7 +204,7 @@ const readings: readonly (readonly [
     ["node 3 is 5,000 entries behind"],
   ],
   [
-    "a node answers late, when more was decided: the others are not behind for that",
+    "a late response with more decided entries does not make the other nodes count as lagging",
     [
       node(1, { leader: 2 }),
       node(2, { leader: 2 }),
@@ -248,7 +248,7 @@ const readings: readonly (readonly [
     ["node 1 and node 3 cannot reach node 2: it was silent for 3000 ms"],
   ],
   [
-    "a majority is gone, and who is left names its last leader",
+    "a majority is down, and the remaining node still reports its last leader",
     [node(1, { leader: 2, cut: { 2: "gone", 3: "gone" } })],
     "down: no leader: 1 of 3 voters can be reached, but 2 are needed",
     ["node 1 cannot reach node 2: gone", "node 1 cannot reach node 3: gone"],
@@ -324,12 +324,12 @@ const readings: readonly (readonly [
     ["800,000 of at most 1,000,000 claims exist, and new ones are refused at the limit"],
   ],
   [
-    "claims with room",
+    "claims below the warning threshold",
     [server("a:1", { claims: 799_999, maxClaims: 1_000_000 })],
     "ok: a:1 serves",
   ],
   [
-    "an older release among them",
+    "a member runs an older release",
     [
       node(2, {
         leader: 2,
@@ -359,7 +359,7 @@ const readings: readonly (readonly [
     "ok: b:1 serves",
   ],
   [
-    "the same, and the leader is gone",
+    "servers on a custom log whose leader is down",
     [
       server("a:1", { ...FOLLOWS, leaderEndpoint: "b:1" }),
       { type: "unreachable", endpoint: "b:1", problem: "gone" },
@@ -372,7 +372,7 @@ const readings: readonly (readonly [
     "down: these nodes do not form one cluster: a:1 alone; b:1 alone",
   ],
   ["no node answers", [silent(1), silent(2), silent(3)], "down: none of the 3 nodes answers"],
-  ["the only one does not answer", [silent(1)], "down: 10.0.0.1:50551 does not answer"],
+  ["the only node does not answer", [silent(1)], "down: 10.0.0.1:50551 does not answer"],
 ];
 
 describe("the cluster's health, derived from the responses of all nodes", () => {

@@ -89,7 +89,7 @@ test("a pass asks every endpoint once, starting at a random one; the next pass s
   expect(passOf(first)).toEqual([C, A, B]);
 });
 
-test("the believed leader is asked first, and only once, until its cache entry expires", () => {
+test("the cached leader is asked first, and only once, until its cache entry expires", () => {
   const { search, leaders } = createSearches();
   leaders.recordAnswer(B, epoch(1n), 0);
   expect(passOf(search(TTL_MS - 1))).toEqual([B, A, C]);
@@ -155,7 +155,7 @@ property(
           inPass = inPass + 1;
           inAll = inAll + 1;
         }
-        // the leader that the last pass believed in is asked by this one
+        // A pass may also ask the leader that was cached in the previous pass.
         expect(inPass).toBeLessThanOrEqual(REDIRECTS_PER_PASS + 1);
         expect(inAll).toBeLessThanOrEqual(
           REDIRECTS_PER_SEARCH + followsHint.length / (REDIRECTS_PER_PASS + 1),
@@ -180,7 +180,8 @@ test("an endless chain of hints ends a pass after 16 of them, and all passes aft
     for (let endpoint = searched.next(); endpoint !== undefined; endpoint = searched.next()) {
       searched.learn(endpoint, notLeader(hint(`hinted-${names++}:1`)), 0);
     }
-    followed.push(names - before - 3); // beside the three endpoints
+    // The three configured endpoints do not count as hints.
+    followed.push(names - before - 3);
     searched.endPass(0);
   }
   expect(followed).toEqual([16, 16, 16, 16, 0, 0]);
@@ -251,7 +252,7 @@ test("the wait between passes is random, from a range that doubles up to its max
   expect(waits).toEqual([50, 100, 200, 400, 500, 500]);
 });
 
-test("the error tells the best known reason: a failure, then the lack of a leader, then the lack of an answer", () => {
+test("the error reports the most specific cause: a server error, then no leader, then no answer", () => {
   const { search } = createSearches();
   const unreachable = search();
   unreachable.learn(A, lost("connection refused"), 0);
@@ -334,7 +335,7 @@ test.each([
   expect(leaders.leader(1)?.endpoint).toBe(follows ? leader.endpoint : A);
 });
 
-test("a hint without an epoch to the believed leader keeps its epoch, and is no change", () => {
+test("a hint without an epoch to the cached leader keeps its epoch, and is not reported as a change", () => {
   const { leaders, changes } = createSearches();
   leaders.recordAnswer(A, epoch(5n), 0);
   expect(leaders.acceptHint({ endpoint: A, epoch: undefined }, 1)).toBe(true);
@@ -372,7 +373,7 @@ const codes = Object.values(status).filter(
 );
 
 test.each(codes.map((code) => [status[code], code] as const))(
-  "a sequence that was sent and answered %s",
+  "a sequence request that fails with %s is classified as final or possibly applied",
   (name, code) => {
     const definite: Readonly<Record<string, string>> = {
       INVALID_ARGUMENT: "TSO_INVALID_ARGUMENT",
@@ -400,7 +401,7 @@ test.each(codes.map((code) => [status[code], code] as const))(
           detail: `why (${name})`,
         });
       }
-      // Only "not the leader" has the trailer, and that node did nothing.
+      // Only a "not leader" response has the trailer, and it means that nothing was applied.
       const hinted = classifyFailure(method, A, {
         type: "status",
         code,
@@ -435,7 +436,7 @@ test.each([
   ["renewLease", status.NOT_FOUND, "TSO_LEASE_LOST"],
   ["getTs", status.INVALID_ARGUMENT, "TSO_INVALID_ARGUMENT"],
   ["getTs", status.OUT_OF_RANGE, "TSO_LIMIT_REACHED"],
-] as const)("%s answered %i is final", (method, code, expected) => {
+] as const)("a failure of %s with status %i is final", (method, code, expected) => {
   expect(
     classifyFailure(method, A, { type: "status", code, details: "", hint: undefined }),
   ).toMatchObject({

@@ -23,7 +23,7 @@ property(
 );
 
 property(
-  "a timestamp is restored from its text, and texts sort as timestamps do",
+  "a timestamp is restored from its string form, which sorts in timestamp order",
   fc.property(anyTimestamp, anyTimestamp, (a, b) => {
     expect(Timestamps.fromText(Timestamps.toText(a))).toBe(a);
     expect(Timestamps.toText(a) < Timestamps.toText(b)).toBe(a < b);

@@ -42,7 +42,7 @@ const SMALL: Frame = {
 };
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
-/** Decodes groups of hex digits; the spaces are for the reader. */
+/** Joins groups of hex digits, and removes the spaces that make them readable. */
 const golden = (...groups: readonly string[]): string => groups.join("").replaceAll(" ", "");
 
 const anyCounter = fc.oneof(fc.nat({ max: 1_000 }), fc.maxSafeNat());
@@ -97,7 +97,7 @@ describe("a segment header", () => {
     ).toBeUndefined();
   });
 
-  test("of a later format is reported with its number", () => {
+  test("reports its format number if the format is newer", () => {
     const bytes = rewritten(encodeSegmentHeader(HEADER), (view) => view.setUint16(8, 7, true));
     expect(decodeSegmentHeader(bytes)).toEqual({ newerFormat: 7 });
   });
@@ -164,7 +164,7 @@ describe("a frame", () => {
   );
 
   property(
-    "of another segment is not recognised",
+    "is not recognised if it belongs to another segment",
     fc.property(anyFrame, anyPlace, fc.nat({ max: 127 }), (frame, place, bit) => {
       expect(
         decodeFrameHead(encodeFrame(frame, place).bytes, 0, flipped(place.nonce, bit)),
@@ -172,7 +172,7 @@ describe("a frame", () => {
     }),
   );
 
-  test("that the end of the file cuts off is not recognised, or incomplete", () => {
+  test("is unrecognised or incomplete if the file ends within it", () => {
     const { bytes } = encodeFrame({ ...SMALL, meta: new Uint8Array(2 * SECTOR).fill(1) }, PLACE);
     const head = decodeFrameHead(bytes, 0, NONCE);
     expect(head).toBeDefined();
@@ -239,7 +239,7 @@ describe("an unreadable frame", () => {
   });
 });
 
-/** How recovery classifies a frame that stands alone; a second implementation. */
+/** Classifies a single frame as recovery does, in an independent implementation. */
 function fate(bytes: Uint8Array, place: FramePlace): "whole" | "torn" | "rotten" {
   const head = decodeFrameHead(bytes, 0, place.nonce);
   if (head === undefined) {
@@ -253,7 +253,7 @@ function frameHead({ kind, seq, syncedThrough, firstSegment }: Frame) {
   return { kind, seq, syncedThrough, firstSegment };
 }
 
-/** Without the padding, which no checksum covers. */
+/** Returns the frame's length without the padding, which no checksum covers. */
 function lengthOf({ bytes }: EncodedFrame): number {
   return new DataView(bytes.buffer).getUint32(48, true);
 }

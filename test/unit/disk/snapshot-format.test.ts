@@ -20,7 +20,7 @@ function bytesOf(chunks: readonly Uint8Array[]): Uint8Array {
   );
 }
 
-/** Reads the bytes in pieces of these sizes, repeated. */
+/** Feeds the bytes to a reader in slices, cycling through the given sizes. */
 function read(bytes: Uint8Array, sizes: readonly number[]): Uint8Array[] {
   const reader = new SnapshotReader();
   const chunks: Uint8Array[] = [];

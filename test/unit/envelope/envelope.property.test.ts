@@ -151,7 +151,7 @@ function whatComesOf(machine: StateMachine, bytes: Uint8Array): string {
   }
 }
 
-/** The expected outcome, from three maps. */
+/** Computes the expected outcome of an entry from the model's three maps. */
 function foretell(
   sums: Sums,
   entry: Entry,

@@ -14,7 +14,7 @@ const AT = { slot: slot(7), epoch: epoch(3n), earlier: [] };
 describe("the names of an envelope's machines", () => {
   const machine = new TallyMachine();
   test.each<readonly [string, Record<string, StateMachine>]>([
-    ["nothing", {}],
+    ["an empty set of machines", {}],
     ["a name with a capital letter", { Orders: machine }],
     ["a name that is too long", { ["o".repeat(33)]: machine }],
     ["the name of the prototype", { ["__proto__"]: machine }],
@@ -79,12 +79,12 @@ describe("an entry that another release may understand stops this one", () => {
       "entry 7 is for channel orders, but this release has only first, plain, last",
     ],
     [
-      "a compound entry with such a part",
+      "a compound entry whose middle part is for an unknown channel",
       entry("first a1", "orders a1", "last a1"),
       "entry 7 is for channel orders",
     ],
     [
-      "one whose last part is such a one",
+      "a compound entry whose last part is for an unknown channel",
       entry("first a1", "orders a1"),
       "entry 7 is for channel orders",
     ],
@@ -107,13 +107,13 @@ describe("a machine that throws, or returns no bytes, stops the node with an err
   };
   test.each<readonly [string, Partial<StateMachine>, readonly string[], RegExp]>([
     ["apply", { apply: bug }, ["faulty a1"], /a bug/],
-    ["apply, later", { apply: later }, ["faulty a1"], /returned a Promise/],
+    ["apply returns a promise", { apply: later }, ["faulty a1"], /returned a Promise/],
     ["apply, of the last part", { apply: bug }, ["first a1", "faulty a1"], /a bug/],
     ["check", { check: bug }, ["first a1", "faulty a1"], /a bug/],
-    ["check, later", { check: later }, ["first a1", "faulty a1"], /returned a Promise/],
+    ["check returns a promise", { check: later }, ["first a1", "faulty a1"], /returned a Promise/],
     ["draft", { draft: bug }, ["faulty a1", "last a1"], /a bug/],
     [
-      "draft, with nothing",
+      "draft returns undefined",
       { draft: () => undefined as never },
       ["faulty a1", "last a1"],
       /returned nothing/,
@@ -125,7 +125,7 @@ describe("a machine that throws, or returns no bytes, stops the node with an err
       /a bug/,
     ],
     [
-      "a draft's apply, later",
+      "a draft's apply returns a promise",
       { draft: () => ({ ...draft, apply: later }) },
       ["faulty a1", "last a1"],
       /returned undefined/,
@@ -171,7 +171,7 @@ function newWorld() {
   };
 }
 
-/** Each part as "channel command". */
+/** Encodes an entry from parts of the form "CHANNEL COMMAND". */
 function entry(...parts: readonly string[]): Uint8Array {
   return frameCodec.encode(
     parts.map((part) => {

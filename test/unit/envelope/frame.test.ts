@@ -67,8 +67,8 @@ test("an entry is the same bytes in every release", () => {
 test.each<readonly [string, string]>([
   ["no parts", "926490"],
   ["17 parts", `9264dc0011${"92c40161c400".repeat(17)}`],
-  ["a part for a name that no machine can have", "92649192c40141c400"],
-  ["a part for no name", "92649192c400c400"],
+  ["an invalid channel name", "92649192c40141c400"],
+  ["an empty channel name", "92649192c400c400"],
 ])("an entry with %s is malformed, regardless of the known channels", (_, hex) => {
   expect(tryDecode(frameCodec, fromHex(hex))).toBeUndefined();
   expect(() => frameCodec.decode(fromHex(hex))).toThrow("an entry of an envelope is malformed");

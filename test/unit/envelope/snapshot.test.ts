@@ -118,7 +118,7 @@ test.each<[string, StateMachine]>([
   });
 });
 
-test("an OracleError keeps its class and code, and that of a wrong release is unchanged", async () => {
+test("an OracleError keeps its class and code, and a WrongRelease error is passed on unchanged", async () => {
   const restore = (error: Error) =>
     saveAndRestore(withSink({ write: () => Promise.reject(error) }));
   const damaged = restore(new OracleError("TSO_WRONG_FORMAT", "a bad row"));

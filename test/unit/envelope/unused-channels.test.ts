@@ -13,7 +13,7 @@ import { ListMachine } from "../../support/paxos/node-world.ts";
 
 const AT: AppliedAt = { slot: 1 as Slot, epoch: epoch(1n), earlier: [] };
 
-/** May be any part of a compound entry. */
+/** A machine that can handle any part of a compound entry. */
 class Joining extends ListMachine {
   check(): undefined {}
 
@@ -72,13 +72,13 @@ describe("a snapshot is refused by a release that lacks a used machine", () => {
     ["alone", ["audit"]],
     ["last in a compound entry", ["app", "audit"]],
     ["before others in a compound entry", ["audit", "app"]],
-  ])("%s", async (_, channels) => {
+  ])("the machine was used %s", async (_, channels) => {
     const from = newer();
     from.all.apply(entry(...channels), AT);
     await expect(restore(from, older())).rejects.toThrow(refusal);
   });
 
-  test("before the last snapshot", async () => {
+  test("the machine was used before the last snapshot", async () => {
     const from = newer();
     const restarted = newer();
     from.all.apply(entry("audit"), AT);

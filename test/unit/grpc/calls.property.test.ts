@@ -1,6 +1,6 @@
 /**
- * A client's connection and a server's, joined in memory: octets are cut and late, calls are given
- * up, and the server stops at any moment.
+ * A client and a server connected in memory. Bytes are split and delayed, calls are cancelled, and
+ * the server may stop at any moment.
  */
 import fc from "fast-check";
 import { invariant } from "../../../src/base/invariant.ts";
@@ -16,7 +16,7 @@ import { property } from "../../support/property.ts";
 import { headOf } from "../../support/wire/grpc-wire.ts";
 import { concatenate } from "../../support/wire/http2-wire.ts";
 
-/** A message that says whose it is: four octets of number, then octets that follow from it. */
+/** Builds a message that identifies its call: a 4-byte number, then bytes derived from it. */
 function messageOf(number: number, length: number): Uint8Array {
   const message = new Uint8Array(4 + length).fill(number * 7);
   new DataView(message.buffer).setUint32(0, number);
@@ -42,7 +42,7 @@ interface Call {
 
 interface Chat extends Call {
   readonly stream: ClientStream;
-  /** The lengths of what was sent, and how many of them have come back. */
+  /** The lengths of the sent messages. `returned` counts those that the server has echoed. */
   readonly sent: number[];
   returned: number;
 }
@@ -50,7 +50,7 @@ interface Chat extends Call {
 class World {
   readonly #calls: Call[] = [];
   readonly #chats: Chat[] = [];
-  /** By number: what methods saw. */
+  /** The numbers of the calls that have reached a method handler. */
   readonly #seen = new Set<number>();
   readonly #unsettled: { readonly request: Uint8Array; readonly call: UnaryCall }[] = [];
   readonly #serverStreams: ServerStream[] = [];
@@ -161,7 +161,8 @@ class World {
     const chat = this.#chats[place % Math.max(1, this.#chats.length)];
     if (chat === undefined) return;
     chat.stream.halfClose();
-    this.#chats.splice(this.#chats.indexOf(chat), 1); // nothing more is said in it
+    // No further messages are sent on this stream.
+    this.#chats.splice(this.#chats.indexOf(chat), 1);
     this.#calls.push(chat);
   }
 
@@ -206,7 +207,7 @@ class World {
     this.#server.http.fail(ErrorCode.INTERNAL_ERROR, "a fault");
   }
 
-  /** Some of what is on its way arrives, each way. Returns whether anything was. */
+  /** Delivers some of the bytes in flight in each direction. Returns whether any were in flight. */
   move(up: number, down: number): boolean {
     this.#toServer = concatenate([this.#toServer, ...this.#client.http.take()]);
     this.#toClient = concatenate([this.#toClient, ...this.#server.http.take()]);
@@ -246,7 +247,8 @@ class World {
         { ...call },
       );
       if (end?.type !== "lost") continue;
-      // The client does not trust a refusal, because a proxy also sends one after the fact.
+      // The client does not trust REFUSED_STREAM, because a proxy may send it for a call that has
+      // run.
       const isRefused = end.isUnprocessed || end.reason.includes("REFUSED_STREAM");
       invariant(isRefused || this.#hasFailed, "only a connection that ends loses a call", {
         number,
@@ -334,7 +336,7 @@ const ending = fc.constantFrom(
 );
 
 property(
-  "every call is answered once with its own answer, or ends with a reason, and nothing is left over",
+  "every call ends once, with its own answer or an error, and leaks no resources",
   fc.property(
     fc.integer({ min: 1, max: 6 }),
     fc.array(step, { minLength: 5, maxLength: 60 }),

@@ -88,7 +88,7 @@ property(
 );
 
 property(
-  "arbitrary octets yield messages or an error, and no memory stays reserved",
+  "arbitrary bytes yield messages or an error, and no memory stays reserved",
   fc.property(
     fc.constantFrom("identity", "gzip", "br"),
     fc.array(fc.uint8Array({ maxLength: 20 })),
@@ -103,13 +103,13 @@ property(
 
 test.each([
   [
-    "more when read than a message may be",
+    "above the size limit once decompressed",
     "gzip",
     prefixed(gzipSync(new Uint8Array(MESSAGE_MAX + 1)), 1),
     Status.RESOURCE_EXHAUSTED,
   ],
   [
-    "a thousand times as much",
+    "far above the size limit once decompressed",
     "deflate",
     prefixed(deflateSync(new Uint8Array(4_000_000)), 1),
     Status.RESOURCE_EXHAUSTED,
@@ -117,7 +117,12 @@ test.each([
   ["damaged", "gzip", prefixed([1, 2, 3], 1), Status.INTERNAL],
   ["compressed, without an encoding", "identity", prefixed([1, 2, 3], 1), Status.INTERNAL],
   ["in an encoding that is not known", "br", prefixed([1, 2, 3], 1), Status.UNIMPLEMENTED],
-  ["in an encoding that objects have", "constructor", prefixed([1, 2, 3], 1), Status.UNIMPLEMENTED],
+  [
+    "in an encoding named like a property of Object.prototype",
+    "constructor",
+    prefixed([1, 2, 3], 1),
+    Status.UNIMPLEMENTED,
+  ],
   ["of an unknown kind", "identity", prefixed([1, 2, 3], 2), Status.INTERNAL],
 ])("a message that is %s is refused", (_, encoding, octets, code) => {
   const { messages, ...reading } = startReading(encoding);
@@ -143,7 +148,7 @@ test("partly received messages share a budget", () => {
   expect(budget.used).toBeLessThanOrEqual(1_000);
 });
 
-test("a reader that is closed by its message reads no more", () => {
+test("a reader that is closed in its message callback stops reading", () => {
   const budget = new ReceiveBudget(1_000);
   const reader = new MessageReader({
     messageMax: 100,
@@ -174,7 +179,7 @@ test.each([
   ["100 % \u{1f600} é\n", "100 %25 %F0%9F%98%80 %C3%A9%0A"],
   [" at the ends ", "%20at the ends%20"],
   ["\ufeff", "%EF%BB%BF"],
-])("details %j travel as %s", (details, encoded) => {
+])("details %j are encoded as %s", (details, encoded) => {
   expect(encodeDetails(details)).toBe(encoded);
 });
 
@@ -183,6 +188,6 @@ test.each([
   ["%zz %4 %e4x", "%zz %4 \ufffdx"],
   ["%c3%a9", "é"],
   ["as octets: \xc3\xa9", "as octets: é"],
-])("details that were written in another way are read: %j", (value, details) => {
+])("details with a non-canonical encoding are decoded: %j", (value, details) => {
   expect(decodeDetails(value)).toBe(details);
 });

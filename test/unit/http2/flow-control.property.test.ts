@@ -1,4 +1,4 @@
-/** What a connection sends, against a model of what its peer has allowed. */
+/** Checks what a connection sends against a model of its peer's flow-control windows. */
 import fc from "fast-check";
 import { expect } from "vitest";
 import { invariant } from "../../../src/base/invariant.ts";
@@ -20,30 +20,27 @@ import {
 
 const HEAD = encodeFields(RESPONSE);
 const TRAILERS = encodeFields([["grpc-status", "0"]]);
-/** Below this a frame counts as small. */
+/** A frame counts as small if its payload has fewer octets than this. */
 const SMALL = 256;
 
 /** One stream as the peer sees it. */
 interface Seen {
   granted: number;
   received: number;
-  /** What the server was given to send. */
+  /** The number of octets that the server was asked to send. */
   sent: number;
   isEnding: boolean;
   isEnded: boolean;
 }
 
-/** A peer that keeps the books: it throws where it gets more than it has allowed. */
+/** A peer that tracks its flow-control windows, and throws if the server exceeds them. */
 class Peer {
   readonly #server: ConnectionUnderTest = openConnection({ role: "server" });
   readonly #streams = new Map<number, Seen>();
   #granted = WINDOW_INITIAL;
   #received = 0;
   #initial = WINDOW_INITIAL;
-  /**
-   * Small frames since the last PING that was answered, and those that came before the PING that
-   * was not.
-   */
+  /** The number of small frames that no PING acknowledgement has confirmed yet. */
   #unproven = 0;
   #pings: { readonly payload: Uint8Array; readonly before: number }[] = [];
 
@@ -60,7 +57,7 @@ class Peer {
     this.#with(id, (stream) => this.#server.connection.sendBlock(stream, HEAD, false));
   }
 
-  /** The server sends `length` octets, which count up, or ends the stream. */
+  /** Makes the server send `length` octets of consecutive values, and end the stream if `isEnd`. */
   send(place: number, length: number, isEnd: boolean): void {
     const [id, seen] = this.#pick(place);
     if (seen === undefined || seen.isEnding || seen.isEnded) return;
@@ -113,7 +110,7 @@ class Peer {
     }
   }
 
-  /** Allows everything, and expects everything. */
+  /** Opens all windows, and checks that all data arrives and every stream ends. */
   finish(): void {
     for (const place of this.#streams.keys()) this.send((place - 1) / 2, 0, true);
     this.settle(1_000_000);

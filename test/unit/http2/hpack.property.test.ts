@@ -19,7 +19,7 @@ const anyFields: fc.Arbitrary<readonly Field[]> = fc.array(
 );
 
 property(
-  "fields are decoded as they were encoded, wherever in a buffer the block stands",
+  "fields are decoded as they were encoded, at any offset in a buffer",
   fc.property(anyFields, fc.nat(9), (fields, from) => {
     const decoder = new HpackDecoder({
       listMax: Number.POSITIVE_INFINITY,
@@ -55,7 +55,7 @@ property(
   ),
 );
 
-/** Much alike: they differ in length alone, or in one octet. */
+/** Similar keys, which often differ only in length or in one octet. */
 const anyOctets = fc
   .array(fc.constantFrom(0, 0, 0, 1), { maxLength: 9 })
   .map((octets) => Uint8Array.from(octets));

@@ -22,7 +22,7 @@ import {
 } from "../../support/wire/http2-wire.ts";
 
 const anyId = fc.constantFrom(0, 1, 1, 1, 3, 3, 5, 7, 2, 2 ** 31 + 1);
-/** Of every kind, most of them nearly right. */
+/** Frames of every type, most of them almost valid. */
 const anyFrame = fc.oneof(
   {
     weight: 3,

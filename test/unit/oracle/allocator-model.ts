@@ -26,7 +26,7 @@ export class AllocatorModel {
     }
     let first = BigInt(now) * LOGICALS > this.next ? BigInt(now) * LOGICALS : this.next;
     const last = first + BigInt(count) - 1n;
-    // it would span two milliseconds, so it begins with the later one
+    // A grant that would span two milliseconds starts at the later one.
     if (last / LOGICALS !== first / LOGICALS) first = (last / LOGICALS) * LOGICALS;
     const physicalMs = Number(first / LOGICALS);
     if (physicalMs > MS_MAX) return { type: "out-of-range", physicalMs };
@@ -38,7 +38,7 @@ export class AllocatorModel {
     };
   }
 
-  /** Ignored unless it is higher. */
+  /** Raises the high water, and returns whether it rose. A lower value is ignored. */
   extend(highWater: number): boolean {
     const rises = highWater > this.highWater;
     if (rises) this.highWater = highWater;

@@ -22,7 +22,7 @@ type Step =
    * under another leader.
    */
   | { readonly type: "extend"; readonly late: number }
-  /** An answer to an earlier epoch, above everything that is durable. */
+  /** A reply to an earlier epoch's extension, with a high water at or above the durable one. */
   | { readonly type: "extend-fenced"; readonly epochsBack: number; readonly by: number }
   | { readonly type: "gain"; readonly failoverAdvanceMs: number }
   | { readonly type: "lose" };
@@ -114,7 +114,7 @@ property(
       expect(count).toBe(call.count);
       expect(physicalMs).toBeLessThanOrEqual(call.durable);
       expect(packTimestamp({ physicalMs, logical: logicalStart })).toBeGreaterThan(last);
-      // throws where the grant spans two milliseconds
+      // This throws if the grant spans two milliseconds.
       last = packTimestamp({ physicalMs, logical: logicalStart + count - 1 });
     }
   }),
@@ -257,7 +257,8 @@ function callsOf(start: number, steps: readonly Step[]): readonly Call[] {
         const before = allocator.highWater;
         const target = allocator.extensionTarget(now, AHEAD_MS);
         calls.push({ type: "target", now, durable, target, before });
-        if (target > PHYSICAL_MS_MAX) break; // the machine refuses it
+        // The state machine would refuse this extension.
+        if (target > PHYSICAL_MS_MAX) break;
         durable = Math.max(durable, target);
         late.push({ due: index + 1 + step.late, epoch: allocator.epoch, highWater: durable });
         break;
@@ -275,7 +276,8 @@ function callsOf(start: number, steps: readonly Step[]): readonly Call[] {
         const highWater = floor + step.failoverAdvanceMs;
         allocator.clear();
         calls.push({ type: "clear", now, durable });
-        if (highWater > PHYSICAL_MS_MAX) break; // refused
+        // The state machine would refuse this take-over.
+        if (highWater > PHYSICAL_MS_MAX) break;
         durable = highWater;
         epochNumber = epochNumber + 1n;
         allocator.lead({ epoch: epochOf(epochNumber), floor, highWater });

@@ -1,6 +1,6 @@
 /**
- * The rules, the claim store and the codecs against a naive model: on a log whose entries have
- * formats 3 to 6, through snapshots that are read while commands continue, and on the file driver.
+ * Compares the rules, the claim store and the codecs with a naive model. The cases cover log
+ * entries of formats 3 to 6, snapshots that are read while commands continue, and the file driver.
  */
 import fc from "fast-check";
 import { expect } from "vitest";
@@ -64,7 +64,7 @@ const request = fc.oneof(
   fc.record({ blocks, name: fc.constantFrom(...NAMES, ...LONG_NAMES), ageMs }),
   fc.record({ blocks, id, serial, done: serial }),
 );
-/** Long ones fill more than a page of the store and a chunk of a snapshot. */
+/** The claim names of a batch. A long batch exceeds a page of the store and a snapshot chunk. */
 const batchNames = fc.oneof(
   { weight: 4, arbitrary: fc.array(fc.constantFrom(...NAMES), { minLength: 1 }) },
   fc
@@ -97,7 +97,7 @@ class Replicas {
 
   async open(): Promise<void> {
     this.#driver = await fileDriver({ directory: "/data", disk: this.#disk, segmentBytes: 4_096 });
-    // the driver leads for as long as it has a subscriber
+    // The driver leads for as long as it has a subscriber.
     const { value } = await this.#driver.leadership()[Symbol.asyncIterator]().next();
     this.#under.epoch = value.epoch;
     const window = { failoverAdvanceMs: 0, maxClockJumpMs: 2 ** 45, limits: DEFAULT_LIMITS };
@@ -109,7 +109,9 @@ class Replicas {
     await this.#driver?.close();
   }
 
-  /** The log gets `bytes`, and the file driver the command. Both must answer alike. */
+  /**
+   * Applies `bytes` to the machine and the command to the file driver, and compares the outcomes.
+   */
   async apply(command: OracleCommand, bytes = commandCodec.encode(command)) {
     if ("now" in command) this.model.clock = this.#under.now;
     const outcome = outcomeCodec.decode(this.#machine.apply(bytes, at(this.#under.epoch)));
@@ -212,7 +214,7 @@ function linesOfView(view: OracleView | undefined): string {
   return linesOf(
     claims.forgottenMs,
     [...(view?.sequences() ?? [])].map(([key, { next }]) => [key, next] as const),
-    // each one is looked up, so that the index is checked too
+    // Each claim is looked up by name, so that the index is checked too.
     [...claims.claims()].map(({ key, name }) => ({ key, name, ...claims.claim(key, name) })),
     [...claims.sessions()].map(([id, { done, usedAtMs }]) => [
       id,

@@ -50,7 +50,7 @@ export class ClaimModel {
     return request.type === "claim" ? this.#answerClaim(request) : this.#answerSession(request);
   }
 
-  /** Drops everything that is old enough. */
+  /** Drops the claims and sessions that have expired. */
   tidy(): void {
     const { retentionMs } = this.#settings;
     for (const [id, { atMs, sinceMs = this.#retentionSinceMs }] of this.claims) {

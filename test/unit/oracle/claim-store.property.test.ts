@@ -6,7 +6,9 @@ import { PAGE_CLAIMS } from "../../../src/oracle/rules/claims/page.ts";
 import { type ClaimName, ClaimStore } from "../../../src/oracle/rules/claims/store.ts";
 import { property } from "../../support/property.ts";
 
-/** Some are others' UTF-8 read as Latin-1. */
+/**
+ * Claim names. "Ã©" is the UTF-8 encoding of "é" read as Latin-1, and must not be confused with it.
+ */
 const NAMES = ["a", "b", "é", "Ã©", "ä\u{1f600}", "order-1", "order-2", "x".repeat(256)];
 const togetherName = (number: number): string =>
   `${number % 2 === 0 ? "together" : "côte-à-côte"}-${number}`;
@@ -17,12 +19,12 @@ const claim = fc.record({
   atMs: fc.maxSafeNat(),
   sinceMs: fc.option(fc.maxSafeNat(), { nil: undefined }),
 });
-/** Which view: the newest one, or an earlier one. */
+/** Selects a view by counting back from the newest one. */
 const back = fc.nat({ max: 2 });
 const anyStep = fc.oneof(
   { weight: 6, arbitrary: fc.record({ type: fc.constant("set" as const), id, claim }) },
   { weight: 3, arbitrary: fc.record({ type: fc.constant("delete" as const), id }) },
-  // more than a page
+  // This step adds more claims than fit in one page.
   { weight: 1, arbitrary: fc.record({ type: fc.constant("fill" as const), claim }) },
   {
     weight: 4,
@@ -71,7 +73,7 @@ property(
     const filled = Array.from({ length: 4_200 }, (_, at) => ({ key: "k", name: `filled-${at}` }));
     let together = 0;
     const takeAll = (count: number): void => {
-      // consecutive blocks, which the store keeps as a run
+      // The blocks are consecutive, so the store keeps them as one run.
       for (let at = 0; at < count; at++) {
         const date = count % 2 === 0 && at > 0 ? { sinceMs: at - 1 } : {};
         set(

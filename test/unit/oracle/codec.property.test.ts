@@ -130,7 +130,7 @@ test.each([
   ["minus one", "ff"],
   ["not a number", "cb7ff8000000000000"],
   ["a 64-bit number", "cf0000000000000005"],
-  ["a text", "a135"],
+  ["a string", "a135"],
   ["an extension of an unknown type", "d40100"],
 ])("%s is refused as a time", (_, hex) => {
   expect(
@@ -186,7 +186,7 @@ function checkCodec<T>(
 ): void {
   describe(what, () => {
     property(
-      `${what} comes back from its bytes`,
+      `${what} is decoded as it was encoded`,
       fc.property(any, (value) => {
         const encoded = new Uint8Array(codec.encode(value));
         expect(codec.decode(encoded)).toEqual(value);
@@ -195,7 +195,7 @@ function checkCodec<T>(
     );
 
     property(
-      `the bytes of ${what} depend on nothing but it, nor does what they are read as`,
+      `encoding and decoding ${what} do not depend on earlier calls`,
       fc.property(
         any,
         fc.array(fc.uint8Array({ maxLength: 60 }), { maxLength: 5 }),

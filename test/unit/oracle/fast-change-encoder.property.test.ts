@@ -14,7 +14,7 @@ import { toHex } from "../../support/decoding.ts";
 import { anyChanges, anyText } from "../../support/oracle/oracle-values.ts";
 import { property } from "../../support/property.ts";
 
-/** Numbers of every length, and the largest. */
+/** Generates integers of every bit length, capped at `max`. */
 const upTo = (max: number) =>
   fc
     .tuple(fc.nat({ max: 53 }), fc.maxSafeNat())
@@ -58,7 +58,7 @@ const ofSession: fc.Arbitrary<OracleChange> = fc.oneof(
 );
 
 const NONE = new Uint8Array();
-/** Up to the changes, which are the end of the entry. */
+/** Returns the hex of an entry's prefix. The changes follow it, and end the entry. */
 const headOf = (op: unknown): string => toHex(joined(pack([3, op]))).slice(0, -"00".length);
 
 property(

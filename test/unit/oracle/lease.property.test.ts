@@ -129,7 +129,7 @@ interface Moment {
   readonly state: OracleTables;
   readonly highWaterBefore: number;
   readonly isNew: boolean;
-  /** The leases as last answered before this command, by id, including dropped ones. */
+  /** The last reported state of each lease before this command, by ID, including dropped leases. */
   readonly told: ReadonlyMap<number, Lease>;
   /**
    * The leases that must hold according to the answers: granted or renewed, and neither released

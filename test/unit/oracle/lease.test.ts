@@ -206,7 +206,7 @@ test("no lease reaches beyond the range of timestamps", () => {
 });
 
 test.each<readonly [string, clock: (step: number) => number]>([
-  ["continues", (step) => 33 * step],
+  ["advances", (step) => 33 * step],
   ["stands still", () => 0],
   [
     "goes back by five seconds, again and again",

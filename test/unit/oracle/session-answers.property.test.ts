@@ -6,7 +6,7 @@ import { ClaimTables } from "../../../src/oracle/rules/claims/state.ts";
 import { property } from "../../support/property.ts";
 
 const IDS = [1, 2];
-/** Clients begin at a serial that is no small integer. */
+/** Clients start at a serial beyond V8's range of small integers. */
 const BASE = 2 ** 52;
 const id = fc.constantFrom(...IDS);
 const step = fc.oneof(
@@ -41,7 +41,8 @@ class Model {
       for (const kept of session.starts.keys()) if (kept <= serial) session.starts.delete(kept);
       return { type: "session", id, session: { done: serial, usedAtMs: 0 } } as const;
     }
-    if (session.starts.has(serial)) return undefined; // the rules answer each serial once
+    // The rules answer each serial only once.
+    if (session.starts.has(serial)) return undefined;
     const start = this.#granted++;
     session.starts.set(serial, start);
     const outcome = { type: "granted", starts: [start] } as const;
@@ -73,7 +74,7 @@ class Model {
 }
 
 property(
-  "a draft and the tables keep the answers of sessions, and a capture shows those of its moment",
+  "a draft and the tables store session answers, and a capture is unaffected by later changes",
   fc.property(fc.array(step, { maxLength: 60, size: "max" }), (steps) => {
     const model = new Model();
     const tables = new ClaimTables();

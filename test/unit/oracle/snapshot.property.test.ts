@@ -145,14 +145,14 @@ property(
 );
 
 property(
-  "a snapshot with a flipped bit is refused, or is one of another state",
+  "a snapshot with a flipped bit is refused, or restores a well-formed state",
   fc.property(anyLife, fc.infiniteStream(fc.nat()), (steps, places) => {
     const chunks = snapshotOf(new OracleLife().live(steps).machine);
     for (const place of places.take(20)) expectRefusedOrWhole(withFlippedBit(chunks, place));
   }),
 );
 
-test("any single flipped bit of a snapshot is refused, or leaves one of another state", () => {
+test("every single-bit flip of a snapshot is refused, or restores a well-formed state", () => {
   const machine = new OracleMachine();
   applyRandomly(machine, 60, 1, SMALL_LIMITS);
   const chunks = snapshotOf(machine);
@@ -174,7 +174,9 @@ function chunkAt(index: number): Uint8Array {
   return largeChunks[index] ?? new Uint8Array();
 }
 
-/** Valid commands of a few holders, thousands of keys and a new leader now and then. */
+/**
+ * Applies random valid commands, with a few holders, thousands of keys and occasional take-overs.
+ */
 function applyRandomly(
   machine: OracleMachine,
   count: number,
@@ -244,7 +246,7 @@ function expectRefused(chunks: readonly Uint8Array[]): void {
   expect(tryRestored(chunks), "refused").toBeUndefined();
 }
 
-/** `undefined` where it is refused; any other error fails the test. */
+/** Returns `undefined` if the snapshot is refused as malformed. Any other error fails the test. */
 function tryRestored(chunks: readonly Uint8Array[]): OracleMachine | undefined {
   try {
     return restored(chunks);

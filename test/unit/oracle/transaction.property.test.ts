@@ -74,11 +74,11 @@ test("the refusal of a malformed command quotes none of its bytes, is the same o
 });
 
 property(
-  "deciding a run of commands in one transaction equals a transaction each, with the same outcomes",
+  "commands have the same outcomes and effects in one transaction as in separate ones",
   fc.property(anyLife, fc.nat(60), fc.nat(60), (steps, skipped, most) => {
     const issued = issuedIn(steps);
     const first = issued.slice(0, skipped);
-    // A transaction is of one epoch.
+    // All commands of a transaction have the same epoch.
     const rest = issued.slice(skipped, skipped + most);
     const run = rest.filter(({ epoch }) => epoch === rest[0]?.epoch);
     const apart = new OracleMachine();
@@ -122,7 +122,7 @@ property(
 );
 
 property(
-  "the changes of all commands build the state, and applying each twice is applying it once",
+  "replaying the changes of all commands rebuilds the state, and each change is idempotent",
   fc.property(anyLife, (steps) => {
     const machine = new OracleMachine();
     const once = new OracleTables();
@@ -143,7 +143,7 @@ property(
 );
 
 property(
-  "a draft reads, after each change, as the state will once it has that change",
+  "after each change, reads from a draft match those from a state with that change applied",
   fc.property(anyLife, fc.nat(60), (steps, kept) => {
     const { early, late } = changesOf(issuedIn(steps), kept);
     const base = new OracleTables();
@@ -221,7 +221,7 @@ function changesOf(
   return { early: changes.slice(0, kept).flat(), late: changes.slice(kept).flat() };
 }
 
-/** Everything that the rules can read of a state. */
+/** Returns every part of a state that the rules can read. */
 function read(state: OracleDraft | OracleTables): object {
   const { limits, clock, highWater, fence, sequenceCount, leaseCount } = state;
   const leases = [...state.leases()].sort((a, b) => a.id - b.id);

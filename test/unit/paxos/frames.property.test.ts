@@ -1,6 +1,4 @@
-/**
- * The claims with which a stream begins: valid ones arrive unchanged, others are refused.
- */
+/** The identity claims that open a peer stream: valid ones arrive unchanged, others are refused. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { joined } from "../../../src/base/encoding/pieces.ts";
@@ -34,7 +32,7 @@ import { property } from "../../support/property.ts";
 
 const u32 = fc.integer({ min: 1, max: 0xffff_ffff });
 const id = fc.stringMatching(/^[0-9a-f]{32}$/);
-/** Any text; a character may take two of the UTF-16 units that are counted. */
+/** A channel name. The limit counts UTF-16 units, and a character may take two. */
 const name = fc.string({ unit: "binary", minLength: 1, maxLength: CHANNEL_NAME_MAX / 2 });
 const claim: fc.Arbitrary<PeerIdentity> = fc.record({
   node: u32.map((node) => node as NodeId),
@@ -69,7 +67,7 @@ property(
   }),
 );
 
-/** Long enough, sometimes, to be a piece of its own. */
+/** Part of a message, sometimes long enough to be sent as a separate chunk. */
 const piece = fc
   .oneof(fc.nat(20), fc.integer({ min: 100, max: 20_000 }))
   .map((length) => Uint8Array.from({ length }, (_, at) => at));
@@ -160,8 +158,8 @@ describe("the channels of a claim", () => {
   test.each<[what: string, channels: string[]]>([
     ["one too many", Array.from({ length: CHANNELS_MAX + 1 }, () => "a")],
     ["a name that is too long", ["app", `${longest}a`]],
-    ["a name without a character", ["app", ""]],
-  ])("make it malformed if there is %s", (_, channels) => {
+    ["an empty name", ["app", ""]],
+  ])("make the claim malformed if there is %s", (_, channels) => {
     const [asked = Buffer.alloc(0), answered = Buffer.alloc(0)] = said(channels);
     expect(decodeRequest(asked)).toBeUndefined();
     expect(decodeResponse(answered)).toBeUndefined();

@@ -10,7 +10,7 @@ import { property } from "../../support/property.ts";
 const DAY = 86_400_000;
 const NOW = Date.UTC(2026, 0, 1);
 
-/** Each stored sequence stands at 10. */
+/** Plans a restore in which the next value of each stored sequence is 10. */
 function plan(keys: readonly string[], since: GrantedSince, tables = new OracleTables()) {
   const sequences = new Map(keys.map((key) => [key, { first: 0n, next: 10n }]));
   return planRestore({ tables, sequences, original: sequences }, since, NOW);
@@ -19,7 +19,7 @@ function plan(keys: readonly string[], since: GrantedSince, tables = new OracleT
 const listing = (...keys: readonly string[]): GrantedSince =>
   grantedSince({ list: Object.fromEntries(keys.map((key) => [key, 42n])) });
 
-test("raised, new and unlisted sequences are told apart, also with a distance", () => {
+test("a plan with a skip distinguishes raised, new and unlisted sequences", () => {
   const list = { high: 42n, low: 11n, fresh: 3n };
   expect(plan(["high", "low", "absent"], grantedSince({ list, skip: 5 }))).toMatchObject({
     raised: [
@@ -63,7 +63,7 @@ describe("a listed key that is not stored", () => {
   ];
 
   property(
-    "is refused if any combination of changes of spelling makes it from an unlisted one",
+    "is refused if it differs only in spelling from a stored key that is not listed",
     fc.property(
       fc.constantFrom("Invoices", "007", "INV-0042", "müller", "Straße", 'a "b", inc', "ΟΔΟΣ", "0"),
       fc.array(fc.constantFrom(...changes), { minLength: 1, maxLength: 4 }),
@@ -88,16 +88,19 @@ describe("a listed key that is not stored", () => {
       "mu\u0308ller",
       '"mu\\u0308ller" is a new key, but the similar stored key "m\\u00fcller" is',
     ],
-  ])("is named with %s, so that the difference can be seen", (stored, key, message) => {
-    expect(() => plan([stored], listing(key))).toThrow(message);
-  });
+  ])(
+    "is shown next to %s in the error, with escapes that reveal the difference",
+    (stored, key, message) => {
+      expect(() => plan([stored], listing(key))).toThrow(message);
+    },
+  );
 
   test.each([
     ["100", "10"],
     ["a-101", "a-11"],
     ["müller", "muller"],
     ["a b", "ab"],
-  ])("is new if it differs from %s as %s does", (stored, key) => {
+  ])("is new if the stored key is %s and the listed key is %s", (stored, key) => {
     expect(plan([stored], listing(key)).created).toMatchObject([{ key }]);
   });
 
@@ -106,7 +109,7 @@ describe("a listed key that is not stored", () => {
   });
 });
 
-describe("timestamps continue above", () => {
+describe("the restored high water", () => {
   const highWater = (stored: number, above?: number): number => {
     const tables = new OracleTables();
     tables.change({ type: "high-water", highWater: stored });
@@ -115,13 +118,13 @@ describe("timestamps continue above", () => {
     return plan([], grantedSince(known), tables).highWater;
   };
 
-  test("what a leader could reserve by now, what the disk has, and what is known", () => {
+  test("covers what a leader could have reserved, the stored value and a given timestamp", () => {
     expect(highWater(NOW - DAY)).toBe(NOW + 303_000);
     expect(highWater(NOW + DAY)).toBe(NOW + DAY);
     expect(highWater(NOW - DAY, NOW + 2 * DAY)).toBe(NOW + 2 * DAY);
   });
 
-  test("a lease that lasts longer than new ones may", () => {
+  test("covers a stored lease whose ttl exceeds the ceiling", () => {
     const tables = new OracleTables();
     const holder = new Uint8Array(1);
     const lease = { id: 1, holder, holderEpoch: 0n, ttlMs: DAY, bound: 1, expiresAtMs: 1 };
@@ -132,7 +135,7 @@ describe("timestamps continue above", () => {
     });
   });
 
-  test("a clock that is far from the data is refused", () => {
+  test("is not derived from a clock that is far ahead of the data", () => {
     expect(() => highWater(NOW - 3_651 * DAY)).toThrow(
       /the clock of this machine reads 2026-01-01/,
     );

@@ -11,7 +11,7 @@ import { anyLife } from "../../support/oracle/oracle-steps.ts";
 import { ListMachine } from "../../support/paxos/node-world.ts";
 import { property } from "../../support/property.ts";
 
-/** Restores the state as a node of a cluster does, from pieces of `length` bytes. */
+/** Restores the state as a node of a cluster does, from chunks of `length` bytes. */
 async function restore(tables: OracleTables, machine: StateMachine, length: number): Promise<void> {
   const encoded: Uint8Array[] = [];
   for await (const piece of encodeSnapshot(oracleSnapshot(tables).chunks())) encoded.push(piece);

@@ -1,4 +1,4 @@
-/** The receipt of a stopped server of the original tsoracle. */
+/** The receipt of a stopped Rust tsoracle server. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { decodeReceipt } from "../../../src/recovery/rust/export-receipt.ts";

@@ -1,4 +1,6 @@
-/** With what commands the sequences and timestamps of a lost majority are passed. */
+/**
+ * The commands that advance sequences and timestamps past what a lost majority may have granted.
+ */
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -36,7 +38,7 @@ function tablesOf(
 
 const listed = (list: Readonly<Record<string, bigint>>): GrantedSince => grantedSince({ list });
 
-/** What a node has that applies the commands: they were encoded, and come from its log. */
+/** Applies the encoded recovery commands as a node would from its log, and returns the state. */
 function raised(tables: OracleTables, since: GrantedSince) {
   const oracle = new OracleMachine();
   for (const change of tables.capture()) oracle.state.change(change);
@@ -103,7 +105,7 @@ describe("sequences", () => {
     expect(state.sequence("longer key")).toEqual({ first: 2n, next: 3n });
   });
 
-  test("a value that cannot be right is refused, with the sequence", () => {
+  test("an implausible value is refused, and the error names the sequence", () => {
     expect(() => raised(tablesOf({ a: [0n, 1n] }), listed({ a: 2n ** 40n }))).toThrow(
       'the sequence "a" is at 1 and would advance by 1099511627775, but all sequences together can advance by at most 1000000 blocks of 10 values',
     );
@@ -127,7 +129,7 @@ describe("the safe frontier", () => {
     expect(state.frontier).toBe(65_000);
   });
 
-  test("is held by the same lease after a second run, and for longer if that asks for it", () => {
+  test("is held by the same lease after a second recovery, and longer with a higher ttl ceiling", () => {
     const tables = tablesOf({});
     const { hold } = raised(tables, grantedSince({}));
     expect(raised(tables, grantedSince({})).hold).toEqual(hold);

@@ -1,4 +1,4 @@
-/** What a restored backup leaves in the state that it is imported into. */
+/** The state that results from importing a backup. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { U64_MAX } from "../../../src/base/encoding/u64.ts";
@@ -53,7 +53,7 @@ const run = fc.record({
 });
 
 property(
-  "after each of several imports, a sequence is at the highest of its value, its line and the distance from the backup",
+  "after each import, a sequence is at the highest of its current value, its listed value and its backup value plus the skip",
   fc.property(
     fc.dictionary(key, fc.tuple(value, fc.constantFrom(0n, 3n))),
     fc.array(run, { minLength: 1, maxLength: 4 }),
@@ -101,13 +101,13 @@ test("a key is compared with those that only an earlier import has created", () 
   );
 });
 
-test("sequences of the list get room, also those with longer keys than were allowed", () => {
+test("the limits on the number and length of keys are raised to fit the list", () => {
   const list = { ["x".repeat(200)]: 5n, y: 5n };
   const { limits } = restore(backupOf({ a: [0n, 1n], b: [0n, 1n] }), grantedSince({ list }));
   expect(limits).toEqual({ ...DEFAULT_LIMITS, maxKeys: 4, maxKeyBytes: 200 });
 });
 
-test("a distance beyond the last value is refused", () => {
+test("a skip beyond the maximum value is refused", () => {
   expect(() => restore(backupOf({ a: [0n, U64_MAX - 3n] }), grantedSince({ skip: 4 }))).toThrow(
     /"a" is at 18446744073709551612 and cannot skip 4 values/,
   );
@@ -130,7 +130,7 @@ describe("the safe frontier", () => {
     expect(target.frontier).toBe(NOW + 304_000);
   });
 
-  test("of a server that has served does not go back for another import", () => {
+  test("does not go back if the import is repeated after the server has served", () => {
     const target = restore(backupOf(), SKIP);
     serve(target, 300_000);
     const { frontier } = target;
@@ -142,7 +142,7 @@ describe("the epoch", () => {
   const restoredAt = (nowMs: number, fence?: Epoch): bigint =>
     epochParts(restore(backupOf({}, fence), SKIP, new OracleTables(), nowMs).fence).hi;
 
-  test("of a single server's backup is above those of a cluster that an earlier restore became", () => {
+  test("exceeds those of a cluster that was restored earlier from the same backup", () => {
     expect(restoredAt(NOW + 1_000)).toBeGreaterThan(restoredAt(NOW) + 100_000n);
   });
 

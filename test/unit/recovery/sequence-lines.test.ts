@@ -34,7 +34,7 @@ const character = fc.oneof(
 );
 
 property(
-  "what seq list prints is read again, whatever the keys are",
+  "the output of seq list can be read back, whatever the keys are",
   fc.property(
     fc.uniqueArray(
       fc.tuple(
@@ -65,7 +65,7 @@ test("a quotation mark that begins a key is escaped, and one that begins a claim
   expect(claimLine('"a"', 0n, 7n, true)).toBe('"a"\t0\t7');
 });
 
-describe("files as people save them are read:", () => {
+describe("common file variants are read:", () => {
   const text = "orders\t0\t4712\ninvoices/2026\t7\t7\n";
   const utf16 = Buffer.from(`\ufeff${text}`, "utf16le");
   test.each<readonly [string, string | Uint8Array]>([
@@ -89,7 +89,7 @@ describe("files as people save them are read:", () => {
     expect(read("--first\t18446744073709551615\n")).toEqual([["--first", U64_MAX]]);
   });
 
-  test("a key that may not be what was meant is reported", () => {
+  test("a suspicious key causes a warning", () => {
     const { warnings } = readSequenceLines("FILE", utf8('a\t1\n b\t1\nc,d"\t1\ne\u200b\t1\n'));
     expect(warnings).toEqual([
       'FILE line 2: the key " b" has a leading or trailing space or quotation mark, or an invisible character, and is used unchanged (and 2 similar lines)',
@@ -118,7 +118,7 @@ describe("a list that was cut off is refused:", () => {
     expect(refusal(`a\t0\t5\n${last}`)).toMatch(/^FILE line 2: .* truncated/);
   });
 
-  test("its only line has no end", () => {
+  test("its only line has no line terminator", () => {
     expect(refusal("b\t0\t12")).toMatch(/^FILE line 1: .* truncated/);
   });
 
@@ -132,7 +132,7 @@ describe("a list that was cut off is refused:", () => {
 });
 
 test.each<readonly [string, string | Uint8Array, RegExp]>([
-  ["nothing", "", /^FILE has no sequences$/],
+  ["an empty file", "", /^FILE has no sequences$/],
   ["only blank lines", "\n \n", /^FILE has no sequences$/],
   [
     "a tab in a key",
@@ -146,7 +146,11 @@ test.each<readonly [string, string | Uint8Array, RegExp]>([
     /^FILE line 3: the line has 2 columns, but line 1 has 3: all lines must have the same number of columns$/,
   ],
   ["only a header", "key\tfirst\tnext\n", /^FILE has no sequences: no row has a key followed by a/],
-  ["a number of a spreadsheet", "a\t4.7E+03\n", /^FILE line 1: "4\.7E\+03" is not a whole number/],
+  [
+    "a number in scientific notation",
+    "a\t4.7E+03\n",
+    /^FILE line 1: "4\.7E\+03" is not a whole number/,
+  ],
   [
     "a number beyond 64 bits",
     "a\t18446744073709551616\n",
@@ -166,7 +170,7 @@ test.each<readonly [string, string | Uint8Array, RegExp]>([
     /^FILE line 4: the key "a" already appears on line 1$/,
   ],
   [
-    "another escape",
+    "an unknown escape",
     "a\t1\nC:\\new\\data\t1\n",
     /^FILE line 2: "\\d" in the key is not a valid escape \(\\t, \\n/,
   ],

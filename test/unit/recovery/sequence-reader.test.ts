@@ -147,8 +147,8 @@ describe("the same two sequences are read from", () => {
 });
 
 test.each<readonly [string, string, string, bigint]>([
-  ["a header decides that a comma separates", "key,next\nacme|2026,42\n", "acme|2026", 42n],
-  ["a sep= line decides it, too", "sep=,\nacme;2026,42\n", "acme;2026", 42n],
+  ["a header sets the separator", "key,next\nacme|2026,42\n", "acme|2026", 42n],
+  ["a sep= line sets the separator", "sep=,\nacme;2026,42\n", "acme;2026", 42n],
   ["a header decides that a year is a first value", "key,first,next\na,2026,4711\n", "a", 4_711n],
   ["a backslash in CSV is part of the key", "CORP\\sales,5\n", "CORP\\sales", 5n],
   ["quotation marks in a drawn table are part of the key", 'k | next\n--+--\n"a" | 5\n', '"a"', 5n],

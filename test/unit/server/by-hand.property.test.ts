@@ -68,7 +68,7 @@ property(
   }),
 );
 
-/** Numbers of every length, and the largest. */
+/** Generates integers of every bit length, capped at `max`. */
 const upTo = (max: number) =>
   fc
     .tuple(fc.nat({ max: 53 }), fc.maxSafeNat())

@@ -35,20 +35,23 @@ async function passMinutes(world: ServingWorld, minutes: number): Promise<void> 
 }
 
 test.each<readonly [string, ClaimRequest, string]>([
-  ["a claim without text", claim(""), "invalid-claim"],
-  ["no blocks", claim("x", { blocks: [] }), "empty-group"],
+  ["an empty claim", claim(""), "invalid-claim"],
+  ["a claim without blocks", claim("x", { blocks: [] }), "empty-group"],
   ["a claim without its date", claim("x"), "claim-undated"],
   ["a date in the future", claim("x", { sinceMs: START_MS + HOUR_MS }), "claim-from-future"],
-])("%s stores nothing: an earlier release can still read it", async (_, request, reason) => {
-  const world = await startServing({ claims: { retentionMs: HOUR_MS } });
-  expect(await take(world, request)).toMatchObject([{ refusal: { reason } }]);
-  expect(world.driver.view().claims?.settings).toBeUndefined();
-  expect(await take(world, request, claim("x", { sinceMs: START_MS }))).toMatchObject([
-    { refusal: { reason } },
-    { type: "granted", starts: [0n] },
-  ]);
-  expect(world.driver.view().claims?.settings).toMatchObject({ retentionMs: HOUR_MS });
-});
+])(
+  "%s stores nothing, so an earlier release can still read the state",
+  async (_, request, reason) => {
+    const world = await startServing({ claims: { retentionMs: HOUR_MS } });
+    expect(await take(world, request)).toMatchObject([{ refusal: { reason } }]);
+    expect(world.driver.view().claims?.settings).toBeUndefined();
+    expect(await take(world, request, claim("x", { sinceMs: START_MS }))).toMatchObject([
+      { refusal: { reason } },
+      { type: "granted", starts: [0n] },
+    ]);
+    expect(world.driver.view().claims?.settings).toMatchObject({ retentionMs: HOUR_MS });
+  },
+);
 
 test("values are counted when they are taken, and not when a claim is retried", async () => {
   const world = await startServing();
@@ -58,7 +61,7 @@ test("values are counted when they are taken, and not when a claim is retried", 
   expect(world.serving.counters.sequenceValuesIssued).toBe(4);
 });
 
-test("a server that keeps claims forever drops none, although an earlier one was to forget them", async () => {
+test("a server without retention drops no claims, even if its predecessor had a retention", async () => {
   const before = await startServing({ claims: { retentionMs: HOUR_MS } });
   await take(before, claim("x", { sinceMs: START_MS }));
   before.serving.stop();
@@ -71,7 +74,7 @@ test("a server that keeps claims forever drops none, although an earlier one was
   expect(await take(after, claim("x"))).toMatchObject([{ starts: [0n], isRepeated: true }]);
 });
 
-test("old claims with the longest keys are dropped in commands that a log takes", async () => {
+test("old claims with the longest keys are dropped in commands that fit in a log entry", async () => {
   const options = { claims: { retentionMs: HOUR_MS }, limits: { maxKeyBytes: 1_024 } };
   const world = await startServing(options);
   const blocks = [{ key: "k".repeat(1_024), count: 1 }];

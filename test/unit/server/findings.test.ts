@@ -223,7 +223,7 @@ describe("each warning gives its figures and a remedy", () => {
   });
 });
 
-test("a lease of a day is no sign of a wrong clock, until a new leader begins above it", async () => {
+test("a one-day lease causes no clock warning until a new leader starts above its bound", async () => {
   const { serving, driver, clock } = await startServing({ leaseTtlCeilingMs: DAY_MS });
   const problems = (): readonly string[] =>
     warnings({

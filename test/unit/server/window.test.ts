@@ -37,7 +37,7 @@ describe("the clock", () => {
     ["a renewed lease", ({ serving }) => serving.renewLease(BigInt(START_MS + 10_000))],
     ["a released lease", ({ serving }) => serving.releaseLease(BigInt(START_MS + 10_000))],
     ["upkeep", ({ pass }) => pass(1_000).then(() => NOT_LEADER)],
-  ])("a reading far ahead ends the server, and %s records nothing of it", async (_, ask) => {
+  ])("a reading far ahead stops the server, and %s does not store it", async (_, ask) => {
     const world = await startServing();
     value(await world.serving.acquireLease(LEASE));
     const { highWater } = world.driver.view();
@@ -108,7 +108,7 @@ describe("the clock", () => {
     expect(world.commandsOf("advance")).toEqual([]);
   });
 
-  test("a fraction is dropped", async () => {
+  test("a fraction of a millisecond is dropped", async () => {
     let now = START_MS + 0.9;
     const world = await startServing({ clock: () => now });
     expect(await takeTimestamp(world)).toBe(packed(START_MS));
@@ -132,7 +132,7 @@ describe("the clock", () => {
     const world = runServing({
       clock: () => {
         readings += 1;
-        // the options, the start and the take-over have read it once each
+        // Option validation, startup and the take-over each read the clock once.
         return readings > 3 ? Number.NaN : START_MS;
       },
     });
@@ -163,7 +163,7 @@ describe("the clock", () => {
 });
 
 describe("the window", () => {
-  test("a thousand requests that find it used up share one extension, and are granted what follows", async () => {
+  test("a thousand requests that find it exhausted share one extension, and get consecutive timestamps", async () => {
     const world = await startServing();
     world.clock.now += 1_001;
     const answers = await Promise.all(Array.from({ length: 1_000 }, () => world.serving.getTs(3)));
@@ -171,9 +171,10 @@ describe("the window", () => {
     expect(firsts).toEqual(
       Array.from({ length: 1_000 }, (_, index) => packed(START_MS + 1_001, index * 3)),
     );
+    // `now` is unchanged, because the wall clock jumped but no time has passed.
     expect(world.commandsOf("advance")).toEqual([
       { type: "advance", epoch: 1n, now: START_MS, atLeast: START_MS + 2_001 },
-    ]); // the clock jumped, and no time has passed
+    ]);
     expect(world.serving.counters).toMatchObject({
       extensions: 1,
       waitedForExtension: 1_000,
@@ -198,11 +199,11 @@ describe("the window", () => {
     }
     expect(world.serving.counters.waitedForExtension).toBe(0);
     expect(world.serving.counters.extensions).toBeGreaterThan(20);
-    // no more than one for each half of a window
+    // The window is extended at most once per half window.
     expect(world.serving.counters.extensions).toBeLessThan(60);
   });
 
-  test("the first request after quiet hours does not wait", async () => {
+  test("the first request after hours of idleness does not wait", async () => {
     const world = await startServing();
     for (let minutes = 0; minutes < 120; minutes++) {
       world.clock.now += 60_000;
@@ -212,7 +213,7 @@ describe("the window", () => {
     expect(world.serving.counters.waitedForExtension).toBe(0);
   });
 
-  test("is extended ahead of need by requests as well: more timestamps than the clock's pace do not wait", async () => {
+  test("is also extended early by requests, so that those that outpace the clock do not wait", async () => {
     const world = await startServing();
     for (let ms = 0; ms < 5_000; ms++) {
       expect(firstOf(value(await world.serving.getTs(262_144)))).toBe(packed(START_MS + ms));
@@ -220,7 +221,7 @@ describe("the window", () => {
     expect(world.serving.counters.waitedForExtension).toBe(0);
   });
 
-  test("a burst that needs one window after the other is granted whole, each extension for all that wait", async () => {
+  test("a burst that spans several windows is fully granted, and its requests share the extensions", async () => {
     const world = await startServing({ windowAheadMs: 20, failoverAdvanceMs: 20 });
     const answers = await Promise.all(
       Array.from({ length: 100 }, () => world.serving.getTs(262_144)),
@@ -280,7 +281,8 @@ describe("the window", () => {
       after(world);
       await settle();
       expect(world.serving.state.type).toBe("serving");
-      world.clock.now = START_MS + 500_000; // which only the late answer would include
+      // Only the ignored extension would cover this time.
+      world.clock.now = START_MS + 500_000;
       void world.serving.getTs(1);
       await settle();
       expect(held).toHaveLength(2);
@@ -334,7 +336,7 @@ describe("the window", () => {
     expect(answers.map(hintOf)).toEqual(answers.map(() => ({ epoch: 9n })));
   });
 
-  test("an extension ahead of need that fails is reported, and tried again when it is needed", async () => {
+  test("a failed early extension is reported, and retried when it is needed", async () => {
     const world = await startServing();
     world.driver.script(new Error("no route"));
     world.clock.now += 700;
@@ -374,7 +376,8 @@ describe("confirmation", () => {
     const slow = world.serving.getTs(1);
     await settle();
     expect(asked).toEqual([1n]);
-    expect(await takeTimestamp(world)).toBe(before + 1n); // the slow request has taken no timestamp
+    // The slow request has not taken a timestamp yet.
+    expect(await takeTimestamp(world)).toBe(before + 1n);
     answer.resolve(true);
     expect(firstOf(value(await slow))).toBe(before + 2n);
   });
@@ -410,7 +413,7 @@ describe("confirmation", () => {
     );
   });
 
-  test("that fails is answered with not leader, and consumes nothing", async () => {
+  test("answers not leader if it fails, and consumes no timestamp", async () => {
     const world = await startServing();
     const before = await takeTimestamp(world);
     world.driver.confirms = () => false;
@@ -443,7 +446,7 @@ describe("confirmation", () => {
       },
     ],
   ])(
-    "that returns after the leadership %s is ignored, even if it is positive",
+    "is ignored if it returns after the leadership %s, even if it is positive",
     async (_, happens) => {
       const world = await startServing();
       const held = holdConfirmations(world);
@@ -459,8 +462,8 @@ describe("confirmation", () => {
   );
 
   /**
-   * Asks, then lets the confirmation arrive and the leadership end a number of steps apart; below
-   * zero, the leadership ends first.
+   * Sends a request, and ends the leadership `apart` microtasks after the confirmation arrives. If
+   * `apart` is not positive, the leadership ends first.
    */
   async function askAcross<T>(apart: number, ask: (world: ServingWorld) => Promise<T>): Promise<T> {
     const world = await startServing();
@@ -477,7 +480,7 @@ describe("confirmation", () => {
   }
   const STEPS = Array.from({ length: 41 }, (_, index) => index - 20);
 
-  test("however it coincides with the end of the leadership, grants belong to that leadership", async () => {
+  test("if it races with the end of the leadership, any grant belongs to that leadership", async () => {
     const answers = await Promise.all(
       STEPS.map((apart) => askAcross(apart, ({ serving }) => serving.getTs(1))),
     );
@@ -492,7 +495,7 @@ describe("confirmation", () => {
     expect(granted.length).toBeLessThan(answers.length);
   });
 
-  test("however it coincides with the end of the leadership, a safe point is whole or absent", async () => {
+  test("if it races with the end of the leadership, a safe point is consistent or absent", async () => {
     const answers = await Promise.all(
       STEPS.map((apart) => askAcross(apart, ({ serving }) => serving.safePoint())),
     );

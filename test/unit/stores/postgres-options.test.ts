@@ -59,7 +59,7 @@ describe("a PostgreSQL URL", () => {
     "postgres://db/shop?password=x&secret=y",
     "mysql://u:secret@db/shop",
     "host=db password=secret",
-  ])("%s is refused without its password", (url) => {
+  ])("%s is refused, and the error omits the password", (url) => {
     expect(() => resolve(url)).toThrow(invalid("PostgreSQL URL"));
     expect(() => resolve(url)).toThrow(
       expect.toSatisfy((error) => !inspect(error).includes("secret")),

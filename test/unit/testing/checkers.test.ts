@@ -58,7 +58,7 @@ describe("timestamps", () => {
     expect(checkTimestampOrder([grant(10, 1, 0, 5), grant(9, 1, 5, 6)])).toEqual([]);
   });
 
-  test("catches a timestamp that two grants hold, however long the one and however far apart", () => {
+  test("catches a timestamp in two grants, even if other grants lie between their starts", () => {
     const long = grant(10, 100, 0, 1);
     const inside = grant(50, 1, 0, 1);
     expect(checkTimestampOrder([grant(1, 1, 0, 1), inside, grant(30, 2, 0, 1), long])).toEqual([
@@ -243,7 +243,7 @@ describe("sequences", () => {
     ).toEqual(["unexplained"]);
   });
 
-  test("of two batches that both need a gap for one, the other may have taken what is above", () => {
+  test("if two batches compete for one gap, one of them may lie above all known values", () => {
     const requests = [
       uncertain({ a: 2, b: 1 }, 0),
       uncertain({ b: 1, c: 1 }, 0),
@@ -310,11 +310,11 @@ describe("sequences", () => {
   });
 
   test("an uncertain request is not used if real time excludes it", () => {
-    // Requested only after higher values had been granted.
+    // The uncertain request began after higher values had been granted.
     expect(typesFor([granted({ a: [2, 1] }, 0, 1), uncertain({ a: 2 }, 2)])).toEqual([
       "unexplained",
     ]);
-    // Ended before the block below the gap was requested.
+    // The uncertain request ended before the block below the gap was requested.
     expect(
       typesFor([
         uncertain({ a: 2 }, 0, 1),
@@ -340,7 +340,7 @@ describe("sequences", () => {
     expect(typesFor([one, two, ...around(2)], [read("b", 4, 9, 9)])).toEqual(["unexplained"]);
   });
 
-  test("a gap is not filled by a request that was over before what lies below it was asked for, though it could have filled another", () => {
+  test("a request that ended before the block below a gap was requested cannot fill it, even if it fits another gap", () => {
     const below = granted({ a: [2, 1] }, 6, 7);
     const above = granted({ a: [5, 1] }, 8, 9);
     expect(
@@ -363,7 +363,7 @@ describe("sequences", () => {
     ).toEqual([]);
   });
 
-  test("of two equal requests, the one that ended first may be the wrong choice", () => {
+  test("the first of two equal requests to end may be the wrong choice for a gap", () => {
     const soon = uncertain({ a: 1, b: 1 }, 0, 5);
     const late = uncertain({ a: 1, b: 1 }, 0, 9);
     const requests = [
@@ -386,8 +386,8 @@ describe("sequences", () => {
     expect(checkSequence({ requests: crossed }).violations).toEqual([
       { type: "no-one-order", requests: crossed },
     ]);
-    // The same, with real time as one of the two: b's batch is above x, which was asked for after
-    // y, which is above a's.
+    // This cycle includes real time: the batch precedes the second request on key a, which ends
+    // before the third begins, which precedes the batch on key b.
     const woven = [
       granted({ a: [0, 1], b: [1, 1] }, 0, 20),
       granted({ a: [1, 1] }, 1, 2),
@@ -412,7 +412,7 @@ describe("sequences", () => {
     expect(typesOf(checkSequence({ requests }).violations)).toEqual(["unexplained"]);
   });
 
-  test("decides a large crash: many uncertain requests, and a sum that they just miss or just make", () => {
+  test("decides whether many uncertain requests can fill a gap exactly", () => {
     const many = Array.from({ length: 60 }, (_, i) => uncertain({ a: 2 + 2 * (i % 3) }, i, 1_000));
     const above = granted({ a: [101, 1] }, 1_001, 1_002);
     expect(
@@ -479,7 +479,7 @@ describe("sequences", () => {
   }
 
   property(
-    "every history of a correct oracle is accepted, and its assignment tiles what is missing with whole requests, each once",
+    "every history of a correct oracle is accepted, and each gap is filled exactly by distinct whole requests",
     fc.property(anyLife, (life) => {
       const { requests, reads } = live(life);
       const { violations, keys } = checkSequence({ requests, reads });
@@ -613,9 +613,10 @@ function isExplained(
       const isFree = Array.from({ length: count }, (_, i) => start + BigInt(i)).every((value) =>
         missing(key).includes(value),
       );
+      // A read cannot have seen a value inside the block.
       const isSplit = known(key).some(
         ({ start: at, end }) => at === end && place.start < at && at < place.end,
-      ); // a read saw the middle of it
+      );
       if (isFree && !isSplit && known(key).every((other) => agrees(place, other))) {
         found.push(place);
       }
@@ -714,7 +715,7 @@ describe("leases", () => {
     ).toEqual([]);
   });
 
-  test("catches an id that two holders have, or two epochs of one", () => {
+  test("catches a lease ID that is shared by two holders or holder epochs", () => {
     expect(typesFor({ grants: [held, lease("acquire", 100, 5, 6, { holder: "h/2" })] })).toEqual([
       "id-twice",
     ]);

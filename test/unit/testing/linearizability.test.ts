@@ -131,7 +131,8 @@ function simulate({
       random.next() < unknown / 8 &&
       unknowns < unknownMax
     ) {
-      running.splice(running.indexOf(open), 1); // lost on the way
+      // The request is lost before it takes effect.
+      running.splice(running.indexOf(open), 1);
       history.push(open.operation);
       unknowns += 1;
     }
@@ -139,7 +140,7 @@ function simulate({
   return history;
 }
 
-/** The history with another result of one read, if there is a read. */
+/** Returns the history with the result of one read altered, if it has a read. */
 function corrupt(history: readonly KeyOperation[], which: number, how: number): KeyOperation[] {
   const reads = history.filter(
     ({ type, returnedAt }) => type === "read" && returnedAt !== undefined,
@@ -160,7 +161,7 @@ function corrupt(history: readonly KeyOperation[], which: number, how: number): 
   });
 }
 
-/** The history with the result of an early read as that of the last one. */
+/** Returns the history with the last read's result replaced by that of an early read. */
 function withStaleRead(history: readonly KeyOperation[]): KeyOperation[] {
   const reads = history
     .filter(({ type, returnedAt }) => type === "read" && returnedAt !== undefined)
@@ -188,7 +189,7 @@ describe("linearizability", () => {
     expect(verdictOf([write("a", 0, 1), read([], 1, 2)])).toBe("linearizable");
   });
 
-  test("an update without an answer may take effect late, or never, but once", () => {
+  test("an update without an answer may take effect late or never, but at most once", () => {
     expect(verdictOf([append("a", 0), read([], 1, 2), read(["a"], 3, 4)])).toBe("linearizable");
     expect(verdictOf([append("a", 0), read([], 1, 2), read([], 3, 4)])).toBe("linearizable");
     expect(verdictOf([append("a", 0), read(["a"], 1, 2), read([], 3, 4)])).toBe("violation");

@@ -1,4 +1,4 @@
-/** The checks of `tsoracle verify`: nothing that a correct deployment can answer is broken. */
+/** The checks of `tsoracle verify`, which must report no violation for a correct deployment. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Messages, Reply } from "../../../src/client/connection/transport.ts";
@@ -23,7 +23,7 @@ const SIZES = { least: 4_096, own: 5_000 };
 const EPOCH = { hi: 0n, lo: 7n };
 const LOST: Reply<never> = { type: "lost", sent: true, reason: "transport", details: "broken" };
 
-/** A call from `from` to `to`, ms since the start. */
+/** Builds a call that lasts from `from` to `to`, in ms since the start. */
 function call<M extends PublicMethod>(
   [from, to]: readonly [number, number],
   method: M,
@@ -99,7 +99,7 @@ const batch = (times: readonly [number, number], starts: readonly number[]): Cal
 };
 
 describe("a correct oracle, with lost answers and another run on the same sequences", () => {
-  /** Takes effect between its request and its answer; without an answer at any later time. */
+  /** An operation takes effect before its answer, or at any later time if it gets no answer. */
   const operation = fc.record({
     kind: fc.constantFrom("getTs", "getSeq", "getSeqBatch", "getSafeFrontier", "getCurrentMaxSafe"),
     at: fc.integer({ min: 0, max: 500 }),
@@ -330,7 +330,7 @@ describe("reports a violation for", () => {
     expect(broken(findingsOf(calls))).toEqual([expect.stringMatching(violation)]);
   });
 
-  test("a long list of violations is truncated, and shows the total", () => {
+  test("each of the first ten faults, and counts the rest", () => {
     const calls = Array.from({ length: 15 }, (_, at) => ts([2 * at, 2 * at + 1], -at));
     const [order] = findingsOf(calls);
     expect(order?.violations).toHaveLength(11);
@@ -341,20 +341,20 @@ describe("reports a violation for", () => {
 describe("reports no violation for", () => {
   const lost = call([0, 1], "getSeq", { key: SINGLE_KEYS[0], count: SIZES.own }, LOST);
   const right: readonly (readonly [string, readonly Call[], Partial<History>])[] = [
-    ["a block without an answer explains a gap", [seq([0, 1], 0), lost, seq([2, 3], 10_000)], {}],
+    ["a gap that an unanswered request explains", [seq([0, 1], 0), lost, seq([2, 3], 10_000)], {}],
     [
-      "blocks of another size are another run's",
+      "a gap that fits another run's block size",
       [seq([0, 1], 0), seq([2, 3], 5_000 + 3 * 4_097)],
       {},
     ],
-    ["answers are still missing", [seq([0, 1], 0), seq([2, 3], 10_000)], { isPartial: true }],
+    ["a gap in a partial history", [seq([0, 1], 0), seq([2, 3], 10_000)], { isPartial: true }],
     [
-      "a server allows so few values that runs cannot be told apart",
+      "a gap where blocks are too small to distinguish runs",
       [seq([0, 1], 0, 1), seq([2, 3], 9, 1)],
       { blocks: { least: 1, own: 1 } },
     ],
     [
-      "a leader change while a wrong request is on its way",
+      "a leader change while an invalid request is in flight",
       [call([0, 1], "getTs", { count: 0 }, refusal(Status.FAILED_PRECONDITION, "not leader"))],
       {},
     ],
@@ -368,13 +368,13 @@ describe("reports no violation for", () => {
     expect(broken(findingsOf(calls, rest))).toEqual([]);
   });
 
-  test("a failure of a node has its text in the evidence", () => {
+  test("a node's error, whose message appears in the evidence", () => {
     const failed = call([0, 1], "getTs", { count: 1 }, refusal(Status.INTERNAL, "disk full"));
     const answers = findingsOf([failed, failed]).find(({ name }) => name === "answers");
     expect(answers?.evidence).toMatch(/; INTERNAL: 2 calls \(disk full\)$/);
   });
 
-  test("only a new lease tells why timestamps of tsoracle in Rust are ahead", () => {
+  test("Rust tsoracle timestamps that are ahead, unless a new lease reveals a wrong clock", () => {
     const clock = (calls: readonly Call[]): unknown =>
       findingsOf(calls, { isRust: true }).find(({ name }) => name === "clock");
     const ahead = ts([0, 1], 60_000);
@@ -399,7 +399,7 @@ describe("reports no violation for", () => {
     expect(clock([ts([0, 1], -60_000), lease(2)])).toMatchObject({ result: "broken" });
   });
 
-  test("a guarantee is unchecked without responses, and absent if the server lacks the feature", () => {
+  test("a guarantee without responses (unchecked) or without server support (absent)", () => {
     const refused = (reply: Reply<never>): unknown =>
       findingsOf([call([0, 1], "getSeq", { key: "a", count: 1 }, reply)]).find(
         ({ name }) => name === "sequences",
@@ -435,7 +435,7 @@ describe("a method that never answers is not reported as ok:", () => {
     call([20, 21], "getSafeFrontier", {}, frontier),
     call([22, 23], "getCurrentMaxSafe", {}, answer({ maxSafePhysicalMs: 1n, ...flat })),
   ];
-  /** A refusal of an invalid request, which is no answer. */
+  /** The refusal of an invalid request, which does not count as an answer. */
   const invalid = call([24, 25], "getSeq", { key: "", count: 1 }, refusal(Status.INVALID_ARGUMENT));
   const notHolding = (method: PublicMethod | undefined, reply: Reply<never>): readonly Finding[] =>
     findingsOf([
@@ -443,7 +443,7 @@ describe("a method that never answers is not reported as ok:", () => {
       invalid,
     ]).filter(({ result }) => result !== "holds");
 
-  test("all promises hold if every method answers", () => {
+  test("all guarantees hold if every method answers", () => {
     expect(notHolding(undefined, LOST)).toEqual([]);
   });
 
@@ -466,7 +466,7 @@ describe("a method that never answers is not reported as ok:", () => {
     }
   });
 
-  test("one that the servers do not offer is absent", () => {
+  test("a method that the servers do not implement is reported as absent", () => {
     expect(notHolding("getSeq", refusal(Status.UNIMPLEMENTED))).toMatchObject([
       { name: "sequences", result: "absent" },
     ]);

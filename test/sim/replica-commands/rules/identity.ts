@@ -14,7 +14,9 @@ export class IdentityRules {
   readonly #state: ReplicaState;
   /** The members that the process knew after its previous turn. */
   #members: ReplicaState["knownMembers"];
-  /** The image that it then knew to be stored. The disk may be ahead of that. */
+  /**
+   * The image that the process knew to be durable after its previous turn. The disk may be ahead.
+   */
   #durable: DiskClaims;
   /** The highest boot number of each member. */
   readonly #boots: number[] = [];
@@ -32,7 +34,7 @@ export class IdentityRules {
     this.#heard = new Set();
   }
 
-  /** @returns the messages that may count */
+  /** @returns the received messages that pass the identity checks */
   onTurn(inputs: readonly Input[], actions: Actions): MessageInput[] {
     this.#checkEchoes(actions);
     const received: MessageInput[] = [];

@@ -37,9 +37,9 @@ export interface Watched {
   readonly cluster: ClusterHistory;
   /** The requests that have no outcome yet. */
   readonly requests: Map<number, Arrival & { readonly input: Request }>;
-  /** Its leaderships, oldest first. */
+  /** The leaderships of the process, oldest first. */
   readonly led: Leader[];
-  /** Its state after the previous turn. */
+  /** The state of the process after its previous turn. */
   before: { readonly image: Image; readonly log: LogNode; readonly role: ReplicaState["role"] };
 }
 
@@ -108,7 +108,7 @@ export function must(holds: boolean, claim: string): asserts holds {
   if (!holds) throw new Violation("rule", claim);
 }
 
-/** Does not use the product's functions, which may be the ones that are wrong. */
+/** Checks for a majority without the product's functions, since those are under test. */
 export function isQuorum(configuration: Configuration, counts: (id: NodeId) => boolean): boolean {
   const voters = listVoters(configuration);
   return 2 * voters.filter(counts).length > voters.length;

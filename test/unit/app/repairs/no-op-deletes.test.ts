@@ -68,24 +68,27 @@ test.each(["in the feed", "in the same round", "in a round in flight"])(
   },
 );
 
-test.each([1, 300])("readers continue after %i such commands, and receive none", async (count) => {
-  await using run = await startPurged({ nodes: 1 });
-  const { cluster, node, purge } = run;
-  const seen: unknown[] = [];
-  const consume = (name: string) =>
-    node.consume("a", name, ({ writes }) => seen.push(writes), { from: purge });
-  consume("early");
-  await cluster.pass(1_000);
-  for (let key = 0; key < count; key++) await node.machines.a.replaceNotes([[key], {}]);
-  expect(await run.findCursor()).toBe(purge);
-  consume("late");
-  await cluster.pass(1_000);
-  expect(node.status().machines[0]?.consumers).toMatchObject([{ lag: 0 }, { lag: 0 }]);
-  await node.machines.a.replaceNotes([[2], { 3: "new" }]);
-  await cluster.pass(1_000);
-  seen.push((await run.readChange(purge)).writes);
-  expect(seen).toEqual(Array(3).fill([{ type: "set", table: "notes", key: 3, row: "new" }]));
-});
+test.each([1, 300])(
+  "readers continue after %i no-op deletes, and receive none of them",
+  async (count) => {
+    await using run = await startPurged({ nodes: 1 });
+    const { cluster, node, purge } = run;
+    const seen: unknown[] = [];
+    const consume = (name: string) =>
+      node.consume("a", name, ({ writes }) => seen.push(writes), { from: purge });
+    consume("early");
+    await cluster.pass(1_000);
+    for (let key = 0; key < count; key++) await node.machines.a.replaceNotes([[key], {}]);
+    expect(await run.findCursor()).toBe(purge);
+    consume("late");
+    await cluster.pass(1_000);
+    expect(node.status().machines[0]?.consumers).toMatchObject([{ lag: 0 }, { lag: 0 }]);
+    await node.machines.a.replaceNotes([[2], { 3: "new" }]);
+    await cluster.pass(1_000);
+    seen.push((await run.readChange(purge)).writes);
+    expect(seen).toEqual(Array(3).fill([{ type: "set", table: "notes", key: 3, row: "new" }]));
+  },
+);
 
 property(
   "a reader's cursor is lost exactly when a change that it would receive is dropped",

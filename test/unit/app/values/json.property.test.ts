@@ -8,7 +8,8 @@ import { property } from "../../../support/property.ts";
 
 const parse = (text: string) => parseValue("the input", text);
 const name = fc.oneof(
-  fc.string({ unit: "binary" }).filter((text) => text !== "__proto__"), // No row has that field.
+  // No row can have a field named `__proto__`.
+  fc.string({ unit: "binary" }).filter((text) => text !== "__proto__"),
   fc.constantFrom("$", "$$", "$date", "$$bigint", "constructor", "toJSON", "7"),
 );
 const { value } = fc.letrec((tie) => ({
@@ -32,7 +33,7 @@ property(
 );
 
 property(
-  "an integer comes back with its digits, or is refused with a form that does",
+  "an integer keeps its digits, or is refused with an error that suggests a lossless form",
   fc.property(fc.bigInt(-(2n ** 63n), 2n ** 63n), fc.bigInt(0n, 12n), (bits, shift) => {
     const integer = bits >> shift;
     // The last two are a double's exact digits, and those that JavaScript prints for it.

@@ -32,7 +32,7 @@ property(
 );
 
 test.for([{ names: ["fsnyc"] }, { names: ["partitions"] }, { names: "fsync" }])(
-  "acceptSettings $names is refused, with the names that it can have",
+  "acceptSettings $names is refused, and the error lists the valid names",
   ({ names }) => {
     const requirements = [
       { setting: "fsync", value: "on", isMet: true, expected: "on" },

@@ -1,4 +1,4 @@
-/** The files of the original tsoracle: `state`, `dense` and `leases`. */
+/** The files of Rust tsoracle: `state`, `dense` and `leases`. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { crc32c } from "../../../../src/disk/crc32c.ts";

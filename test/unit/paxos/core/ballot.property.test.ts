@@ -68,7 +68,7 @@ property(
 property(
   "a sorted list of ballots is sorted by round, then prio, then node",
   fc.property(fc.array(anyBallot, { maxLength: 10 }), (ballots) => {
-    // A second implementation: compares texts of equal length.
+    // An independent implementation, which compares zero-padded strings.
     const key = ({ round, prio, node }: Ballot) =>
       [round, prio, node].map((part) => String(part).padStart(16, "0")).join(".");
     expect(ballots.toSorted(compareBallots).map(key)).toEqual(ballots.map(key).toSorted());
@@ -89,6 +89,6 @@ test("an absent ballot equals no ballot, and zero is below all", () => {
   expect(epochOf(BALLOT_ZERO)).toBe(EPOCH_ZERO);
 });
 
-test("a ballot's text has round, prio and node", () => {
+test("a ballot is formatted as round, prio and node", () => {
   expect(formatBallot({ round: 7, prio: 5, node: 2 as NodeId })).toBe("7.5.2");
 });

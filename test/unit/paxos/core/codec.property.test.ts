@@ -153,8 +153,8 @@ describe.each(CARRIERS)("entries in a message of type %s", (type, messageOf, raw
         refused({ ...piece, entries: entries.toReversed() });
         refused({ ...piece, entries: entries.toSpliced(at, 0, ...entries.slice(at, at + 1)) });
         if (at < entries.length - 1) refused({ ...piece, entries: entries.toSpliced(at, 1) });
-        // Entries from another log, or one slot too late. Only an accept tells what its first entry
-        // must follow.
+        // The entries come from another log, or are one slot too late. Only an accept carries the
+        // chain that its first entry must continue.
         if (at > 0 || type === "accept") {
           refused({ ...piece, entries: rebuilt(piece, { at, flip: 1, skip: 0 }) });
         }
@@ -264,7 +264,7 @@ describe("a number, reason or type outside its range is neither encoded nor deco
     ["a cut of 33 bits", raw([9, [b, 1, 0x1_0000_0000]])],
     ["a chain of 33 bits", raw([8, [b, 1, 0x1_0000_0000, [], 0]])],
     ["a number for a boolean", raw([2, [1, b, null, 1, 0, 0, 0, null, 0, null]])],
-    ["a text for a record", raw([8, [b, 0, 0, ["a record"], 0]])],
+    ["a string instead of a record", raw([8, [b, 0, 0, ["a record"], 0]])],
     ["one record for a list", raw([8, [b, 0, 0, new Uint8Array(38), 0]])],
     [
       "an unknown role",

@@ -36,7 +36,7 @@ property(
   "a quorum is the smallest size at which any two groups of voters overlap",
   fc.property(anyConfiguration, (configuration) => {
     const voters = votersOf(configuration).length;
-    // Tries it out: two groups of `size` voters can be disjoint as long as both fit.
+    // Find the size by search: two groups can be disjoint while there are enough voters for both.
     let size = 0;
     while (2 * size <= voters) size++;
     expect(quorumOf(configuration)).toBe(size);

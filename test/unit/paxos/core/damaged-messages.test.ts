@@ -120,7 +120,7 @@ describe("a long message", () => {
   test.each([
     ["its checksum", 10],
     ["its checksum", -1],
-    ["the entry's own", 50_000],
+    ["the entry's checksum", 50_000],
   ])("is dropped because of %s if byte %d is wrong", (_, at) => {
     const bytes = messageCodec.encode(message);
     const damaged = new Uint8Array(bytes);

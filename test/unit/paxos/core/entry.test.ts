@@ -1,6 +1,6 @@
 /**
- * Records are on disk, and are sent between releases. A change of a row is a change of both
- * formats.
+ * Records are stored on disk and exchanged between releases. Changing the expected bytes changes
+ * both the storage format and the wire format.
  */
 import { crc32 } from "node:zlib";
 import { describe, expect, test } from "vitest";

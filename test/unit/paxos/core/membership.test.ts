@@ -107,7 +107,7 @@ class Cores {
     return this.at(this.leader).state.configuration;
   }
 
-  /** @returns how it ended, if it has, when all is quiet */
+  /** Requests a change, and delivers all messages. @returns its result, if it has ended */
   change(change: MemberChange, absent?: NodeId): ChangeResult | undefined {
     const id = ++this.#request as never;
     this.input(this.leader, { type: "configure", id, change, absent });
@@ -180,7 +180,7 @@ test("M7: a member that does not answer at its new address counts for no quorum"
   expect(cores.changes.at(-1)).toMatchObject({ type: "complete" });
 });
 
-test("M3: what is proposed during a change waits until that is decided", () => {
+test("M3: a proposal made during a membership change waits until the change is decided", () => {
   const { leader } = cores;
   cores.isLost = ({ message }) => message.type === "accepted";
   cores.change({ type: "set-address", id: 2 as NodeId, address: "elsewhere" });
@@ -219,7 +219,8 @@ test("M6: a change is complete once a quorum of the new configuration knows that
   let isAccepted = false;
   cores.isLost = (sent) => {
     if (sent.message.type === "accepted") isAccepted = true;
-    return isAccepted && silent(sent); // decided here, and no peer learns of it
+    // The leader decides the change, but no peer learns of the decision.
+    return isAccepted && silent(sent);
   };
   expect(cores.change({ type: "set-address", id: 2 as NodeId, address: "new" })).toBeUndefined();
   expect(cores.configuration.version).toBe(2);
@@ -241,7 +242,8 @@ test("P2: a promoted node votes before it knows of its promotion", () => {
   expect(cores.at(4).state.voters).not.toContain(4);
   cores.nodes.delete(leader);
   cores.nodes.delete(third);
-  cores.pass(200); // until node 4 misses that leader too
+  // Wait until node 4 has also noticed that the leader is gone.
+  cores.pass(200);
   expect(cores.at(4).state.voters).not.toContain(4);
   cores.isLost = () => false;
   cores.input(second, { type: "campaign" });
@@ -277,7 +279,7 @@ test("C1: a voter that was away follows a leader whom it does not know yet", () 
   cores.pass(50);
   expect(rolesIn(cores.configuration)).toHaveLength(3);
   expect(cores.at(away).state.configuration.version).toBe(1);
-  // two of the three voters are left, and one of them has never heard of the other
+  // Two of the three voters remain, and one of them has never heard of the other.
   cores.nodes.delete(leader);
   cores.nodes.delete(third);
   cores.isLost = () => false;
@@ -293,7 +295,8 @@ test("a voter learns from its peers, including removed ones, that it is the only
   const [first, second] = FOUNDERS.filter((id) => id !== leader) as [number, number];
   cores.change({ type: "remove", id: first as NodeId });
   cores.pass(50);
-  // the other node accepts its own removal, leads, and decides it; no peer learns of that
+  // The second node accepts its own removal, becomes the leader and decides the removal. No peer
+  // learns of the decision.
   cores.isLost = ({ from }) => from === second;
   cores.change({ type: "remove", id: second as NodeId });
   cores.pass(200);

@@ -101,13 +101,13 @@ describe("values that do not fit together are refused, and the error names optio
       { electionTicks: 41 },
     ],
     [
-      "so it would with slower heartbeats",
+      "slower heartbeats would make a follower campaign too early",
       { heartbeatTicks: 25 },
       `electionTicks 100 must be a whole number from 101 to ${ANY}`,
       { heartbeatTicks: 24 },
     ],
     [
-      "or with more of them missed",
+      "more heartbeat slack would make a follower campaign too early",
       { heartbeatSlack: 9 },
       `electionTicks 100 must be a whole number from 101 to ${ANY}`,
       { heartbeatSlack: 8 },
@@ -131,19 +131,19 @@ describe("values that do not fit together are refused, and the error names optio
       { maxSyncBytes: 36 * MIB + margin },
     ],
     [
-      "nor would one of a larger window",
+      "the undecided tail of a larger window would not fit a Sync",
       { maxUncommittedBytes: 44 * MIB },
       `maxSyncBytes ${48 * MIB} must be a whole number from ${48 * MIB + margin} to ${LONGEST}`,
       { maxUncommittedBytes: 44 * MIB - margin },
     ],
     [
-      "nor one with a larger entry",
+      "an undecided tail with a larger entry would not fit a Sync",
       { maxEntryBytes: 16 * MIB },
       `maxSyncBytes ${48 * MIB} must be a whole number from ${48 * MIB + margin} to ${LONGEST}`,
       { maxEntryBytes: 16 * MIB - margin },
     ],
     [
-      "a window of proposals would not be open concurrently",
+      "the limit on open proposals would be smaller than the window",
       { maxProposals: 16_383 },
       `maxProposals 16383 must be a whole number from 16384 to ${ANY}`,
       { maxProposals: 16_384 },

@@ -178,7 +178,7 @@ describe("entries that this leader cannot have sent are dropped, and the node co
     expect(node.inspect().image.last).toBe(2);
   });
 
-  test("also in an accept", () => {
+  test("an origin above the leader's ballot, in an accept", () => {
     const node = replica({ log, promised: leaderBallot, accepted: ballot(5, 2), decided: 2 });
     const start = extend(log, leaderBallot, "b");
     const sync = {
@@ -253,7 +253,7 @@ test("a message from a non-member does not raise the next ballot", () => {
   expect(node.inspect()).toMatchObject({ role: "candidate", ballot: { round: 6 } });
 });
 
-describe("the input campaign", () => {
+describe("a campaign input", () => {
   const start = {
     log: [...genesis.entries],
     promised: ballot(0, 1),
@@ -356,7 +356,7 @@ test("a proposal whose slot is replaced by a snapshot has an unknown outcome (D4
     if (persist !== undefined) node.step([{ type: "persisted", seq: persist.seq }], 0);
     return effects;
   };
-  // with one voter there are no peers to wait for
+  // Let the probation end, so that the node can campaign.
   for (let tick = 0; tick < 60; tick++) step({ type: "tick" });
   step({ type: "campaign" });
   const [first] = genesis.entries;
@@ -504,8 +504,10 @@ test("no snapshot is pulled while the disk has no room, and the pull is retried 
   };
   const { heartbeatTicks, retransmitTicks } = resolveCoreOptions();
   pass(2 * heartbeatTicks);
-  expect([offer(), asked.length]).toEqual([2, 1]); // node 3 may still have the entries
-  asked.length = 0; // and does not reply
+  // The node also asks node 3, which may still have the entries.
+  expect([offer(), asked.length]).toEqual([2, 1]);
+  // Node 3 does not reply.
+  asked.length = 0;
   step({ type: "disk-room", room: "none" });
   pass(retransmitTicks + heartbeatTicks);
   expect([pulled, asked]).toEqual([[], []]);

@@ -31,7 +31,7 @@ test("a transfer takes a few round trips, without an election timeout", async ()
   const before = world.timers.now();
   await node.transferLeadership();
   await world.apply("after");
-  // in ms of simulated time; the election timeout is 1,000
+  // The limit is in ms of simulated time. The election timeout is 1,000 ms.
   expect(world.timers.now() - before).toBeLessThan(200);
 });
 

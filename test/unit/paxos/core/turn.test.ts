@@ -93,7 +93,7 @@ class Host {
   }
 }
 
-describe("a node that is alone", () => {
+describe("a single node", () => {
   test("leads, applies in order, and settles each proposal once, with its result", () => {
     const host = new Host(1);
     const epoch = host.lead();
@@ -231,7 +231,7 @@ describe("an abandoned proposal", () => {
     expect(host.applied).toEqual([]);
   });
 
-  test("is unknown after that, and may be applied", () => {
+  test("has an unknown outcome once a turn has seen it, and may be applied", () => {
     const host = new Host(1);
     host.lead();
     const id = host.propose("a");
@@ -246,7 +246,7 @@ describe("an abandoned proposal", () => {
   });
 });
 
-describe("beyond a limit the answer comes immediately, and nothing is done (F4)", () => {
+describe("a request beyond a limit is refused immediately, and has no effect (F4)", () => {
   test("open proposals", () => {
     const host = new Host(1, { maxUncommittedEntries: 2, maxProposals: 2 });
     host.lead();
@@ -266,7 +266,7 @@ describe("beyond a limit the answer comes immediately, and nothing is done (F4)"
     }
   });
 
-  test("a payload", () => {
+  test("the size of a payload", () => {
     const host = new Host(1, { maxEntryBytes: 3 });
     host.lead();
     host.propose("abc");
@@ -315,7 +315,8 @@ describe("the writes of a node", () => {
     const host = new Host(1, { maxWriteBytes: 300 });
     host.lead();
     host.propose("first");
-    expect(written(host.turn.run(0))).toEqual([5]); // in flight
+    // This write stays in flight while further proposals arrive.
+    expect(written(host.turn.run(0))).toEqual([5]);
     for (let count = 0; count < 7; count++) {
       host.propose("x".repeat(50));
       host.turn.run(0);

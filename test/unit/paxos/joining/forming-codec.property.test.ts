@@ -160,7 +160,7 @@ describe("an invalid charter is neither encoded nor decoded", () => {
       ],
     ]);
 
-  test("while a valid one is decoded from bytes made by hand", () => {
+  test("a valid charter from the same unchecked encoder is accepted", () => {
     const good: Charter = {
       clusterId: idOf("c"),
       founders: [founder(1, idOf("a")), founder(FOUNDER_ID_MAX, idOf("b"))],
@@ -171,36 +171,36 @@ describe("an invalid charter is neither encoded nor decoded", () => {
 
   test.each<readonly [string, Charter]>([
     ["without founders", { clusterId: idOf("c"), founders: [] }],
-    ["of node 0", { clusterId: idOf("c"), founders: [founder(0, idOf("a"))] }],
+    ["with node ID 0", { clusterId: idOf("c"), founders: [founder(0, idOf("a"))] }],
     [
-      "of a node after which there is no other",
+      "with a node ID above the maximum",
       { clusterId: idOf("c"), founders: [founder(FOUNDER_ID_MAX + 1, idOf("a"))] },
     ],
     [
-      "of one node twice",
+      "with a duplicate node ID",
       { clusterId: idOf("c"), founders: [founder(1, idOf("a")), founder(1, idOf("b"))] },
     ],
     [
-      "out of order",
+      "with unsorted founders",
       { clusterId: idOf("c"), founders: [founder(2, idOf("a")), founder(1, idOf("b"))] },
     ],
     [
-      "of one disk twice",
+      "with a duplicate storage ID",
       { clusterId: idOf("c"), founders: [founder(1, idOf("a")), founder(2, idOf("a"))] },
     ],
     [
-      "of eight",
+      "with eight founders",
       {
         clusterId: idOf("c"),
         founders: Array.from({ length: 8 }, (_, index) => founder(index + 1, idOf(`${index}`))),
       },
     ],
-    ["of a disk whose name is short", { clusterId: idOf("c"), founders: [founder(1, "a")] }],
+    ["with a short storage ID", { clusterId: idOf("c"), founders: [founder(1, "a")] }],
     [
-      "of a cluster whose name is no hex",
+      "with a cluster ID that is not hexadecimal",
       { clusterId: idOf("g"), founders: [founder(1, idOf("a"))] },
     ],
-    ["of a cluster in capitals", { clusterId: idOf("C"), founders: [founder(1, idOf("a"))] }],
+    ["with an upper-case cluster ID", { clusterId: idOf("C"), founders: [founder(1, idOf("a"))] }],
     [
       "with an address that is too long",
       {
@@ -225,7 +225,7 @@ describe("an invalid charter is neither encoded nor decoded", () => {
 describe("an invalid forming message is refused", () => {
   test.each<readonly [string, FormingMessage]>([
     [
-      "a list of eight",
+      "a list of eight nodes",
       {
         type: "form-hello",
         list: Array.from({ length: 8 }, (_, id) => ({ id: id as NodeId, address: "a:1" })),
@@ -238,8 +238,8 @@ describe("an invalid forming message is refused", () => {
         list: [{ id: 1 as NodeId, address: "a".repeat(ADDRESS_LENGTH_MAX + 1) }],
       },
     ],
-    ["a disk that has no name", { type: "form-hello", list: [], heard: "" }],
-    ["a cluster that has no name", { type: "pledged", clusterId: "" }],
+    ["an empty storage ID", { type: "form-hello", list: [], heard: "" }],
+    ["an empty cluster ID", { type: "pledged", clusterId: "" }],
   ])("%s", (_, message) => {
     expect(() => formingCodec.encode(message)).toThrow("TSO_WRONG_FORMAT: expected");
   });

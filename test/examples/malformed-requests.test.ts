@@ -1,4 +1,4 @@
-/** Each hand-written machine of the examples, behind its own validation, with faulty requests. */
+/** Sends malformed requests to each hand-written example machine, through its validation. */
 import { readdirSync } from "node:fs";
 import { inspect } from "node:util";
 import { compileFunction } from "node:vm";
@@ -151,7 +151,7 @@ async function simulate<M extends tsoracle.StateMachine>(subject: Subject<M>): P
   expect(valid.filter(passes)).toEqual(valid);
   const pending = new Set(listMalformedRequests(...subject.valid).filter(passes));
   const sent = new Map<string, { body: string; takesNumber: boolean }>();
-  // Unlike JSON, this tells `undefined`, `NaN` and `Infinity` from `null`.
+  // Unlike JSON, `inspect` distinguishes `undefined`, `NaN` and `Infinity` from `null`.
   const state = (machine: M) =>
     inspect(subject.state(machine), { depth: null, maxArrayLength: null, compact: true });
 

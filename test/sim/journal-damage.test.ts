@@ -1,6 +1,6 @@
 /**
- * Which damage is refused, and what counts only as a torn end (`docs/internals/storage.md`). An acknowledged
- * record must never be lost unnoticed.
+ * Which damage the journal refuses, and which it treats as a torn write
+ * (`docs/internals/storage.md`). An acknowledged record must never be lost unnoticed.
  */
 import { crc32 } from "node:zlib";
 import fc from "fast-check";
@@ -263,8 +263,8 @@ describe("refused with file and offset, without writing anything:", () => {
   });
 });
 
-describe("of another format:", () => {
-  test("a newer one is reported with its number", async () => {
+describe("files in another format:", () => {
+  test("a newer format is reported with its number", async () => {
     const disk = await filledDisk(new FaultyDisk(), ENTRIES);
     const header = disk.bytesOf(segmentPath(3));
     const view = new DataView(header.buffer, header.byteOffset);
@@ -277,7 +277,7 @@ describe("of another format:", () => {
   });
 
   test.each(["data.json", "wal-1.seg", "wal-000000000000000G.seg", "wal-0000000000000001.seg.bak"])(
-    "a foreign file: %s",
+    "a foreign file is refused: %s",
     async (name) => {
       const disk = await filledDisk(new FaultyDisk(), 1);
       await disk.create(`${DIRECTORY}/${name}`);
@@ -298,7 +298,7 @@ describe("of another format:", () => {
   });
 });
 
-describe("torn, and discarded, which the caller learns only from `torn`:", () => {
+describe("torn writes are discarded, and reported only through `torn`:", () => {
   test.each(range(0, 3))("a last frame of four sectors without sector %i", async (missing) => {
     const disk = await filledDisk(new FaultyDisk(), 2);
     const { journal } = await reopen(disk);
@@ -313,14 +313,14 @@ describe("torn, and discarded, which the caller learns only from `torn`:", () =>
     expect(await entriesOn(disk), "and what was cut is never met again").toEqual([1, 2, 3]);
   });
 
-  test("but not a clean end, nor one at the end of the file", async () => {
+  test("a clean end is not torn, even at the end of the file", async () => {
     for (const entries of [5, 7, 14]) {
       const { journal } = await reopen(await filledDisk(new FaultyDisk(), entries));
       expect(journal.torn).toBe(false);
     }
   });
 
-  test("but not a readable frame of zeros", async () => {
+  test("a damaged frame with a payload of zeros is refused, and does not count as torn", async () => {
     const disk = new FaultyDisk();
     const zeros = { meta: new Uint8Array(2 * SECTOR), ops: [new Uint8Array(5 * SECTOR)] };
     const journal = await createJournal(
@@ -329,8 +329,7 @@ describe("torn, and discarded, which the caller learns only from `torn`:", () =>
     );
     await journal.append(zeros);
     await journal.close();
-    // Damage in this frame is still told from a torn write: the one non-zero byte of its last
-    // sector is wrong.
+    // Corrupt the only non-zero byte of the last sector. This must not look like a torn write.
     const bytes = disk.bytesOf(segmentPath(1));
     const last = bytes.findLastIndex((byte) => byte !== 0);
     expect(last).toBeGreaterThan(9 * SECTOR);
@@ -346,8 +345,8 @@ test("frames of another journal inside a payload are not taken for frames", asyn
   const other = await filledDisk(new FaultyDisk(), ENTRIES);
   const disk = await filledDisk(new FaultyDisk(), 5);
   const { journal } = await reopen(disk);
-  // Frames that begin on a sector of the new frame and are newer than it. They would say that the
-  // new frame was durable.
+  // The embedded frames are sector-aligned, and numbered higher than the frame that contains them.
+  // If recovery accepted them, it would conclude that the containing frame was durable.
   const theirs = other.bytesOf(segmentPath(3)).slice(SECTOR, 4 * SECTOR);
   const before = new Uint8Array(SECTOR - (80 + 1 + 4 + 4)).fill(1);
   await journal.append({ meta: new Uint8Array(0), ops: [before, theirs] });

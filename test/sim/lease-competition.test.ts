@@ -8,7 +8,9 @@ import {
 import { property } from "../support/property.ts";
 import { isNightly, seedsUpTo } from "../support/seeds.ts";
 
-/** A long TTL outlasts a waiter's 30-second call, and outages lie on both sides of that time. */
+/**
+ * A long TTL exceeds a waiter's 30-second call. Outages are both shorter and longer than a call.
+ */
 const SETUPS = [
   { keeps: "file", length: "short", ttls: [1_000, 3_000], faults: 20, quickRuns: 12, runs: 20 },
   { keeps: "file", length: "long", ttls: [40_000, 60_000], faults: 10, quickRuns: 2, runs: 3 },

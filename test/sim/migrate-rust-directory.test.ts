@@ -41,7 +41,7 @@ const lockFile = async (): Promise<DirectoryLock> => ({ release: async () => und
 const takeOver = (disk: FaultyDisk): Promise<void> =>
   takeOverRustDirectory({ directory: DIRECTORY, disk, lockFile, now: () => NOW });
 
-/** Whether the process died before this operation of the take-over, counted from 1. */
+/** Runs a take-over that crashes before `operation` (from 1), and returns whether it crashed. */
 async function dies(disk: FaultyDisk, operation: number): Promise<boolean> {
   crashingDisk(disk, { operation: disk.operations + operation, when: "before" });
   return takeOver(disk).then(
@@ -53,7 +53,7 @@ async function dies(disk: FaultyDisk, operation: number): Promise<boolean> {
   );
 }
 
-/** What a stopped server of the original has left: numbers of `a` and `b`, and a lease. */
+/** Creates the disk of a stopped Rust tsoracle server, with sequences `a` and `b`, and a lease. */
 async function originalDisk(): Promise<FaultyDisk> {
   const disk = new FaultyDisk();
   await disk.makeDirectory(DIRECTORY);
@@ -72,7 +72,7 @@ async function originalDisk(): Promise<FaultyDisk> {
   return disk;
 }
 
-/** A number of `a` from our server; undefined if it refuses the directory. */
+/** Takes a number from `a` with our driver. Returns `undefined` if it refuses the directory. */
 async function grantOurs(
   disk: FaultyDisk,
   { through = HIGH_WATER }: Partial<Granted> = {},

@@ -50,12 +50,12 @@ async function overwrite({ cluster }: Run): Promise<void> {
 }
 
 test.each([0, ...nightlyOnly(7_000, 14_000, 20_000)])(
-  "a value that is overwritten after %i ms leaves an idle cluster, and its consumer continues",
+  "a value overwritten after %i ms is erased from an idle cluster, and its consumer continues",
   (afterMs) => checkErasure(3, afterMs),
 );
 
 property(
-  "a value that is overwritten at any time leaves an idle node, and its consumer continues",
+  "a value overwritten at any time is erased from an idle node, and its consumer continues",
   fc.asyncProperty(fc.noShrink(fc.nat(20_000)), (afterMs) => checkErasure(1, afterMs)),
   { runs: 1 },
 );
@@ -100,7 +100,7 @@ test("frequent deploys and a retired machine do not delay an erasure", async () 
 const RETIRED = { retired: ["b"], expose: {} };
 
 test.each(["a client's result", "a node's result", "a consumer's backlog"])(
-  "%s leaves a machine that every member has retired",
+  "%s is erased from a machine that every member has retired",
   async (place) => {
     await using run = await startBank({
       eraseWithinDays,
@@ -182,7 +182,7 @@ test.each([
   [{ storage: "rocksdb" }, "needs the storage engine wal"],
   [{ replication: "inputs" }, "replication of effects"],
   [{ archive: { directory: "archive", keepDays: 8 } }, "four times"],
-])("%j is refused, because the time could not be met", (given, message) => {
+])("%j is refused, because the erasure deadline could not be met", (given, message) => {
   const options = { directory: "data", machines: { bank }, eraseWithinDays: 30, ...given };
   expect(() => resolveOptions(options as NodeOptions)).toThrow(message);
 });

@@ -1,6 +1,6 @@
 /**
- * The whole life of an application. `npm run life` runs more seeds. A failure that it finds gets a
- * scenario in `test/unit/app`, because the run of a seed changes with the timing.
+ * Simulates an application's whole life cycle. `npm run life` runs more seeds. Add a scenario to
+ * `test/unit/app` for each failure found, because a seed's run changes with the timing.
  */
 import fc from "fast-check";
 import { test } from "vitest";

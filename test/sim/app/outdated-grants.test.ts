@@ -50,10 +50,10 @@ test.each<Partial<Incident>>([
   }),
 );
 
-test("without any grant, the raise precedes the stored loss, and outlasts its acceptance", async () => {
+test("the high water rises before a loss is stored, even without a grant, and stays raised after acceptance", async () => {
   await using run = await start({ archivers: [3] });
   const actions = await loseLongestLease(run, 3);
-  // The evidence arrives after the entries of the nodes' starts, which take timestamps.
+  // Delay the archive until the nodes have applied their startup entries, which take timestamps.
   const hang = withResolvers<void>();
   run.volumeOf(3).before = () => hang.promise;
   await run.boot();
@@ -152,7 +152,7 @@ async function checkIncident(incident: Incident): Promise<void> {
   await actions.lease();
   await actions.timestamp();
   if (clockStepMs > 0) {
-    // Without the clocks, only a command from a later leader can show how far the tokens have got.
+    // Once the clocks go back, only a later leader's command gives an upper bound for the tokens.
     await actions.election();
     await actions.command();
   }
@@ -191,7 +191,7 @@ async function loseLongestLease(run: Run, witness: number) {
   return actions;
 }
 
-/** Returns what users do. Each grant is checked against all that they have received before. */
+/** Returns the users' actions, which check each grant against all earlier grants. */
 function createActions(run: Run, witness: number) {
   const { cluster } = run;
   const highest = { timestamp: 0n, token: 0n };

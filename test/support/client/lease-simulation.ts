@@ -26,7 +26,7 @@ type Name = (typeof NAMES)[number];
 const WORKERS = [0, 1, 2] as const;
 type Worker = (typeof WORKERS)[number];
 const ABORTED = new Error("aborted by the simulation");
-/** The lengths of faults, in TTLs. They lie on both sides of a renewal and of the expiry. */
+/** Fault durations, in TTLs. Some end before a renewal, some after it, and one after the expiry. */
 const FAULT_LENGTHS = [0.2, 0.4, 0.6, 0.8, 1.3] as const;
 
 export interface LeaseReport {
@@ -118,7 +118,7 @@ class Competition {
   readonly #ttlMs: number;
   readonly #processes: [TappedClient, TappedClient, TappedClient];
   readonly #evidence: LeaseEvidence;
-  /** This includes finished functions, because a stray task could still use their leases. */
+  /** All holdings, including finished ones, because a stray task could still use their leases. */
   readonly #holdings: Holding[] = [];
   readonly #running = new Set<Holding>();
   /** The next request with one of these methods starts a fault. */
@@ -268,7 +268,7 @@ class Competition {
     for (const holding of this.#running) {
       if (this.#isProven(holding)) continue;
       const { lease, process } = holding;
-      // The signal comes first, because `assertHeld` aborts it.
+      // Check the signal first, because `assertHeld` aborts it.
       if (!lease.signal.aborted && !process.isAsleep) this.#report(holding, "the signal is late");
       if (isHeld(lease)) this.#report(holding, "assertHeld passes within the safety margin");
     }

@@ -1,6 +1,6 @@
 /**
- * An etcd in memory that loses answers, carries requests out late, and refuses some: what its users
- * have to live with. Writes happen one after another, as on the real one.
+ * An in-memory etcd that loses responses, applies requests late and refuses some requests. As in a
+ * real etcd, writes are serialised.
  */
 import { status } from "@grpc/grpc-js";
 import type { Prng } from "../../../src/base/prng.ts";
@@ -30,25 +30,25 @@ import {
 } from "../../../src/stores/etcd/wire.ts";
 import type { Holder } from "../../../src/stores/shared/administration.ts";
 
-/** How often each happens to a request, 0 to 1. */
+/** The probability of each fault per request, from 0 to 1. */
 export interface FaultRates {
-  /** It is carried out, and the answer is lost. */
+  /** The request is applied, but its response is lost. */
   readonly lost: number;
-  /** It is carried out after its caller has given up. */
+  /** The request is applied after its caller has timed out. */
   readonly late: number;
-  /** It never arrives. */
+  /** The request never arrives. */
   readonly gone: number;
-  /** Nothing happens, and the answer says so. */
+  /** The request is rejected with an error, and has no effect. */
   readonly refused: number;
-  /** "database space exceeded": carried out or not. */
+  /** A write fails with "database space exceeded", and may or may not be applied. */
   readonly full: number;
-  /** A transaction that only reads finds the state after the same member's last write. */
+  /** A read-only transaction sees the state as of the last write through the same member. */
   readonly stale?: number;
 }
 
 /** How a restored etcd differs from its snapshot. */
 export interface Restore {
-  /** As with `--bump-revision`, or after the writes of other applications. */
+  /** Whether the revision jumps ahead, as with `--bump-revision` or other applications' writes. */
   readonly isBumped?: boolean;
   readonly isNewCluster?: boolean;
 }
@@ -73,7 +73,7 @@ export class FakeEtcd {
     this.#version = version;
   }
 
-  /** @param isDeaf while true, nothing comes through the user's streams, as after a pause */
+  /** @param isDeaf while this returns true, streams deliver nothing, as if the client had paused */
   members(count: number, isDeaf: () => boolean = () => false): readonly Member[] {
     return Array.from({ length: count }, (_, at) => this.#member(`member-${at}:1`, isDeaf));
   }
@@ -87,12 +87,12 @@ export class FakeEtcd {
     };
   }
 
-  /** Leases that have been granted, ever. */
+  /** The total number of leases granted, including those that have ended. */
   get grants(): number {
     return Number(this.#nextLease - 1n);
   }
 
-  /** Takes a snapshot, and returns a function that restores it. Its leases start again. */
+  /** Takes a snapshot, and returns a function that restores it and resets its leases' TTLs. */
   copy(): (how?: Restore) => void {
     const keys = new Map(this.#keys);
     const leases = [...this.#leases];
@@ -129,7 +129,7 @@ export class FakeEtcd {
   #member(endpoint: string, isDeaf: () => boolean): Member {
     let known: unknown;
     let lastRead: unknown;
-    /** Answers a request, possibly with the result that the last read had after the last write. */
+    /** Answers a request. A stale read gets the result cached at this member's last write. */
     const answer = (path: string, request: unknown): unknown => {
       const { stale = 0 } = this.faultRates ?? {};
       if (stale === 0 || path !== METHODS.txn.path) return this.#answer(path, request);
@@ -325,7 +325,7 @@ export class FakeEtcd {
   }
 }
 
-/** Whether a key is in the range, or is the one that is named. */
+/** Returns a predicate for the keys in a range. Without `rangeEnd`, only `key` matches. */
 function isIn(range: { readonly key: Buffer; readonly rangeEnd: Buffer }) {
   const from = range.key.toString();
   const to = range.rangeEnd.toString();

@@ -12,7 +12,7 @@ export class Copy {
   readonly #tables = new Map<string, Map<bigint, bigint>>();
   readonly #cutUntil = new Map<FaultyProcess, number>();
   readonly #pauses = new Map<FaultyProcess, number>();
-  /** The calls of `lead()` that may have deposed a leader within its lease. */
+  /** The number of `lead()` calls that may have deposed a leader whose lease is still valid. */
   #forcedClaims = 0;
   readonly #awaitingWrite: ((writer: FaultyProcess) => void)[] = [];
 
@@ -26,7 +26,7 @@ export class Copy {
     return rows;
   }
 
-  /** Writes rows whose values only increase. It waits for the network, and obeys its signal. */
+  /** Writes rows whose values only increase, after a network delay that `signal` can abort. */
   async write(
     table: string,
     writes: readonly { readonly key: bigint; readonly row: bigint }[],
@@ -49,7 +49,7 @@ export class Copy {
     }
   }
 
-  /** Writes are short, so a fault at a random time would rarely meet one. */
+  /** Injects a fault during the next write. Writes are short, so random faults rarely hit one. */
   atNextWrite(inject: (writer: FaultyProcess) => void): void {
     this.#awaitingWrite.push(inject);
   }
@@ -62,7 +62,7 @@ export class Copy {
     this.#pauses.set(process, (this.#pauses.get(process) ?? 0) + 1);
   }
 
-  /** @param ended resolves once the leader that the call may have deposed has no lease left */
+  /** @param ended resolves once the lease of any leader that `lead()` deposed has expired */
   onLead(ended: Promise<unknown>): void {
     this.#forcedClaims += 1;
     void ended.then(() => {

@@ -18,7 +18,7 @@ export const REQUEST_FAULTS = [
 /** A fault of one future request. */
 interface RequestFault {
   readonly operation: Operation;
-  /** The number of requests of that operation that pass first. */
+  /** The number of requests for this operation to let through before the fault. */
   readonly skips: number;
   readonly fault: (typeof REQUEST_FAULTS)[number];
   readonly ms: number;
@@ -29,7 +29,7 @@ export class FaultyProcess implements LogBackend {
   readonly isConsecutive: boolean | undefined;
   /** Whether requests are delayed, repeated and lost. */
   isFaulty = false;
-  /** When a read ends. One that never does resumes after a failover, against the contract. */
+  /** When a read ends. With "never", it continues after a failover, which violates the contract. */
   readEnds: "after a page" | "with its connection" | "never" = "after a page";
   canSave = true;
   readonly #hosts: Hosts;
@@ -69,12 +69,12 @@ export class FaultyProcess implements LogBackend {
     this.#pausedUntil = Math.max(this.#pausedUntil, this.#hosts.timers.now() + ms);
   }
 
-  /** Holds its requests, while the process keeps running. */
+  /** Delays all requests until `ms` have passed, while the process keeps running. */
   cut(ms: number): void {
     this.#cutUntil = this.#hosts.timers.now() + ms;
   }
 
-  /** Holds only its reads, so that it falls behind while its appends still arrive. */
+  /** Delays only reads, so that the process falls behind while its appends still arrive. */
   holdReads(ms: number): void {
     this.#readsHeldUntil = this.#hosts.timers.now() + ms;
   }
@@ -89,7 +89,7 @@ export class FaultyProcess implements LogBackend {
     return this.#send("append", () => this.#hosts.backend.append(bytes));
   }
 
-  /** Builds each page from two requests, so that a trim can fall into its middle. */
+  /** Builds a page from two requests, so that a trim can occur between them. */
   async *read(from: number, signal: AbortSignal): ReturnType<LogBackend["read"]> {
     const fetch = (position: number, count: number) =>
       this.#send("read", async () => {

@@ -118,7 +118,7 @@ export class NodeWorld {
     for (const id of this.ids) await this.start(id);
   }
 
-  /** Starts a machine that joins: `place` names its disk and its address. */
+  /** Starts a node that joins the cluster. `place` selects its disk and its address. */
   join(place: number, options: Partial<PaxosNodeOptions>): Promise<RunningNode> {
     return this.#start(place, undefined, { peers: undefined, ...options });
   }
@@ -163,7 +163,7 @@ export class NodeWorld {
     this.network.kill(addressOf(id));
     this.#disks.set(id as NodeId, this.disk(id).powerCut(cut));
     this.#running.delete(id as NodeId);
-    // Its network and its disk are gone already: this only ends its timers.
+    // The node has already lost its network and disk, so closing it only cancels its timers.
     void node.close().catch(() => undefined);
   }
 
@@ -184,7 +184,7 @@ export class NodeWorld {
     throw new Error(`"${text}" was not applied in 100 attempts`);
   }
 
-  /** Waits until `look` returns a value, for two minutes of the test's clock. */
+  /** Waits until `look` returns a value, for at most two minutes of virtual time. */
   async until<T>(what: string, look: () => T | undefined | false): Promise<T> {
     const endsAt = this.timers.now() + 120_000;
     for (;;) {

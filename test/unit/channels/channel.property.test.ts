@@ -37,7 +37,7 @@ type Step =
   | { readonly type: "propose"; readonly bytes: number }
   /** The log answers its oldest entry. */
   | { readonly type: "answer"; readonly failure?: Failure | undefined }
-  /** One of the last five, because older ones are mostly settled. */
+  /** Aborts one of the last five proposals, because older ones have mostly settled. */
   | { readonly type: "abort"; readonly back: number };
 
 const anyStep: fc.Arbitrary<Step> = fc.oneof(

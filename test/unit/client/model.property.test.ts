@@ -156,7 +156,7 @@ property(
   { quickRuns: 100 },
 );
 
-/** Every reply that is not a result. A random script rarely pairs one with a given kind of call. */
+/** Every kind of failed attempt. A random script rarely pairs one with a given kind of call. */
 const FAILURES: readonly Conduct[] = [
   ...CODES.map((code) => ({ type: "status", code, done: true }) as const),
   ...FLAWS.map((how) => ({ type: "wrong", how, done: true }) as const),
@@ -379,7 +379,7 @@ function countOf(asked: Asked): number {
   return "count" in asked ? asked.count : 1;
 }
 
-/** Each call has a lease of its own, so that the effects of each are known. */
+/** Returns a separate lease ID for each call, so that effects can be attributed to calls. */
 function leaseOf(id: string): bigint {
   return BigInt(`0x${Buffer.from(id).toString("hex").slice(-14)}`);
 }
@@ -433,7 +433,7 @@ function checkCall(call: Call, world: ScriptedWorld): void {
   }
 }
 
-/** These errors are about the lease itself, and hold whatever earlier requests did. */
+/** Whether the error says that the lease has ended, regardless of what earlier attempts did. */
 function isOver(error: unknown): boolean {
   return (
     error instanceof OracleError && (error.code === "TSO_LEASE_LOST" || error.code === "TSO_FENCED")
@@ -477,7 +477,7 @@ function blockOf({ result }: Call): { readonly first: bigint; readonly end: bigi
   return { first, end: first + BigInt(count) };
 }
 
-/** The block lies in one answer, to a request that was sent after the call had begun. */
+/** Checks that the block comes from one response, to a request sent after the call began. */
 function checkFresh(call: Call, world: ScriptedWorld): void {
   const { first, end } = blockOf(call);
   expect(end - first, `${call.id} has as many as it asked for`).toBe(
@@ -493,7 +493,7 @@ function checkFresh(call: Call, world: ScriptedWorld): void {
   expect(fresh, `${call.id} has what was asked for after it began`).not.toEqual([]);
 }
 
-/** No timestamp twice, and each is above all that were received before it was asked for. */
+/** Checks that each timestamp is unique, and exceeds all those received before its call began. */
 function checkOrder(calls: readonly Call[]): void {
   const granted = calls.filter(
     ({ arrival, endedAt, error }) =>

@@ -1,4 +1,4 @@
-/** Callers of one sequence that share a request: their results against what the nodes granted. */
+/** Compares the results of `getSeq` calls that share a request with what the nodes granted. */
 import { status } from "@grpc/grpc-js";
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -83,7 +83,7 @@ test("a call with its own deadline has a separate request, so that its expiry do
   expect(others.map(({ block }) => block?.start)).toEqual([1001n, 1002n]);
 });
 
-test("more values than servers grant at a time take several requests", async () => {
+test("calls whose total exceeds the server's maximum count are split across requests", async () => {
   const { world, ask } = createWorld();
   const calls = [40_000, 25_536, 1, 65_536, 70_000].map((count) => ask("x", count));
   await world.run(100);
@@ -181,7 +181,7 @@ const anyTurns = fc.array(
 );
 
 property(
-  "callers that share requests get different values, and learn where values may be used up",
+  "callers that share requests get distinct values, and any lost value is reported as an unknown outcome",
   fc.asyncProperty(anyScript, anyTurns, async (script, turns) => {
     const { world, ask } = createWorld(script, ["a:1", "b:1"]);
     const calls: Call[] = [];

@@ -94,14 +94,14 @@ describe.each([true, false])("with consecutive positions: %s", (isConsecutive) =
     expect(events).toEqual(["init-left-on"]);
   });
 
-  test("a lost snapshot restarts no sequence, even with init", async () => {
+  test("a node whose snapshot is lost refuses to start, even with init", async () => {
     using hosts = new Hosts({ isConsecutive });
     await (await startLeader(hosts)).log.compact();
     const backend = { ...hosts.backend, loadSnapshot: async () => undefined };
     await expect(hosts.start({ backend, init: true })).rejects.toThrow("TSO_STORAGE");
   });
 
-  test("a lost snapshot restarts no sequence, even with init at the end of the log", async () => {
+  test("a node whose snapshot is lost refuses to start, even with init at the end of the log", async () => {
     using hosts = new Hosts({ isConsecutive });
     await (await startLeader(hosts)).log.close();
     const position = await hosts.write("a", "b", "c");

@@ -78,7 +78,7 @@ test.each<readonly [string, readonly Uint8Array[], string]>([
     "fenced",
   ],
   [
-    "what is the server's alone",
+    "a command that only the server may submit",
     [commandCodec.encode({ type: "expire", epoch: leaderEpoch, now: 5_000 })],
     "malformed (detail expire must be alone in its entry)",
   ],
@@ -207,7 +207,9 @@ describe("with a claim", () => {
   });
 });
 
-/** What the oracle's refusal says, and the blocks in it. */
+/**
+ * Returns the description of the oracle's refusal, and the starts of the blocks that it reports.
+ */
 function refusalOf(outcome: EntryOutcome): readonly [string, readonly bigint[]] {
   if (outcome.type !== "refused") throw new Error(`the entry was ${outcome.type}`);
   return [describeRefusal(outcome.result), blockStarts(outcome.result)];
@@ -233,7 +235,7 @@ function newWorld() {
     ];
     return entryOutcomeCodec.decode(whole.apply(frameCodec.encode(parts), at(leaderEpoch)));
   };
-  /** As the first request with a claim does on a server. */
+  /** Enables claims, as a server does on the first request with a claim. */
   const keepClaims = (retentionMs = 0): void => {
     const settings = { maxClaims: 10, retentionMs, maxSessions: 10 };
     const command = { type: "claim-settings", epoch: leaderEpoch, now: 1_000, settings } as const;

@@ -111,7 +111,7 @@ property(
         const kept = both.lease(id) ?? expect.fail(`lease ${id} is lost`);
         expect(kept.bound).toBeGreaterThanOrEqual(bound);
         if (supersededBy !== undefined) expect(kept.supersededBy).toBe(supersededBy);
-        // An earlier copy of a lease does not return the time that has passed since.
+        // Importing an older copy of a lease does not restore the time that has since elapsed.
         if (state === imported && bound <= (current.lease(id)?.bound ?? -1)) continue;
         expect(kept.expiresAtMs - both.clock).toBeGreaterThanOrEqual(expiresAtMs - state.clock);
       }
@@ -153,7 +153,7 @@ property(
 );
 
 describe("bounds only go up", () => {
-  test("the clock, the high water and a sequence that one side has granted more of", () => {
+  test("the clock, the high water and each sequence take the higher value", () => {
     const ahead = tablesOf(
       { type: "clock", clock: 9 },
       { type: "high-water", highWater: 30 },
@@ -172,7 +172,7 @@ describe("bounds only go up", () => {
     ]);
   });
 
-  test("each limit, so that all that was imported fits", () => {
+  test("each limit takes the higher value, so that the imported data fits", () => {
     const limits = (maxKeys: number, maxLeases: number): OracleChange => ({
       type: "limits",
       limits: { ...DEFAULT_LIMITS, maxKeys, maxLeases },
@@ -219,7 +219,7 @@ describe("a lease keeps the time that it has left, although the clocks of two or
     expect(importChanges(both, imported)).toEqual([]);
   });
 
-  test("a lease that both have ends with the later of the two, if the imported one was renewed", () => {
+  test("a lease in both states keeps the later expiry, if the imported copy was renewed", () => {
     expect(leftOf(merged(state(1_000, 7, 200), state(1_000 + DAYS, 7, 100)), 7)).toBe(200);
     expect(leftOf(merged(state(1_000 + DAYS, 7, 100), state(1_000, 7, 200, 8)), 7)).toBe(200);
   });
@@ -233,7 +233,7 @@ describe("a lease keeps the time that it has left, although the clocks of two or
     expect(importChanges(tablesOf(...later.capture()), imported)).toEqual([]);
   });
 
-  test("one that had expired stays so", () => {
+  test("an expired lease stays expired", () => {
     expect(leftOf(merged(state(1_000 + DAYS, 7, 100), state(1_000, 8, -5)), 8)).toBe(-5);
   });
 });
@@ -241,13 +241,13 @@ describe("a lease keeps the time that it has left, although the clocks of two or
 describe("states that contradict each other are refused, and nothing is changed", () => {
   test.each<[string, readonly OracleChange[], readonly OracleChange[], string]>([
     [
-      "a sequence of another beginning",
+      "a sequence with a different first value",
       [sequence("a", 1n, 5n)],
       [sequence("a", 3n, 9n)],
       'sequence "a" started at 1 here but at 3 in the imported state',
     ],
     [
-      "a lease of another holder",
+      "a lease with a different holder",
       [lease()],
       [lease({ holder: Uint8Array.of(2) })],
       "lease 7 has a different holder in the imported state",
@@ -272,7 +272,7 @@ describe("claims", () => {
   const settings = { maxClaims: 1_000_000, retentionMs: 0, maxSessions: 10 };
   const kept = { type: "claim-settings", settings, undatedUntilMs: 0 } as const;
 
-  test("of any number can be imported", () => {
+  test("an import can contain 200,000 claims", () => {
     const imported = tablesOf(kept);
     for (let number = 0; number < 200_000; number++) {
       imported.change(claimed(`${number}`, BigInt(number), 0));
@@ -280,7 +280,7 @@ describe("claims", () => {
     expect(importChanges(new OracleTables(), imported)).toHaveLength(200_001);
   });
 
-  test("without a date were used before the import, if the importing oracle forgets them", () => {
+  test("undated claims are dated by the imported high water, if the importing oracle expires claims", () => {
     const current = tablesOf(
       { ...kept, settings: { ...settings, retentionMs: 3_600_000 }, undatedUntilMs: 5 },
       { type: "high-water", highWater: 9 },

@@ -19,7 +19,7 @@ property(
 );
 
 property(
-  "a fenced command changes nothing, a refused one nothing but the clock",
+  "a fenced command changes nothing, and a refused command changes only the clock",
   fc.property(anyLife, (steps) => {
     const life = new OracleLife();
     for (const step of steps) {
@@ -56,7 +56,7 @@ property(
 );
 
 property(
-  "a command of an earlier leader than the last is always fenced",
+  "a command from a superseded leader is always fenced",
   fc.property(anyLife, (steps) => {
     const life = new OracleLife();
     for (const step of steps) {

@@ -14,9 +14,7 @@ import {
 
 const HOUR_MS = 3_600_000;
 
-/**
- * Each second another worker takes a lease of 10 s, and dies. Returns the most leases at a time.
- */
+/** Each second, a new worker takes a 10 s lease and dies. Returns the peak number of leases. */
 async function workersThatDie(world: ServingWorld, seconds: number): Promise<number> {
   let most = 0;
   for (let second = 0; second < seconds; second++) {
@@ -34,7 +32,7 @@ test.each([0, 20, -20])(
     const world = await startServing();
     await world.elapse(1_000);
     world.clock.now += hours * HOUR_MS;
-    await world.elapse(600); // upkeep reads it
+    await world.elapse(600); // Long enough for upkeep to read the wrong clock.
     world.clock.now -= hours * HOUR_MS;
     expect(await workersThatDie(world, 60)).toBeOneOf([9, 10, 11]);
   },
@@ -67,7 +65,7 @@ test.each([20, -20])(
     expect(world.serving.state).toEqual({ type: "serving", epoch: 2n });
     await world.elapse(1_900);
     expect(world.driver.view().leaseCount).toBe(1);
-    await world.elapse(2_600); // what the first leader had not recorded, and one round of upkeep
+    await world.elapse(2_600); // The time that the first leader had not stored, plus one upkeep.
     expect(world.driver.view().leaseCount).toBe(0);
     expect(await workersThatDie(world, 30)).toBeOneOf([9, 10, 11]);
   },

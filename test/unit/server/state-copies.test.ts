@@ -12,7 +12,7 @@ import { property } from "../../support/property.ts";
 
 const KEYS = 2_500;
 
-/** Every key stands at the same value, which each `step` raises by one. */
+/** All sequences have the same next value, which each `step` increments. */
 class World {
   readonly timers = new ManualTimers();
   readonly tables = new OracleTables();
@@ -59,14 +59,14 @@ const refused = (code: Status, details: RegExp) => ({
   failure: { code, details: expect.stringMatching(details) },
 });
 
-test("a copy is the state of one moment, whatever changes while it is read, and makes a file", async () => {
+test("a copy is a consistent snapshot despite concurrent changes, and forms a valid export file", async () => {
   const world = new World();
   world.step();
   async function* chunks(): AsyncIterable<Uint8Array> {
     for (let part = 0; ; part++) {
       const answer = await world.part(7n, part);
       world.step();
-      // an answer that was lost is asked for again
+      // Repeat the request, as a client does after a lost response.
       expect(await world.part(7n, part)).toEqual(answer);
       expect(answer).toMatchObject({ entry: 2n, sequences: KEYS });
       yield* answer.chunks;
@@ -124,7 +124,7 @@ property(
   { runs: 15, quickRuns: 15 },
 );
 
-test("a file is not finished if the server sent something else than it had announced", async () => {
+test("an export fails if the server's data does not match its header", async () => {
   const world = new World();
   async function* chunks(): AsyncIterable<Uint8Array> {
     for (let part = 0; ; part++) {
@@ -170,7 +170,7 @@ test("one copy is made at a time, in order, and is forgotten if it is not read",
   expect(await world.refusal(1n, 3)).toMatchObject(
     refused(Status.INVALID_ARGUMENT, /after part 2, the last one/),
   );
-  // it is complete, so another one may begin
+  // The first copy is complete, so another one may begin.
   await world.part(2n, 0);
   await world.timers.pass(KEPT_MS);
   expect(await world.refusal(2n, 1)).toMatchObject(refused(Status.NOT_FOUND, /no copy 2/));

@@ -1,4 +1,4 @@
-/** Claims and sessions on an etcd in memory. */
+/** Claims and sessions on an in-memory etcd. */
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { createCodec, NewerFormat } from "../../../src/base/encoding/shape.ts";
@@ -31,7 +31,7 @@ afterAll(() => {
   vi.useRealTimers();
 });
 
-/** The rules, and an etcd that is given each commit. */
+/** An oracle machine that writes each commit to a fake etcd. */
 class Oracle {
   readonly etcd = new FakeEtcd(createPrng(1), [3, 6, 9]);
   readonly machine = new OracleMachine();
@@ -63,7 +63,7 @@ class Oracle {
     batch.commit();
   }
 
-  /** As a server that opens the state reads it, checked. */
+  /** Reads the state as a starting server does, and expects no faults in it. */
   async read(): Promise<OracleTables> {
     const { tables, faults } = await new OracleInEtcd(this.#members, this.#keys).read();
     expect(faults).toEqual([]);

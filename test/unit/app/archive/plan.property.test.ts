@@ -75,7 +75,7 @@ function createNext(timeline: readonly Base[], event: string): Base {
 }
 
 property(
-  "the end is that of the newest branch, and no sequence is below any source",
+  "a restore to the end uses the newest branch, and no sequence is lower than in any source",
   fc.property(deployments, ({ timeline, facts, highest }) => {
     const plan = planSources(facts, { from: "base", until: { type: "end" } });
     if (plan.status === "refused") return expect.fail(plan.reason);

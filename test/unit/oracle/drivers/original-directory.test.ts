@@ -1,4 +1,4 @@
-/** Directories of the original tsoracle that are not as a stopped server leaves them. */
+/** Taking over Rust tsoracle directories, including incomplete, damaged and locked ones. */
 import fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
 import { encodeUtf8 } from "../../../../src/base/encoding/bytes.ts";
@@ -37,7 +37,7 @@ async function contents(): Promise<unknown> {
   return Promise.all(names.map(async (name) => [name, await disk.read(`${directory}/${name}`)]));
 }
 
-/** Refused with this reason, by `serve file` and by the driver, and left as it was. */
+/** Expects the take-over to fail with `reason`, the driver to fail too, and no file to change. */
 async function expectRefused(reason: string): Promise<void> {
   const before = await contents();
   await expect(takeOver()).rejects.toThrow(reason);
@@ -144,17 +144,20 @@ test("the driver alone never begins at 0 alongside the files of Rust tsoracle", 
 });
 
 // On macOS, the lock of the directory excludes the Rust server, and there is no second lock.
-test.skipIf(process.platform === "darwin")("a running server keeps its directory", async () => {
-  const before = await contents();
-  const held = async () => {
-    throw new OracleError("TSO_LOCKED", "/data/LOCK is locked by another process");
-  };
-  await expect(takeOverRustDirectory({ directory, disk, lockFile: held })).rejects.toThrow(
-    "TSO_LOCKED: /data/LOCK is locked by another process: first stop the Rust tsoracle server",
-  );
-  expect(await contents()).toEqual(before);
-  expect((await taken()).highWater).toBe(HIGH_WATER);
-});
+test.skipIf(process.platform === "darwin")(
+  "the directory of a running server is not taken over",
+  async () => {
+    const before = await contents();
+    const held = async () => {
+      throw new OracleError("TSO_LOCKED", "/data/LOCK is locked by another process");
+    };
+    await expect(takeOverRustDirectory({ directory, disk, lockFile: held })).rejects.toThrow(
+      "TSO_LOCKED: /data/LOCK is locked by another process: first stop the Rust tsoracle server",
+    );
+    expect(await contents()).toEqual(before);
+    expect((await taken()).highWater).toBe(HIGH_WATER);
+  },
+);
 
 describe("refuses a directory, and leaves it unchanged:", () => {
   test("a file named `state` that belongs to another program", async () => {
@@ -162,30 +165,30 @@ describe("refuses a directory, and leaves it unchanged:", () => {
     await expectRefused("/data/state at byte 0: it is not a Rust tsoracle file");
   });
 
-  test("one without `state`", async () => {
+  test("`state` is missing", async () => {
     await disk.remove(`${directory}/state`);
     await expectRefused(
       "/data/state is missing: restore it, because it records which values were granted",
     );
   });
 
-  test("one with a foreign file", async () => {
+  test("a foreign file is present", async () => {
     await write("notes.txt", encodeUtf8("mine"));
     await expectRefused("/data/notes.txt is an unexpected file");
   });
 
-  test("one on a disk without room for the journal", async () => {
+  test("the disk has no room for the journal", async () => {
     disk.capacityBytes = 500_000;
     await expectRefused("bytes free, but the takeover needs");
   });
 
-  test("one in which Rust tsoracle was started again, with its old `state`", async () => {
+  test("Rust tsoracle was restarted with its old `state`", async () => {
     await takeOver();
     await write("state", stateFile(HIGH_WATER + 100));
     await expectRefused("both programs may have granted values");
   });
 
-  test("one that was taken over, and whose journal is gone", async () => {
+  test("the journal is missing after a take-over", async () => {
     await takeOver();
     await disk.remove(`${directory}/${SEGMENT}`);
     await expectRefused(

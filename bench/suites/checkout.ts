@@ -9,7 +9,13 @@
 
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { connectedSide, httpSide, inProcessSide, startNodes } from "../support/cluster-sides.ts";
+import {
+  connectedSide,
+  HEAP_FLAG,
+  httpSide,
+  inProcessSide,
+  startNodes,
+} from "../support/cluster-sides.ts";
 import {
   servedBy,
   startOracleCluster,
@@ -36,8 +42,6 @@ type Subject =
 type SideName = `${"other" | "this" | "heap"}-${Subject}`;
 
 const RATES = [10, 200, 2_000];
-/** NODE_OPTIONS does not accept it. */
-const HEAP_FLAG = "--initial-old-space-size=512";
 
 const [given = ""] = process.argv.splice(2, 1);
 // npm runs scripts in the package folder. INIT_CWD is the folder in which npm was invoked.

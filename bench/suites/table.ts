@@ -35,6 +35,9 @@ const PAGE = new URL("../../docs/reference/benchmarks.md", import.meta.url);
 const IMAGES = new URL("../../docs/images/", import.meta.url);
 /** In the order in which they are measured. */
 const ALL = [...ROWS, ...LATENCY_ROWS, SNAPSHOT_ROW, ...FAILOVER_ROWS];
+/** Bounds one round of all sides of a row, with their lead-ins, as a multiple of `--seconds`. */
+const ROUND_LENGTH_MAX =
+  1.25 * Math.max(...LATENCY_ROWS.map((row) => row.sides.length * row.length));
 /** How long a process may take to stop PostgreSQL before it is killed. */
 const STOP_MS = 5_000;
 
@@ -148,7 +151,8 @@ async function runTask(task: Task): Promise<number> {
     killer ??= setTimeout(() => signalGroup("SIGKILL"), STOP_MS);
   };
   let measured = 0;
-  const limitSeconds = 120 + settings.warmUp / 100 + settings.rounds * (60 + 15 * settings.seconds);
+  const limitSeconds =
+    120 + settings.warmUp / 100 + settings.rounds * (60 + ROUND_LENGTH_MAX * settings.seconds);
   const deadline = setTimeout(() => {
     console.error(`${task.names[measured]} did not finish within ${limitSeconds} s`);
     stop();

@@ -9,6 +9,9 @@ import type { Place } from "./rounds.ts";
 import { type Child, type Counters, type Served, startChild } from "./served.ts";
 import { type Load, type RunFigures, remoteSide, type Side, toLeadIn } from "./sides.ts";
 
+/** The flag that the manual advises against slow calls. NODE_OPTIONS does not accept it. */
+export const HEAP_FLAG = "--initial-old-space-size=512";
+
 /** A node that replies to each load with its results. */
 export type LoadedNode = Child<{
   readonly leads: boolean;

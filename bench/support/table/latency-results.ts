@@ -7,7 +7,6 @@ interface Latency {
   readonly completedPerSecond: number;
   readonly p50Us: number;
   readonly p99Us: number;
-  readonly p999Us: number;
 }
 
 /** A side that completes less than this share of the calls has a queue that keeps growing. */
@@ -56,6 +55,6 @@ export function formatSnapshotTable(lines: readonly Line[]): string {
 
 function formatPercentiles(latency: Latency | undefined): string {
   if (latency === undefined) return NOT_MEASURED;
-  const { p50Us, p99Us, p999Us } = latency;
-  return [p50Us, p99Us, p999Us].map((us) => formatNumber(us / 1_000, 2)).join("\u00a0/\u00a0");
+  const { p50Us, p99Us } = latency;
+  return [p50Us, p99Us].map((us) => formatNumber(us / 1_000, 2)).join("\u00a0/\u00a0");
 }

@@ -7,20 +7,30 @@ export interface LatencyRow {
   readonly perSecond: number;
   /** Between the nodes, in each direction. */
   readonly delayMs: number;
+  /** The duration of one measurement, as a multiple of `--seconds`. */
+  readonly length: number;
   /** The other system comes first. */
   readonly sides: readonly SideName[];
 }
 
-/** The duration of one measurement, as a multiple of `--seconds`. */
+/** The usual duration of one measurement, as a multiple of `--seconds`. */
 export const LATENCY_LENGTH = 2;
+/**
+ * The duration in a long row, which adds up to a minute per side by default. At the low rate, one
+ * full garbage collection can decide the 99th percentile of a shorter run.
+ */
+const LONG_LENGTH = 10;
+const LOW_RATE = 200;
 export const DELAYS_MS = [0, 10];
-export const RATES = [200, 2_000];
+export const RATES = [LOW_RATE, 2_000];
 
 export const SIDE_LABELS: Readonly<Partial<Record<SideName, string>>> = {
   "replicated/invoice": "PostgreSQL",
   "etcd/put": "etcd",
   "archived/leader-invoice": "On the leader",
   "app/leader-put": "On the leader",
+  "large-heap/leader-put": "With the heap flag",
+  "paxos/seq": "`getSeq`",
   "archived/follower-invoice": "On a follower",
   "archived/connect-invoice": "Through `connect`",
 };
@@ -35,10 +45,15 @@ export const LATENCY_ROWS: readonly LatencyRow[] = DELAYS_MS.flatMap((delayMs) =
       "archived/leader-invoice",
       "archived/follower-invoice",
     ];
-    if (perSecond === 200) sides.push("archived/connect-invoice");
+    if (perSecond === LOW_RATE) sides.push("archived/connect-invoice");
     return createRow("invoice", delayMs, perSecond, sides);
   }),
-  ...RATES.map((perSecond) => createRow("put", delayMs, perSecond, ["etcd/put", "app/leader-put"])),
+  ...RATES.map((perSecond) => {
+    const sides: SideName[] = ["etcd/put", "app/leader-put"];
+    // `startSystem` cannot add a delay between the nodes of `paxos`.
+    if (perSecond === LOW_RATE && delayMs === 0) sides.push("large-heap/leader-put", "paxos/seq");
+    return createRow("put", delayMs, perSecond, sides);
+  }),
 ]);
 
 function createRow(
@@ -48,5 +63,6 @@ function createRow(
   sides: readonly SideName[],
 ): LatencyRow {
   const name = `latency-${call}-${delayMs}ms-${perSecond}`;
-  return { name, call, perSecond, delayMs, sides };
+  const length = perSecond === LOW_RATE && delayMs === 0 ? LONG_LENGTH : LATENCY_LENGTH;
+  return { name, call, perSecond, delayMs, length, sides };
 }

@@ -13,11 +13,11 @@ const CONNECTIONS = 64;
 
 /** The sides alternate. The percentiles are those of all rounds together. */
 export async function measureLatency(
-  { name, perSecond }: LatencyRow,
+  { name, perSecond, length }: LatencyRow,
   sides: ReadonlyMap<SideName, Side>,
   { seconds, rounds, warmUp: calls }: Settings,
 ): Promise<void> {
-  const load = { callers: CONNECTIONS, seconds: LATENCY_LENGTH * seconds, perSecond };
+  const load = { callers: CONNECTIONS, seconds: length * seconds, perSecond };
   for (const side of sides.values()) await warmUp(side, load, calls);
   const found = [...sides].map(([label, side]) => ({
     label,
@@ -67,7 +67,6 @@ function summarise(side: string, latenciesUs: readonly number[], perSecond: numb
     completedPerSecond: Math.round(perSecond),
     p50Us: Math.round(findPercentile(sorted, 0.5)),
     p99Us: Math.round(findPercentile(sorted, 0.99)),
-    p999Us: Math.round(findPercentile(sorted, 0.999)),
   };
 }
 
@@ -75,8 +74,7 @@ function printLines(bench: string, sides: readonly ReturnType<typeof summarise>[
   for (const side of sides) console.log(JSON.stringify({ line: "latency", bench, ...side }));
   const [over, of] = sides;
   if (over === undefined || of === undefined) return;
-  const divide = (figure: "p50Us" | "p99Us" | "p999Us") =>
-    Number((of[figure] / over[figure]).toPrecision(3));
-  const ratios = { p50: divide("p50Us"), p99: divide("p99Us"), p999: divide("p999Us") };
+  const divide = (figure: "p50Us" | "p99Us") => Number((of[figure] / over[figure]).toPrecision(3));
+  const ratios = { p50: divide("p50Us"), p99: divide("p99Us") };
   console.log(JSON.stringify({ line: "ratio", bench, of: of.side, over: over.side, ...ratios }));
 }

@@ -2,6 +2,7 @@
 import { join } from "node:path";
 import type { CallName } from "../app-node.ts";
 import {
+  HEAP_FLAG,
   httpSide,
   inProcessSide,
   type NodesOptions,
@@ -37,6 +38,8 @@ export interface Clients {
   readonly app: AppClientName;
   /** The same application with an archive on every node. */
   readonly archived: AppClientName;
+  /** The application without an archive, whose nodes run with `HEAP_FLAG`. */
+  readonly "large-heap": AppClientName;
   /** One server in memory, on this project's gRPC server or attached to one of grpc-js. */
   readonly memory: "listen" | "attach";
   readonly "rust-file": OracleClientName;
@@ -70,7 +73,7 @@ let database: Promise<string> | undefined;
 export async function startSystem(
   name: SystemName,
   directory: string,
-  { delayMs, nodeFlags }: Pick<NodesOptions, "delayMs" | "nodeFlags">,
+  { delayMs, nodeFlags = [] }: Pick<NodesOptions, "delayMs" | "nodeFlags">,
 ): Promise<System> {
   switch (name) {
     case "file":
@@ -88,6 +91,8 @@ export async function startSystem(
     case "app":
     case "archived":
       return startApp(directory, { delayMs, nodeFlags, hasArchive: name === "archived" });
+    case "large-heap":
+      return startApp(directory, { delayMs, nodeFlags: [...nodeFlags, HEAP_FLAG] });
     case "memory":
       return {
         open: (client) => remoteSide("rpc", { script: "node.ts", args: [client] }, "get-ts"),

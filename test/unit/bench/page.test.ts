@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { drawChart } from "../../../bench/support/table/chart.ts";
 import { drawLatencyChart } from "../../../bench/support/table/latency-chart.ts";
+import { LATENCY_ROWS } from "../../../bench/support/table/latency-rows.ts";
 import { type Line, NOT_MEASURED } from "../../../bench/support/table/results.ts";
 import { COMPARISONS } from "../../../bench/support/table/rows.ts";
 import {
@@ -56,6 +57,22 @@ test("a run replaces only the tables that it measured", () => {
   const replaced = /<!-- (etcd|conditions):start -->.*<!-- \1:end -->/gs;
   expect(page.replace(replaced, "")).toBe(PAGE.replace(replaced, ""));
   expect(readTable(page, "etcd").body[0]?.join(" ")).toContain("1,000 2,000 2.0");
+});
+
+test("a latency cell has the median and the 99th percentile of its side", () => {
+  const lines = LATENCY_ROWS.flatMap(({ name: bench, sides }) => [
+    ...sides.map((side, index) => ({
+      line: "latency",
+      bench,
+      side,
+      p50Us: 1_000 * (index + 1),
+      p99Us: 20_000,
+    })),
+    { line: "ratio", bench },
+  ]);
+  const { page } = writeSections(PAGE, SECTIONS, [...createRun([]), ...lines]);
+  const cells = [1, 2, 3, 4].map((medianMs) => `${medianMs}\u00a0/\u00a020`);
+  expect(readTable(page, "latency-put").body[0]).toEqual(["0 ms", "200", ...cells]);
 });
 
 test.each(COMPARISONS)(

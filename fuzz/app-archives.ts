@@ -23,7 +23,8 @@ import { decodeFrameBody, decodeFrameHead, encodeFrame } from "../src/disk/frame
 import { applyCatalog } from "../src/machine/apply.ts";
 import { advanceCursor, itemCodec } from "../src/machine/feed.ts";
 import { roundCodec } from "../src/machine/round.ts";
-import { createState, encodeState, restoreChunk } from "../src/machine/state.ts";
+import { encodeState, restoreChunk } from "../src/machine/snapshot.ts";
+import { createState } from "../src/machine/state.ts";
 import { OracleTables } from "../src/oracle/rules/state.ts";
 import { FaultyDisk } from "../src/testing/faulty-disk.ts";
 import { AppReplica, createBatch, DEFINITION, INPUTS } from "../test/support/app-replica.ts";

@@ -1,5 +1,7 @@
 /** The state of a machine while its snapshot is written. */
-import { cloneState, encodeState, type MachineState } from "./state.ts";
+
+import { encodeState } from "./snapshot.ts";
+import { cloneState, type MachineState } from "./state.ts";
 
 /** A copy that shares its rows with the live state, and so keeps every replaced row in the heap. */
 export class CapturedState {

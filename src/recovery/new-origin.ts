@@ -12,13 +12,8 @@ import {
   originRowCodec,
 } from "../machine/origins.ts";
 import { roundCodec } from "../machine/round.ts";
-import {
-  createState,
-  encodeRows,
-  type MachineState,
-  openRows,
-  restoreBookkeeping,
-} from "../machine/state.ts";
+import { encodeRows, restoreBookkeeping } from "../machine/snapshot.ts";
+import { createState, type MachineState, openRows } from "../machine/state.ts";
 import { FEED_TABLE, ORIGINS_TABLE } from "../machine/tables/catalog.ts";
 import { toStoredRow } from "../machine/tables/rows.ts";
 import type { ApplicationState } from "./backup-file.ts";

@@ -32,7 +32,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     breaks: ["commands"],
     edits: [
       {
-        file: "src/machine/state.ts",
+        file: "src/machine/snapshot.ts",
         find: 'yield chunkCodec.encode({ type: "session", id, applied });',
         replace: 'if (results.size > 0) yield chunkCodec.encode({ type: "session", id, applied });',
       },
@@ -148,7 +148,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     breaks: ["commands"],
     edits: [
       {
-        file: "src/machine/state.ts",
+        file: "src/machine/snapshot.ts",
         find: "const part of state.staged",
         replace: "const part of []",
       },
@@ -584,7 +584,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     name: "app: indexes: a snapshot loses their catalog",
     breaks: ["indexes"],
     edits: [
-      { file: "src/machine/state.ts", find: "indexes: chunk.indexes", replace: "indexes: []" },
+      { file: "src/machine/snapshot.ts", find: "indexes: chunk.indexes", replace: "indexes: []" },
     ],
     tests: DATA,
   },

@@ -112,7 +112,7 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
     breaks: ["remote-calls"],
     edits: [
       {
-        file: "src/machine/state.ts",
+        file: "src/machine/snapshot.ts",
         find: "yield* encodeClients(state.clients);",
         replace: "",
       },
@@ -225,7 +225,7 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
     name: "connect: a snapshot forgets that there were sessions",
     edits: [
       {
-        file: "src/machine/state.ts",
+        file: "src/machine/snapshot.ts",
         find: "clients.isUsed && clients.size === 0",
         replace: "false",
       },

@@ -20,13 +20,8 @@ import { entryCodec } from "../../src/machine/entries.ts";
 import { formatCursor, itemCodec, parseCursor } from "../../src/machine/feed.ts";
 import { EMPTY_ROUND, roundCodec } from "../../src/machine/round.ts";
 import type { CallResult } from "../../src/machine/sessions/call-sessions.ts";
-import {
-  createState,
-  encodeState,
-  type MachineState,
-  openRows,
-  restoreChunk,
-} from "../../src/machine/state.ts";
+import { encodeState, restoreChunk } from "../../src/machine/snapshot.ts";
+import { createState, type MachineState, openRows } from "../../src/machine/state.ts";
 import { toIndexSpec } from "../../src/machine/tables/index-view.ts";
 import { toStoredRow } from "../../src/machine/tables/rows.ts";
 import { decodeWrites, type Write, WriteSet } from "../../src/machine/tables/writes.ts";

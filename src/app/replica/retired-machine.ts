@@ -4,7 +4,8 @@ import { NewerFormat } from "../../base/encoding/shape.ts";
 import { OracleError, WrongRelease } from "../../base/errors.ts";
 import type { AppliedAt, RestoreSink } from "../../log.ts";
 import { entryCodec, type InputEntry } from "../../machine/entries.ts";
-import { createState, type MachineState, restoreChunk } from "../../machine/state.ts";
+import { restoreChunk } from "../../machine/snapshot.ts";
+import { createState, type MachineState } from "../../machine/state.ts";
 import { StoredMachine } from "../../machine/stored-machine.ts";
 import type { OracleMachine } from "../../oracle/rules/machine.ts";
 

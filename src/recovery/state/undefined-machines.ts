@@ -5,12 +5,8 @@ import type { AbsentMachines } from "../../envelope/envelope.ts";
 import type { Part } from "../../envelope/frame.ts";
 import type { AppliedAt, RestoreSink } from "../../log.ts";
 import { entryCodec, type InputEntry } from "../../machine/entries.ts";
-import {
-  createState,
-  type MachineState,
-  restoreBookkeeping,
-  restoreChunk,
-} from "../../machine/state.ts";
+import { restoreBookkeeping, restoreChunk } from "../../machine/snapshot.ts";
+import { createState, type MachineState } from "../../machine/state.ts";
 import { StoredMachine } from "../../machine/stored-machine.ts";
 import { type Catalog, isHidden } from "../../machine/tables/catalog.ts";
 import type { OracleMachine } from "../../oracle/rules/machine.ts";

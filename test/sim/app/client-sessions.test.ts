@@ -5,7 +5,7 @@ import type { ClientWorld } from "../../../src/client/routing/retry.ts";
 import { encodeValue } from "../../../src/machine/encoding/values.ts";
 import { roundCodec } from "../../../src/machine/round.ts";
 import { HELD_BYTES_MAX } from "../../../src/machine/sessions/client-draft.ts";
-import { encodeState } from "../../../src/machine/state.ts";
+import { encodeState } from "../../../src/machine/snapshot.ts";
 import type { Endpoint } from "../../../src/net/endpoint.ts";
 import { endpointOf } from "../../../src/testing/failover/node.ts";
 import { TestCluster } from "../../../src/testing/index.ts";

@@ -2,7 +2,8 @@ import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
 import { applyCatalog, applyCommand } from "../../../src/machine/apply.ts";
 import type { CommandItem } from "../../../src/machine/feed.ts";
-import { createState, encodeState } from "../../../src/machine/state.ts";
+import { encodeState } from "../../../src/machine/snapshot.ts";
+import { createState } from "../../../src/machine/state.ts";
 import { WriteSet } from "../../../src/machine/tables/writes.ts";
 
 /** Replicas of different releases must store the same feed, so this digest must never change. */

@@ -2,13 +2,8 @@
  * Replays a machine without maintaining its indexes or its feed, and keeps only some of its rows.
  */
 import type { CommandItem } from "../../../machine/feed.ts";
-import {
-  addChunk,
-  decodeChunk,
-  type MachineState,
-  openRows,
-  restoreBookkeeping,
-} from "../../../machine/state.ts";
+import { addChunk, decodeChunk, restoreBookkeeping } from "../../../machine/snapshot.ts";
+import { type MachineState, openRows } from "../../../machine/state.ts";
 import { isHidden } from "../../../machine/tables/catalog.ts";
 import { decodeKey, type Key } from "../../../machine/tables/keys.ts";
 import { toStoredRow } from "../../../machine/tables/rows.ts";

@@ -1,7 +1,8 @@
 /** The frozen encodings of client sessions. */
 import { expect, test } from "vitest";
 import { roundCodec } from "../../../../src/machine/round.ts";
-import { createState, encodeState, restoreChunk } from "../../../../src/machine/state.ts";
+import { encodeState, restoreChunk } from "../../../../src/machine/snapshot.ts";
+import { createState } from "../../../../src/machine/state.ts";
 import fixture from "../../../fixtures/formats/clients.json" with { type: "json" };
 import { fromHex, toHex } from "../../../support/decoding.ts";
 

@@ -16,7 +16,8 @@ import {
   resolveCursor,
 } from "../../../../src/machine/feed.ts";
 import { roundCodec } from "../../../../src/machine/round.ts";
-import { createState, encodeState, openRows, restoreChunk } from "../../../../src/machine/state.ts";
+import { encodeState, restoreChunk } from "../../../../src/machine/snapshot.ts";
+import { createState, openRows } from "../../../../src/machine/state.ts";
 import { FEED_TABLE } from "../../../../src/machine/tables/catalog.ts";
 import { decodeWrites, NO_WRITES, WriteSet } from "../../../../src/machine/tables/writes.ts";
 import fixture from "../../../fixtures/formats/no-op-deletes.json" with { type: "json" };

@@ -1,4 +1,4 @@
-import { warnOnce } from "./unknown-options.ts";
+import { warnOnce } from "./warn-once.ts";
 
 /**
  * Warns if `pg` is older than 8.11. The package reports no version, and a bundle has no

@@ -3,23 +3,10 @@
  * report a misspelled name, and an error would break programs that pass larger objects on purpose.
  */
 
+import { warnOnce } from "./warn-once.ts";
+
 /** An object whose keys are all options of `T`. The compiler rejects one that is incomplete. */
 export type OptionNames<T> = Readonly<Record<keyof T, unknown>>;
-
-type WarningCode =
-  | "TSO_UNKNOWN_OPTION"
-  | "TSO_UNDEFINED_CLAIM"
-  | "TSO_UNDEFINED_PREFIX"
-  | "TSO_STRING_PREFIX"
-  | "TSO_ROW_SECURITY"
-  | "TSO_POSTED_NOT_A_TIME"
-  | "TSO_UNSUPPORTED_CLIENT"
-  | "TSO_DATE_SUBCLASS"
-  | "TSO_MACHINE_CHECK";
-
-/** Bounds memory use and output if a program keeps passing objects with new keys. */
-const WARNINGS_MAX = 100;
-const emitted = new Set<string>();
 
 /**
  * Emits one process warning for each name in `options` that is not in `known`.
@@ -49,11 +36,4 @@ export function warnOfUndefinedClaim(owner: string, options: { readonly claim?: 
       `${owner} was given claim: undefined, so it allocates new values on every call; pass a string or omit the option`,
     );
   }
-}
-
-/** Emits a process warning, unless this process has emitted the same message before. */
-export function warnOnce(code: WarningCode, message: string): void {
-  if (emitted.size >= WARNINGS_MAX || emitted.has(message)) return;
-  emitted.add(message);
-  process.emitWarning(message, { type: "TsoracleWarning", code });
 }

@@ -1,0 +1,23 @@
+/** Process warnings, which reach the developer even if the program has no logger. */
+
+type WarningCode =
+  | "TSO_UNKNOWN_OPTION"
+  | "TSO_UNDEFINED_CLAIM"
+  | "TSO_UNDEFINED_PREFIX"
+  | "TSO_STRING_PREFIX"
+  | "TSO_ROW_SECURITY"
+  | "TSO_POSTED_NOT_A_TIME"
+  | "TSO_UNSUPPORTED_CLIENT"
+  | "TSO_DATE_SUBCLASS"
+  | "TSO_MACHINE_CHECK";
+
+/** Bounds memory use and output if a program keeps passing objects with new keys. */
+const WARNINGS_MAX = 100;
+const emitted = new Set<string>();
+
+/** Emits a process warning, unless this process has emitted the same message before. */
+export function warnOnce(code: WarningCode, message: string): void {
+  if (emitted.size >= WARNINGS_MAX || emitted.has(message)) return;
+  emitted.add(message);
+  process.emitWarning(message, { type: "TsoracleWarning", code });
+}

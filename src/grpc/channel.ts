@@ -9,7 +9,7 @@ import { messageOf } from "../base/errors.ts";
 import { failpoint, isDropped } from "../base/failpoints.ts";
 import { type DialOptions, dial } from "../net/dial.ts";
 import { type DialAttempt, type DialStep, OverdueAttempt, withStep } from "../net/overdue.ts";
-import { realTimers, soon } from "../timers.ts";
+import { realTimers, soon } from "../platform/timers.ts";
 import { ClientSocket } from "./client-socket.ts";
 import type { CallEnd } from "./core/client-call.ts";
 import type { ClientStreamEvents } from "./core/client-stream.ts";

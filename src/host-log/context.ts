@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { inspect } from "node:util";
 import { Aborts } from "../base/aborts.ts";
 import { invalidOption, messageOf, OracleError } from "../base/errors.ts";
-import { realTimers, type Timers } from "../timers.ts";
+import { realTimers, type Timers } from "../platform/timers.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { formatWriter } from "./record.ts";
 import { Replica } from "./replica.ts";

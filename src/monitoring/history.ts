@@ -4,7 +4,7 @@
  */
 
 import { DURATION_BOUNDS_S, type Histogram } from "../base/measures.ts";
-import { HOUR_MS } from "../format.ts";
+import { HOUR_MS } from "../platform/format.ts";
 import { epochNumber, knownLeader } from "../server/findings/leader.ts";
 import type { ServerReadings } from "../server/rpc/readings.ts";
 import type { Readings } from "./metrics/series-types.ts";

@@ -8,7 +8,7 @@ import type { AddressInfo, Socket } from "node:net";
 import { messageOf, OracleError } from "../base/errors.ts";
 import { descriptorRoom } from "../net/descriptors.ts";
 import { bareHost } from "../net/host.ts";
-import { soon } from "../timers.ts";
+import { soon } from "../platform/timers.ts";
 
 /** A GET or HEAD request. */
 export interface HttpRequest {

@@ -3,8 +3,8 @@
  * that they do not hold up a rolling restart for an hour.
  */
 import { nameOption } from "../base/option-names.ts";
-import { counted, formatCount, formatElapsed } from "../format.ts";
 import { NEARLY_FULL } from "../oracle/rules/limits.ts";
+import { counted, formatCount, formatElapsed } from "../platform/format.ts";
 import { reportSlowDisk, SLOW_FLUSH_MS } from "../server/findings/disk.ts";
 import { type Finding, note, warning } from "../server/findings/finding.ts";
 import type { ClaimReadings } from "../server/rpc/readings.ts";

@@ -3,9 +3,9 @@
 import { Registry } from "prom-client";
 import { messageOf } from "../base/errors.ts";
 import { unreachable } from "../base/invariant.ts";
-import { runDetached } from "../context.ts";
+import { runDetached } from "../platform/context.ts";
 import type { OracleServer } from "../server/server.ts";
-import { warnOfUnknownOptions } from "../unknown-options.ts";
+import { warnOfUnknownOptions } from "../warnings/unknown-options.ts";
 import {
   checkPhase,
   type Health,

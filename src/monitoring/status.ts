@@ -1,9 +1,9 @@
 /** Builds `/status.json`, one node's view of the cluster as the status page displays it. */
 
 import { DURATION_BOUNDS_S } from "../base/measures.ts";
-import { formatCount, formatSize, formatSmallSize } from "../format.ts";
 import type { ApplicationReadings, LogStatus } from "../log-status.ts";
 import type { StoreMember } from "../oracle/store-status.ts";
+import { formatCount, formatSize, formatSmallSize } from "../platform/format.ts";
 import { findStop } from "../server/findings/application.ts";
 import { type Finding, type FindingCode, isDegrading } from "../server/findings/finding.ts";
 import { epochNumber, knownLeader } from "../server/findings/leader.ts";

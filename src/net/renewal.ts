@@ -1,7 +1,7 @@
 /** Reloads renewed certificates and passwords while a server runs, and warns before a certificate expires. */
 
 import type { Logger } from "../base/logger.ts";
-import { DAY_MS } from "../format.ts";
+import { DAY_MS } from "../platform/format.ts";
 import { findFirstToExpire } from "./expiry.ts";
 import { WatchedFiles, type WatchedFilesOptions } from "./watched-files.ts";
 

@@ -2,7 +2,7 @@
 
 import type { Endpoint } from "../net/endpoint.ts";
 import type { ClientTls } from "../net/tls.ts";
-import { pause } from "../timers.ts";
+import { pause } from "../platform/timers.ts";
 import { Caller } from "./caller.ts";
 import { BATCH_KEYS, type Call, SINGLE_KEYS } from "./rules/history.ts";
 

@@ -1,5 +1,5 @@
 /** Formats the output of `tsoracle verify`. */
-import { counted } from "../format.ts";
+import { counted } from "../platform/format.ts";
 import type { Finding } from "./rules/history.ts";
 
 const RESULTS: Readonly<Record<Finding["result"], string>> = {

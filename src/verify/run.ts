@@ -5,7 +5,7 @@ import { ACCESS_CODES } from "../client/routing/verdict.ts";
 import { Status } from "../grpc/core/status.ts";
 import type { Endpoint } from "../net/endpoint.ts";
 import type { ClientTls } from "../net/tls.ts";
-import { pause } from "../timers.ts";
+import { pause } from "../platform/timers.ts";
 import { Caller } from "./caller.ts";
 import type { LoadPlan } from "./load.ts";
 import { LoadProcesses } from "./load-processes.ts";

@@ -6,7 +6,7 @@ import { promisify } from "node:util";
 import { afterEach, expect, test } from "vitest";
 import { defineMachine, restoreBackup, startNode, table } from "../../src/app/index.ts";
 import { silentLogger } from "../../src/base/logger.ts";
-import { DAY_MS } from "../../src/format.ts";
+import { DAY_MS } from "../../src/platform/format.ts";
 import { startBank } from "../support/bank.ts";
 import { listPaths } from "../support/disk/archives.ts";
 import { findSamples, ROOT, readFile } from "../support/manual.ts";

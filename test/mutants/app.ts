@@ -698,7 +698,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     name: "app: async context: the context of the import is kept",
     edits: [
       {
-        file: "src/context.ts",
+        file: "src/platform/context.ts",
         find: "STORE_SYMBOLS.includes(symbol.description)",
         replace: "false",
       },

@@ -1,7 +1,7 @@
 /** Immediate scheduling under a test runner's fake timers. */
 import { setImmediate as turn } from "node:timers/promises";
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { microtask, nextTick, realTimers, soon } from "../../src/timers.ts";
+import { microtask, nextTick, realTimers, soon } from "../../src/platform/timers.ts";
 
 afterEach(() => {
   vi.useRealTimers();
@@ -39,7 +39,7 @@ test("nextTick runs a callback that a fake discards", async () => {
 test("a fake that was present at the import does not outlast its removal", async () => {
   vi.resetModules();
   vi.stubGlobal("queueMicrotask", () => undefined);
-  const timers = await import("../../src/timers.ts");
+  const timers = await import("../../src/platform/timers.ts");
   vi.unstubAllGlobals();
   const run = vi.fn();
   timers.microtask(run);

@@ -2,7 +2,7 @@
 import { OracleError } from "../../base/errors.ts";
 import { HELD_BYTES_MAX } from "../../machine/sessions/client-draft.ts";
 import { clientIdOf, measureResult } from "../../machine/sessions/client-sessions.ts";
-import type { PeerTimers } from "../../timers.ts";
+import type { PeerTimers } from "../../platform/timers.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { Offer } from "./offer.ts";
 

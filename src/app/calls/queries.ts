@@ -6,7 +6,7 @@ import type { RunQuery } from "../../machine/definition.ts";
 import { decodeValue, encodeValue } from "../../machine/encoding/values.ts";
 import { NotReady } from "../../machine/tables/indexes.ts";
 import { checkSynchronous, describeThrown, refuse } from "../../machine/transaction.ts";
-import type { PeerTimers } from "../../timers.ts";
+import type { PeerTimers } from "../../platform/timers.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import { markRaisedIn } from "./concealment.ts";
 import { encodeInput, rethrowWithCause } from "./inputs.ts";

@@ -5,9 +5,9 @@
  */
 import { OracleError } from "../../base/errors.ts";
 import { FAILURE_WORDS } from "../../base/released-wording.ts";
-import { runDetached } from "../../context.ts";
 import { describeThrown } from "../../machine/transaction.ts";
-import type { PeerTimers } from "../../timers.ts";
+import { runDetached } from "../../platform/context.ts";
+import type { PeerTimers } from "../../platform/timers.ts";
 import type { Enter, Supervisor, Task } from "../process/supervisor.ts";
 import { markRaisedIn } from "./concealment.ts";
 import { type QueuedRequest, RequestQueue } from "./request-queue.ts";

@@ -6,7 +6,7 @@ import { listConsumers } from "../../machine/built-ins/cursors.ts";
 import { hasCursor, measureAfter, parseCursor, resolveCursor } from "../../machine/feed.ts";
 import { FEED_TABLE } from "../../machine/tables/catalog.ts";
 import type { RowsByTable } from "../../machine/tables/rows.ts";
-import type { PeerTimers } from "../../timers.ts";
+import type { PeerTimers } from "../../platform/timers.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 
 export interface FeedRetentionParts {

@@ -5,7 +5,7 @@
 import { OracleError } from "../../base/errors.ts";
 import { LogLimiter } from "../../base/log-limiter.ts";
 import type { Logger } from "../../base/logger.ts";
-import type { Timers } from "../../timers.ts";
+import type { Timers } from "../../platform/timers.ts";
 import type { CallbackGuard } from "../consumers/placement.ts";
 import type { EmbeddedLog } from "./options.ts";
 

@@ -2,7 +2,7 @@
 import { messageOf } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
-import type { PeerTimers } from "../../timers.ts";
+import type { PeerTimers } from "../../platform/timers.ts";
 import { BACKUP_LIMITS } from "../archive/backup.ts";
 import type { ErasureSchedule } from "./schedule.ts";
 

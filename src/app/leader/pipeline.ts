@@ -7,7 +7,7 @@ import { TransientSet } from "../../base/collections/transient.ts";
 import type { Round } from "../../machine/round.ts";
 import { sizeOfResult } from "../../machine/sessions/call-sessions.ts";
 import type { Catalog } from "../../machine/tables/catalog.ts";
-import type { PeerTimers } from "../../timers.ts";
+import type { PeerTimers } from "../../platform/timers.ts";
 import type { AppendResult } from "./writer.ts";
 
 /** A round that has been appended, and has no outcome yet. */

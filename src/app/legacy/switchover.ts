@@ -7,7 +7,7 @@ import { messageOf } from "../../base/errors.ts";
 import type { NodeId } from "../../base/ids.ts";
 import type { Logger } from "../../base/logger.ts";
 import { EFFECTS_FORMAT } from "../../base/member-formats.ts";
-import type { PeerTimers } from "../../timers.ts";
+import type { PeerTimers } from "../../platform/timers.ts";
 import type { AppMembers } from "../members/members.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 

@@ -2,7 +2,7 @@
 import { Backoff } from "../../base/backoff.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
-import type { ServerTimers } from "../../timers.ts";
+import type { ServerTimers } from "../../platform/timers.ts";
 
 const RETRY_DELAYS = { baseMs: 250, maxMs: 10_000 };
 

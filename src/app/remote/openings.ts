@@ -3,7 +3,7 @@
  * a call outlives its request, and the user's next request takes it over with its place in the queue.
  */
 import { OracleError } from "../../base/errors.ts";
-import type { PeerTimers } from "../../timers.ts";
+import type { PeerTimers } from "../../platform/timers.ts";
 import { FairQueue } from "../process/fair-queue.ts";
 
 /**

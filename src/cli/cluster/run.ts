@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { EXIT, ExitError } from "../../base/exit-codes.ts";
-import { pause } from "../../timers.ts";
+import { pause } from "../../platform/timers.ts";
 import { onReloadSignal, onStopSignals } from "../io/signals.ts";
 import { printLine } from "../io/standard-streams.ts";
 import { type ClockFlags, clockArguments } from "../options/clock-options.ts";

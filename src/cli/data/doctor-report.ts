@@ -2,7 +2,6 @@
 import { messageOf, OracleError } from "../../base/errors.ts";
 import { nodeDisk } from "../../disk/node-disk.ts";
 import { findRefusedRestore } from "../../disk/refused-restore.ts";
-import { counted } from "../../format.ts";
 import { inspectFileDirectory } from "../../oracle/drivers/file.ts";
 import { formatBallot } from "../../paxos/core/model/ballot.ts";
 import { membersOf } from "../../paxos/node/member-addresses.ts";
@@ -12,6 +11,7 @@ import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
 import { type NewAddresses, newAddressesIn } from "../../paxos/storage/new-addresses.ts";
 import { withStoppedLog } from "../../paxos/storage/offline/stopped-log.ts";
 import type { StoppedWal } from "../../paxos/storage/offline/stopped-wal.ts";
+import { counted } from "../../platform/format.ts";
 import {
   describeContents,
   describePosition,

@@ -21,11 +21,11 @@ import { attempt } from "../../client/routing/attempt.ts";
 import { RetriedCalls } from "../../client/routing/calls.ts";
 import { createRetryContext } from "../../client/routing/retry.ts";
 import { ACCESS_CODES, AdminRefusal, REPEATS } from "../../client/routing/verdict.ts";
-import { DAY_MS } from "../../format.ts";
 import type { StatusResponse } from "../../gen/tsoracle/node/v1/node.ts";
 import { statusName } from "../../grpc/core/status.ts";
 import { withStep } from "../../net/overdue.ts";
-import { realTimers } from "../../timers.ts";
+import { DAY_MS } from "../../platform/format.ts";
+import { realTimers } from "../../platform/timers.ts";
 import { exitCodeOfStatus } from "../io/exit-codes.ts";
 import { formatDuration } from "../options/values.ts";
 import {

@@ -1,5 +1,5 @@
 /** Formats a cluster's status as text and as JSON. */
-import { formatSize, formatSmallSize } from "../../format.ts";
+
 import {
   type Epoch,
   LogStatus_DiskRoom,
@@ -11,6 +11,7 @@ import {
   type StoreStatus,
   StoreWarning_Severity,
 } from "../../gen/tsoracle/node/v1/node.ts";
+import { formatSize, formatSmallSize } from "../../platform/format.ts";
 import type { Finding, FindingCode } from "../../server/findings/finding.ts";
 import { formatColumns } from "../io/columns.ts";
 import type { NodeResponse } from "../remote/leader-calls.ts";

@@ -2,8 +2,8 @@
 import { existsSync } from "node:fs";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { usageError } from "../../base/exit-codes.ts";
-import { counted } from "../../format.ts";
 import type { Position } from "../../machine/tables/keys.ts";
+import { counted } from "../../platform/format.ts";
 import { silentReporter } from "../../recovery/reporter.ts";
 import { createUntilOption, parseSingleArchive } from "../archive/archive.ts";
 import { formatColumns } from "../io/columns.ts";

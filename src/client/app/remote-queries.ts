@@ -3,9 +3,9 @@
 import { Aborts } from "../../base/aborts.ts";
 import { OracleError } from "../../base/errors.ts";
 import { withResolvers } from "../../base/resolvers.ts";
-import { runDetached } from "../../context.ts";
 import type { QueryRequest } from "../../gen/tsoracle/app/v1/app.ts";
-import type { ClientTimers } from "../../timers.ts";
+import { runDetached } from "../../platform/context.ts";
+import type { ClientTimers } from "../../platform/timers.ts";
 import type { CallLimits } from "../limits.ts";
 import { type FailedExchange, type Nodes, readOutcome } from "./nodes.ts";
 

@@ -3,7 +3,7 @@ import { Aborts } from "../../base/aborts.ts";
 import { OracleError } from "../../base/errors.ts";
 import type { Call } from "../../machine/entries.ts";
 import { removeUser } from "../../machine/features.ts";
-import type { PeerTimers } from "../../timers.ts";
+import type { PeerTimers } from "../../platform/timers.ts";
 import type { CallLimits } from "../limits.ts";
 
 export interface CallMeter {

@@ -1,7 +1,6 @@
 /** The network transport. It keeps one channel per endpoint until the client is closed. */
 
 import { messageOf, OracleError } from "../../base/errors.ts";
-import { runDetached } from "../../context.ts";
 import { ApplicationServiceDefinition } from "../../gen/tsoracle/app/v1/app.ts";
 import { NodeServiceDefinition } from "../../gen/tsoracle/node/v1/node.ts";
 import { TsoServiceDefinition } from "../../gen/tsoracle/v1/tso.ts";
@@ -14,7 +13,8 @@ import { type MethodCodec, methodCodecs } from "../../grpc/method-codec.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import type { DialStep } from "../../net/overdue.ts";
 import { type ClientSecurity, type ClientTls, clientSecurity } from "../../net/tls.ts";
-import { soon } from "../../timers.ts";
+import { runDetached } from "../../platform/context.ts";
+import { soon } from "../../platform/timers.ts";
 import type { ResolvedOptions } from "../options.ts";
 import { findCallFailure } from "./call-failure.ts";
 import { findLeaderHint } from "./leader-hint.ts";

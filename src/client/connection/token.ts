@@ -2,11 +2,11 @@
 
 import { types } from "node:util";
 import { invalidOption, isError } from "../../base/errors.ts";
-import { runDetached } from "../../context.ts";
 import type { Field } from "../../grpc/core/service.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
 import { bareHost } from "../../net/host.ts";
 import { isLoopbackHost } from "../../net/loopback.ts";
+import { runDetached } from "../../platform/context.ts";
 
 /** A token, or a function that returns the current one. */
 export type TokenSource = string | (() => string);

@@ -1,8 +1,8 @@
 /** Runs the application's database calls, with limits on their duration and their concurrency. */
 import { OracleError } from "../../base/errors.ts";
 import { withResolvers } from "../../base/resolvers.ts";
-import { captureContext } from "../../context.ts";
-import type { ClientTimers } from "../../timers.ts";
+import { captureContext } from "../../platform/context.ts";
+import type { ClientTimers } from "../../platform/timers.ts";
 
 export interface StatementLimits {
   readonly timers: ClientTimers;

@@ -6,7 +6,7 @@ import type { Aborts } from "../../base/aborts.ts";
 import { OracleError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
-import type { ClientTimers } from "../../timers.ts";
+import type { ClientTimers } from "../../platform/timers.ts";
 import type { Transport } from "../connection/transport.ts";
 import type { ResolvedOptions } from "../options.ts";
 import type { Attempt, AttemptContext } from "./attempt.ts";

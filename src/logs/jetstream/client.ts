@@ -2,7 +2,7 @@
 import type { jetstreamManager } from "@nats-io/jetstream";
 import type { connect, headers } from "@nats-io/transport-node";
 import { invalidOption } from "../../base/errors.ts";
-import { warnOnce } from "../../warn-once.ts";
+import { warnOnce } from "../../warnings/warn-once.ts";
 
 interface Client {
   readonly connect: typeof connect;

@@ -1,7 +1,7 @@
 /** Creates the temporary consumer of one read. */
 import { randomUUID } from "node:crypto";
 import type { Consumer } from "@nats-io/jetstream";
-import { pause, within } from "../../timers.ts";
+import { pause, within } from "../../platform/timers.ts";
 import type { Connection } from "./connection.ts";
 
 /**

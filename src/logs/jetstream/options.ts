@@ -2,7 +2,7 @@
 import type { NodeConnectionOptions } from "@nats-io/transport-node";
 import { kindOf } from "../../base/encoding/bytes.ts";
 import { invalidOption } from "../../base/errors.ts";
-import { warnOfUnknownOptions } from "../../unknown-options.ts";
+import { warnOfUnknownOptions } from "../../warnings/unknown-options.ts";
 import { checkName, resolveFlag, resolveTimeout } from "../options.ts";
 
 /** The options of {@link createJetStreamLog}. */

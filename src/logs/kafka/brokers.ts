@@ -1,6 +1,6 @@
 /** Opens connections to the brokers of a cluster, and finds one that answers. */
 import { OracleError } from "../../base/errors.ts";
-import type { Timers } from "../../timers.ts";
+import type { Timers } from "../../platform/timers.ts";
 import type { Address, Client, Connection, Metadata } from "./client.ts";
 import type { KafkaLogOptions } from "./options.ts";
 

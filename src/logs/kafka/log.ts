@@ -1,7 +1,7 @@
 /** A Kafka topic with one partition as the log. An entry's position is its offset plus 1. */
 import { nodeDisk } from "../../disk/node-disk.ts";
 import type { LogBackend } from "../../host-log/options.ts";
-import { realTimers } from "../../timers.ts";
+import { realTimers } from "../../platform/timers.ts";
 import { Brokers } from "./brokers.ts";
 import { importClient } from "./client.ts";
 import { openDirectory } from "./directory.ts";

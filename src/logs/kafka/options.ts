@@ -3,8 +3,8 @@ import type { ConnectionOptions } from "node:tls";
 import { inspect } from "node:util";
 import { invalidOption } from "../../base/errors.ts";
 import { integerOption, requireMethods } from "../../base/options.ts";
-import { HOUR_MS } from "../../format.ts";
-import { warnOfUnknownOptions } from "../../unknown-options.ts";
+import { HOUR_MS } from "../../platform/format.ts";
+import { warnOfUnknownOptions } from "../../warnings/unknown-options.ts";
 
 /** The options of {@link createKafkaLog}. */
 export interface KafkaLogOptions {

@@ -1,7 +1,7 @@
 /** The options of `createPostgresLog`. */
 import { kindOf } from "../../base/encoding/bytes.ts";
 import { invalidOption } from "../../base/errors.ts";
-import { warnOfUnknownOptions } from "../../unknown-options.ts";
+import { warnOfUnknownOptions } from "../../warnings/unknown-options.ts";
 import { checkName, resolveFlag, resolveTimeout } from "../options.ts";
 
 /** The options of {@link createPostgresLog}. */

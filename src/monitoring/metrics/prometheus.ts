@@ -3,9 +3,9 @@
 import { OracleError } from "../../base/errors.ts";
 import type { Histogram, RecentValues } from "../../base/measures.ts";
 import { requireMethods } from "../../base/options.ts";
+import { microtask } from "../../platform/timers.ts";
 import type { OracleServer } from "../../server/server.ts";
-import { microtask } from "../../timers.ts";
-import { warnOfUnknownOptions } from "../../unknown-options.ts";
+import { warnOfUnknownOptions } from "../../warnings/unknown-options.ts";
 import { ProcessWatch } from "../process-readings.ts";
 import { PROCESS_SERIES } from "./process-series.ts";
 import { type Labelled, METRICS, type Readings, type Series, type Value } from "./series.ts";

@@ -7,7 +7,7 @@
  */
 import type { Epoch } from "../../base/epoch.ts";
 import { messageOf, OracleError } from "../../base/errors.ts";
-import type { ServerTimers } from "../../timers.ts";
+import type { ServerTimers } from "../../platform/timers.ts";
 import type { Committed, FencedStore, ServedLeadership } from "../driver.ts";
 import type { OracleChange, OracleTables } from "../rules/state.ts";
 

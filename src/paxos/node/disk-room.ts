@@ -8,7 +8,7 @@
 import { messageOf } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import { integerOption } from "../../base/options.ts";
-import type { PeerTimers } from "../../timers.ts";
+import type { PeerTimers } from "../../platform/timers.ts";
 import type { DiskRoom } from "../core/model/effects.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
 

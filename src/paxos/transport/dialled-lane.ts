@@ -6,7 +6,7 @@
 import { computeBackoff } from "../../base/backoff.ts";
 import type { Pieces } from "../../base/encoding/pieces.ts";
 import { OverdueAttempt } from "../../net/overdue.ts";
-import { microtask } from "../../timers.ts";
+import { microtask } from "../../platform/timers.ts";
 import {
   type DialContext,
   type DialledEnd,

@@ -4,7 +4,7 @@
  */
 
 import type { NodeId } from "../../base/ids.ts";
-import type { PeerTimers } from "../../timers.ts";
+import type { PeerTimers } from "../../platform/timers.ts";
 import type { ProcessIdentity } from "./peer-sessions.ts";
 
 /**

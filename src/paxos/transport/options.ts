@@ -1,6 +1,6 @@
 import { invalidOption } from "../../base/errors.ts";
 import { integerOption } from "../../base/options.ts";
-import { HOUR_MS } from "../../format.ts";
+import { HOUR_MS } from "../../platform/format.ts";
 
 const KIB = 1024;
 const MIB = 1024 * KIB;

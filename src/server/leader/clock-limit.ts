@@ -3,9 +3,9 @@
 import { OracleError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import type { Logger } from "../../base/logger.ts";
-import { DAY_MS, isoTime } from "../../format.ts";
 import type { Refusal } from "../../oracle/rules/refusal.ts";
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
+import { DAY_MS, isoTime } from "../../platform/format.ts";
 
 export class ClockLimit {
   readonly #maxClockJumpMs: number;

@@ -20,7 +20,7 @@ import {
   NEARLY_FULL,
   type OracleLimits,
 } from "../../oracle/rules/limits.ts";
-import type { ServerTimers } from "../../timers.ts";
+import type { ServerTimers } from "../../platform/timers.ts";
 import type { Gate } from "./gate.ts";
 
 /** Interval at which the leader rechecks whether all members support the command. */

@@ -4,7 +4,7 @@
  */
 
 import type { ClaimView, StoredClaim } from "../../oracle/rules/claims/state.ts";
-import type { ServerTimers } from "../../timers.ts";
+import type { ServerTimers } from "../../platform/timers.ts";
 import { TimeSlice } from "../shared/time-slice.ts";
 import { Smallest, SortedStrings } from "./sorted-strings.ts";
 

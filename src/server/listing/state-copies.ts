@@ -8,7 +8,7 @@ import type { CopyStateRequest, CopyStateResponse } from "../../gen/tsoracle/nod
 import { Status } from "../../grpc/core/status.ts";
 import { snapshotChunks } from "../../oracle/rules/snapshot.ts";
 import type { CapturedState } from "../../oracle/rules/state.ts";
-import type { ServerTimers } from "../../timers.ts";
+import type { ServerTimers } from "../../platform/timers.ts";
 import { type Answer, failed, ok } from "../shared/answer.ts";
 import { TimeSlice } from "../shared/time-slice.ts";
 

@@ -3,14 +3,14 @@
 import { LogLimiter } from "../../base/log-limiter.ts";
 import type { Logger } from "../../base/logger.ts";
 import { nameOption } from "../../base/option-names.ts";
-import { counted, isoTime } from "../../format.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import { BATCH_MAX } from "../../oracle/rules/batches.ts";
 import type { Claim } from "../../oracle/rules/claims/claim.ts";
 import type { TidyCommand } from "../../oracle/rules/claims/commands.ts";
 import { forgottenBounds, isOld, SESSION_MS } from "../../oracle/rules/claims/rules.ts";
 import type { ClaimView } from "../../oracle/rules/claims/state.ts";
-import type { ServerTimers } from "../../timers.ts";
+import { counted, isoTime } from "../../platform/format.ts";
+import type { ServerTimers } from "../../platform/timers.ts";
 import type { Gate } from "../leader/gate.ts";
 import { TimeSlice } from "../shared/time-slice.ts";
 import type { Claims } from "./claims.ts";

@@ -3,7 +3,7 @@
  * leader's memory. They can delay a grant but never allow one, so exclusion does not depend on them.
  */
 import type { Lease } from "../../oracle/rules/state.ts";
-import type { ServerTimers } from "../../timers.ts";
+import type { ServerTimers } from "../../platform/timers.ts";
 
 export const WAITERS_MAX = 10_000;
 /** How long a waiter counts as present after a response, in ms. It must retry within this time. */

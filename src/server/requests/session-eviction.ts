@@ -12,7 +12,7 @@ import type { ConsensusDriver } from "../../oracle/driver.ts";
 import { ANSWERS_MAX } from "../../oracle/rules/claims/rules.ts";
 import type { ClaimView } from "../../oracle/rules/claims/state.ts";
 import { NEARLY_FULL } from "../../oracle/rules/limits.ts";
-import type { ServerTimers } from "../../timers.ts";
+import type { ServerTimers } from "../../platform/timers.ts";
 import type { ActiveLeadership, Gate } from "../leader/gate.ts";
 
 /** Maximum number of commands in flight, a quarter of a channel's default window. */

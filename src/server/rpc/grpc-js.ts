@@ -7,7 +7,6 @@ import type {
   sendUnaryData,
   UntypedServiceImplementation,
 } from "@grpc/grpc-js";
-import { runDetached } from "../../context.ts";
 import {
   type Caller,
   type Field,
@@ -19,6 +18,7 @@ import type { Status } from "../../grpc/core/status.ts";
 import { readCertificate } from "../../grpc/remote.ts";
 import { bareHost } from "../../net/host.ts";
 import { isLoopbackHost } from "../../net/loopback.ts";
+import { runDetached } from "../../platform/context.ts";
 
 /** @throws Error if `server` already has one of the methods. */
 export function mountOnGrpcJs(

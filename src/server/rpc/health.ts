@@ -7,7 +7,7 @@ import {
 } from "../../gen/grpc/health/v1/health.ts";
 import type { ServerStream } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
-import type { ServerTimers } from "../../timers.ts";
+import type { ServerTimers } from "../../platform/timers.ts";
 import { encode } from "./unary.ts";
 
 export type Health = HealthCheckResponse_ServingStatus;

@@ -1,4 +1,4 @@
-import type { ServerTimers } from "../../timers.ts";
+import type { ServerTimers } from "../../platform/timers.ts";
 
 /** Longest slice of work, in ms. */
 const SLICE_MS = 0.05;

@@ -9,7 +9,7 @@ import { OracleError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { LeaseKeepAliveResponse } from "../../gen/etcdserverpb/rpc.ts";
 import type { ServedLeadership } from "../../oracle/driver.ts";
-import { pause, within } from "../../timers.ts";
+import { pause, within } from "../../platform/timers.ts";
 import { runElection, unavailable } from "../shared/election.ts";
 import type { StepDown } from "../shared/step-down.ts";
 import { EtcdError } from "./failures.ts";

@@ -5,9 +5,9 @@
 
 import { messageOf, OracleError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
-import { HOUR_MS } from "../../format.ts";
 import type { StatusResponse } from "../../gen/etcdserverpb/rpc.ts";
 import type { StoreMember, StoreStatus } from "../../oracle/store-status.ts";
+import { HOUR_MS } from "../../platform/format.ts";
 import { WarningLog } from "../shared/warning-log.ts";
 import { EtcdError } from "./failures.ts";
 import { holderOf, type Keys, leaderCodec } from "./keys.ts";

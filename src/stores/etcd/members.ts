@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { messageOf } from "../../base/errors.ts";
 import type { StatusResponse } from "../../gen/etcdserverpb/rpc.ts";
-import { within } from "../../timers.ts";
+import { within } from "../../platform/timers.ts";
 import { Pace, type Reply, sendCopies } from "../shared/resend.ts";
 import { EtcdError } from "./failures.ts";
 import type { Version } from "./versions.ts";

@@ -3,9 +3,9 @@
 import { invalidOption } from "../../base/errors.ts";
 import { type Logger, silentLogger } from "../../base/logger.ts";
 import { integerOption } from "../../base/options.ts";
-import { detachLogger } from "../../context.ts";
 import { resolveEndpoints } from "../../net/endpoint.ts";
 import { type ClientSecurity, type ClientTls, clientSecurity, ETCD_USE } from "../../net/tls.ts";
+import { detachLogger } from "../../platform/context.ts";
 import { advertised } from "../shared/advertise.ts";
 import type { Login } from "./members.ts";
 

@@ -2,8 +2,9 @@
  * Current and imminent problems of an etcd cluster, with advice for each. A `problem` has no final
  * full stop.
  */
-import { formatSize } from "../../format.ts";
+
 import type { StoreMember, StoreWarning } from "../../oracle/store-status.ts";
+import { formatSize } from "../../platform/format.ts";
 import type { Holder } from "../shared/administration.ts";
 import {
   hasLinearizableReads,

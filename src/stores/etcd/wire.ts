@@ -13,7 +13,7 @@ import type { Field } from "../../grpc/core/service.ts";
 import { createChannel, resolveRoute } from "../../grpc/create-channel.ts";
 import { type MethodCodec, methodCodecs } from "../../grpc/method-codec.ts";
 import type { ClientSecurity } from "../../net/tls.ts";
-import { microtask, within } from "../../timers.ts";
+import { microtask, within } from "../../platform/timers.ts";
 import { EtcdError } from "./failures.ts";
 import { fetchVersion, type Version } from "./versions.ts";
 

@@ -1,6 +1,6 @@
 /** Loads the items, and determines the rows that a commit writes. */
 import { type OracleChange, OracleTables } from "../../oracle/rules/state.ts";
-import { soon } from "../../timers.ts";
+import { soon } from "../../platform/timers.ts";
 import type { Head } from "../shared/head.ts";
 import { ItemKeys } from "../shared/items.ts";
 import { buildWrites, type ItemWrite } from "../shared/writes.ts";

@@ -2,8 +2,8 @@
 
 import { invalidOption, messageOf } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
-import { formatCount } from "../../format.ts";
 import type { StoreStatus, StoreWarning } from "../../oracle/store-status.ts";
+import { formatCount } from "../../platform/format.ts";
 import { WarningLog } from "../shared/warning-log.ts";
 import { checkPg } from "./connection.ts";
 import type { Connections } from "./connections.ts";

@@ -3,8 +3,8 @@
 import { invalidOption } from "../../base/errors.ts";
 import { type Logger, silentLogger } from "../../base/logger.ts";
 import { integerOption } from "../../base/options.ts";
-import { detachLogger } from "../../context.ts";
-import { warnOfUnknownOptions } from "../../unknown-options.ts";
+import { detachLogger } from "../../platform/context.ts";
+import { warnOfUnknownOptions } from "../../warnings/unknown-options.ts";
 import { advertised } from "../shared/advertise.ts";
 
 /** The connection settings for PostgreSQL, and the location of an oracle's tables. */

@@ -1,6 +1,6 @@
 import type { Logger } from "../../base/logger.ts";
-import { DAY_MS } from "../../format.ts";
 import type { StoreWarning } from "../../oracle/store-status.ts";
+import { DAY_MS } from "../../platform/format.ts";
 
 /** The prefix of the log events. */
 type StoreKind = "etcd" | "postgres";

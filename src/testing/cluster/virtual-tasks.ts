@@ -4,7 +4,7 @@
  * next event of the simulation. Therefore the same seed gives the same run.
  */
 import { isError, messageOf } from "../../base/errors.ts";
-import { soon } from "../../timers.ts";
+import { soon } from "../../platform/timers.ts";
 import type { Cluster } from "./cluster.ts";
 import type { ClusterUsers, Run, RunReport } from "./run.ts";
 

@@ -18,7 +18,7 @@ import type { CallEnd } from "../../grpc/core/client-call.ts";
 import type { Caller, Field, UnaryCall, UnaryMethod } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
-import type { PeerTimers } from "../../timers.ts";
+import type { PeerTimers } from "../../platform/timers.ts";
 import type { VirtualProcess } from "./virtual-process.ts";
 
 /** A node that accepts client connections. */

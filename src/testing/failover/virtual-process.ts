@@ -6,8 +6,8 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { FAILPOINT_SITES, type FailpointName } from "../../base/failpoint-sites.ts";
 import { armFailpoint, type FailpointResult } from "../../base/failpoints.ts";
-import { captureContext, keepWhenDetached, runDetached } from "../../context.ts";
-import type { PeerTimers } from "../../timers.ts";
+import { captureContext, keepWhenDetached, runDetached } from "../../platform/context.ts";
+import type { PeerTimers } from "../../platform/timers.ts";
 
 /** Decides what happens when a process reaches a failpoint. */
 export type Visit = (

@@ -4,7 +4,7 @@
  */
 
 import type { Prng } from "../../base/prng.ts";
-import { HOUR_MS } from "../../format.ts";
+import { HOUR_MS } from "../../platform/format.ts";
 import type { Cluster } from "../cluster/cluster.ts";
 
 export const CLOCKS = ["steady", "skewed", "frozen", "wild"] as const;

@@ -11,7 +11,7 @@ import {
   type RecordedLeaseGrant,
 } from "../../checkers/oracle.ts";
 import { type Span, stepsBack } from "../../checkers/real-time.ts";
-import { counted } from "../../format.ts";
+import { counted } from "../../platform/format.ts";
 import { type Facts, mayHaveRun } from "./facts.ts";
 import {
   type Call,

@@ -1,9 +1,9 @@
 /** Checks the guarantees of each response and each node: statuses, fields and leader hints. */
 
 import { NOT_LEADER } from "../../base/released-wording.ts";
-import { counted } from "../../format.ts";
 import { Status, statusName } from "../../grpc/core/status.ts";
 import type { Endpoint } from "../../net/endpoint.ts";
+import { counted } from "../../platform/format.ts";
 import type { Facts } from "./facts.ts";
 import { readHint } from "./hint.ts";
 import {

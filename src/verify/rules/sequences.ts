@@ -4,7 +4,7 @@
  */
 
 import { checkSequence, type SequenceViolation } from "../../checkers/sequences.ts";
-import { counted } from "../../format.ts";
+import { counted } from "../../platform/format.ts";
 import { attributeGap } from "./block-sizes.ts";
 import type { BlocksTaken, Facts } from "./facts.ts";
 import { BATCH_KEYS, type Finding, finding, type History } from "./history.ts";

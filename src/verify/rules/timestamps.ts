@@ -5,7 +5,7 @@ import {
   checkTimestampOrder,
   type TimestampGrant,
 } from "../../checkers/oracle.ts";
-import { counted, formatElapsed } from "../../format.ts";
+import { counted, formatElapsed } from "../../platform/format.ts";
 import type { Facts } from "./facts.ts";
 import { type Call, type Finding, finding, formatDelay, type History } from "./history.ts";
 import { withoutAnswers } from "./without-answers.ts";

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { afterEach, expect, onTestFinished, test } from "vitest";
 import { type AppNode, defineMachine, startNode, table } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
-import { HOUR_MS } from "../../../src/format.ts";
+import { HOUR_MS } from "../../../src/platform/format.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { Processes } from "../../support/processes/server-process.ts";

@@ -5,7 +5,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { startNode } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
 import { isErrno } from "../../../src/disk/disk.ts";
-import { DAY_MS } from "../../../src/format.ts";
+import { DAY_MS } from "../../../src/platform/format.ts";
 import { bank } from "../../support/bank.ts";
 import { reservePort } from "../../support/processes/ports.ts";
 import { Processes } from "../../support/processes/server-process.ts";

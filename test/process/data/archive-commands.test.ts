@@ -19,7 +19,7 @@ import { listBases, toBasePath } from "../../../src/app/archive/files/bases.ts";
 import { defineMachine, type NodeOptions, startNode, table } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
 import { nodeDisk } from "../../../src/disk/node-disk.ts";
-import { DAY_MS } from "../../../src/format.ts";
+import { DAY_MS } from "../../../src/platform/format.ts";
 import { expectUsageError, runInProcess } from "../../support/in-process.ts";
 import { COMMAND } from "../../support/processes/server-process.ts";
 

@@ -12,7 +12,7 @@ import { nodeDisk } from "../../../src/disk/node-disk.ts";
 import { PaxosNode } from "../../../src/paxos/node/node.ts";
 import { openWal } from "../../../src/paxos/storage/wal.ts";
 import { MemoryNetwork } from "../../../src/paxos/transport/memory.ts";
-import { realTimers } from "../../../src/timers.ts";
+import { realTimers } from "../../../src/platform/timers.ts";
 import { ListMachine } from "../../support/paxos/node-world.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 

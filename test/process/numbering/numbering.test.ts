@@ -5,7 +5,7 @@ import type { Numbering, NumberingOptions, RowFailure } from "../../../src/clien
 import { createNumbering } from "../../../src/client/numbering/numbering.ts";
 import { readPage } from "../../../src/client/numbering/rows.ts";
 import { textOf } from "../../../src/client/sequences/lost-request.ts";
-import { realTimers } from "../../../src/timers.ts";
+import { realTimers } from "../../../src/platform/timers.ts";
 import { InvoiceTable, type Oracle, startOracle } from "../../support/client/invoice-table.ts";
 import { START_MS } from "../../support/oracle/served.ts";
 import { until } from "../../support/until.ts";

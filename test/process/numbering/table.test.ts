@@ -4,7 +4,7 @@ import { setImmediate as turn } from "node:timers/promises";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { createNumbering } from "../../../src/client/numbering/numbering.ts";
 import { StatementQueue } from "../../../src/client/numbering/statements.ts";
-import { realTimers } from "../../../src/timers.ts";
+import { realTimers } from "../../../src/platform/timers.ts";
 import { InvoiceTable, type Oracle, startOracle } from "../../support/client/invoice-table.ts";
 
 let oracle: Oracle;

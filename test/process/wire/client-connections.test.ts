@@ -11,7 +11,7 @@ import { GrpcTransport } from "../../../src/client/connection/grpc-transport.ts"
 import { OracleClient } from "../../../src/client/index.ts";
 import { GetSeqResponse } from "../../../src/gen/tsoracle/v1/tso.ts";
 import { resolveEndpoints } from "../../../src/net/endpoint.ts";
-import { realTimers } from "../../../src/timers.ts";
+import { realTimers } from "../../../src/platform/timers.ts";
 import { withoutSessions } from "../../support/client/without-sessions.ts";
 import { addressOf, serve } from "../../support/oracle/served.ts";
 import { until } from "../../support/until.ts";

@@ -38,8 +38,8 @@ import {
 } from "../../../src/gen/tsoracle/v1/tso.ts";
 import { resolveEndpoints } from "../../../src/net/endpoint.ts";
 import { memoryDriver } from "../../../src/oracle/drivers/memory.ts";
+import { realTimers } from "../../../src/platform/timers.ts";
 import { OracleServer } from "../../../src/server/index.ts";
-import { realTimers } from "../../../src/timers.ts";
 import { onRequest } from "../../support/client/without-sessions.ts";
 import { reservePort } from "../../support/processes/ports.ts";
 import { Processes } from "../../support/processes/server-process.ts";

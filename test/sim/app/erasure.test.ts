@@ -4,7 +4,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { type NodeOptions, resolveOptions } from "../../../src/app/node/options.ts";
 import { listIfExists } from "../../../src/disk/disk.ts";
-import { DAY_MS } from "../../../src/format.ts";
+import { DAY_MS } from "../../../src/platform/format.ts";
 import { DIRECTORY } from "../../../src/testing/failover/node.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { bank, startBank } from "../../support/bank.ts";

@@ -2,9 +2,9 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { withResolvers } from "../../../src/base/resolvers.ts";
-import { HOUR_MS } from "../../../src/format.ts";
 import { listStoredLosses } from "../../../src/machine/losses.ts";
 import { physicalMsOf } from "../../../src/oracle/rules/timestamp.ts";
+import { HOUR_MS } from "../../../src/platform/format.ts";
 import { restoreApplication } from "../../../src/recovery/restore-application.ts";
 import { DIRECTORY, SHORT_WINDOWS } from "../../../src/testing/failover/node.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";

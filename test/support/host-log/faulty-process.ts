@@ -1,7 +1,7 @@
 /** One process of a host, with its timers and an unreliable connection to the log. */
 import type { LogBackend } from "../../../src/host-log/options.ts";
+import type { Timers } from "../../../src/platform/timers.ts";
 import { extendTimers } from "../../../src/testing/failover/idle-timers.ts";
-import type { Timers } from "../../../src/timers.ts";
 import type { Hosts } from "./hosts.ts";
 
 type Operation = Exclude<keyof LogBackend, "isConsecutive">;

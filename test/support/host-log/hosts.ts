@@ -9,12 +9,12 @@ import { HostLogNode } from "../../../src/host-log/node.ts";
 import type { HostLogOptions, LogBackend } from "../../../src/host-log/options.ts";
 import { blockStarts, logDriver, OracleMachine, takeBlocks } from "../../../src/index.ts";
 import type { AppliedAt, RestoreSink, StateMachine } from "../../../src/log.ts";
+import type { Timers } from "../../../src/platform/timers.ts";
 import type { HostLogRecoveryOptions } from "../../../src/recovery/host-log/options.ts";
 import { recoverInWorld } from "../../../src/recovery/host-log/recover.ts";
 import { OracleServer } from "../../../src/server/server.ts";
 import { extendTimers, IdleTimers } from "../../../src/testing/failover/idle-timers.ts";
 import { SHORT_WINDOWS } from "../../../src/testing/failover/node.ts";
-import type { Timers } from "../../../src/timers.ts";
 import { LossyLog } from "./lossy-log.ts";
 
 export type Host = Awaited<ReturnType<Hosts["start"]>>;

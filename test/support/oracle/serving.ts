@@ -12,13 +12,13 @@ import {
   memoryDriver,
 } from "../../../src/oracle/drivers/memory.ts";
 import type { OracleCommand, OracleOutcome } from "../../../src/oracle/rules/command.ts";
+import type { ServerTimers } from "../../../src/platform/timers.ts";
 import { type GrantedTimestamps, Serving } from "../../../src/server/requests/serving.ts";
 import type { Answer } from "../../../src/server/shared/answer.ts";
 import {
   type OracleServerOptions,
   resolveServerOptions,
 } from "../../../src/server/shared/options.ts";
-import type { ServerTimers } from "../../../src/timers.ts";
 import { type Hint, packed, readHint, START_MS } from "./served.ts";
 
 export const DAY_MS = 86_400_000;

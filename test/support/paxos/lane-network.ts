@@ -4,7 +4,7 @@ import { resolvePeerTransportOptions } from "../../../src/paxos/transport/option
 import { StreamTransport } from "../../../src/paxos/transport/stream-transport.ts";
 import type { Lane, OpenTransport } from "../../../src/paxos/transport/transport.ts";
 import type { PeerStream, StreamHandler } from "../../../src/paxos/transport/wire.ts";
-import type { PeerTimers } from "../../../src/timers.ts";
+import type { PeerTimers } from "../../../src/platform/timers.ts";
 import { Pipe, type SharedLinks } from "./shared-links.ts";
 
 export interface LaneConnection {

@@ -6,7 +6,7 @@ import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import { epochOf } from "../../../src/paxos/core/model/ballot.ts";
 import { SnapshotStore } from "../../../src/paxos/node/snapshots/snapshot-store.ts";
 import { openWal } from "../../../src/paxos/storage/wal.ts";
-import { realTimers } from "../../../src/timers.ts";
+import { realTimers } from "../../../src/platform/timers.ts";
 import { printView } from "../oracle/oracle-runs.ts";
 import { until } from "../until.ts";
 import { NODES, type OracleCluster } from "./oracle-cluster.ts";

@@ -9,9 +9,9 @@ import { encodeValue } from "../../../src/machine/encoding/values.ts";
 import { runCommand } from "../../../src/machine/transaction.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { timestamp } from "../../../src/oracle/rules/timestamp.ts";
+import { realTimers } from "../../../src/platform/timers.ts";
 import { hasFailedMigration } from "../../../src/server/rpc/machine-diagnosis.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
-import { realTimers } from "../../../src/timers.ts";
 
 type Act = (rows: Table<bigint, string>, tx: Transaction) => unknown;
 

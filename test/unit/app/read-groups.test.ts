@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { Reads } from "../../../src/app/calls/reads.ts";
 import { withResolvers } from "../../../src/base/resolvers.ts";
-import { realTimers } from "../../../src/timers.ts";
+import { realTimers } from "../../../src/platform/timers.ts";
 
 function start() {
   const barriers: (() => void)[] = [];

@@ -7,7 +7,7 @@ import type { DefinedMachine } from "../../../src/app/replica/defined-machine.ts
 import { epoch } from "../../../src/base/epoch.ts";
 import { encodeValue } from "../../../src/machine/encoding/values.ts";
 import { entryCodec, type MachineEntry } from "../../../src/machine/entries.ts";
-import { realTimers } from "../../../src/timers.ts";
+import { realTimers } from "../../../src/platform/timers.ts";
 import { at } from "../../support/oracle/oracle-life.ts";
 
 const counter = defineMachine({

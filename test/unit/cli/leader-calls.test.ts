@@ -7,7 +7,7 @@ import { resolveClientOptions } from "../../../src/client/options.ts";
 import { RetriedCalls } from "../../../src/client/routing/calls.ts";
 import { createRetryContext } from "../../../src/client/routing/retry.ts";
 import { Status } from "../../../src/grpc/core/status.ts";
-import { realTimers } from "../../../src/timers.ts";
+import { realTimers } from "../../../src/platform/timers.ts";
 
 beforeEach(() => void vi.useFakeTimers());
 afterEach(() => void vi.useRealTimers());

@@ -1,9 +1,9 @@
 /** When the entries of reads make a snapshot of a large state due, with the default options. */
 import { expect, test } from "vitest";
-import { HOUR_MS } from "../../../src/format.ts";
 import type { HostLogOptions } from "../../../src/host-log/options.ts";
 import { encodeMarker } from "../../../src/host-log/record.ts";
 import { markUnbounded } from "../../../src/host-log/unbounded.ts";
+import { HOUR_MS } from "../../../src/platform/format.ts";
 import { ledger, readInvoices } from "../../support/host-log/defined-ledger.ts";
 import { Hosts } from "../../support/host-log/hosts.ts";
 

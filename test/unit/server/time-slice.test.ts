@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
+import { realTimers } from "../../../src/platform/timers.ts";
 import { TimeSlice } from "../../../src/server/shared/time-slice.ts";
-import { realTimers } from "../../../src/timers.ts";
 
 test.each([
   ["stands still", 0, 2],

@@ -4,7 +4,7 @@
  */
 import type { DirectoryLock, DiskFile, ReplacingDisk } from "../../../disk/disk.ts";
 import { nodeDisk } from "../../../disk/node-disk.ts";
-import type { PeerTimers } from "../../../timers.ts";
+import type { PeerTimers } from "../../../platform/timers.ts";
 import { unblockExit } from "../../process/blocked-exit.ts";
 
 /** The time after which an operation counts as hung. */

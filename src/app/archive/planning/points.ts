@@ -3,8 +3,8 @@ import { inspect, types } from "node:util";
 import { invalidOption } from "../../../base/errors.ts";
 import { invariant } from "../../../base/invariant.ts";
 import { parseTime } from "../../../base/time.ts";
-import { isoTime } from "../../../format.ts";
 import { type Cursor, formatCursor, parseCursor } from "../../../machine/feed.ts";
+import { isoTime } from "../../../platform/format.ts";
 import { type Archive, formatRanges } from "../files/bases.ts";
 
 export type Point =

@@ -3,7 +3,7 @@
  */
 import { messageOf } from "../../../base/errors.ts";
 import { type Disk, isErrno } from "../../../disk/disk.ts";
-import type { Timers } from "../../../timers.ts";
+import type { Timers } from "../../../platform/timers.ts";
 import { hasBaseFiles } from "../files/markers.ts";
 import { HUNG_MS } from "../files/queued-disk.ts";
 

@@ -23,7 +23,7 @@ import { createJournal } from "../../../disk/journal.ts";
 import { nodeDisk } from "../../../disk/node-disk.ts";
 import { listSegments } from "../../../disk/recovery.ts";
 import { guardStorage } from "../../../disk/storage-error.ts";
-import { counted } from "../../../format.ts";
+import { counted } from "../../../platform/format.ts";
 import type { OracleTables } from "../../rules/state.ts";
 import { REMEDY, readLockedFileDirectory } from "../file.ts";
 import { frameOf } from "../file-ops.ts";

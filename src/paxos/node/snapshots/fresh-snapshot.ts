@@ -2,7 +2,7 @@
 import { OracleError } from "../../../base/errors.ts";
 import type { Slot } from "../../../base/ids.ts";
 import { SnapshotReader } from "../../../disk/snapshot-format.ts";
-import type { PeerTimers } from "../../../timers.ts";
+import type { PeerTimers } from "../../../platform/timers.ts";
 import type { SnapshotMeta } from "../../core/model/snapshot.ts";
 import type { LogStorage } from "../../storage/log-storage.ts";
 import type { Turn } from "../../turn/turn.ts";

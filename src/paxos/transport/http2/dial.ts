@@ -12,7 +12,7 @@ import { ErrorCode } from "../../../http2/codes.ts";
 import { dial } from "../../../net/dial.ts";
 import type { DialStep } from "../../../net/overdue.ts";
 import { isRefusedConnection, isTlsError } from "../../../net/reasons.ts";
-import { nextTick } from "../../../timers.ts";
+import { nextTick } from "../../../platform/timers.ts";
 import { FRAME_BYTES_MAX } from "../frames.ts";
 import type { PeerTransportSettings } from "../options.ts";
 import type { PeerStream, StreamEnd, StreamHandler } from "../wire.ts";

@@ -6,7 +6,7 @@
 import type { Socket } from "node:net";
 import { ReusedBuffers } from "../../../base/encoding/reused-buffers.ts";
 import { isBrokenConnection, reasonOf } from "../../../net/reasons.ts";
-import { nextTick } from "../../../timers.ts";
+import { nextTick } from "../../../platform/timers.ts";
 import type { PeerTransportSettings } from "../options.ts";
 
 /** The protocol state of a connection, without I/O: a client or server from `src/grpc/core`. */

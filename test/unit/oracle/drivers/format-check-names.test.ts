@@ -8,9 +8,9 @@ import { logDriver } from "../../../../src/oracle/drivers/log.ts";
 import { memoryDriver } from "../../../../src/oracle/drivers/memory.ts";
 import { DEFAULT_LIMITS } from "../../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../../src/oracle/rules/machine.ts";
+import { realTimers } from "../../../../src/platform/timers.ts";
 import { whyNoClaims } from "../../../../src/server/leader/take-over.ts";
 import { Measures, measuredDriver } from "../../../../src/server/shared/measures.ts";
-import { realTimers } from "../../../../src/timers.ts";
 
 /** A user's object, whose methods need their `this`. */
 const owner = { behind: [3 as NodeId] };

@@ -5,8 +5,8 @@ import type { LogFields } from "../../../../src/base/logger.ts";
 import { SnapshotStore } from "../../../../src/paxos/node/snapshots/snapshot-store.ts";
 import { openWal } from "../../../../src/paxos/storage/wal.ts";
 import type { TurnInput } from "../../../../src/paxos/turn/actions.ts";
+import { realTimers } from "../../../../src/platform/timers.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
-import { realTimers } from "../../../../src/timers.ts";
 import { ListMachine } from "../../../support/paxos/node-world.ts";
 
 test("a snapshot that is deleted while it is checked is not reported as damaged (S5)", async () => {

@@ -3,7 +3,7 @@
  * sees that caller's. Work that callers share sees none, whoever started or triggered it.
  */
 import { type AsyncLocalStorage, AsyncResource } from "node:async_hooks";
-import { type LogFields, type Logger, silentLogger } from "./base/logger.ts";
+import { type LogFields, type Logger, silentLogger } from "../base/logger.ts";
 
 /** Runs a function in one particular async context. */
 export type RunInContext = <T>(work: () => T) => T;

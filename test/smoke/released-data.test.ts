@@ -1,6 +1,6 @@
 /**
- * Data that earlier builds have stored, in a folder for each commit that brought a format. Every
- * later build opens it, and grants nothing again.
+ * Data that earlier builds have stored, in folders named by content and format. Every later build
+ * opens it, and grants nothing again.
  */
 
 import { mkdtempSync, rmSync } from "node:fs";
@@ -27,7 +27,7 @@ import { OracleServer } from "../../src/server/index.ts";
 import { unpack } from "../support/disk/unpack.ts";
 
 const FIXTURES = fileURLToPath(new URL("../fixtures/released/", import.meta.url));
-const RELEASED = join(FIXTURES, "4bad028");
+const RELEASED = join(FIXTURES, "oracle-1");
 /** The last timestamp that a client of each has received. */
 const LAST_TIMESTAMP = { single: 471233474356838400n, cluster: 471233476164583424n };
 /** What each sequence had to grant next. */
@@ -79,8 +79,8 @@ test("reads the directory of a single server", async () => {
   await expectContinues([await endpointOf(driver)], LAST_TIMESTAMP.single);
 });
 
-test("reads the directory of a single server that has claims, of commit 285217d", async () => {
-  const directory = unpacked("single", join(FIXTURES, "285217d"));
+test("reads the directory of a single server that has claims", async () => {
+  const directory = unpacked("single", join(FIXTURES, "claims-3"));
   const driver = await fileDriver({ directory, create: false });
   cleanups.push(() => driver.close());
   const client = OracleClient.connect(await endpointOf(driver), { deadlineMs: 60_000 });
@@ -98,9 +98,9 @@ test("reads an exported state", async () => {
   await expectContinues([await endpointOf(driver)], LAST_TIMESTAMP.single);
 });
 
-test("reads a backup of a running cluster, of commit ed4c497", async () => {
+test("reads a backup of a running cluster", async () => {
   const directory = join(emptyDirectory(), "new");
-  const file = join(FIXTURES, "ed4c497", "oracle.backup");
+  const file = join(FIXTURES, "backup-2", "oracle.backup");
   const flags = { skip: 10, leaseTtlCeiling: 300_000, windowAhead: 3_000 };
   await importState({ directory }, await openImport(file), flags);
   const driver = await fileDriver({ directory, create: false });
@@ -111,9 +111,12 @@ test("reads a backup of a running cluster, of commit ed4c497", async () => {
   });
 });
 
-test("reads the receipt of a takeover, of commit 91224df", async () => {
+test("reads the receipt of a takeover", async () => {
   const directory = join(emptyDirectory(), "new");
-  await importState({ directory }, await openImport(join(FIXTURES, "91224df", "takeover.receipt")));
+  await importState(
+    { directory },
+    await openImport(join(FIXTURES, "takeover-1", "takeover.receipt")),
+  );
   const driver = await fileDriver({ directory, create: false });
   cleanups.push(() => driver.close());
   await expectContinues([await endpointOf(driver)], 1_798_075_774_108n << 18n, {
@@ -157,8 +160,8 @@ test("moves the state of one node of a cluster to a single server", async () => 
   await expectContinues([await endpointOf(driver)], LAST_TIMESTAMP.cluster);
 });
 
-test("reads the directory of a node whose limits were raised and whose address was changed, of commit 27ef0b3", async () => {
-  const directory = unpacked("node", join(FIXTURES, "27ef0b3"));
+test("reads the directory of a node whose limits were raised and whose address was changed", async () => {
+  const directory = unpacked("node", join(FIXTURES, "addresses-1"));
   const storage = await openWal({ directory, node: 1 });
   const machine = new OracleMachine();
   const node = await PaxosNode.start({
@@ -179,15 +182,15 @@ test("reads the directory of a node whose limits were raised and whose address w
 const SINCE_MS = 1_798_156_800_000;
 
 test.each([
-  { commit: "5bd963d", name: "single", dates: [] },
-  { commit: "5bd963d", name: "node", port: 45647, dates: [] },
-  { commit: "2674743", name: "single", dates: [SINCE_MS, SINCE_MS + 2] },
-  { commit: "2674743", name: "node", port: 44079, dates: [SINCE_MS, SINCE_MS + 2] },
-  { commit: "bc0d1f6", name: "single", word: "pièce", dates: [SINCE_MS, SINCE_MS + 2] },
-  { commit: "bc0d1f6", name: "node", word: "pièce", port: 37351, dates: [SINCE_MS, SINCE_MS + 2] },
-])("reads batched claims, of commit $commit: $name", async (fixture) => {
-  const { commit, name, word = "order", port, dates } = fixture;
-  const directory = unpacked(name, join(FIXTURES, commit));
+  { folder: "claims-4", name: "single", dates: [] },
+  { folder: "claims-4", name: "node", port: 45647, dates: [] },
+  { folder: "claims-5", name: "single", dates: [SINCE_MS, SINCE_MS + 2] },
+  { folder: "claims-5", name: "node", port: 44079, dates: [SINCE_MS, SINCE_MS + 2] },
+  { folder: "claims-6", name: "single", word: "pièce", dates: [SINCE_MS, SINCE_MS + 2] },
+  { folder: "claims-6", name: "node", word: "pièce", port: 37351, dates: [SINCE_MS, SINCE_MS + 2] },
+])("reads batched claims from $folder: $name", async (fixture) => {
+  const { folder, name, word = "order", port, dates } = fixture;
+  const directory = unpacked(name, join(FIXTURES, folder));
   const driver =
     port === undefined
       ? await fileDriver({ directory, create: false })

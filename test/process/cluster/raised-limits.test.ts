@@ -1,6 +1,6 @@
 /**
  * An operator raises a limit of a running cluster: one node after the other is started again with
- * the higher flag, while one still runs the build of commit 4bad028.
+ * the higher flag, while one still runs the first 0.1.0.
  */
 
 import { afterAll, expect, test } from "vitest";
@@ -23,7 +23,7 @@ afterAll(async () => {
 });
 
 test("a limit is raised once every node reads the command; until then the missing one is named", async () => {
-  const released = unpackReleasedBuild(processes.directory(), "4bad028");
+  const released = unpackReleasedBuild(processes.directory(), "oracle-1");
   const updated = new Set<NodeNumber>();
   let flags = ["--max-seq-keys", "2"];
   const nodes = await OracleCluster.start({

@@ -12,10 +12,10 @@ const processes = new Processes();
 afterAll(() => processes.end());
 
 const OPTIONS = { node: 1, electionTimeoutMs: Number.POSITIVE_INFINITY };
-const v040 = await load("faf2f50f");
+const v040 = await load("0.4.0");
 const v060 = await load("0.6.0");
 
-function load(release: "faf2f50f" | "0.6.0"): Promise<typeof present> {
+function load(release: "0.4.0" | "0.6.0"): Promise<typeof present> {
   return import(locateModule(unpackReleasedBuild(processes.directory(), release), "index.js"));
 }
 

@@ -11,7 +11,7 @@ import { until } from "../../support/until.ts";
 const processes = new Processes();
 afterAll(() => processes.end());
 
-const command = unpackReleasedBuild(processes.directory(), "faf2f50f");
+const command = unpackReleasedBuild(processes.directory(), "0.4.0");
 const released: typeof present = await import(locateModule(command, "index.js"));
 
 const BACKLOGS = [

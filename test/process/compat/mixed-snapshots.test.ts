@@ -1,5 +1,5 @@
 /**
- * Nodes of release 4bad028 and of this one in one cluster, where a snapshot is damaged (S1, S5).
+ * Nodes of the first 0.1.0 and of this build in one cluster, where a snapshot is damaged (S1, S5).
  * That release neither remembers a damaged snapshot nor tells its source.
  */
 import { readdir, readFile, writeFile } from "node:fs/promises";
@@ -25,7 +25,7 @@ const core = { snapshotEntries: 10, snapshotTicks: 100, cacheBytes: 0 } as const
 
 const present: Build = { PaxosNode, grpcTransport, openWal };
 const importReleased = async (): Promise<Build> => {
-  const command = unpackReleasedBuild(processes.directory(), "4bad028");
+  const command = unpackReleasedBuild(processes.directory(), "oracle-1");
   return import(locateModule(command, "index.js"));
 };
 
@@ -44,7 +44,7 @@ async function flipBits(directory: string): Promise<void> {
 test.each([
   ["the node that was away", 0],
   ["the source of the damaged snapshot", 1],
-])("%s runs release 4bad028: the node catches up", async (_, released) => {
+])("%s runs the first 0.1.0: the node catches up", async (_, released) => {
   const old = await importReleased();
   const ports = await reservePorts(3);
   const peers = ports.map((port, index) => ({ id: index + 1, address: `127.0.0.1:${port}` }));
@@ -109,13 +109,13 @@ test.each([
   }
 });
 
-test("a directory with two snapshots opens in release 4bad028, and then in this one", async () => {
+test("a directory with two snapshots opens in the first 0.1.0, and then in this build", async () => {
   const old = await importReleased();
   const directory = processes.directory();
   const [port = 0] = await reservePorts(1);
   const address = `127.0.0.1:${port}`;
   const commands: string[] = [];
-  // release 4bad028 keeps one snapshot
+  // the first 0.1.0 keeps one snapshot
   for (const [build, found] of [[present, 0] as const, [old, 2] as const, [present, 1] as const]) {
     const machine = new ListMachine();
     const storage = await build.openWal({ directory, node: 1 });

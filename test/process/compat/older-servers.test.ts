@@ -19,7 +19,7 @@ const NAME = "worker";
 
 type Call = (client: OracleClient) => Promise<unknown>;
 
-/** The calls that need a method which came after release 417c71f9. */
+/** The calls that need a method which came after the second 0.1.0. */
 const NEWER_CALLS: Readonly<Record<string, Call>> = {
   listLeases: (client) => toArray(client.listLeases()),
   "getSeq with first": (client) => client.getSeq(KEY, 1, { first: 1n }),
@@ -43,7 +43,7 @@ const resources = new Resources();
 const processes = new Processes();
 let released: string;
 beforeAll(() => {
-  released = unpackReleasedBuild(processes.directory(), "417c71f9");
+  released = unpackReleasedBuild(processes.directory(), "oracle-6");
 });
 afterEach(() => resources.close());
 afterAll(() => processes.end());
@@ -57,7 +57,7 @@ test("a server with only tsoracle.v1 refuses them all, and receives no allocatio
   await expectTokensRise(client);
 });
 
-describe("release 417c71f9", () => {
+describe("the second 0.1.0", () => {
   test("refuses the calls that it lacks, allocates nothing, and answers the others", async () => {
     const client = await serveFile(join(processes.directory(), "data"), released);
     await expectUnsupported(client, NEWER_CALLS);

@@ -22,7 +22,7 @@ afterAll(async () => {
 });
 
 test("its timestamps, leases and new sequences wait for the next leader", async () => {
-  const command = unpackReleasedBuild(processes.directory(), "4bad028");
+  const command = unpackReleasedBuild(processes.directory(), "oracle-1");
   const released: { readonly OracleClient: typeof OracleClient } = await import(
     locateModule(command, "client/index.js")
   );

@@ -1,4 +1,4 @@
-/** The released build of commit 4bad028 opens a directory that the present build has compacted. */
+/** The first 0.1.0 opens a directory that the present build has compacted. */
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { nodeDisk } from "../../../src/disk/node-disk.ts";
@@ -13,7 +13,7 @@ afterAll(() => processes.end());
 
 const KEYS = 3_000;
 
-test("release 4bad028 opens a directory that this build has compacted", async () => {
+test("the first 0.1.0 opens a directory that this build has compacted", async () => {
   const directory = join(processes.directory(), "data");
   const driver = await fileDriver({ directory, segmentBytes: 8_192 });
   const { value } = await driver.leadership()[Symbol.asyncIterator]().next();
@@ -45,7 +45,7 @@ test("release 4bad028 opens a directory that this build has compacted", async ()
   }
   await driver.close();
 
-  const released = unpackReleasedBuild(processes.directory(), "4bad028");
+  const released = unpackReleasedBuild(processes.directory(), "oracle-1");
   const server = await processes.serve(directory, [], {
     wrapper: runInstead(released),
   });

@@ -18,7 +18,7 @@ const processes = new Processes();
 afterEach(() => processes.end());
 
 test.each([
-  { name: "0.3.0", release: "0d6f3adb", rollsBack: false },
+  { name: "0.3.0", release: "0.3.0", rollsBack: false },
   { name: `${PREVIOUS_RELEASE} and its rollback`, release: PREVIOUS_RELEASE, rollsBack: true },
 ] as const)(
   "clients of both releases call every node during an upgrade from $name",

@@ -1,7 +1,7 @@
 /**
  * A rolling update as an operator makes it: SIGTERM to one node after the other, the next build on
  * the same directory with the same flags, and the next node when `tsoracle status` says ok. The
- * operator goes back to release 4bad028, which is possible until a new format is in use, and
+ * operator goes back to the first 0.1.0, which is possible until a new format is in use, and
  * updates again permanently. Callers notice nothing but a longer wait.
  */
 import { afterAll, expect, test } from "vitest";
@@ -31,8 +31,8 @@ afterAll(async () => {
   await processes.end();
 });
 
-test("every node is updated from release 4bad028, back, and again, under load: no call fails", async () => {
-  const released = unpackReleasedBuild(processes.directory(), "4bad028");
+test("every node is updated from the first 0.1.0, back, and again, under load: no call fails", async () => {
+  const released = unpackReleasedBuild(processes.directory(), "oracle-1");
   const updated = new Set<NodeNumber>();
   // a client's session is stored in a format of its own
   let flags: readonly string[] = ["--sessions-max", "0"];

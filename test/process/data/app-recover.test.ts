@@ -24,7 +24,10 @@ function createRoot(): string {
 
 /** A single node of that release has issued the orders a, b and c, and logged their inputs. */
 function unpackInputs(root: string): string {
-  const archive = new URL("../../fixtures/released/41f72d67/application.tar.gz", import.meta.url);
+  const archive = new URL(
+    "../../fixtures/released/application-110/application.tar.gz",
+    import.meta.url,
+  );
   unpack(fileURLToPath(archive), root);
   return join(root, "application");
 }
@@ -66,7 +69,7 @@ test("offline commands read effects without any code, and an earlier release ref
   expect(stdout).toContain("1 sequence");
   expect(stdout).not.toContain("not replayed");
 
-  const earlier = [unpackReleasedBuild(createRoot(), "417c71f9"), "export", join(root, "earlier")];
+  const earlier = [unpackReleasedBuild(createRoot(), "oracle-6"), "export", join(root, "earlier")];
   expect(
     spawnSync(process.execPath, [...earlier, "--data-dir", directory], { encoding: "utf8" }),
   ).toMatchObject({ status: 1, stderr: expect.stringContaining("format 101") });

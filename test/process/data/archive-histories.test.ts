@@ -236,7 +236,7 @@ test("a vanished archive is reported, also after a restart, until its marker is 
 });
 
 test("an archive that release 0.3.0 continued after a restore is restored and continued", async () => {
-  unpack(locate("test/fixtures/released/0d6f3adb/restored-archive.tgz"), cwd);
+  unpack(locate("test/fixtures/released/0.3.0/restored-archive.tgz"), cwd);
   expect(await listOrders("--archive archive")).toBe("ab");
   {
     await using old = await start("old");
@@ -250,7 +250,7 @@ test("an archive that release 0.3.0 continued after a restore is restored and co
 });
 
 test("a command that release 0.3.0 archived is reverted by its cursor, once", async () => {
-  unpack(locate("test/fixtures/released/0d6f3adb/restored-archive.tgz"), cwd);
+  unpack(locate("test/fixtures/released/0.3.0/restored-archive.tgz"), cwd);
   const listed = await run("tables changes --archive archive --command buy --table orders --key a");
   const [cursor = ""] = /\d{15}-\w{8}/.exec(listed.stdout) ?? [];
   await using node = await start("data");

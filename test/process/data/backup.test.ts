@@ -175,7 +175,7 @@ test("a backup is never mistaken for an export, even by the first release", asyn
   await next(server, "orders");
   await run("lease", "acquire", "holder", "--endpoints", server.address);
   const file = await backup(server);
-  const released = runInstead(unpackReleasedBuild(processes.directory(), "4bad028"));
+  const released = runInstead(unpackReleasedBuild(processes.directory(), "oracle-1"));
   const directory = inNew("new");
   expect(
     await processes.run(["import", file, "--data-dir", directory], { wrapper: released }),

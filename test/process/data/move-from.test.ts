@@ -11,8 +11,8 @@ import { Processes } from "../../support/processes/server-process.ts";
 
 const processes = new Processes();
 const clients: OracleClient[] = [];
-/** The build of commit 4bad028. */
-const released = { wrapper: runInstead(unpackReleasedBuild(processes.directory(), "4bad028")) };
+/** The build of the first 0.1.0. */
+const released = { wrapper: runInstead(unpackReleasedBuild(processes.directory(), "oracle-1")) };
 afterAll(async () => {
   for (const client of clients) await client.close();
   await processes.end();

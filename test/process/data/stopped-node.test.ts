@@ -11,9 +11,9 @@ import { machines } from "../../support/ledger-machines.ts";
 import { reservePort } from "../../support/processes/ports.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 
-/** Commit 4bad028 has stored it. */
+/** The first 0.1.0 has stored it. */
 const CLUSTER = fileURLToPath(
-  new URL("../../fixtures/released/4bad028/cluster.tar.gz", import.meta.url),
+  new URL("../../fixtures/released/oracle-1/cluster.tar.gz", import.meta.url),
 );
 const HOLDS = "3 sequences, 1 lease, high water 1797613352324 ms";
 const PLACE = "after entry 11; other nodes may have later entries";

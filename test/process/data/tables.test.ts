@@ -127,15 +127,15 @@ test("only an administrator can read a running node", async () => {
   }
 });
 
-test("release 41f72d67 needs --machines for its log, but not for its backup", async () => {
+test("the third 0.1.0 needs --machines for its log, but not for its backup", async () => {
   const path = createRoot();
-  unpack(locate("fixtures/released/41f72d67/application.tar.gz"), path(""));
+  unpack(locate("fixtures/released/application-110/application.tar.gz"), path(""));
   const get = (...source: string[]) => run("get", "ledger", "invoices", "c", ...source);
   const directory = ["--data-dir", path("application")];
   expectUsageError(await get(...directory), ["--machines"]);
   for (const source of [
     [...directory, "--machines", locate("support/ledger-machines.ts")],
-    ["--backup", locate("fixtures/released/41f72d67/application.backup")],
+    ["--backup", locate("fixtures/released/application-110/application.backup")],
   ]) {
     expect((await get(...source)).stdout).toBe('{"key":"c","row":{"$bigint":"3"}}\n');
   }
@@ -177,7 +177,7 @@ test("an unusable source is refused without any output", async () => {
     [1, "TSO_WRONG_FORMAT", "--backup", file],
     [1, "TSO_LOCKED", "--data-dir", directory],
     [2, "--data-dir", "--backup", directory],
-    [2, "only an oracle", "--backup", locate("fixtures/released/4bad028/oracle.export")],
+    [2, "only an oracle", "--backup", locate("fixtures/released/oracle-1/oracle.export")],
     [2, "--backup", "--backup", file, "--state-dir", directory],
     [2, "--endpoints", "--backup", file, "--endpoints", listen],
     [2, "--with-undecided", "--with-undecided", "--endpoints", listen],

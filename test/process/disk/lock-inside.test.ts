@@ -224,7 +224,7 @@ test.runIf(process.platform === "linux").each(["file", "wal"] as const)(
 );
 
 test.runIf(process.platform === "linux").each(["file", "wal"] as const)(
-  "commit 4bad028 can use the directory, after a kill too (%s)",
+  "the first 0.1.0 can use the directory, after a kill too (%s)",
   async (kind) => {
     const directory = join(processes.directory(), "data");
     const args = await commandOf(kind, directory);
@@ -233,7 +233,7 @@ test.runIf(process.platform === "linux").each(["file", "wal"] as const)(
     await killed.leading();
     await killed.kill();
     expect(socketsIn(directory)).toHaveLength(1);
-    const released = runInstead(unpackReleasedBuild(processes.directory(), "4bad028"));
+    const released = runInstead(unpackReleasedBuild(processes.directory(), "oracle-1"));
     const older = processes.start(args, { wrapper: released });
     await older.serving();
     await older.stop();

@@ -11,7 +11,7 @@ import { Brokers, createStream, dial } from "../../../examples/bring-your-own-lo
 import { listBackendTests } from "../../../examples/bring-your-own-log/conformance.ts";
 import type { LogBackend } from "../../../src/index.ts";
 import { createJetStreamLog, type JetStreamLogOptions } from "../../../src/logs/jetstream/index.ts";
-import * as released from "../../fixtures/released/8e406adc/log.ts";
+import * as released from "../../fixtures/released/0.5.0/log.ts";
 import { expectSharedLog } from "../../support/host-log/upgrade.ts";
 import { reservePort, reservePorts } from "../../support/processes/ports.ts";
 import { Processes } from "../../support/processes/server-process.ts";

@@ -10,7 +10,7 @@ import { silentLogger } from "../../../src/base/logger.ts";
 import { isUnbounded } from "../../../src/host-log/unbounded.ts";
 import { type HostLogOptions, type LogBackend, openHostLog } from "../../../src/index.ts";
 import { createPostgresLog, type PostgresLogOptions } from "../../../src/logs/postgres/index.ts";
-import * as released from "../../fixtures/released/8e406adc/postgres-log.ts";
+import * as released from "../../fixtures/released/0.5.0/postgres-log.ts";
 import { ledger } from "../../support/host-log/defined-ledger.ts";
 import { Journal } from "../../support/host-log/hosts.ts";
 import { expectSharedLog } from "../../support/host-log/upgrade.ts";

@@ -71,7 +71,7 @@ test("a graceful rolling restart fails no call", async () => {
 });
 
 test("commands are not active until the last member is upgraded from 0.2.0", async () => {
-  const command = unpackReleasedBuild(processes.directory(), "f2cea179");
+  const command = unpackReleasedBuild(processes.directory(), "0.2.0");
   const released = { library: locateModule(command, "app/index.js") };
   const { nodes, start, open } = await createCluster(3);
   await Promise.all([0, 1, 2].map((index) => start(index, released, `old-${index}`)));

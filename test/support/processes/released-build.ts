@@ -1,5 +1,5 @@
 /**
- * The packages of earlier releases, to run alongside the present build. Those after 4bad028 contain
+ * The packages of earlier releases, to run alongside the present build. All but the first contain
  * only what is needed to run them: no sources, types or `dist/testing`.
  */
 
@@ -11,13 +11,16 @@ import { unpack } from "../disk/unpack.ts";
 const RELEASES = fileURLToPath(new URL("../../fixtures/released", import.meta.url));
 const INSTALLED = fileURLToPath(new URL("../../../node_modules", import.meta.url));
 
-/** A folder of `test/fixtures/released` that has a package. The older ones are named by commit. */
+/**
+ * A folder of `test/fixtures/released` that has a package. Several releases report 0.1.0, so their
+ * folders are named by the newest format of the oracle that they read.
+ */
 type Release =
-  | "4bad028" // the first 0.1.0
-  | "417c71f9" // the second 0.1.0
-  | "f2cea179" // 0.2.0
-  | "0d6f3adb" // 0.3.0
-  | "faf2f50f" // 0.4.0
+  | "oracle-1" // the first 0.1.0
+  | "oracle-6" // the second 0.1.0
+  | "0.2.0"
+  | "0.3.0"
+  | "0.4.0"
   | "0.6.0"
   | "0.7.0";
 

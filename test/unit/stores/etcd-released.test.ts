@@ -23,8 +23,8 @@ afterEach(async () => {
   for (const clean of cleanups.splice(0).reverse()) await clean();
 });
 
-test.each(["d69049c"])("opens the state that commit %s stored in etcd", async (commit) => {
-  const file = new URL(`../../fixtures/released/${commit}/etcd.json`, import.meta.url);
+test.each(["etcd-1"])("opens the stored state of the fixture %s", async (folder) => {
+  const file = new URL(`../../fixtures/released/${folder}/etcd.json`, import.meta.url);
   const { keys, lastTimestamp } = JSON.parse(readFileSync(file, "utf8")) as Fixture;
   const members = new EtcdMembers(new FakeEtcd(createPrng(1), [3, 6, 9]).members(1), undefined);
   // without the key of the server that served: that one is gone

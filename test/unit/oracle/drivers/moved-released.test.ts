@@ -1,10 +1,10 @@
-/** The record of a move, as commit c04ea74 has written it, keeps the old directory sealed. */
+/** An earlier build's record of a move, in format 1, keeps the old directory sealed. */
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
 import { nodeDisk } from "../../../../src/disk/node-disk.ts";
 import { MOVED_TO, readMove, refuseMoved } from "../../../../src/oracle/drivers/moved.ts";
 
-const directory = fileURLToPath(new URL("../../../fixtures/released/c04ea74", import.meta.url));
+const directory = fileURLToPath(new URL("../../../fixtures/released/moved-1", import.meta.url));
 
 test("a directory that the first build with moves has sealed stays sealed", async () => {
   expect(await readMove(nodeDisk, directory, MOVED_TO)).toEqual({

@@ -18,7 +18,7 @@ beforeEach(() => {
 });
 afterEach(() => world.end());
 
-/** Starts a node whose hello lists no formats, as that of commit 4bad028. */
+/** Starts a node whose hello lists no formats, as that of the first 0.1.0. */
 async function startOld(id: number, options: Partial<PaxosNodeOptions> = {}): Promise<void> {
   await world.start(id, { ...options, transport: transportOfOld(id) });
 }

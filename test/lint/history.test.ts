@@ -6,12 +6,9 @@ import { PAGES, readFile } from "../support/manual.ts";
 const COMMIT_HASH = /(?<![\w-])(?=\d*[a-f])(?=[a-f]*\d)[\da-f]{7,8}(?![\w-])/;
 const DEPRECATED_FORM = /`inputs`|\binputs: \{|\btable(<.*>)?\(\{|\bnode\.archive\b/;
 
-test("only the changelog and the table of stored formats have commit hashes", () => {
+test("only the changelog has commit hashes", () => {
   const readProse = (page: string) => readFile(page).replace(/```.*?```/gs, "");
-  expect(PAGES.filter((page) => COMMIT_HASH.test(readProse(page)))).toEqual([
-    "CHANGELOG.md",
-    "docs/internals/storage.md",
-  ]);
+  expect(PAGES.filter((page) => COMMIT_HASH.test(readProse(page)))).toEqual(["CHANGELOG.md"]);
 });
 
 test("no guide teaches a deprecated form", () => {

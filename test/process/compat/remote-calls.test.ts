@@ -19,6 +19,7 @@ afterEach(() => processes.end());
 
 test.each([
   { name: "0.3.0", release: "0.3.0", rollsBack: false },
+  { name: "0.7.0 and its rollback", release: "0.7.0", rollsBack: true },
   { name: `${PREVIOUS_RELEASE} and its rollback`, release: PREVIOUS_RELEASE, rollsBack: true },
 ] as const)(
   "clients of both releases call every node during an upgrade from $name",

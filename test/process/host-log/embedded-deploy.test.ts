@@ -11,10 +11,11 @@ import {
   linkLogClients,
   locateModule,
   PREVIOUS_RELEASE,
+  type Release,
   unpackReleasedBuild,
 } from "../../support/processes/released-build.ts";
 import { Processes } from "../../support/processes/server-process.ts";
-import { isNightly } from "../../support/seeds.ts";
+import { isNightly, nightlyOnly } from "../../support/seeds.ts";
 import { isMissing, TOOLS_ENV } from "../../support/tools.ts";
 import { until } from "../../support/until.ts";
 
@@ -46,18 +47,21 @@ test.skipIf(isMissing("postgres"))(
   },
 );
 
-describe(`no call fails during an upgrade from ${PREVIOUS_RELEASE} and its rollback`, LIMIT, () => {
-  test.skipIf(isMissing("postgres"))("on PostgreSQL", async () => {
-    await upgradeAndRollBack(await startPostgres());
-  });
+describe.each([PREVIOUS_RELEASE, ...nightlyOnly("0.7.0")] as const)(
+  "no call fails during an upgrade from %s and its rollback",
+  (version) => {
+    test.skipIf(isMissing("postgres"))("on PostgreSQL", LIMIT, async () => {
+      await upgradeAndRollBack(version, await startPostgres());
+    });
 
-  test.skipIf(!isNightly || isMissing("nats-server"))("on JetStream", async () => {
-    await upgradeAndRollBack(await startJetStream());
-  });
-});
+    test.skipIf(!isNightly || isMissing("nats-server"))("on JetStream", LIMIT, async () => {
+      await upgradeAndRollBack(version, await startJetStream());
+    });
+  },
+);
 
-async function upgradeAndRollBack(log: PodLog): Promise<void> {
-  const command = unpackReleasedBuild(processes.directory(), PREVIOUS_RELEASE);
+async function upgradeAndRollBack(version: Release, log: PodLog): Promise<void> {
+  const command = unpackReleasedBuild(processes.directory(), version);
   linkLogClients(command);
   const release = locateModule(command, "");
   const pods = createPods(log);

@@ -15,17 +15,18 @@ const INSTALLED = fileURLToPath(new URL("../../../node_modules", import.meta.url
  * A folder of `test/fixtures/released` that has a package. Several releases report 0.1.0, so their
  * folders are named by the newest format of the oracle that they read.
  */
-type Release =
+export type Release =
   | "oracle-1" // the first 0.1.0
   | "oracle-6" // the second 0.1.0
   | "0.2.0"
   | "0.3.0"
   | "0.4.0"
   | "0.6.0"
-  | "0.7.0";
+  | "0.7.0"
+  | "0.8.0";
 
 /** The release that users upgrade from. `check-release.ts` compares it with the changelog. */
-export const PREVIOUS_RELEASE: Release = "0.7.0";
+export const PREVIOUS_RELEASE: Release = "0.8.0";
 
 /**
  * Unpacks a release into an empty directory, with links to its dependencies. Returns its command.

@@ -2,7 +2,7 @@
  * Recovers the state of service.ts after its log has lost entries. Follow the steps in
  * docs/operations/own-log-recovery.md. It takes the flags of connect.ts, and these:
  *
- *     --snapshots NAME            the new, empty storage for snapshots
+ *     --snapshots NAME            the new, empty snapshot store
  *     --old-snapshots NAME        the storage that the service has used, or
  *     --backup FILE               a response of GET /backup
  *     --next-invoice N            one more than the highest invoice number in use

@@ -56,7 +56,7 @@ const anyCall = fc.record({
     ["plain", "offset"],
     ["offset", "plain"],
   ),
-  count: fc.constantFrom(1, 1, 2, 5),
+  count: fc.constantFrom<number>(1, 1, 2, 5),
   form: fc.constantFrom("no options", "no options", "limits", "claim", "dated claim"),
   deadlineMs: fc.constantFrom(undefined, 3, 100, 5_000),
   abortMs: fc.constantFrom(undefined, undefined, 0, 3, 400),
@@ -70,6 +70,8 @@ const anyPlan = fc.record({
     fc.record({
       client: fc.constantFrom(0, 0, 1),
       calls: fc.array(anyCall, { minLength: 1, maxLength: 4 }),
+      /** The time for which all responses with values are lost, on either side of the deadline. */
+      outageMs: fc.constantFrom(0, 0, 0, 0, 0, DEADLINE_MS / 2, DEADLINE_MS + GRACE_MS),
       pauseMs: fc.constantFrom(0, 3, 30, 700),
       next: fc.constantFrom(undefined, undefined, undefined, undefined, "close", "crash"),
     }),
@@ -127,6 +129,7 @@ class Shop {
   readonly #orders: Order[] = [];
   readonly #violations: string[] = [];
   #isFaulty = false;
+  #outageEndsAt = 0;
 
   constructor(cluster: FailoverCluster, plan: Plan) {
     this.#cluster = cluster;
@@ -163,7 +166,8 @@ class Shop {
   async #runTurns(): Promise<void> {
     const cluster = this.#cluster;
     const running: Promise<void>[] = [];
-    for (const { client, calls, pauseMs, next } of this.#plan.turns) {
+    for (const { client, calls, outageMs, pauseMs, next } of this.#plan.turns) {
+      this.#outageEndsAt = Math.max(this.#outageEndsAt, cluster.now + outageMs);
       // Only calls without options share a block, so each gets partners, whose counts vary.
       const partners = calls
         .filter(({ form }) => form === "no options")
@@ -283,7 +287,9 @@ class Shop {
     const prng = this.#prng;
     const { method } = sent;
     if (method === "getSeq" || method === "getSeqBatch") reached.add("no session");
-    if (!this.#isFaulty || !prng.chance(this.#plan.faultRate)) return {};
+    if (!this.#isFaulty) return {};
+    if (method === "claimSeq" && this.#cluster.now < this.#outageEndsAt) return { replyMs: "lost" };
+    if (!prng.chance(this.#plan.faultRate)) return {};
     // Any final status for this method makes the client continue without a session.
     const needsSession = method === "openSession" && this.#plan.sessions !== "refused";
     if (!needsSession && prng.chance(method === "claimSeq" ? 0.3 : 0.1)) {
@@ -306,7 +312,7 @@ class Shop {
   #refuse({ method, request }: SentRequest): Reply<unknown> {
     const ofSession = SESSION_REFUSALS[this.#plan.sessions];
     if (method !== "claimSeq" || this.#prng.chance(0.2)) {
-      const { code, message } = this.#prng.pick([DENIED, FULL]);
+      const { code, message } = this.#prng.pick<typeof DENIED | typeof FULL>([DENIED, FULL]);
       return createStatus(code, message);
     }
     const answers = request.requests.map(({ session }) => ({

@@ -10,7 +10,7 @@ import { OracleTables } from "../../src/oracle/rules/state.ts";
 import { FaultyDisk } from "../../src/testing/faulty-disk.ts";
 import { anyProcessFaults, runProcess } from "../support/disk/process-faults.ts";
 import { property } from "../support/property.ts";
-import { Reached } from "../support/stores/reached.ts";
+import { Reached } from "../support/reached.ts";
 import {
   anyCommit,
   buildCommand,

@@ -148,7 +148,7 @@ class Run {
   }
 
   #inject({ target, action, ms, requestFaults }: Plan["steps"][number]): void {
-    const start = this.#find(target === "leader" ? (this.#leader?.id ?? 1) : target);
+    const start = this.#find(typeof target === "number" ? target : (this.#leader?.id ?? 1));
     const other = this.#find((start.id % IDS.length) + 1);
     const { process } = start;
     if (action === "pause") process.pause(ms);

@@ -232,7 +232,7 @@ class Competition {
       calledAt: cluster.now,
     };
     try {
-      const holder = prng.pick([name, new TextEncoder().encode(name)]);
+      const holder = prng.pick<string | Uint8Array>([name, new TextEncoder().encode(name)]);
       const { holding, wasProven } = await process.client.withLease(holder, options, (lease) =>
         this.#hold({ ...terms, lease, startedAt: cluster.now }),
       );

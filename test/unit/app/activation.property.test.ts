@@ -2,12 +2,19 @@
 import assert from "node:assert/strict";
 import fc from "fast-check";
 import { planActivation } from "../../../src/app/releases/activation.ts";
-import { trackSituations } from "../../support/app/reached.ts";
 import { property } from "../../support/property.ts";
+import { Reached } from "../../support/reached.ts";
 
-const { reach, afterRuns } = trackSituations("a new version", "a new command");
+const reached = new Reached();
+const afterRuns = reached.require(60, ["a new version", "a new command"]);
 
-const commands = fc.constantFrom(["a"], ["a", "b"], ["a", "b", "c"], ["a", "b", "c"], ["b", "c"]);
+const commands = fc.constantFrom<string[][]>(
+  ["a"],
+  ["a", "b"],
+  ["a", "b", "c"],
+  ["a", "b", "c"],
+  ["b", "c"],
+);
 /** The versions of a release, newest first. */
 const release = fc
   .constantFrom([1], [2, 1], [3, 2, 1], [3, 2, 1], [3, 2])
@@ -35,7 +42,7 @@ property(
       );
       const isMigration = next.version !== active.version;
       if (isMigration) {
-        reach("a new version");
+        reached.note("a new version");
         assert.equal(next.version, active.version + 1);
         assert(!reports.includes(undefined), "every member has the version");
       }
@@ -44,7 +51,7 @@ property(
           continue;
         const isCommon = reports.every((each) => each?.commands.includes(command));
         assert.equal(next.commands.includes(command), isCommon, `command ${command}`);
-        if (isCommon) reach("a new command");
+        if (isCommon) reached.note("a new command");
       }
     },
   ),

@@ -10,14 +10,15 @@ import { decodeValue } from "../../../src/machine/encoding/values.ts";
 import type { Call } from "../../../src/machine/entries.ts";
 import { IdleTimers } from "../../../src/testing/failover/idle-timers.ts";
 import { encodeOrder, Journal } from "../../support/app/journal.ts";
-import { trackSituations } from "../../support/app/reached.ts";
 import { kind } from "../../support/app-run.ts";
 import { property } from "../../support/property.ts";
+import { Reached } from "../../support/reached.ts";
 
 /** The guarantees promise that no call starts later than this after its last copy has arrived. */
 const START_MS_MAX = 30_000;
 
-const { reach, afterRuns } = trackSituations("returned", "refused", "unknown", "unsent", "expired");
+const reached = new Reached();
+const afterRuns = reached.require(60, ["returned", "refused", "unknown", "unsent", "expired"]);
 
 const duration = fc.constantFrom(0, 0, 0, 20, 60, 300, 1_100, START_MS_MAX - 100, START_MS_MAX + 1);
 const order = fc.record({
@@ -35,8 +36,8 @@ const step = fc.oneof(
 type Step = typeof step extends fc.Arbitrary<infer T> ? T : never;
 
 /** What happens to a batch. A number is its time in transit, in ms. */
-const fate = fc.constantFrom(0, 0, 0, 40, 700, "lost", "no leader", "no leader");
-type Fate = typeof fate extends fc.Arbitrary<infer T> ? T : never;
+type Fate = number | "lost" | "no leader";
+const fate = fc.constantFrom<Fate>(0, 0, 0, 40, 700, "lost", "no leader", "no leader");
 
 interface Tracked {
   readonly deadlineMs: number;
@@ -44,7 +45,7 @@ interface Tracked {
   isSent: boolean;
   /** The latest time at which the leader may start the call. */
   startsBy: number;
-  outcome?: Parameters<typeof reach>[0];
+  outcome?: "returned" | "refused" | "unknown" | "unsent";
 }
 
 class Run {
@@ -134,7 +135,7 @@ class Run {
         this.#violations.push(`call ${id} was ${call.isSent ? "sent" : "not sent"}: ${error}`);
       }
     }
-    reach(call.outcome);
+    reached.note(call.outcome);
   }
 
   #send(offer: Offer): boolean {
@@ -161,7 +162,7 @@ class Run {
     await this.#pass(delayMs);
     const now = this.timers.now();
     const isExpired = (call: Call) => now > this.#find(call).startsBy;
-    if (offers.some(({ batch }) => batch.calls.some(isExpired))) reach("expired");
+    if (offers.some(({ batch }) => batch.calls.some(isExpired))) reached.note("expired");
     const fork = this.#journal.createFork({
       timestamp: BigInt(1_000 * this.#journal.machine.state.revision),
       enter: (call) => {

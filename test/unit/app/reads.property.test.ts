@@ -4,11 +4,12 @@ import { expect } from "vitest";
 import { Reads } from "../../../src/app/calls/reads.ts";
 import { OracleError } from "../../../src/base/errors.ts";
 import { IdleTimers } from "../../../src/testing/failover/idle-timers.ts";
-import { trackSituations } from "../../support/app/reached.ts";
 import { kind } from "../../support/app-run.ts";
 import { property } from "../../support/property.ts";
+import { Reached } from "../../support/reached.ts";
 
-const { reach, afterRuns } = trackSituations("an answer", "a failed read", "a failed barrier");
+const reached = new Reached();
+const afterRuns = reached.require(60, ["an answer", "a failed read", "a failed barrier"]);
 
 const step = fc.oneof(
   kind(6, "read", {
@@ -50,9 +51,9 @@ property(
       waiting += 1;
       try {
         if (!accepts(await result)) violations.push(`a ${method} returned too early`);
-        reach("an answer");
+        reached.note("an answer");
       } catch {
-        reach("a failed read");
+        reached.note("a failed read");
       }
       waiting -= 1;
     };
@@ -73,7 +74,7 @@ property(
         reads.onChange();
         confirmed?.resolve();
       } else if (barriers.length > 0) {
-        reach("a failed barrier");
+        reached.note("a failed barrier");
         barriers.shift()?.reject(new OracleError(each.code, "the barrier has failed"));
       }
     }

@@ -19,13 +19,14 @@ import {
 import { isClient, toSessionId } from "../../../src/machine/sessions/client-sessions.ts";
 import { FEED_TABLE } from "../../../src/machine/tables/catalog.ts";
 import { encodeOrder, Journal, type Order } from "../../support/app/journal.ts";
-import { trackSituations } from "../../support/app/reached.ts";
 import { toParts } from "../../support/app-replica.ts";
 import { kind } from "../../support/app-run.ts";
 import { chunksOf } from "../../support/oracle/oracle-life.ts";
 import { property } from "../../support/property.ts";
+import { Reached } from "../../support/reached.ts";
 
-const { reach, afterRuns } = trackSituations(
+const reached = new Reached();
+const afterRuns = reached.require(60, [
   "overlapping rounds",
   "a round that ends early",
   "a lost round",
@@ -33,7 +34,7 @@ const { reach, afterRuns } = trackSituations(
   "a snapshot of an idle session",
   "a snapshot within a round",
   "a user without room",
-);
+]);
 
 /** Two such results fill a round or a snapshot's chunk, and five fill a client's session. */
 const LARGE_BYTES = 220_000;
@@ -106,7 +107,7 @@ class Run {
       case "apply":
         return this.#apply(step.entries);
       case "lose":
-        if (this.#inFlight.splice(step.entry, 1).length > 0) reach("a lost round");
+        if (this.#inFlight.splice(step.entry, 1).length > 0) reached.note("a lost round");
         return this.#apply();
       case "receive":
         return this.#receive(caller);
@@ -168,17 +169,17 @@ class Run {
     const { sessions, clients } = this.#leader.machine.state;
     const session = isClient(id) ? clients.get(id.disk) : sessions.get(id.disk);
     if (session?.id.boot !== id.boot) return;
+    const { applied, results } = session;
     const rows = this.#leader.readRows();
-    for (const call of waiting.filter(({ serial }) => serial <= session.applied)) {
+    for (const call of waiting.filter(({ serial }) => serial <= applied)) {
       waiting.shift();
-      const result =
-        session.results.get(call.serial) ?? assert.fail("an awaited result is missing");
+      const result = results.get(call.serial) ?? assert.fail("an awaited result is missing");
       if (result.type === "returned") {
         const { position } = Object(decodeValue(result.value));
         assert.equal(rows[position]?.id, call.id, "a result names the row of its call");
         assert.equal(call.ending, "return");
       } else {
-        if (result.code === "TSO_OVERLOADED") reach("a user without room");
+        if (result.code === "TSO_OVERLOADED") reached.note("a user without room");
         this.#failed.add(call.id);
       }
     }
@@ -218,10 +219,10 @@ class Run {
     const fork = this.#leader.createFork({ ...obstacle, timestamp: BigInt(1_000 * this.#rounds) });
     const pending = this.#inFlight.flatMap(({ round }) => round ?? []);
     for (const round of pending) fork.assume(round);
-    if (!batches.every((batch) => fork.run(batch))) reach("a round that ends early");
+    if (!batches.every((batch) => fork.run(batch))) reached.note("a round that ends early");
     const round = fork.finish();
     if (round.batches.length === 0) return round;
-    if (pending.length > 0) reach("overlapping rounds");
+    if (pending.length > 0) reached.note("overlapping rounds");
     const base = this.#leader.machine.state.revision + pending.length;
     for (const [index, entry] of toParts(roundCodec.encode(round), parts, base).entries()) {
       this.#inFlight.push({ entry, round: index === parts - 1 ? round : undefined });
@@ -238,9 +239,9 @@ class Run {
 
   #capture() {
     const { sessions, staged } = this.#leader.machine.state;
-    if (staged.length > 0) reach("a snapshot within a round");
+    if (staged.length > 0) reached.note("a snapshot within a round");
     if ([...sessions.values()].some(({ applied, results }) => applied > 0 && results.size === 0)) {
-      reach("a snapshot of an idle session");
+      reached.note("a snapshot of an idle session");
     }
     const later: Uint8Array[] = [];
     return { view: this.#leader.envelope.capture(), live: this.#leader.describe(), later };
@@ -271,7 +272,7 @@ class Run {
       lastOf.set(name, id);
     }
     if (this.#owners.some((each) => !this.#callers.includes(each)))
-      reach("a batch of a replaced session");
+      reached.note("a batch of a replaced session");
     const feed = this.#leader.machine.state.tables.get(FEED_TABLE) ?? assert.fail("no feed");
     const changes = Array.from(readFeed(feed, findOldest(feed)), ({ item }) => {
       assert(item.type === "command");

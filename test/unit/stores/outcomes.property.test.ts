@@ -9,6 +9,7 @@ import { OracleError } from "../../../src/base/errors.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { OracleMachine, type Transaction } from "../../../src/oracle/rules/machine.ts";
 import { property } from "../../support/property.ts";
+import { Reached } from "../../support/reached.ts";
 import {
   type Database,
   EtcdDatabase,
@@ -16,7 +17,6 @@ import {
   type Link,
   PostgresDatabase,
 } from "../../support/stores/chains.ts";
-import { Reached } from "../../support/stores/reached.ts";
 import {
   anyCommit,
   buildCommand,
@@ -83,7 +83,7 @@ describe.each([
     fc.asyncProperty(fc.array(anyRound, { maxLength: 12 }), async (rounds) => {
       const server = await Server.start(create());
       for (const { steps, ofCommit, ofOpen } of rounds) {
-        const commands = steps.map((step) => buildCommand(step, server.state));
+        const commands = [...steps].map((step) => buildCommand(step, server.state));
         const outcome = await server.commit(commands, ofCommit);
         reached.note(outcome);
         if (outcome === "unknown" || outcome === "fenced") await server.reopen(ofOpen);

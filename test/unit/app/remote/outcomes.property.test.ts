@@ -8,19 +8,20 @@ import type { Reply, Transport } from "../../../../src/client/connection/transpo
 import { Status } from "../../../../src/grpc/core/status.ts";
 import * as values from "../../../../src/machine/encoding/values.ts";
 import { extendTimers, IdleTimers } from "../../../../src/testing/failover/idle-timers.ts";
-import { trackSituations } from "../../../support/app/reached.ts";
 import { kind } from "../../../support/app-run.ts";
 import type { SessionRequest } from "../../../support/client/app-wires.ts";
 import { property } from "../../../support/property.ts";
+import { Reached } from "../../../support/reached.ts";
 import type { Till } from "../../../support/till.ts";
 
-const { reach, afterRuns } = trackSituations(
+const reached = new Reached();
+const afterRuns = reached.require(60, [
   "a result",
   "an unknown outcome",
   "a call without effect",
   "a refusal of a second copy",
   "a second session",
-);
+]);
 
 /** These replies prove that their request had no effect. They say nothing about earlier copies. */
 const HARMLESS = [
@@ -96,7 +97,7 @@ class Wire implements Transport {
     if (method !== "openCallSession")
       return this.timers.after(1, () => reply(toStatus("UNIMPLEMENTED")));
     this.#sessions += 1;
-    if (this.#sessions > 1) reach("a second session");
+    if (this.#sessions > 1) reached.note("a second session");
     const outcome = toReturnedOutcome(values.encodeValue("a session", `#${this.#sessions}`));
     return this.timers.after(1, () => reply({ type: "answer", value: { outcome } }));
   };
@@ -115,7 +116,7 @@ class Wire implements Transport {
       if (reply === "first refused by a schema") refused = calls.slice(0, 1);
       for (const { copies } of refused) {
         copies.pop();
-        if (copies.length > 0) reach("a refusal of a second copy");
+        if (copies.length > 0) reached.note("a refusal of a second copy");
       }
       done(createReply(reply, request));
     });
@@ -181,10 +182,10 @@ async function checkCall(
   try {
     const result = await begin(id, call.abort.signal);
     if (result !== id) violations.push(`call ${id} received the result of call ${result}`);
-    reach("a result");
+    reached.note("a result");
   } catch (error) {
-    if (Object(error).code === "TSO_OUTCOME_UNKNOWN") reach("an unknown outcome");
-    else if (call.copies.length === 0) reach("a call without effect");
+    if (Object(error).code === "TSO_OUTCOME_UNKNOWN") reached.note("an unknown outcome");
+    else if (call.copies.length === 0) reached.note("a call without effect");
     else violations.push(`call ${id} may take effect, but failed with ${error}`);
   }
   call.hasEnded = true;

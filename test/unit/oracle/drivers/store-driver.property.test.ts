@@ -17,7 +17,7 @@ import { storeDriverOnTimers } from "../../../../src/oracle/drivers/store.ts";
 import { DEFAULT_LIMITS } from "../../../../src/oracle/rules/limits.ts";
 import type { OracleChange } from "../../../../src/oracle/rules/state.ts";
 import { property } from "../../../support/property.ts";
-import { Reached } from "../../../support/stores/reached.ts";
+import { Reached } from "../../../support/reached.ts";
 import { buildTables } from "../../../support/stores/stored-commands.ts";
 
 type Fate = "answered" | "refused" | "too large" | "lost" | "applied but lost";
@@ -49,15 +49,19 @@ property(
   fc.asyncProperty(
     fc.record({ confirms: fc.boolean(), batchBytes: fc.constantFrom(undefined, 1, 300) }),
     fc.array(anyStep, { maxLength: 120, size: "max" }),
-    async (options, steps) => {
+    // A leader that lasts, and that receives all calls, has many requests in flight together.
+    fc.constantFrom(0, 0, 40, 100),
+    async (options, steps, calmSteps) => {
       const world = new World();
       const one = new Server(world, options);
       const other = new Server(world, options);
       one.elect();
-      for (const { act, pick, fate } of steps) {
+      for (const [index, { act, pick, fate }] of steps.entries()) {
         await new Promise(setImmediate);
-        const server = pick % 2 === 0 ? one : other;
-        if (act === "deliver") world.deliver(pick, fate);
+        const isCalm = index < calmSteps;
+        const server = isCalm || pick % 2 === 0 ? one : other;
+        if (isCalm && act === "elect") continue;
+        if (act === "deliver") world.deliver(pick, isCalm ? "answered" : fate);
         else if (act === "elect") server.elect();
         else if (act === "confirm" || act === "read") void server.confirm(act === "read");
         else for (let left = act === "grant" ? 1 : 3; left > 0; left--) void server.grant();

@@ -1,11 +1,11 @@
 import { expect } from "vitest";
 
-/** Counts the branches that the cases of a property reach. */
+/** Records the branches that the cases of a property reach. */
 export class Reached {
-  readonly #counts = new Map<string, number>();
+  readonly #branches = new Set<string>();
 
   note(branch: string): void {
-    this.#counts.set(branch, (this.#counts.get(branch) ?? 0) + 1);
+    this.#branches.add(branch);
   }
 
   /** Returns an `afterRuns` that requires these branches of a run with at least `minRuns` cases. */
@@ -13,7 +13,7 @@ export class Reached {
     return (numRuns) => {
       if (numRuns < minRuns) return;
       expect(
-        branches.filter((branch) => !this.#counts.has(branch)),
+        branches.filter((branch) => !this.#branches.has(branch)),
         "not reached",
       ).toEqual([]);
     };

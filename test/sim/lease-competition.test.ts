@@ -38,8 +38,9 @@ function expectCoverage(reports: readonly LeaseReport[]): void {
   const outcomes = reports.flatMap((report) => report.outcomes);
   if (reports.length >= 2) expect(outcomes).toContain("returned");
   if (reports.length < 12) return;
-  for (const each of ["aborted", "TSO_LEASE_LOST", "TSO_LEASE_HELD"])
+  for (const each of ["aborted", "TSO_LEASE_LOST", "TSO_LEASE_HELD"]) {
     expect(outcomes).toContain(each);
+  }
   expect(
     reports.some(({ repeats }) => repeats > 0),
     "a grant is repeated",

@@ -161,8 +161,9 @@ class Run {
     if (action === "kill") this.#start(start.id).catch(this.failure.reject);
     if (action === "close" || action === "retire") this.#track(start, this.#stop(start, action));
     if (action === "drop snapshot") start.dropsSnapshot = true;
-    if (action === "compact" || action === "drop snapshot")
+    if (action === "compact" || action === "drop snapshot") {
       this.#track(start, this.#compact(start));
+    }
     if (action === "backup") this.#track(start, this.#backUp(start));
     for (const fault of requestFaults) this.#find(start.id).process.plan(fault);
   }

@@ -56,8 +56,9 @@ export class Witness {
     this.#entries.push(entry);
     this.#states.set(entry.position, { progress, lines: this.journal.lines.length });
     assert(applied.status !== "diverged", "a writer has read another history");
-    if (applied.status !== "record" || progress.leader?.position !== entry.position)
+    if (applied.status !== "record" || progress.leader?.position !== entry.position) {
       return undefined;
+    }
     const { body, writer } = applied.record;
     if (body.type !== "commands") return applied.record;
     assert.equal(writer, before.leader?.writer, "a deposed leader's record has taken effect");

@@ -35,8 +35,9 @@ export class Caller {
   callAtRandom(): Promise<unknown> {
     const { prng } = this.#around;
     const draw = prng.below(100);
-    if (draw < 50)
+    if (draw < 50) {
       return this.propose(prng.pick([undefined, this.#drawEpoch()]), this.#drawSignal());
+    }
     if (draw < 75) return this.read(this.#drawSignal());
     if (draw < 96) return this.#confirm(this.#drawEpoch());
     return draw < 99 ? this.#hold() : this.#backUp();

@@ -138,8 +138,9 @@ export class FaultyProcess implements LogBackend {
     const heldUntil = Math.max(this.#cutUntil, operation === "read" ? this.#readsHeldUntil : 0);
     await hosts.pass(Math.max(drawMs(), heldUntil - hosts.timers.now()));
     if (fault === "delay request") await hosts.pass(ms);
-    if (fault === "repeat late" || fault === "fail but arrive late")
+    if (fault === "repeat late" || fault === "fail but arrive late") {
       void hosts.pass(ms).then(request);
+    }
     const isLost = fault === "lose request" || fault === "fail but arrive late";
     if (isLost || this.#isUnlucky(0.02)) throw new Error("the request was lost");
     if (this.#isUnlucky(0.1)) void hosts.pass(hosts.prng.pick([0, 20, 3_000])).then(request);

@@ -47,8 +47,9 @@ property(
         assert(!reports.includes(undefined), "every member has the version");
       }
       for (const command of ["a", "b", "c"]) {
-        if (!isMigration && active.commands.includes(command) && next.commands.includes(command))
+        if (!isMigration && active.commands.includes(command) && next.commands.includes(command)) {
           continue;
+        }
         const isCommon = reports.every((each) => each?.commands.includes(command));
         assert.equal(next.commands.includes(command), isCommon, `command ${command}`);
         if (isCommon) reached.note("a new command");

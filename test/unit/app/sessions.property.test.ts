@@ -187,8 +187,9 @@ class Run {
 
   /** Restarts a node, or ends the session of a client and opens another. */
   #replace({ session, user }: Caller): Caller {
-    if (user === undefined)
+    if (user === undefined) {
       return createCaller({ ...session, boot: session.boot + 1, nonce: this.#rounds });
+    }
     this.#changeSessions({ type: "end", ids: [session.disk] });
     return this.#openClient(user);
   }
@@ -271,8 +272,9 @@ class Run {
       assert(id > (lastOf.get(name) ?? -1), `call ${id} ran after a later call of ${name}`);
       lastOf.set(name, id);
     }
-    if (this.#owners.some((each) => !this.#callers.includes(each)))
+    if (this.#owners.some((each) => !this.#callers.includes(each))) {
       reached.note("a batch of a replaced session");
+    }
     const feed = this.#leader.machine.state.tables.get(FEED_TABLE) ?? assert.fail("no feed");
     const changes = Array.from(readFeed(feed, findOldest(feed)), ({ item }) => {
       assert(item.type === "command");

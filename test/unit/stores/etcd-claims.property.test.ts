@@ -81,8 +81,9 @@ property(
     await oracle.start();
     await oracle.commit(keepClaims);
     const { state } = oracle.machine;
-    for (const batch of batches)
+    for (const batch of batches) {
       await oracle.commit(...batch.map((step) => buildCommand(step, state)));
+    }
     expect(printState(await oracle.read())).toEqual(printState(state));
   }),
 );

@@ -94,8 +94,9 @@ class Wire implements Transport {
   readonly send: Transport["send"] = (_, method, request, done) => {
     const reply = done as (reply: Reply<unknown>) => void;
     if (method === "callInSession") return this.#onCalls(request as SessionRequest, reply);
-    if (method !== "openCallSession")
+    if (method !== "openCallSession") {
       return this.timers.after(1, () => reply(toStatus("UNIMPLEMENTED")));
+    }
     this.#sessions += 1;
     if (this.#sessions > 1) reached.note("a second session");
     const outcome = toReturnedOutcome(values.encodeValue("a session", `#${this.#sessions}`));

@@ -128,9 +128,9 @@ property(
       expect(tables.clock).toBeLessThanOrEqual(HIGH_WATER);
       for (const { id, bound, expiresAtMs } of leases) {
         expect(tables.highWater).toBeGreaterThanOrEqual(bound);
-        if (expiresAtMs > HIGH_WATER)
+        if (expiresAtMs > HIGH_WATER) {
           expect(tables.lease(id)).toMatchObject({ bound, expiresAtMs });
-        else expect(tables.lease(id)).toBeUndefined();
+        } else expect(tables.lease(id)).toBeUndefined();
       }
     },
   ),

@@ -42,12 +42,18 @@ const anyStep = fc.noBias(
 interface Options {
   readonly confirms: boolean;
   readonly batchBytes: number | undefined;
+  /** The operation whose responses are slow, so that those of the other overtake them. */
+  readonly slow: "confirm" | "commit" | undefined;
 }
 
 property(
   "every grant, refusal, confirmation and view of a store driver agrees with the database",
   fc.asyncProperty(
-    fc.record({ confirms: fc.boolean(), batchBytes: fc.constantFrom(undefined, 1, 300) }),
+    fc.record({
+      confirms: fc.boolean(),
+      batchBytes: fc.constantFrom(undefined, 1, 300),
+      slow: fc.constantFrom(undefined, "confirm", "commit"),
+    }),
     fc.array(anyStep, { maxLength: 120, size: "max" }),
     // A leader that lasts, and that receives all calls, has many requests in flight together.
     fc.constantFrom(0, 0, 40, 100),
@@ -108,12 +114,12 @@ class World {
   }
 
   /** Sends a request and its response. Each waits until the case delivers it. */
-  async send<T>(apply: (fate: Fate) => T): Promise<T> {
+  async send<T>(apply: (fate: Fate) => T, isSlow = false): Promise<T> {
     const travel = () => new Promise<Fate>((resolve) => this.#inFlight.push(resolve));
     const fate = await travel();
     if (fate === "lost") throw new Error("the request was lost");
     const response = apply(fate);
-    await travel();
+    for (let hops = isSlow ? 6 : 1; hops > 0; hops--) await travel();
     if (fate === "applied but lost") throw new Error("the response was lost");
     return response;
   }
@@ -155,13 +161,17 @@ class Server {
   #epoch = epoch(0n);
   #viewed = 0n;
 
-  constructor(world: World, { confirms, batchBytes }: Options) {
+  constructor(world: World, { confirms, batchBytes, slow }: Options) {
     const confirm: FencedStore["confirm"] = (leader) =>
-      world.send((fate) => (fate === "refused" ? undefined : world.admit(leader)));
+      world.send(
+        (fate) => (fate === "refused" ? undefined : world.admit(leader)),
+        slow === "confirm",
+      );
     const store: FencedStore = {
       batchBytes,
       open: (leader) => world.send(() => world.open(leader)),
-      commit: (changes, leader) => world.send((fate) => world.commit(changes, leader, fate)),
+      commit: (changes, leader) =>
+        world.send((fate) => world.commit(changes, leader, fate), slow === "commit"),
       confirm: confirms ? confirm : undefined,
       leadership: (options) => this.#leadership.values(options?.signal),
       close: async () => this.#leadership.end(),

@@ -63,6 +63,6 @@ function createRow(
   sides: readonly SideName[],
 ): LatencyRow {
   const name = `latency-${call}-${delayMs}ms-${perSecond}`;
-  const length = perSecond === LOW_RATE && delayMs === 0 ? LONG_LENGTH : LATENCY_LENGTH;
+  const length = perSecond === LOW_RATE ? LONG_LENGTH : LATENCY_LENGTH;
   return { name, call, perSecond, delayMs, length, sides };
 }

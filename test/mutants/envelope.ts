@@ -233,4 +233,16 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     ],
     tests: LOG_DRIVER,
   },
+  {
+    name: "envelope: an empty refusal counts as acceptance",
+    breaks: ["atomic-entry"],
+    edits: [
+      {
+        file: "src/envelope/envelope.ts",
+        find: "if (refusal !== undefined) return refuse(leading.length",
+        replace: "if (refusal?.length) return refuse(leading.length",
+      },
+    ],
+    tests: ["test/unit/envelope/envelope.property.test.ts"],
+  },
 ];

@@ -929,4 +929,16 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     ],
     tests: SLOW_LINKS,
   },
+  {
+    name: "D4: a node that has stepped down refuses its open proposals when it closes",
+    breaks: ["outcomes"],
+    edits: [
+      {
+        file: "src/paxos/turn/turn.ts",
+        find: 'unseen.has(id) ? "not-applied"',
+        replace: 'unseen.has(id) || !this.replica.leading ? "not-applied"',
+      },
+    ],
+    tests: ["test/sim/nodes.property.test.ts"],
+  },
 ];

@@ -86,4 +86,16 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
     ],
     tests: ["test/unit/client/timestamp-queue.test.ts"],
   },
+  {
+    name: "requests: the claims of a shared block assume equal counts",
+    breaks: ["sequences"],
+    edits: [
+      {
+        file: "src/client/sequences/shared-blocks.ts",
+        find: "{ skip, count }));\n        skip += count;",
+        replace: "{ skip: skip * count, count }));\n        skip += 1;",
+      },
+    ],
+    tests: ["test/sim/failover-client.property.test.ts"],
+  },
 ];

@@ -175,4 +175,16 @@ export const STORE_MUTANTS: readonly Mutant[] = [
     ],
     tests: ["test/process/postgres/trust.test.ts"],
   },
+  {
+    name: "stores: a commit confirms checks that began after it",
+    breaks: ["failover"],
+    edits: [
+      {
+        file: "src/oracle/drivers/leader-checks.ts",
+        find: "this.#joinable = undefined;\n    return () => this.#settle(earlier, true);",
+        replace: "return () => {\n this.#joinable = undefined;\n this.#settle(earlier, true);\n };",
+      },
+    ],
+    tests: ["test/unit/oracle/drivers/store-driver.property.test.ts"],
+  },
 ];

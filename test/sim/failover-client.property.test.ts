@@ -168,7 +168,7 @@ class Shop {
     const running: Promise<void>[] = [];
     for (const { client, calls, outageMs, pauseMs, next } of this.#plan.turns) {
       this.#outageEndsAt = Math.max(this.#outageEndsAt, cluster.now + outageMs);
-      // Only calls without options share a block, so each gets partners, whose counts vary.
+      // Calls without options share a block, so each gets partners, whose counts vary.
       const partners = calls
         .filter(({ form }) => form === "no options")
         .flatMap((call) => [call, { ...call, count: this.#prng.pick([1, 3, 4]) }]);
@@ -236,7 +236,7 @@ class Shop {
   #onError(order: Order, { code, outcome, claim, message }: OracleError): void {
     const { sessions, maxCount } = this.#plan;
     reached.add(code);
-    const isSharedRetry = order.call.form === "no options" && order.claim !== undefined;
+    const isSharedRetry = mayShareBlock(order.call) && order.claim !== undefined;
     if (isSharedRetry && code === "TSO_INVALID_ARGUMENT" && maxCount === LOW_MAX_COUNT) {
       // The shared block exceeds the server's limit, so the lost request must have taken nothing.
       order.mayBeApplied = false;
@@ -321,6 +321,13 @@ class Shop {
     }));
     return { type: "answer", value: { answers, epoch: { hi: 0n, lo: 0n } } };
   }
+}
+
+/** A call for one sequence may share a block, unless it has a claim, a deadline or a signal. */
+function mayShareBlock({ keys, form, deadlineMs, abortMs }: Call): boolean {
+  if (keys.length > 1) return false;
+  if (form === "limits") return deadlineMs === undefined && abortMs === undefined;
+  return form === "no options";
 }
 
 async function take(

@@ -95,7 +95,9 @@ describe("a directory without data", () => {
     const said = recorded();
     expect(await refusalOf(fileDriver({ ...place, create: false }))).toMatchObject({
       code: "TSO_WRONG_FORMAT",
-      message: expect.stringContaining(`${DIRECTORY} contains no data`),
+      message: expect.stringMatching(
+        `${DIRECTORY} contains no data.*path.*backup.*start at 0.*tsoracle init`,
+      ),
     });
     expect(await place.disk.list(DIRECTORY).catch(() => "missing")).toBe("missing");
     const { driver, leaderEpoch } = await open({ ...place, logger: said.logger });

@@ -39,6 +39,8 @@ const FULL = 0.9;
 const SPARSE = 0.5;
 
 const COMPACTION_FLAGS = "--auto-compaction-mode periodic --auto-compaction-retention 5m";
+/** By default, etcdctl waits 5 s, which is too short to compact or defragment a full database. */
+const PATIENT_ETCDCTL = "etcdctl --command-timeout 30m";
 
 /** Returns the warnings, most urgent first. */
 export function collectWarnings(found: Findings): readonly StoreWarning[] {
@@ -81,7 +83,7 @@ function checkAlarms({ members, revision }: Findings): readonly StoreWarning[] {
   return [
     ...warn("urgent", "full", full, (names) => ({
       problem: `etcd is rejecting all writes: the database of ${names} has reached its quota`,
-      advice: `${adviseOnSpace(members, revision)} Finally, clear the alarm: etcdctl alarm disarm`,
+      advice: `${adviseOnSpace(members, revision)} Finally, clear the alarm: ${PATIENT_ETCDCTL} alarm disarm`,
     })),
     ...warn("urgent", "damage", damaged, (names) => ({
       problem: `etcd has detected corrupt data on ${names} (alarm CORRUPT)`,
@@ -190,13 +192,13 @@ function warn(
 
 function adviseOnSpace(members: readonly StoreMember[], revision: bigint): string {
   const endpoints = members.map(({ endpoint }) => endpoint).join(",");
-  const defrag = `etcdctl --endpoints ${endpoints} defrag`;
+  const defrag = `${PATIENT_ETCDCTL} --endpoints ${endpoints} defrag`;
   const isSparse = members.every(
     ({ sizeBytes = 0, usedBytes = sizeBytes }) => usedBytes < SPARSE * sizeBytes,
   );
   return isSparse
     ? `Most of the database file is free space. Reclaim it: ${defrag}`
-    : `Compact the history and reclaim the space: etcdctl compact --physical ${revision}; ${defrag}. Then start each member with ${COMPACTION_FLAGS}, or with a higher --quota-backend-bytes.`;
+    : `Compact the history and reclaim the space: ${PATIENT_ETCDCTL} compact --physical ${revision}; ${defrag}. Then start each member with ${COMPACTION_FLAGS}, or with a higher --quota-backend-bytes.`;
 }
 
 function quotaUsage({ sizeBytes = 0, quotaBytes = 0 }: StoreMember): number {

@@ -52,7 +52,7 @@ test.skipIf(isMissing("etcd"))(
       expect(full).toMatchObject({
         severity: "urgent",
         advice: expect.stringMatching(
-          /etcdctl compact --physical \d+; etcdctl .* defrag.*etcdctl alarm disarm/,
+          /(etcdctl --command-timeout 30m) compact --physical \d+; \1 .* defrag.*\1 alarm disarm/,
         ),
       });
     } finally {

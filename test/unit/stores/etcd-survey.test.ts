@@ -145,7 +145,7 @@ test("a quota that is nearly reached becomes urgent, and the advice has the comm
   const [warning] = (await pass(MINUTE_MS)).warnings;
   expect(warning).toMatchObject({ severity: "urgent", about: "quota", members: ["e0:1", "e1:1"] });
   expect(warning?.advice).toContain(
-    "etcdctl compact --physical 1000; etcdctl --endpoints e0:1,e1:1 defrag",
+    "etcdctl --command-timeout 30m compact --physical 1000; etcdctl --command-timeout 30m --endpoints e0:1,e1:1 defrag",
   );
   expect(warning?.advice).toContain("--auto-compaction-retention 5m");
 });

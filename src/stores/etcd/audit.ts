@@ -11,7 +11,7 @@ import { type OracleChange, OracleTables } from "../../oracle/rules/state.ts";
 import { findStateFaults, limitFaults } from "../shared/audit.ts";
 import { type Head, headCodec } from "../shared/head.ts";
 import { decodeKey, type Written } from "./history.ts";
-import { type Fence, fenceCodec, type Keys, type Leader, leaderCodec } from "./keys.ts";
+import { type Fence, fenceCodec, hasPrefix, type Keys, type Leader, leaderCodec } from "./keys.ts";
 
 export interface Contents {
   /** The holder of the leader key: the active server or an import. */
@@ -29,6 +29,8 @@ export class Audit {
   readonly #items: Written<OracleChange>[] = [];
   /** The creation revision of each key, in the same order as `#items`. */
   readonly #made: bigint[] = [];
+  /** The keys under the prefix that this oracle neither reads nor writes. */
+  readonly #foreign: KeyValue[] = [];
   #leader: Written<Leader> | undefined;
   #fence: Written<Fence> | undefined;
   #head: Written<Head> | undefined;
@@ -39,29 +41,23 @@ export class Audit {
   }
 
   add(found: KeyValue): void {
-    const { key, createRevision } = found;
+    const { key } = found;
     if (key.equals(this.#keys.leader)) {
       this.#leader = this.#decode(leaderCodec, found);
     } else if (key.equals(this.#keys.fence)) {
       this.#fence = this.#decode(fenceCodec, found);
     } else if (key.equals(this.#keys.head)) {
       this.#head = this.#decode(headCodec, found);
+    } else if (this.#keys.isItem(key)) {
+      this.#addItem(found);
     } else {
-      if (found.modRevision > this.#newest.revision) {
-        this.#newest = { value: key.toString(), revision: found.modRevision };
-      }
-      const item = this.#decode({ decode: () => this.#keys.itemIn(found) }, found);
-      if (item === undefined) return;
-      if (this.#keys.keyOf(item.value)?.equals(key) !== true) {
-        return this.#fault(`the value of ${key} does not match its key`);
-      }
-      this.#items.push(item);
-      this.#made.push(createRevision);
+      this.#foreign.push(found);
     }
   }
 
   /** Must be called once, after the last key has been added. */
   finish(): Contents {
+    this.#checkForeignKeys();
     const leader = this.#leader;
     const fence = this.#fence;
     const head = this.#head;
@@ -80,6 +76,30 @@ export class Audit {
     this.#checkEpochOrder();
     const faults = limitFaults([...this.#faults, ...findStateFaults(tables, head?.value)]);
     return { leader, fence, head, tables, faults };
+  }
+
+  #addItem(found: KeyValue): void {
+    const { key, createRevision } = found;
+    if (found.modRevision > this.#newest.revision) {
+      this.#newest = { value: key.toString(), revision: found.modRevision };
+    }
+    const item = this.#decode({ decode: () => this.#keys.itemIn(found) }, found);
+    if (item === undefined) return;
+    if (this.#keys.keyOf(item.value)?.equals(key) !== true) {
+      return this.#fault(`the value of ${key} does not match its key`);
+    }
+    this.#items.push(item);
+    this.#made.push(createRevision);
+  }
+
+  /** Another oracle under a nested prefix does no harm. Any other foreign key is a faulty item. */
+  #checkForeignKeys(): void {
+    const nested = this.#foreign
+      .filter(isFence)
+      .map(({ key }) => key.subarray(0, key.lastIndexOf("/") + 1));
+    for (const found of this.#foreign) {
+      if (!nested.some((prefix) => hasPrefix(found.key, prefix))) this.#addItem(found);
+    }
   }
 
   /** Every commit writes the head, so no item can be newer than the head. */
@@ -138,5 +158,16 @@ export class Audit {
 
   #fault(text: string): void {
     this.#faults.push(text);
+  }
+}
+
+function isFence({ key, value }: KeyValue): boolean {
+  if (!key.toString().endsWith("/fence")) return false;
+  try {
+    fenceCodec.decode(value);
+    return true;
+  } catch (error) {
+    if (!(error instanceof OracleError)) throw error;
+    return false;
   }
 }

@@ -77,6 +77,16 @@ export class Keys extends ItemKeys {
       endOf(key(`${kind}/`)),
     ]);
   }
+
+  /** Whether servers load `key` as an item. */
+  isItem(key: Buffer): boolean {
+    const { sequences, leases, claims, sessions } = this;
+    return [sequences, leases, claims, sessions].some((prefix) => hasPrefix(key, prefix));
+  }
+}
+
+export function hasPrefix(key: Buffer, prefix: Buffer): boolean {
+  return prefix.equals(key.subarray(0, prefix.length));
 }
 
 /** Returns the range end for all keys that start with `prefix`. */

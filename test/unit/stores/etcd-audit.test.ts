@@ -95,6 +95,28 @@ test("the audit accepts a winner that has not opened the store, no server, and a
   expect(new Audit(keys).finish().faults).toEqual([]);
 });
 
+/** The keys of another oracle, which has written more recently. */
+function nest(prefix: string): Readonly<Record<string, Found>> {
+  const all = Object.entries({ "claim/01/1:x/order": claim("x", "order"), ...SOUND });
+  return Object.fromEntries(
+    all.map(([key, { value }]) => [prefix + key, { value, modRevision: 200n }]),
+  );
+}
+
+test.each(["staging/", "a/b/", "sequel/"])(
+  "an oracle under %s is neither damage nor state",
+  (prefix) => {
+    expect(audit(nest(prefix))).toMatchObject({ faults: [], tables: { sequenceCount: 1 } });
+  },
+);
+
+test.each(["seq/", "lease/", "claim/a/", "session/"])(
+  "an oracle under %s is damage, because servers load its keys",
+  (prefix) => {
+    expect(audit(nest(prefix)).faults).toContainEqual(expect.stringContaining(`/o/${prefix}fence`));
+  },
+);
+
 const head = (more: Partial<Head>): Found => ({
   value: headCodec.encode({ ...HEAD, ...more }),
   modRevision: 100n,
@@ -103,6 +125,8 @@ const head = (more: Partial<Head>): Found => ({
 test.each<readonly [string, Readonly<Record<string, Found | undefined>>]>([
   ["/o/seq/x cannot be read: a stored value", { "seq/x": { value: new Uint8Array([1, 2]) } }],
   ["/o/notes cannot be read", { notes: { value: Buffer.from("hello") } }],
+  ["/o/garden/fence cannot be read", { "garden/fence": { value: Buffer.from("hello") } }],
+  ["/o/staging2 cannot be read", { ...nest("staging/"), staging2: { value: Buffer.of(1) } }],
   [
     "the value of /o/lease/901 does not match its key",
     { "lease/901": { value: encodeItem({ type: "lease", lease: LEASE }) } },

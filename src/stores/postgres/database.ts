@@ -7,13 +7,13 @@ import { buildHomeSql, isWithheld } from "./home.ts";
 import { createMissing, type Names } from "./schema.ts";
 import { type HeadRow, isMissingTable, OnReplica, Statements } from "./statements.ts";
 
-export const RECOVER_FLAGS = "--postgres-url URL";
-
 /** A server sends the statements of a transaction without pauses. */
 const IDLE_MS = 5_000;
 
 export class StoreDatabase {
   readonly names: Names;
+  /** The options that locate this oracle in advised commands. The real URL may hold a password. */
+  readonly recoverFlags: string;
   readonly history: CommitHistory;
   /** The last error, if no row has been received since. */
   lastFailure: string | undefined;
@@ -24,11 +24,12 @@ export class StoreDatabase {
 
   constructor(connections: Connections, names: Names, logger: Logger) {
     this.names = names;
+    this.recoverFlags = `--postgres-url URL --postgres-schema ${names.unquotedSchema}`;
     this.#connections = connections;
     this.#logger = logger;
     this.history = new CommitHistory({
       store: "PostgreSQL",
-      flags: RECOVER_FLAGS,
+      flags: this.recoverFlags,
       block: (reason) => this.#block(reason),
     });
   }

@@ -7,11 +7,13 @@ export interface Names {
   readonly schema: string;
   readonly head: string;
   readonly items: string;
+  /** The schema as the user names it, for messages only. */
+  readonly unquotedSchema: string;
 }
 
 export function namesIn(name: string): Names {
   const schema = `"${name.replaceAll('"', '""')}"`;
-  return { schema, head: `${schema}.head`, items: `${schema}.items` };
+  return { schema, head: `${schema}.head`, items: `${schema}.items`, unquotedSchema: name };
 }
 
 /**

@@ -69,6 +69,10 @@ describe.skipIf(isMissing("postgres"))("the commands for servers on PostgreSQL",
     );
     endpoints = `${first},${await standby.serving()}`;
     await onServers("seq", "next", "invoices", "-n", "5", "--claim", "order-1");
+    await until("the standby has seen a heartbeat", async () => {
+      const { stdout } = await runInProcess(["status", "--endpoints", endpoints]);
+      return stdout.includes("follower") || undefined;
+    });
   });
   afterAll(async () => {
     await processes.end();

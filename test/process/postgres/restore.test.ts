@@ -1,6 +1,8 @@
 /** A database that goes back in time other than by a failover. */
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect } from "vitest";
+import { openPostgres } from "../../../src/stores/postgres/administration.ts";
+import { runInProcess } from "../../support/in-process.ts";
 import { PostgresServer, urlOf } from "../../support/postgres/postgres-server.ts";
 import { Relay } from "../../support/postgres/relay.ts";
 import { type Oracle, test } from "../../support/postgres/scene.ts";
@@ -23,6 +25,9 @@ describe.skipIf(isMissing("postgres"))("nothing is granted until the operator re
   });
   afterAll(() => postgres.close());
 
+  const runOn = (schema: string, ...args: readonly string[]) =>
+    runInProcess([...args, "--postgres-url", postgres.url, "--postgres-schema", schema]);
+
   test.for(["running", "stopped"])(
     "a dump that is restored while the server is %s",
     async (schema, { scene }) => {
@@ -33,6 +38,7 @@ describe.skipIf(isMissing("postgres"))("nothing is granted until the operator re
       if (schema === "running") await leader.expectStopped();
 
       const next = await scene.expectBlocked(postgres.url, { schema });
+      expect(next.problem).toContain(`--postgres-schema ${schema}`);
       await scene.recover(postgres.url, { schema, next: 6 });
       expect(await next.take()).toEqual([6]);
     },
@@ -50,6 +56,68 @@ describe.skipIf(isMissing("postgres"))("nothing is granted until the operator re
     await scene.recover(postgres.url, { schema, next: 3 });
     expect(await next.take()).toEqual([3]);
     expect(await next.client.getTs()).toBeGreaterThan(timestamp);
+  });
+
+  test.for([
+    ["required", "drop schema required cascade"],
+    ["partial", "drop table partial.items"],
+  ] as const)(
+    "a leader that requires data leaves the mark after: $1",
+    async ([schema, drop], { scene }) => {
+      await (await scene.serve(postgres.url, { schema })).close();
+      const leader = await scene.serve(postgres.url, { schema, create: false });
+      await leader.take(3);
+      await postgres.sql(drop);
+      await leader.expectStopped();
+      await leader.close();
+
+      const next = await scene.expectBlocked(postgres.url, { schema, create: true });
+      expect(JSON.parse((await runOn(schema, "doctor", "--json")).stdout).faults).toEqual([]);
+      await scene.recover(postgres.url, { schema, next: 3 });
+      expect(await next.take()).toEqual([3]);
+    },
+  );
+
+  test("a dump whose head is omitted, because a server has recreated the tables", async ({
+    scene,
+  }) => {
+    const schema = "headless";
+    const leader = await scene.serve(postgres.url, { schema });
+    await leader.take(3);
+    const lease = ["lease", "acquire", "indexer", "--ttl", "60s", "--timeout", "60s"];
+    expect(await runInProcess([...lease, "--endpoints", leader.address])).toMatchObject({
+      code: 0,
+    });
+    const dump = await postgres.dump(schema);
+    await postgres.sql(`drop schema ${schema} cascade`);
+    await leader.expectStopped();
+    await postgres.paste(dump.slice(dump.indexOf("CREATE SCHEMA"))); // as without --clean
+
+    for (const command of [["doctor"], ["seq", "list"], ["recover", "--nothing-is-missing"]]) {
+      const { code, stdout, stderr } = await runOn(schema, ...command);
+      expect(code).not.toBe(0);
+      expect(stdout + stderr).toContain("damaged");
+    }
+    await scene.recover(postgres.url, { schema, next: 3 });
+    const store = await scene.add(openPostgres({ url: postgres.url, schema }));
+    const { tables, faults } = await store.read();
+    expect(faults).toEqual([]);
+    const remainingMs = [...tables.leases()].map(({ expiresAtMs }) => expiresAtMs - tables.clock);
+    expect(remainingMs).toContain(60_000); // the recovery adds a longer lease
+    expect(await (await scene.serve(postgres.url, { schema })).take()).toEqual([3]);
+  });
+
+  test("a copy for staging, whose server never redirects clients to production", async ({
+    scene,
+  }) => {
+    const production = await scene.serve(postgres.url, { schema: "production" });
+    await production.take(3);
+    await postgres.restore((await postgres.dump("production")).replaceAll("production", "staging"));
+
+    const staging = await scene.serve(postgres.url, { schema: "staging" });
+    await staging.expectNoGrants();
+    await staging.expectBlocked();
+    expect(await production.take()).toEqual([3]);
   });
 
   test("a database that is replaced by an earlier clone of itself", async ({ scene }) => {

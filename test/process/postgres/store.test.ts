@@ -77,6 +77,31 @@ describe.skipIf(isMissing("postgres"))("a store on PostgreSQL", () => {
     expect(roles.sort()).toEqual([...Array(11).fill("follower"), "leader"]);
   });
 
+  test("a new standby names an idle leader, also if it starts during an outage", async ({
+    scene,
+  }) => {
+    const options = { schema: "idle", leaseSeconds: 60 };
+    const leader = await scene.serve(postgres.url, options);
+    const following = { role: "follower", leader: { endpoint: leader.address } };
+    const standby = await scene.serve(postgres.url, options);
+    expect(standby.leadership).toMatchObject(following);
+    expect(await standby.take()).toEqual([0]);
+
+    await postgres.stop();
+    const late = await scene.serve(postgres.url, options).finally(() => postgres.start());
+    expect(await late.take()).toEqual([1]);
+    expect(late.leadership).toMatchObject(following);
+  });
+
+  test("a new server replaces a crashed leader without naming it", async ({ scene }) => {
+    const schema = "crashed";
+    await (await scene.serve(postgres.url, { schema })).close();
+    await postgres.sql("update crashed.head set leader = '127.0.0.1:1'");
+    const successor = await scene.serve(postgres.url, { schema });
+    expect(successor.leadership.role).not.toBe("follower");
+    expect(await successor.take()).toEqual([0]);
+  });
+
   test("keys with U+0000, and the longest key with the longest claim, are kept", async ({
     scene,
   }) => {

@@ -119,6 +119,32 @@ test("the log warns once at 80% of the limit on claims", async () => {
   expect(events).toEqual(["claims-nearly-full"]);
 });
 
+test("only a date in seconds near the leader's time causes a warning, and only once", async () => {
+  const world = await startServing({ claims: { retentionMs: HOUR_MS } });
+  const countWarningsAfter = async (sinceMs: number): Promise<number> => {
+    expect(await take(world, claim(`${sinceMs}`, { sinceMs }))).toMatchObject([
+      { type: "granted" },
+    ]);
+    return world.log.filter(({ fields }) => fields["event"] === "claim-dated-in-seconds").length;
+  };
+  for (const sinceMs of [1, 1_000, 1e9, 1e10, Date.UTC(2001, 0), START_MS]) {
+    expect(await countWarningsAfter(sinceMs), `since ${sinceMs}`).toBe(0);
+  }
+  expect(await countWarningsAfter(START_MS / 1_000)).toBe(1);
+  expect(await countWarningsAfter(START_MS / 1_000 + 1)).toBe(1);
+});
+
+test.each([5_000, 21 * 24 * HOUR_MS])(
+  "a test's clock that begins at %i ms causes no warning about seconds",
+  async (nowMs) => {
+    const world = await startServing({ clock: () => nowMs });
+    const requests = [nowMs, nowMs / 1_000].map((sinceMs) => claim(`${sinceMs}`, { sinceMs }));
+    expect(await take(world, ...requests)).toMatchObject([{ starts: [0n] }, { starts: [1n] }]);
+    expect(world.driver.view().highWater).toBeLessThan(nowMs + HOUR_MS);
+    expect(world.log.map(({ fields }) => fields["event"])).not.toContain("claim-dated-in-seconds");
+  },
+);
+
 const keptWarnings = ({ log }: ServingWorld) =>
   log.filter(({ fields }) => fields["event"] === "claims-kept");
 

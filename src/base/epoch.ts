@@ -1,4 +1,5 @@
 import { U64_MAX } from "./encoding/u64.ts";
+import { toExactBigint } from "./exact-bigint.ts";
 import type { Brand } from "./ids.ts";
 import { invariant } from "./invariant.ts";
 
@@ -13,23 +14,29 @@ export type Epoch = Brand<bigint, "Epoch">;
 export const EPOCH_ZERO = 0n as Epoch;
 
 /**
- * Converts an integer from 0 to 2^128-1 to an epoch.
+ * Converts an integer from 0 to 2^128-1 to an epoch. An untyped string or number is converted if it
+ * is exact.
+ * @throws OracleError TSO_INVALID_ARGUMENT for a number that may have lost digits
  * @throws InvariantViolation outside this range
  */
 export function epoch(value: bigint): Epoch {
+  const exact = toExactBigint("epoch", value);
   invariant(
-    value >= 0n && value <= (U64_MAX << 64n) + U64_MAX,
+    exact >= 0n && exact <= (U64_MAX << 64n) + U64_MAX,
     "an epoch is an unsigned integer of 128 bits",
     { value },
   );
-  return value as Epoch;
+  return exact as Epoch;
 }
 
 /**
  * Joins the upper and the lower 64 bits of an epoch.
+ * @throws OracleError TSO_INVALID_ARGUMENT for a number that may have lost digits
  * @throws InvariantViolation if a half does not fit into 64 bits
  */
-export function epochFromParts(hi: bigint, lo: bigint): Epoch {
+export function epochFromParts(upper: bigint, lower: bigint): Epoch {
+  const hi = toExactBigint("the epoch's upper half", upper);
+  const lo = toExactBigint("the epoch's lower half", lower);
   invariant(hi >= 0n && hi <= U64_MAX, "the upper half of an epoch has 64 bits", { hi });
   invariant(lo >= 0n && lo <= U64_MAX, "the lower half of an epoch has 64 bits", { lo });
   return ((hi << 64n) | lo) as Epoch;
@@ -37,7 +44,8 @@ export function epochFromParts(hi: bigint, lo: bigint): Epoch {
 
 /** The upper and the lower 64 bits of an epoch. */
 export function epochParts(value: Epoch): { readonly hi: bigint; readonly lo: bigint } {
-  return { hi: value >> 64n, lo: value & U64_MAX };
+  const exact = toExactBigint("epoch", value);
+  return { hi: exact >> 64n, lo: exact & U64_MAX };
 }
 
 /** An upper bound on the number of leaderships in the lifetime of a cluster or server. */

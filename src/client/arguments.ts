@@ -5,6 +5,7 @@
 import { encodeUtf8, isBytes } from "../base/encoding/bytes.ts";
 import { U64_MAX } from "../base/encoding/u64.ts";
 import { OracleError } from "../base/errors.ts";
+import { toExactBigint } from "../base/exact-bigint.ts";
 import { integerArgument } from "../base/options.ts";
 import { DEFAULT_LIMITS, LIMIT_RANGES } from "../oracle/rules/limits.ts";
 
@@ -71,13 +72,25 @@ export function encodeHolder(holder: string | Uint8Array): Uint8Array {
 }
 
 /**
- * Returns `value`.
+ * Returns an identifier that an application may have read from a database or from JSON, as a bigint.
+ * @throws OracleError TSO_INVALID_ARGUMENT if it is not an exact, unsigned 64-bit integer.
+ */
+export function storedU64Argument(name: string, value: bigint): bigint {
+  // A blank string is a missing value, which the conversion would turn into 0.
+  const isBlank = String(value).trim() === "";
+  return u64Argument(name, isBlank ? value : toExactBigint(name, value));
+}
+
+/**
+ * Returns `value`, and converts nothing. A sequence's first value is often computed, and
+ * `row.highest + 1n` appends a digit if the row has a string.
  * @throws OracleError TSO_INVALID_ARGUMENT if it is not an unsigned 64-bit bigint.
  */
 export function u64Argument(name: string, value: bigint): bigint {
   if (typeof value !== "bigint" || value < 0n || value > U64_MAX) {
     const hint = Number.isSafeInteger(value) && value >= 0 ? `: write ${value}n` : "";
-    throw invalid(`${name} ${value} must be a bigint from 0 to 2^64-1${hint}`);
+    const shown = typeof value === "string" ? quoteTruncated(value) : value;
+    throw invalid(`${name} ${shown} must be a bigint from 0 to 2^64-1${hint}`);
   }
   return value;
 }

@@ -1,5 +1,6 @@
 import { U64_MAX } from "../../base/encoding/u64.ts";
 import { OracleError } from "../../base/errors.ts";
+import { toExactBigint } from "../../base/exact-bigint.ts";
 import type { Brand } from "../../base/ids.ts";
 import { integerArgument } from "../../base/options.ts";
 
@@ -30,20 +31,25 @@ export function packTimestamp(parts: {
   return ((BigInt(parts.physicalMs) << LOGICAL_BITS) | BigInt(parts.logical)) as Timestamp;
 }
 
-/** @throws OracleError TSO_INVALID_ARGUMENT if `value` does not fit in 64 bits. */
+/**
+ * Converts a bigint to a `Timestamp`. An untyped string or number is converted if it is exact.
+ * @throws OracleError TSO_INVALID_ARGUMENT if `value` does not fit in 64 bits, or is a number that
+ * may have lost digits.
+ */
 export function timestamp(value: bigint): Timestamp {
-  const fits = value >= 0n && value <= U64_MAX;
+  const exact = toExactBigint("timestamp", value);
+  const fits = exact >= 0n && exact <= U64_MAX;
   if (!fits) {
     throw new OracleError("TSO_INVALID_ARGUMENT", `timestamp ${value} must be from 0 to 2^64-1`);
   }
-  return value as Timestamp;
+  return exact as Timestamp;
 }
 
 /** Returns the physical part, in ms since 1970. */
 export function physicalMsOf(value: Timestamp): number {
-  return Number(value >> LOGICAL_BITS);
+  return Number(toExactBigint("timestamp", value) >> LOGICAL_BITS);
 }
 
 export function logicalOf(value: Timestamp): number {
-  return Number(value & BigInt(LOGICAL_MAX));
+  return Number(toExactBigint("timestamp", value) & BigInt(LOGICAL_MAX));
 }

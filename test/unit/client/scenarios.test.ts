@@ -835,6 +835,21 @@ test.each([
     "holderEpoch -1 must be a bigint from 0 to 2^64-1",
   ],
   [
+    "a blank lease id",
+    (client: OracleClient) => client.releaseLease("" as never),
+    'lease id "" must be a bigint',
+  ],
+  [
+    "a rounded lease id",
+    (client: OracleClient) => client.renewLease((2 ** 53) as never),
+    "lease id 9007199254740992 is a number that may have lost digits",
+  ],
+  [
+    "a first value that is a string",
+    (client: OracleClient) => client.initSeq("k", "10421" as never),
+    'first "10421" must be a bigint',
+  ],
+  [
     "a lease id too large",
     (client: OracleClient) => client.renewLease(2n ** 64n),
     "lease id 18446744073709551616 must be a bigint from 0 to 2^64-1",

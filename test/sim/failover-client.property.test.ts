@@ -234,21 +234,19 @@ class Shop {
   }
 
   #onError(order: Order, { code, outcome, claim, message }: OracleError): void {
-    const { sessions, maxCount } = this.#plan;
+    const { sessions } = this.#plan;
     reached.add(code);
-    const isSharedRetry = mayShareBlock(order.call) && order.claim !== undefined;
-    if (isSharedRetry && code === "TSO_INVALID_ARGUMENT" && maxCount === LOW_MAX_COUNT) {
-      // The shared block exceeds the server's limit, so the lost request must have taken nothing.
-      order.mayBeApplied = false;
-      return;
-    }
     if (claim !== undefined) reached.add("error.claim");
     order.claim = claim ?? order.claim;
     order.mayBeApplied ||= outcome === "unknown";
     if (order.mayBeApplied && order.claim === undefined && sessions === "kept") {
       this.#violations.push(`an unknown outcome cannot be resolved: ${message}`);
     }
-    const isMistake = ["TSO_CLAIM_DIFFERS", "TSO_SEQUENCE_WENT_BACK"].includes(code);
+    const isMistake = [
+      "TSO_INVALID_ARGUMENT",
+      "TSO_CLAIM_DIFFERS",
+      "TSO_SEQUENCE_WENT_BACK",
+    ].includes(code);
     const isAllowed =
       code === "TSO_CLAIM_FORGOTTEN" ? sessions === "evicted" : this.#isFaulty && !isMistake;
     if (!isAllowed) this.#violations.push(message);
@@ -321,13 +319,6 @@ class Shop {
     }));
     return { type: "answer", value: { answers, epoch: { hi: 0n, lo: 0n } } };
   }
-}
-
-/** A call for one sequence may share a block, unless it has a claim, a deadline or a signal. */
-function mayShareBlock({ keys, form, deadlineMs, abortMs }: Call): boolean {
-  if (keys.length > 1) return false;
-  if (form === "limits") return deadlineMs === undefined && abortMs === undefined;
-  return form === "no options";
 }
 
 async function take(

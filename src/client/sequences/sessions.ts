@@ -17,11 +17,13 @@ import {
   type LostRequest,
   narrowBlocksToPart,
   narrowErrorToPart,
+  type ValuesPart,
   wantedBlocks,
   withClaim,
 } from "./lost-request.ts";
 import type { SequenceAnswer, SequenceQueue } from "./queue.ts";
 import { Refused } from "./refused.ts";
+import { maySucceedSeparately, SHARED_COUNT_MAX } from "./shared-blocks.ts";
 import { waitFor } from "./wait-for.ts";
 
 /**
@@ -33,6 +35,8 @@ const IDLE_MS = 3_600_000;
 const REOPEN_DELAY_MS = 10_000;
 /** Bounds of the two parts of a serial. Their sum stays well below 2^53, the servers' limit. */
 const SERIAL = { randomBelow: 2 ** 52, clockBelow: 2 ** 51 };
+/** The remaining serials, which are reserved for the parts of refused shared blocks. */
+const PART_SERIALS = { from: SERIAL.randomBelow + SERIAL.clockBelow, count: 2 ** 51 };
 /** Maximum time by which closing a session delays `close()`, in ms. */
 const CLOSE_MS = 200;
 /** A call uses the current session and at most one new session, then continues without one. */
@@ -179,9 +183,9 @@ export class SequenceSessions {
     }
     checkBatch(lost.blocks); // an unencodable request would fail its entire batch
     const { part } = lost;
-    const result = await this.#send(lost, 0, limits).catch((error: unknown) => {
-      throw part === undefined ? error : narrowErrorToPart(error, part);
-    });
+    const result = await (part === undefined
+      ? this.#send(lost, 0, limits)
+      : this.#resendPart(lost, part, limits, shown));
     if (result instanceof Refused) {
       throw result.isOfSession
         ? new OracleError(
@@ -190,7 +194,31 @@ export class SequenceSessions {
           )
         : result.sessionError(shown);
     }
-    return part === undefined ? result : narrowBlocksToPart(result, part);
+    return result;
+  }
+
+  /**
+   * Returns one caller's part of a shared block. If the block was too large, the part is requested
+   * separately. The servers store that refusal, so the entire block can never be granted later.
+   */
+  async #resendPart(
+    lost: LostRequest,
+    part: ValuesPart,
+    limits: CallLimits,
+    shown: () => string,
+  ): Promise<SequenceAnswer> {
+    const endsAt = this.#context.timers.now() + limits.deadlineMs;
+    const whole = await this.#send(lost, 0, limits).catch((error: unknown) => {
+      throw narrowErrorToPart(error, part);
+    });
+    if (!(whole instanceof Refused)) return narrowBlocksToPart(whole, part);
+    const hasPartners = lost.blocks.some(({ count }) => count > part.count);
+    if (!hasPartners || !maySucceedSeparately(whole.sessionError(shown))) return whole;
+    const serial = derivePartSerial(lost.serial, part);
+    const separate = { session: lost.session, serial, blocks: wantedBlocks(lost) };
+    return this.#send(separate, 0, this.#left(limits, endsAt)).catch((error: unknown) => {
+      throw withClaim(error, lost);
+    });
   }
 
   /** Closes the session if none of its answers is still needed. Waits at most `CLOSE_MS`. */
@@ -340,6 +368,18 @@ export class SequenceSessions {
       throw withClaim(error, lost);
     }
   }
+}
+
+/**
+ * Returns the serial under which a part of a refused block is requested. Every client and release
+ * must derive the same one, or a repeated claim would get a second block. Two blocks could collide
+ * only if their serials differed by an exact multiple of 2^35, which takes over four hours, whereas
+ * a session gets no new requests after its first lost one.
+ */
+function derivePartSerial(serial: number, { skip }: ValuesPart): number {
+  const block = serial % (PART_SERIALS.count / SHARED_COUNT_MAX);
+  // The mask keeps the serial of a modified claim valid, so that it cannot fail its entire batch.
+  return PART_SERIALS.from + block * SHARED_COUNT_MAX + (skip & (SHARED_COUNT_MAX - 1));
 }
 
 /** Error codes from servers that do not support sessions or already have too many. */

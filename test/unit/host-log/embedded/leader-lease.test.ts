@@ -153,6 +153,9 @@ describe("a consumer runs on one node at a time", () => {
 });
 
 describe("a callback that ignores its signal during a stall of the log", () => {
+  /** The time that passes in `startCopy`. */
+  const OBSERVED_MS = 20_000;
+
   /** The first callback stalls the log of a single node, and takes `firstMs`. */
   async function startCopy(pods: Pods, callback: string, firstMs: number) {
     const process = new FaultyProcess(pods.hosts);
@@ -175,15 +178,33 @@ describe("a callback that ignores its signal during a stall of the log", () => {
       ({ writes: [write] }, { signal }) => copy(write?.type === "set" && write.row, signal),
       callback === "rebuild" ? { rebuild } : FROM_START,
     );
-    await pods.pass(20_000);
+    await pods.pass(OBSERVED_MS);
     expect(signals[0]?.reason).toMatchObject({ code: "TSO_LEASE_LOST" });
     return { app, written };
   }
 
-  test.each(["handler", "rebuild"])("a %s is not overtaken by its own node", async (callback) => {
+  const WAITS = [
+    ["handler", 60_000],
+    ["rebuild", 600_000],
+  ] as const;
+
+  test.each(WAITS)("a %s of %i ms is not overtaken by its own node", async (callback, waitMs) => {
     using pods = new Pods();
-    const { written } = await startCopy(pods, callback, 12_000);
+    const { written } = await startCopy(pods, callback, waitMs);
+    await pods.pass(waitMs);
     expect(written).toEqual(["open", "paid"]);
+    expect(pods.events).not.toContain("consumer-abandoned");
+  });
+
+  test.each(WAITS)("a %s that hangs is repeated soon after %i ms", async (callback, waitMs) => {
+    using pods = new Pods();
+    const { app, written } = await startCopy(pods, callback, 10 * waitMs);
+    await pods.pass(waitMs - OBSERVED_MS + 5_000);
+    expect(pods.events).toContain("consumer-abandoned");
+    expect(written[0]).toBe("open");
+    await app.machines.orders.put("shipped");
+    await pods.pass(500);
+    expect(written.at(-1)).toBe("shipped");
   });
 
   test.each(["a close", "a new leader"])("a handler that hangs is abandoned at %s", async (end) => {

@@ -130,6 +130,16 @@ test.each([0, 30_000, -HOUR_MS])("a start that was %i ms off gives no warning", 
   }
 });
 
+test("the warning for a backup that waited for a snapshot names that cause", async () => {
+  const world = await start(0);
+  const taken = { exportedAtMs: world.clock.now };
+  await wait(world, 2);
+  await takeTimestamp(world);
+  const tables = copy(world.driver.view());
+  const restored = raiseBackup(tables, new OracleTables(), SINCE, world.clock.now, taken);
+  expect(findWarning(restored)).toMatch(/waited .* snapshot/);
+});
+
 test("a state without a leader, whose clock is later than its high water, gives no warning", () => {
   const tables = new OracleTables();
   tables.change({ type: "clock", clock: HOUR_MS });

@@ -18,6 +18,7 @@ import {
 import { withStoppedWal } from "../../../src/paxos/storage/offline/stopped-wal.ts";
 import { planRestore } from "../../../src/recovery/plan.ts";
 import { RecoveryCommands } from "../../../src/recovery/quorum-loss/commands.ts";
+import { buildSuccessorReport } from "../../../src/recovery/quorum-loss/report.ts";
 import { readSurvivor } from "../../../src/recovery/quorum-loss/survivor.ts";
 import { grantedSince } from "../../support/granted-since.ts";
 import { ListMachine, NodeWorld } from "../../support/paxos/node-world.ts";
@@ -93,6 +94,38 @@ test("without the machines, a sequence of a compound entry is not raised to a gi
   expect(planWithArchive("mixed", 6n)).toThrow(/for "mixed",.* --machines .* --archive/);
   expect(planWithArchive("mixed", 2n)).not.toThrow();
   expect(planWithArchive("alone", 50n)).not.toThrow();
+});
+
+test("the report shows the next value of a sequence only if it is known", async () => {
+  await loseCluster(100_000);
+  const report = (instances?: Parameters<typeof readSurvivor>[2]) =>
+    withStoppedWal({ directory: "/data", disk: world.disk(1) }, async (log) => {
+      const survivor = await readSurvivor(log, undefined, instances);
+      const plan = planRestore(
+        { ...survivor, original: survivor.sequences },
+        PARTLY_LISTED,
+        NOW_MS,
+      );
+      const successor = { clusterId: "new", node: 1, isSkipRepeated: false };
+      const { lines } = buildSuccessorReport(survivor, { ...plan, hold: undefined }, successor);
+      return lines.filter((line) => line.startsWith('  "'));
+    });
+  expect(await report()).toEqual([
+    '  "alone" from 5 to 50',
+    expect.stringMatching(/"mixed" is raised by 10\D+--machines$/),
+    expect.stringMatching(/"together" is raised by 10\D+--machines$/),
+    expect.stringMatching(/"mixed"\D+--machines$/),
+    expect.stringMatching(/"together"\D+--machines$/),
+  ]);
+  expect(await report({ oracle: new OracleMachine(), machines: { orders: new Orders() } })).toEqual(
+    [
+      '  "alone" from 5 to 50',
+      '  "mixed" from 6 to 16',
+      '  "together" from 2 to 12',
+      '  "mixed" continues at 16',
+      '  "together" continues at 12',
+    ],
+  );
 });
 
 test.each([

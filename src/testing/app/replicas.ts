@@ -18,6 +18,8 @@ import { formatCalled } from "../../machine/features.ts";
 import { Fork } from "../../machine/fork.ts";
 import { type CallEffects, EMPTY_ROUND, type Round, roundCodec } from "../../machine/round.ts";
 import { decodeRow } from "../../machine/tables/indexes.ts";
+import { Scope } from "../../machine/tables/scope.ts";
+import { TableView } from "../../machine/tables/table.ts";
 import { decodeWrites } from "../../machine/tables/writes.ts";
 import { causes, type Thrown } from "../../machine/transaction.ts";
 import { DEFAULT_LIMITS, LIMIT_RANGES } from "../../oracle/rules/limits.ts";
@@ -37,6 +39,8 @@ export interface Step {
 /** What one step did. Two replicas must agree on `result` and `changes`. */
 export interface Effect {
   readonly result: string;
+  /** The value that a command of a definition returned, which `result` shows. */
+  readonly value?: unknown;
   readonly changes?: Pick<CallEffects, "numbers" | "writes">;
   /** The message of a deliberate refusal. */
   readonly refusal?: string;
@@ -50,8 +54,8 @@ export interface Effect {
 export interface Replica {
   readonly machine: StateMachine;
   apply(step: Step, index: number): Effect;
-  /** Passes the current tables to `callback`. A hand-written machine has none. */
-  read?(callback: (tables: Tables) => unknown): unknown;
+  /** Returns read-only tables that later steps do not change. A hand-written machine has none. */
+  readonly copyTables?: () => Tables;
 }
 
 const EPOCH = epoch(1n);
@@ -60,6 +64,11 @@ const LIMITS = { ...DEFAULT_LIMITS, maxKeys: LIMIT_RANGES.maxKeys.through };
 const SESSION = { disk: "test", boot: 1, nonce: 0 };
 
 const at = (index: number): AppliedAt => ({ slot: slot(index + 2), epoch: EPOCH, earlier: [] });
+
+/** Returns the value of `tx.now` for a step, in ms since 1970. */
+export function findTimeMs({ nowMs }: Step, index: number): number {
+  return nowMs ?? START_MS + STEP_MS * (index + 1);
+}
 
 export function show(value: unknown): string {
   const unlimited = { depth: null, maxArrayLength: null, maxStringLength: null };
@@ -124,15 +133,9 @@ export function createDefined(definition: Definition): Replica {
   apply({ ...EMPTY_ROUND, catalog: { indexes: definition.indexes }, activation: { to } }, -1);
   return {
     machine: envelope({ oracle, machine }),
-    read: (callback) => {
-      const { tables, scope } = machine.openTables();
-      try {
-        return callback(tables);
-      } finally {
-        scope.close();
-      }
-    },
-    apply: ({ command, input, user, nowMs }, index) => {
+    copyTables: () => copyTables(machine),
+    apply: (step, index) => {
+      const { command, input, user } = step;
       const serial = index + 1;
       let encoded: Uint8Array;
       try {
@@ -143,10 +146,7 @@ export function createDefined(definition: Definition): Replica {
       }
       const calls = [{ serial, command: formatCalled(command, [], user), input: encoded }];
       const batch = { session: SESSION, waitingFrom: serial, after: 0, calls };
-      const timestamp = packTimestamp({
-        physicalMs: nowMs ?? START_MS + STEP_MS * serial,
-        logical: 0,
-      });
+      const timestamp = packTimestamp({ physicalMs: findTimeMs(step, index), logical: 0 });
       const fork = new Fork({
         name: machine.name,
         definition,
@@ -167,12 +167,22 @@ export function createDefined(definition: Definition): Replica {
   };
 }
 
+/** A clone shares the nodes of its B-tree, so the cost does not depend on the number of rows. */
+function copyTables({ state, definition }: DefinedMachine): Tables {
+  const clones = new Map(Array.from(state.tables, ([name, rows]) => [name, rows.clone()]));
+  const scope = new Scope(clones, undefined, state.catalog.indexes);
+  const open = (name: string) =>
+    new TableView(definition.toStoredName(name), scope, definition.indexes);
+  return Object.fromEntries(Object.keys(definition.state).map((name) => [name, open(name)]));
+}
+
 function describeCall({ batches }: Round): Effect {
   const call = batches[0]?.calls[0];
   invariant(call !== undefined, "a call with a new serial runs");
   const { result, numbers, writes } = call;
   if (result.type === "returned") {
-    return { result: show(decodeValue(result.value)), changes: { numbers, writes } };
+    const value = decodeValue(result.value);
+    return { result: show(value), value, changes: { numbers, writes } };
   }
   if (result.code === "TSO_COMMAND_REFUSED") {
     return { result: result.code, failure: "", refusal: result.detail };

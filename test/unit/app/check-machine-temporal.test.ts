@@ -38,7 +38,7 @@ function createTemporal() {
 const temporal: ReturnType<typeof createTemporal> =
   Reflect.get(globalThis, "Temporal") ?? createTemporal();
 
-function check(run: () => unknown): Promise<void> {
+function check(run: () => string): Promise<void> {
   const machine = defineMachine({ state: {}, commands: { run } });
   return checkMachine(machine, { commands: { run: fc.constant(undefined) }, seed: 1, runs: 2 });
 }

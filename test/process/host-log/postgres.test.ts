@@ -15,6 +15,7 @@ import { ledger } from "../../support/host-log/defined-ledger.ts";
 import { Journal } from "../../support/host-log/hosts.ts";
 import { expectSharedLog } from "../../support/host-log/upgrade.ts";
 import { readFile } from "../../support/manual.ts";
+import { requestBinaryResults, setGlobalParsers } from "../../support/postgres/global-settings.ts";
 import { LOG_SCHEMA } from "../../support/postgres/log-schema.ts";
 import { PgBouncer } from "../../support/postgres/pgbouncer.ts";
 import { connectTo, PostgresServer } from "../../support/postgres/postgres-server.ts";
@@ -101,6 +102,48 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("on a PostgreSQL table", () 
       await open({ ...names, connection: options, deletesEntries: true }),
       await open({ ...names, connection: pooler.url }),
     ]);
+  });
+
+  describe("the application's settings of pg", () => {
+    const change = () => "changed";
+
+    async function expectRestart(settings: object = {}): Promise<void> {
+      const { pool, open } = await createTables();
+      const backend = await open({ connection: { ...pool.options, ...settings } });
+      const first = await startNode(backend, true);
+      const number = await first.issue("a");
+      await first.app.close();
+      const second = await startNode(backend);
+      expect(await second.issue("b")).toBe(number + 1n);
+    }
+
+    test("do not apply to the log if they are global", async () => {
+      setGlobalParsers(change);
+      requestBinaryResults();
+      await expectRestart();
+    });
+
+    test.each([
+      { binary: true },
+      { types: { getTypeParser: () => change } },
+      { onConnect: (client: pg.Client) => client.setTypeParser(pg.types.builtins.BYTEA, change) },
+    ])("do not apply to the log if they are %o", (settings) => expectRestart(settings));
+
+    test("can restore the default parsers in a pool", async () => {
+      const oids = Object.values(pg.types.builtins);
+      const defaults = new Map(oids.map((oid) => [oid, pg.types.getTypeParser(oid)]));
+      setGlobalParsers(String);
+      const getTypeParser = (oid: number) => defaults.get(oid) ?? pg.types.getTypeParser(oid);
+      await expectRestart({ types: { getTypeParser } });
+    });
+
+    test("still apply to its own queries in onConnect", async () => {
+      const seen = new Set<unknown>();
+      const onConnect = async (client: pg.Client) =>
+        seen.add((await client.query("SELECT 1 AS one")).rows[0].one);
+      await expectRestart({ types: { getTypeParser: () => change }, onConnect });
+      expect([...seen]).toEqual(["changed"]);
+    });
   });
 
   test("a trim deletes entries only on request", async () => {

@@ -8,6 +8,7 @@ import { type KeyedRow, OracleClient, postgresTable } from "../../../src/client/
 import { runInProcess } from "../../support/in-process.ts";
 import { findSamples, ROOT, readFile } from "../../support/manual.ts";
 import { addressOf, serve } from "../../support/oracle/served.ts";
+import { requestBinaryResults, setGlobalParsers } from "../../support/postgres/global-settings.ts";
 import { PostgresServer } from "../../support/postgres/postgres-server.ts";
 import { Processes } from "../../support/processes/server-process.ts";
 import { isMissing } from "../../support/tools.ts";
@@ -86,6 +87,30 @@ describe.skipIf(isMissing("postgres"))("a table in PostgreSQL", () => {
         PARTITION BY LIST (key);
       CREATE TABLE rest PARTITION OF parts DEFAULT; INSERT INTO parts VALUES (${2n ** 60n + 1n}, 7)`);
     expect(await numbering({ name: "parts" }).assign({ id: 2n ** 60n + 1n, key: "7" })).toBe(1n);
+  });
+
+  test.each([
+    ["trims strings", () => setGlobalParsers((text) => text.trim())],
+    ["replaces every value", () => setGlobalParsers(() => "changed")],
+    ["requests binary results", requestBinaryResults],
+  ])("IDs and keys are exact if the application's pg %s", async (_, configure) => {
+    configure();
+    await pool.query(`ALTER TABLE invoices ALTER id TYPE text;
+      INSERT INTO invoices (id, key, cents) VALUES ('é ', 'k', 1), ('b', 'k ', 1), ('c', 'k', 1)`);
+    const numbers = numbering();
+    expect(await numbers.sweep()).toEqual({ numbered: 3, failed: [] });
+    expect(await numbers.assign({ id: "b", key: "k " })).toBe(1n);
+    expect(await numbers.audit("k")).toMatchObject({ status: "complete", verified: 2 });
+  });
+
+  test.each([
+    ["keeps", String, "a  "],
+    ["trims", (text: string) => text.trim(), "a"],
+  ])("an ID of char(n) is found if the application's pg %s its padding", async (_, parser, id) => {
+    setGlobalParsers(parser);
+    await pool.query(`ALTER TABLE invoices ALTER id TYPE char(3);
+      INSERT INTO invoices (id, key, cents) VALUES ('a', 'k', 1)`);
+    expect(await numbering().assign({ id, key: "k" })).toBe(1n);
   });
 
   const DROP = "DROP CONSTRAINT invoices_key_number_key";

@@ -9,6 +9,7 @@ import fixture from "../../fixtures/formats/host-log.json" with { type: "json" }
 import { fromHex, toHex } from "../../support/decoding.ts";
 import { FaultyProcess } from "../../support/host-log/faulty-process.ts";
 import { Hosts, Journal } from "../../support/host-log/hosts.ts";
+import { LossyLog } from "../../support/host-log/lossy-log.ts";
 
 const toText = (bytes: Uint8Array) => Buffer.from(Buffer.from(bytes).toString());
 
@@ -229,6 +230,61 @@ test("a proposal without a channel, or for an unknown one, is not appended", asy
   await expect(log.propose(Buffer.from("order"))).rejects.toThrow("propose on a channel");
   expect(await channel(log, "typo").propose(Buffer.from("order"))).toMatchObject({
     reason: "channel-unknown",
+  });
+});
+
+describe("concurrent first starts with one storage for snapshots", () => {
+  /** Like a table with a primary key, the storage keeps the first snapshot at each position. */
+  function createStorage(hosts: Hosts) {
+    const stored = new Map<number, Uint8Array>();
+    const ignored: number[] = [];
+    const operations: Pick<LogBackend, "saveSnapshot" | "loadSnapshot"> = {
+      async saveSnapshot(position, bytes) {
+        await hosts.pass(10);
+        if (!stored.has(position)) stored.set(position, bytes);
+        else if (position > 0) ignored.push(position);
+      },
+      loadSnapshot: async () => stored.get(Math.max(...stored.keys())),
+    };
+    return { operations, ignored };
+  }
+
+  test("are refused for a second log", async () => {
+    using hosts = new Hosts({ isConsecutive: true });
+    const { operations } = createStorage(hosts);
+    const starts = [hosts.backend, new LossyLog(() => 1).connect(true)].map((log) =>
+      hosts.start({ init: true, backend: { ...log, ...operations } }),
+    );
+    const reason = { code: "TSO_INVALID_OPTION", message: expect.stringContaining("own storage") };
+    expect(await Promise.allSettled(starts)).toMatchObject([
+      { status: "fulfilled" },
+      { status: "rejected", reason },
+    ]);
+  });
+
+  test.each([
+    ["at one position", 0, 2],
+    ["at different positions", 2, 0],
+  ])("succeed for one log, whose nodes save different bytes %s", async (_, apartMs, collisions) => {
+    using hosts = new Hosts({ isConsecutive: true });
+    const { operations, ignored } = createStorage(hosts);
+    const backend: LogBackend = {
+      ...hosts.backend,
+      ...operations,
+      async *read(from, signal) {
+        await hosts.pass(1);
+        yield* hosts.backend.read(from, signal);
+      },
+    };
+    const starts = [0, 1, 2].map(async (at) => {
+      const journal = new Journal();
+      journal.lines = [{ text: `host ${at}` }];
+      await hosts.pass(at * apartMs);
+      await hosts.write("of another writer");
+      return hosts.start({ init: true, backend }, { journal });
+    });
+    await Promise.all(starts);
+    expect(ignored).toHaveLength(collisions);
   });
 });
 

@@ -243,3 +243,24 @@ describe("a change of the members", () => {
     });
   });
 });
+
+describe("a founder that restarts with the join option", () => {
+  const address = "node-1:7000";
+  const peers = [{ id: 1, address }];
+
+  test.each<[string, number, Partial<PaxosNodeOptions>, string[]]>([
+    ["warns if it was first tried alone", 1, {}, ["node-2:7000"]],
+    ["is quiet if it still has a peer list", 1, { peers }, []],
+    ["is quiet if it names only itself", 1, { join: { through: [address], address } }, []],
+    ["is quiet if it names a member's alias", 3, { join: { through: ["alias:1"], address } }, []],
+  ])("%s", async (_, nodes, options, ignored) => {
+    world = new NodeWorld(nodes);
+    for (const id of world.ids) await world.start(id, { init: nodes === 1 });
+    await world.apply("one");
+    world.crash(1);
+    await joining(1, options);
+    await world.apply("two");
+    const warnings = world.lines.filter(({ event }) => event === "join-ignored");
+    expect(warnings).toMatchObject(ignored.map((join) => ({ level: "warn", join })));
+  });
+});

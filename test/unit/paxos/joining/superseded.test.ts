@@ -223,3 +223,14 @@ test("M10: a torn line of predecessors does not corrupt later lines", async () =
   await (await readLineage(disk, "/data")).addPredecessors(own, [second]);
   expect((await readLineage(disk, "/data")).predecessorsOf(own)).toEqual([second]);
 });
+
+test.each([
+  ["recovered", recoverElsewhere],
+  ["restored", restoreElsewhere],
+])("a %s node with the join option is not told to use an empty directory", async (_, replace) => {
+  await replace();
+  await stop(1);
+  await join(1, at(2), at(8));
+  await world.apply("after");
+  expect(world.lines.filter(({ event }) => event === "join-ignored")).toEqual([]);
+});

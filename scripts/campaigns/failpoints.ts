@@ -34,7 +34,7 @@ const options = readOptions();
 const table = new Table(options.cells);
 const failed: string[] = [];
 const startedAt = performance.now();
-const endsAt = startedAt + 1000 * options.seconds;
+const isOver = (): boolean => performance.now() >= startedAt + 1000 * options.seconds;
 await run(options.injections);
 // Retry once any failure that was not triggered by chance.
 if (options.isComplete) await run(drawInjections(table.missing, options.seed + 1));
@@ -56,7 +56,7 @@ if (failed.length + missing.length > 0) process.exitCode = 1;
 async function run(injections: readonly Injection[]): Promise<void> {
   for (const batch of batchesOf(injections)) {
     let rest = batch;
-    while (rest.length > 0 && performance.now() < endsAt) rest = await runOne(rest);
+    while (rest.length > 0 && !isOver()) rest = await runOne(rest);
   }
 }
 
@@ -73,7 +73,7 @@ async function runOne(batch: readonly Injection[]): Promise<readonly Injection[]
       `${injectionText(injection).padEnd(56)} happened ${happened} of ${reached} times, served again after ${Math.round(servedAgainMs)} ms`,
     );
   };
-  const problems = await runBatch(batch, { seed, endsAt, onOutcome });
+  const problems = await runBatch(batch, { seed, isOver, onOutcome });
   if (problems.length === 0) return [];
   const injected = batch.slice(0, done + 1);
   const command = commandOf(injected, seed);

@@ -3,7 +3,7 @@
  * answers must keep all guarantees, and the nodes must end with the same state. `npm run
  * failpoints` does the same at every failpoint, with every action and on every kind of node.
  *
- * `SECONDS` is how long the last test injects random failures, and `SEED` decides which.
+ * `SEED` decides which random failures the last test injects.
  */
 import { expect, test } from "vitest";
 import { batchesOf, commandOf, runBatch } from "../../support/injections/campaign.ts";
@@ -15,7 +15,7 @@ import {
 } from "../../support/injections/injection.ts";
 import { cellsOf } from "../../support/injections/matrix.ts";
 
-const SECONDS = Number(process.env["SECONDS"] ?? 5);
+const RANDOM_FAILURES = 3;
 const SEED = Number(process.env["SEED"] ?? Date.now() % 1_000_000);
 
 /** Each failure separates a decision from its answer. */
@@ -54,21 +54,26 @@ test.each([
   });
 });
 
-test(`random failures for ${SECONDS} s, anywhere in a cluster, give its clients no wrong answer`, {
-  timeout: 300_000 + 1_000 * SECONDS,
+test(`${RANDOM_FAILURES} random failures, anywhere in a cluster, give its clients no wrong answer`, {
+  timeout: 300_000,
 }, async () => {
   const cells = cellsOf({}).filter(({ role }) => role !== "single");
   const [batch = []] = batchesOf(drawInjections(cells, SEED));
   const done: Injection[] = [];
+  let fired = 0;
   const problems = await runBatch(batch, {
     seed: SEED,
-    endsAt: performance.now() + 1_000 * SECONDS,
-    onOutcome: (injection) => done.push(injection),
+    isOver: () => fired >= RANDOM_FAILURES,
+    onOutcome: (injection, { happened }) => {
+      done.push(injection);
+      if (happened > 0) fired += 1;
+    },
   });
   const command = commandOf(batch.slice(0, done.length + (problems.length > 0 ? 1 : 0)), SEED);
-  process.stdout.write(`${done.length} failures; run them again: ${command}\n`);
-  expect({ problems: problems.length, first: problems.slice(0, 3) }, command).toEqual({
+  process.stdout.write(`${fired} failures; run them again: ${command}\n`);
+  expect({ problems: problems.length, first: problems.slice(0, 3), fired }, command).toEqual({
     problems: 0,
     first: [],
+    fired: RANDOM_FAILURES,
   });
 });

@@ -26,8 +26,8 @@ const NODE_ARGS = ["--shutdown-grace", "1s"] as const;
 
 export interface BatchOptions {
   readonly seed: number;
-  /** No injection begins after this time of `performance.now()`. */
-  readonly endsAt?: number | undefined;
+  /** No injection begins once this returns true. */
+  readonly isOver?: () => boolean;
   readonly onOutcome: (injection: Injection, outcome: Outcome) => void;
 }
 
@@ -120,11 +120,11 @@ async function onCluster(
 
 async function injectAll(
   injections: readonly Injection[],
-  { endsAt, onOutcome }: BatchOptions,
+  { isOver, onOutcome }: BatchOptions,
   inject: (injection: Injection) => Promise<Outcome>,
 ): Promise<void> {
   for (const injection of injections) {
-    if (endsAt !== undefined && performance.now() > endsAt) return;
+    if (isOver?.()) return;
     const outcome = await inject(injection).catch((error: unknown) => {
       throw new Error(
         `${injectionText(injection)}: ${error instanceof Error ? error.stack : error}`,

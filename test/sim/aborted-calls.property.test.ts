@@ -17,6 +17,8 @@ async function abortAfter(cluster: FailoverCluster, client: OracleClient, ms: nu
   );
 }
 
+let abortedInFlight = 0;
+
 property(
   "no client starves, and no number or error.claim is answered twice",
   fc.asyncProperty(
@@ -40,6 +42,7 @@ property(
             } else if (result !== "aborted") {
               expect(result.code).toBe("TSO_OUTCOME_UNKNOWN");
               unknown += 1;
+              abortedInFlight += 1;
               if (result.claim !== undefined) claims.push(result.claim);
             }
           }
@@ -81,7 +84,12 @@ property(
       }
     },
   ),
-  { runs: 30 },
+  {
+    runs: 30,
+    afterRuns: (numRuns) => {
+      expect(abortedInFlight).toBeGreaterThanOrEqual(numRuns);
+    },
+  },
 );
 
 test("an evicted error.claim is refused and takes no number", async () => {

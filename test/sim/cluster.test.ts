@@ -12,6 +12,9 @@ describe.each(PROFILES)("profile %s", (profile) => {
       const report = simulateCluster({ seed, profile });
       expect(report.events).toBeGreaterThanOrEqual(5_000);
       expect(report.undecidedKeys).toBe(0);
+      // A slow run may have no fault other than its slow disks and links.
+      if (profile === "calm" || profile === "slow") return;
+      expect(report.struck.length, "injected faults").toBeGreaterThanOrEqual(3);
     },
   );
 });

@@ -34,6 +34,7 @@ for (const [name, linksOf, falseHints] of kinds) {
         lateCampaigns: 0,
         outside: 0,
       });
+      if (falseHints > 0) expect(report.falseReports).toBeGreaterThan(0);
     },
   );
 }

@@ -45,6 +45,7 @@ describe("on one server", () => {
 
   /** Loses the response to a new client's first lease request, which follows its `getTs`. */
   const loseGrant = (): void => cluster.arm("client", "client/before-delivery=drop@2");
+  const countLostResponses = () => cluster.happened.get("client/before-delivery");
 
   test("a waiter starts within 100 ms of a release, and its TTL starts then", async () => {
     const first = await hold(a);
@@ -89,6 +90,7 @@ describe("on one server", () => {
     expect(lease.assertHeld).toThrow(expect.objectContaining({ code: "TSO_LEASE_LOST" }));
     expect(lease.signal.aborted).toBe(isAborted);
     expect(await result).toBe("result");
+    expect(countLostResponses()).toBe(1);
   });
 
   test("a superseded holder keeps others out after its successor has finished", async () => {
@@ -106,6 +108,7 @@ describe("on one server", () => {
       const granted = await cluster.until("a grant", () => [...(cluster.view?.leases() ?? [])][0]);
       const { lease } = await holding;
       expect(lease.token).toBe(BigInt(granted.id));
+      expect(countLostResponses()).toBe(1);
       cluster.kill(1);
       await cluster.pass(7_900);
       expect(isHeld(lease)).toBe(true);
@@ -119,6 +122,7 @@ describe("on one server", () => {
     await cluster.until("a grant", () => cluster.leaseCount === 1);
     abort.abort("stop");
     await expect(waiting).rejects.toBe("stop");
+    expect(countLostResponses()).toBe(1);
     expect(cluster.leaseCount).toBe(0);
   });
 

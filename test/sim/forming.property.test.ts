@@ -11,6 +11,7 @@ import { HEARD_TICKS } from "../../src/paxos/forming/heard-peers.ts";
 import type { ListedNode } from "../../src/paxos/forming/messages.ts";
 import { addressOf, FormingWorld, listed, type Packet } from "../support/paxos/forming-world.ts";
 import { property } from "../support/property.ts";
+import { Reached } from "../support/reached.ts";
 
 interface Life {
   readonly count: number;
@@ -94,22 +95,25 @@ const strange = fc.record({
   double: fc.option(fc.nat(4), { nil: undefined }),
 });
 
+const faults = { plain: new Reached(), wiped: new Reached(), strange: new Reached() };
+
 property(
   "nodes that crash and lose messages form one cluster in the end",
   fc.property(plain, (life) => {
-    const world = live(life);
+    const world = live(life, faults.plain);
     heal(world);
     const charter = world.formed("1");
     expect(charter?.founders).toHaveLength(life.count);
     for (const name of world.names) expect(world.formed(name), name).toEqual(charter);
     expect(world.reported).toEqual([]);
   }),
+  { afterRuns: faults.plain.require(25, ["lose", "double", "crash"]) },
 );
 
 property(
   "nodes whose disks are wiped form one cluster, or report why they cannot",
   fc.property(wiped, (life) => {
-    const world = live(life);
+    const world = live(life, faults.wiped);
     heal(world);
     for (const name of world.names) {
       const problems = world.forming(name)?.state.problems.size ?? 0;
@@ -122,13 +126,15 @@ property(
     if (world.names.some((name) => world.formed(name) === undefined)) return;
     expect(clusters.size, "no cluster forms with a disk that has heard of another one").toBe(1);
   }),
+  { afterRuns: faults.wiped.require(25, ["lose", "double", "crash", "wipe"]) },
 );
 
 property(
   "nodes with different lists or duplicate ids never form a cluster without the pledge of each of its disks",
   fc.property(strange, (life) => {
-    heal(live(life));
+    heal(live(life, faults.strange));
   }),
+  { afterRuns: faults.strange.require(25, ["lose", "double", "crash"]) },
 );
 
 /**
@@ -143,7 +149,7 @@ function heal(world: FormingWorld): void {
   }
 }
 
-function live({ count, wipes, odd, double, acts }: Life): FormingWorld {
+function live({ count, wipes, odd, double, acts }: Life, reached: Reached): FormingWorld {
   const ids = Array.from({ length: count }, (_, index) => index + 1);
   const world = new FormingWorld();
   for (const id of ids) {
@@ -160,6 +166,11 @@ function live({ count, wipes, odd, double, acts }: Life): FormingWorld {
   for (const name of world.names) world.restart(name);
   for (const [type, at] of acts) {
     if (type === "wipe" && !wipes) continue;
+    if (type === "crash" || type === "wipe") {
+      onNode(world, at, (name) => world.isUp(name) && reached.note(type));
+    } else if (world.net.length > 0) {
+      reached.note(type);
+    }
     ACTS[type](world, at);
     world.net.splice(0, Math.max(0, world.net.length - NET_MAX));
   }

@@ -37,7 +37,8 @@ for (const { keeps, length, ttls, faults, quickRuns, runs } of SETUPS) {
 function expectCoverage(reports: readonly LeaseReport[]): void {
   const outcomes = reports.flatMap((report) => report.outcomes);
   if (reports.length >= 2) expect(outcomes).toContain("returned");
-  if (reports.length < 12) return;
+  // Every setup has at least nine cases in `nightly`.
+  if (reports.length < 9) return;
   for (const each of ["aborted", "TSO_LEASE_LOST", "TSO_LEASE_HELD"]) {
     expect(outcomes).toContain(each);
   }

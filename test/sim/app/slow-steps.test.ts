@@ -54,7 +54,7 @@ test("an archive begins and stays current although its barriers are slow", async
 test("the retry of a void round holds the log, however late it begins", async () => {
   await using cluster = await TestCluster.start(OPTIONS);
   const node = cluster.node(await cluster.serves());
-  cluster.arm("leader", [
+  const delays = cluster.arm("leader", [
     { site: "app/before-propose", action: "delay", ms: 1_200 },
     { site: "app/before-part", action: "delay", ms: 200 },
   ]);
@@ -70,6 +70,7 @@ test("the retry of a void round holds the log, however late it begins", async ()
   isOver = true;
   await competing;
   expect(result).toMatchObject({ status: "fulfilled" });
+  expect(delays.happened.size, "sites that were delayed").toBe(2);
 });
 
 test("a round waits for room in a slow log, instead of running again", async () => {

@@ -59,6 +59,8 @@ interface Stored extends KeyValue {
 
 export class FakeEtcd {
   faultRates: FaultRates | undefined;
+  /** How often each fault has happened. */
+  readonly faultCounts = { lost: 0, late: 0, gone: 0, refused: 0, full: 0, stale: 0 };
   readonly #random: Prng;
   readonly #version: Version;
   readonly #keys = new Map<string, Stored>();
@@ -135,7 +137,7 @@ export class FakeEtcd {
       if (stale === 0 || path !== METHODS.txn.path) return this.#answer(path, request);
       if (!isWrite(request)) {
         lastRead = request;
-        if (known !== undefined && this.#random.chance(stale)) return known;
+        if (known !== undefined && this.#drawFault("stale", this.faultRates)) return known;
       }
       const found = this.#answer(path, request);
       if (isWrite(request)) known = lastRead && this.#answer(path, lastRead);
@@ -165,27 +167,33 @@ export class FakeEtcd {
     };
     if (method.path === METHODS.status.path) return fail(status.PERMISSION_DENIED, "no rights");
     const run = (): Answer => member.answer(method.path, request) as Answer;
-    const { lost = 0, late = 0, gone = 0, refused = 0, full = 0 } = this.faultRates ?? {};
+    const rates = this.faultRates;
     const deadline = "context deadline exceeded";
     await pause(this.#random.below(5));
-    if (this.#random.chance(gone)) {
+    if (this.#drawFault("gone", rates)) {
       await pause(timeoutMs);
       return fail(status.DEADLINE_EXCEEDED, deadline);
     }
-    if (this.#random.chance(late)) {
+    if (this.#drawFault("late", rates)) {
       setTimeout(run, timeoutMs + this.#random.below(3_000));
       await pause(timeoutMs);
       return fail(status.DEADLINE_EXCEEDED, deadline);
     }
-    if (this.#random.chance(refused)) return fail(status.INVALID_ARGUMENT, "refused");
-    if (isWrite(request) && this.#random.chance(full)) {
+    if (this.#drawFault("refused", rates)) return fail(status.INVALID_ARGUMENT, "refused");
+    if (isWrite(request) && this.#drawFault("full", rates)) {
       if (this.#random.chance(0.5)) run();
       return fail(status.RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded");
     }
     const answer = run();
-    if (this.#random.chance(lost)) return fail(status.UNAVAILABLE, "the connection was lost");
+    if (this.#drawFault("lost", rates)) return fail(status.UNAVAILABLE, "the connection was lost");
     await pause(this.#random.below(5));
     return answer;
+  }
+
+  #drawFault(fault: keyof FaultRates, rates: FaultRates | undefined): boolean {
+    const happens = this.#random.chance(rates?.[fault] ?? 0);
+    if (happens) this.faultCounts[fault] += 1;
+    return happens;
   }
 
   async #follow<Request, Answer>(

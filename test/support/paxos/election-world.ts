@@ -59,6 +59,8 @@ export interface ElectionReport {
   readonly lateCampaigns: number;
   /** How many nodes the leader reaches that have not promised its ballot. */
   readonly outside: number;
+  /** How many false reports of a lost connection the nodes received. */
+  readonly falseReports: number;
 }
 
 export interface ElectionRun {
@@ -109,6 +111,7 @@ class ElectionWorld {
   #now = 0;
   #elections = 0;
   #campaigns = 0;
+  #falseReports = 0;
   #lastElectedAt = 0;
   /** The counts when the topology had been fixed for `SETTLE` ticks. */
   #settled = { elections: 0, campaigns: 0 };
@@ -163,6 +166,7 @@ class ElectionWorld {
       settledAfter: Math.max(0, this.#lastElectedAt - CHAOS),
       lateElections: this.#elections - this.#settled.elections,
       lateCampaigns: this.#campaigns - this.#settled.campaigns,
+      falseReports: this.#falseReports,
       outside:
         leader === undefined
           ? 0
@@ -215,6 +219,7 @@ class ElectionWorld {
     ) {
       return;
     }
+    this.#falseReports += 1;
     turn.put({ type: "connection-lost", peer: leader.id, boot: leader.boot });
   }
 

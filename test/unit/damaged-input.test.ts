@@ -85,8 +85,10 @@ test.each([
   ["has bytes after its end", "c4020102"],
   ["is null", "c401c0"],
 ])("a machine's snapshot with a key that %s is rejected as malformed", (_, key) => {
-  const chunk = fromHex(`9201920492c406746f74616c739192${key}c40103`);
-  expect(() => restoreChunk(createState(), chunk)).toThrow(/TSO_WRONG_FORMAT: .* table totals/);
+  const restore = (hex: string) =>
+    restoreChunk(createState(), fromHex(`9201920492c406746f74616c739192${hex}c40103`));
+  expect(() => restore("c40101")).not.toThrow();
+  expect(() => restore(key)).toThrow(/TSO_WRONG_FORMAT: .* table totals/);
 });
 
 test("an entry whose timestamps exceed 64 bits is rejected before its first call runs", () => {
@@ -134,10 +136,15 @@ test("a round that repeats an applied call is rejected", () => {
 });
 
 test.each([
-  ["half a header", "010001"],
-  ["half a row", "010001000002740101"],
-  ["no key", "0100000000017401"],
-  ["null as its key", "01000100000174c001"],
-])("a write with %s is rejected", (_, hex) => {
-  expect(() => [...decodeWrites(fromHex(hex))]).toThrow("TSO_WRONG_FORMAT");
+  ["half a header", "010001", "truncated"],
+  ["half a row", "010001000002740101", "truncated"],
+  ["no key", "0100000000017401", "key"],
+  ["null as its key", "01000100000174c001", "key"],
+])("a write with %s is rejected", (_, hex, reason) => {
+  expect([...decodeWrites(fromHex("010001000001740101"))]).toEqual([
+    { table: "t", key: 1, row: "\x01" },
+  ]);
+  expect(() => [...decodeWrites(fromHex(hex))]).toThrow(
+    new RegExp(`TSO_WRONG_FORMAT: .*${reason}`),
+  );
 });

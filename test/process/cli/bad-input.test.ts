@@ -206,21 +206,40 @@ describe("numbers", () => {
 
 describe("bytes that protobuf does not allow", () => {
   test.each([
-    ["GetTs", "a number cut short", "08ff"],
-    ["GetTs", "a number of eleven bytes", "08ffffffffffffffffffff01"],
-    ["GetTs", "a field of a type that does not exist", "0f01"],
-    ["GetSeq", "a key that ends after the message", "0a056b"],
-    ["GetSeqBatch", "an entry that ends after the message", "0a0a0a016b1001"],
-    ["GetSeq", "a group that never ends", "0a016b10011b"],
-    ["GetSeq", "ten thousand groups", `0a016b1001${"1b".repeat(10_000)}${"1c".repeat(10_000)}`],
+    ["GetTs", "a number cut short", "08ff", "08ff01"],
+    ["GetTs", "a number of eleven bytes", "08ffffffffffffffffffff01", "0881808080808080808000"],
+    ["GetTs", "a field of a type that does not exist", "0f01", "0801"],
+    ["GetSeq", "a key that ends after the message", "0a056b", "0a016b1001"],
+    ["GetSeqBatch", "an entry that ends after the message", "0a0a0a016b1001", "0a050a016b1001"],
+    ["GetSeq", "a group that never ends", "0a016b10011b", "0a016b10011b1c"],
+    [
+      "GetSeq",
+      "ten thousand groups",
+      `0a016b1001${"1b".repeat(10_000)}${"1c".repeat(10_000)}`,
+      "0a016b10011b1c",
+    ],
     // If these were accepted, different decoders could read different requests from the same bytes.
-    ["GetTs", "a field with the number 0, and what follows it", "080100ffff"],
-    ["GetTs", "the end of a group that never began, and what follows it", "08010cffff"],
-    ["GetTs", "a string with the field number 0", "08010200"],
-    ["GetTs", "a field number above the maximum", "88808080800101"],
-    ["GetSeqBatch", "an entry whose last number lies outside it", "0a040a016b1000"],
-    ["GetSeqBatch", "an entry whose last number is also a field after it", "0a040a016b101000"],
-  ])("%s refuses %s", async (method, _, hex) => {
+    ["GetTs", "a field with the number 0, and what follows it", "080100ffff", "0801"],
+    ["GetTs", "the end of a group that never began, and what follows it", "08010cffff", "0801"],
+    ["GetTs", "a string with the field number 0", "08010200", "08011200"],
+    ["GetTs", "a field number above the maximum", "88808080800101", "0801f8ffffff0f01"],
+    [
+      "GetSeqBatch",
+      "an entry whose last number lies outside it",
+      "0a040a016b1000",
+      "0a050a016b1001",
+    ],
+    [
+      "GetSeqBatch",
+      "an entry whose last number is also a field after it",
+      "0a040a016b101000",
+      "0a050a016b10101000",
+    ],
+  ])("%s refuses %s", async (method, _, hex, control) => {
+    expect(await served.client.send(method, Buffer.from(control, "hex"))).toMatchObject({
+      code: status.OK,
+    });
+    before = new Map(served.driver.view().sequences());
     const reply = await served.client.send(method, Buffer.from(hex, "hex"));
     expect(reply).toMatchObject({
       code: status.INVALID_ARGUMENT,

@@ -348,6 +348,19 @@ describe("a peer that dials", () => {
     ]);
   });
 
+  test("is welcomed with a hello at every limit", async () => {
+    const { transport } = await opened(1);
+    const peer = raw(transport.address);
+    peer.sendBytes(
+      rawHello({
+        boot: BigInt(Number.MAX_SAFE_INTEGER),
+        channels: Array.from({ length: CHANNELS_MAX }, () => "a".repeat(CHANNEL_NAME_MAX)),
+        formats: Array.from({ length: FORMATS_MAX }, () => 1),
+      }),
+    );
+    await expect.poll(() => peer.responses[0]).toMatchObject({ type: "welcome" });
+  });
+
   test.each([
     ["no known type of frame", Buffer.from([0x3a, 1, 0])],
     ["empty", Buffer.alloc(0)],

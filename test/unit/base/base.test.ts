@@ -54,13 +54,14 @@ describe("UTF-8", () => {
   );
 
   test.each([
-    ["a continuation byte alone", [0x80]],
-    ["a character cut short", [0xe2, 0x82]],
-    ["a longer form than needed", [0xc0, 0x80]],
-    ["a surrogate", [0xed, 0xa0, 0x80]],
-    ["beyond U+10FFFF", [0xf4, 0x90, 0x80, 0x80]],
-    ["a byte that never occurs in UTF-8", [0x61, 0xff]],
-  ])("decoding refuses malformed input: %s", (_, bytes) => {
+    ["a continuation byte alone", [0x80], [0xc2, 0x80]],
+    ["a character cut short", [0xe2, 0x82], [0xe2, 0x82, 0xac]],
+    ["a longer form than needed", [0xc0, 0x80], [0xc2, 0x80]],
+    ["a surrogate", [0xed, 0xa0, 0x80], [0xed, 0x9f, 0xbf]],
+    ["beyond U+10FFFF", [0xf4, 0x90, 0x80, 0x80], [0xf4, 0x8f, 0xbf, 0xbf]],
+    ["a byte that never occurs in UTF-8", [0x61, 0xff], [0x61, 0x7f]],
+  ])("decoding refuses malformed input: %s", (_, bytes, control) => {
+    expect(decodeUtf8Strict(Uint8Array.from(control))).toBe(Buffer.from(control).toString());
     expect(decodeUtf8Strict(Uint8Array.from(bytes))).toBeUndefined();
   });
 

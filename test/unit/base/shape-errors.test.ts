@@ -66,37 +66,39 @@ checkShape("union", figure, anyFigure);
 checkShape("empty", empty, fc.constant({}));
 
 describe("a value that does not fit its shape is refused", () => {
-  test.each<readonly [string, Shape<unknown>, unknown]>([
-    ["a number above its maximum", whole(5), 6],
-    ["a negative number", whole(), -1],
-    ["a fraction", whole(), 0.5],
-    ["not a number", whole(), Number.NaN],
-    ["a number that is not exact", whole(), 2 ** 53],
-    ["a bigint for a number", whole(), 5n],
-    ["a number for a bigint", u64, 5],
-    ["a negative bigint", u64, -1n],
-    ["a bigint of 65 bits", u64, 2n ** 64n],
-    ["an epoch with a half of 65 bits", epochShape, [2n ** 64n, 0n]],
-    ["half an epoch", epochShape, [1n]],
-    ["a lone surrogate", text, "\ud800"],
-    ["a number instead of a string", text, 5],
-    ["a string instead of bytes", bytes, "five"],
-    ["an unknown index", oneOf(["red"]), 1],
-    ["an index before the first", oneOf(["red"]), -1],
-    ["a name for an index", oneOf(["red"]), "red"],
-    ["a scalar instead of a list", list(whole()), 5],
-    ["a field too few", point, [1]],
-    ["a field too many", point, [1, null, 2]],
-    ["fields by name", point, { x: 1 }],
-    ["null in a required field", point, [null, null]],
-    ["an unknown tag", figure, [2, [[1, null]]]],
-    ["a non-numeric tag", figure, ["1", [[1, null]]]],
-    ["a tag alone", figure, [1]],
-    ["a case by name", figure, ["none", []]],
-    ["another case's fields", figure, [9, [[]]]],
-    ["nothing", figure, null],
-    ["a field in an empty record", empty, [1]],
-  ])("%s", (_, shape, raw) => {
+  test.each<readonly [string, Shape<unknown>, raw: unknown, control: unknown]>([
+    ["a number above its maximum", whole(5), 6, 5],
+    ["a negative number", whole(), -1, 0],
+    ["a fraction", whole(), 0.5, 1],
+    ["not a number", whole(), Number.NaN, 0],
+    ["a number that is not exact", whole(), 2 ** 53, 2 ** 53 - 1],
+    ["a bigint for a number", whole(), 5n, 5],
+    ["a number for a bigint", u64, 5, 5n],
+    ["a negative bigint", u64, -1n, 0n],
+    ["a bigint of 65 bits", u64, 2n ** 64n, 2n ** 64n - 1n],
+    ["an epoch with a half of 65 bits", epochShape, [2n ** 64n, 0n], [2n ** 64n - 1n, 0n]],
+    ["half an epoch", epochShape, [1n], [1n, 0n]],
+    ["a lone surrogate", text, fromHex("eda080"), fromHex("ed9fbf")],
+    ["a string instead of its bytes", text, "a", fromHex("61")],
+    ["a number instead of a string", text, 5, fromHex("35")],
+    ["a string instead of bytes", bytes, "five", fromHex("05")],
+    ["an unknown index", oneOf(["red"]), 1, 0],
+    ["an index before the first", oneOf(["red"]), -1, 0],
+    ["a name for an index", oneOf(["red"]), "red", 0],
+    ["a scalar instead of a list", list(whole()), 5, [5]],
+    ["a field too few", point, [1], [1, null]],
+    ["a field too many", point, [1, null, 2], [1, null]],
+    ["fields by name", point, { x: 1 }, [1, null]],
+    ["null in a required field", point, [null, null], [1, null]],
+    ["an unknown tag", figure, [2, [[1, null]]], [1, [[1, null]]]],
+    ["a non-numeric tag", figure, ["1", [[1, null]]], [1, [[1, null]]]],
+    ["a tag alone", figure, [1], [1, [[1, null]]]],
+    ["a case by name", figure, ["none", []], [9, []]],
+    ["another case's fields", figure, [9, [[]]], [7, [[]]]],
+    ["nothing", figure, null, [9, []]],
+    ["a field in an empty record", empty, [1], []],
+  ])("%s", (_, shape, raw, control) => {
+    expect(() => shape.read(control)).not.toThrow();
     expect(() => shape.read(raw)).toThrow(OracleError);
     expect(() => shape.read(raw)).toThrow("TSO_WRONG_FORMAT: expected");
   });
@@ -122,6 +124,7 @@ test("a later version is refused by its number; an earlier or missing one is mal
     "TSO_WRONG_FORMAT: a number has format 4, and this release reads up to 3",
   );
   expect(() => codec.decode(fromHex("9204c3")), "whatever its value is").toThrow("has format 4");
+  expect(codec.decode(fromHex("920305"))).toBe(5);
   for (const hex of ["920205", "9203", "93030505", "05", "c0", "80", ""]) {
     expect(() => codec.decode(fromHex(hex))).toThrow("TSO_WRONG_FORMAT: a number is malformed");
   }
@@ -156,8 +159,12 @@ test("endless nesting is refused, and the next value is decoded as usual", () =>
 
 test("a length beyond the end is refused before any memory is allocated for it", () => {
   const codec = createCodec<unknown>("a list", 1, list(bytes));
+  expect(codec.decode(fromHex("9201dd00000001c600000000"))).toEqual([new Uint8Array()]);
+  const cause = expect.objectContaining({ message: expect.stringContaining("an unexpected end") });
   for (const length of ["ddffffffff", "dd01ffffff", "91c6ffffffff", "91dbffffffff", "dfffffffff"]) {
-    expect(tryDecode(codec, fromHex(`9201${length}`)), length).toBeUndefined();
+    expect(() => codec.decode(fromHex(`9201${length}`)), length).toThrow(
+      expect.objectContaining({ code: "TSO_WRONG_FORMAT", cause }),
+    );
   }
 });
 

@@ -64,12 +64,13 @@ test("an entry is the same bytes in every release", () => {
   expect(toHex(bytes)).toBe("92649292c4066f7261636c65c402010292c403617070c400");
 });
 
-test.each<readonly [string, string]>([
-  ["no parts", "926490"],
-  ["17 parts", `9264dc0011${"92c40161c400".repeat(17)}`],
-  ["an invalid channel name", "92649192c40141c400"],
-  ["an empty channel name", "92649192c400c400"],
-])("an entry with %s is malformed, regardless of the known channels", (_, hex) => {
+test.each([
+  ["no parts", "926490", "92649192c40161c400"],
+  ["17 parts", `9264dc0011${"92c40161c400".repeat(17)}`, `9264dc0010${"92c40161c400".repeat(16)}`],
+  ["an invalid channel name", "92649192c40141c400", "92649192c40161c400"],
+  ["an empty channel name", "92649192c400c400", "92649192c40161c400"],
+])("an entry with %s is malformed, regardless of the known channels", (_, hex, control) => {
+  expect(tryDecode(frameCodec, fromHex(control))).toBeDefined();
   expect(tryDecode(frameCodec, fromHex(hex))).toBeUndefined();
   expect(() => frameCodec.decode(fromHex(hex))).toThrow("an entry of an envelope is malformed");
 });

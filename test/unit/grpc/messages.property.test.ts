@@ -102,6 +102,16 @@ property(
 );
 
 test.each([
+  ["gzip", prefixed(gzipSync(new Uint8Array(MESSAGE_MAX)), 1)],
+  ["deflate", prefixed(deflateSync(new Uint8Array(MESSAGE_MAX)), 1)],
+  ["identity", prefixed(new Uint8Array(MESSAGE_MAX), 0)],
+])("a message at the size limit is accepted in the encoding %s", (encoding, octets) => {
+  const { messages, ...reading } = startReading(encoding);
+  expect(reading.read(octets)).toBeUndefined();
+  expect(messages).toHaveLength(1);
+});
+
+test.each([
   [
     "above the size limit once decompressed",
     "gzip",

@@ -431,6 +431,18 @@ const malformed: readonly (readonly [what: string, fields: readonly Field[]])[] 
   ["a length that is no number", [...REQUEST, ["content-length", "-1"]]],
 ];
 
+test("a request with inner white space, te: trailers and one length is accepted", () => {
+  const server = openConnection({ role: "server" });
+  const fields: Field[] = [
+    ...REQUEST,
+    ["name", "a \tb"],
+    ["te", "trailers"],
+    ["content-length", "1"],
+  ];
+  expect(errorsIn(server.answer(headers(1, fields)))).toEqual([]);
+  expect(server.events).toHaveLength(1);
+});
+
 describe("a request is malformed by", () => {
   test.each(malformed)("%s", (_, fields) => {
     const server = openConnection({ role: "server" });

@@ -66,19 +66,24 @@ test("the blocks of a commit end where a sequence does", () => {
 const utf8 = (names: string) => `${withNames(names, HEAD.replace("9204920f95", "9206921196"))}c0`;
 
 test.each([
-  ["no names", withNames("")],
-  ["8,193 names", withNames("0000".repeat(8_193))],
-  ["a first name that shares a prefix", withNames("010161")],
-  ["a prefix longer than the previous name", withNames("0001610200")],
-  ["a truncated name", withNames("000261")],
-  ["a name without its second length", withNames("00016101")],
-  ["a name of 256 bytes", withNames(`00ff${"61".repeat(255)}ff0161`)],
-  ["a name that is not ASCII in format 4", withNames("0002c3a9")],
-  ["half a character", utf8("00036fc3a90200")],
-  ["a surrogate", utf8("0003eda080")],
-  ["an overlong character", utf8("0002c1a1")],
-  ["too few dates", COMMANDS[5].replace("c40c060504030201", "c406")],
-])("a command with %s is malformed", (_, hex) => {
+  ["no names", withNames(""), withNames("0000")],
+  ["8,193 names", withNames("0000".repeat(8_193)), withNames("0000".repeat(8_192))],
+  ["a first name that shares a prefix", withNames("010161"), withNames("000161")],
+  ["a prefix longer than the previous name", withNames("0001610200"), withNames("0001610100")],
+  ["a truncated name", withNames("000261"), withNames("000161")],
+  ["a name without its second length", withNames("00016101"), withNames("0001610100")],
+  [
+    "a name of 256 bytes",
+    withNames(`00ff${"61".repeat(255)}ff0161`),
+    withNames(`00ff${"61".repeat(255)}fe0161`),
+  ],
+  ["a name that is not ASCII in format 4", withNames("0002c3a9"), utf8("0002c3a9")],
+  ["half a character", utf8("00036fc3a90200"), utf8("00036fc3a90300")],
+  ["a surrogate", utf8("0003eda080"), utf8("0003ed9fbf")],
+  ["an overlong character", utf8("0002c1a1"), utf8("0002c2a1")],
+  ["too few dates", COMMANDS[5].replace("c40c060504030201", "c406"), COMMANDS[5]],
+])("a command with %s is malformed", (_, hex, control) => {
+  expect(commandCodec.decode(fromHex(control)).type).toBe("claim-blocks");
   expect(() => commandCodec.decode(fromHex(hex))).toThrow("an oracle command is malformed");
 });
 

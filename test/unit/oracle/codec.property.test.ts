@@ -110,15 +110,18 @@ test("two keys that differ in a lone surrogate are not written as one", () => {
   }
 });
 
-test("a number beyond 64 bits is refused", () => {
-  const beyond = `c7094201${"00".repeat(8)}`; // 2^64, by an extension of msgpack
-  for (const hex of [
-    `92019205 93c0a161${beyond}`,
-    `9201920392 92${beyond}${beyond}05`,
-    `9201920392 92${beyond}cf${"00".repeat(8)}05`,
-  ]) {
-    expect(tryDecode(commandCodec, fromHex(hex.replaceAll(" ", ""))), hex).toBeUndefined();
-  }
+const U64_ZERO = `cf${"00".repeat(8)}`;
+
+test.each<[string, (number: string) => string]>([
+  ["a first value", (number) => `9201920593c0c40161${number}`],
+  ["the upper half of an epoch", (number) => `920192039292${number}${U64_ZERO}05`],
+  ["the lower half of an epoch", (number) => `920192039292${U64_ZERO}${number}05`],
+])("%s must be an unsigned 64-bit number", (_, toCommand) => {
+  const decode = (number: string) => tryDecode(commandCodec, fromHex(toCommand(number)));
+  expect(decode(`cf${"ff".repeat(8)}`), "2^64 - 1").toBeDefined();
+  expect(decode(`c7094201${"00".repeat(8)}`), "2^64 in msgpackr's extension").toBeUndefined();
+  expect(decode("cb43f0000000000000"), "2^64 as a float").toBeUndefined();
+  expect(decode(`d3${"ff".repeat(8)}`), "-1").toBeUndefined();
 });
 
 test.each([
@@ -133,12 +136,10 @@ test.each([
   ["a string", "a135"],
   ["an extension of an unknown type", "d40100"],
 ])("%s is refused as a time", (_, hex) => {
-  expect(
-    tryDecode(
-      commandCodec,
-      fromHex(`92019203 92 92cf${"00".repeat(8)}cf${"00".repeat(8)} ${hex}`.replaceAll(" ", "")),
-    ),
-  ).toBeUndefined();
+  const decode = (time: string) =>
+    tryDecode(commandCodec, fromHex(`920192039292${U64_ZERO}${U64_ZERO}${time}`));
+  expect(decode("05")).toMatchObject({ value: { now: 5 } });
+  expect(decode(hex)).toBeUndefined();
 });
 
 test("bytes are a Uint8Array and never a Buffer, whichever they were decoded from", () => {

@@ -59,6 +59,29 @@ test.each([
   deepStrictEqual(decodeValue(Buffer.from(hex, "hex")), new Date(unixMs));
 });
 
+// The pinned msgpackr writes the released bytes by itself, so an extension imitates 2.1.4. An
+// extension cannot be removed, which is why this needs a separate process.
+test("Dates after 2106 keep their released bytes if msgpackr prefers the 64-bit form", () => {
+  const values = new URL("../../../../src/machine/encoding/values.ts", import.meta.url);
+  const program = `
+    import { addExtension, pack } from "msgpackr/index-no-eval";
+    addExtension({ Class: Date, type: -1, pack(date) {
+      const bytes = Buffer.alloc(8);
+      bytes.writeBigUInt64BE((BigInt((date % 1000) * 1e6) << 34n) | (BigInt(+date) / 1000n));
+      return bytes;
+    } });
+    const { encodeValue } = await import("${values}");
+    for (const date of [new Date(2 ** 32 * 1000), new Date(2 ** 34 * 1000 - 1)]) {
+      console.log(pack(date).toString("hex"), encodeValue("a date", date).toString("hex"));
+    }`;
+  const args = ["--import", "tsx", "--input-type=module", "--eval", program];
+  const output = execFileSync(process.execPath, args, { encoding: "utf8" });
+  expect(output.trim().split("\n")).toEqual([
+    "d7ff0000000100000000 c70cff000000000000000100000000",
+    "d7ffee2e1f03ffffffff c70cff3b8b87c000000003ffffffff",
+  ]);
+});
+
 test("Dates after 2106 have msgpackr's bytes while its buffer grows", () => {
   check(Array.from({ length: 10_000 }, (_, at) => new Date(2 ** 32 * 1_000 + at)));
 });
@@ -157,11 +180,28 @@ test("the limits of size and depth are exact", () => {
 });
 
 test.each([
-  ...["", "0000", "c1", "ca00000000", "cb7ff8000000000000", "a1ff", "a3eda080", "810101"],
-  ...["ddffffffff", "dfffffffff", "dbffffffff", "c6ffffffff", "81a95f5f70726f746f5f5f80"],
-  ...["d40001", "d4ffff", "d60100000000", "d7ff0000000400000000", "d7ffee6b280000000000"],
-  ...["c705ff0000000000000000", "c70cff000000007fffffffffffffff"],
-])("the bytes '%s' are malformed", (hex) => {
+  ["no value", "", "00"],
+  ["a trailing byte", "0000", "00"],
+  ["an unused type", "c1", "c0"],
+  ["a 32-bit float", "ca00000000", "cb0000000000000000"],
+  ["NaN", "cb7ff8000000000000", "cb7ff0000000000000"],
+  ["invalid UTF-8", "a1ff", "a17f"],
+  ["a surrogate", "a3eda080", "a3ed9fbf"],
+  ["a number as a field name", "810101", "81a13101"],
+  ["a truncated list", "ddffffffff", "dd00000000"],
+  ["a truncated object", "dfffffffff", "df00000000"],
+  ["a truncated string", "dbffffffff", "db00000000"],
+  ["a truncated byte array", "c6ffffffff", "c600000000"],
+  ["the field __proto__", "81a95f5f70726f746f5f5f80", "81a95f5f70726f746f5f6180"],
+  ["undefined with a payload", "d40001", "d40000"],
+  ["a date of one byte", "d4ffff", "d6ff000000ff"],
+  ["an unknown extension", "d60100000000", "d6ff00000000"],
+  ["a fraction of a millisecond", "d7ff0000000400000000", "d7ff003d090000000000"],
+  ["a whole second in nanoseconds", "d7ffee6b280000000000", "d7ffee2e1f0000000000"],
+  ["a date of five bytes", "c705ff0000000000000000", "c708ff0000000000000000"],
+  ["a date out of range", "c70cff000000007fffffffffffffff", "c70cff00000000000007dba8218000"],
+])("bytes with %s are malformed", (_, hex, control) => {
+  expect(() => decodeValue(Buffer.from(control, "hex"))).not.toThrow();
   expect(() => decodeValue(Buffer.from(hex, "hex"))).toThrow(WRONG_FORMAT);
 });
 

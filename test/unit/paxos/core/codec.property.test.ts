@@ -247,35 +247,58 @@ describe("a number, reason or type outside its range is neither encoded nor deco
     expect(messageCodec.decode(decide(most, 0xffff, 0xffff_ffff, most))).toEqual(edge);
   });
 
-  test.each<readonly [string, Uint8Array]>([
-    ["a round of 54 bits", decide(most + 1, 0, 1, 1)],
-    ["a round that is a fraction", decide(0.5, 0, 1, 1)],
-    ["a round in 64 bits", decide(2n ** 40n, 0, 1, 1)],
-    ["a negative round", decide(-1, 0, 1, 1)],
-    ["a prio of 17 bits", decide(1, 0x1_0000, 1, 1)],
-    ["a node of 33 bits", decide(1, 0, 0x1_0000_0000, 1)],
-    ["a slot below 0", decide(1, 0, 1, -1)],
-    ["no ballot", raw([11, [null, 1]])],
-    ["a field too few", raw([11, [b]])],
-    ["a field too many", raw([11, [b, 1, null]])],
-    ["an unknown type", raw([0, [b, 1]])],
-    ["a type after the last", raw([17, [b, 1]])],
-    ["an unknown reason", raw([5, [b, 5, b, 0]])],
-    ["a cut of 33 bits", raw([9, [b, 1, 0x1_0000_0000]])],
-    ["a chain of 33 bits", raw([8, [b, 1, 0x1_0000_0000, [], 0]])],
-    ["a number for a boolean", raw([2, [1, b, null, 1, 0, 0, 0, null, 0, null]])],
-    ["a string instead of a record", raw([8, [b, 0, 0, ["a record"], 0]])],
-    ["one record for a list", raw([8, [b, 0, 0, new Uint8Array(38), 0]])],
+  const valid = raw([11, [b, 1]]);
+  const withRole = (role: number) => {
+    const member = (id: number, role: number) => [id, Buffer.from(`${id}`), role, Buffer.of(), 0];
+    return raw([4, [b, b, 0, b, 0, b, 0, 0, [0, 0, [member(1, 0), member(2, role)], 3], null]]);
+  };
+
+  test.each<readonly [string, bytes: Uint8Array, control: Uint8Array]>([
+    ["a round of 54 bits", decide(most + 1, 0, 1, 1), decide(most, 0, 1, 1)],
+    ["a round that is a fraction", decide(0.5, 0, 1, 1), decide(1, 0, 1, 1)],
+    ["a round in 64 bits", decide(2n ** 40n, 0, 1, 1), decide(2 ** 40, 0, 1, 1)],
+    ["a negative round", decide(-1, 0, 1, 1), decide(0, 0, 1, 1)],
+    ["a prio of 17 bits", decide(1, 0x1_0000, 1, 1), decide(1, 0xffff, 1, 1)],
+    ["a node of 33 bits", decide(1, 0, 0x1_0000_0000, 1), decide(1, 0, 0xffff_ffff, 1)],
+    ["a slot below 0", decide(1, 0, 1, -1), decide(1, 0, 1, 0)],
+    ["no ballot", raw([11, [null, 1]]), valid],
+    ["a field too few", raw([11, [b]]), valid],
+    ["a field too many", raw([11, [b, 1, null]]), valid],
+    ["an unknown reason", raw([5, [b, 5, b, 0]]), raw([5, [b, 0, b, 0]])],
+    ["a cut of 33 bits", raw([9, [b, 1, 0x1_0000_0000]]), raw([9, [b, 1, 0xffff_ffff]])],
     [
-      "an unknown role",
-      raw([
-        4,
-        [b, b, 0, b, 0, b, 0, 0, [0, 0, [[1, new Uint8Array(), 2, new Uint8Array(), 0]], 1], null],
-      ]),
+      "a chain of 33 bits",
+      raw([8, [b, 1, 0x1_0000_0000, [], 0]]),
+      raw([8, [b, 1, 0xffff_ffff, [], 0]]),
     ],
-  ])("%s", (_, bytes) => {
+    [
+      "a number for a boolean",
+      raw([2, [1, b, null, 1, true, 0, 0, 0, null, 0, null]]),
+      raw([2, [1, b, null, true, true, 0, 0, 0, null, 0, null]]),
+    ],
+    [
+      "a string instead of a record",
+      raw([8, [b, 0, 0, ["a record"], 0]]),
+      raw([8, [b, 0, 0, [], 0]]),
+    ],
+    [
+      "one record for a list",
+      raw([8, [b, 0, 0, new Uint8Array(38), 0]]),
+      raw([8, [b, 0, 0, [], 0]]),
+    ],
+    ["an unknown role", withRole(2), withRole(1)],
+  ])("%s", (_, bytes, control) => {
+    expect(() => messageCodec.decode(control)).not.toThrow();
     expect(() => messageCodec.decode(bytes)).toThrow(
       "TSO_WRONG_FORMAT: a paxos message is malformed",
+    );
+  });
+
+  // A known type with other fields is malformed too, so only the cause shows that a type is unknown.
+  test.each([0, 22])("the unknown type %i", (type) => {
+    const cause = expect.objectContaining({ message: expect.stringContaining("a known tag") });
+    expect(() => messageCodec.decode(raw([type, [b, 1]]))).toThrow(
+      expect.objectContaining({ code: "TSO_WRONG_FORMAT", cause }),
     );
   });
 

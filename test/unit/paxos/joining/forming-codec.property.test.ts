@@ -223,6 +223,21 @@ describe("an invalid charter is neither encoded nor decoded", () => {
 });
 
 describe("an invalid forming message is refused", () => {
+  test("the same messages are accepted within the limits", () => {
+    const address = "a".repeat(ADDRESS_LENGTH_MAX);
+    const messages: FormingMessage[] = [
+      {
+        type: "form-hello",
+        list: Array.from({ length: 7 }, (_, id) => ({ id: id as NodeId, address })),
+      },
+      { type: "form-hello", list: [], heard: idOf("a") },
+      { type: "pledged", clusterId: idOf("c") },
+    ];
+    for (const each of messages) {
+      expect(formingCodec.decode(formingCodec.encode(each))).toEqual(each);
+    }
+  });
+
   test.each<readonly [string, FormingMessage]>([
     [
       "a list of eight nodes",

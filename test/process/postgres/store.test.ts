@@ -213,6 +213,7 @@ describe.skipIf(isMissing("postgres"))("a store on PostgreSQL", () => {
     disturbOnce(relay, "execute ", { type: "truncate" });
     await until("the leader is cut off", () => first.problem);
     expect(await (await scene.serve(postgres.url, { schema })).take()).toEqual([3]);
+    relay.reconnect(); // or closing the first server waits for its writes to time out
   });
 
   test("a server that vanishes while it creates the tables leaves no lock", async ({ scene }) => {

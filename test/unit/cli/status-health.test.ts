@@ -387,6 +387,13 @@ describe("the cluster's health, derived from the responses of all nodes", () => 
   }
 });
 
+test("the advice for a standby that knows no leader names a shared --advertise", () => {
+  const twin = { role: StatusResponse_Role.ROLE_UNKNOWN, serving: false, epoch: undefined };
+  expect(readCluster([server("a:1", {}), server("b:1", twin)]).findings).toContainEqual(
+    expect.objectContaining({ advice: expect.stringContaining("--advertise") }),
+  );
+});
+
 test("a follower that answered after the leader is not ahead of it", () => {
   const { nodes } = readCluster([
     node(2, { leader: 2 }),

@@ -33,7 +33,12 @@ export class DirectCallers {
   async #call(endpoint: string): Promise<void> {
     let stubs = new Stubs(endpoint);
     while (!this.#isOver) {
-      const answers = await Promise.all([this.#getTs(stubs), this.#getFrontier(stubs)]);
+      const answers = await Promise.all([
+        this.#getTs(stubs),
+        this.#getFrontier(stubs),
+        // Without an invalid request, a healthy leader may never reach `server/before-refusal`.
+        stubs.ask(stubs.tso, stubs.tso.getTs, { count: 0 }, DEADLINE_MS),
+      ]);
       if (answers.some((answer) => !answer.ok && answer.error.code === status.UNAVAILABLE)) {
         stubs.close(); // A refused channel would back off before reconnecting.
         stubs = new Stubs(endpoint);

@@ -14,7 +14,7 @@ const REQUIRED = [
   ...["applied", "unknown: aborted", "unknown: closed", "not-applied: aborted"],
   ...["not-applied: epoch-differs", "not-applied: closed"],
   ...["confirmed", "not confirmed", "barrier waited", "barrier failed", "hold", "backup"],
-  ...["applied during a capture", "write failed"],
+  ...["applied during a capture", "write failed", "applied late: aborted"],
 ];
 /** Fewer than half of the cases reach these branches, so only a long run must. */
 const RARE = ["not-applied: overloaded", "snapshot-installed"];

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect } from "vitest";
 import { property } from "../../support/property.ts";
-import { anyPlan, checkAnswers } from "./answers.ts";
+import { anyLatePlan, anyPlan, checkAnswers } from "./answers.ts";
 
 const QUICK_RUNS = 80;
 const reached = new Set<string>();
@@ -28,6 +28,27 @@ property(
         ),
       ];
       expect(required.filter((name) => !reached.has(name))).toEqual([]);
+    },
+  },
+);
+
+const LATE_RUNS = 60;
+const reachedLate = new Set<string>();
+
+property(
+  "an abandoned request contradicts no answer, whether it arrives before or after the next ones",
+  fc.asyncProperty(fc.noBias(anyLatePlan), (plan) => checkAnswers(plan, reachedLate)),
+  {
+    runs: LATE_RUNS,
+    quickRuns: LATE_RUNS,
+    afterRuns(numRuns) {
+      if (numRuns < LATE_RUNS) return;
+      const required = [
+        ...["aborted", "deadline", "snapshot", "closed"].map((reason) => `applied late: ${reason}`),
+        ...["aborted", "deadline", "snapshot"].map((reason) => `overtaken: ${reason}`),
+        ...["an overdue compaction", "a relayed message"],
+      ];
+      expect(required.filter((name) => !reachedLate.has(name))).toEqual([]);
     },
   },
 );

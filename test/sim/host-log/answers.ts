@@ -9,13 +9,14 @@ import { withResolvers } from "../../../src/base/resolvers.ts";
 import { frameCodec } from "../../../src/envelope/frame.ts";
 import { HostLogNode } from "../../../src/host-log/node.ts";
 import type { LogBackend } from "../../../src/host-log/options.ts";
-import type { LogRecord } from "../../../src/host-log/record.ts";
+import { decodeRecord, isRecord, type LogRecord } from "../../../src/host-log/record.ts";
 import type { Entry } from "../../../src/host-log/replica.ts";
 import { takeBlocks } from "../../../src/index.ts";
 import type { StateMachine } from "../../../src/log.ts";
 import { FaultyProcess, REQUEST_FAULTS } from "../../support/host-log/faulty-process.ts";
 import { Hosts, Journal } from "../../support/host-log/hosts.ts";
-import { createMachine, Witness } from "./witness.ts";
+import { anyStall, Stall } from "./stall.ts";
+import { createMachine, readText, Witness } from "./witness.ts";
 
 const IDS = [1, 2, 3] as const;
 const NUMBER = { channel: "oracle", command: takeBlocks({ key: "receipts", count: 1 }) };
@@ -68,12 +69,48 @@ export const anyPlan = fc.record({
   history: fc.constantFrom(0, 0, 1, 3),
   options: fc.record({
     electionTimeoutMs: fc.constantFrom(300, 300, 600, Number.POSITIVE_INFINITY),
-    deadlineMs: fc.constantFrom(150, 400, 2_000),
+    deadlineMs: fc.constantFrom<number>(150, 400, 2_000),
     snapshotEntries: fc.constantFrom(2, 10, undefined),
   }),
   steps: fc.array(anyStep, { minLength: 3, maxLength: 8 }),
 });
-type Plan = typeof anyPlan extends fc.Arbitrary<infer T> ? T : never;
+
+/** A wait that a node gives up, although its request still takes effect. */
+const anyAbandonment = fc.record({
+  target: fc.constantFrom("leader", "leader", "follower"),
+  cause: fc.constantFrom(
+    ...(["deadline", "deadline", "unread", "unread", "snapshot", "snapshot", "snapshot"] as const),
+    ...(["close", "retire", "depose", "lead"] as const),
+  ),
+  stall: anyStall,
+});
+
+export const anyLatePlan = fc
+  .record({
+    plan: anyPlan,
+    deadlineMs: fc.constantFrom(150, 250),
+    abandonments: fc.array(anyAbandonment, { minLength: 2, maxLength: 4 }),
+    /** The request of a final `compact()` that outlasts its time limit. */
+    overdue: fc.oneof(
+      { weight: 4, arbitrary: fc.constant(undefined) },
+      fc.constantFrom("saveSnapshot", "trim"),
+    ),
+  })
+  .map(
+    ({ plan, deadlineMs, ...late }): Plan => ({
+      ...plan,
+      options: { ...plan.options, deadlineMs },
+      steps: [],
+      late,
+    }),
+  );
+
+type Drawn<A> = A extends fc.Arbitrary<infer T> ? T : never;
+type Abandonment = Drawn<typeof anyAbandonment>;
+type Overdue = "saveSnapshot" | "trim";
+interface Plan extends Drawn<typeof anyPlan> {
+  readonly late?: { abandonments: readonly Abandonment[]; overdue: Overdue | undefined };
+}
 
 /** One start of a node. */
 interface Start {
@@ -81,6 +118,9 @@ interface Start {
   readonly process: FaultyProcess;
   readonly journal: Journal;
   log?: HostLogNode;
+  stall?: Stall;
+  /** The highest serial of its records that the log has received. */
+  arrivedThrough: number;
   /** The position that it had reached at the last check. */
   position: number;
   restores: number;
@@ -114,6 +154,13 @@ class Run {
   /** The epoch that each proposal has named, in the order of the calls. */
   readonly #proposed = new Map<string, Epoch | undefined>();
   readonly #notApplied: string[] = [];
+  /** The reason for each unknown outcome whose command had not reached the log by then. */
+  readonly #abandoned = new Map<string, string>();
+  /** The last record in which each command was sent. */
+  readonly #carriers = new Map<string, Uint8Array>();
+  readonly #arrived = new Set<string>();
+  /** Whether the relay has accepted each message, by the number with which it begins. */
+  readonly #relayed: boolean[] = [];
   readonly #epochs: Epoch[] = [];
   readonly #unanswered = new Map<Promise<unknown>, Start>();
   #leader: Start | undefined;
@@ -143,8 +190,67 @@ class Run {
         if (at === 0) await hosts.pass(hosts.prng.below(3)).then(() => this.#inject(step));
       }
     }
+    const { abandonments = [], overdue } = this.#plan.late ?? {};
+    for (const each of abandonments) await this.#abandonRecord(each);
+    if (overdue !== undefined) await this.#abandonCompaction(overdue);
     await this.#awaitAnswers();
     this.#checkHistory();
+  }
+
+  async #abandonRecord({ target, cause, stall: stallPlan }: Abandonment): Promise<void> {
+    const hosts = this.#hosts;
+    const { deadlineMs } = this.#plan.options;
+    await hosts.pass(60);
+    const leader = this.#find(this.#leader?.id ?? 1);
+    if (leader.log?.status().role !== "leader") await this.#lead(leader);
+    const follower = this.#find((leader.id % IDS.length) + 1);
+    const [start, other] = target === "leader" ? [leader, follower] : [follower, leader];
+    const { log, process } = start;
+    if (log === undefined) return;
+    const stall = new Stall(hosts, process, stallPlan);
+    if (cause === "lead") {
+      this.#track(start, this.#lead(start));
+      await hosts.pass(1); // The first barrier is sent, so the claim is the next record.
+    }
+    if (cause === "unread" || cause === "snapshot") {
+      process.holdReads(cause === "unread" ? deadlineMs + 100 : 100);
+      await hosts.pass(5);
+    }
+    if (cause !== "unread") start.stall = stall;
+    const call = () => {
+      this.#track(start, this.#propose(start, log));
+      this.#track(start, this.#passBarrier(start, log));
+      this.#callRandomly(start);
+    };
+    call();
+    await hosts.pass(5);
+    if (cause === "snapshot") this.#track(other, this.#compact(other));
+    if (cause === "depose") this.#track(other, this.#lead(other));
+    if (cause === "close" || cause === "retire") this.#track(start, this.#stop(start, cause));
+    const endsAt =
+      hosts.timers.now() + (cause === "close" ? 1 : stallPlan.records * deadlineMs + 200);
+    while (!stall.isReleased && hosts.timers.now() < endsAt) {
+      await hosts.write("direct");
+      call();
+      this.#callRandomly(other);
+      await hosts.pass(50);
+      this.#checkNodes();
+    }
+    stall.release();
+  }
+
+  /** The request arrives after the node's time limit, and after its next compaction. */
+  async #abandonCompaction(operation: Overdue): Promise<void> {
+    const start = this.#find(this.#leader?.id ?? 1);
+    const limitMs = 30 * this.#plan.options.deadlineMs;
+    const beganAt = this.#hosts.timers.now();
+    start.process.plan({ operation, skips: 0, fault: "delay request", ms: limitMs + 300 });
+    await this.#compact(start);
+    if (this.#hosts.timers.now() - beganAt >= limitMs) this.#reached.add("an overdue compaction");
+    this.#callRandomly(start);
+    await this.#compact(start);
+    await this.#hosts.pass(400);
+    await this.#start(start.id);
   }
 
   #inject({ target, action, ms, requestFaults }: Plan["steps"][number]): void {
@@ -176,7 +282,11 @@ class Run {
     while (prng.chance(share)) this.#track(start, this.#propose(start, log));
     if (prng.chance(share)) this.#track(start, this.#confirm(log));
     if (prng.chance(0.3)) this.#track(start, this.#passBarrier(start, log));
-    if (prng.chance(0.1)) log.relay.send(new Uint8Array(prng.pick([1, 760, 1_000])));
+    if (prng.chance(0.1)) this.#relay(log, prng.pick([1, 760, 1_000]));
+  }
+
+  #relay(log: HostLogNode, length: number): void {
+    this.#relayed.push(log.relay.send(Buffer.from(`${this.#relayed.length}`.padEnd(length))));
   }
 
   async #propose(start: Start, log: HostLogNode): Promise<void> {
@@ -192,7 +302,15 @@ class Run {
     this.#reached.add(
       outcome.type === "applied" ? "applied" : `${outcome.type}: ${outcome.reason}`,
     );
-    if (outcome.type === "not-applied") this.#notApplied.push(text);
+    const carrier = this.#carriers.get(text);
+    if (outcome.type === "not-applied") {
+      this.#notApplied.push(text);
+      // A copy is most likely to contradict this answer now, before a later record fences it.
+      if (carrier !== undefined) await this.#hosts.backend.append(carrier);
+    }
+    if (outcome.type === "unknown" && !this.#arrived.has(text)) {
+      this.#abandoned.set(text, outcome.reason);
+    }
     if (outcome.type !== "applied") return;
     assert.deepEqual(outcome, this.#witness.outcomes.get(text));
     assert(start.journal.texts.includes(text), `command ${text} is not applied on its node`);
@@ -274,6 +392,7 @@ class Run {
       id,
       process,
       journal: new Journal(),
+      arrivedThrough: 0,
       position: 0,
       restores: 0,
       leadCalls: 0,
@@ -316,9 +435,13 @@ class Run {
       isConsecutive: process.isConsecutive,
       append: (bytes) => {
         if (!this.#sentAt.has(bytes)) this.#sentAt.set(bytes, process.timers.now());
-        return process.append(bytes);
+        for (const text of listCommands(decodeRecord(bytes))) this.#carriers.set(text, bytes);
+        return (start.stall?.isReleased === false ? start.stall : process).append(bytes);
       },
-      read: (from, signal) => process.read(from, signal),
+      read: (from, signal) => {
+        const pages = process.read(from, signal);
+        return this.#plan.late === undefined ? pages : this.#splitPages(start, pages);
+      },
       async saveSnapshot(position, bytes) {
         if (start.dropsSnapshot) start.dropsSnapshot = false;
         else await process.saveSnapshot(position, bytes);
@@ -326,6 +449,22 @@ class Run {
       loadSnapshot: () => process.loadSnapshot(),
       trim: (before) => process.trim(before),
     };
+  }
+
+  /** Ends a page at each of a node's own records, so that later entries hide no early answer. */
+  async *#splitPages(start: Start, pages: ReturnType<LogBackend["read"]>): typeof pages {
+    for await (const page of pages) {
+      let from = 0;
+      for (const [at, { bytes }] of page.entries()) {
+        if (at === 0 || at === page.length - 1 || !isRecord(bytes)) continue;
+        if (this.#byWriter.get(decodeRecord(bytes).writer) !== start) continue;
+        yield page.slice(from, at + 1);
+        from = at + 1;
+        await new Promise<void>((resolve) => start.process.timers.after(0, resolve));
+        this.#checkLeases();
+      }
+      yield page.slice(from);
+    }
   }
 
   /** A node retries a request that throws, so these checks report through `failure`. */
@@ -362,10 +501,27 @@ class Run {
     assert(entry.bytes.length <= MAX_ENTRY_BYTES, "an entry exceeds maxEntryBytes");
     this.#checkLeases();
     const record = this.#witness.read(entry);
+    if (isRecord(entry.bytes)) this.#onArrived(decodeRecord(entry.bytes));
     if (record === undefined) return;
     const writer = this.#byWriter.get(record.writer) ?? assert.fail();
     if (record.body.type === "claim") this.#onNewLeader(writer, record.body);
     writer.renewedAt = this.#sentAt.get(entry.bytes) ?? assert.fail();
+  }
+
+  #onArrived(record: LogRecord): void {
+    const start = this.#byWriter.get(record.writer) ?? assert.fail();
+    for (const message of record.body.type === "messages" ? record.body.messages : []) {
+      assert(this.#relayed[Number(`${Buffer.from(message)}`)], "a refused message was sent");
+      this.#reached.add("a relayed message");
+    }
+    for (const text of listCommands(record)) {
+      const reason = this.#abandoned.get(text);
+      this.#arrived.add(text);
+      if (!this.#abandoned.delete(text)) continue;
+      if (this.#witness.outcomes.has(text)) this.#reached.add(`applied late: ${reason}`);
+      else if (record.serial < start.arrivedThrough) this.#reached.add(`overtaken: ${reason}`);
+    }
+    start.arrivedThrough = Math.max(start.arrivedThrough, record.serial);
   }
 
   /** Checks that the former leader's lease has ended, apart from the documented exceptions. */
@@ -461,6 +617,10 @@ class Run {
   #find(id: number): Start {
     return this.#running.get(id) ?? assert.fail();
   }
+}
+
+function listCommands({ body }: LogRecord): readonly string[] {
+  return body.type === "commands" ? body.commands.map(readText) : [];
 }
 
 /** Returns false if an injected fault explains a failure, and throws any other error. */

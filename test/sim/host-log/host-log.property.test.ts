@@ -14,19 +14,21 @@ property(
   { runs: 48, quickRuns: 10, timeoutMs: 180_000 },
 );
 
-const reached = { handovers: 0, abortedWrites: 0 };
+const reached = { handovers: 0, abortedWrites: 0, abandonedCalls: 0 };
 
 property(
   "embedded machines run each call once and publish every invoice, while restarts edit their code",
   fc.asyncProperty(fc.noBias(fc.nat()), fc.boolean(), anySteps, anyEmbedding, async (...run) => {
-    const { handovers, abortedWrites } = await simulateHostLog(...run);
+    const { handovers, abortedWrites, abandonedCalls } = await simulateHostLog(...run);
     reached.handovers += handovers;
     reached.abortedWrites += abortedWrites;
+    reached.abandonedCalls += abandonedCalls;
   }),
   {
     runs: 16,
     timeoutMs: 180_000,
     afterRuns(numRuns) {
+      if (numRuns >= 4) expect(reached.abandonedCalls).toBeGreaterThan(0);
       if (numRuns < 16) return;
       expect(reached.handovers).toBeGreaterThan(0);
       expect(reached.abortedWrites).toBeGreaterThan(0);

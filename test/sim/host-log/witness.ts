@@ -30,6 +30,11 @@ export function createMachine(journal: StateMachine): StateMachine {
   return envelope({ oracle, journal });
 }
 
+/** Returns the journal's command in a frame. */
+export function readText(frame: Uint8Array): string {
+  return Buffer.from(frameCodec.decode(frame).at(-1)?.command ?? []).toString();
+}
+
 /** A reader that sees each entry as it is appended, and therefore never needs a snapshot. */
 export class Witness {
   readonly journal = new Journal();
@@ -64,7 +69,7 @@ export class Witness {
     assert.equal(writer, before.leader?.writer, "a deposed leader's record has taken effect");
     let { slot } = before;
     for (const [at, frame] of body.commands.entries()) {
-      const text = Buffer.from(frameCodec.decode(frame).at(-1)?.command ?? []).toString();
+      const text = readText(frame);
       const outcome = applied.outcomes[at];
       assert(!this.outcomes.has(text), `command ${text} has taken effect twice`);
       assert(outcome?.type === "applied" && outcome.slot > slot, "a slot has not increased");

@@ -69,6 +69,9 @@ export class History {
     assert((proposal.epoch ?? entry.epoch) === entry.epoch, "a fenced command keeps its epoch");
     assert(entry.epoch >= this.newestEpoch, "a leader has applied all entries of earlier leaders");
     assert(entry.slot > (this.applied.at(-1)?.slot ?? 0), "slots increase");
+    if (proposal.outcome?.type === "unknown") {
+      this.reached.add(`applied late: ${proposal.outcome.reason}`);
+    }
     proposal.index = index;
     this.applied.push(entry);
   }

@@ -34,6 +34,8 @@ export interface Leader {
   open(): Promise<OracleTables>;
   commit(changes: readonly OracleChange[]): Promise<Committed>;
   confirm?(): Promise<boolean>;
+  /** The write of an election, which does not wait for the state to be reopened. */
+  sendHeartbeat?(): Promise<Committed>;
 }
 
 export interface Database {
@@ -142,6 +144,7 @@ export class PostgresDatabase implements Database {
       epoch: chain.epoch,
       open: () => chain.open(),
       commit: (changes) => chain.commit(changes),
+      sendHeartbeat: () => chain.commit([]),
       confirm: async () => {
         const row = await (await this.#direct.statements()).read();
         return row !== undefined && chain.isConfirmedBy(row);

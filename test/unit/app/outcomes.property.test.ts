@@ -18,7 +18,17 @@ import { Reached } from "../../support/reached.ts";
 const START_MS_MAX = 30_000;
 
 const reached = new Reached();
-const afterRuns = reached.require(60, ["returned", "refused", "unknown", "unsent", "expired"]);
+const afterRuns = reached.require(60, [
+  "returned",
+  "refused",
+  "unknown",
+  "unsent",
+  "expired",
+  "a split batch",
+  "run after its signal",
+  "run after its deadline",
+  "run after the close",
+]);
 
 const duration = fc.constantFrom(0, 0, 0, 20, 60, 300, 1_100, START_MS_MAX - 100, START_MS_MAX + 1);
 const order = fc.record({
@@ -29,7 +39,7 @@ const step = fc.oneof(
   kind(6, "call", { orders: fc.array(order, { minLength: 1, maxLength: 4 }) }),
   kind(2, "abort", { age: fc.nat(4) }),
   kind(2, "pass", { ms: duration }),
-  kind(4, "round", { delayMs: duration, isCollected: fc.boolean() }),
+  kind(4, "round", { delayMs: duration, isCollected: fc.boolean(), isShort: fc.boolean() }),
   kind(2, "leader change", { keepsQueue: fc.boolean() }),
   kind(1, "acknowledge", {}),
 );
@@ -45,6 +55,7 @@ interface Tracked {
   isSent: boolean;
   /** The latest time at which the leader may start the call. */
   startsBy: number;
+  abandonedBy?: "its signal" | "its deadline" | "the close";
   outcome?: "returned" | "refused" | "unknown" | "unsent";
 }
 
@@ -56,6 +67,7 @@ class Run {
   readonly #violations: unknown[] = [];
   readonly #calls: PendingCalls;
   readonly #fates: Fate[];
+  #isClosed = false;
 
   constructor(fates: readonly Fate[], batchBytes: number) {
     this.#fates = [...fates];
@@ -86,7 +98,7 @@ class Run {
       case "pass":
         return this.#pass(step.ms);
       case "round":
-        await this.#runRound(step.delayMs);
+        await this.#runRound(step.delayMs, step.isShort);
         if (step.isCollected) this.#calls.collect();
         return;
       case "leader change":
@@ -98,6 +110,7 @@ class Run {
   }
 
   async finish(closes: boolean): Promise<void> {
+    this.#isClosed = closes;
     if (closes) this.#calls.fail(new OracleError("TSO_CLOSED", "the node was closed"));
     this.#fates.length = 0;
     for (let round = 0; round < 5; round++) {
@@ -111,7 +124,9 @@ class Run {
       .readRows()
       .slice(1)
       .map(({ id }) => id);
-    expect(ids, "calls take effect in call order").toEqual(ids.toSorted((a, b) => a - b));
+    expect(ids, "calls take effect once, in call order").toEqual(
+      [...new Set(ids)].sort((a, b) => a - b),
+    );
     for (const id of ids) expect(this.#tracked[id]?.outcome).toMatch(/returned|unknown/);
   }
 
@@ -131,6 +146,10 @@ class Run {
       const { code } = Object(error);
       if (code === "TSO_COMMAND_REFUSED" && ending === "refuse") call.outcome = "refused";
       else call.outcome = code === "TSO_OUTCOME_UNKNOWN" ? "unknown" : "unsent";
+      if (call.outcome === "unknown") {
+        const limit = abort.signal.aborted ? "its signal" : "its deadline";
+        call.abandonedBy = this.#isClosed ? "the close" : limit;
+      }
       if (call.isSent === (call.outcome === "unsent")) {
         this.#violations.push(`call ${id} was ${call.isSent ? "sent" : "not sent"}: ${error}`);
       }
@@ -156,8 +175,11 @@ class Run {
     return true;
   }
 
-  /** @param delayMs the time between the selection of the offers and their run */
-  async #runRound(delayMs: number): Promise<void> {
+  /**
+   * @param delayMs the time between the selection of the offers and their run
+   * @param isShort whether the round reaches its time limit with its first call
+   */
+  async #runRound(delayMs: number, isShort = false): Promise<void> {
     const offers = this.#queue.select(this.timers.now());
     await this.#pass(delayMs);
     const now = this.timers.now();
@@ -165,7 +187,13 @@ class Run {
     if (offers.some(({ batch }) => batch.calls.some(isExpired))) reached.note("expired");
     const fork = this.#journal.createFork({
       timestamp: BigInt(1_000 * this.#journal.machine.state.revision),
+      isLate: () => isShort,
       enter: (call) => {
+        const { abandonedBy } = this.#find(call);
+        if (abandonedBy !== undefined) reached.note(`run after ${abandonedBy}`);
+        if (isShort && offers.some(({ batch }) => batch.calls.slice(0, -1).includes(call))) {
+          reached.note("a split batch");
+        }
         if (isExpired(call)) this.#violations.push(`serial ${call.serial} started too late`);
         return undefined;
       },

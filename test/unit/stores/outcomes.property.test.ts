@@ -8,6 +8,7 @@ import { afterAll, beforeAll, describe, vi } from "vitest";
 import { OracleError } from "../../../src/base/errors.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { OracleMachine, type Transaction } from "../../../src/oracle/rules/machine.ts";
+import type { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { property } from "../../support/property.ts";
 import { Reached } from "../../support/reached.ts";
 import {
@@ -32,6 +33,9 @@ afterAll(() => {
   vi.useRealTimers();
 });
 
+/** The time after which a request without an answer fails. */
+const SILENCE_MS = 15_000;
+
 const FATES = [
   "answered",
   "refused",
@@ -41,11 +45,18 @@ const FATES = [
   "delayed with an error",
   "delayed in silence",
 ] as const;
+/** The sender waits for these in vain, and sends another copy, but their answers can still come. */
+const SLOW_FATES = ["delayed and then answered", "applied and answered late"] as const;
 
 interface Fault {
-  readonly fate: (typeof FATES)[number];
+  readonly fate: (typeof FATES | typeof SLOW_FATES)[number];
   /** What happens just before the request arrives. */
-  readonly before: "nothing" | "delayed requests arrive" | "a rival is elected" | "a rival opens";
+  readonly before:
+    | "nothing"
+    | "delayed requests arrive"
+    | "the newest delayed request arrives"
+    | "a rival is elected"
+    | "a rival opens";
   /** Selects the error. */
   readonly pick: number;
   /** Whether all later requests of the same call have this fate too. */
@@ -69,6 +80,40 @@ const anyRound = fc.record({
   steps: fc.oneof(fc.constant([]), { weight: 5, arbitrary: anyCommit }),
   ofCommit: anyFaults,
   ofOpen: anyFaults,
+});
+
+const anyLateFault: fc.Arbitrary<Fault> = fc.record({
+  fate: fc.constantFrom("answered", "answered", "refused", ...FATES, ...SLOW_FATES),
+  before: fc.oneof(
+    {
+      weight: 12,
+      arbitrary: fc.constantFrom(
+        "nothing",
+        "nothing",
+        "delayed requests arrive",
+        "the newest delayed request arrives",
+      ),
+    },
+    fc.constantFrom("a rival is elected", "a rival opens"),
+  ),
+  pick: fc.nat(100),
+  lasts: fc.nat(3).map((drawn) => drawn === 3),
+});
+const anyLateFaults = fc.array(anyLateFault, { maxLength: 3 });
+/** A commit whose first copy is late, and the calls among which it can arrive. */
+const anyLateRound = fc.record({
+  steps: anyCommit,
+  first: fc.record({
+    fate: fc.constantFrom("delayed with an error", "delayed in silence", ...SLOW_FATES),
+    before: fc.constant("nothing"),
+    pick: fc.nat(100),
+    lasts: fc.boolean(),
+  }),
+  ofCopies: anyLateFaults,
+  ofHeartbeat: fc.option(anyLateFaults, { nil: undefined, freq: 2 }),
+  ofOpen: anyLateFaults,
+  ofSecondOpen: anyLateFaults,
+  ofNext: anyLateFaults,
 });
 
 const GRANT: OracleCommand = { type: "sequence", groups: [[{ key: "a", count: 1 }]] };
@@ -95,6 +140,50 @@ describe.each([
       runs: 120,
       quickRuns: 120,
       afterRuns: reached.require(120, ["committed", "refused", "fenced", "unknown"]),
+    },
+  );
+
+  const reachedLate = new Reached();
+  property(
+    "an abandoned request takes effect before the state is read again, or never",
+    fc.asyncProperty(
+      fc.noBias(fc.array(anyLateRound, { minLength: 1, maxLength: 4 })),
+      async (rounds) => {
+        const server = await Server.start(create(), reachedLate);
+        for (const {
+          steps,
+          first,
+          ofCopies,
+          ofHeartbeat,
+          ofOpen,
+          ofSecondOpen,
+          ofNext,
+        } of rounds) {
+          const commit = async (commands: readonly OracleCommand[], faults: readonly Fault[]) => {
+            const outcome = await server.commit(commands, faults);
+            if (ofHeartbeat !== undefined) await server.sendHeartbeat(ofHeartbeat);
+            if (outcome === "unknown" || outcome === "fenced") {
+              await server.reopen(ofOpen, ofSecondOpen);
+            }
+          };
+          await commit(
+            [GRANT, ...[...steps].map((step) => buildCommand(step, server.state))],
+            [first, ...ofCopies],
+          );
+          await commit([GRANT], ofNext);
+        }
+        await server.deliverDelayed();
+        await server.reopen([]);
+      },
+    ),
+    {
+      runs: 80,
+      quickRuns: 80,
+      afterRuns: reachedLate.require(80, [
+        "applied after it was abandoned",
+        "overtaken by an open",
+        "a late answer",
+      ]),
     },
   );
 
@@ -164,20 +253,24 @@ class Server {
   readonly #machine = new OracleMachine();
   readonly state = this.#machine.state;
   readonly #database: Database;
+  readonly #reached: Reached | undefined;
   #leader: Leader | undefined;
   #isDeposed = false;
   #unknown: Transaction | undefined;
+  /** The database's state when the unknown outcome was reported. */
+  #stateAtUnknown = "";
   #faults: Fault[] = [];
   readonly #delayed: (() => Promise<unknown>)[] = [];
   /** The newest request. Requests arrive in order, unless their fate delays them. */
   #arriving: Promise<unknown> = Promise.resolve();
 
-  private constructor(database: Database) {
+  private constructor(database: Database, reached: Reached | undefined) {
+    this.#reached = reached;
     this.#database = database;
   }
 
-  static async start(database: Database): Promise<Server> {
-    const server = new Server(database);
+  static async start(database: Database, reached?: Reached): Promise<Server> {
+    const server = new Server(database, reached);
     await server.reopen([]);
     return server;
   }
@@ -190,6 +283,7 @@ class Server {
     const outcome = await this.#call(faults, () => leader.commit(transaction.changes));
     if (outcome === undefined) {
       this.#unknown = transaction;
+      this.#stateAtUnknown = printState(await this.#database.read());
       return "unknown";
     }
     if (outcome === "committed") transaction.commit();
@@ -201,12 +295,18 @@ class Server {
     return typeof outcome === "string" ? outcome : "refused";
   }
 
+  async sendHeartbeat(faults: readonly Fault[]): Promise<void> {
+    await this.#call(faults, async () => this.#leader?.sendHeartbeat?.());
+  }
+
   /** Opens the state, and elects a new leader if the current one cannot. */
-  async reopen(faults: readonly Fault[]): Promise<void> {
+  async reopen(...attempts: (readonly Fault[])[]): Promise<void> {
     const leader = this.#leader;
     const wasDeposed = this.#isDeposed;
-    let tables = leader && (await this.#call(faults, () => leader.open()));
-    tables ??= leader && (await this.#call([], () => leader.open()));
+    let tables: OracleTables | undefined;
+    for (const faults of [...attempts, []]) {
+      tables ??= leader && (await this.#call(faults, () => leader.open()));
+    }
     assert.ok(tables === undefined || !wasDeposed, "a deposed leader cannot open the state");
     let elected: Leader | undefined;
     if (tables === undefined) {
@@ -217,6 +317,10 @@ class Server {
       tables = await elected.open();
     }
     const found = printState(tables);
+    if (this.#unknown !== undefined) {
+      if (found !== this.#stateAtUnknown) this.#reached?.note("applied after it was abandoned");
+      else if (this.#delayed.length > 0) this.#reached?.note("overtaken by an open");
+    }
     if (found === printState(this.state)) this.#unknown?.abandon();
     else this.#unknown?.commit();
     this.#unknown = undefined;
@@ -249,22 +353,40 @@ class Server {
     }
   }
 
+  #answerLate<T>(arrive: () => Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      setTimeout(() => reject(this.#database.errors.open[0]), SILENCE_MS);
+      this.#delayed.push(async () => {
+        resolve(await arrive());
+        this.#reached?.note("a late answer");
+      });
+    });
+  }
+
   readonly #link: Link = async (apply) => {
     const fault = this.#faults.shift();
     if (fault?.lasts) this.#faults = [{ ...fault, before: "nothing" }];
     const { fate = "answered", before = "nothing", pick = 0 } = fault ?? {};
     this.#arriving = this.#arriving.then(async () => {
       if (before === "delayed requests arrive") await this.deliverDelayed();
+      if (before === "the newest delayed request arrives") await this.#delayed.pop()?.();
       if (before === "a rival is elected") await this.electRival();
       if (before === "a rival opens") await (await this.electRival()).open();
     });
     await this.#arriving;
     if (fate === "answered") return apply();
+    if (fate === "delayed and then answered") return this.#answerLate(apply);
+    if (fate === "applied and answered late") {
+      const answer = await apply();
+      return this.#answerLate(async () => answer);
+    }
     if (fate.startsWith("applied")) await apply();
     if (fate.startsWith("delayed")) this.#delayed.push(apply);
     // A long outage needs fewer copies if each one takes a while.
     if (fault?.lasts) await new Promise((resolve) => setTimeout(resolve, 700));
-    if (fate === "delayed in silence") await new Promise((resolve) => setTimeout(resolve, 15_000));
+    if (fate === "delayed in silence") {
+      await new Promise((resolve) => setTimeout(resolve, SILENCE_MS));
+    }
     const { refused, finished, open } = this.#database.errors;
     const uncertain = fate.endsWith("failed") ? finished : open;
     const errors = fate === "refused" ? refused : uncertain;

@@ -20,7 +20,7 @@ import { property } from "../../../support/property.ts";
 import { Reached } from "../../../support/reached.ts";
 import { buildTables } from "../../../support/stores/stored-commands.ts";
 
-type Fate = "answered" | "refused" | "too large" | "lost" | "applied but lost";
+type Fate = "answered" | "refused" | "too large" | "lost" | "applied but lost" | "late";
 
 const reached = new Reached();
 
@@ -30,11 +30,12 @@ const anyStep = fc.noBias(
       { weight: 12, arbitrary: fc.constant("deliver") },
       { weight: 10, arbitrary: fc.constantFrom("grant", "grant three", "confirm", "read") },
       { weight: 2, arbitrary: fc.constant("elect") },
+      { weight: 2, arbitrary: fc.constant("wait") },
     ),
     pick: fc.nat(11),
     fate: fc.oneof(
       { weight: 3, arbitrary: fc.constant<Fate>("answered") },
-      fc.constantFrom<Fate>("refused", "too large", "lost", "applied but lost"),
+      fc.constantFrom<Fate>("refused", "too large", "lost", "applied but lost", "late", "late"),
     ),
   }),
 );
@@ -69,6 +70,7 @@ property(
         if (isCalm && act === "elect") continue;
         if (act === "deliver") world.deliver(pick, isCalm ? "answered" : fate);
         else if (act === "elect") server.elect();
+        else if (act === "wait") server.wait(2 * pick);
         else if (act === "confirm" || act === "read") void server.confirm(act === "read");
         else for (let left = act === "grant" ? 1 : 3; left > 0; left--) void server.grant();
         server.checkView();
@@ -86,7 +88,16 @@ property(
   {
     runs: 400,
     quickRuns: 400,
-    afterRuns: reached.require(100, ["applied", "not-applied", "unknown", "fenced", "confirmed"]),
+    afterRuns: reached.require(100, [
+      "applied",
+      "not-applied",
+      "unknown",
+      "fenced",
+      "confirmed",
+      "a late commit is stored",
+      "a late commit is overtaken",
+      "a probe",
+    ]),
   },
 );
 
@@ -101,6 +112,8 @@ class World {
   /** The shared counter as far as callers know. */
   acknowledged = 0n;
   fence = 0n;
+  /** The number of opens. An open is all that the contract offers against a late commit. */
+  opens = 0;
   lastEpoch = 0n;
   calls = 0;
   readonly #inFlight: ((fate: Fate) => void)[] = [];
@@ -117,6 +130,13 @@ class World {
   async send<T>(apply: (fate: Fate) => T, isSlow = false): Promise<T> {
     const travel = () => new Promise<Fate>((resolve) => this.#inFlight.push(resolve));
     const fate = await travel();
+    if (fate === "late") {
+      // Nobody receives the response, which is an error if an open is fenced.
+      travel()
+        .then(() => apply(fate))
+        .catch(() => undefined);
+      throw new Error("the request timed out");
+    }
     if (fate === "lost") throw new Error("the request was lost");
     const response = apply(fate);
     for (let hops = isSlow ? 6 : 1; hops > 0; hops--) await travel();
@@ -137,18 +157,27 @@ class World {
     return true;
   }
 
-  open(leader: Epoch): readonly OracleChange[] {
+  open(leader: Epoch, fate: Fate): readonly OracleChange[] {
     if (leader < this.fence) throw new OracleError("TSO_FENCED", "the fence is higher");
     this.fence = leader;
+    if (fate !== "late") this.opens += 1;
     return [...this.tables.capture()];
   }
 
-  commit(changes: readonly OracleChange[], leader: Epoch, fate: Fate): Committed {
+  commit(changes: readonly OracleChange[], leader: Epoch, fate: Fate, opens: number): Committed {
+    if (fate === "late" && changes.length > 0) {
+      const isOvertaken = opens !== this.opens || leader !== this.fence;
+      reached.note(`a late commit is ${isOvertaken ? "overtaken" : "stored"}`);
+      if (isOvertaken) return "fenced";
+    }
     if (fate === "refused" || fate === "too large") {
       return { notApplied: fate, isTooLarge: fate === "too large" };
     }
     if (!this.admit(leader)) return "fenced";
+    if (changes[0]?.type === "high-water") reached.note("a probe");
+    const { counter } = this;
     for (const change of changes) this.tables.change(change);
+    this.check(this.counter >= counter, "the stored counter never goes back");
     return "committed";
   }
 }
@@ -158,6 +187,7 @@ class Server {
   readonly driver: ConsensusDriver;
   readonly #world: World;
   readonly #leadership = new Watched<ServedLeadership>({ role: "unknown" });
+  readonly #timers = new Set<() => void>();
   #epoch = epoch(0n);
   #viewed = 0n;
 
@@ -169,20 +199,32 @@ class Server {
       );
     const store: FencedStore = {
       batchBytes,
-      open: (leader) => world.send(() => world.open(leader)),
-      commit: (changes, leader) =>
-        world.send((fate) => world.commit(changes, leader, fate), slow === "commit"),
+      open: (leader) => world.send((fate) => world.open(leader, fate)),
+      commit: (changes, leader) => {
+        const { opens } = world;
+        return world.send((fate) => world.commit(changes, leader, fate, opens), slow === "commit");
+      },
       confirm: confirms ? confirm : undefined,
       leadership: (options) => this.#leadership.values(options?.signal),
       close: async () => this.#leadership.end(),
     };
     this.#world = world;
-    this.driver = storeDriverOnTimers(store, { every: () => () => undefined });
+    this.driver = storeDriverOnTimers(store, {
+      every: (_, tick) => {
+        this.#timers.add(tick);
+        return () => void this.#timers.delete(tick);
+      },
+    });
     this.#follow().catch((error: unknown) => world.check(false, `the driver failed: ${error}`));
   }
 
   elect(): void {
     this.#leadership.set({ role: "leader", epoch: epoch(++this.#world.lastEpoch) });
+  }
+
+  /** Lets time pass, so that the driver notices calls that hang, and probes a failing store. */
+  wait(ticks: number): void {
+    for (let left = ticks; left > 0; left--) for (const tick of this.#timers) tick();
   }
 
   async grant(): Promise<void> {

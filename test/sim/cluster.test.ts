@@ -19,6 +19,27 @@ describe.each(PROFILES)("profile %s", (profile) => {
   );
 });
 
+test.each(seedsUpTo(3))("seed %i of the profile slow delays writes or messages", (seed) => {
+  const { core, ticksUs } = drawSettings(seed, "slow");
+  const electionUs = resolveCoreOptions(core).electionTicks * Math.min(...ticksUs);
+  let isHealed = false;
+  let delays = 0;
+  simulateCluster({
+    seed,
+    profile: "slow",
+    trace: (event) => {
+      // Until then, an ordinary fault could be the cause of a delay.
+      isHealed ||= event.type === "note" && event.what === "everything is healed";
+      const count = (endsAtUs = 0) => {
+        if (isHealed && endsAtUs - event.atUs > electionUs / 4) delays += 1;
+      };
+      if (event.type === "write-begun") count(event.endsAtUs);
+      if (event.type === "sent" && event.fate.type === "arrives") count(event.fate.atUs[0]);
+    },
+  });
+  expect(delays).toBeGreaterThanOrEqual(10);
+});
+
 test.each(["partitions", "crash-storm"] as const)("leaders announce pauses (E7): %s", (profile) => {
   let pauses = 0;
   simulateCluster({

@@ -30,13 +30,19 @@ for (const { keeps, length, ttls, faults, quickRuns, runs } of SETUPS) {
         reports.push(report);
       },
     ),
-    { runs: isNightly ? 3 * runs : runs, quickRuns, afterRuns: () => expectCoverage(reports) },
+    {
+      runs: isNightly ? 3 * runs : runs,
+      quickRuns,
+      afterRuns: () => expectCoverage(reports, faults),
+    },
   );
 }
 
-function expectCoverage(reports: readonly LeaseReport[]): void {
+function expectCoverage(reports: readonly LeaseReport[], faultsPerCase: number): void {
   const outcomes = reports.flatMap((report) => report.outcomes);
   if (reports.length >= 2) expect(outcomes).toContain("returned");
+  const diskFaults = reports.reduce((sum, report) => sum + report.diskFaults, 0);
+  if (reports.length * faultsPerCase >= 45) expect(diskFaults, "disk faults").toBeGreaterThan(0);
   // Every setup has at least nine cases in `nightly`.
   if (reports.length < 9) return;
   for (const each of ["aborted", "TSO_LEASE_LOST", "TSO_LEASE_HELD"]) {
@@ -52,7 +58,9 @@ for (const keeps of ["log", "file"] as const) {
   test.for(seedsUpTo(5))(
     `with a ${keeps}, no worker has two turns while another waits: seed %i`,
     async (seed) => {
-      expect(await simulateTurns(seed, keeps)).toBe(1);
+      const { most, stalls } = await simulateTurns(seed, keeps);
+      expect(most).toBe(1);
+      if (keeps === "file") expect(stalls).toBeGreaterThan(0);
     },
   );
 }

@@ -15,6 +15,7 @@ import { logMessage } from "../../src/server/shared/log-status.ts";
 import { TestCluster } from "../../src/testing/app/test-cluster.ts";
 import { endpointOf } from "../../src/testing/failover/node.ts";
 import { property } from "../support/property.ts";
+import { Reached } from "../support/reached.ts";
 
 /** The manual promises a correct verdict for faults that have lasted this long. */
 const LASTED_MS = 10_000;
@@ -63,6 +64,13 @@ const anyCase = fc.record({
   victims: fc.shuffledSubarray([0, 1, 2, 3, 4], { minLength: 5 }),
 });
 
+const reached = new Reached();
+const afterRuns = reached.require(40, [
+  "journal/before-write",
+  "a degraded cluster",
+  "nodes are stopped",
+]);
+
 property(
   "if the verdict says that nodes may fail, the others grant, and after the faults it returns to ok",
   fc.asyncProperty(
@@ -78,11 +86,17 @@ property(
       );
       await cluster.pass(LASTED_MS);
 
+      for (const site of cluster.happened.keys()) reached.note(site);
       expectUnreadyNodesToSayWhy(cluster);
-      const { mayFail = 0, summary } = readStatus(
+      const {
+        mayFail = 0,
+        health,
+        summary,
+      } = readStatus(
         cluster,
         ids.filter((id) => id !== unasked),
       );
+      if (health === "degraded") reached.note("a degraded cluster");
       // The operator stops nodes that work, which is the worst choice.
       const isFaulty = (id: number) =>
         demoted.includes(id) || faults.some(([, rank]) => pick(rank) === id);
@@ -91,6 +105,7 @@ property(
         .slice(0, mayFail);
       for (const id of stopped) cluster.kill(id);
       if (mayFail > 0) {
+        reached.note("nodes are stopped");
         const granted = cluster.client({ deadlineMs: 30_000 }).getSeq("invoices");
         await expect(granted, `"${summary}", and then ${stopped} stopped`).resolves.toMatchObject({
           start: 0n,
@@ -105,7 +120,7 @@ property(
       expect(cluster.faults).toEqual([]);
     },
   ),
-  { runs: 40, timeoutMs: 300_000 },
+  { runs: 40, timeoutMs: 300_000, afterRuns },
 );
 
 test.each([

@@ -103,6 +103,7 @@ export class Run {
    */
   readonly maybeRemoved = new Map<number, number>();
   readonly releases = new Map<number, number>();
+  readonly #faults = new Set<string>();
   readonly #prng = createPrng(1);
   readonly #builds: Builds;
   #isSwitchAllowed: boolean;
@@ -112,6 +113,11 @@ export class Run {
     this.#builds = builds;
     this.#isSwitchAllowed = builds.canEdit;
     this.cluster = cluster;
+  }
+
+  /** The kinds of fault that have hit a running node, and the failpoints that have fired. */
+  get faults(): readonly string[] {
+    return [...this.#faults, ...this.cluster.happened.keys()];
   }
 
   async take(step: Step): Promise<void> {
@@ -151,9 +157,11 @@ export class Run {
       case "timestamp":
         return this.#track(this.timestamps, {}, running.oracle.getTs());
       case "kill":
+        this.#faults.add(step.type);
         return cluster.kill(id);
       case "partition":
       case "sleep":
+        this.#faults.add(step.type);
         return cluster[step.type](id, step.ms);
       case "hand-over":
         return cluster.handOver();
@@ -262,6 +270,7 @@ export class Run {
     if (Object.hasOwn(log, "sendToHost")) return;
     const send = log.sendToHost.bind(log);
     log.sendToHost = (to, bytes) => {
+      this.#faults.add("garble");
       for (const _ of Array(this.#prng.pick([1, 1, 2, 3]))) {
         void this.cluster.pass(this.#prng.pick([0, 0, 10, 50, 700])).then(() => send(to, bytes));
       }

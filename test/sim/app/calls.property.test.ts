@@ -6,6 +6,7 @@ import { OracleError } from "../../../src/base/errors.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { Builds, type Operation, type Row, Run, step } from "../../support/app-run.ts";
 import { property } from "../../support/property.ts";
+import { Reached } from "../../support/reached.ts";
 import { seedsUpTo } from "../../support/seeds.ts";
 
 /** Only a `getSeq` that failed can have taken a number that no caller received. */
@@ -98,6 +99,9 @@ async function stopRemoved({ cluster, maybeRemoved }: Run): Promise<readonly num
   return ids;
 }
 
+const reached = new Reached();
+const afterRuns = reached.require(40, ["kill", "partition", "sleep", "garble", "app/before-part"]);
+
 property(
   "each acknowledged command takes effect once and in order, and reads are linearizable",
   fc.asyncProperty(
@@ -127,6 +131,7 @@ property(
       await run.allowSwitch();
       await run.heal();
       await run.settle();
+      for (const fault of run.faults) reached.note(fault);
       const members = await stopRemoved(run);
       const { length } = run.calls;
       for (const id of members) {
@@ -172,7 +177,7 @@ property(
       expect(cluster.now, "nothing runs after the end").toBe(now);
     },
   ),
-  { runs: 40, timeoutMs: 300_000 },
+  { runs: 40, timeoutMs: 300_000, afterRuns },
 );
 
 /** The election timeout is one second. */

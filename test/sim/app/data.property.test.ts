@@ -17,6 +17,7 @@ import { findProblem, listSpecs } from "../../../src/machine/tables/catalog.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { Builds, kind, node, Run, step } from "../../support/app-run.ts";
 import { property } from "../../support/property.ts";
+import { Reached } from "../../support/reached.ts";
 
 type Item = { readonly group?: number | null; readonly code: number; readonly padding?: string };
 type Write = readonly [key: number, row: Item | undefined];
@@ -245,6 +246,9 @@ const stockStep = fc.oneof(
 );
 const UNAVAILABLE = ["TSO_NOT_ACTIVE", "TSO_NO_LEADER", "TSO_DEADLINE", "TSO_CLOSED"];
 
+const reached = new Reached();
+const afterRuns = reached.require(20, ["kill", "partition", "garble", "app/before-part"]);
+
 property(
   "every index equals its table, and so does a scan plus the feed after its cursor",
   fc.asyncProperty(
@@ -342,6 +346,7 @@ property(
         }
       }
 
+      for (const fault of run.faults) reached.note(fault);
       await run.heal();
       watchIndexes();
       // A node that is still joining has not declared anything yet.
@@ -378,5 +383,5 @@ property(
       expect(builds.violations).toEqual([]);
     },
   ),
-  { runs: 20, timeoutMs: 300_000 },
+  { runs: 20, timeoutMs: 300_000, afterRuns },
 );

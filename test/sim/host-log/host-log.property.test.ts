@@ -3,24 +3,31 @@ import { expect, test } from "vitest";
 import { anyEmbedding } from "../../support/host-log/embedded-users.ts";
 import { anyStep, simulateHostLog } from "../../support/host-log/simulation.ts";
 import { property } from "../../support/property.ts";
+import { Reached } from "../../support/reached.ts";
 
 const anySteps = fc.noBias(fc.array(anyStep, { minLength: 4, maxLength: 8 }));
+
+const fired = new Reached();
+// "before-install" fires too rarely to be required of every seed.
+const afterRuns = fired.require(48, ["before-save", "before-trim"]);
 
 property(
   "numbers have no gap or duplicate, timestamps increase, and every host has every entry",
   fc.asyncProperty(fc.nat(), fc.boolean(), anySteps, async (seed, isConsecutive, steps) => {
-    await simulateHostLog(seed, isConsecutive, steps);
+    const { firedSites } = await simulateHostLog(seed, isConsecutive, steps);
+    for (const site of firedSites) fired.note(site);
   }),
-  { runs: 48, quickRuns: 10, timeoutMs: 180_000 },
+  { runs: 48, quickRuns: 10, timeoutMs: 180_000, afterRuns },
 );
 
-const reached = { handovers: 0, abortedWrites: 0, abandonedCalls: 0 };
+const reached = { handovers: 0, abortedWrites: 0, abandonedCalls: 0, failpoints: 0 };
 
 property(
   "embedded machines run each call once and publish every invoice, while restarts edit their code",
   fc.asyncProperty(fc.noBias(fc.nat()), fc.boolean(), anySteps, anyEmbedding, async (...run) => {
-    const { handovers, abortedWrites, abandonedCalls } = await simulateHostLog(...run);
+    const { handovers, abortedWrites, abandonedCalls, firedSites } = await simulateHostLog(...run);
     reached.handovers += handovers;
+    reached.failpoints += firedSites.length;
     reached.abortedWrites += abortedWrites;
     reached.abandonedCalls += abandonedCalls;
   }),
@@ -30,6 +37,7 @@ property(
     afterRuns(numRuns) {
       if (numRuns >= 4) expect(reached.abandonedCalls).toBeGreaterThan(0);
       if (numRuns < 16) return;
+      expect(reached.failpoints).toBeGreaterThan(0);
       expect(reached.handovers).toBeGreaterThan(0);
       expect(reached.abortedWrites).toBeGreaterThan(0);
     },

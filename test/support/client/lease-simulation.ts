@@ -35,6 +35,8 @@ export interface LeaseReport {
   readonly outcomes: readonly string[];
   /** The number of responses that repeated an earlier grant. */
   readonly repeats: number;
+  /** The number of writes that were delayed, or followed by a kill. */
+  readonly diskFaults: number;
 }
 
 /** The durations of jobs and faults are proportional to `ttlMs`. */
@@ -54,9 +56,12 @@ export async function simulateLeases(
 
 /**
  * Workers loop on one lease under one leader, while some of them keep pausing and the disk stalls.
- * Returns the greatest number of turns that one worker had during a single wait of another.
+ * `most` is the greatest number of turns that one worker had during a single wait of another.
  */
-export async function simulateTurns(seed: number, keeps: "log" | "file"): Promise<number> {
+export async function simulateTurns(
+  seed: number,
+  keeps: "log" | "file",
+): Promise<{ readonly most: number; readonly stalls: number }> {
   const prng = createPrng(seed);
   const cluster = await FailoverCluster.start({ seed, keeps, nodes: keeps === "log" ? 3 : 1 });
   const workers = Array.from({ length: 3 + prng.below(3) }, () => cluster.suspendableClient());
@@ -83,7 +88,7 @@ export async function simulateTurns(seed: number, keeps: "log" | "file"): Promis
       }
     });
     await Promise.all(loops);
-    return most;
+    return { most, stalls: cluster.happened.get("journal/before-write") ?? 0 };
   } finally {
     await cluster.end();
   }
@@ -167,7 +172,8 @@ class Competition {
     if (running > 0) this.#violations.push(`${running} waiters never had their turn`);
     this.#evidence.checkGrants();
     const { repeats } = this.#evidence;
-    return { violations: this.#violations, outcomes: this.#outcomes, repeats };
+    const diskFaults = [...cluster.happened.values()].reduce((sum, count) => sum + count, 0);
+    return { violations: this.#violations, outcomes: this.#outcomes, repeats, diskFaults };
   }
 
   #connect(worker: Worker): TappedClient {

@@ -11,6 +11,7 @@ import { type ChannelOptions, channel } from "../../../src/channels/channel.ts";
 import type { ProposalOutcome } from "../../../src/log.ts";
 import { ScriptedLog } from "../../support/oracle/scripted-log.ts";
 import { property } from "../../support/property.ts";
+import { Reached } from "../../support/reached.ts";
 
 type Bounds = Readonly<Record<Exclude<keyof ChannelOptions, "maxReads">, number>>;
 type Failure = Exclude<ProposalOutcome, { type: "applied" }>;
@@ -56,6 +57,13 @@ const anyStep: fc.Arbitrary<Step> = fc.oneof(
 );
 const anySteps = fc.array(anyStep, { maxLength: 40, size: "max" });
 
+const reached = new Reached();
+const afterRuns = reached.require(100, [
+  "not-applied aborted",
+  "unknown aborted",
+  "applied after its abort",
+]);
+
 property(
   "a channel proposes in order and within its window, and every proposal gets its outcome",
   fc.asyncProperty(anyBounds, anySteps, async (bounds, steps) => {
@@ -99,10 +107,11 @@ property(
     for (const step of steps) await take(step);
     while (log.open > 0) await take({ type: "answer" });
     expect(log.proposed.map(({ options }) => options?.epoch)).toEqual(model.given.map(epochOf));
+    for (const outcome of told.values()) reached.note(outcome);
     expect(told.size, "every caller gets an outcome").toBe(patience.length);
     for (const { signal } of patience) expect(getEventListeners(signal, "abort")).toEqual([]);
   }),
-  { quickRuns: 100, coreRuns: 25 },
+  { quickRuns: 100, coreRuns: 25, afterRuns },
 );
 
 property(
@@ -184,6 +193,7 @@ class TwoLists {
     const [{ id } = { id: -1 }] = this.#inFlight.splice(0, 1);
     const outcome = failure === undefined ? `applied ${id}` : `${failure.type} ${failure.reason}`;
     if (!this.told.has(id)) this.told.set(id, outcome);
+    else if (failure === undefined) reached.note("applied after its abort");
     this.#give();
   }
 

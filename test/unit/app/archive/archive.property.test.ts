@@ -16,6 +16,7 @@ import { VirtualProcess } from "../../../../src/testing/failover/virtual-process
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
 import { TestCluster } from "../../../../src/testing/index.ts";
 import { property } from "../../../support/property.ts";
+import { Reached } from "../../../support/reached.ts";
 
 const NAMES = ["a", "b"] as const;
 
@@ -59,6 +60,13 @@ function listRows({ tables }: Readonly<MachineState>): object {
   return Object.fromEntries(used.map(([name, rows]) => [name, [...rows.entries()]]));
 }
 
+const reached = new Reached();
+const afterRuns = reached.require(25, [
+  "a kill before a flush",
+  "app/before-part",
+  "journal/after-write",
+]);
+
 property(
   "a backup plus its archive equals the state",
   fc.asyncProperty(
@@ -93,7 +101,9 @@ property(
       let stop = new AbortController();
       let isTearing = false;
       const archiver = new VirtualProcess((site) => {
-        if (isTearing && site === "archive/before-flush") disk = disk.kill();
+        if (!isTearing || site !== "archive/before-flush") return;
+        disk = disk.kill();
+        reached.note("a kill before a flush");
       });
       const moveTo = (id: number) => {
         disk = prng.chance(0.5) ? disk.kill() : disk.powerCut(prng);
@@ -133,6 +143,7 @@ property(
         isTearing = false;
         if (type === "tear" && cluster.isRunning(id)) moveTo(id);
       }
+      for (const site of cluster.happened.keys()) reached.note(site);
       await cluster.heal();
       await cluster.pass(5_000);
       disk = disk.kill();
@@ -160,5 +171,5 @@ property(
       }
     },
   ),
-  { runs: 25, timeoutMs: 120_000 },
+  { runs: 25, timeoutMs: 120_000, afterRuns },
 );

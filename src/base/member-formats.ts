@@ -6,8 +6,8 @@
  * A released format never changes. A new command needs a new format, because an older release would
  * skip it as an unknown command in a known format.
  *
- * Formats 1 to 6 are also stored in the oracle's values. Files, envelopes and feeds number their
- * encodings separately (see docs/internals/storage.md#stored-formats).
+ * Formats 1 to 6 and 11 are also stored in the oracle's values. Files, envelopes and feeds number
+ * their encodings separately (see docs/internals/storage.md#stored-formats).
  */
 
 /** Everything that the first release supports. A member that reports no formats reads only this. */
@@ -40,6 +40,9 @@ export const AUDIT_FORMAT = 9;
  */
 export const DELETES_AND_LOSSES_FORMAT = 10;
 
+/** The time for which a leader reuses a confirmation. Only `reuseConfirmationMs` writes it. */
+export const REUSE_FORMAT = 11;
+
 /** The formats that this build can read, in ascending order. */
 export const FORMATS: readonly number[] = [
   FIRST_FORMAT,
@@ -50,4 +53,11 @@ export const FORMATS: readonly number[] = [
   BUILT_INS_FORMAT,
   AUDIT_FORMAT,
   DELETES_AND_LOSSES_FORMAT,
+  REUSE_FORMAT,
 ];
+
+/**
+ * The formats that a node must read to join a cluster, because ordinary use can write them. A learner
+ * that lacks another format stops if the cluster has written it.
+ */
+export const JOINER_FORMATS: readonly number[] = FORMATS.filter((each) => each !== REUSE_FORMAT);

@@ -20,7 +20,7 @@ import {
   snapshotHead,
 } from "../disk/snapshot-format.ts";
 import { snapshotChunks, snapshotReader } from "./rules/snapshot.ts";
-import { OracleTables } from "./rules/state.ts";
+import { type OracleChange, OracleTables } from "./rules/state.ts";
 
 /** The first record of the file. */
 export interface ExportHead {
@@ -74,12 +74,20 @@ export function* exportBytes(
   yield chunkHead(head);
   yield head;
   let chunks = 1;
-  for (const chunk of snapshotChunks(tables.captureInOctets())) {
+  for (const chunk of snapshotChunks(selectPortable(tables.captureInOctets()))) {
     yield chunkHead(chunk);
     yield chunk;
     chunks += 1;
   }
   yield snapshotEnd(chunks);
+}
+
+/**
+ * Omits the reuse time, so that earlier releases can read the copy. It concerns only the servers of
+ * the source, which must have stopped before a copy serves.
+ */
+export function* selectPortable(changes: Iterable<OracleChange>): Iterable<OracleChange> {
+  for (const change of changes) if (change.type !== "reuse") yield change;
 }
 
 /**

@@ -20,6 +20,7 @@ export type OracleCommand =
   | LeaseRenewCommand
   | LeaseReleaseCommand
   | RaiseLimitsCommand
+  | SetReuseCommand
   | ClaimCommand;
 
 /** Raises the fence and gives the new leader its first window. */
@@ -99,6 +100,14 @@ export interface RaiseLimitsCommand {
   readonly limits: OracleLimits;
 }
 
+/** Sets `OracleState.reuseMs`. Uses format 11; see `formatOf`. */
+export interface SetReuseCommand {
+  readonly type: "set-reuse";
+  readonly epoch: Epoch;
+  /** From 0 to 1000. */
+  readonly reuseMs: number;
+}
+
 /** The result of executing an `OracleCommand`. */
 export type OracleOutcome =
   | { readonly type: "fenced"; readonly by: Epoch }
@@ -118,4 +127,5 @@ export type OracleOutcome =
   | { readonly type: "released" }
   /** The stored limits after the command. */
   | { readonly type: "limits-raised"; readonly limits: OracleLimits }
+  | { readonly type: "reuse-set" }
   | ClaimOutcome;

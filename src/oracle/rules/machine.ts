@@ -255,6 +255,11 @@ function execute(draft: OracleDraft, command: OracleCommand, entryEpoch: Epoch):
       }
       return { type: "limits-raised", limits: raised };
     }
+    case "set-reuse": {
+      const { reuseMs } = command;
+      if (reuseMs !== draft.reuseMs) draft.change({ type: "reuse", reuseMs });
+      return { type: "reuse-set" };
+    }
     case "claim-settings":
       return changeSettings(draft, command.settings);
     case "claim-blocks": {

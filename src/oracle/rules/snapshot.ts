@@ -9,7 +9,7 @@ import {
   whole,
 } from "../../base/encoding/shape.ts";
 import { OracleError } from "../../base/errors.ts";
-import { changeShape, changeShapeOfFormat3, formatOfChanges } from "./codec.ts";
+import { createShapesWithChanges, formatOfChanges } from "./codec.ts";
 import { encodeChunk } from "./fast-change-encoder.ts";
 import type { OracleChange } from "./state.ts";
 
@@ -32,10 +32,7 @@ const chunkOf = (change: Shape<OracleChange>): Shape<Chunk> =>
 
 const chunkCodec = createFormatsCodec<Chunk>(
   "a chunk of an oracle snapshot",
-  new Map<number, Shape<Chunk>>([
-    [1, chunkOf(changeShape)],
-    [3, chunkOf(changeShapeOfFormat3)],
-  ]),
+  createShapesWithChanges(chunkOf),
   (chunk) => (chunk.type === "changes" ? formatOfChanges(chunk.changes) : 1),
 );
 

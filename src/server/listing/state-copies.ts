@@ -6,6 +6,7 @@ import { OracleError } from "../../base/errors.ts";
 import { OVERLOAD } from "../../base/released-wording.ts";
 import type { CopyStateRequest, CopyStateResponse } from "../../gen/tsoracle/node/v1/node.ts";
 import { Status } from "../../grpc/core/status.ts";
+import { selectPortable } from "../../oracle/portable.ts";
 import { snapshotChunks } from "../../oracle/rules/snapshot.ts";
 import type { CapturedState } from "../../oracle/rules/state.ts";
 import type { ServerTimers } from "../../platform/timers.ts";
@@ -103,7 +104,10 @@ export class StateCopies {
     const source =
       "file" in value
         ? { facts: NO_FACTS, chunks: splitFile(value.file) }
-        : { ...value, chunks: snapshotChunks(value.state, CHUNK_CHANGES)[Symbol.iterator]() };
+        : {
+            ...value,
+            chunks: snapshotChunks(selectPortable(value.state), CHUNK_CHANGES)[Symbol.iterator](),
+          };
     const answer = await nextPart(source, this.#timers);
     this.#copy = { ...source, id, part: 0, answer };
     this.#keep();

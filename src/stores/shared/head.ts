@@ -10,7 +10,7 @@ import {
   u64,
   whole,
 } from "../../base/encoding/shape.ts";
-import { changeShape, changeShapeOfFormat3, formatOfChanges } from "../../oracle/rules/codec.ts";
+import { createShapesWithChanges, formatOfChanges } from "../../oracle/rules/codec.ts";
 import type { OracleChange } from "../../oracle/rules/state.ts";
 
 /** Identifies a commit. */
@@ -24,7 +24,7 @@ export interface Position {
 export interface Head extends Position {
   /** The last commits of earlier epochs, newest first. */
   readonly ended: readonly Position[];
-  /** The clock, high water, fence and limits, and the global values of claims and sessions. */
+  /** The clock, high water, fence, limits, reuse time, and global values of claims and sessions. */
   readonly changes: readonly OracleChange[];
 }
 
@@ -38,14 +38,12 @@ const headShape = (change: Shape<OracleChange>): Shape<Head> =>
 
 /**
  * Once claim settings exist, the head uses format 3. A release without claims cannot decode it, and
- * therefore cannot serve while ignoring the claim keys.
+ * therefore cannot serve while ignoring the claim keys. Likewise, a reuse time needs format 11, so a
+ * release that would not wait for it cannot lead.
  */
 export const headCodec = createFormatsCodec<Head>(
   "the stored head",
-  new Map([
-    [1, headShape(changeShape as Shape<OracleChange>)],
-    [3, headShape(changeShapeOfFormat3)],
-  ]),
+  createShapesWithChanges(headShape),
   ({ changes }) => formatOfChanges(changes),
 );
 

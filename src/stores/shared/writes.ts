@@ -41,6 +41,11 @@ export function buildWrites(
       case "sessions-opened":
         inHead.set(change.type, change);
         break;
+      case "reuse":
+        // Without this entry, the head returns to a format that earlier releases read.
+        if (change.reuseMs === 0) inHead.delete(change.type);
+        else inHead.set(change.type, change);
+        break;
       case "sequence":
         write(keys.sequence(change.key), change);
         break;

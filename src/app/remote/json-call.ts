@@ -52,6 +52,7 @@ export function createCallMethod(
     rule: ANY_CALL,
     request,
     response: CallResponse,
+    needsLeader: false,
     answer: async ({ input: json, deadlineMs, ...call }: CallRequest, admitted) => {
       try {
         const input = json === "" ? undefined : parseValue("the input", json);

@@ -119,6 +119,7 @@ export function applicationMethods(
       rule: ANY_CALL,
       request: applicationRequests.Query,
       response: QueryResponse,
+      needsLeader: false,
       answer: answerWith(async ({ exposed }, request: QueryRequest, admitted, limits) => {
         const { machine, query, input } = request;
         const hosted = exposed.findMachine(machine, admitted);
@@ -134,6 +135,7 @@ export function applicationMethods(
       rule: ANY_CALL,
       request: applicationRequests.OpenCallSession,
       response: OpenCallSessionResponse,
+      needsLeader: false,
       answer: answerWith(async (application, request: OpenCallSessionRequest, admitted, limits) => {
         const id = application.sessionCalls.open(request.machine, admitted, limits);
         return { outcome: await toOutcome(id.then((each) => encodeValue("a session", each))) };
@@ -144,6 +146,7 @@ export function applicationMethods(
       rule: ANY_CALL,
       request: applicationRequests.CallInSession,
       response: CallInSessionResponse,
+      needsLeader: false,
       answer: answerWith(({ sessionCalls }, request: CallInSessionRequest, admitted, limits) =>
         sessionCalls.call(request, admitted, limits),
       ),
@@ -153,6 +156,7 @@ export function applicationMethods(
       rule: ANY_CALL,
       request: applicationRequests.CloseCallSession,
       response: CloseCallSessionResponse,
+      needsLeader: false,
       answer: answerWith(
         async (application, request: CloseCallSessionRequest, admitted, limits) => {
           await application.sessionCalls.close(request.machine, request.session, admitted, limits);

@@ -113,11 +113,12 @@ export function reportLines({
   const remarks = nodes.flatMap(({ response, node }) => {
     if (response.type === "unreachable") return [];
     const name = node === undefined ? response.endpoint : `node ${node}`;
-    const { lastFault, waitingLimits, version } = response.status;
+    const { lastFault, waitingLimits, reuseConfirmationMs: reuseMs, version } = response.status;
     namesByVersion.set(version, [...(namesByVersion.get(version) ?? []), name]);
     return [
       ...(lastFault === "" ? [] : [`last fault of ${name}: ${lastFault}`]),
       ...(waitingLimits === undefined ? [] : [`limits of ${name}: ${waitingLimits}`]),
+      ...(reuseMs === undefined ? [] : [`${name} reuses confirmations: ${reuseMs} ms`]),
     ];
   });
   remarks.push(...notes.filter(({ code }) => !SHOWN_ELSEWHERE.includes(code)).map(formatFinding));

@@ -25,5 +25,6 @@ export interface NodeFacts extends ReadinessFacts {
   readonly store?: Pick<StoreStatus, "warnings"> | undefined;
   readonly lastFault: string | undefined;
   readonly waitingLimits: string | undefined;
+  readonly waitingReuse?: string | undefined;
   readonly certificates?: readonly CertificateExpiry[] | undefined;
 }

@@ -37,6 +37,7 @@ export const FINDING_CODES = [
   "not-storing",
   "peer-unreachable",
   "replicas-differ",
+  "reuse-waiting",
   "sequences-limit",
   "sessions-limit",
   "starting",

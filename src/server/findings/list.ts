@@ -93,7 +93,7 @@ function checkLimits({
 }
 
 function listNotes(facts: NodeFacts, nowMs: number): readonly Finding[] {
-  const { waitingLimits, serving, highWaterMs, windowLeftMs } = facts;
+  const { waitingLimits, waitingReuse, serving, highWaterMs, windowLeftMs } = facts;
   const found: Finding[] = [];
   if (waitingLimits !== undefined) {
     found.push(
@@ -101,6 +101,15 @@ function listNotes(facts: NodeFacts, nowMs: number): readonly Finding[] {
         "limits-waiting",
         `limits are not in force yet: ${waitingLimits}`,
         "The limits are raised once this node is the leader and every node runs a release that supports raising them.",
+      ),
+    );
+  }
+  if (waitingReuse !== undefined) {
+    found.push(
+      note(
+        "reuse-waiting",
+        waitingReuse,
+        "Until then, the leader confirms each batch of timestamps, which is safe but slower.",
       ),
     );
   }

@@ -3,8 +3,6 @@
  * If an option specifies a higher value, the leader raises that limit once every member supports
  * the command. A lower value is ignored. Every node warns when the sequences near their limit.
  */
-import { messageOf } from "../../base/errors.ts";
-import type { NodeId } from "../../base/ids.ts";
 import type { Logger } from "../../base/logger.ts";
 import { RAISED_LIMITS_FORMAT } from "../../base/member-formats.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
@@ -21,6 +19,7 @@ import {
   type OracleLimits,
 } from "../../oracle/rules/limits.ts";
 import type { ServerTimers } from "../../platform/timers.ts";
+import { findFormatObstacle } from "./format-obstacle.ts";
 import type { Gate } from "./gate.ts";
 
 /** Interval at which the leader rechecks whether all members support the command. */
@@ -149,18 +148,7 @@ export class LimitRaiser {
 
   /** Returns why the command cannot be submitted, or `undefined` if it can. */
   #obstacle(): string | undefined {
-    const { driver } = this.#parts;
-    if (driver.membersWithoutFormat === undefined) return "this driver cannot raise limits";
-    let nodes: readonly NodeId[];
-    try {
-      nodes = driver.membersWithoutFormat(RAISED_LIMITS_FORMAT);
-    } catch (error) {
-      return `the driver failed: ${messageOf(error)}`; // a custom driver may throw
-    }
-    if (nodes.length === 0) return undefined;
-    return nodes.length === 1
-      ? `node ${nodes[0]} cannot be reached, or runs a release that cannot raise limits`
-      : `nodes ${nodes.join(", ")} cannot be reached, or run a release that cannot raise limits`;
+    return findFormatObstacle(this.#parts.driver, RAISED_LIMITS_FORMAT, "raise limits");
   }
 
   #logWaiting(): void {

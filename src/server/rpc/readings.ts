@@ -70,6 +70,10 @@ export interface ServerReadings {
   readonly lastFault: string | undefined;
   /** Describes the configured limits that are not yet in force, with the reason. */
   readonly waitingLimits: string | undefined;
+  /** The `reuseConfirmationMs` in effect. Absent unless this server serves and reuses confirmations. */
+  readonly reuseConfirmationMs?: number | undefined;
+  /** Describes why this leader's `reuseConfirmationMs` is not in effect yet. */
+  readonly waitingReuse?: string | undefined;
   /** The number of responses of the HTTP API, by status. Absent without `httpListen`. */
   readonly httpResponses?: ReadonlyMap<number, number> | undefined;
   /** The calls that the access rules have refused. */
@@ -165,6 +169,8 @@ export function readingsOf({
     storeError: serving.storeError,
     lastFault: log?.lastFault ?? serving.lastFault,
     waitingLimits: serving.waitingLimits,
+    reuseConfirmationMs: serving.reuse?.effectiveMs || undefined,
+    waitingReuse: serving.reuse?.waiting,
     httpResponses,
     accessRefusals: serving.access.refusals,
     certificates: listExpiries(),

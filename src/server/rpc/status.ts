@@ -58,6 +58,7 @@ export function buildStatus(
     log: log && addProblems(logMessage(log), findings),
     maxSequences: view.limits?.maxKeys,
     waitingLimits: serving.waitingLimits,
+    reuseConfirmationMs: readings.reuseConfirmationMs,
     store: store && storeMessage(store),
     storeError: serving.storeError,
     certificates: certificates.map((each) => ({

@@ -1,11 +1,13 @@
 /** Builds a unary method from a decoder, an encoder and a handler. */
 import { BinaryWriter } from "@bufbuild/protobuf/wire";
-import type { Caller, UnaryMethod } from "../../grpc/core/service.ts";
+import type { Caller, UnaryCall, UnaryMethod } from "../../grpc/core/service.ts";
 import { Status } from "../../grpc/core/status.ts";
 import type { Rule, RuledUnaryMethod } from "../access/method-rules.ts";
 import { User } from "../access/user.ts";
+import type { HeldRequest } from "../requests/held-requests.ts";
 import type { Serving } from "../requests/serving.ts";
 import { type Answer, invalid, type Refused } from "../shared/answer.ts";
+import type { MethodMeter } from "../shared/measures.ts";
 import type { ReadRequest } from "./request.ts";
 
 interface Encoder<T> {
@@ -18,6 +20,8 @@ export interface UnaryOptions<Request, Response> {
   readonly request: ReadRequest<Request>;
   readonly response: Encoder<Response>;
   readonly answer: (request: Request, admitted: Admitted) => Promise<Answer<Response>>;
+  /** Whether a new leader holds the call during its wait. @defaultValue true */
+  readonly needsLeader?: boolean;
 }
 
 /** The user of a call that has passed its method's rule, for checks that depend on the state. */
@@ -35,9 +39,20 @@ export interface Admitted {
  */
 export function unary<Request, Response>(
   serving: Serving,
-  { path, rule, request, response, answer }: UnaryOptions<Request, Response>,
+  { path, rule, request, response, answer, needsLeader = true }: UnaryOptions<Request, Response>,
 ): RuledUnaryMethod {
   const meter = serving.measures.meterOf(path);
+  const respond = (call: UnaryCall, decoded: Request, admitted: Admitted): void => {
+    answer(decoded, admitted)
+      .then((answered) => {
+        if (answered.ok) meter.reply(call, encode(response, answered.value), answered.trailers);
+        else meter.fail(call, answered.failure);
+      })
+      // Only a bug leads here. The client receives an internal error, and the details are logged.
+      .catch((error: unknown) =>
+        meter.fail(call, { code: Status.INTERNAL, details: serving.reportBug(error) }),
+      );
+  };
   return {
     path,
     rule: rule.name,
@@ -51,21 +66,24 @@ export function unary<Request, Response>(
       const deny = (what: string): Refused => serving.access.deny(call, meter.method, user, what);
       const forbidden = rule.forbids?.(user, received.request);
       if (forbidden !== undefined) return meter.fail(call, deny(forbidden).failure);
-      answer(received.request, { user, caller: call.caller, deny })
-        .then((answered) => {
-          if (answered.ok) meter.reply(call, encode(response, answered.value), answered.trailers);
-          else meter.fail(call, answered.failure);
-        })
-        // Only a bug leads here. The client receives an internal error, and the details are logged.
-        .catch((error: unknown) =>
-          meter.fail(call, { code: Status.INTERNAL, details: serving.reportBug(error) }),
-        );
+      const run = (): void => respond(call, received.request, { user, caller: call.caller, deny });
+      if (needsLeader && serving.held.isHolding) serving.held.add(toHeldRequest(call, meter), run);
+      else run();
     },
   };
 }
 
+function toHeldRequest(call: UnaryCall, meter: MethodMeter): HeldRequest {
+  return {
+    get isAwaited() {
+      return call.isAwaited;
+    },
+    failed: (failure) => meter.fail(call, failure),
+  };
+}
+
 interface ImmediateOptions<Request, Response>
-  extends Omit<UnaryOptions<Request, Response>, "answer" | "rule"> {
+  extends Omit<UnaryOptions<Request, Response>, "answer" | "rule" | "needsLeader"> {
   readonly answer: (request: Request) => Answer<Response>;
 }
 

@@ -84,7 +84,14 @@ export interface StatusResponse {
    * This node's wall clock, in ms since the Unix epoch. Absent in releases up to 0.5.0, and if a
    * custom clock fails.
    */
-  wallClockMs?: bigint | undefined;
+  wallClockMs?:
+    | bigint
+    | undefined;
+  /**
+   * The value of --reuse-confirmation that is in effect, in ms. Absent unless this node serves and
+   * reuses confirmations.
+   */
+  reuseConfirmationMs?: number | undefined;
 }
 
 export const StatusResponse_Role = {
@@ -872,6 +879,7 @@ function createBaseStatusResponse(): StatusResponse {
     certificates: [],
     findings: undefined,
     wallClockMs: undefined,
+    reuseConfirmationMs: undefined,
   };
 }
 
@@ -960,6 +968,9 @@ export const StatusResponse: MessageFns<StatusResponse> = {
         throw new globalThis.Error("value provided for field message.wallClockMs of type uint64 too large");
       }
       writer.uint32(184).uint64(message.wallClockMs);
+    }
+    if (message.reuseConfirmationMs !== undefined) {
+      writer.uint32(192).uint32(message.reuseConfirmationMs);
     }
     return writer;
   },
@@ -1159,6 +1170,14 @@ export const StatusResponse: MessageFns<StatusResponse> = {
             }
 
             message.wallClockMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 24: {
+            if (tag !== 192) {
+              break;
+            }
+
+            message.reuseConfirmationMs = reader.uint32();
             continue;
           }
         }

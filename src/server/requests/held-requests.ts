@@ -1,0 +1,49 @@
+/**
+ * Holds the requests that reach a new leader during its wait (see `Gate.opening`). A refusal would
+ * make the client back off, for longer than the wait lasts.
+ */
+import { Status } from "../../grpc/core/status.ts";
+import type { Gate } from "../leader/gate.ts";
+import { type Failure, notApplied } from "../shared/answer.ts";
+import type { PendingRequests } from "./pending-requests.ts";
+
+export interface HeldRequest {
+  /** If the caller has given up, the request is dropped, because its numbers would be lost. */
+  readonly isAwaited?: boolean;
+  failed(failure: Failure): void;
+}
+
+const ABANDONED = { type: "not-applied", reason: "aborted" } as const;
+
+export class HeldRequests {
+  readonly #gate: Gate;
+  readonly #pending: PendingRequests;
+  readonly #reportBug: (error: unknown) => string;
+
+  constructor(gate: Gate, pending: PendingRequests, reportBug: (error: unknown) => string) {
+    this.#gate = gate;
+    this.#pending = pending;
+    this.#reportBug = reportBug;
+  }
+
+  get isHolding(): boolean {
+    return this.#gate.opening !== undefined;
+  }
+
+  /**
+   * Calls `resume` when the wait has ended, whether or not this node still leads. Until then, the
+   * request counts as pending. Requests resume in the order of their arrival.
+   */
+  add(request: HeldRequest, resume: () => void): void {
+    this.#pending
+      .run(async () => this.#gate.opening)
+      .then((overload) => {
+        const refusal = request.isAwaited === false ? ABANDONED : overload;
+        if (refusal === undefined) resume();
+        else request.failed(notApplied(refusal, "").failure);
+      })
+      .catch((error: unknown) =>
+        request.failed({ code: Status.INTERNAL, details: this.#reportBug(error) }),
+      );
+  }
+}

@@ -20,14 +20,20 @@ import {
   anyClaimOutcome,
 } from "../test/support/oracle/claim-values.ts";
 import { at, commitOne, restored } from "../test/support/oracle/oracle-life.ts";
-import { anyChanges, anyCommand, anyOutcome } from "../test/support/oracle/oracle-values.ts";
+import {
+  anyCommand,
+  anyOutcome,
+  anyReplicatedChanges,
+} from "../test/support/oracle/oracle-values.ts";
 import { main } from "./harness.ts";
 
 const sample = { numRuns: 200, seed: 1 };
 const commands = [...fc.sample(anyCommand, sample), ...fc.sample(anyClaimCommand, sample)];
 const outcomes = [...fc.sample(anyOutcome, sample), ...fc.sample(anyClaimOutcome, sample)];
 const changes = fc.sample(
-  fc.tuple(anyChanges, fc.array(anyClaimChange, { maxLength: 2 })).map((lists) => lists.flat()),
+  fc
+    .tuple(anyReplicatedChanges, fc.array(anyClaimChange, { maxLength: 2 }))
+    .map((lists) => lists.flat()),
   sample,
 );
 const leader = epoch(1n);

@@ -29,6 +29,7 @@ import { baseFrameOf, frameOf, imageCodec } from "../../src/oracle/drivers/file-
 import { MOVED_TO, readMove, writeMove } from "../../src/oracle/drivers/moved.ts";
 import { exportBytes } from "../../src/oracle/portable.ts";
 import { DEFAULT_LIMITS } from "../../src/oracle/rules/limits.ts";
+import { snapshotChunks, snapshotReader } from "../../src/oracle/rules/snapshot.ts";
 import { type OracleChange, OracleTables } from "../../src/oracle/rules/state.ts";
 import type { Configuration } from "../../src/paxos/core/model/configuration.ts";
 import type { Image } from "../../src/paxos/core/model/image.ts";
@@ -150,6 +151,19 @@ const SETTINGS: OracleChange = {
   settings: { maxClaims: 10, retentionMs: 0, maxSessions: 5 },
   undatedUntilMs: 4,
 };
+
+const REUSE: OracleChange = { type: "reuse", reuseMs: 100 };
+
+function encodeFirstChunk(changes: readonly OracleChange[]): Uint8Array {
+  const [first = new Uint8Array()] = snapshotChunks(changes);
+  return first;
+}
+
+function decodeFirstChunk(chunk: Uint8Array): readonly OracleChange[] {
+  const changes: OracleChange[] = [];
+  snapshotReader((change) => changes.push(change)).write(chunk);
+  return changes;
+}
 
 const keys = new Keys("/tsoracle/");
 const keyedBy = (change: OracleChange): Uint8Array => keys.keyOf(change) ?? new Uint8Array();
@@ -482,6 +496,14 @@ const FORMATS: Readonly<Record<string, Rows>> = {
         ],
       ]),
     ),
+  },
+  reuse: {
+    ...codecRows(headCodec, {
+      "head of a store": { reign: 3n, commit: 5, ended: [], changes: [SETTINGS, REUSE] },
+    }),
+    ...rows(encodeFirstChunk, decodeFirstChunk, {
+      "chunk of a snapshot": [...STATE.slice(0, 4), REUSE, ...STATE.slice(4), SETTINGS, CLAIM],
+    }),
   },
   texts: {
     ENGINE: file(

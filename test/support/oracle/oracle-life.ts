@@ -96,6 +96,7 @@ export function observe(tables: OracleTables): Observed {
     clock,
     highWater,
     fence,
+    reuseMs: tables.reuseMs,
     sequenceCount,
     leaseCount,
     frontier,

@@ -22,6 +22,7 @@ export interface ModelState {
   clock: number;
   highWater: number;
   fence: Epoch;
+  reuseMs: number;
   sequences: { key: string; first: bigint; next: bigint }[];
   leases: Lease[];
 }
@@ -44,6 +45,7 @@ export class OracleModel {
     clock: 0,
     highWater: 0,
     fence: 0n as Epoch,
+    reuseMs: 0,
     sequences: [],
     leases: [],
   };
@@ -107,6 +109,10 @@ function decide(state: ModelState, command: ModelledCommand, entryEpoch: Epoch):
     return init(state, state.limits, command.key, command.first);
   }
   if (command.type === "raise-limits") return raise(state, state.limits, command.limits);
+  if (command.type === "set-reuse") {
+    state.reuseMs = command.reuseMs;
+    return { type: "reuse-set" };
+  }
   const groups: GroupOutcome[] = [];
   for (const group of command.groups) groups.push(grant(state, state.limits, group));
   return { type: "sequence", groups };

@@ -56,6 +56,7 @@ type Body =
     }
   | { readonly type: "lease-renew"; readonly now: Point; readonly lease: number }
   | { readonly type: "lease-release"; readonly now: Point; readonly lease: number }
+  | { readonly type: "set-reuse"; readonly reuseMs: number }
   | { readonly type: "raise-limits"; readonly limits: OracleLimits };
 
 export type Step = Body & { readonly by: Author };
@@ -196,6 +197,12 @@ const raiseLimits = fc.record({
   limits: anyLimits,
 });
 
+const setReuse = fc.record({
+  type: fc.constant("set-reuse"),
+  by: anyLeader,
+  reuseMs: fc.constantFrom(0, 1, 1_000),
+});
+
 const anyLeaseStep = fc.oneof(
   { arbitrary: acquire, weight: 4 },
   { arbitrary: renew, weight: 4 },
@@ -229,7 +236,7 @@ const lives = (steps: fc.Arbitrary<Step>, most: number): fc.Arbitrary<readonly S
 const anyFormat1Step = mostly<Step>(anyLeaseStep, 2, fc.oneof(sequence, sequenceInit));
 
 /** Steps with every command. */
-export const anyLife = lives(mostly<Step>(anyFormat1Step, 15, raiseLimits), 60);
+export const anyLife = lives(mostly<Step>(anyFormat1Step, 8, fc.oneof(raiseLimits, setReuse)), 60);
 
 /** Steps with the commands that every release knows. */
 export const anyFormat1Life = lives(anyFormat1Step, 60);
@@ -303,6 +310,8 @@ function commandOf(
         now: resolve(step.now),
         id: ids.at(-1 - step.lease) ?? 7,
       };
+    case "set-reuse":
+      return { type: step.type, epoch: leader, reuseMs: step.reuseMs };
     case "raise-limits":
       return { type: step.type, epoch: leader, limits: step.limits };
     default:

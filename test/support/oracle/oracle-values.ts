@@ -94,6 +94,7 @@ export const anyCommand: fc.Arbitrary<OracleCommand> = fc.oneof(
   fc.record({ ...type("lease-renew"), ...led, id: asked }),
   fc.record({ ...type("lease-release"), ...led, id: asked }),
   fc.record({ ...type("raise-limits"), epoch: anyEpoch, limits: anyLimits }),
+  fc.record({ ...type("set-reuse"), epoch: anyEpoch, reuseMs: fc.nat(1_000) }),
 );
 
 const reason = <const Reason extends string>(name: Reason): { reason: fc.Arbitrary<Reason> } => ({
@@ -148,6 +149,7 @@ export const anyOutcome: fc.Arbitrary<OracleOutcome> = fc.oneof(
   fc.record({ ...type("lease"), lease: anyLease, highWater: physicalMs }),
   fc.record(type("released")),
   fc.record({ ...type("limits-raised"), limits: anyLimits }),
+  fc.record(type("reuse-set")),
 );
 
 const anyChange: fc.Arbitrary<OracleChange> = fc.oneof(
@@ -161,3 +163,11 @@ const anyChange: fc.Arbitrary<OracleChange> = fc.oneof(
 );
 
 export const anyChanges = fc.array(anyChange, { maxLength: 5 });
+
+const anyReuseChange = fc.record({ ...type("reuse"), reuseMs: fc.nat(1_000) });
+
+/** Unlike `anyChanges`, these can need format 11, which a single server never writes. */
+export const anyReplicatedChanges = fc.array(
+  fc.oneof({ arbitrary: anyChange, weight: 7 }, anyReuseChange),
+  { maxLength: 5 },
+);

@@ -7,12 +7,17 @@ import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { checkDecoder, fromHex, toHex, tryDecode } from "../../support/decoding.ts";
 import { at, OracleLife, unbuffered } from "../../support/oracle/oracle-life.ts";
 import { anyLife } from "../../support/oracle/oracle-steps.ts";
-import { anyChanges, anyCommand, anyOutcome, anyText } from "../../support/oracle/oracle-values.ts";
+import {
+  anyCommand,
+  anyOutcome,
+  anyReplicatedChanges,
+  anyText,
+} from "../../support/oracle/oracle-values.ts";
 import { property } from "../../support/property.ts";
 
-checkCodec("a command", commandCodec, anyCommand, 6);
-checkCodec("an outcome", outcomeCodec, anyOutcome, 3);
-checkCodec("a list of changes", changesCodec, anyChanges, 3);
+checkCodec("a command", commandCodec, anyCommand, 11);
+checkCodec("an outcome", outcomeCodec, anyOutcome, 11);
+checkCodec("a list of changes", changesCodec, anyReplicatedChanges, 11);
 
 property(
   "whatever command can be decoded, its result can be decoded as well",

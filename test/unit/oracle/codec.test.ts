@@ -93,6 +93,10 @@ const COMMANDS: Rows<Exclude<OracleCommand, ClaimCommand>, "type"> = {
     { type: "raise-limits", epoch: LEADER, limits: DEFAULT_LIMITS },
     "920292099292d30000000000000001d3000000000000000296cd2710cc80ce00010000cc80cd2710cc80",
   ],
+  "set-reuse": [
+    { type: "set-reuse", epoch: LEADER, reuseMs: 100 },
+    "920b92129292d30000000000000001d3000000000000000264",
+  ],
 };
 
 const OUTCOMES: Rows<Exclude<OracleOutcome, ClaimOutcome>, "type"> = {
@@ -127,6 +131,7 @@ const OUTCOMES: Rows<Exclude<OracleOutcome, ClaimOutcome>, "type"> = {
     { type: "limits-raised", limits: DEFAULT_LIMITS },
     "9202920a9196cd2710cc80ce00010000cc80cd2710cc80",
   ],
+  "reuse-set": [{ type: "reuse-set" }, "920b921190"],
 };
 
 const REFUSALS: Rows<Refusal, "reason"> = {
@@ -189,6 +194,7 @@ const CHANGES: Rows<Exclude<OracleChange, ClaimChange>, "type"> = {
     "92019192069197cb4278bcfe56800000c40200ffd30000000000000003cd1388cb4278bcfe56809000cb4278bcfe57b88000d30000000000000004",
   ],
   "lease-dropped": [{ type: "lease-dropped", id: 7 }, "92019192079107"],
+  reuse: [{ type: "reuse", reuseMs: 100 }, "920b9192109164"],
 };
 
 describe("the bytes of a command", () => {
@@ -268,9 +274,9 @@ test("an epoch may be left out of a sequence command only, and a lease need not 
 });
 
 describe.each([
-  ["an oracle command", 6, commandCodec, COMMANDS.expire[1]],
-  ["an oracle outcome", 3, outcomeCodec, OUTCOMES.released[1]],
-  ["a list of oracle changes", 3, changesCodec, CHANGES.clock[1]],
+  ["an oracle command", 11, commandCodec, COMMANDS.expire[1]],
+  ["an oracle outcome", 11, outcomeCodec, OUTCOMES.released[1]],
+  ["a list of oracle changes", 11, changesCodec, CHANGES.clock[1]],
 ] as const)("%s", (what, newest, codec, hex) => {
   test("of a later format is refused, and the format is named", () => {
     const later = fromHex(hex);

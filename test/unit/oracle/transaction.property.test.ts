@@ -47,8 +47,8 @@ property(
 test("a command of a newer release throws, changes nothing and leaves no transaction open", () => {
   const machine = new OracleMachine();
   const before = snapshotOf(machine);
-  expect(() => machine.apply(Uint8Array.of(0x92, 7, 0xc0), at(epoch(1n)))).toThrow(
-    "an oracle command has format 7, and this release reads up to 6",
+  expect(() => machine.apply(Uint8Array.of(0x92, 12, 0xc0), at(epoch(1n)))).toThrow(
+    "an oracle command has format 12, and this release reads up to 11",
   );
   expect(snapshotOf(machine)).toEqual(before);
   machine.begin(at(epoch(1n))).abandon();

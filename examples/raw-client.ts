@@ -93,7 +93,7 @@ export function clusterClient(endpoints: readonly [string, ...string[]]): RawCli
 }
 
 /** Decodes the trailer, a `LeaderHint`. It is empty while the node knows no leader. */
-function leaderIn(hint: string | Buffer | undefined): string | undefined {
+export function leaderIn(hint: string | Buffer | undefined): string | undefined {
   const { deserialize } = definition["tsoracle.v1.LeaderHint"] as MessageTypeDefinition<
     object,
     { readonly leaderEndpoint?: string }

@@ -6,19 +6,15 @@
  *     npx tsx examples/snapshot-isolation.ts
  */
 import { randomInt } from "node:crypto";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { setTimeout } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
 import { OracleClient } from "tsoracle/client";
-import { startChild } from "./children.ts";
-import { freePorts } from "./free-ports.ts";
+import { startLocalCluster } from "./local-cluster.ts";
 import { MvccStore, WriteConflict } from "./snapshot-isolation/mvcc-store.ts";
 
 const ACCOUNTS = Array.from({ length: 10 }, (_, index) => `account-${index}`);
 const TOTAL = 1_000;
 
-const nodes = await startCluster();
+const { nodes } = await startLocalCluster();
 const client = OracleClient.connect([...nodes.keys()], { deadlineMs: 60_000 });
 const store = new MvccStore(client);
 const counts = { transfers: 0, conflicts: 0, snapshots: 0, wrongSums: 0 };
@@ -83,25 +79,4 @@ async function observe(): Promise<string> {
   while (counts.transfers < enough || client.cachedLeader === undefined) await setTimeout(10);
   console.log(`200 transfers are committed, and ${client.cachedLeader.endpoint} is the leader`);
   return client.cachedLeader.endpoint;
-}
-
-/** Starts three nodes, which run until this process exits. Returns them by client endpoint. */
-async function startCluster() {
-  const directory = mkdtempSync(`${tmpdir()}/snapshot-isolation-`);
-  const addresses = (await freePorts(6)).map((port) => `127.0.0.1:${port}`);
-  const endpoints = addresses.slice(0, 3);
-  const peers = addresses.slice(3);
-  const list = (all: string[]) => all.map((address, index) => `${index + 1}=${address}`).join(",");
-  const bin = new URL("bin/tsoracle.js", import.meta.resolve("tsoracle/package.json"));
-  const serve = [fileURLToPath(bin), "serve", "paxos", "--no-metrics"];
-  const cluster = ["--peers", list(peers), "--tso-peers", list(endpoints)];
-  const started = new Map(
-    endpoints.map((endpoint, index) => {
-      const node = ["--node-id", `${index + 1}`, "--data-dir", `${directory}/${index + 1}`];
-      const args = [...serve, ...cluster, ...node];
-      return [endpoint, startChild(process.execPath, args)];
-    }),
-  );
-  process.on("exit", () => rmSync(directory, { recursive: true, maxRetries: 10 }));
-  return started;
 }

@@ -2,7 +2,10 @@
  * `scripts/checks/check-readme.ts` runs the demo and own-log, `test/smoke/three-nodes.test.ts` runs
  * paxos-piggyback, and paxos-standalone and break-your-failover have their own files.
  */
-import { describe, expect, test } from "vitest";
+import { epoch, memoryDriver } from "tsoracle";
+import { OracleClient } from "tsoracle/client";
+import { OracleServer } from "tsoracle/server";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { readShownOutput } from "../support/manual.ts";
 import { exampleOutput as output } from "../support/processes/examples.ts";
 
@@ -66,6 +69,37 @@ describe("each example runs, and prints the expected output", () => {
     ]);
   });
 
+  test("merge-shards: only the naive reader loses events, although the leader is killed", async () => {
+    const text = await output("merge-shards");
+    const [first, second] = text.match(/\S+(?= is the leader)/g) ?? [];
+    const count = Number(/(\d+) events were committed/.exec(text)?.[1]);
+    expect(second).not.toBe(first);
+    expect(count).toBeGreaterThanOrEqual(200);
+    expect(text.split("\n")).toEqual([
+      `100 events are merged, and ${first} is the leader`,
+      `${first} is killed with SIGKILL`,
+      `100 events are merged, and ${second} is the leader`,
+      `${count} events were committed`,
+      `the reader that waits for the locks delivered ${count}, each once and in order`,
+      expect.stringMatching(/^the naive reader lost [1-9]\d*$/),
+      "",
+    ]);
+  });
+
+  test("raw-claims: a repeated claim keeps its number", async () => {
+    expect(await output("raw-claims")).toBe(describeClaims(0));
+  });
+
+  test("raw-claims: the client passes a node that knows no leader, and follows a hint", async () => {
+    const [leader, follower, isolated] = await Promise.all([serve(), serve(), serve()]);
+    follower.driver.follow({ epoch: epoch(2n), endpoint: leader.address });
+    isolated.driver.loseLeader();
+    const client = OracleClient.connect(leader.address, { deadlineMs: 60_000 });
+    onTestFinished(() => client.close());
+    await client.getSeq("trial/invoices", 7);
+    expect(await output("raw-claims", isolated.address, follower.address)).toBe(describeClaims(7));
+  });
+
   test("failover-demo: timestamps increase across a change of leaders and a clock that goes back", async () => {
     const lines = (await output("failover-demo")).split("\n");
     expect(lines.filter((line) => line.includes("not leader"))).toHaveLength(2);
@@ -84,3 +118,19 @@ describe("each example runs, and prints the expected output", () => {
     expect(await output("custom-store/conformance")).toMatch(/ pass [1-9]\d*\b.* fail 0\b/s);
   });
 });
+
+async function serve() {
+  const driver = memoryDriver();
+  const server = await OracleServer.start({ driver, listen: "127.0.0.1:0" });
+  onTestFinished(() => server.close());
+  return { driver, address: server.address ?? "" };
+}
+
+function describeClaims(first: number): string {
+  return [
+    `order-4711 has number ${first}`,
+    `order-4712 has number ${first + 1}`,
+    `order-4711 still has number ${first}`,
+    "",
+  ].join("\n");
+}

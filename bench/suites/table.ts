@@ -21,7 +21,7 @@ import { parseArgs } from "node:util";
 import { describeMachine, ROUND_SECONDS, type Settings, select } from "../support/rounds.ts";
 import { buildRustPrograms, requireTools } from "../support/rust/programs.ts";
 import { drawChart } from "../support/table/chart.ts";
-import { FAILOVER_ROWS } from "../support/table/failover-rows.ts";
+import { FAILOVER_ROWS, HANDOVER_ROW } from "../support/table/failover-rows.ts";
 import { drawLatencyChart } from "../support/table/latency-chart.ts";
 import { LATENCY_ROWS, SNAPSHOT_ROW } from "../support/table/latency-rows.ts";
 import type { Task } from "../support/table/measure.ts";
@@ -34,7 +34,7 @@ const MEASURE = fileURLToPath(new URL("../support/table/measure.ts", import.meta
 const PAGE = new URL("../../docs/reference/benchmarks.md", import.meta.url);
 const IMAGES = new URL("../../docs/images/", import.meta.url);
 /** In the order in which they are measured. */
-const ALL = [...ROWS, ...LATENCY_ROWS, SNAPSHOT_ROW, ...FAILOVER_ROWS];
+const ALL = [...ROWS, ...LATENCY_ROWS, SNAPSHOT_ROW, ...FAILOVER_ROWS, HANDOVER_ROW];
 /** Bounds one round of all sides of a row, with their lead-ins, as a multiple of `--seconds`. */
 const ROUND_LENGTH_MAX =
   1.25 * Math.max(...LATENCY_ROWS.map((row) => row.sides.length * row.length));

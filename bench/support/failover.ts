@@ -5,7 +5,7 @@ import type { ManagedNode } from "../../test/support/processes/node-group.ts";
 import { until } from "../../test/support/until.ts";
 import type { Method } from "./puts.ts";
 import { ETCD_PUT } from "./puts.ts";
-import { print } from "./rounds.ts";
+import { print, type Settings } from "./rounds.ts";
 
 /**
  * A follower forwards a put to the failed leader, where it is lost, so a long timeout would measure
@@ -14,6 +14,14 @@ import { print } from "./rounds.ts";
 const ETCD_ATTEMPT_MS = 50;
 const PROBE_MS = 1_000;
 const GET_TS: Method = { path: "/tsoracle.v1.TsoService/GetTs", request: Buffer.of(0x08, 1) };
+/** A fault follows one to two times this long of calls, so its time between heartbeats is random. */
+export const LEAD_MS = 250;
+/** The calls before the first fault, as a share of `--warm-up`. The waits are mostly for timers. */
+const WARM_UP_SHARE = 1 / 20;
+
+export async function warmUp(call: () => Promise<unknown>, settings: Settings): Promise<void> {
+  for (let made = 0; made < settings.warmUp * WARM_UP_SHARE; made++) await call();
+}
 
 /** Makes one call after another. */
 export class Caller<Answer> {

@@ -3,6 +3,7 @@ import { fileURLToPath } from "node:url";
 import { freePorts } from "../../examples/free-ports.ts";
 import { reservePorts } from "../../test/support/processes/ports.ts";
 import { Running } from "../../test/support/processes/server-process.ts";
+import { until } from "../../test/support/until.ts";
 import { type BenchCluster, clusterCpuUs, startCluster } from "./clusters.ts";
 import type { Served } from "./served.ts";
 
@@ -36,6 +37,16 @@ export async function startOracleCluster(options: OracleNodesOptions): Promise<B
     ...["--peer-listen", `127.0.0.1:${ports[index]}`],
     ...["--data-dir", join(options.directory, String(index + 1))],
   ]);
+}
+
+/** The same cluster with `--reuse-confirmation 100ms`. Resolves once the option is in effect. */
+export async function startReusingCluster(options: OracleNodesOptions): Promise<BenchCluster> {
+  const flags = [...(options.flags ?? []), "--reuse-confirmation", "100ms"];
+  const cluster = await startOracleCluster({ ...options, flags });
+  await until("the leader reuses confirmations", async () =>
+    cluster.nodes.find((node) => node.process.stderr.includes('"event":"reuse-stored"')),
+  );
+  return cluster;
 }
 
 /** A process of `tsoracle serve file`. */

@@ -1,4 +1,4 @@
-/** The rows of the failover table. Each election timeout is measured on new clusters. */
+/** The rows of the failover tables. Each election timeout is measured on new clusters. */
 
 export const FAILOVER_ROWS = [1_000, 500].map((electionTimeoutMs) => ({
   name: `failover-${electionTimeoutMs}ms`,
@@ -6,6 +6,9 @@ export const FAILOVER_ROWS = [1_000, 500].map((electionTimeoutMs) => ({
 }));
 
 export type FailoverRow = (typeof FAILOVER_ROWS)[number];
+
+/** A graceful stop of the leader, without and with `--reuse-confirmation`. */
+export const HANDOVER_ROW = { name: "handover", sides: ["default", "reusing"] } as const;
 
 export const SIGNALS = ["SIGKILL", "SIGSTOP"] as const;
 

@@ -4,7 +4,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { connect, OracleClient } from "tsoracle/client";
 import type { Ledger } from "../app-node.ts";
 import { type BenchCluster, startApplication, startEtcd } from "../clusters.ts";
-import { Caller, connectToEtcd, follows } from "../failover.ts";
+import { Caller, connectToEtcd, follows, LEAD_MS, warmUp } from "../failover.ts";
 import { median, round3 } from "../figures.ts";
 import { startOracleCluster } from "../oracle-nodes.ts";
 import { createOrder } from "../orders.ts";
@@ -17,20 +17,13 @@ interface FailoverSide {
   call(): Promise<unknown>;
 }
 
-/** A fault follows one to two times this long of calls, so its time between heartbeats is random. */
-const LEAD_MS = 250;
-/** The calls before the first fault, as a share of `--warm-up`. The waits are mostly for timers. */
-const WARM_UP_SHARE = 1 / 20;
-
 export async function measureFailover(
   { name: bench, electionTimeoutMs }: FailoverRow,
   directory: string,
   settings: Settings,
 ): Promise<void> {
   const { sides, close } = await openSides(directory, electionTimeoutMs, settings);
-  for (const { call } of sides) {
-    for (let made = 0; made < settings.warmUp * WARM_UP_SHARE; made++) await call();
-  }
+  for (const { call } of sides) await warmUp(call, settings);
   const cases = SIGNALS.flatMap((signal) =>
     sides.map((side) => ({ signal, side, timesMs: [] as number[] })),
   );

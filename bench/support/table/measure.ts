@@ -10,9 +10,10 @@ import { join } from "node:path";
 import { type Floor, floorSide } from "../floor.ts";
 import { type Part, runBench, type Settings } from "../rounds.ts";
 import type { Side } from "../sides.ts";
-import { FAILOVER_ROWS } from "./failover-rows.ts";
+import { FAILOVER_ROWS, HANDOVER_ROW } from "./failover-rows.ts";
 import { LATENCY_ROWS, SNAPSHOT_ROW } from "./latency-rows.ts";
 import { measureFailover } from "./measure-failover.ts";
+import { measureHandover } from "./measure-handover.ts";
 import { measureLatency, measureSnapshot } from "./measure-latency.ts";
 import { ROWS, type SideName } from "./rows.ts";
 import { type System, type SystemName, startSystem } from "./systems.ts";
@@ -60,6 +61,7 @@ if (names.includes(SNAPSHOT_ROW.name)) await measureSnapshot(newDirectory(), set
 for (const row of FAILOVER_ROWS.filter(({ name }) => names.includes(name))) {
   await measureFailover(row, newDirectory(), settings);
 }
+if (names.includes(HANDOVER_ROW.name)) await measureHandover(newDirectory(), settings);
 
 /** Idle servers still send heartbeats and compact their logs, so only those of one row run. */
 async function stopSystems(except: readonly SystemName[]): Promise<void> {

@@ -4,8 +4,8 @@
  */
 import { ROUND_SECONDS } from "../rounds.ts";
 import { WARM_UP_CALLS } from "../warm-up.ts";
-import { formatFailoverTable } from "./failover-results.ts";
-import { FAILOVER_ROWS } from "./failover-rows.ts";
+import { formatFailoverTable, formatHandoverTable } from "./failover-results.ts";
+import { FAILOVER_ROWS, HANDOVER_ROW } from "./failover-rows.ts";
 import { formatLatencyTable, formatSnapshotTable } from "./latency-results.ts";
 import { LATENCY_ROWS, SNAPSHOT_ROW } from "./latency-rows.ts";
 import { formatComparison, formatRows, type Line } from "./results.ts";
@@ -62,6 +62,11 @@ export const SECTIONS: readonly Section[] = [
     name: "failover",
     rows: FAILOVER_ROWS.map(({ name }) => name),
     format: formatFailoverTable,
+  },
+  {
+    name: HANDOVER_ROW.name,
+    rows: [HANDOVER_ROW.name],
+    format: formatHandoverTable,
   },
 ];
 

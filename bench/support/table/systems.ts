@@ -17,6 +17,7 @@ import {
   servedBy,
   startOracleCluster,
   startOraclesOnPostgres,
+  startReusingCluster,
   startSingleOracle,
 } from "../oracle-nodes.ts";
 import { postgresSide, startPostgres, startReplicated, type Workload } from "../postgres.ts";
@@ -33,6 +34,8 @@ type AppClientName = `${"leader" | "follower"}-${CallName}` | "connect-invoice" 
 export interface Clients {
   readonly file: OracleClientName;
   readonly paxos: OracleClientName;
+  /** The same nodes with `--reuse-confirmation`. */
+  readonly reusing: OracleClientName;
   /** `serve postgres`, on the same database as the counter row. */
   readonly store: OracleClientName;
   readonly app: AppClientName;
@@ -80,6 +83,8 @@ export async function startSystem(
       return startOracle(startSingleOracle, directory);
     case "paxos":
       return startOracle(startOracleCluster, directory);
+    case "reusing":
+      return startOracle(startReusingCluster, directory);
     case "store": {
       const url = await openDatabase();
       return startOracle((options) => startOraclesOnPostgres(options, url), directory);

@@ -75,6 +75,17 @@ test("a latency cell has the median and the 99th percentile of its side", () => 
   expect(readTable(page, "latency-put").body[0]).toEqual(["0 ms", "200", ...cells]);
 });
 
+test("the handover row has the wait of each side, and the difference of their medians", () => {
+  const bench = "handover";
+  const { page } = writeSections(PAGE, SECTIONS, [
+    ...createRun([]),
+    { line: "failovers", bench, side: "default", medianMs: 60, worstMs: 90 },
+    { line: "failovers", bench, side: "reusing", medianMs: 170, worstMs: 1_200 },
+    { line: "ratio", bench },
+  ]);
+  expect(readTable(page, bench).body[0]?.slice(1)).toEqual(["60 (90)", "170 (1,200)", "110"]);
+});
+
 test.each(COMPARISONS)(
   "a run of $name changes the conditions of no other table",
   ({ name, rows }) => {

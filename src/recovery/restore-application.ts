@@ -42,6 +42,8 @@ export async function restoreApplication(
   // This follows `raiseBackup`, which must hold the safe frontier at the backup's high water.
   const highWater = Math.max(restored.highWater, archived?.highWater ?? 0);
   tables.change({ type: "high-water", highWater });
+  // As in `selectPortable`, the reuse time concerns only the servers of the source.
+  tables.change({ type: "reuse", reuseMs: 0 });
   if (archived !== undefined) tables.change({ type: "limits", limits: restored.limits });
   const node = { clusterId: createClusterId(drill), node: ALONE.id, address: ALONE.address };
   const origin = {

@@ -19,6 +19,7 @@ import {
   table,
 } from "../../../src/app/index.ts";
 import { silentLogger } from "../../../src/base/logger.ts";
+import { readStopped } from "../../../src/recovery/state/location.ts";
 import { runInProcess } from "../../support/in-process.ts";
 
 const feed = { retentionBytes: 2_000 };
@@ -83,6 +84,21 @@ async function expectRefusal(text: string, options?: object): Promise<void> {
   });
   expect(existsSync(at("new"))).toBe(false);
 }
+
+test("a restart keeps the reuse time of confirmations, and a restore drops it", async () => {
+  const { node, archive } = await start("old", ledger, { reuseConfirmationMs: 100 });
+  await expect.poll(() => node.server.serving.view.reuseMs).toBe(100);
+  await archive("a");
+  await node.backup(at("backup"));
+  await archive("b");
+  await node.close();
+
+  await restore();
+  for (const [name, reuseMs] of Object.entries({ old: 100, new: 0 })) {
+    expect((await readStopped({ directory: at(name) })).tables.reuseMs).toBe(reuseMs);
+    expect(await (await start(name)).issue("c")).toBe(3n);
+  }
+});
 
 test("rows, numbers, timestamps and the archive itself continue after a restore", async () => {
   let aheadMs = 0;

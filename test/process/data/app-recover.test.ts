@@ -144,6 +144,8 @@ test.each(["effects", "inputs"] as const)(
         id,
         peers,
         replication,
+        // The last start has no option, and finds the time that the recoveries have kept.
+        oracle: { reuseConfirmationMs: replication === "effects" ? 100 : 0 },
       });
       onTestFinished(() => node.close());
       return node;

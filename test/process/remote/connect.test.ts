@@ -55,20 +55,23 @@ test("each resolved call is applied once, and no refused call is, while nodes ar
   await checkEffects(open(), [patient, hasty]);
 });
 
-test("a graceful rolling restart fails no call", async () => {
-  const { nodes, start, open } = await createCluster(3);
-  await Promise.all([0, 1, 2].map((index) => start(index)));
-  const calls = startCalls(open(), "order");
-  for (const index of [0, 1, 2]) {
+test.each([0, ...nightlyOnly(100)])(
+  "a graceful rolling restart fails no call, with a reuse time of %i ms",
+  async (reuseConfirmationMs) => {
+    const { nodes, start, open } = await createCluster(3, { oracle: { reuseConfirmationMs } });
+    await Promise.all([0, 1, 2].map((index) => start(index)));
+    const calls = startCalls(open(), "order");
+    for (const index of [0, 1, 2]) {
+      await calls.progress();
+      expect(await nodes[index]?.stop()).toMatchObject({ code: 0 });
+      await start(index);
+    }
     await calls.progress();
-    expect(await nodes[index]?.stop()).toMatchObject({ code: 0 });
-    await start(index);
-  }
-  await calls.progress();
-  await calls.stop();
-  expect([...calls.failed]).toEqual([]);
-  expect(await readNumbers(open())).toEqual(calls.resolved);
-});
+    await calls.stop();
+    expect([...calls.failed]).toEqual([]);
+    expect(await readNumbers(open())).toEqual(calls.resolved);
+  },
+);
 
 test("commands are not active until the last member is upgraded from 0.2.0", async () => {
   const command = unpackReleasedBuild(processes.directory(), "0.2.0");

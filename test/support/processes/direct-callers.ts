@@ -15,12 +15,19 @@ const DEADLINE_MS = 200;
 const PAUSE_MS = 10;
 
 export class DirectCallers {
+  readonly #stubs = new Map<string, Stubs>();
   readonly #seen = new Seen();
   readonly #callers: Promise<unknown>;
   #isOver = false;
 
   constructor(endpoints: readonly string[]) {
     this.#callers = Promise.all(endpoints.map((endpoint) => this.#call(endpoint)));
+  }
+
+  /** Makes an additional request for a timestamp now, and returns whether it was granted. */
+  async ask(endpoint: string): Promise<boolean> {
+    const stubs = this.#stubs.get(endpoint);
+    return stubs !== undefined && (await this.#getTs(stubs)).ok;
   }
 
   /** Stops the callers, and returns their history. */
@@ -43,6 +50,7 @@ export class DirectCallers {
         stubs.close(); // A refused channel would back off before reconnecting.
         stubs = new Stubs(endpoint);
       }
+      this.#stubs.set(endpoint, stubs);
       await delay(PAUSE_MS);
     }
     stubs.close();

@@ -23,7 +23,8 @@ export type Release =
   | "0.4.0"
   | "0.6.0"
   | "0.7.0"
-  | "0.8.0";
+  | "0.8.0"
+  | "0.9.0";
 
 /** The release that users upgrade from. `check-release.ts` compares it with the changelog. */
 export const PREVIOUS_RELEASE: Release = "0.8.0";

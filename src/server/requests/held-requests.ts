@@ -26,21 +26,22 @@ export class HeldRequests {
     this.#reportBug = reportBug;
   }
 
+  /** Whether the next request must be held. Without room, it is answered as during the take-over. */
   get isHolding(): boolean {
-    return this.#gate.opening !== undefined;
+    return this.#gate.opening !== undefined && this.#pending.overload() === undefined;
   }
 
   /**
    * Calls `resume` when the wait has ended, whether or not this node still leads. Until then, the
-   * request counts as pending. Requests resume in the order of their arrival.
+   * request counts as pending. Requests resume in the order of their arrival. Call it only while
+   * `isHolding`.
    */
   add(request: HeldRequest, resume: () => void): void {
     this.#pending
       .run(async () => this.#gate.opening)
-      .then((overload) => {
-        const refusal = request.isAwaited === false ? ABANDONED : overload;
-        if (refusal === undefined) resume();
-        else request.failed(notApplied(refusal, "").failure);
+      .then(() => {
+        if (request.isAwaited === false) request.failed(notApplied(ABANDONED, "").failure);
+        else resume();
       })
       .catch((error: unknown) =>
         request.failed({ code: Status.INTERNAL, details: this.#reportBug(error) }),

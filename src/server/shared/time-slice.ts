@@ -1,6 +1,6 @@
 import type { ServerTimers } from "../../platform/timers.ts";
 
-/** Longest slice of work, in ms. */
+/** The default for the longest slice of work, in ms. */
 const SLICE_MS = 0.05;
 /** Ends a slice even if the clock stands still, as a custom one can. */
 const CHECKS_MAX = 32;
@@ -8,12 +8,14 @@ const CHECKS_MAX = 32;
 /** Splits long work into short slices, so that the event loop can serve requests in between. */
 export class TimeSlice {
   readonly #timers: ServerTimers;
+  readonly #sliceMs: number;
   #endsAt: number;
   #checks = 0;
 
-  constructor(timers: ServerTimers) {
+  constructor(timers: ServerTimers, sliceMs = SLICE_MS) {
     this.#timers = timers;
-    this.#endsAt = timers.now() + SLICE_MS;
+    this.#sliceMs = sliceMs;
+    this.#endsAt = timers.now() + sliceMs;
   }
 
   /** Yields to the event loop if the current slice is used up, and then starts a new slice. */
@@ -21,7 +23,7 @@ export class TimeSlice {
     this.#checks += 1;
     if (this.#timers.now() < this.#endsAt && this.#checks < CHECKS_MAX) return;
     await new Promise<void>((resolve) => this.#timers.soon(resolve));
-    this.#endsAt = this.#timers.now() + SLICE_MS;
+    this.#endsAt = this.#timers.now() + this.#sliceMs;
     this.#checks = 0;
   };
 }

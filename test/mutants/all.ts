@@ -21,6 +21,7 @@ import { PROTOCOL_MUTANTS } from "./protocol.ts";
 import { REPAIR_MUTANTS } from "./repairs.ts";
 import { REPLICA_MUTANTS } from "./replicas.ts";
 import { REQUEST_MUTANTS } from "./requests.ts";
+import { REUSE_MUTANTS } from "./reuse.ts";
 import { SALVAGE_MUTANTS } from "./salvage.ts";
 import { SLOWNESS_MUTANTS } from "./slowness.ts";
 import { STACK_MUTANTS } from "./stack.ts";
@@ -42,6 +43,7 @@ export const GROUPS: Readonly<Record<string, readonly Mutant[]>> = {
   envelope: ENVELOPE_MUTANTS,
   stack: STACK_MUTANTS,
   failover: FAILOVER_MUTANTS,
+  reuse: REUSE_MUTANTS,
   leases: LEASE_MUTANTS,
   app: APP_MUTANTS,
   archive: ARCHIVE_MUTANTS,

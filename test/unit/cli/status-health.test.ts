@@ -439,6 +439,16 @@ test("a pending limit is reported, and the cluster stays healthy", () => {
   expect(reportLines(report).at(-1)).toBe(`limits of node 2: ${waitingLimits}`);
 });
 
+test("the reuse time in effect is reported for the leader alone", () => {
+  const report = readCluster(
+    NODES.map((id) => node(id, { leader: 2, ...(id === 2 ? { reuseConfirmationMs: 100 } : {}) })),
+  );
+  expect(report.health).toBe("ok");
+  expect(reportLines(report).filter((line) => line.includes("reuses"))).toEqual([
+    "node 2 reuses confirmations: 100 ms",
+  ]);
+});
+
 test("a node that an upgrade has left behind is named, and the cluster stays healthy", () => {
   const report = readCluster(
     NODES.map((id) => node(id, { leader: 2, version: id === 3 ? "0.1.0" : "0.2.0" })),

@@ -2,7 +2,7 @@ version: v2
 clean: true
 plugins:
   - local: ./node_modules/.bin/protoc-gen-ts_proto
-    out: src/gen
+    out: src/lib/gen
     exclude_types: [grpc.reflection.v1alpha] # encoded as those of v1
     opt:
       - outputServices=generic-definitions
@@ -15,6 +15,6 @@ plugins:
       - useOptionals=none
       - enumsAsLiterals=true
   - local: [node, --import, tsx, scripts/generators/protoc-gen-descriptors.ts]
-    out: src/gen
+    out: src/lib/gen
     strategy: all
     exclude_types: [tsoracle.paxos.v1, etcdserverpb] # not on the port for clients

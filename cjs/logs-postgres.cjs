@@ -1,5 +1,5 @@
 try {
-  module.exports = require("../dist/logs/postgres/index.js");
+  module.exports = require("../dist/backends/logs/postgres/index.js");
 } catch (error) {
   throw require("./how-to-build.cjs").explained(error);
 }

@@ -1,2 +1,2 @@
 // @ts-ignore: TypeScript before 5.8 does not know that Node can require ES modules
-export * from "../dist/logs/postgres/index.js";
+export * from "../dist/backends/logs/postgres/index.js";

@@ -1,5 +1,5 @@
 try {
-  module.exports = require("../dist/monitoring/index.js");
+  module.exports = require("../dist/server/monitoring/index.js");
 } catch (error) {
   throw require("./how-to-build.cjs").explained(error);
 }

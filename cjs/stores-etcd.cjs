@@ -1,5 +1,5 @@
 try {
-  module.exports = require("../dist/stores/etcd/index.js");
+  module.exports = require("../dist/backends/stores/etcd/index.js");
 } catch (error) {
   throw require("./how-to-build.cjs").explained(error);
 }

@@ -1,5 +1,5 @@
 try {
-  module.exports = require("../dist/stores/postgres/index.js");
+  module.exports = require("../dist/backends/stores/postgres/index.js");
 } catch (error) {
   throw require("./how-to-build.cjs").explained(error);
 }

@@ -4,7 +4,7 @@
  */
 import { deepStrictEqual } from "node:assert";
 import { createHash } from "node:crypto";
-import { OracleError } from "../src/base/errors.ts";
+import { OracleError } from "../src/lib/base/errors.ts";
 import { type AccessFile, type AccessRules, parseAccess } from "../src/server/access/rules.ts";
 import { main } from "./harness.ts";
 

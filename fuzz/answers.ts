@@ -4,9 +4,7 @@
  * caller. Also fuzzes the string that an application stores for a lost request, which must be
  * rejected or survive a round trip.
  */
-import { OracleError } from "../src/base/errors.ts";
-import { invariant } from "../src/base/invariant.ts";
-import { LEADER_HINT_TRAILER } from "../src/base/leader-hint.ts";
+
 import {
   readBatch,
   readBlock,
@@ -18,8 +16,11 @@ import { codecOf, replyOf } from "../src/client/connection/grpc-transport.ts";
 import type { Messages, Method } from "../src/client/connection/transport.ts";
 import { readLostRequest, textOf } from "../src/client/sequences/lost-request.ts";
 import { readAnswers } from "../src/client/sequences/queue.ts";
-import { decodeDetails, encodeDetails, Status } from "../src/grpc/core/status.ts";
-import { readConnectAnswer } from "../src/net/dial.ts";
+import { OracleError } from "../src/lib/base/errors.ts";
+import { invariant } from "../src/lib/base/invariant.ts";
+import { LEADER_HINT_TRAILER } from "../src/lib/base/leader-hint.ts";
+import { decodeDetails, encodeDetails, Status } from "../src/lib/grpc/core/status.ts";
+import { readConnectAnswer } from "../src/lib/net/dial.ts";
 import { PHYSICAL_MS_MAX } from "../src/oracle/rules/timestamp.ts";
 import { fromHex } from "../test/support/decoding.ts";
 import { field, join } from "../test/support/wire/raw-client.ts";

@@ -18,8 +18,8 @@ import {
 } from "../src/app/archive/files/segments.ts";
 import { applyArchive } from "../src/app/archive/reading/freshest.ts";
 import { toChange } from "../src/app/feed/changes.ts";
-import { OracleError } from "../src/base/errors.ts";
-import { decodeFrameBody, decodeFrameHead, encodeFrame } from "../src/disk/frame.ts";
+import { OracleError } from "../src/lib/base/errors.ts";
+import { decodeFrameBody, decodeFrameHead, encodeFrame } from "../src/lib/disk/frame.ts";
 import { applyCatalog } from "../src/machine/apply.ts";
 import { advanceCursor, itemCodec } from "../src/machine/feed.ts";
 import { roundCodec } from "../src/machine/round.ts";

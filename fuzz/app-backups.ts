@@ -5,7 +5,7 @@
  */
 import { deepStrictEqual, ok } from "node:assert";
 import { crc32 } from "node:zlib";
-import { EXIT, ExitError } from "../src/base/exit-codes.ts";
+import { EXIT, ExitError } from "../src/lib/base/exit-codes.ts";
 import { entryCodec } from "../src/machine/entries.ts";
 import { encodeState, restoreChunk } from "../src/machine/snapshot.ts";
 import { createState } from "../src/machine/state.ts";

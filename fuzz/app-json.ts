@@ -3,8 +3,8 @@
  * a value that survives formatting and parsing. It must accept nothing that `JSON.parse` refuses.
  */
 import { deepStrictEqual } from "node:assert";
-import { removeByteOrderMark } from "../src/base/encoding/bytes.ts";
-import { OracleError } from "../src/base/errors.ts";
+import { removeByteOrderMark } from "../src/lib/base/encoding/bytes.ts";
+import { OracleError } from "../src/lib/base/errors.ts";
 import { formatValue } from "../src/machine/json/format.ts";
 import { parseValue } from "../src/machine/json/parse.ts";
 import { main } from "./harness.ts";

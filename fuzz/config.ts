@@ -3,8 +3,6 @@
  * be rejected with an error that identifies the file, or yield a value that the option allows.
  */
 import { Command, InvalidArgumentError } from "commander";
-import { EXIT, ExitError } from "../src/base/exit-codes.ts";
-import type { NodeId } from "../src/base/ids.ts";
 import { applyConfigFile } from "../src/cli/options/config.ts";
 import { readNodeList } from "../src/cli/options/node-addresses.ts";
 import {
@@ -16,6 +14,8 @@ import {
   parseWhole,
 } from "../src/cli/options/values.ts";
 import { addServe } from "../src/cli/serve/serve.ts";
+import { EXIT, ExitError } from "../src/lib/base/exit-codes.ts";
+import type { NodeId } from "../src/lib/base/ids.ts";
 import { main } from "./harness.ts";
 
 const PATH = "tsoracle.json";

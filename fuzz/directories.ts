@@ -6,10 +6,10 @@
 import { isDeepStrictEqual } from "node:util";
 import { crc32 } from "node:zlib";
 import fc from "fast-check";
-import { OracleError } from "../src/base/errors.ts";
-import type { NodeId } from "../src/base/ids.ts";
-import { invariant } from "../src/base/invariant.ts";
-import type { Disk, ReplacingDisk } from "../src/disk/disk.ts";
+import { OracleError } from "../src/lib/base/errors.ts";
+import type { NodeId } from "../src/lib/base/ids.ts";
+import { invariant } from "../src/lib/base/invariant.ts";
+import type { Disk, ReplacingDisk } from "../src/lib/disk/disk.ts";
 import { baseFrameOf, frameOf, Replay } from "../src/oracle/drivers/file-ops.ts";
 import { MOVED_TO, type Move, readMove, writeMove } from "../src/oracle/drivers/moved.ts";
 import { snapshotChunks } from "../src/oracle/rules/snapshot.ts";

@@ -3,10 +3,6 @@
  * identically, and an entry that is not applied must change nothing.
  */
 import fc from "fast-check";
-import { encodeUtf8 } from "../src/base/encoding/bytes.ts";
-import { epoch } from "../src/base/epoch.ts";
-import { messageOf, OracleError } from "../src/base/errors.ts";
-import { invariant } from "../src/base/invariant.ts";
 import { envelope } from "../src/envelope/envelope.ts";
 import {
   encodeEffectsFrame,
@@ -14,6 +10,10 @@ import {
   frameCodec,
   type Part,
 } from "../src/envelope/frame.ts";
+import { encodeUtf8 } from "../src/lib/base/encoding/bytes.ts";
+import { epoch } from "../src/lib/base/epoch.ts";
+import { messageOf, OracleError } from "../src/lib/base/errors.ts";
+import { invariant } from "../src/lib/base/invariant.ts";
 import type { StateMachine } from "../src/log.ts";
 import { takeBlocks } from "../src/oracle/blocks.ts";
 import { commandCodec } from "../src/oracle/rules/codec.ts";

@@ -4,10 +4,10 @@
  * trip.
  */
 import fc from "fast-check";
+import { fenceCodec, Keys, leaderCodec } from "../src/backends/stores/etcd/keys.ts";
+import { headCodec } from "../src/backends/stores/shared/head.ts";
+import { encodeItem } from "../src/backends/stores/shared/items.ts";
 import type { OracleChange } from "../src/oracle/rules/state.ts";
-import { fenceCodec, Keys, leaderCodec } from "../src/stores/etcd/keys.ts";
-import { headCodec } from "../src/stores/shared/head.ts";
-import { encodeItem } from "../src/stores/shared/items.ts";
 import { checkDecoder, fromHex } from "../test/support/decoding.ts";
 import { anyClaimChange } from "../test/support/oracle/claim-values.ts";
 import { anyChanges } from "../test/support/oracle/oracle-values.ts";

@@ -4,7 +4,7 @@
  */
 import { readFileSync } from "node:fs";
 import { decodeBase, formatRanges } from "../src/app/archive/files/bases.ts";
-import { decodeSnapshot } from "../src/host-log/snapshot-format.ts";
+import { decodeSnapshot } from "../src/backends/host-log/snapshot-format.ts";
 import { lossCodec } from "../src/machine/losses.ts";
 import { originRowCodec } from "../src/machine/origins.ts";
 import fixture from "../test/fixtures/formats/host-log-recovered.json" with { type: "json" };

@@ -5,8 +5,13 @@
  */
 import { deepStrictEqual, ok } from "node:assert";
 import { crc32 } from "node:zlib";
-import type { Codec } from "../src/base/encoding/shape.ts";
-import { decodeRecord, encodeRecord, isRecord, type LogRecord } from "../src/host-log/record.ts";
+import {
+  decodeRecord,
+  encodeRecord,
+  isRecord,
+  type LogRecord,
+} from "../src/backends/host-log/record.ts";
+import type { Codec } from "../src/lib/base/encoding/shape.ts";
 import fixture from "../test/fixtures/formats/host-log-embedded.json" with { type: "json" };
 import { checkDecoder, fromHex } from "../test/support/decoding.ts";
 import { ledger, listMessages } from "../test/support/host-log/defined-ledger.ts";

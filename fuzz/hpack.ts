@@ -3,7 +3,7 @@
  * specifies, even if it is repeated and the decoder may have cached it.
  */
 import fc from "fast-check";
-import { encodeFields } from "../src/http2/hpack/encoder.ts";
+import { encodeFields } from "../src/lib/http2/hpack/encoder.ts";
 import { fromHex } from "../test/support/decoding.ts";
 import { anyBlock, checkDecoding } from "../test/support/wire/plain-hpack.ts";
 import { main } from "./harness.ts";

@@ -2,7 +2,7 @@
  * Fuzzes the bytes that a client receives. Each call must complete exactly once, with the same
  * result however the bytes are split into chunks, and must leave no state in the connection.
  */
-import { ErrorCode, FrameType, Setting, WINDOW_MAX } from "../src/http2/codes.ts";
+import { ErrorCode, FrameType, Setting, WINDOW_MAX } from "../src/lib/http2/codes.ts";
 import { checkOctets, createClientEnd, realTraffic } from "../test/support/wire/grpc-octets.ts";
 import {
   concatenate,

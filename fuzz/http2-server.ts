@@ -2,7 +2,7 @@
  * Fuzzes the bytes that a server receives. The server must respond or close the connection, in the
  * same way however the bytes are split into chunks, and must keep no state for completed calls.
  */
-import { ErrorCode, FrameType, PREFACE, Setting, WINDOW_MAX } from "../src/http2/codes.ts";
+import { ErrorCode, FrameType, PREFACE, Setting, WINDOW_MAX } from "../src/lib/http2/codes.ts";
 import { checkOctets, createServerEnd, realTraffic } from "../test/support/wire/grpc-octets.ts";
 import {
   concatenate,

@@ -4,9 +4,9 @@
  */
 
 import fc from "fast-check";
-import { NewerFormat } from "../src/base/encoding/shape.ts";
-import { epoch } from "../src/base/epoch.ts";
-import { OracleError } from "../src/base/errors.ts";
+import { NewerFormat } from "../src/lib/base/encoding/shape.ts";
+import { epoch } from "../src/lib/base/epoch.ts";
+import { OracleError } from "../src/lib/base/errors.ts";
 import { imageCodec, opCodec } from "../src/oracle/drivers/file-ops.ts";
 import { changesCodec, commandCodec, outcomeCodec } from "../src/oracle/rules/codec.ts";
 import { DEFAULT_LIMITS } from "../src/oracle/rules/limits.ts";

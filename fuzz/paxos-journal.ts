@@ -8,8 +8,8 @@
  * - After the damage, a read must fail with TSO_STORAGE, or return the same entries.
  */
 import { deepStrictEqual, ok } from "node:assert";
-import { OracleError } from "../src/base/errors.ts";
-import { createJournal } from "../src/disk/journal.ts";
+import { OracleError } from "../src/lib/base/errors.ts";
+import { createJournal } from "../src/lib/disk/journal.ts";
 import { compareBallots } from "../src/paxos/core/model/ballot.ts";
 import { configurationCodec } from "../src/paxos/core/model/configuration.ts";
 import type { Recovered } from "../src/paxos/core/model/effects.ts";

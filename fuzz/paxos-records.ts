@@ -5,8 +5,8 @@
 import { isDeepStrictEqual } from "node:util";
 import { crc32 } from "node:zlib";
 import fc from "fast-check";
-import { OracleError } from "../src/base/errors.ts";
-import type { NodeId } from "../src/base/ids.ts";
+import { OracleError } from "../src/lib/base/errors.ts";
+import type { NodeId } from "../src/lib/base/ids.ts";
 import { configurationCodec } from "../src/paxos/core/model/configuration.ts";
 import { createEntry, decodeEntry } from "../src/paxos/core/model/entry.ts";
 import { imageCodec } from "../src/paxos/core/model/image-codec.ts";

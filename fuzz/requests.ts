@@ -5,13 +5,13 @@
 
 import { isDeepStrictEqual } from "node:util";
 import { applicationRequests } from "../src/app/remote/service.ts";
-import { HealthDefinition } from "../src/gen/grpc/health/v1/health.ts";
-import { ServerReflectionDefinition } from "../src/gen/grpc/reflection/v1/reflection.ts";
-import { MembershipAdminDefinition } from "../src/gen/tsoracle/admin/v1/admin.ts";
-import { ApplicationServiceDefinition } from "../src/gen/tsoracle/app/v1/app.ts";
-import { NodeServiceDefinition } from "../src/gen/tsoracle/node/v1/node.ts";
-import { TsoServiceDefinition } from "../src/gen/tsoracle/v1/tso.ts";
-import { methodCodecs } from "../src/grpc/method-codec.ts";
+import { HealthDefinition } from "../src/lib/gen/grpc/health/v1/health.ts";
+import { ServerReflectionDefinition } from "../src/lib/gen/grpc/reflection/v1/reflection.ts";
+import { MembershipAdminDefinition } from "../src/lib/gen/tsoracle/admin/v1/admin.ts";
+import { ApplicationServiceDefinition } from "../src/lib/gen/tsoracle/app/v1/app.ts";
+import { NodeServiceDefinition } from "../src/lib/gen/tsoracle/node/v1/node.ts";
+import { TsoServiceDefinition } from "../src/lib/gen/tsoracle/v1/tso.ts";
+import { methodCodecs } from "../src/lib/grpc/method-codec.ts";
 import { adminRequests } from "../src/server/rpc/admin-service.ts";
 import { healthRequests } from "../src/server/rpc/health-service.ts";
 import { nodeRequests } from "../src/server/rpc/node-service.ts";

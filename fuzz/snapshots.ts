@@ -5,15 +5,15 @@
  */
 import { crc32 } from "node:zlib";
 import fc from "fast-check";
-import type { Codec } from "../src/base/encoding/shape.ts";
-import { OracleError } from "../src/base/errors.ts";
-import { invariant } from "../src/base/invariant.ts";
+import type { Codec } from "../src/lib/base/encoding/shape.ts";
+import { OracleError } from "../src/lib/base/errors.ts";
+import { invariant } from "../src/lib/base/invariant.ts";
 import {
   chunkHead,
   SnapshotReader,
   snapshotEnd,
   snapshotHead,
-} from "../src/disk/snapshot-format.ts";
+} from "../src/lib/disk/snapshot-format.ts";
 import { ExportReader, exportBytes } from "../src/oracle/portable.ts";
 import { OracleTables } from "../src/oracle/rules/state.ts";
 import type { SnapshotMeta } from "../src/paxos/core/model/snapshot.ts";

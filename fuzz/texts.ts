@@ -4,12 +4,12 @@
  */
 import { deepStrictEqual, ok } from "node:assert";
 import { parsePoint } from "../src/app/archive/planning/points.ts";
-import { OracleError } from "../src/base/errors.ts";
-import { parseTime } from "../src/base/time.ts";
+import { resolveTarget } from "../src/backends/stores/postgres/target.ts";
+import { OracleError } from "../src/lib/base/errors.ts";
+import { parseTime } from "../src/lib/base/time.ts";
+import { parseEndpoint } from "../src/lib/net/endpoint.ts";
+import { proxyFor } from "../src/lib/net/proxy.ts";
 import { formatCursor } from "../src/machine/feed.ts";
-import { parseEndpoint } from "../src/net/endpoint.ts";
-import { proxyFor } from "../src/net/proxy.ts";
-import { resolveTarget } from "../src/stores/postgres/target.ts";
 import { parseFailures } from "../src/testing/failpoints/schedule.ts";
 import { main } from "./harness.ts";
 

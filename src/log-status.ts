@@ -2,9 +2,9 @@
  * The status that a log reports and a server publishes, so that neither depends on the other. This
  * module contains only types.
  */
-import type { Epoch } from "./base/epoch.ts";
-import type { Histogram, LogReadings } from "./base/measures.ts";
-import type { ArchiveState, StateMemory } from "./gen/tsoracle/node/v1/node.ts";
+import type { Epoch } from "./lib/base/epoch.ts";
+import type { Histogram, LogReadings } from "./lib/base/measures.ts";
+import type { ArchiveState, StateMemory } from "./lib/gen/tsoracle/node/v1/node.ts";
 
 /** The status of the replicated log behind a server, as `PaxosNode.status()` returns it. */
 export interface LogStatus {

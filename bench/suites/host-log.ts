@@ -34,7 +34,7 @@ if (flags.postgres === undefined) {
 } else {
   // npm runs scripts in the package folder. INIT_CWD is the folder in which npm was invoked.
   const other = resolve(process.env["INIT_CWD"] ?? "", flags.postgres);
-  const isBuilt = existsSync(join(other, "dist/logs/postgres/index.js"));
+  const isBuilt = existsSync(join(other, "dist/index.js"));
   assert(isBuilt, `--postgres is ${flags.postgres}, but must be a built checkout`);
   const settings = { rounds, seconds: ROUND_SECONDS, quiet: false, warmUp: parseCount("warm-up") };
   await measureWaits({ other, only: flags.only, delayMs: parseCount("delay-ms"), settings });

@@ -1,6 +1,6 @@
 /** The clients of the failover benchmarks. */
 import { Client, credentials, type ServiceError } from "@grpc/grpc-js";
-import { messageOf } from "../../src/base/errors.ts";
+import { messageOf } from "../../src/lib/base/errors.ts";
 import type { ManagedNode } from "../../test/support/processes/node-group.ts";
 import { until } from "../../test/support/until.ts";
 import type { Method } from "./puts.ts";

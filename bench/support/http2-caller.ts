@@ -3,9 +3,9 @@
  * client library here. Requests are encoded once, and replies are not decoded.
  */
 
-import { ClientSocket } from "../../src/grpc/client-socket.ts";
-import { requestBlock } from "../../src/grpc/core/request-block.ts";
-import { dial } from "../../src/net/dial.ts";
+import { ClientSocket } from "../../src/lib/grpc/client-socket.ts";
+import { requestBlock } from "../../src/lib/grpc/core/request-block.ts";
+import { dial } from "../../src/lib/net/dial.ts";
 import { AwaitingCaller } from "./awaiting-caller.ts";
 import type { Method } from "./puts.ts";
 

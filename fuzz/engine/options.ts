@@ -1,6 +1,6 @@
 /** The options of `npm run fuzz`, and of a target that is run directly. */
 import { parseArgs } from "node:util";
-import { messageOf } from "../../src/base/errors.ts";
+import { messageOf } from "../../src/lib/base/errors.ts";
 
 const USAGE = `Usage: npm run fuzz -- [TARGET] [OPTIONS]
 

@@ -2,9 +2,9 @@
  * Interprets an input as a program for a node that writes its log. Steps follow the protocol's
  * rules, and faults imitate a writer with a bug. Checksums are computed afterwards, so they match.
  */
-import { type NodeId, slot } from "../../src/base/ids.ts";
-import { unreachable } from "../../src/base/invariant.ts";
-import type { FrameContent } from "../../src/disk/frame.ts";
+import { type NodeId, slot } from "../../src/lib/base/ids.ts";
+import { unreachable } from "../../src/lib/base/invariant.ts";
+import type { FrameContent } from "../../src/lib/disk/frame.ts";
 import { configurationCodec } from "../../src/paxos/core/model/configuration.ts";
 import { createEntry, type Entry, type NewEntry } from "../../src/paxos/core/model/entry.ts";
 import type { Image } from "../../src/paxos/core/model/image.ts";

@@ -21,7 +21,7 @@
  * Exits with 1 if a response violates a guarantee, and with 2 if the steps cannot be parsed.
  */
 import { inspect, parseArgs } from "node:util";
-import { OracleError } from "../../src/base/errors.ts";
+import { OracleError } from "../../src/lib/base/errors.ts";
 import { simulateFailover } from "../../src/testing/failover/simulation.ts";
 import { parseSteps } from "../../src/testing/failover/steps.ts";
 

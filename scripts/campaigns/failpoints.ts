@@ -17,7 +17,7 @@
  * Exits with 1 if a check fails, or if a complete run did not trigger every failure.
  */
 import { inspect, parseArgs } from "node:util";
-import { messageOf } from "../../src/base/errors.ts";
+import { messageOf } from "../../src/lib/base/errors.ts";
 import { batchesOf, commandOf, runBatch } from "../../test/support/injections/campaign.ts";
 import {
   drawInjections,

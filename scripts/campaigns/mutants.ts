@@ -18,7 +18,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { messageOf } from "../../src/base/errors.ts";
+import { messageOf } from "../../src/lib/base/errors.ts";
 import { selectMutants } from "../../test/mutants/all.ts";
 import type { Mutant } from "../../test/mutants/mutant.ts";
 import { Copy } from "./mutants/copy.ts";

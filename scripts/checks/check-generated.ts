@@ -1,4 +1,4 @@
-/** Checks that `src/gen` matches the output of `buf generate` for `proto/`, byte for byte. */
+/** Checks that `src/lib/gen` matches the output of `buf generate` for `proto/`, byte for byte. */
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -15,10 +15,10 @@ try {
   if (run.status !== 0) {
     throw new Error(`buf generate exited with ${run.status ?? run.signal ?? run.error?.message}`);
   }
-  const differences = compareTrees(join(generated, "src/gen"), join(root, "src/gen"));
+  const differences = compareTrees(join(generated, "src/lib/gen"), join(root, "src/lib/gen"));
   if (differences.length > 0) {
     console.error(
-      `src/gen differs from what proto/ generates:\n${differences.join("\n")}\nRun "npm run generate"; do not edit src/gen by hand.`,
+      `src/lib/gen differs from what proto/ generates:\n${differences.join("\n")}\nRun "npm run generate"; do not edit src/lib/gen by hand.`,
     );
     process.exitCode = 1;
   }
@@ -48,10 +48,10 @@ function firstDifference(name: string, wanted: Buffer, found: Buffer): string[] 
   const wantedLines = wanted.toString().split("\n");
   const foundLines = found.toString().split("\n");
   const at = wantedLines.findIndex((line, i) => line !== foundLines[i]);
-  const line = at === -1 ? wantedLines.length : at; // src/gen has extra lines at the end
+  const line = at === -1 ? wantedLines.length : at; // src/lib/gen has extra lines at the end
   return [
     `  ${name}, line ${line + 1}`,
     `    generated: ${wantedLines[line] ?? "(end)"}`,
-    `    src/gen:   ${foundLines[line] ?? "(end)"}`,
+    `    src/lib/gen:   ${foundLines[line] ?? "(end)"}`,
   ];
 }

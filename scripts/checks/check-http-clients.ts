@@ -16,7 +16,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { z } from "zod";
 import { command, defineMachine, query, startNode, table } from "../../src/app/index.ts";
-import { silentLogger } from "../../src/base/logger.ts";
+import { silentLogger } from "../../src/lib/base/logger.ts";
 import { createToken } from "../../src/server/access/rules.ts";
 import { ROOT } from "../../test/support/manual.ts";
 import { reservePort } from "../../test/support/processes/ports.ts";

@@ -85,7 +85,11 @@ function copy(path: string, project: string): void {
 }
 
 function checkTypes(): void {
-  const include = ["src/logs/kafka", "scripts/checks/kafka", "examples/bring-your-own-log"];
+  const include = [
+    "src/backends/logs/kafka",
+    "scripts/checks/kafka",
+    "examples/bring-your-own-log",
+  ];
   const config = { extends: join(root, "tsconfig.json"), include };
   writeFiles(current, { "tsconfig.json": JSON.stringify(config) });
   run(current, process.execPath, [join(root, "node_modules/typescript/bin/tsc")]);

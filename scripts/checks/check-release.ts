@@ -13,7 +13,7 @@ const CHART = "deploy/helm/tsoracle/Chart.yaml";
 const PLACES: readonly (readonly [file: string, what: string, pattern: RegExp])[] = [
   ["package.json", "the version", /"version": "(.+)"/],
   ["package-lock.json", "the version", /"version": "(.+)"/],
-  ["src/base/version.ts", "VERSION", /VERSION = "(.+)"/],
+  ["src/lib/base/version.ts", "VERSION", /VERSION = "(.+)"/],
   [CHART, "version", /^version: "?([^"\s]+)/m],
   [CHART, "appVersion", /^appVersion: "?([^"\s]+)/m],
   ["CHANGELOG.md", "the first heading", /^## (\S+)/m],

@@ -13,8 +13,8 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { Http2Connection } from "../../src/http2/connection.ts";
-import { encodeFields } from "../../src/http2/hpack/encoder.ts";
+import { Http2Connection } from "../../src/lib/http2/connection.ts";
+import { encodeFields } from "../../src/lib/http2/hpack/encoder.ts";
 
 const PACKAGE = "github.com/summerwind/h2spec/cmd/h2spec@latest";
 

@@ -1,6 +1,6 @@
 /**
  * Generates the Prometheus rules, the Grafana dashboard and the metrics reference from
- * `src/monitoring/metrics/series.ts` and the definitions in `scripts/generators/monitoring/`.
+ * `src/server/monitoring/metrics/series.ts` and the definitions in `scripts/generators/monitoring/`.
  */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";

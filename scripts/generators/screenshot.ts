@@ -8,7 +8,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import type { Status } from "../../src/monitoring/status.ts";
+import type { Status } from "../../src/server/monitoring/status.ts";
 import { launchChromium } from "../../test/support/chromium.ts";
 import { StatusCluster } from "../../test/support/status-cluster.ts";
 

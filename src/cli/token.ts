@@ -1,9 +1,9 @@
 /** `tsoracle token create`: creates a bearer token for the access rules. It calls no server. */
 import { writeFile } from "node:fs/promises";
 import type { Command } from "commander";
-import { messageOf } from "../base/errors.ts";
-import { usageError } from "../base/exit-codes.ts";
-import { isErrno } from "../disk/disk.ts";
+import { messageOf } from "../lib/base/errors.ts";
+import { usageError } from "../lib/base/exit-codes.ts";
+import { isErrno } from "../lib/disk/disk.ts";
 import { print } from "./io/print.ts";
 
 const HELP = `

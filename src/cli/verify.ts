@@ -1,12 +1,12 @@
 /**
  * `tsoracle verify`: checks that a running deployment meets the guarantees of `tsoracle.v1`,
- * alongside its production traffic. The implementation is in `src/verify`, which is loaded lazily
+ * alongside its production traffic. The implementation is in `src/cli/verify`, which is loaded lazily
  * because it imports the checkers.
  */
 import { type Command, Option } from "commander";
-import { OracleError } from "../base/errors.ts";
-import { EXIT, ExitError, usageError } from "../base/exit-codes.ts";
-import { resolveEndpoints } from "../net/endpoint.ts";
+import { OracleError } from "../lib/base/errors.ts";
+import { EXIT, ExitError, usageError } from "../lib/base/exit-codes.ts";
+import { resolveEndpoints } from "../lib/net/endpoint.ts";
 import { exitCodeOfCall } from "./io/exit-codes.ts";
 import { print } from "./io/print.ts";
 import { formatDuration, parseDurationBetween, parseWhole } from "./options/values.ts";
@@ -104,8 +104,8 @@ async function run(flags: VerifyFlags): Promise<void> {
   // A second signal terminates the process.
   for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, interrupt);
   const startedAt = performance.now();
-  const { verify } = await import("../verify/run.ts");
-  const { findingLines, progressLine } = await import("../verify/report.ts");
+  const { verify } = await import("./verify/run.ts");
+  const { findingLines, progressLine } = await import("./verify/report.ts");
   try {
     const { findings, calls: made } = await verify({
       endpoints,

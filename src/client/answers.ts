@@ -2,14 +2,14 @@
  * Validates and converts server responses. A response that violates the contract in
  * `docs/reference/grpc.md` is reported as malformed, and its content never reaches a caller.
  */
-import { type Epoch, epochFromParts } from "../base/epoch.ts";
+import { type Epoch, epochFromParts } from "../lib/base/epoch.ts";
 import type {
   EpochWire,
   GetSeqBatchResponse,
   GetSeqResponse,
   GetTsResponse,
   SeqGrantEntry,
-} from "../gen/tsoracle/v1/tso.ts";
+} from "../lib/gen/tsoracle/v1/tso.ts";
 import { GRANT_COUNT_MAX, PHYSICAL_MS_MAX, packTimestamp } from "../oracle/rules/timestamp.ts";
 import type { BlockRequest } from "./arguments.ts";
 import type { LeaseGrant, SequenceBlock, TimeBound, TimestampRange } from "./results.ts";

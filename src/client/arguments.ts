@@ -2,11 +2,11 @@
  * Validates the arguments of sequence and lease calls before anything is sent. The bounds are the
  * highest that a server can be configured to allow, so a server may enforce lower ones.
  */
-import { encodeUtf8, isBytes } from "../base/encoding/bytes.ts";
-import { U64_MAX } from "../base/encoding/u64.ts";
-import { OracleError } from "../base/errors.ts";
-import { toExactBigint } from "../base/exact-bigint.ts";
-import { integerArgument } from "../base/options.ts";
+import { encodeUtf8, isBytes } from "../lib/base/encoding/bytes.ts";
+import { U64_MAX } from "../lib/base/encoding/u64.ts";
+import { OracleError } from "../lib/base/errors.ts";
+import { toExactBigint } from "../lib/base/exact-bigint.ts";
+import { integerArgument } from "../lib/base/options.ts";
 import { DEFAULT_LIMITS, LIMIT_RANGES } from "../oracle/rules/limits.ts";
 
 /** A sequence key and the number of values to allocate. */

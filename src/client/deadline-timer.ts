@@ -1,4 +1,4 @@
-import type { ClientTimers } from "../platform/timers.ts";
+import type { ClientTimers } from "../lib/platform/timers.ts";
 
 /** Minimum timer delay, in ms. A deadline is therefore detected at most this late. */
 const DELAY_MIN_MS = 20;

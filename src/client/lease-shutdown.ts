@@ -1,7 +1,7 @@
 /** Lets the holders and waiters of a closing client give up their leases before it disconnects. */
 
-import type { OracleError } from "../base/errors.ts";
-import { type ClientTimers, waitWith } from "../platform/timers.ts";
+import type { OracleError } from "../lib/base/errors.ts";
+import { type ClientTimers, waitWith } from "../lib/platform/timers.ts";
 
 /** How long closing waits, in ms. A holder's function may itself be waiting for `close()`. */
 const CLOSE_MS = 2_000;

@@ -1,8 +1,8 @@
 import { types } from "node:util";
-import { messageOf } from "../base/errors.ts";
-import type { LogFields, Logger } from "../base/logger.ts";
-import { runDetached } from "../platform/context.ts";
-import { nextTick } from "../platform/timers.ts";
+import { messageOf } from "../lib/base/errors.ts";
+import type { LogFields, Logger } from "../lib/base/logger.ts";
+import { runDetached } from "../lib/platform/context.ts";
+import { nextTick } from "../lib/platform/timers.ts";
 
 /** The reason for a retry. It is the `reason` label of `tsoracle_client_retries_total`. */
 export type RetryReason =

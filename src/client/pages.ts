@@ -1,5 +1,5 @@
 /** Paginated lists. Each page is requested only after the previous one is consumed. */
-import type { Claim, Lease, Sequence } from "../gen/tsoracle/node/v1/node.ts";
+import type { Claim, Lease, Sequence } from "../lib/gen/tsoracle/node/v1/node.ts";
 import type { Messages } from "./connection/transport.ts";
 
 /** The number of items per request, which is the servers' maximum. */

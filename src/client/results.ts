@@ -1,4 +1,4 @@
-import type { Epoch } from "../base/epoch.ts";
+import type { Epoch } from "../lib/base/epoch.ts";
 import type { Timestamp } from "../oracle/rules/timestamp.ts";
 
 /** A range of `count` consecutive timestamps that starts at `first`. */

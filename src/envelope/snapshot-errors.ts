@@ -1,8 +1,8 @@
 /** Adds the channel and the method to the errors of a machine's snapshot methods. */
 
-import { isError, messageOf, OracleError, WrongRelease } from "../base/errors.ts";
-import { ExitError } from "../base/exit-codes.ts";
-import { InvariantViolation } from "../base/invariant.ts";
+import { isError, messageOf, OracleError, WrongRelease } from "../lib/base/errors.ts";
+import { ExitError } from "../lib/base/exit-codes.ts";
+import { InvariantViolation } from "../lib/base/invariant.ts";
 import type { Prepared, RestoreSink, StateMachine } from "../log.ts";
 
 /** Returns an error that has the code of `cause`, and names its source. */

@@ -1,5 +1,5 @@
 /** Who made a change and why, as rounds and feeds store it. */
-import { optional, record, text, whole } from "../base/encoding/shape.ts";
+import { optional, record, text, whole } from "../lib/base/encoding/shape.ts";
 
 /** A position in a feed, and the hash of the history up to it. */
 export interface Cursor {

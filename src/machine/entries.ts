@@ -11,8 +11,8 @@ import {
   u64,
   union,
   whole,
-} from "../base/encoding/shape.ts";
-import { U64_MAX } from "../base/encoding/u64.ts";
+} from "../lib/base/encoding/shape.ts";
+import { U64_MAX } from "../lib/base/encoding/u64.ts";
 import { NAMES_MAX } from "./definition.ts";
 import { CALLS_IN_FLIGHT_MAX, VALUE_BYTES_MAX } from "./encoding/limits.ts";
 

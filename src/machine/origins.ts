@@ -5,7 +5,7 @@
  * A cluster that accepts a loss keeps its ID, but its history restarts as after a restore. It
  * stores an *acceptance*: an origin whose parent is the cluster itself, under an ID of its own.
  */
-import { createCodec, list, record, text, whole } from "../base/encoding/shape.ts";
+import { createCodec, list, record, text, whole } from "../lib/base/encoding/shape.ts";
 import { listConsumers } from "./built-ins/cursors.ts";
 import { findHead } from "./feed.ts";
 import type { MachineState } from "./state.ts";

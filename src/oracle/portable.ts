@@ -10,15 +10,15 @@ import {
   type Shape,
   text,
   whole,
-} from "../base/encoding/shape.ts";
-import { OracleError } from "../base/errors.ts";
+} from "../lib/base/encoding/shape.ts";
+import { OracleError } from "../lib/base/errors.ts";
 import {
   chunkHead,
   encodeSnapshot,
   SnapshotReader,
   snapshotEnd,
   snapshotHead,
-} from "../disk/snapshot-format.ts";
+} from "../lib/disk/snapshot-format.ts";
 import { snapshotChunks, snapshotReader } from "./rules/snapshot.ts";
 import { type OracleChange, OracleTables } from "./rules/state.ts";
 

@@ -3,12 +3,12 @@
  * chunks of the log's snapshot, which has one section for the oracle and one for each machine.
  */
 
-import { createCodec, record, text, whole } from "../base/encoding/shape.ts";
-import { epochParts, LEADERSHIPS_MAX } from "../base/epoch.ts";
-import { OracleError } from "../base/errors.ts";
-import { invariant } from "../base/invariant.ts";
-import { encodeSnapshot, SnapshotReader, snapshotHead } from "../disk/snapshot-format.ts";
 import { readChannels, restoreSection, stageSections } from "../envelope/snapshot.ts";
+import { createCodec, record, text, whole } from "../lib/base/encoding/shape.ts";
+import { epochParts, LEADERSHIPS_MAX } from "../lib/base/epoch.ts";
+import { OracleError } from "../lib/base/errors.ts";
+import { invariant } from "../lib/base/invariant.ts";
+import { encodeSnapshot, SnapshotReader, snapshotHead } from "../lib/disk/snapshot-format.ts";
 import type { RestoreSink, StateMachine } from "../log.ts";
 import { type ExportHead, ExportReader } from "../oracle/portable.ts";
 import { OracleMachine } from "../oracle/rules/machine.ts";

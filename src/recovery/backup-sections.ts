@@ -1,10 +1,10 @@
 /** The sections of a backup's machines. They are not interpreted, so a restore needs no application. */
 import { createHash, type Hash } from "node:crypto";
 import { createReadStream } from "node:fs";
-import { messageOf, OracleError } from "../base/errors.ts";
-import { invariant } from "../base/invariant.ts";
-import { SnapshotReader } from "../disk/snapshot-format.ts";
 import { stageSections } from "../envelope/snapshot.ts";
+import { messageOf, OracleError } from "../lib/base/errors.ts";
+import { invariant } from "../lib/base/invariant.ts";
+import { SnapshotReader } from "../lib/disk/snapshot-format.ts";
 import type { RestoreSink, SnapshotView, StateMachine } from "../log.ts";
 
 /** Receives a machine's chunks while the backup is verified, and yields them for each capture. */

@@ -1,8 +1,8 @@
 /** Copies a point-in-time snapshot of a running oracle's state from its leader. */
 import { createHash, type Hash, randomBytes } from "node:crypto";
-import { EXIT, ExitError } from "../base/exit-codes.ts";
-import type { CopyStateRequest, CopyStateResponse } from "../gen/tsoracle/node/v1/node.ts";
-import { Status, statusName } from "../grpc/core/status.ts";
+import { EXIT, ExitError } from "../lib/base/exit-codes.ts";
+import type { CopyStateRequest, CopyStateResponse } from "../lib/gen/tsoracle/node/v1/node.ts";
+import { Status, statusName } from "../lib/grpc/core/status.ts";
 import { copyBytes, type ExportHead } from "../oracle/portable.ts";
 import { KEPT_MS } from "../server/listing/state-copies.ts";
 import { isFileStart, StateFileReader } from "./backup-file.ts";

@@ -1,11 +1,11 @@
 import { randomBytes } from "node:crypto";
-import { markAsDrill } from "../base/drills.ts";
-import { epochParts } from "../base/epoch.ts";
-import { type NodeId, slot } from "../base/ids.ts";
-import type { Disk } from "../disk/disk.ts";
-import { encodeSnapshot } from "../disk/snapshot-format.ts";
-import { guardStorage } from "../disk/storage-error.ts";
 import { captureSections } from "../envelope/snapshot.ts";
+import { markAsDrill } from "../lib/base/drills.ts";
+import { epochParts } from "../lib/base/epoch.ts";
+import { type NodeId, slot } from "../lib/base/ids.ts";
+import type { Disk } from "../lib/disk/disk.ts";
+import { encodeSnapshot } from "../lib/disk/snapshot-format.ts";
+import { guardStorage } from "../lib/disk/storage-error.ts";
 import type { SnapshotView } from "../log.ts";
 import { OracleMachine } from "../oracle/rules/machine.ts";
 import type { OracleTables } from "../oracle/rules/state.ts";

@@ -11,10 +11,10 @@
  */
 
 import { dirname, join, relative, resolve } from "node:path";
-import { EXIT, ExitError, usageError } from "../base/exit-codes.ts";
-import { failpoint, failpointsArmed } from "../base/failpoints.ts";
-import type { NodeId } from "../base/ids.ts";
-import type { Logger } from "../base/logger.ts";
+import { EXIT, ExitError, usageError } from "../lib/base/exit-codes.ts";
+import { failpoint, failpointsArmed } from "../lib/base/failpoints.ts";
+import type { NodeId } from "../lib/base/ids.ts";
+import type { Logger } from "../lib/base/logger.ts";
 import {
   type Disk,
   isErrno,
@@ -22,14 +22,14 @@ import {
   type ReplacingDisk,
   removeIfExists,
   resolveDirectory,
-} from "../disk/disk.ts";
-import { hasJournal } from "../disk/journal.ts";
-import { nodeDisk } from "../disk/node-disk.ts";
+} from "../lib/disk/disk.ts";
+import { hasJournal } from "../lib/disk/journal.ts";
+import { nodeDisk } from "../lib/disk/node-disk.ts";
 import {
   checkRefusedRestore,
   describeRunningCluster,
   markRefusedRestore,
-} from "../disk/refused-restore.ts";
+} from "../lib/disk/refused-restore.ts";
 import { readLockedFileDirectory } from "../oracle/drivers/file.ts";
 import {
   MOVED_TO,

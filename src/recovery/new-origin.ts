@@ -1,5 +1,6 @@
 /** Adds the origin of a new cluster to the snapshot of a restore, or to the log of a recovery. */
 import { encodeEffectsFrame } from "../envelope/frame.ts";
+import { isoTime } from "../lib/platform/format.ts";
 import type { SnapshotView } from "../log.ts";
 import { createBookkeepingRound } from "../machine/bookkeeping-round.ts";
 import { entryCodec } from "../machine/entries.ts";
@@ -15,7 +16,6 @@ import { encodeRows, restoreBookkeeping } from "../machine/snapshot.ts";
 import { createState, type MachineState, openRows } from "../machine/state.ts";
 import { FEED_TABLE, ORIGINS_TABLE } from "../machine/tables/catalog.ts";
 import { toStoredRow } from "../machine/tables/rows.ts";
-import { isoTime } from "../platform/format.ts";
 import type { ApplicationState } from "./backup-file.ts";
 import { isReadable } from "./state/undefined-machines.ts";
 

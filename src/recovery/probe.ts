@@ -1,6 +1,6 @@
 /** Shared by `recover` and `set-addresses`, which check that no node is running at an address. */
 
-import { EXIT, ExitError } from "../base/exit-codes.ts";
+import { EXIT, ExitError } from "../lib/base/exit-codes.ts";
 import type { PeerTls } from "../paxos/transport/peer-certificate.ts";
 
 export interface ProbeOptions {

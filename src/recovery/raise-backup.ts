@@ -1,12 +1,12 @@
 /** Raises the state of a backup above the values that the oracle issued after the backup. */
-import { encodeUtf8 } from "../base/encoding/bytes.ts";
+import { encodeUtf8 } from "../lib/base/encoding/bytes.ts";
 import {
   EPOCH_ZERO,
   type Epoch,
   epochFromParts,
   epochParts,
   leadershipAfterLoss,
-} from "../base/epoch.ts";
+} from "../lib/base/epoch.ts";
 import type { Lease, OracleTables, SequenceState } from "../oracle/rules/state.ts";
 import {
   type Circumstances,

@@ -1,8 +1,8 @@
 /** Turns the backup of an application into the directory of a new cluster's only node. */
-import { isDrill } from "../base/drills.ts";
-import type { Disk } from "../disk/disk.ts";
-import { nodeDisk } from "../disk/node-disk.ts";
-import { guardStorage } from "../disk/storage-error.ts";
+import { isDrill } from "../lib/base/drills.ts";
+import type { Disk } from "../lib/disk/disk.ts";
+import { nodeDisk } from "../lib/disk/node-disk.ts";
+import { guardStorage } from "../lib/disk/storage-error.ts";
 import { listOriginRows, type OriginRow } from "../machine/origins.ts";
 import { OracleTables } from "../oracle/rules/state.ts";
 import { ALONE } from "../paxos/forming/member-list.ts";

@@ -4,9 +4,9 @@
  * second running copy of a disk can split it, so nothing is written while such a copy responds.
  */
 
-import { EXIT, ExitError, usageError } from "../base/exit-codes.ts";
-import type { NodeId } from "../base/ids.ts";
-import { nodeDisk } from "../disk/node-disk.ts";
+import { EXIT, ExitError, usageError } from "../lib/base/exit-codes.ts";
+import type { NodeId } from "../lib/base/ids.ts";
+import { nodeDisk } from "../lib/disk/node-disk.ts";
 import { formatPeerList, listOf } from "../paxos/forming/member-list.ts";
 import type { ListedNode } from "../paxos/forming/messages.ts";
 import { FIRST_VERSION } from "../paxos/node/member-addresses.ts";

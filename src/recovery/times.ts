@@ -1,5 +1,5 @@
 /** Bounds for the times that an operator enters. */
-import { DAY_MS } from "../platform/format.ts";
+import { DAY_MS } from "../lib/platform/format.ts";
 
 /** A time before the year 2000 was probably given in the wrong unit. */
 export const EARLIEST_MS: number = Date.UTC(2000);

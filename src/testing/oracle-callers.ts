@@ -3,13 +3,13 @@
  * the checkers. This file must not depend on the oracle's rules, or it could repeat the oracle's
  * mistakes.
  */
-import type { Prng } from "../base/prng.ts";
-import { isLeaseGone, OUTCOME_UNKNOWN } from "../base/released-wording.ts";
-import type { Answered, RecordedLeaseGrant } from "../checkers/oracle.ts";
+import type { Prng } from "../lib/base/prng.ts";
+import { isLeaseGone, OUTCOME_UNKNOWN } from "../lib/base/released-wording.ts";
 import type { OracleView } from "../oracle/driver.ts";
 import type { GrantedLease } from "../server/requests/leases.ts";
 import type { GrantedTimestamps, Serving } from "../server/requests/serving.ts";
 import type { Answer } from "../server/shared/answer.ts";
+import type { Answered, RecordedLeaseGrant } from "./checkers/oracle.ts";
 import { OracleHistory } from "./oracle-history.ts";
 
 /** What a client knows about one of its calls. All times in a history come from one clock. */

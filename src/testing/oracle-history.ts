@@ -10,8 +10,8 @@ import {
   type RecordedLeaseGrant,
   type SafePointRead,
   type TimestampGrant,
-} from "../checkers/oracle.ts";
-import { checkSequence, type SequenceRead, type SequenceRequest } from "../checkers/sequences.ts";
+} from "./checkers/oracle.ts";
+import { checkSequence, type SequenceRead, type SequenceRequest } from "./checkers/sequences.ts";
 
 type Growing<History> = {
   readonly [Name in keyof History]: History[Name] extends readonly (infer Item)[] ? Item[] : never;

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { defineMachine, startNode, table } from "../../src/app/index.ts";
-import { silentLogger } from "../../src/base/logger.ts";
+import { silentLogger } from "../../src/lib/base/logger.ts";
 import { runInProcess } from "../support/in-process.ts";
 import { findCommands, readFile } from "../support/manual.ts";
 import { reservePorts } from "../support/processes/ports.ts";

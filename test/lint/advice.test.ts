@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 
 const lines = readdirSync("src", { recursive: true, encoding: "utf8" })
-  .filter((file) => /^(app|monitoring|paxos|server)\b.*\.ts$/.test(file))
+  .filter((file) => /^(app|paxos|server(?!\/http))\b.*\.ts$/.test(file))
   .filter((file) => !/page|offline|debugger|old-space/.test(file))
   .flatMap((file) => readFileSync(`src/${file}`, "utf8").split("\n"))
   .filter((line) => !/^\s*(\/?\*|\/\/)/.test(line));

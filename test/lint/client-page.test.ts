@@ -60,7 +60,7 @@ describe("docs/reference/client.md", () => {
   test("speaks of codes that exist", () => {
     const codes = [...docs.matchAll(/TSO_[A-Z_]+/g)].map(([code]) => code);
     const known = read("docs/reference/errors.md");
-    const warnings = read("src/warnings/warn-once.ts");
+    const warnings = read("src/lib/platform/warnings/warn-once.ts");
     const exists = (code: string): boolean =>
       known.includes(`### \`${code}\``) || warnings.includes(`"${code}"`);
     expect(codes.filter((code) => !exists(code))).toEqual([]);

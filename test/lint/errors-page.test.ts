@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { ERROR_OUTCOMES } from "../../src/base/errors.ts";
+import { ERROR_OUTCOMES } from "../../src/lib/base/errors.ts";
 import { FINDING_CODES } from "../../src/server/findings/finding.ts";
 import { readFile } from "../support/manual.ts";
 

@@ -5,12 +5,12 @@ import { readSource, sourceFiles } from "./modules.ts";
 
 const SRC = new URL("../../src/", import.meta.url);
 const CALLS_WITHOUT_A_NAME = [
+  // This is a request to NATS.
+  "backends/logs/jetstream/snapshots.ts: this.#connection.streams.info",
   // This wraps a logger, and passes on the events of other calls.
   "client/metrics.ts: logger[level]",
-  // This is a request to NATS.
-  "logs/jetstream/snapshots.ts: this.#connection.streams.info",
   // This also wraps a logger.
-  "platform/context.ts: logger[level]",
+  "lib/platform/context.ts: logger[level]",
 ];
 
 const sources = sourceFiles(SRC).map((file) => ({ file, text: readSource(SRC, file) }));

@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { FAILPOINT_SITES } from "../../src/base/failpoint-sites.ts";
+import { FAILPOINT_SITES } from "../../src/lib/base/failpoint-sites.ts";
 import { parseFailures } from "../../src/testing/failpoints/schedule.ts";
 import { COMMAND, COMMON_ACTIONS, PAGE, withTable } from "../support/failpoint-table.ts";
 import { readSource, sourceFiles } from "./modules.ts";
@@ -10,7 +10,7 @@ const page = readFileSync(PAGE, "utf8");
 
 test("the table has all failpoints of the code, and no others", () => {
   const src = new URL("../../src/", import.meta.url);
-  const files = sourceFiles(src).filter((file) => !/^(testing\/|base\/failpoint)/.test(file));
+  const files = sourceFiles(src).filter((file) => !/^(testing\/|lib\/base\/failpoint)/.test(file));
   const named = files.flatMap((file) =>
     [...readSource(src, file).matchAll(/"([a-z-]+\/[a-z-]+)"/g)].map(([, name]) => name),
   );

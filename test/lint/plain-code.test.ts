@@ -14,7 +14,9 @@ test.each(["src", "test", "bench", "scripts", "examples", "fuzz", "bin"])(
   (folder) => {
     const paths = readdirSync(join(ROOT, folder), { recursive: true, encoding: "utf8" })
       .map((file) => `${folder}/${file}`)
-      .filter((path) => /\.[cm]?[jt]s$/.test(path) && !/^(src\/gen|test\/fixtures)\//.test(path));
+      .filter(
+        (path) => /\.[cm]?[jt]s$/.test(path) && !/^(src\/lib\/gen|test\/fixtures)\//.test(path),
+      );
     const findings = paths.flatMap((path) =>
       findDenseCode(readFile(path)).map(({ line, advice }) => `${path}:${line}: ${advice}`),
     );

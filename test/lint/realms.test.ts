@@ -10,8 +10,8 @@ const SRC = new URL("../../src/", import.meta.url);
 const BUILT_INS = new Set<string>(runInNewContext("Object.getOwnPropertyNames(globalThis)"));
 const ALLOWED = [
   // The fast paths of isBytes and isError.
-  "base/encoding/bytes.ts: Uint8Array",
-  "base/errors.ts: Error",
+  "lib/base/encoding/bytes.ts: Uint8Array",
+  "lib/base/errors.ts: Error",
   // The core creates these collections itself.
   "paxos/core/checkpoint.ts: Map",
   "paxos/core/checkpoint.ts: Set",

@@ -37,7 +37,7 @@ test("the TSDoc has every option of the transport, with its default", () => {
 });
 
 test("the TSDoc has a default for every option of a channel", () => {
-  const options = readMembers("src/channels/channel.ts", "interface ChannelOptions");
+  const options = readMembers("src/envelope/channel.ts", "interface ChannelOptions");
   for (const { name, comment } of options) expect(parseDefault(comment), name).toBeGreaterThan(0);
 });
 

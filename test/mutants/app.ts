@@ -5,13 +5,13 @@
 import type { Mutant } from "./mutant.ts";
 
 const CALLS = ["test/unit/app/calls.test.ts"] as const;
-const EFFECTS = ["test/unit/app/effects.property.test.ts"] as const;
+const EFFECTS = ["test/unit/machine/effects.property.test.ts"] as const;
 const ROUNDS = ["test/unit/app/rounds.test.ts"] as const;
 const EDITS = ["test/sim/app/edits.property.test.ts"] as const;
 const CONSUMING = ["test/sim/app/consumers.property.test.ts"] as const;
 const CONSUMERS = ["test/unit/app/consumers.test.ts"] as const;
 const RENAMES = ["test/unit/app/renames.test.ts"] as const;
-const QUERIES = ["test/unit/app/values/queries.property.test.ts"] as const;
+const QUERIES = ["test/unit/machine/queries.property.test.ts"] as const;
 const MISTAKES = ["test/unit/app/values/mistakes.test.ts"] as const;
 const EXPIRY = ["test/unit/app/expiry.test.ts"] as const;
 const FAILURES = ["test/unit/app/failures.test.ts"] as const;
@@ -37,7 +37,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
         replace: 'if (results.size > 0) yield chunkCodec.encode({ type: "session", id, applied });',
       },
     ],
-    tests: ["test/unit/app/sessions.property.test.ts"],
+    tests: ["test/unit/machine/sessions.property.test.ts"],
   },
   {
     name: "app: code-free state: the release decides which tables a migration keeps",
@@ -698,7 +698,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
     name: "app: async context: the context of the import is kept",
     edits: [
       {
-        file: "src/platform/context.ts",
+        file: "src/lib/platform/context.ts",
         find: "STORE_SYMBOLS.includes(symbol.description)",
         replace: "false",
       },
@@ -829,7 +829,7 @@ export const APP_MUTANTS: readonly Mutant[] = [
         replace: "if (name in hosted.machine.definition.queries) {",
       },
     ],
-    tests: ["test/process/http/application.test.ts"],
+    tests: ["test/process/server/http/application.test.ts"],
   },
   {
     name: "app: pipeline: a round misses the writes in flight",

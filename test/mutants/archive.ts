@@ -228,7 +228,7 @@ export const ARCHIVE_MUTANTS: readonly Mutant[] = [
         replace: "BYTES_MAX",
       },
     ],
-    tests: ["test/process/data/archive-budget.test.ts"],
+    tests: ["test/process/app/archive-budget.test.ts"],
   },
   {
     name: "archive: the status reports an end that a fast clock has dated",

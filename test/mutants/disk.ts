@@ -1,48 +1,50 @@
 /** Deliberate bugs in the journal, the storage engines, their recovery, and the lock of a data directory. */
 import type { Mutant } from "./mutant.ts";
 
-const CRASHES = ["test/sim/journal-crashes.test.ts"] as const;
-const DAMAGE = ["test/sim/journal-damage.test.ts"] as const;
-const GROWTH = ["test/sim/journal-growth.property.test.ts"] as const;
-const JOURNAL = ["test/sim/journal.test.ts"] as const;
-const WAL = ["test/sim/wal-replay.property.test.ts"] as const;
-const STRACE = ["test/process/disk/durability-strace.test.ts"] as const;
-const ENGINE_FLUSHES = ["test/process/disk/engine-flushes.test.ts"] as const;
-const LOCK_INSIDE = ["test/process/disk/lock-inside.test.ts"] as const;
+const CRASHES = ["test/sim/lib/disk/journal-crashes.test.ts"] as const;
+const DAMAGE = ["test/sim/lib/disk/journal-damage.test.ts"] as const;
+const GROWTH = ["test/sim/lib/disk/journal-growth.property.test.ts"] as const;
+const JOURNAL = ["test/sim/lib/disk/journal.test.ts"] as const;
+const WAL = ["test/sim/paxos/wal-replay.property.test.ts"] as const;
+const STRACE = ["test/process/lib/disk/durability-strace.test.ts"] as const;
+const ENGINE_FLUSHES = ["test/process/lib/disk/engine-flushes.test.ts"] as const;
+const LOCK_INSIDE = ["test/process/lib/disk/lock-inside.test.ts"] as const;
 
 export const DISK_MUTANTS: readonly Mutant[] = [
   {
     name: "disk: the configured path may lead to a copy",
     breaks: ["sequences"],
     edits: [
-      { file: "src/disk/file-guard.ts", find: "if (path === own) return;", replace: "return;" },
+      { file: "src/lib/disk/file-guard.ts", find: "if (path === own) return;", replace: "return;" },
     ],
-    tests: ["test/process/disk/deploys.test.ts"],
+    tests: ["test/process/lib/disk/deploys.test.ts"],
   },
   {
     name: "disk: frames are not flushed",
     breaks: ["durability", "sequences"],
-    edits: [{ file: "src/disk/spare-segment.ts", find: ".createDurable(", replace: ".create(" }],
-    tests: ["test/sim/file-driver-durability.test.ts"],
+    edits: [
+      { file: "src/lib/disk/spare-segment.ts", find: ".createDurable(", replace: ".create(" },
+    ],
+    tests: ["test/sim/oracle/file-driver-durability.test.ts"],
   },
   {
     name: "disk: a file is opened without O_DSYNC",
     breaks: ["durability"],
-    edits: [{ file: "src/disk/node-disk.ts", find: "O_EXCL | O_DSYNC", replace: "O_EXCL" }],
+    edits: [{ file: "src/lib/disk/node-disk.ts", find: "O_EXCL | O_DSYNC", replace: "O_EXCL" }],
     tests: STRACE,
   },
   {
     name: "disk: a flush is reported one second early",
     breaks: ["durability"],
     edits: [
-      { file: "src/disk/spare-segment.ts", find: ".createDurable(", replace: ".create(" },
+      { file: "src/lib/disk/spare-segment.ts", find: ".createDurable(", replace: ".create(" },
       {
-        file: "src/disk/journal-writer.ts",
+        file: "src/lib/disk/journal-writer.ts",
         find: "await file.write(bytes, 0);",
         replace: "await file.write(bytes, 0); await file.datasync();",
       },
       {
-        file: "src/disk/journal-writer.ts",
+        file: "src/lib/disk/journal-writer.ts",
         find: "await segment.guard.checkDuring(segment.file.write(encoded.bytes, segment.end));",
         replace: `await segment.guard.checkDuring(segment.file.write(encoded.bytes, segment.end));
 setTimeout(() => segment.file.datasync().catch(() => {}), 1000);`,
@@ -55,7 +57,7 @@ setTimeout(() => segment.file.datasync().catch(() => {}), 1000);`,
     breaks: ["durability"],
     edits: [
       {
-        file: "src/disk/journal-writer.ts",
+        file: "src/lib/disk/journal-writer.ts",
         find: "await this.#disk.syncDirectory(this.#directory);",
         replace: "",
       },
@@ -66,14 +68,18 @@ setTimeout(() => segment.file.datasync().catch(() => {}), 1000);`,
     name: "disk: the directory is not flushed at startup",
     breaks: ["durability"],
     edits: [
-      { file: "src/disk/journal.ts", find: "await disk.syncDirectory(directory);", replace: "" },
+      {
+        file: "src/lib/disk/journal.ts",
+        find: "await disk.syncDirectory(directory);",
+        replace: "",
+      },
     ],
     tests: CRASHES,
   },
   {
     name: "disk: flushing a directory makes no system call",
     breaks: ["durability"],
-    edits: [{ file: "src/disk/node-disk.ts", find: "await flushAll(handle);", replace: "" }],
+    edits: [{ file: "src/lib/disk/node-disk.ts", find: "await flushAll(handle);", replace: "" }],
     tests: STRACE,
   },
   {
@@ -81,12 +87,12 @@ setTimeout(() => segment.file.datasync().catch(() => {}), 1000);`,
     breaks: ["durability"],
     edits: [
       {
-        file: "src/disk/node-disk.ts",
+        file: "src/lib/disk/node-disk.ts",
         find: "datasync: () => flushData(handle),",
         replace: "datasync: async () => {},",
       },
     ],
-    tests: ["test/process/data/set-addresses-killed.test.ts"],
+    tests: ["test/process/recovery/set-addresses-killed.test.ts"],
   },
   {
     name: "disk: RocksDB flushes no write",
@@ -176,7 +182,7 @@ await this.#append({ ...this.state, image }, ops);`,
     breaks: ["durability"],
     edits: [
       {
-        file: "src/disk/journal-writer.ts",
+        file: "src/lib/disk/journal-writer.ts",
         find: "spare?.bytes ?? bytesMin",
         replace: "spare === undefined ? bytesMin : this.segmentBytes",
       },
@@ -188,20 +194,20 @@ await this.#append({ ...this.state, image }, ops);`,
     breaks: ["durability", "sequences"],
     edits: [
       {
-        file: "src/disk/recovery.ts",
+        file: "src/lib/disk/recovery.ts",
         find: "const newest = newestSegment.frames.at(-1);",
         replace:
           "if (newestSegment.frames.length > 1) newestSegment.frames.pop();\nconst newest = newestSegment.frames.at(-1);",
       },
     ],
-    tests: ["test/sim/file-driver-durability.test.ts"],
+    tests: ["test/sim/oracle/file-driver-durability.test.ts"],
   },
   {
     name: "disk: the journal accepts frames after a failed write",
     breaks: ["failed-write"],
     edits: [
       {
-        file: "src/disk/journal-writer.ts",
+        file: "src/lib/disk/journal-writer.ts",
         find: "this.#failure = storageError(",
         replace: "return storageError(",
       },
@@ -213,7 +219,7 @@ await this.#append({ ...this.state, image }, ops);`,
     breaks: ["damage"],
     edits: [
       {
-        file: "src/disk/recovery.ts",
+        file: "src/lib/disk/recovery.ts",
         find: "hasUnwrittenSector(bytes, at, head)",
         replace: "true",
       },
@@ -225,7 +231,7 @@ await this.#append({ ...this.state, image }, ops);`,
     breaks: ["damage"],
     edits: [
       {
-        file: "src/disk/recovery.ts",
+        file: "src/lib/disk/recovery.ts",
         find: "found.syncedThrough >= expectedSeq",
         replace: "false",
       },
@@ -237,7 +243,7 @@ await this.#append({ ...this.state, image }, ops);`,
     breaks: ["damage"],
     edits: [
       {
-        file: "src/disk/recovery.ts",
+        file: "src/lib/disk/recovery.ts",
         find: " || head.prevBodyCrc !== expected.prevBodyCrc",
         replace: "",
       },
@@ -247,13 +253,15 @@ await this.#append({ ...this.state, image }, ops);`,
   {
     name: "disk: the chain of segments is not checked",
     breaks: ["damage"],
-    edits: [{ file: "src/disk/recovery.ts", find: "if (!continues)", replace: "if (false)" }],
+    edits: [{ file: "src/lib/disk/recovery.ts", find: "if (!continues)", replace: "if (false)" }],
     tests: DAMAGE,
   },
   {
     name: "disk: a missing segment is not noticed",
     breaks: ["damage"],
-    edits: [{ file: "src/disk/recovery.ts", find: "number !== first + index", replace: "false" }],
+    edits: [
+      { file: "src/lib/disk/recovery.ts", find: "number !== first + index", replace: "false" },
+    ],
     tests: DAMAGE,
   },
   {
@@ -261,7 +269,7 @@ await this.#append({ ...this.state, image }, ops);`,
     breaks: ["damage"],
     edits: [
       {
-        file: "src/disk/frame.ts",
+        file: "src/lib/disk/frame.ts",
         find: "crc32(segment.subarray(at + HEAD, at + head.length)) !== head.bodyCrc",
         replace: "false",
       },
@@ -272,33 +280,33 @@ await this.#append({ ...this.state, image }, ops);`,
     name: "disk: a damaged snapshot or export is accepted",
     breaks: ["damage", "import"],
     edits: [
-      { file: "src/disk/snapshot-format.ts", find: "crc32(chunk) !== crc", replace: "false" },
+      { file: "src/lib/disk/snapshot-format.ts", find: "crc32(chunk) !== crc", replace: "false" },
     ],
-    tests: ["test/unit/disk/snapshot-format.test.ts"],
+    tests: ["test/unit/lib/disk/snapshot-format.test.ts"],
   },
   {
     name: "disk: the lock is omitted",
     breaks: ["one-owner"],
     edits: [
       {
-        file: "src/disk/lock.ts",
+        file: "src/lib/disk/lock.ts",
         find: "return lockBySocket(directory, enqueue);",
         replace: "return { release: async () => {} };",
       },
     ],
-    tests: ["test/process/disk/lock.test.ts"],
+    tests: ["test/process/lib/disk/lock.test.ts"],
   },
   {
     name: "disk: the lock's socket is published after the search for other sockets",
     breaks: ["one-owner"],
     edits: [
       {
-        file: "src/disk/lock-inside.ts",
+        file: "src/lib/disk/lock-inside.ts",
         find: "const elsewhere = await findOthers({ path, place, boot, own: own.name });",
         replace: "",
       },
       {
-        file: "src/disk/lock-inside.ts",
+        file: "src/lib/disk/lock-inside.ts",
         find: "const own = await",
         replace:
           'const elsewhere = await findOthers({ path, place, boot, own: "" });\nconst own = await',
@@ -311,7 +319,7 @@ await this.#append({ ...this.state, image }, ops);`,
     breaks: ["one-owner"],
     edits: [
       {
-        file: "src/disk/journal-writer.ts",
+        file: "src/lib/disk/journal-writer.ts",
         find: 'if (!isErrno(error, "EEXIST")) throw error;',
         replace: `if (!isErrno(error, "EEXIST")) throw error;
 await this.#disk.remove(path);

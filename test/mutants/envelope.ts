@@ -3,11 +3,11 @@ import type { Mutant } from "./mutant.ts";
 
 const ENVELOPE = "src/envelope/envelope.ts";
 const SNAPSHOT = "src/envelope/snapshot.ts";
-const CHANNEL = "src/channels/channel.ts";
+const CHANNEL = "src/envelope/channel.ts";
 const DRIVER = "src/oracle/drivers/log.ts";
 
 const MODEL = ["test/unit/envelope/envelope.property.test.ts"] as const;
-const LISTS = ["test/unit/channels/channel.property.test.ts"] as const;
+const LISTS = ["test/unit/envelope/channel/channel.property.test.ts"] as const;
 const LOG_DRIVER = ["test/unit/oracle/drivers/log-driver.test.ts"] as const;
 
 export const ENVELOPE_MUTANTS: readonly Mutant[] = [
@@ -168,7 +168,7 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
     name: "channel: entries stay queued after the large entry ahead of them is aborted",
     breaks: ["channel-queues"],
     edits: [{ file: CHANNEL, find: "this.#admitWaiting();\n        });", replace: "});" }],
-    tests: ["test/unit/channels/channel.test.ts"],
+    tests: ["test/unit/envelope/channel/channel.test.ts"],
   },
   {
     name: "channel: a small entry overtakes a large one in the queue",
@@ -191,7 +191,7 @@ export const ENVELOPE_MUTANTS: readonly Mutant[] = [
         replace: "this.#log.propose(entry)",
       },
     ],
-    tests: ["test/unit/channels/channel.test.ts"],
+    tests: ["test/unit/envelope/channel/channel.test.ts"],
   },
   {
     name: "compound: the oracle's part is accepted although one of its groups was refused",

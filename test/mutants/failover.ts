@@ -5,7 +5,7 @@
 import type { Edit, Mutant } from "./mutant.ts";
 import { ANSWERED_EARLY } from "./oracle.ts";
 
-const PROPERTY = ["test/sim/failover.property.test.ts"] as const;
+const PROPERTY = ["test/sim/server/failover.property.test.ts"] as const;
 /** Pauses leaders until they are replaced, so that they resume with requests in their sockets. */
 const FROZEN = Array.from(
   { length: 12 },

@@ -1,11 +1,11 @@
 import type { Mutant } from "./mutant.ts";
 
-const property = ["test/sim/host-log/host-log.property.test.ts"] as const;
-const answers = ["test/sim/host-log/answers.property.test.ts"] as const;
-const disasters = ["test/sim/host-log/recovery.property.test.ts"] as const;
-const examples = ["test/unit/host-log/host-log.test.ts"] as const;
-const deferral = ["test/unit/host-log/snapshot-deferral.test.ts"] as const;
-const operations = ["test/unit/host-log/operations.test.ts"] as const;
+const property = ["test/sim/backends/host-log/host-log.property.test.ts"] as const;
+const answers = ["test/sim/backends/host-log/answers.property.test.ts"] as const;
+const disasters = ["test/sim/backends/host-log/recovery.property.test.ts"] as const;
+const examples = ["test/unit/backends/host-log/host-log.test.ts"] as const;
+const deferral = ["test/unit/backends/host-log/snapshot-deferral.test.ts"] as const;
+const operations = ["test/unit/backends/host-log/operations.test.ts"] as const;
 
 export const HOST_LOG_MUTANTS: readonly Mutant[] = [
   {
@@ -13,7 +13,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/replica.ts",
+        file: "src/backends/host-log/replica.ts",
         find: " || seen.epoch !== epoch) return false",
         replace: ' || (body.type === "claim" && seen.epoch !== epoch)) return false',
       },
@@ -25,7 +25,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/replica.ts",
+        file: "src/backends/host-log/replica.ts",
         find: "serial > leader.serial",
         replace: "serial >= leader.serial",
       },
@@ -37,7 +37,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/reader.ts",
+        file: "src/backends/host-log/reader.ts",
         find: "return first.position <= position;",
         replace: "return true;",
       },
@@ -49,7 +49,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/reader.ts",
+        file: "src/backends/host-log/reader.ts",
         find: 'tail === "missing" && (await this.#isOutdated())',
         replace: "false",
       },
@@ -61,7 +61,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/node.ts",
+        file: "src/backends/host-log/node.ts",
         find: "leads() && this.barrier().then(leads, () => false)",
         replace: "leads()",
       },
@@ -73,7 +73,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/node.ts",
+        file: "src/backends/host-log/node.ts",
         find: 'settle({ type: "unknown", reason: result.status })',
         replace: 'settle({ type: "not-applied", reason: "superseded" })',
       },
@@ -85,7 +85,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/node.ts",
+        file: "src/backends/host-log/node.ts",
         find: "} else if (barrier !== undefined) {",
         replace:
           '} else if (result.status === "snapshot") { barrier?.resolve(); } else if (barrier) {',
@@ -98,7 +98,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/replica.ts",
+        file: "src/backends/host-log/replica.ts",
         find: "serial > leader.serial",
         replace: "serial !== leader.serial",
       },
@@ -108,7 +108,9 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
   {
     name: "a host proposes in another epoch than the caller has named",
     breaks: ["host-log"],
-    edits: [{ file: "src/host-log/node.ts", find: "epoch !== current.epoch", replace: "false" }],
+    edits: [
+      { file: "src/backends/host-log/node.ts", find: "epoch !== current.epoch", replace: "false" },
+    ],
     tests: answers,
   },
   {
@@ -116,7 +118,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/requests.ts",
+        file: "src/backends/host-log/requests.ts",
         find: '? "not-applied" : "unknown"',
         replace: '? "not-applied" : "not-applied"',
       },
@@ -128,7 +130,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/snapshots.ts",
+        file: "src/backends/host-log/snapshots.ts",
         find: 'await failpoint("host-log/before-save");',
         replace:
           'await this.#context.options.backend.trim(position); await failpoint("host-log/before-save");',
@@ -141,7 +143,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/replica.ts",
+        file: "src/backends/host-log/replica.ts",
         find: "if (!this.#hasSeen(seen))",
         replace: "if (false)",
       },
@@ -153,7 +155,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/replica.ts",
+        file: "src/backends/host-log/replica.ts",
         find: "!isAppliedOutcome(result)",
         replace: "false",
       },
@@ -165,7 +167,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/reader.ts",
+        file: "src/backends/host-log/reader.ts",
         find: "position <= end && hasLeader(bytes)",
         replace: "false",
       },
@@ -176,7 +178,11 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     name: "a host appends before it has verified its snapshot",
     breaks: ["host-log"],
     edits: [
-      { file: "src/host-log/node.ts", find: "await this.#reader.verifySnapshot();", replace: "" },
+      {
+        file: "src/backends/host-log/node.ts",
+        find: "await this.#reader.verifySnapshot();",
+        replace: "",
+      },
     ],
     tests: examples,
   },
@@ -185,7 +191,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/lost-tail.ts",
+        file: "src/backends/host-log/lost-tail.ts",
         find: 'encodeMarker("alarm"',
         replace: 'encodeMarker("bookmark"',
       },
@@ -197,7 +203,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/lost-tail.ts",
+        file: "src/backends/host-log/lost-tail.ts",
         find: "snapshots.save(position,",
         replace: "snapshots.save(0,",
       },
@@ -209,7 +215,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/replica.ts",
+        file: "src/backends/host-log/replica.ts",
         find: "generation < this.#progress.generation || ",
         replace: "",
       },
@@ -233,7 +239,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/reader.ts",
+        file: "src/backends/host-log/reader.ts",
         find: "this.#refuseChangedEntry(first);",
         replace: "void first;",
       },
@@ -245,7 +251,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/reader.ts",
+        file: "src/backends/host-log/reader.ts",
         find: "this.#context.tail = tail;",
         replace: "void tail;",
       },
@@ -257,7 +263,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/lost-tail.ts",
+        file: "src/backends/host-log/lost-tail.ts",
         find: 'context.tail === "lost"',
         replace: "true",
       },
@@ -269,7 +275,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/lost-tail.ts",
+        file: "src/backends/host-log/lost-tail.ts",
         find: "context.writer, position)",
         replace: "context.writer)",
       },
@@ -317,7 +323,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/snapshots.ts",
+        file: "src/backends/host-log/snapshots.ts",
         find: "if (!isDamaged) this.#unread = saved;",
         replace: "",
       },
@@ -329,7 +335,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     breaks: ["host-log"],
     edits: [
       {
-        file: "src/host-log/reader.ts",
+        file: "src/backends/host-log/reader.ts",
         find: "if (this.isMatched) this.#events.onTailInDoubt();",
         replace: "",
       },
@@ -338,25 +344,37 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a host trims behind a damaged snapshot of the right length",
-    edits: [{ file: "src/host-log/snapshots.ts", find: " && crc32(bytes) === crc", replace: "" }],
+    edits: [
+      { file: "src/backends/host-log/snapshots.ts", find: " && crc32(bytes) === crc", replace: "" },
+    ],
     tests: operations,
   },
   {
     name: "deferral: reads rewrite a state that was just saved",
     edits: [
-      { file: "src/host-log/snapshots.ts", find: "this.#deferNext(saved.length);", replace: "" },
+      {
+        file: "src/backends/host-log/snapshots.ts",
+        find: "this.#deferNext(saved.length);",
+        replace: "",
+      },
     ],
     tests: deferral,
   },
   {
     name: "deferral: reads rewrite a state that was just restored",
-    edits: [{ file: "src/host-log/snapshots.ts", find: "this.#deferNext(length);", replace: "" }],
+    edits: [
+      { file: "src/backends/host-log/snapshots.ts", find: "this.#deferNext(length);", replace: "" },
+    ],
     tests: deferral,
   },
   {
     name: "deferral: a snapshot waits however large the reads are",
     edits: [
-      { file: "src/host-log/snapshots.ts", find: "bytes < this.#deferral.bytes && ", replace: "" },
+      {
+        file: "src/backends/host-log/snapshots.ts",
+        find: "bytes < this.#deferral.bytes && ",
+        replace: "",
+      },
     ],
     tests: deferral,
   },
@@ -364,7 +382,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     name: "deferral: a snapshot waits without a time limit",
     edits: [
       {
-        file: "src/host-log/snapshots.ts",
+        file: "src/backends/host-log/snapshots.ts",
         find: " && world.timers.now() < this.#deferral.until",
         replace: "",
       },
@@ -373,14 +391,16 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "deferral: a snapshot waits on a log with a size limit",
-    edits: [{ file: "src/host-log/options.ts", find: "isUnbounded(backend) && ", replace: "" }],
+    edits: [
+      { file: "src/backends/host-log/options.ts", find: "isUnbounded(backend) && ", replace: "" },
+    ],
     tests: deferral,
   },
   {
     name: "deferral: a snapshot waits despite snapshotEntries",
     edits: [
       {
-        file: "src/host-log/options.ts",
+        file: "src/backends/host-log/options.ts",
         find: " && options.snapshotEntries === undefined",
         replace: "",
       },
@@ -391,7 +411,7 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
     name: "deferral: the entries of other writers do not count",
     edits: [
       {
-        file: "src/host-log/replica.ts",
+        file: "src/backends/host-log/replica.ts",
         find: '=== "host-entry" || applied.outcomes',
         replace: '=== "record" && applied.outcomes',
       },
@@ -401,7 +421,11 @@ export const HOST_LOG_MUTANTS: readonly Mutant[] = [
   {
     name: "deferral: the leader's commands do not count",
     edits: [
-      { file: "src/host-log/replica.ts", find: " || applied.outcomes.length > 0", replace: "" },
+      {
+        file: "src/backends/host-log/replica.ts",
+        find: " || applied.outcomes.length > 0",
+        replace: "",
+      },
     ],
     tests: deferral,
   },

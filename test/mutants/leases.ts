@@ -1,8 +1,8 @@
 /** Deliberate bugs in exclusive leases, on the leader and in the client. */
 import type { Mutant } from "./mutant.ts";
 
-const COMPETITION = ["test/sim/lease-competition.test.ts"] as const;
-const CASES = ["test/sim/exclusive-leases.test.ts"] as const;
+const COMPETITION = ["test/sim/client/lease-competition.test.ts"] as const;
+const CASES = ["test/sim/client/exclusive-leases.test.ts"] as const;
 const SERVER = "src/server/requests/leases.ts";
 
 export const LEASE_MUTANTS: readonly Mutant[] = [

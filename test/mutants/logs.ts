@@ -1,26 +1,26 @@
 import type { Mutant } from "./mutant.ts";
 
-const jetstream = ["test/process/host-log/jetstream.test.ts"] as const;
-const postgres = ["test/process/host-log/postgres.test.ts"] as const;
-const servers = ["test/process/host-log/postgres-servers.test.ts"] as const;
+const jetstream = ["test/process/backends/logs/jetstream.test.ts"] as const;
+const postgres = ["test/process/backends/logs/postgres.test.ts"] as const;
+const servers = ["test/process/backends/logs/postgres-servers.test.ts"] as const;
 
 export const LOG_MUTANTS: readonly Mutant[] = [
   {
     name: "accepting one setting of a log accepts all",
     edits: [
       {
-        file: "src/logs/requirements.ts",
+        file: "src/backends/logs/requirements.ts",
         find: "!acceptSettings.includes(setting)",
         replace: "acceptSettings.length === 0",
       },
     ],
-    tests: ["test/unit/host-log/backends/requirements.property.test.ts"],
+    tests: ["test/unit/backends/logs/requirements.property.test.ts"],
   },
   {
     name: "a JetStream read outlives its connection",
     edits: [
       {
-        file: "src/logs/jetstream/read.ts",
+        file: "src/backends/logs/jetstream/read.ts",
         find: "connection.disconnectListeners.add(end);",
         replace: "",
       },
@@ -30,20 +30,30 @@ export const LOG_MUTANTS: readonly Mutant[] = [
   {
     name: "a JetStream read waits for a consumer on a silent server",
     edits: [
-      { file: "src/logs/jetstream/consumer.ts", find: "[first, ...later]", replace: "[first]" },
+      {
+        file: "src/backends/logs/jetstream/consumer.ts",
+        find: "[first, ...later]",
+        replace: "[first]",
+      },
     ],
     tests: jetstream,
   },
   {
     name: "the JetStream log flushes its socket to a silent server",
-    edits: [{ file: "src/logs/jetstream/connection.ts", find: "?.socket?.destroy()", replace: "" }],
+    edits: [
+      {
+        file: "src/backends/logs/jetstream/connection.ts",
+        find: "?.socket?.destroy()",
+        replace: "",
+      },
+    ],
     tests: jetstream,
   },
   {
     name: "the PostgreSQL log connects without a time limit",
     edits: [
       {
-        file: "src/logs/postgres/database.ts",
+        file: "src/backends/logs/postgres/database.ts",
         find: "connectionTimeoutMillis: timeoutMs,",
         replace: "",
       },
@@ -54,7 +64,7 @@ export const LOG_MUTANTS: readonly Mutant[] = [
     name: "an abandoned append keeps waiting for PostgreSQL's lock",
     edits: [
       {
-        file: "src/logs/postgres/database.ts",
+        file: "src/backends/logs/postgres/database.ts",
         find: "LOCK_SHARE = 0.8",
         replace: "LOCK_SHARE = 0",
       },
@@ -64,7 +74,11 @@ export const LOG_MUTANTS: readonly Mutant[] = [
   {
     name: "the PostgreSQL log reads from a standby",
     edits: [
-      { file: "src/logs/postgres/log.ts", find: "checkPrimary(rows[0]?.isStandby);", replace: "" },
+      {
+        file: "src/backends/logs/postgres/log.ts",
+        find: "checkPrimary(rows[0]?.isStandby);",
+        replace: "",
+      },
     ],
     tests: postgres,
   },
@@ -72,7 +86,7 @@ export const LOG_MUTANTS: readonly Mutant[] = [
     name: "the PostgreSQL log accepts a cached sequence",
     edits: [
       {
-        file: "src/logs/postgres/settings.ts",
+        file: "src/backends/logs/postgres/settings.ts",
         find: "await checkSequence(query, table);",
         replace: "",
       },
@@ -82,7 +96,11 @@ export const LOG_MUTANTS: readonly Mutant[] = [
   {
     name: "the PostgreSQL log takes a standby for a logical consumer",
     edits: [
-      { file: "src/logs/postgres/settings.ts", find: " WHERE datid IS NOT NULL", replace: "" },
+      {
+        file: "src/backends/logs/postgres/settings.ts",
+        find: " WHERE datid IS NOT NULL",
+        replace: "",
+      },
     ],
     tests: postgres,
   },
@@ -90,7 +108,7 @@ export const LOG_MUTANTS: readonly Mutant[] = [
     name: "the application's time limit cancels a trim of the PostgreSQL log",
     edits: [
       {
-        file: "src/logs/postgres/database.ts",
+        file: "src/backends/logs/postgres/database.ts",
         find: "SET LOCAL statement_timeout = 0; ",
         replace: "",
       },
@@ -100,7 +118,11 @@ export const LOG_MUTANTS: readonly Mutant[] = [
   {
     name: "an append to PostgreSQL ignores the settings",
     edits: [
-      { file: "src/logs/postgres/settings.ts", find: '.join(" AND ")', replace: '.join(" OR ")' },
+      {
+        file: "src/backends/logs/postgres/settings.ts",
+        find: '.join(" AND ")',
+        replace: '.join(" OR ")',
+      },
     ],
     tests: postgres,
   },
@@ -108,7 +130,7 @@ export const LOG_MUTANTS: readonly Mutant[] = [
     name: "an append to PostgreSQL ignores acceptSettings",
     edits: [
       {
-        file: "src/logs/postgres/settings.ts",
+        file: "src/backends/logs/postgres/settings.ts",
         find: "isEssential || !options.acceptSettings?.includes(setting)",
         replace: "true",
       },
@@ -119,7 +141,7 @@ export const LOG_MUTANTS: readonly Mutant[] = [
     name: "an append to PostgreSQL does not name a standby",
     edits: [
       {
-        file: "src/logs/postgres/log.ts",
+        file: "src/backends/logs/postgres/log.ts",
         find: "error?.code === READ_ONLY_TRANSACTION",
         replace: "false",
       },
@@ -130,7 +152,7 @@ export const LOG_MUTANTS: readonly Mutant[] = [
     name: "the PostgreSQL log keeps a connection to a demoted primary",
     edits: [
       {
-        file: "src/logs/postgres/database.ts",
+        file: "src/backends/logs/postgres/database.ts",
         find: "client.release(true);",
         replace: "client.release();",
       },
@@ -141,7 +163,7 @@ export const LOG_MUTANTS: readonly Mutant[] = [
     name: "the PostgreSQL log skips a row without bytes",
     edits: [
       {
-        file: "src/logs/postgres/log.ts",
+        file: "src/backends/logs/postgres/log.ts",
         find: "if (entries.length >= 2) break;",
         replace: "if (entries.length >= 0) continue;",
       },
@@ -152,7 +174,7 @@ export const LOG_MUTANTS: readonly Mutant[] = [
     name: "the PostgreSQL log waits silently at a row without bytes",
     edits: [
       {
-        file: "src/logs/postgres/log.ts",
+        file: "src/backends/logs/postgres/log.ts",
         find: "if (entries.length >= 2) break;",
         replace: "if (entries.length >= 1) break;",
       },

@@ -5,7 +5,7 @@ const CORE = "src/paxos/core/";
 const PREDECESSORS = "src/paxos/node/predecessors.ts";
 const GRPC = "src/paxos/transport/grpc.ts";
 const RESTORED_MEMBER = "test/sim/app/restored-member.test.ts";
-const RESTORED_SUCCESSOR = "test/process/data/restored-successor.test.ts";
+const RESTORED_SUCCESSOR = "test/process/recovery/restored-successor.test.ts";
 
 export const MEMBER_MUTANTS: readonly Mutant[] = [
   {
@@ -19,7 +19,7 @@ export const MEMBER_MUTANTS: readonly Mutant[] = [
           "    if (configuration.version > newest.version && replica.node < 0) newest = configuration;",
       },
     ],
-    tests: ["test/sim/scopes.test.ts"],
+    tests: ["test/sim/paxos/scopes.test.ts"],
   },
   {
     name: "13: a configuration takes effect when it is appended (M4)",

@@ -7,19 +7,19 @@ const PAXOS = "src/paxos/";
 const STORAGE = [
   "test/unit/paxos/storage/wal.test.ts",
   "test/unit/paxos/storage/conformance.test.ts",
-  "test/sim/wal-crashes.test.ts",
-  "test/sim/wal-clusters.test.ts",
+  "test/sim/paxos/wal-crashes.test.ts",
+  "test/sim/paxos/wal-clusters.test.ts",
 ] as const;
 const NODE = ["test/unit/paxos/node.test.ts"] as const;
-const NODES_PROPERTY = ["test/sim/nodes.property.test.ts"] as const;
+const NODES_PROPERTY = ["test/sim/paxos/nodes.property.test.ts"] as const;
 const SNAPSHOTS = ["test/unit/paxos/snapshots/node-snapshots.test.ts"] as const;
 const SNAPSHOT_FAULTS = ["test/unit/paxos/snapshots/snapshot-faults.test.ts"] as const;
 const CHANNELS = ["test/unit/paxos/joining/member-channels.test.ts"] as const;
 const FORMING = [
   "test/unit/paxos/joining/forming.test.ts",
-  "test/sim/forming.property.test.ts",
+  "test/sim/paxos/forming.property.test.ts",
 ] as const;
-const MOVE = ["test/sim/move-from.test.ts"] as const;
+const MOVE = ["test/sim/recovery/move-from.test.ts"] as const;
 const RECOVERY = [
   "test/unit/paxos/storage/replaced-directory.test.ts",
   "test/unit/paxos/joining/lost-majority.test.ts",
@@ -62,7 +62,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     edits: [
       { file: `${PAXOS}core/pause.ts`, find: "isConfirmed: false", replace: "isConfirmed: true" },
     ],
-    tests: ["test/sim/cluster.test.ts"],
+    tests: ["test/sim/paxos/cluster.test.ts"],
   },
   {
     name: "E6: the loss of a replaced leader starts a poll",
@@ -109,7 +109,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
         replace: "// E7",
       },
     ],
-    tests: ["test/sim/scenarios.test.ts"],
+    tests: ["test/sim/paxos/scenarios.test.ts"],
   },
   {
     name: "E9: a leader's message does not end the poll",
@@ -121,7 +121,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
         replace: "now < 0",
       },
     ],
-    tests: ["test/sim/scenarios.test.ts"],
+    tests: ["test/sim/paxos/scenarios.test.ts"],
   },
   {
     name: "E8: followers wait for a candidate that has vanished",
@@ -133,7 +133,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
         replace: "promised.node >= 0",
       },
     ],
-    tests: ["test/sim/scenarios.test.ts"],
+    tests: ["test/sim/paxos/scenarios.test.ts"],
   },
   {
     name: "E7: a minority that waits for a pause prevents an election",
@@ -145,7 +145,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
         replace: "if (replica.node > 0) return false;",
       },
     ],
-    tests: ["test/sim/cluster.test.ts"],
+    tests: ["test/sim/paxos/cluster.test.ts"],
   },
   {
     name: "E7: a pending migration prevents an election",
@@ -340,7 +340,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     edits: [
       { file: "src/cli/serve/cluster-node.ts", find: "joinersSpareOldNodes: true,", replace: "" },
     ],
-    tests: ["test/sim/operator/operator.test.ts"],
+    tests: ["test/sim/recovery/operator/operator.test.ts"],
   },
   {
     name: "restore: the restored member spares old nodes",
@@ -348,7 +348,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     edits: [
       { file: `${PAXOS}node/receiver.ts`, find: " && !isFounder(options.storage)", replace: "" },
     ],
-    tests: ["test/sim/operator/operator.test.ts"],
+    tests: ["test/sim/recovery/operator/operator.test.ts"],
   },
   {
     name: "recover: a node that has joined spares old nodes",
@@ -360,7 +360,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    tests: ["test/sim/operator/operator.test.ts"],
+    tests: ["test/sim/recovery/operator/operator.test.ts"],
   },
   {
     name: "move: a refused restore is moved at the next attempt",
@@ -390,7 +390,11 @@ export const NODE_MUTANTS: readonly Mutant[] = [
     name: "move: the marker of a refused restore is not flushed",
     breaks: ["retired-files"],
     edits: [
-      { file: "src/disk/disk.ts", find: "  await disk.syncDirectory(directory);\n", replace: "" },
+      {
+        file: "src/lib/disk/disk.ts",
+        find: "  await disk.syncDirectory(directory);\n",
+        replace: "",
+      },
     ],
     tests: MOVE,
   },
@@ -820,7 +824,7 @@ export const NODE_MUTANTS: readonly Mutant[] = [
         replace: "false",
       },
     ],
-    tests: ["test/sim/scenarios.test.ts"],
+    tests: ["test/sim/paxos/scenarios.test.ts"],
   },
   {
     name: "node: a damaged recording is replayed",
@@ -939,6 +943,6 @@ export const NODE_MUTANTS: readonly Mutant[] = [
         replace: 'unseen.has(id) || !this.replica.leading ? "not-applied"',
       },
     ],
-    tests: ["test/sim/nodes.property.test.ts"],
+    tests: ["test/sim/paxos/nodes.property.test.ts"],
   },
 ];

@@ -1,10 +1,10 @@
 /** Deliberate bugs in the numbering of database rows. */
 import type { Mutant } from "./mutant.ts";
 
-const AUDIT = ["test/process/numbering/numbering.test.ts"] as const;
-const POSTGRES = ["test/process/numbering/postgres.test.ts"] as const;
-const PROPERTY = ["test/process/numbering/property.test.ts"] as const;
-const TABLE = ["test/process/numbering/table.test.ts"] as const;
+const AUDIT = ["test/process/client/numbering/numbering.test.ts"] as const;
+const POSTGRES = ["test/process/client/numbering/postgres.test.ts"] as const;
+const PROPERTY = ["test/process/client/numbering/property.test.ts"] as const;
+const TABLE = ["test/process/client/numbering/table.test.ts"] as const;
 
 export const NUMBERING_MUTANTS: readonly Mutant[] = [
   {

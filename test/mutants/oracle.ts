@@ -5,7 +5,7 @@ const RULES = "src/oracle/rules/";
 const CLIENT = "src/client/";
 const TAKE_OVER = {
   file: "src/oracle/drivers/rust/migration.ts",
-  tests: ["test/sim/migrate-rust-directory.test.ts"],
+  tests: ["test/sim/oracle/migrate-rust-directory.test.ts"],
 } as const;
 
 /** Responds before the commit has returned. */
@@ -395,12 +395,12 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
     breaks: ["failover"],
     edits: [
       {
-        file: "src/base/epoch.ts",
+        file: "src/lib/base/epoch.ts",
         find: "return ((hi << 64n) | lo) as Epoch;",
         replace: "return lo as Epoch;",
       },
     ],
-    tests: ["test/unit/base/base.test.ts"],
+    tests: ["test/unit/lib/base/base.test.ts"],
   },
   {
     name: "fence: the window of a new leader begins with the last millisecond of the one before",
@@ -463,7 +463,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
         replace: "const confirmed = leadership.epoch > 0n;",
       },
     ],
-    tests: ["test/process/cluster/paused-leader.test.ts"],
+    tests: ["test/process/paxos/cluster/paused-leader.test.ts"],
   },
   {
     name: "fence: a confirmation covers requests that arrive while it is in flight",
@@ -685,7 +685,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
         replace: "return sessions < 0 || answers",
       },
     ],
-    tests: ["test/sim/aborted-calls.property.test.ts"],
+    tests: ["test/sim/client/aborted-calls.property.test.ts"],
   },
   {
     name: "sessions: a refused session is an error",
@@ -697,7 +697,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
         replace: "if (result.isUncertain || result.isOfSession) throw result.sessionError(shown);",
       },
     ],
-    tests: ["test/sim/aborted-calls.property.test.ts"],
+    tests: ["test/sim/client/aborted-calls.property.test.ts"],
   },
   {
     name: "sessions: a request that may have been granted is sent in a new session",
@@ -732,7 +732,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
         replace: ")",
       },
     ],
-    tests: ["test/sim/first-claim.test.ts"],
+    tests: ["test/sim/client/first-claim.test.ts"],
   },
   {
     name: "client: a frontier from an earlier epoch is accepted",
@@ -864,7 +864,7 @@ export const ORACLE_MUTANTS: readonly Mutant[] = [
         replace: "const sequences = Object.assign(this.sequences(), { release() {} });",
       },
     ],
-    tests: ["test/process/data/backup.test.ts"],
+    tests: ["test/process/recovery/backup.test.ts"],
   },
   {
     name: "state: the safe point is 2 ms too high",

@@ -317,7 +317,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
           "const why = replica.halted === undefined ? undefined : reasonToRefuse(replica, from, m);",
       },
     ],
-    tests: ["test/sim/scenarios.test.ts", "test/sim/elections.test.ts"],
+    tests: ["test/sim/paxos/scenarios.test.ts", "test/sim/paxos/elections.test.ts"],
   },
   {
     name: "30: a node campaigns although a voter in reach has a leader",
@@ -329,7 +329,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
         replace: "if (!election.happy && mayCampaign(replica, connected))",
       },
     ],
-    tests: ["test/sim/scenarios.test.ts", "test/sim/elections.test.ts"],
+    tests: ["test/sim/paxos/scenarios.test.ts", "test/sim/paxos/elections.test.ts"],
   },
   {
     name: "32: after a new promise, the follower still counts as synced with its old leader",
@@ -403,7 +403,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
         replace: "replica.node < 0 && isHeldUp(",
       },
     ],
-    tests: ["test/sim/scenarios.test.ts"],
+    tests: ["test/sim/paxos/scenarios.test.ts"],
   },
   {
     name: "F1: the number of open proposals has no limit",
@@ -478,7 +478,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
         replace: "room !== undefined &&",
       },
     ],
-    tests: ["test/sim/scenarios.test.ts"],
+    tests: ["test/sim/paxos/scenarios.test.ts"],
   },
   {
     name: "F6: a leader whose disk is full does not step down",
@@ -486,7 +486,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
     edits: [
       { file: `${CORE}election.ts`, find: `stepDown(replica, "full-disk");`, replace: "return;" },
     ],
-    tests: ["test/sim/scenarios.test.ts"],
+    tests: ["test/sim/paxos/scenarios.test.ts"],
   },
   {
     name: "F6: a follower whose disk is full takes entries",
@@ -498,7 +498,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    tests: ["test/sim/scenarios.test.ts"],
+    tests: ["test/sim/paxos/scenarios.test.ts"],
   },
   {
     name: "F6: a follower whose disk is full takes a sync",
@@ -510,7 +510,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
         replace: 'replica.room === "low" && differs === undefined',
       },
     ],
-    tests: ["test/sim/scenarios.test.ts"],
+    tests: ["test/sim/paxos/scenarios.test.ts"],
   },
   {
     name: "F6: a leader takes large proposals although its disk is nearly full",
@@ -522,7 +522,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    tests: ["test/sim/scenarios.test.ts"],
+    tests: ["test/sim/paxos/scenarios.test.ts"],
   },
   {
     name: "F6: a leader takes any number of small proposals although its disk is nearly full",
@@ -534,7 +534,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    tests: ["test/sim/scenarios.test.ts"],
+    tests: ["test/sim/paxos/scenarios.test.ts"],
   },
   {
     name: "F6: a leader takes no proposals while its disk is nearly full",
@@ -569,7 +569,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
         replace: 'replica.room === "none" && now >= role.givesWayFrom',
       },
     ],
-    tests: ["test/sim/scenarios.test.ts"],
+    tests: ["test/sim/paxos/scenarios.test.ts"],
   },
   {
     name: "22: a snapshot keeps entries that do not follow its last entry",
@@ -768,7 +768,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
         replace: "  if (oldest === undefined || now >= 0 || oldest.seq",
       },
     ],
-    tests: ["test/sim/scenarios.test.ts"],
+    tests: ["test/sim/paxos/scenarios.test.ts"],
   },
   {
     name: "12: entries follow a configuration that is not decided (M3)",
@@ -839,7 +839,7 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    tests: ["test/sim/scenarios.test.ts"],
+    tests: ["test/sim/paxos/scenarios.test.ts"],
   },
   {
     name: "A2: a stale sync is requested again if its base contradicts a decided entry",
@@ -850,6 +850,6 @@ export const PROTOCOL_MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    tests: ["test/sim/scenarios.test.ts"],
+    tests: ["test/sim/paxos/scenarios.test.ts"],
   },
 ];

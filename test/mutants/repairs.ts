@@ -2,7 +2,7 @@ import type { Mutant } from "./mutant.ts";
 
 const life = ["test/sim/app/life.test.ts"] as const;
 const property = ["test/sim/app/revert.property.test.ts"] as const;
-const reverts = ["test/unit/app/repairs/reverts.test.ts"] as const;
+const reverts = ["test/unit/machine/repairs/reverts.test.ts"] as const;
 const erasure = ["test/sim/app/erasure.test.ts"] as const;
 
 export const REPAIR_MUTANTS: readonly Mutant[] = [
@@ -124,7 +124,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
         replace: "if (false) yield*",
       },
     ],
-    tests: ["test/unit/app/repairs/no-op-deletes.test.ts"],
+    tests: ["test/unit/machine/repairs/no-op-deletes.test.ts"],
   },
   {
     name: "a retired machine keeps its results",
@@ -172,6 +172,6 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    tests: ["test/process/data/app-erasure.test.ts"],
+    tests: ["test/process/app/app-erasure.test.ts"],
   },
 ];

@@ -1,7 +1,7 @@
 /** Deliberate bugs in Multi-Paxos that show only in rare states. */
 import type { Mutant } from "./mutant.ts";
 
-const PROPERTY = ["test/sim/replica-commands.property.test.ts"] as const;
+const PROPERTY = ["test/sim/paxos/replica-commands.property.test.ts"] as const;
 
 export const REPLICA_MUTANTS: readonly Mutant[] = [
   {

@@ -58,8 +58,10 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
   {
     name: "requests: invalid UTF-8 is accepted",
     breaks: ["bad-requests"],
-    edits: [{ file: "src/base/encoding/bytes.ts", find: "fatal: true", replace: "fatal: false" }],
-    tests: ["test/process/wire/rows.test.ts"],
+    edits: [
+      { file: "src/lib/base/encoding/bytes.ts", find: "fatal: true", replace: "fatal: false" },
+    ],
+    tests: ["test/process/server/rows.test.ts"],
   },
   {
     name: "requests: the server's queue has no bound",
@@ -96,6 +98,6 @@ export const REQUEST_MUTANTS: readonly Mutant[] = [
         replace: "{ skip: skip * count, count }));\n        skip += 1;",
       },
     ],
-    tests: ["test/sim/failover-client.property.test.ts"],
+    tests: ["test/sim/client/failover-client.property.test.ts"],
   },
 ];

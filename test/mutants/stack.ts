@@ -350,7 +350,7 @@ export const STACK_MUTANTS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    tests: ["test/sim/scenarios.test.ts"],
+    tests: ["test/sim/paxos/scenarios.test.ts"],
   },
   {
     name: "S1: a chunk is read again while the disk is reading it",

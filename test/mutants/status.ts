@@ -2,7 +2,7 @@
 import type { Mutant } from "./mutant.ts";
 
 const FINDINGS = "src/server/findings/";
-const tests = ["test/sim/verdict.property.test.ts"] as const;
+const tests = ["test/sim/cli/verdict.property.test.ts"] as const;
 
 export const STATUS_MUTANTS: readonly Mutant[] = [
   {

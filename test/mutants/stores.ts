@@ -1,17 +1,21 @@
 /** Deliberate bugs in the etcd and PostgreSQL stores. The latter need PostgreSQL installed. */
 import type { Mutant } from "./mutant.ts";
 
-const HEAD = ["test/unit/stores/head.property.test.ts"] as const;
-const OUTCOMES = ["test/unit/stores/outcomes.property.test.ts"] as const;
-const ETCD_ELECTION = ["test/unit/stores/etcd-election.test.ts"] as const;
-const POSTGRES = ["test/process/postgres/store.test.ts"] as const;
+const HEAD = ["test/unit/backends/stores/head.property.test.ts"] as const;
+const OUTCOMES = ["test/unit/backends/stores/outcomes.property.test.ts"] as const;
+const ETCD_ELECTION = ["test/unit/backends/stores/etcd-election.test.ts"] as const;
+const POSTGRES = ["test/process/backends/stores/postgres/store.test.ts"] as const;
 
 export const STORE_MUTANTS: readonly Mutant[] = [
   {
     name: "stores: a rollback within an epoch is not noticed",
     breaks: ["sequences"],
     edits: [
-      { file: "src/stores/shared/head.ts", find: " || last.commit < seen.commit", replace: "" },
+      {
+        file: "src/backends/stores/shared/head.ts",
+        find: " || last.commit < seen.commit",
+        replace: "",
+      },
     ],
     tests: HEAD,
   },
@@ -20,7 +24,7 @@ export const STORE_MUTANTS: readonly Mutant[] = [
     breaks: ["failover", "one-block"],
     edits: [
       {
-        file: "src/stores/shared/head.ts",
+        file: "src/backends/stores/shared/head.ts",
         find: 'return "committed";',
         replace: 'return isFenced ? "fenced" : "committed";',
       },
@@ -32,7 +36,7 @@ export const STORE_MUTANTS: readonly Mutant[] = [
     breaks: ["sequences"],
     edits: [
       {
-        file: "src/stores/shared/history.ts",
+        file: "src/backends/stores/shared/history.ts",
         find: "await block(evidence)",
         replace: "await Promise.resolve()",
       },
@@ -44,7 +48,7 @@ export const STORE_MUTANTS: readonly Mutant[] = [
     breaks: ["sequences"],
     edits: [
       {
-        file: "src/stores/shared/resend.ts",
+        file: "src/backends/stores/shared/resend.ts",
         find: "isLost || inFlight.size > 0",
         replace: "false",
       },
@@ -56,19 +60,19 @@ export const STORE_MUTANTS: readonly Mutant[] = [
     breaks: ["claims"],
     edits: [
       {
-        file: "src/stores/shared/writes.ts",
+        file: "src/backends/stores/shared/writes.ts",
         find: "write(keys.claim(change.key, change.name), change);",
         replace: "",
       },
     ],
-    tests: ["test/unit/stores/etcd-claims.property.test.ts"],
+    tests: ["test/unit/backends/stores/etcd-claims.property.test.ts"],
   },
   {
     name: "stores: etcd: a commit ignores the fence",
     breaks: ["failover"],
     edits: [
       {
-        file: "src/stores/etcd/chain.ts",
+        file: "src/backends/stores/etcd/chain.ts",
         find: "lastWrittenAt(keys.fence, leadership.fence), ",
         replace: "",
       },
@@ -80,7 +84,7 @@ export const STORE_MUTANTS: readonly Mutant[] = [
     breaks: ["sequences"],
     edits: [
       {
-        file: "src/stores/etcd/chain.ts",
+        file: "src/backends/stores/etcd/chain.ts",
         find: ", lastWrittenAt(keys.head, before.revision)",
         replace: "",
       },
@@ -92,7 +96,7 @@ export const STORE_MUTANTS: readonly Mutant[] = [
     breaks: ["sequences"],
     edits: [
       {
-        file: "src/stores/etcd/chain.ts",
+        file: "src/backends/stores/etcd/chain.ts",
         find: 'if (fate === "lost") return undefined;',
         replace: 'if (fate === "lost") return notApplied(error);',
       },
@@ -104,18 +108,22 @@ export const STORE_MUTANTS: readonly Mutant[] = [
     breaks: ["sequences"],
     edits: [
       {
-        file: "src/stores/etcd/chain.ts",
+        file: "src/backends/stores/etcd/chain.ts",
         find: "...before.value, commit: this.#nextNumber()",
         replace: "...before.value, commit: before.value.commit + 1",
       },
     ],
-    tests: ["test/unit/stores/etcd-chain.test.ts"],
+    tests: ["test/unit/backends/stores/etcd-chain.test.ts"],
   },
   {
     name: "stores: etcd: an epoch that began twice is not noticed",
     breaks: ["failover"],
     edits: [
-      { file: "src/stores/etcd/history.ts", find: "fence.instance !== instance", replace: "false" },
+      {
+        file: "src/backends/stores/etcd/history.ts",
+        find: "fence.instance !== instance",
+        replace: "false",
+      },
     ],
     tests: ETCD_ELECTION,
   },
@@ -124,7 +132,7 @@ export const STORE_MUTANTS: readonly Mutant[] = [
     breaks: ["durability"],
     edits: [
       {
-        file: "src/stores/postgres/statements.ts",
+        file: "src/backends/stores/postgres/statements.ts",
         find: "set_config('synchronous_commit', 'on', true) || ",
         replace: "",
       },
@@ -136,7 +144,7 @@ export const STORE_MUTANTS: readonly Mutant[] = [
     breaks: ["sequences"],
     edits: [
       {
-        file: "src/stores/postgres/statements.ts",
+        file: "src/backends/stores/postgres/statements.ts",
         find: "u(k, v) where $2 = (select token from h)",
         replace: "u(k, v) where exists (select from h)",
       },
@@ -148,32 +156,36 @@ export const STORE_MUTANTS: readonly Mutant[] = [
     breaks: ["sequences"],
     edits: [
       {
-        file: "src/stores/postgres/home.ts",
+        file: "src/backends/stores/postgres/home.ts",
         find: "before.head !== now.head || before.items !== now.items",
         replace: "false",
       },
     ],
-    tests: ["test/process/postgres/restore.test.ts"],
+    tests: ["test/process/backends/stores/postgres/restore.test.ts"],
   },
   {
     name: "stores: postgres: every failover is assumed to be lossless",
     breaks: ["failover"],
     edits: [
-      { file: "src/stores/postgres/home.ts", find: "|| losslessFailover)", replace: "|| true)" },
+      {
+        file: "src/backends/stores/postgres/home.ts",
+        find: "|| losslessFailover)",
+        replace: "|| true)",
+      },
     ],
-    tests: ["test/process/postgres/failover.test.ts"],
+    tests: ["test/process/backends/stores/postgres/failover.test.ts"],
   },
   {
     name: "stores: postgres: row-level security may hide rows",
     breaks: ["sequences"],
     edits: [
       {
-        file: "src/stores/postgres/guard.ts",
+        file: "src/backends/stores/postgres/guard.ts",
         find: "continue when not row_security_active(t);",
         replace: "continue;",
       },
     ],
-    tests: ["test/process/postgres/trust.test.ts"],
+    tests: ["test/process/backends/stores/postgres/trust.test.ts"],
   },
   {
     name: "stores: a commit confirms checks that began after it",

@@ -1,8 +1,8 @@
 /** Deliberate bugs in the test kit. Its tests contain broken machines, which it must detect. */
 import type { Mutant } from "./mutant.ts";
 
-const MACHINE = ["test/sim/machine.test.ts"] as const;
-const REPLAYS = ["test/sim/machine-replays.test.ts"] as const;
+const MACHINE = ["test/sim/testing/machine.test.ts"] as const;
+const REPLAYS = ["test/sim/testing/machine-replays.test.ts"] as const;
 
 export const TEST_KIT_MUTANTS: readonly Mutant[] = [
   {
@@ -44,7 +44,7 @@ export const TEST_KIT_MUTANTS: readonly Mutant[] = [
         replace: "false",
       },
     ],
-    tests: ["test/sim/machine-numbers.test.ts"],
+    tests: ["test/sim/testing/machine-numbers.test.ts"],
   },
   {
     name: "test kit: a dependence on the date is not noticed",

@@ -2,12 +2,12 @@
 import type { Mutant } from "./mutant.ts";
 
 const CLIENT = ["test/unit/client/leader-watch.test.ts"] as const;
-const CONNECTIONS = ["test/process/wire/slow-connections.test.ts"] as const;
-const ETCD_ELECTION = ["test/unit/stores/etcd-election.test.ts"] as const;
-const ETCD_MEMBERS = ["test/unit/stores/etcd-members.test.ts"] as const;
-const HOST_LOG = ["test/unit/host-log/operations.test.ts"] as const;
-const LOOKUPS = ["test/unit/net/lookup.test.ts"] as const;
-const OVERDUE = ["test/unit/net/overdue.test.ts"] as const;
+const CONNECTIONS = ["test/process/lib/grpc/slow-connections.test.ts"] as const;
+const ETCD_ELECTION = ["test/unit/backends/stores/etcd-election.test.ts"] as const;
+const ETCD_MEMBERS = ["test/unit/backends/stores/etcd-members.test.ts"] as const;
+const HOST_LOG = ["test/unit/backends/host-log/operations.test.ts"] as const;
+const LOOKUPS = ["test/unit/lib/net/lookup.test.ts"] as const;
+const OVERDUE = ["test/unit/lib/net/overdue.test.ts"] as const;
 const SILENT_NODES = ["test/sim/app/silent-nodes.test.ts"] as const;
 const SLOW_STEPS = ["test/sim/app/slow-steps.test.ts"] as const;
 
@@ -154,15 +154,19 @@ export const TIMING_MUTANTS: readonly Mutant[] = [
   {
     name: "timing: a frame waits for all of the preallocation",
     edits: [
-      { file: "src/disk/spare-segment.ts", find: "this.#awaitedBytes = bytesMin;", replace: "" },
+      {
+        file: "src/lib/disk/spare-segment.ts",
+        find: "this.#awaitedBytes = bytesMin;",
+        replace: "",
+      },
     ],
-    tests: ["test/sim/journal-growth.property.test.ts"],
+    tests: ["test/sim/lib/disk/journal-growth.property.test.ts"],
   },
   {
     name: "timing: each caller begins its own lookup",
     edits: [
       {
-        file: "src/net/lookup.ts",
+        file: "src/lib/net/lookup.ts",
         find: "this.#pending.get(name) ?? this.#begin(name)",
         replace: "this.#begin(name)",
       },
@@ -171,19 +175,19 @@ export const TIMING_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "timing: names that time out do not take turns",
-    edits: [{ file: "src/net/lookup.ts", find: "this.#timedOut.add(name);", replace: "" }],
+    edits: [{ file: "src/lib/net/lookup.ts", find: "this.#timedOut.add(name);", replace: "" }],
     tests: LOOKUPS,
   },
   {
     name: "timing: an overdue connection attempt gets no more time",
-    edits: [{ file: "src/net/overdue.ts", find: "OVERDUE_FACTOR * timeoutMs", replace: "0" }],
+    edits: [{ file: "src/lib/net/overdue.ts", find: "OVERDUE_FACTOR * timeoutMs", replace: "0" }],
     tests: OVERDUE,
   },
   {
     name: "timing: a newer overdue attempt replaces one that is as far",
     edits: [
       {
-        file: "src/net/overdue.ts",
+        file: "src/lib/net/overdue.ts",
         find: "STEPS.indexOf(step) >=",
         replace: "STEPS.indexOf(step) >",
       },
@@ -194,7 +198,7 @@ export const TIMING_MUTANTS: readonly Mutant[] = [
     name: "timing: a client cancels its overdue connection attempt",
     edits: [
       {
-        file: "src/grpc/channel.ts",
+        file: "src/lib/grpc/channel.ts",
         find: "this.#overdue.offer(this.#attempt)",
         replace: "this.#attempt.cancel()",
       },
@@ -205,7 +209,7 @@ export const TIMING_MUTANTS: readonly Mutant[] = [
     name: "timing: a slow address is abandoned for the next one",
     edits: [
       {
-        file: "src/net/addresses.ts",
+        file: "src/lib/net/addresses.ts",
         find: "const socket = new Socket()",
         replace:
           'for (const slow of connecting) slow.destroy(new Error("slow")); const socket = new Socket()',
@@ -217,7 +221,7 @@ export const TIMING_MUTANTS: readonly Mutant[] = [
     name: "timing: a store's late response does not count",
     edits: [
       {
-        file: "src/stores/shared/resend.ts",
+        file: "src/backends/stores/shared/resend.ts",
         find: "send(Math.max(leftMs, nextCopyMs))",
         replace: "send(nextCopyMs)",
       },
@@ -227,7 +231,11 @@ export const TIMING_MUTANTS: readonly Mutant[] = [
   {
     name: "timing: copies do not wait longer after a slow commit",
     edits: [
-      { file: "src/stores/shared/resend.ts", find: "this.#answeredMs = afterMs;", replace: "" },
+      {
+        file: "src/backends/stores/shared/resend.ts",
+        find: "this.#answeredMs = afterMs;",
+        replace: "",
+      },
     ],
     tests: ETCD_ELECTION,
   },
@@ -235,7 +243,7 @@ export const TIMING_MUTANTS: readonly Mutant[] = [
     name: "timing: a slow login to etcd is abandoned",
     edits: [
       {
-        file: "src/stores/etcd/members.ts",
+        file: "src/backends/stores/etcd/members.ts",
         find: "LOGIN_MS = 10_000",
         replace: "LOGIN_MS = 1_000",
       },
@@ -246,7 +254,7 @@ export const TIMING_MUTANTS: readonly Mutant[] = [
     name: "timing: a slow read of etcd's head is abandoned",
     edits: [
       {
-        file: "src/stores/etcd/history.ts",
+        file: "src/backends/stores/etcd/history.ts",
         find: "timeoutMs: 5_000, retryMs",
         replace: "timeoutMs: 2_000, retryMs",
       },
@@ -257,7 +265,7 @@ export const TIMING_MUTANTS: readonly Mutant[] = [
     name: "timing: a slow page of etcd's keys is abandoned",
     edits: [
       {
-        file: "src/stores/etcd/contents.ts",
+        file: "src/backends/stores/etcd/contents.ts",
         find: "timeoutMs: 60_000",
         replace: "timeoutMs: 15_000",
       },
@@ -267,14 +275,20 @@ export const TIMING_MUTANTS: readonly Mutant[] = [
   {
     name: "timing: a host tries only once to record a loss",
     breaks: ["host-log"],
-    edits: [{ file: "src/host-log/lost-tail.ts", find: "timers.now() >= endsAt", replace: "true" }],
+    edits: [
+      {
+        file: "src/backends/host-log/lost-tail.ts",
+        find: "timers.now() >= endsAt",
+        replace: "true",
+      },
+    ],
     tests: HOST_LOG,
   },
   {
     name: "timing: an idle host does not check the tail",
     edits: [
       {
-        file: "src/host-log/node.ts",
+        file: "src/backends/host-log/node.ts",
         find: "now - this.#tailCheckedAt < TAIL_CHECK_MS",
         replace: "true",
       },

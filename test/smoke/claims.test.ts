@@ -2,8 +2,8 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import { afterAll, describe, expect, test } from "vitest";
-import { createPrng } from "../../src/base/prng.ts";
 import { OracleClient } from "../../src/client/index.ts";
+import { createPrng } from "../../src/lib/base/prng.ts";
 import { Claimants } from "../support/client/claimants.ts";
 import { serve } from "../support/oracle/served.ts";
 import { type Ended, Processes, type Server } from "../support/processes/server-process.ts";

@@ -1,4 +1,4 @@
-/** `test/process/serve/kill.test.ts` does the same repeatedly, under load. */
+/** `test/process/cli/serve/kill.test.ts` does the same repeatedly, under load. */
 import { afterAll, expect, test } from "vitest";
 import { OracleClient } from "../../src/client/index.ts";
 import { Processes } from "../support/processes/server-process.ts";

@@ -2,9 +2,9 @@
 import { deepStrictEqual } from "node:assert";
 import { encodeInput } from "../../src/app/calls/inputs.ts";
 import { DefinedMachine } from "../../src/app/replica/defined-machine.ts";
-import { epoch } from "../../src/base/epoch.ts";
-import { slot } from "../../src/base/ids.ts";
 import { envelope } from "../../src/envelope/envelope.ts";
+import { epoch } from "../../src/lib/base/epoch.ts";
+import { slot } from "../../src/lib/base/ids.ts";
 import { Definition, type RunCommand, table } from "../../src/machine/definition.ts";
 import { type Batch, entryCodec, type MachineEntry } from "../../src/machine/entries.ts";
 import { Fork } from "../../src/machine/fork.ts";

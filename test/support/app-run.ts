@@ -1,7 +1,7 @@
 /** The random steps of the application simulations: calls, failures, upgrades and membership changes. */
 import fc from "fast-check";
-import type { NodeId } from "../../src/base/ids.ts";
-import { createPrng } from "../../src/base/prng.ts";
+import type { NodeId } from "../../src/lib/base/ids.ts";
+import { createPrng } from "../../src/lib/base/prng.ts";
 import type { TestCluster } from "../../src/testing/index.ts";
 import { createReleases, type Entry } from "./ledger-releases.ts";
 

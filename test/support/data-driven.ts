@@ -10,9 +10,9 @@ interface Block {
   readonly commands: readonly string[];
 }
 
-/** All scenarios of `test/sim/scenarios`, by folder and name. */
+/** All scenarios of `test/sim/paxos/scenarios`, by folder and name. */
 export function listScenarios(): readonly { readonly name: string; readonly file: URL }[] {
-  const folder = new URL("../sim/scenarios/", import.meta.url);
+  const folder = new URL("../sim/paxos/scenarios/", import.meta.url);
   return readdirSync(folder, { recursive: true, encoding: "utf8" })
     .filter((path) => path.endsWith(".txt"))
     .map((path) => ({ name: path.replace(/\.txt$/, ""), file: new URL(path, folder) }));

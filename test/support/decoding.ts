@@ -4,10 +4,10 @@
  */
 
 import { crc32 } from "node:zlib";
-import type { Codec } from "../../src/base/encoding/shape.ts";
-import { OracleError } from "../../src/base/errors.ts";
-import { invariant } from "../../src/base/invariant.ts";
-import { snapshotHead } from "../../src/disk/snapshot-format.ts";
+import type { Codec } from "../../src/lib/base/encoding/shape.ts";
+import { OracleError } from "../../src/lib/base/errors.ts";
+import { invariant } from "../../src/lib/base/invariant.ts";
+import { snapshotHead } from "../../src/lib/disk/snapshot-format.ts";
 
 const U64_MAX = 2n ** 64n - 1n;
 /** The fields with 128 bits. */

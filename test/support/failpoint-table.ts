@@ -1,5 +1,5 @@
 /** Builds the table of failpoints in `docs/reference/failpoints.md` from the one in the code. */
-import { FAILPOINT_SITES } from "../../src/base/failpoint-sites.ts";
+import { FAILPOINT_SITES } from "../../src/lib/base/failpoint-sites.ts";
 
 export const PAGE = new URL("../../docs/reference/failpoints.md", import.meta.url);
 export const COMMAND = "npx tsx scripts/generators/failpoint-table.ts";

@@ -3,18 +3,18 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
-import { decodeUtf8Strict, encodeUtf8 } from "../../src/base/encoding/bytes.ts";
-import type { Codec } from "../../src/base/encoding/shape.ts";
-import { epoch } from "../../src/base/epoch.ts";
-import type { Disk, ReplacingDisk } from "../../src/disk/disk.ts";
+import { envelope } from "../../src/envelope/envelope.ts";
+import { frameCodec } from "../../src/envelope/frame.ts";
+import { decodeUtf8Strict, encodeUtf8 } from "../../src/lib/base/encoding/bytes.ts";
+import type { Codec } from "../../src/lib/base/encoding/shape.ts";
+import { epoch } from "../../src/lib/base/epoch.ts";
+import type { Disk, ReplacingDisk } from "../../src/lib/disk/disk.ts";
 import {
   chunkHead,
   SnapshotReader,
   snapshotEnd,
   snapshotHead,
-} from "../../src/disk/snapshot-format.ts";
-import { envelope } from "../../src/envelope/envelope.ts";
-import { frameCodec } from "../../src/envelope/frame.ts";
+} from "../../src/lib/disk/snapshot-format.ts";
 import { Replay } from "../../src/oracle/drivers/file-ops.ts";
 import { ExportReader } from "../../src/oracle/portable.ts";
 import { type OracleChange, OracleTables } from "../../src/oracle/rules/state.ts";

@@ -3,7 +3,7 @@ import { type IncomingHttpHeaders, request as requestHttp } from "node:http";
 import { request as requestHttps } from "node:https";
 import { text } from "node:stream/consumers";
 import { expect, onTestFinished } from "vitest";
-import { epoch } from "../../src/base/epoch.ts";
+import { epoch } from "../../src/lib/base/epoch.ts";
 import { type MemoryDriver, memoryDriver } from "../../src/oracle/drivers/memory.ts";
 import { type ListenOptions, OracleServer } from "../../src/server/server.ts";
 import type { OracleServerOptions } from "../../src/server/shared/options.ts";

@@ -1,10 +1,10 @@
 /**
  * Sample status readings of a single server and of a three-node cluster, which tests can override.
  */
-import { epoch } from "../../src/base/epoch.ts";
+import { epoch } from "../../src/lib/base/epoch.ts";
 import type { LogStatus } from "../../src/log-status.ts";
-import type { ProcessReadings } from "../../src/monitoring/process-readings.ts";
 import { listFindings } from "../../src/server/findings/list.ts";
+import type { ProcessReadings } from "../../src/server/monitoring/process-readings.ts";
 import { readingsOf, type ServerReadings } from "../../src/server/rpc/readings.ts";
 import { runServing } from "./oracle/serving.ts";
 

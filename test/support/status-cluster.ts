@@ -4,15 +4,15 @@
  */
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { channel } from "../../src/channels/channel.ts";
 import { OracleClient } from "../../src/client/oracle-client.ts";
+import { channel } from "../../src/envelope/channel.ts";
 import { envelope } from "../../src/envelope/envelope.ts";
-import { serveMonitoring } from "../../src/monitoring/port.ts";
 import { logDriver } from "../../src/oracle/drivers/log.ts";
 import { OracleMachine } from "../../src/oracle/rules/machine.ts";
 import { PaxosNode } from "../../src/paxos/node/node.ts";
 import { openWal } from "../../src/paxos/storage/wal.ts";
 import { MemoryNetwork } from "../../src/paxos/transport/memory.ts";
+import { serveMonitoring } from "../../src/server/monitoring/port.ts";
 import { OracleServer } from "../../src/server/server.ts";
 
 const NODES = [1, 2, 3] as const;

@@ -2,10 +2,10 @@
 import { randomUUID } from "node:crypto";
 import { EventEmitter, once } from "node:events";
 import { setImmediate as turn } from "node:timers/promises";
-import { type Epoch, epoch } from "../../src/base/epoch.ts";
-import { OracleError } from "../../src/base/errors.ts";
-import { type NodeId, slot } from "../../src/base/ids.ts";
-import { Watched } from "../../src/base/watched.ts";
+import { type Epoch, epoch } from "../../src/lib/base/epoch.ts";
+import { OracleError } from "../../src/lib/base/errors.ts";
+import { type NodeId, slot } from "../../src/lib/base/ids.ts";
+import { Watched } from "../../src/lib/base/watched.ts";
 import type { Leadership, ProposalOutcome, ReplicatedLog, StateMachine } from "../../src/log.ts";
 
 export type Mistake =

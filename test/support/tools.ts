@@ -3,7 +3,7 @@ import { spawnSync } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { messageOf } from "../../src/base/errors.ts";
+import { messageOf } from "../../src/lib/base/errors.ts";
 import { findRocksBinding } from "../../src/paxos/storage/rocksdb/thread.ts";
 
 export const ETCD = process.env["ETCD"] ?? "/usr/bin/etcd";

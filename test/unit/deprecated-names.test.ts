@@ -2,7 +2,7 @@
 import { expect, expectTypeOf, test } from "vitest";
 import type * as client from "../../src/client/index.ts";
 import * as root from "../../src/index.ts";
-import * as monitoring from "../../src/monitoring/index.ts";
+import * as monitoring from "../../src/server/monitoring/index.ts";
 import * as testing from "../../src/testing/index.ts";
 
 test.each([

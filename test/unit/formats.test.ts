@@ -9,11 +9,14 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { messageCodec, releaseCodec } from "../../src/app/members/messages.ts";
-import { encodeUtf8 } from "../../src/base/encoding/bytes.ts";
-import { epoch } from "../../src/base/epoch.ts";
-import { type NodeId, slot } from "../../src/base/ids.ts";
+import { fenceCodec, Keys, leaderCodec } from "../../src/backends/stores/etcd/keys.ts";
+import { headCodec } from "../../src/backends/stores/shared/head.ts";
+import { encodeItem } from "../../src/backends/stores/shared/items.ts";
 import { readLostRequest, textOf } from "../../src/client/sequences/lost-request.ts";
 import { encodeEffectsFrame, frameCodec } from "../../src/envelope/frame.ts";
+import { encodeUtf8 } from "../../src/lib/base/encoding/bytes.ts";
+import { epoch } from "../../src/lib/base/epoch.ts";
+import { type NodeId, slot } from "../../src/lib/base/ids.ts";
 import { applyCatalog, applyCommand } from "../../src/machine/apply.ts";
 import { decodeValue, encodeValue } from "../../src/machine/encoding/values.ts";
 import { entryCodec } from "../../src/machine/entries.ts";
@@ -52,9 +55,6 @@ import type { PeerIdentity } from "../../src/paxos/transport/transport.ts";
 import { sequenceLine } from "../../src/recovery/lists/lines.ts";
 import { readSequenceLines } from "../../src/recovery/lists/reader.ts";
 import { Receipt, readReceipt } from "../../src/recovery/rust/takeover-receipt.ts";
-import { fenceCodec, Keys, leaderCodec } from "../../src/stores/etcd/keys.ts";
-import { headCodec } from "../../src/stores/shared/head.ts";
-import { encodeItem } from "../../src/stores/shared/items.ts";
 import { fromHex, toHex } from "../support/decoding.ts";
 import {
   CLUSTER,

@@ -1,12 +1,12 @@
 /** A user's code may overwrite a buffer after it has handed over the bytes in it. */
 import { describe, expect, onTestFinished, test } from "vitest";
-import { EPOCH_ZERO } from "../../src/base/epoch.ts";
-import { slot } from "../../src/base/ids.ts";
-import { CHUNK_BYTES_MAX } from "../../src/disk/snapshot-format.ts";
+import { HostLogNode } from "../../src/backends/host-log/node.ts";
+import type { LogBackend } from "../../src/backends/host-log/options.ts";
 import { envelope } from "../../src/envelope/envelope.ts";
 import { entryOutcomeCodec, frameCodec } from "../../src/envelope/frame.ts";
-import { HostLogNode } from "../../src/host-log/node.ts";
-import type { LogBackend } from "../../src/host-log/options.ts";
+import { EPOCH_ZERO } from "../../src/lib/base/epoch.ts";
+import { slot } from "../../src/lib/base/ids.ts";
+import { CHUNK_BYTES_MAX } from "../../src/lib/disk/snapshot-format.ts";
 import type { Draft, RestoreSink, SnapshotView, StateMachine } from "../../src/log.ts";
 import { simulateMachine } from "../../src/testing/cluster/machine-simulation.ts";
 import { FaultyDisk } from "../../src/testing/faulty-disk.ts";

@@ -3,8 +3,8 @@ import { Registry } from "prom-client";
 import { afterEach, expect, test, vi } from "vitest";
 import { OracleClient } from "../../src/client/oracle-client.ts";
 import * as t from "../../src/index.ts";
-import { registerMetrics } from "../../src/monitoring/index.ts";
 import { OracleServer } from "../../src/server/index.ts";
+import { registerMetrics } from "../../src/server/monitoring/index.ts";
 import { FaultyDisk } from "../../src/testing/faulty-disk.ts";
 import { ScriptedWorld } from "../support/client/client-world.ts";
 

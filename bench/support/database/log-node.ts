@@ -5,6 +5,7 @@
  *     node --import tsx bench/support/database/log-node.ts TASK
  */
 import { randomUUID } from "node:crypto";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import type * as Core from "tsoracle";
@@ -52,7 +53,8 @@ process.send?.("ready");
 /** Returns the module of an entry point, such as "/app", in the build that the node uses. */
 function locate(entry: string): string {
   if (checkout === undefined) return `tsoracle${entry}`;
-  return pathToFileURL(join(checkout, "dist", entry, "index.js")).href;
+  const { exports } = JSON.parse(readFileSync(join(checkout, "package.json"), "utf8"));
+  return pathToFileURL(join(checkout, exports[`.${entry}`].default.default)).href;
 }
 
 async function issueNewOrder(): Promise<void> {

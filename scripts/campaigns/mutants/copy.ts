@@ -94,12 +94,12 @@ export class Copy {
     for (const [file, source] of sources) writeFileSync(join(this.folder, file), source);
   }
 
-  /** The assertions of `src/checkers` and `src/testing` are part of the tests, and stay. */
+  /** The assertions of `src/testing` are part of the tests, and stay. */
   #silenceAssertions(): void {
     const mark = `process.getBuiltinModule("fs").writeFileSync(${JSON.stringify(this.#marker)}, "")`;
     const src = join(this.folder, "src");
     for (const name of readdirSync(src, { recursive: true, encoding: "utf8" })) {
-      if (!name.endsWith(".ts") || /^(testing|checkers)/.test(name)) continue;
+      if (!name.endsWith(".ts") || /^testing/.test(name)) continue;
       const source = readFileSync(join(src, name), "utf8");
       const silenced = source.replaceAll(/throw(?= new InvariantViolation\()/g, () => `${mark},`);
       writeFileSync(join(src, name), silenced);

@@ -7,7 +7,7 @@
  *     assertions    any failure kills the mutant, including a failed assertion or a TypeError
  *     checkers      only a simulator checker kills it; other failures are counted
  */
-import { messageOf } from "../../../src/base/errors.ts";
+import { messageOf } from "../../../src/lib/base/errors.ts";
 import { Violation } from "../../../src/testing/cluster/observed.ts";
 import { PROFILES } from "../../../src/testing/cluster/settings.ts";
 import {

@@ -2,17 +2,17 @@
 import { existsSync, readFileSync, rmSync } from "node:fs";
 import { join, relative } from "node:path";
 import type { JsonAssertionResult, JsonTestResults } from "vitest/node";
-import { isErrno } from "../../../src/disk/disk.ts";
+import { isErrno } from "../../../src/lib/disk/disk.ts";
 import type { Mutant } from "../../../test/mutants/mutant.ts";
 import type { Copy } from "./copy.ts";
 import { STALE_MUTANT, type Verdict } from "./verdict.ts";
 
-export const SCENARIOS = "test/sim/scenarios.test.ts";
+export const SCENARIOS = "test/sim/paxos/scenarios.test.ts";
 /** The scenarios take seconds, unless a mutant makes nodes exchange messages forever. */
 const SCENARIOS_MS = 30_000;
 
 /** This test changes `TZ`, which has no effect in a worker thread. */
-const TIME_ZONES = "test/sim/machine-replays.test.ts";
+const TIME_ZONES = "test/sim/testing/machine-replays.test.ts";
 
 /** Excludes the limit of a simulated cluster's `until`, which is in virtual time. */
 const REAL_TIMEOUT =

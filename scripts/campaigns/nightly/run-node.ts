@@ -1,7 +1,7 @@
 /** Runs one process of a campaign, and stops it when the campaign's time budget is used up. */
 import { spawn } from "node:child_process";
 import { once, setMaxListeners } from "node:events";
-import { isErrno } from "../../../src/disk/disk.ts";
+import { isErrno } from "../../../src/lib/disk/disk.ts";
 
 export interface Outcome {
   readonly status: "passed" | "failed" | "overrun";

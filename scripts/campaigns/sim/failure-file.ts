@@ -1,6 +1,6 @@
 /** Writes and reads the file from which a failed run can be replayed. */
 import { readFileSync, writeFileSync } from "node:fs";
-import { messageOf } from "../../../src/base/errors.ts";
+import { messageOf } from "../../../src/lib/base/errors.ts";
 import type { ClusterSettings, Profile } from "../../../src/testing/cluster/settings.ts";
 import { exitWithUsageError } from "./options.ts";
 

@@ -1,7 +1,7 @@
 /** Repeats a failed run of the simulator, or the steps that a node recorded before it stopped. */
 import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { inspect } from "node:util";
-import { messageOf } from "../../../src/base/errors.ts";
+import { messageOf } from "../../../src/lib/base/errors.ts";
 import {
   decodeRun,
   isRecordedRun,

@@ -1,5 +1,5 @@
 /** Computes throughput and latency for each second from the responses recorded so far. */
-import type { Answered } from "../../../src/checkers/oracle.ts";
+import type { Answered } from "../../../src/testing/checkers/oracle.ts";
 import type { Seen } from "../../../test/support/processes/client-history.ts";
 import { quantile } from "../sim/distribution.ts";
 

@@ -1,5 +1,5 @@
 /** Three real nodes, with proxies on the peer links and on the client connections. */
-import { unreachable } from "../../../src/base/invariant.ts";
+import { unreachable } from "../../../src/lib/base/invariant.ts";
 import { parseFailures } from "../../../src/testing/failpoints/schedule.ts";
 import type { ServedNodes } from "../../../test/support/processes/cluster-run.ts";
 import {

@@ -1,7 +1,7 @@
 /** Renders the report of a run as a self-contained HTML page. Pure. */
 
 import { inspect } from "node:util";
-import { counted } from "../../../src/platform/format.ts";
+import { counted } from "../../../src/lib/platform/format.ts";
 import { chart, clock, escaped } from "./chart.ts";
 import type { Happened, StressResult } from "./run.ts";
 

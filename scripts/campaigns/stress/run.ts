@@ -1,6 +1,6 @@
 /** Runs a fault schedule on real nodes under load, and checks the client history. */
 import { setTimeout as delay } from "node:timers/promises";
-import { messageOf } from "../../../src/base/errors.ts";
+import { messageOf } from "../../../src/lib/base/errors.ts";
 import type { Seen } from "../../../test/support/processes/client-history.ts";
 import { ClusterRun } from "../../../test/support/processes/cluster-run.ts";
 import { ProcessorWaits } from "../../../test/support/processes/processor-waits.ts";

@@ -1,5 +1,5 @@
 /** Generates a fault schedule from a seed, or parses one from a file. Pure. */
-import { createPrng, type Prng } from "../../../src/base/prng.ts";
+import { createPrng, type Prng } from "../../../src/lib/base/prng.ts";
 
 /** Failpoint actions that stay armed for the duration of a fault (docs/reference/failpoints.md). */
 export const FAILURES = {

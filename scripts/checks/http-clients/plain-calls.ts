@@ -3,7 +3,7 @@
  * that have taken effect.
  */
 import { credentials, Metadata } from "@grpc/grpc-js";
-import { ApplicationServiceDefinition } from "../../../src/gen/tsoracle/app/v1/app.ts";
+import { ApplicationServiceDefinition } from "../../../src/lib/gen/tsoracle/app/v1/app.ts";
 import { until } from "../../../test/support/until.ts";
 import { type ClientOf, grpcJsClient } from "../../../test/support/wire/grpc-js-services.ts";
 

@@ -162,7 +162,7 @@ test("a copy of the backend of 0.5.0 shares its log and snapshots", LIMIT, async
 });
 
 test("the client of that copy is refused", LIMIT, async () => {
-  const withOldClient = await import(join(folder, "copied/dist/logs/kafka/index.js"));
+  const withOldClient = await import(join(folder, "copied/dist/backends/logs/kafka/index.js"));
   await assert.rejects(withOldClient.createKafkaLog({ client, topic: "any", snapshots: scratch }), {
     code: "TSO_INVALID_OPTION",
     message: /2\.15.*1\.35\.0/,

@@ -6,10 +6,10 @@
  * exists for all targets, so the rules select it by a job name that contains "tsoracle".
  */
 
-import { DESCRIPTORS_SHARE } from "../../../src/monitoring/measured-findings.ts";
 import { EXPIRY_WARNING } from "../../../src/server/findings/certificates.ts";
 import { FREE_BYTES_MIN, SLOW_FLUSH_MS } from "../../../src/server/findings/disk.ts";
 import { HANGING_WRITE_MS } from "../../../src/server/findings/readiness.ts";
+import { DESCRIPTORS_SHARE } from "../../../src/server/monitoring/measured-findings.ts";
 import { ARCHIVE_ADVICE } from "../../../src/server/rpc/archive-diagnosis.ts";
 import {
   CONSUMER_LIMITS,

@@ -1,6 +1,6 @@
 /** Finds unknown series and labels in a query, for which Prometheus would return no data. */
 import { status } from "@grpc/grpc-js";
-import { METRICS, type Series } from "../../../src/monitoring/metrics/series.ts";
+import { METRICS, type Series } from "../../../src/server/monitoring/metrics/series.ts";
 import { type Matcher, namesIn, type Selector } from "./promql.ts";
 
 /** Labels that Prometheus or a typical scrape configuration adds. */

@@ -1,4 +1,4 @@
-import { METRICS } from "../../../src/monitoring/metrics/series.ts";
+import { METRICS } from "../../../src/server/monitoring/metrics/series.ts";
 import { ALERTS } from "./alerts.ts";
 
 const INTRODUCTION = `# Metrics and alerts

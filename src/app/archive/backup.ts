@@ -1,8 +1,9 @@
 /** Writes a backup of a whole application. The recovery code is loaded on first use. */
-import { kindOf } from "../../base/encoding/bytes.ts";
-import { OracleError } from "../../base/errors.ts";
-import { EXIT, ExitError } from "../../base/exit-codes.ts";
+
 import type { CallLimits } from "../../client/limits.ts";
+import { kindOf } from "../../lib/base/encoding/bytes.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { EXIT, ExitError } from "../../lib/base/exit-codes.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
 import { encodeBackup } from "../../recovery/backup-file.ts";
 

@@ -1,8 +1,8 @@
 /** The batches that this node has received from clients of one machine, and is waiting to apply. */
-import { OracleError } from "../../base/errors.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import type { PeerTimers } from "../../lib/platform/timers.ts";
 import { HELD_BYTES_MAX } from "../../machine/sessions/client-draft.ts";
 import { clientIdOf, measureResult } from "../../machine/sessions/client-sessions.ts";
-import type { PeerTimers } from "../../platform/timers.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import type { Offer } from "./offer.ts";
 

@@ -1,6 +1,6 @@
 /** Counts the calls of one command that this node makes, as their callers experience them. */
-import { OracleError } from "../../base/errors.ts";
-import { DURATION_BOUNDS_S, Histogram } from "../../base/measures.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { DURATION_BOUNDS_S, Histogram } from "../../lib/base/measures.ts";
 import type { CommandReadings } from "../../log-status.ts";
 
 export class CommandMeter implements CommandReadings {

@@ -1,5 +1,5 @@
 /** Attaches a schema to a command or a query. */
-import { invalidOption } from "../../base/errors.ts";
+import { invalidOption } from "../../lib/base/errors.ts";
 import {
   type InputSchema,
   isSynchronous,

@@ -2,8 +2,8 @@
  * Decides what a remote caller learns about an exception of a command or a query. Such code reads
  * the rows of all users, so any message that arises in it may quote them, even one of the library.
  */
-import { OracleError } from "../../base/errors.ts";
-import { FAILURE_WORDS as WORDS } from "../../base/released-wording.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { FAILURE_WORDS as WORDS } from "../../lib/base/released-wording.ts";
 import { VALUE_BYTES_MAX } from "../../machine/encoding/limits.ts";
 
 /** The name of the command or query in which each error arose. */

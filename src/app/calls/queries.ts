@@ -1,12 +1,13 @@
 /** Runs the named queries of one machine, as linearizable reads of this node's state. */
-import { type ErrorCode, OracleError } from "../../base/errors.ts";
-import { FAILURE_WORDS } from "../../base/released-wording.ts";
+
 import type { CallLimits } from "../../client/limits.ts";
+import { type ErrorCode, OracleError } from "../../lib/base/errors.ts";
+import { FAILURE_WORDS } from "../../lib/base/released-wording.ts";
+import type { PeerTimers } from "../../lib/platform/timers.ts";
 import type { RunQuery } from "../../machine/definition.ts";
 import { decodeValue, encodeValue } from "../../machine/encoding/values.ts";
 import { NotReady } from "../../machine/tables/indexes.ts";
 import { checkSynchronous, describeThrown, refuse } from "../../machine/transaction.ts";
-import type { PeerTimers } from "../../platform/timers.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import { markRaisedIn } from "./concealment.ts";
 import { encodeInput, rethrowWithCause } from "./inputs.ts";

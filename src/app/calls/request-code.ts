@@ -3,11 +3,11 @@
  * slices, between which the node serves commands and heartbeats. The steps of a slice share one
  * time limit, because each limit starts a thread.
  */
-import { OracleError } from "../../base/errors.ts";
-import { FAILURE_WORDS } from "../../base/released-wording.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { FAILURE_WORDS } from "../../lib/base/released-wording.ts";
+import { runDetached } from "../../lib/platform/context.ts";
+import type { PeerTimers } from "../../lib/platform/timers.ts";
 import { describeThrown } from "../../machine/transaction.ts";
-import { runDetached } from "../../platform/context.ts";
-import type { PeerTimers } from "../../platform/timers.ts";
 import type { Enter, Supervisor, Task } from "../process/supervisor.ts";
 import { markRaisedIn } from "./concealment.ts";
 import { type QueuedRequest, RequestQueue } from "./request-queue.ts";

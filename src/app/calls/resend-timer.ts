@@ -2,7 +2,7 @@
  * Decides when a node resends its calls. The leader never acknowledges them, so the timer allows for
  * their transfer. Otherwise, copies would fill a slow link, and delay the calls behind them.
  */
-import { Backoff } from "../../base/backoff.ts";
+import { Backoff } from "../../lib/base/backoff.ts";
 
 /** The time without progress after which calls are resent, in addition to their transfer time. */
 const DELAY = { baseMs: 250, maxMs: 2_000 };

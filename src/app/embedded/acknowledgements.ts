@@ -2,7 +2,7 @@
  * Makes the leader discard the results that this process has received, if no further call does that.
  * The session of a start is never replaced, so its last results would otherwise stay permanently.
  */
-import type { PeerTimers } from "../../platform/timers.ts";
+import type { PeerTimers } from "../../lib/platform/timers.ts";
 import type { PendingCalls } from "../calls/calls.ts";
 
 /**

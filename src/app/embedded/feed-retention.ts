@@ -2,11 +2,12 @@
  * Decides when an embedded leader may shorten a feed. Its release may be older than one that has
  * raised the retention for a lagging consumer, whose changes it must not discard.
  */
+
+import type { PeerTimers } from "../../lib/platform/timers.ts";
 import { listConsumers } from "../../machine/built-ins/cursors.ts";
 import { hasCursor, measureAfter, parseCursor, resolveCursor } from "../../machine/feed.ts";
 import { FEED_TABLE } from "../../machine/tables/catalog.ts";
 import type { RowsByTable } from "../../machine/tables/rows.ts";
-import type { PeerTimers } from "../../platform/timers.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 
 export interface FeedRetentionParts {

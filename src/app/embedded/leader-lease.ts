@@ -2,10 +2,10 @@
  * Lets the callbacks of consumers run only while the leader can have no successor. A leader that is
  * cut off from the log reads no claim, so the end of its leadership would come too late.
  */
-import { OracleError } from "../../base/errors.ts";
-import { LogLimiter } from "../../base/log-limiter.ts";
-import type { Logger } from "../../base/logger.ts";
-import type { Timers } from "../../platform/timers.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { LogLimiter } from "../../lib/base/log-limiter.ts";
+import type { Logger } from "../../lib/base/logger.ts";
+import type { Timers } from "../../lib/platform/timers.ts";
 import type { CallbackGuard } from "../consumers/placement.ts";
 import type { EmbeddedLog } from "./options.ts";
 

@@ -1,7 +1,7 @@
 /** The phases of an embedded application: which work it accepts, and how it closes or fails. */
-import { messageOf, OracleError } from "../../base/errors.ts";
-import { withResolvers } from "../../base/resolvers.ts";
-import type { Timers } from "../../platform/timers.ts";
+import { messageOf, OracleError } from "../../lib/base/errors.ts";
+import { withResolvers } from "../../lib/base/resolvers.ts";
+import type { Timers } from "../../lib/platform/timers.ts";
 import { DEFAULT_DEADLINE_MS } from "../node/options.ts";
 import type { EmbeddedLog } from "./options.ts";
 

@@ -1,8 +1,8 @@
 /** Replaces the log files and snapshots of a node at intervals, even if no command runs. */
-import { messageOf } from "../../base/errors.ts";
-import type { Logger } from "../../base/logger.ts";
+import { messageOf } from "../../lib/base/errors.ts";
+import type { Logger } from "../../lib/base/logger.ts";
+import type { PeerTimers } from "../../lib/platform/timers.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
-import type { PeerTimers } from "../../platform/timers.ts";
 import { BACKUP_LIMITS } from "../archive/backup.ts";
 import type { ErasureSchedule } from "./schedule.ts";
 

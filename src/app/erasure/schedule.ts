@@ -9,9 +9,9 @@
  * is a margin.
  */
 import { inspect } from "node:util";
-import { invalidOption } from "../../base/errors.ts";
+import { invalidOption } from "../../lib/base/errors.ts";
+import { DAY_MS } from "../../lib/platform/format.ts";
 import { Definition } from "../../machine/definition.ts";
-import { DAY_MS } from "../../platform/format.ts";
 import { KEEP_DAYS, type NodeArchiveOptions } from "../archive/writing/keeper.ts";
 
 export interface ErasureOptions {

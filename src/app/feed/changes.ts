@@ -1,7 +1,7 @@
 /** Reads the change feed from this node's replica. A consumer holds only its cursor. */
 import { inspect } from "node:util";
-import { OracleError } from "../../base/errors.ts";
 import type { CallLimits, CallOptions } from "../../client/limits.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 import type { Definition, StateDeclaration, TableDeclaration } from "../../machine/definition.ts";
 import {
   formatCursor,

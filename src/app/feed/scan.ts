@@ -1,5 +1,5 @@
 /** Iterates over copy-on-write clones of a machine's tables. */
-import { OracleError } from "../../base/errors.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 import type { StateDeclaration, TableDeclaration } from "../../machine/definition.ts";
 import { findVisibleHead, formatCursor } from "../../machine/feed.ts";
 import { decodeRow } from "../../machine/tables/indexes.ts";

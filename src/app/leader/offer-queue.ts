@@ -2,7 +2,7 @@
  * The offers that wait for the leader. Sessions take turns. The queue may drop an offer at any time,
  * because callers resend.
  */
-import { TransientSet } from "../../base/collections/transient.ts";
+import { TransientSet } from "../../lib/base/collections/transient.ts";
 import { CALLS_IN_FLIGHT_MAX } from "../../machine/encoding/limits.ts";
 import { QUEUED_MS_MAX } from "../../server/requests/pending-requests.ts";
 import type { Offer } from "../calls/offer.ts";

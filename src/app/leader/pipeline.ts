@@ -3,11 +3,11 @@
  * if they had been applied, and its `base` makes it void if one of them is not.
  */
 
-import { TransientSet } from "../../base/collections/transient.ts";
+import { TransientSet } from "../../lib/base/collections/transient.ts";
+import type { PeerTimers } from "../../lib/platform/timers.ts";
 import type { Round } from "../../machine/round.ts";
 import { sizeOfResult } from "../../machine/sessions/call-sessions.ts";
 import type { Catalog } from "../../machine/tables/catalog.ts";
-import type { PeerTimers } from "../../platform/timers.ts";
 import type { AppendResult } from "./writer.ts";
 
 /** A round that has been appended, and has no outcome yet. */

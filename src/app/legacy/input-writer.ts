@@ -1,6 +1,7 @@
 /** Appends inputs, for as long as the switch to effects has not happened. */
-import type { Epoch } from "../../base/epoch.ts";
-import { channel } from "../../channels/channel.ts";
+
+import { channel } from "../../envelope/channel.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
 import type { ReplicatedLog } from "../../log.ts";
 import { entryCodec, type InputEntry } from "../../machine/entries.ts";
 import { describeThrown, runMigration } from "../../machine/transaction.ts";

@@ -2,12 +2,12 @@
  * Decides when a machine switches from inputs to effects, and then removes the inputs from disk.
  */
 
-import { Backoff } from "../../base/backoff.ts";
-import { messageOf } from "../../base/errors.ts";
-import type { NodeId } from "../../base/ids.ts";
-import type { Logger } from "../../base/logger.ts";
-import { EFFECTS_FORMAT } from "../../base/member-formats.ts";
-import type { PeerTimers } from "../../platform/timers.ts";
+import { Backoff } from "../../lib/base/backoff.ts";
+import { messageOf } from "../../lib/base/errors.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
+import type { Logger } from "../../lib/base/logger.ts";
+import { EFFECTS_FORMAT } from "../../lib/base/member-formats.ts";
+import type { PeerTimers } from "../../lib/platform/timers.ts";
 import type { AppMembers } from "../members/members.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 

@@ -2,8 +2,9 @@
  * Applies the guard to the proposals that do not come from rounds: the oracle's requests for
  * numbers, and the entries of hand-written machines.
  */
-import { OracleError } from "../../base/errors.ts";
+
 import { frameCodec, type Part } from "../../envelope/frame.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 import type { ProposalOutcome } from "../../log.ts";
 import { commandCodec } from "../../oracle/rules/codec.ts";
 import type { LossGuard } from "./guard.ts";

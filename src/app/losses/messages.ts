@@ -1,8 +1,8 @@
 /** Explains a loss to the operator, and to the callers whose requests it refuses. */
-import { invariant } from "../../base/invariant.ts";
+import { invariant } from "../../lib/base/invariant.ts";
+import { counted } from "../../lib/platform/format.ts";
 import type { Loss, LossFacts } from "../../machine/losses.ts";
 import type { Failure } from "../../machine/sessions/call-sessions.ts";
-import { counted } from "../../platform/format.ts";
 import { listHighest } from "./rounds.ts";
 
 const PAGE = "docs/operations/application-recovery.md#if-the-data-is-outdated";

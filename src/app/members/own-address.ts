@@ -1,8 +1,8 @@
 /** Gives the only member of a cluster its configured address, so that other nodes can join it. */
-import { Backoff } from "../../base/backoff.ts";
-import type { Logger } from "../../base/logger.ts";
+import { Backoff } from "../../lib/base/backoff.ts";
+import type { Logger } from "../../lib/base/logger.ts";
+import type { ServerTimers } from "../../lib/platform/timers.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
-import type { ServerTimers } from "../../platform/timers.ts";
 
 const RETRY_DELAYS = { baseMs: 250, maxMs: 10_000 };
 

@@ -1,14 +1,14 @@
 /** The certificates of a node's ports, which the options give either as files or as contents. */
 import { resolve } from "node:path";
-import { kindOf } from "../../base/encoding/bytes.ts";
-import { invalidOption } from "../../base/errors.ts";
-import { hostOf } from "../../net/host.ts";
+import { kindOf } from "../../lib/base/encoding/bytes.ts";
+import { invalidOption } from "../../lib/base/errors.ts";
+import { hostOf } from "../../lib/net/host.ts";
 import {
   type PemFile,
   type ReloadableTls,
   readPeerFiles,
   readServerFiles,
-} from "../../net/tls-files.ts";
+} from "../../lib/net/tls-files.ts";
 import type { PeerTls } from "../../paxos/transport/peer-certificate.ts";
 import type { TlsOptions } from "../../server/server.ts";
 

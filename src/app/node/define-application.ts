@@ -1,6 +1,6 @@
 /** An application that `tsoracle serve paxos --app` runs, with the options of a server. */
-import { kindOf } from "../../base/encoding/bytes.ts";
-import { invalidOption } from "../../base/errors.ts";
+import { kindOf } from "../../lib/base/encoding/bytes.ts";
+import { invalidOption } from "../../lib/base/errors.ts";
 import type { AppNode } from "./node.ts";
 import type { Machines, NodeOptions } from "./options.ts";
 

@@ -1,5 +1,5 @@
 /** Keeps the module of `--app` from starting a node, which would ignore the server's options. */
-import { invalidOption } from "../../base/errors.ts";
+import { invalidOption } from "../../lib/base/errors.ts";
 
 let isLoading = false;
 

@@ -1,5 +1,5 @@
 /** Tells whether a debugger can pause this process. */
-import type { Logger } from "../../base/logger.ts";
+import type { Logger } from "../../lib/base/logger.ts";
 
 const warned = new WeakSet<Logger>();
 

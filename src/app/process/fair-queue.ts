@@ -1,4 +1,4 @@
-import { TransientMap } from "../../base/collections/transient.ts";
+import { TransientMap } from "../../lib/base/collections/transient.ts";
 
 /** A queue in which callers take turns, and the items of each caller keep their order. */
 export class FairQueue<Caller, Item> {

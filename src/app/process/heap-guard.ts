@@ -1,5 +1,5 @@
 /** Stops loading machines before they exhaust the heap, which would abort the process. */
-import { OracleError } from "../../base/errors.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 import { sizeOfState } from "../../machine/state.ts";
 import { StoredMachine } from "../../machine/stored-machine.ts";
 import { SEQUENCE_BYTES } from "../../machine/tables/quota.ts";

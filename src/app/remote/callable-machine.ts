@@ -1,7 +1,7 @@
 /** The interface through which remote calls reach a running machine. */
 
-import type { OracleError } from "../../base/errors.ts";
 import type { CallLimits } from "../../client/limits.ts";
+import type { OracleError } from "../../lib/base/errors.ts";
 import type { Call } from "../../machine/entries.ts";
 import type { Failure } from "../../machine/sessions/call-sessions.ts";
 import type { SessionInput } from "../../machine/sessions/client-draft.ts";

@@ -1,10 +1,11 @@
 /** The method `Call`: one command or query with JSON values, for stock gRPC clients. */
-import { type ErrorCode, OracleError } from "../../base/errors.ts";
+
 import { toFailureTrailers } from "../../client/connection/call-failure.ts";
-import { type CallRequest, CallResponse } from "../../gen/tsoracle/app/v1/app.ts";
-import { ForwardingCall } from "../../grpc/core/forwarding-call.ts";
-import type { Field } from "../../grpc/core/service.ts";
-import { Status } from "../../grpc/core/status.ts";
+import { type ErrorCode, OracleError } from "../../lib/base/errors.ts";
+import { type CallRequest, CallResponse } from "../../lib/gen/tsoracle/app/v1/app.ts";
+import { ForwardingCall } from "../../lib/grpc/core/forwarding-call.ts";
+import type { Field } from "../../lib/grpc/core/service.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
 import { formatValue } from "../../machine/json/format.ts";
 import { parseValue } from "../../machine/json/parse.ts";
 import { ANY_CALL, type RuledUnaryMethod } from "../../server/access/method-rules.ts";

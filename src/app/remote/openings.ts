@@ -2,8 +2,8 @@
  * The calls that open client sessions. The leader's queue can be longer than a request may wait, so
  * a call outlives its request, and the user's next request takes it over with its place in the queue.
  */
-import { OracleError } from "../../base/errors.ts";
-import type { PeerTimers } from "../../platform/timers.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import type { PeerTimers } from "../../lib/platform/timers.ts";
 import { FairQueue } from "../process/fair-queue.ts";
 
 /**

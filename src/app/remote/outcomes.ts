@@ -1,6 +1,6 @@
 /** Converts between the values and errors of calls and their form in `tsoracle.app.v1`. */
-import { messageOf, OracleError } from "../../base/errors.ts";
-import type { Outcome } from "../../gen/tsoracle/app/v1/app.ts";
+import { messageOf, OracleError } from "../../lib/base/errors.ts";
+import type { Outcome } from "../../lib/gen/tsoracle/app/v1/app.ts";
 import { decodeValue, encodeValue } from "../../machine/encoding/values.ts";
 import { conceal } from "../calls/concealment.ts";
 

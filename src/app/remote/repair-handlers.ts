@@ -1,12 +1,12 @@
 /** Runs the reverts and corrections that arrive at the client port. */
 import { inspect } from "node:util";
-import { invalidOption, OracleError } from "../../base/errors.ts";
+import { invalidOption, OracleError } from "../../lib/base/errors.ts";
 import type {
   CorrectRequest,
   CorrectResult,
   RevertRequest,
   RevertResult,
-} from "../../gen/tsoracle/node/v1/node.ts";
+} from "../../lib/gen/tsoracle/node/v1/node.ts";
 import { encodeValue } from "../../machine/encoding/values.ts";
 import { formatValue } from "../../machine/json/format.ts";
 import { parseValue } from "../../machine/json/parse.ts";

@@ -1,8 +1,8 @@
 /** The methods of `tsoracle.app.v1` that an application adds to its ports. */
 import { crc32 } from "node:zlib";
-import { type ErrorCode, OracleError } from "../../base/errors.ts";
 import { toFailureTrailers } from "../../client/connection/call-failure.ts";
 import type { CallLimits } from "../../client/limits.ts";
+import { type ErrorCode, OracleError } from "../../lib/base/errors.ts";
 import {
   CallInSessionRequest,
   CallInSessionResponse,
@@ -14,8 +14,8 @@ import {
   type Outcome,
   QueryRequest,
   QueryResponse,
-} from "../../gen/tsoracle/app/v1/app.ts";
-import { Status } from "../../grpc/core/status.ts";
+} from "../../lib/gen/tsoracle/app/v1/app.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
 import { encodeValue } from "../../machine/encoding/values.ts";
 import { NotReady } from "../../machine/tables/indexes.ts";
 import { ANY_CALL, type RuledUnaryMethod } from "../../server/access/method-rules.ts";

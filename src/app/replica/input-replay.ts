@@ -1,7 +1,7 @@
 /** Applies a log of inputs, in which every node runs every command. Its rules must never change. */
 import { crc32 } from "node:zlib";
-import { WrongRelease } from "../../base/errors.ts";
-import { unreachable } from "../../base/invariant.ts";
+import { WrongRelease } from "../../lib/base/errors.ts";
+import { unreachable } from "../../lib/base/invariant.ts";
 import type { Definition } from "../../machine/definition.ts";
 import { encodeValue } from "../../machine/encoding/values.ts";
 import type { Batch, Call, Capabilities, Hashes, InputEntry } from "../../machine/entries.ts";

@@ -1,7 +1,7 @@
 /** The machines that a release no longer defines. */
 
-import { NewerFormat } from "../../base/encoding/shape.ts";
-import { OracleError, WrongRelease } from "../../base/errors.ts";
+import { NewerFormat } from "../../lib/base/encoding/shape.ts";
+import { OracleError, WrongRelease } from "../../lib/base/errors.ts";
 import type { AppliedAt, RestoreSink } from "../../log.ts";
 import { entryCodec, type InputEntry } from "../../machine/entries.ts";
 import { restoreChunk } from "../../machine/snapshot.ts";

@@ -2,7 +2,7 @@
  * Opens the feed in a machine's state, whether a release declares it or an archive has asked for
  * it.
  */
-import { OracleError } from "../../base/errors.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 import type { MachineState } from "../../machine/state.ts";
 import { FEED_TABLE } from "../../machine/tables/catalog.ts";
 import { NotReady } from "../../machine/tables/indexes.ts";

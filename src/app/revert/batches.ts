@@ -1,5 +1,5 @@
 /** Splits the rows of a revert into batches. */
-import { OracleError } from "../../base/errors.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 import type { Group } from "../../machine/built-ins/repair.ts";
 import type { Definition } from "../../machine/definition.ts";
 import { encodeValue } from "../../machine/encoding/values.ts";

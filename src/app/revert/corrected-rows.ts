@@ -1,7 +1,7 @@
 /** The rows of a correction, and their validation against the current ones. */
 import { isDeepStrictEqual, types } from "node:util";
-import { isBytes } from "../../base/encoding/bytes.ts";
-import { OracleError } from "../../base/errors.ts";
+import { isBytes } from "../../lib/base/encoding/bytes.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 import type { Definition, StateDeclaration, TableDeclaration } from "../../machine/definition.ts";
 import { encodeStored } from "../../machine/encoding/values.ts";
 import { decodeRow } from "../../machine/tables/indexes.ts";

@@ -1,6 +1,8 @@
 /** Sets or deletes a few rows atomically, if each has its expected value. */
-import { OracleError } from "../../base/errors.ts";
+
 import { type CallLimits, type CallOptions, callLimits } from "../../client/limits.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { counted } from "../../lib/platform/format.ts";
 import {
   CORRECT_COMMAND,
   digestRow,
@@ -16,7 +18,6 @@ import { decodeRow } from "../../machine/tables/indexes.ts";
 import type { Key } from "../../machine/tables/keys.ts";
 import { measureGrowth } from "../../machine/tables/quota.ts";
 import { Scope } from "../../machine/tables/scope.ts";
-import { counted } from "../../platform/format.ts";
 import type { DefinedMachine } from "../replica/defined-machine.ts";
 import { GROUP_BYTES_MAX, measureRows } from "./batches.ts";
 import {

@@ -1,7 +1,8 @@
 /** Finds the rows that a command replaced, without loading the archived state. */
-import { OracleError } from "../../base/errors.ts";
-import { SnapshotReader } from "../../disk/snapshot-format.ts";
+
 import { stageSections } from "../../envelope/snapshot.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { SnapshotReader } from "../../lib/disk/snapshot-format.ts";
 import type { RestoreSink } from "../../log.ts";
 import { digestRow, type Replacement } from "../../machine/built-ins/repair.ts";
 import { type Chunk, decodeChunk } from "../../machine/snapshot.ts";

@@ -2,7 +2,7 @@
  * Orders the rows of a revert, so that unique indexes hold after each group, and so between
  * batches.
  */
-import { OracleError } from "../../base/errors.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 import type { Group, Replacement } from "../../machine/built-ins/repair.ts";
 import type { IndexSpec } from "../../machine/tables/catalog.ts";
 import { decodeRow, findDuplicate } from "../../machine/tables/indexes.ts";

@@ -1,13 +1,13 @@
 /** The options and the result of a revert. */
 import { inspect } from "node:util";
-import { OracleError } from "../../base/errors.ts";
-import { invariant } from "../../base/invariant.ts";
 import type { CallOptions } from "../../client/limits.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { invariant } from "../../lib/base/invariant.ts";
+import { counted } from "../../lib/platform/format.ts";
 import { isConflict, type Outcome, type Replacement } from "../../machine/built-ins/repair.ts";
 import type { Definition } from "../../machine/definition.ts";
 import type { CommandItem } from "../../machine/feed.ts";
 import type { Key } from "../../machine/tables/keys.ts";
-import { counted } from "../../platform/format.ts";
 import type { Change } from "../feed/changes.ts";
 
 /**

@@ -1,6 +1,7 @@
 /** Validates and starts the reverts of a node, one at a time. */
-import { OracleError } from "../../base/errors.ts";
+
 import { type CallLimits, callLimits } from "../../client/limits.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 import { parseCursor } from "../../machine/feed.ts";
 import { describeHang, type QueuedDisk } from "../archive/files/queued-disk.ts";
 import { ConsumerPace } from "./consumer-pace.ts";

@@ -2,9 +2,9 @@
  * The `tsoracle admin` commands that change the membership. A command exits with `EXIT.notApplied`
  * only if none of its requests has taken effect or can still do so.
  */
-import { messageOf, OracleError } from "../../base/errors.ts";
-import { EXIT, ExitError } from "../../base/exit-codes.ts";
-import type { NodeId } from "../../base/ids.ts";
+import { messageOf, OracleError } from "../../lib/base/errors.ts";
+import { EXIT, ExitError } from "../../lib/base/exit-codes.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
 import type { MemberChange } from "../../paxos/core/model/configuration.ts";
 import type { Answer, RefusalKind } from "../../paxos/joining/messages.ts";
 import { type AdminCluster, awaitView, RETRY_DELAY_MS } from "./cluster.ts";

@@ -1,14 +1,14 @@
 /** Fetches the membership of a running cluster, preferably from its leader. */
 
 import { setTimeout as delay } from "node:timers/promises";
-import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
-import { isHostLogId } from "../../base/host-log-id.ts";
+import { EXIT, ExitError, usageError } from "../../lib/base/exit-codes.ts";
+import { isHostLogId } from "../../lib/base/host-log-id.ts";
 import {
   type LogStatus,
   LogStatus_Role,
   type StatusResponse,
-} from "../../gen/tsoracle/node/v1/node.ts";
-import { Status } from "../../grpc/core/status.ts";
+} from "../../lib/gen/tsoracle/node/v1/node.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
 import { CallerRefused, type ConnectionFlags, readCredentials } from "../remote/connection.ts";
 import { fetchStatus, type NodeResponse } from "../remote/leader-calls.ts";
 import { type NodeMachines, selectMachines } from "../status/machines.ts";

@@ -1,6 +1,6 @@
 /** The output of `tsoracle admin members` and `tsoracle admin capabilities`. */
 
-import { counted } from "../../platform/format.ts";
+import { counted } from "../../lib/platform/format.ts";
 import { formatColumns } from "../io/columns.ts";
 import { print } from "../io/print.ts";
 import { formatMachines } from "../status/machines.ts";

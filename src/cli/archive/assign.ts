@@ -1,7 +1,7 @@
 /** `tsoracle archive assign`. */
 import { assignArchive } from "../../app/archive/writing/assign.ts";
-import { nodeDisk } from "../../disk/node-disk.ts";
-import { guardStorage } from "../../disk/storage-error.ts";
+import { nodeDisk } from "../../lib/disk/node-disk.ts";
+import { guardStorage } from "../../lib/disk/storage-error.ts";
 import { print } from "../io/print.ts";
 import { checkArchiveDir } from "./input.ts";
 

@@ -3,9 +3,9 @@ import { join } from "node:path";
 import type { Base } from "../../app/archive/files/bases.ts";
 import { decodeSegment, type Segment } from "../../app/archive/files/segments.ts";
 import { type Chain, openBaseChain, readChain } from "../../app/archive/reading/chain.ts";
-import { isError, OracleError } from "../../base/errors.ts";
-import { nodeDisk } from "../../disk/node-disk.ts";
-import { storageError } from "../../disk/storage-error.ts";
+import { isError, OracleError } from "../../lib/base/errors.ts";
+import { nodeDisk } from "../../lib/disk/node-disk.ts";
+import { storageError } from "../../lib/disk/storage-error.ts";
 import type { CommandItem, Cursor } from "../../machine/feed.ts";
 import { type Contents, isPruned } from "./input.ts";
 

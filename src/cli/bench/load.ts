@@ -1,8 +1,8 @@
 /** The load generator of `tsoracle bench`. */
 import { createHistogram, type RecordableHistogram } from "node:perf_hooks";
 import { setTimeout as delay } from "node:timers/promises";
-import { isAccessError, messageOf, OracleError } from "../../base/errors.ts";
 import type { OracleClient } from "../../client/index.ts";
+import { isAccessError, messageOf, OracleError } from "../../lib/base/errors.ts";
 import type { ConnectionFlags } from "../remote/connection.ts";
 
 export const MODES = ["ts", "batch", "seq"] as const;

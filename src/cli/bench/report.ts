@@ -2,8 +2,8 @@
 
 import { arch, cpus, release, type } from "node:os";
 import type { RecordableHistogram } from "node:perf_hooks";
-import { VERSION } from "../../base/version.ts";
-import { formatCount } from "../../platform/format.ts";
+import { VERSION } from "../../lib/base/version.ts";
+import { formatCount } from "../../lib/platform/format.ts";
 import { quoteForShell } from "../io/print.ts";
 import { formatDuration } from "../options/values.ts";
 import type { BenchFlags, Load } from "./load.ts";

@@ -1,14 +1,14 @@
 /** The commands that get and decode timestamps. */
 
 import { type Command, Option } from "commander";
-import { EPOCH_ZERO, type Epoch, epochParts } from "../../base/epoch.ts";
+import { EPOCH_ZERO, type Epoch, epochParts } from "../../lib/base/epoch.ts";
+import { DATE_MS_MAX } from "../../lib/platform/format.ts";
 import {
   GRANT_COUNT_MAX,
   logicalOf,
   physicalMsOf,
   timestamp,
 } from "../../oracle/rules/timestamp.ts";
-import { DATE_MS_MAX } from "../../platform/format.ts";
 import { print } from "../io/print.ts";
 import { generateValues, parseU64, parseWhole } from "../options/values.ts";
 import { addConnectionOptions, type ConnectionFlags, withClient } from "../remote/connection.ts";

@@ -7,10 +7,10 @@ import { readFile, rename, writeFile } from "node:fs/promises";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import { messageOf, OracleError } from "../../base/errors.ts";
-import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
-import { isErrno, listIfExists } from "../../disk/disk.ts";
-import { nodeDisk } from "../../disk/node-disk.ts";
+import { messageOf, OracleError } from "../../lib/base/errors.ts";
+import { EXIT, ExitError, usageError } from "../../lib/base/exit-codes.ts";
+import { isErrno, listIfExists } from "../../lib/disk/disk.ts";
+import { nodeDisk } from "../../lib/disk/node-disk.ts";
 
 interface Ports {
   /** The client ports of nodes 1, 2 and 3. */

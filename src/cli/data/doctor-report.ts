@@ -1,7 +1,8 @@
 /** Reads the files of a stopped node for `tsoracle doctor`. */
-import { messageOf, OracleError } from "../../base/errors.ts";
-import { nodeDisk } from "../../disk/node-disk.ts";
-import { findRefusedRestore } from "../../disk/refused-restore.ts";
+import { messageOf, OracleError } from "../../lib/base/errors.ts";
+import { nodeDisk } from "../../lib/disk/node-disk.ts";
+import { findRefusedRestore } from "../../lib/disk/refused-restore.ts";
+import { counted } from "../../lib/platform/format.ts";
 import { inspectFileDirectory } from "../../oracle/drivers/file.ts";
 import { formatBallot } from "../../paxos/core/model/ballot.ts";
 import { membersOf } from "../../paxos/node/member-addresses.ts";
@@ -11,7 +12,6 @@ import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
 import { type NewAddresses, newAddressesIn } from "../../paxos/storage/new-addresses.ts";
 import { withStoppedLog } from "../../paxos/storage/offline/stopped-log.ts";
 import type { StoppedWal } from "../../paxos/storage/offline/stopped-wal.ts";
-import { counted } from "../../platform/format.ts";
 import {
   describeContents,
   describePosition,

@@ -1,6 +1,6 @@
 /** `tsoracle doctor` and `snapshot inspect`: read-only commands that verify stored data. */
 import type { Command } from "commander";
-import { EXIT, ExitError } from "../../base/exit-codes.ts";
+import { EXIT, ExitError } from "../../lib/base/exit-codes.ts";
 import type { StateLocation } from "../../recovery/state/location.ts";
 import { print } from "../io/print.ts";
 import {

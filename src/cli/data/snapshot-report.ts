@@ -1,12 +1,12 @@
 /** Verifies snapshots and exported files for `tsoracle snapshot inspect`. */
 import { createHash } from "node:crypto";
-import { OracleError } from "../../base/errors.ts";
-import { usageError } from "../../base/exit-codes.ts";
-import { nodeDisk } from "../../disk/node-disk.ts";
-import { SnapshotReader } from "../../disk/snapshot-format.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { usageError } from "../../lib/base/exit-codes.ts";
+import { nodeDisk } from "../../lib/disk/node-disk.ts";
+import { SnapshotReader } from "../../lib/disk/snapshot-format.ts";
+import { counted } from "../../lib/platform/format.ts";
 import { isLogDirectory } from "../../paxos/storage/directory.ts";
 import { withStoppedLog } from "../../paxos/storage/offline/stopped-log.ts";
-import { counted } from "../../platform/format.ts";
 import { StateFileReader } from "../../recovery/backup-file.ts";
 import { readChunks, statInput } from "../io/input-files.ts";
 import { Progress } from "../io/progress.ts";

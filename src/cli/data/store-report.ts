@@ -1,5 +1,7 @@
 /** Reads the state in etcd or PostgreSQL for `tsoracle doctor`. The servers may keep running. */
 
+import type { EtcdContents } from "../../backends/stores/etcd/administration.ts";
+import type { StoreContents } from "../../backends/stores/shared/administration.ts";
 import { describeContents } from "../../recovery/state/stopped-node.ts";
 import {
   describeHolder,
@@ -8,8 +10,6 @@ import {
   summariseHolder,
   withStore,
 } from "../../recovery/state/store.ts";
-import type { EtcdContents } from "../../stores/etcd/administration.ts";
-import type { StoreContents } from "../../stores/shared/administration.ts";
 import type { Inspection } from "./doctor-report.ts";
 
 export async function inspectStore(location: StoreLocation): Promise<Inspection> {

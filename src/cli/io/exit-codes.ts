@@ -1,8 +1,8 @@
 /** Chooses the exit code for an error. */
-import { OracleError } from "../../base/errors.ts";
-import { EXIT, type ExitCode, ExitError } from "../../base/exit-codes.ts";
-import { isErrno } from "../../disk/disk.ts";
-import { Status } from "../../grpc/core/status.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { EXIT, type ExitCode, ExitError } from "../../lib/base/exit-codes.ts";
+import { isErrno } from "../../lib/disk/disk.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
 
 /** Returns the exit code for any thrown value. */
 export function exitCodeOf(error: unknown): ExitCode {

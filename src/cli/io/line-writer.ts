@@ -1,7 +1,7 @@
 /** Writes lines without blocking, even if the reader is slow or has stopped reading. */
 
-import { Backoff } from "../../base/backoff.ts";
-import { isErrno } from "../../disk/disk.ts";
+import { Backoff } from "../../lib/base/backoff.ts";
+import { isErrno } from "../../lib/disk/disk.ts";
 
 /**
  * Performs a non-blocking write and returns the number of bytes written. Throws the system error,

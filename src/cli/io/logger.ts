@@ -1,5 +1,5 @@
 import { pino } from "pino";
-import type { LogFields, Logger } from "../../base/logger.ts";
+import type { LogFields, Logger } from "../../lib/base/logger.ts";
 import type { LogLevel } from "./log-filter.ts";
 import { logWriter } from "./standard-streams.ts";
 

@@ -1,9 +1,9 @@
 /** Writes an export or a backup to a new file, or to standard output. */
 import { fdatasyncSync, fstatSync, writeFileSync } from "node:fs";
 import { isatty } from "node:tty";
-import { messageOf } from "../../base/errors.ts";
-import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
-import { isErrno } from "../../disk/disk.ts";
+import { messageOf } from "../../lib/base/errors.ts";
+import { EXIT, ExitError, usageError } from "../../lib/base/exit-codes.ts";
+import { isErrno } from "../../lib/disk/disk.ts";
 import { type Chunks, writeNew } from "../../recovery/new-file.ts";
 import { formatJson, print, printChunks } from "./print.ts";
 

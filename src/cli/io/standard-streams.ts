@@ -10,7 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { isatty } from "node:tty";
 import { inspect } from "node:util";
-import { isErrno } from "../../disk/disk.ts";
+import { isErrno } from "../../lib/disk/disk.ts";
 import { LineWriter, type Output } from "./line-writer.ts";
 
 const STDOUT = 1;

@@ -1,13 +1,13 @@
 /** The `--etcd-` options. */
 
 import type { Command, Option } from "commander";
-import { usageError } from "../../base/exit-codes.ts";
-import type { Logger } from "../../base/logger.ts";
-import { loadRenewal, loadTls } from "../../net/certificates.ts";
-import { watchRenewals } from "../../net/renewal.ts";
-import type { ClientTls } from "../../net/tls.ts";
-import { readPem } from "../../net/tls-files.ts";
-import type { EtcdAccess } from "../../stores/etcd/options.ts";
+import type { EtcdAccess } from "../../backends/stores/etcd/options.ts";
+import { usageError } from "../../lib/base/exit-codes.ts";
+import type { Logger } from "../../lib/base/logger.ts";
+import { loadRenewal, loadTls } from "../../lib/net/certificates.ts";
+import { watchRenewals } from "../../lib/net/renewal.ts";
+import type { ClientTls } from "../../lib/net/tls.ts";
+import { readPem } from "../../lib/net/tls-files.ts";
 import { option } from "./config.ts";
 import { readPasswordFile } from "./password-file.ts";
 

@@ -1,6 +1,6 @@
 /** The options that locate the state for commands that work without a server. */
 import type { Command } from "commander";
-import { usageError } from "../../base/exit-codes.ts";
+import { usageError } from "../../lib/base/exit-codes.ts";
 import type { StateLocation } from "../../recovery/state/location.ts";
 import type { StoreLocation } from "../../recovery/state/store.ts";
 import { checkDataDir } from "../io/input-files.ts";
@@ -73,7 +73,8 @@ async function locateEtcd(flags: EtcdFlags): Promise<StoreLocation> {
     kind: "etcd",
     place: { prefix: access.prefix },
     name: `etcd ${access.prefix}`,
-    open: async () => (await import("../../stores/etcd/administration.ts")).openEtcd(access),
+    open: async () =>
+      (await import("../../backends/stores/etcd/administration.ts")).openEtcd(access),
   };
 }
 
@@ -84,6 +85,6 @@ async function locatePostgres(flags: PostgresFlags): Promise<StoreLocation> {
     place: { schema: flags.postgresSchema },
     name: `the PostgreSQL schema ${flags.postgresSchema}`,
     open: async () =>
-      (await import("../../stores/postgres/administration.ts")).openPostgres(access),
+      (await import("../../backends/stores/postgres/administration.ts")).openPostgres(access),
   };
 }

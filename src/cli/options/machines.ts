@@ -7,8 +7,8 @@ import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { Command } from "commander";
 import type { ApplicationOptions } from "../../app/node/define-application.ts";
-import { messageOf } from "../../base/errors.ts";
-import { ExitError, usageError } from "../../base/exit-codes.ts";
+import { messageOf } from "../../lib/base/errors.ts";
+import { ExitError, usageError } from "../../lib/base/exit-codes.ts";
 import type { ReplayMachines } from "../../recovery/state/stopped-node.ts";
 import { exitCodeOf } from "../io/exit-codes.ts";
 

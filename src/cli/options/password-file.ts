@@ -1,8 +1,8 @@
 /** Reads a password from a file, and reloads it while a server runs. */
 import { stat } from "node:fs/promises";
-import { usageError } from "../../base/exit-codes.ts";
-import type { Logger } from "../../base/logger.ts";
-import { watchRenewals } from "../../net/renewal.ts";
+import { usageError } from "../../lib/base/exit-codes.ts";
+import type { Logger } from "../../lib/base/logger.ts";
+import { watchRenewals } from "../../lib/net/renewal.ts";
 import { decodeText } from "../../recovery/lists/text-encoding.ts";
 import { readInput } from "../io/input-files.ts";
 

@@ -1,6 +1,6 @@
 /** Reads the `--peer-tls-*` PEM files, with which nodes authenticate each other. */
-import { usageError } from "../../base/exit-codes.ts";
-import { type ReloadableTls, readPeerFiles } from "../../net/tls-files.ts";
+import { usageError } from "../../lib/base/exit-codes.ts";
+import { type ReloadableTls, readPeerFiles } from "../../lib/net/tls-files.ts";
 import type { PeerTls } from "../../paxos/transport/peer-certificate.ts";
 import type { PeerTlsFlags } from "./tls.ts";
 

@@ -2,8 +2,8 @@
 
 import { stat } from "node:fs/promises";
 import type { Command, Option } from "commander";
-import { usageError } from "../../base/exit-codes.ts";
-import type { PostgresAccess } from "../../stores/postgres/options.ts";
+import type { PostgresAccess } from "../../backends/stores/postgres/options.ts";
+import { usageError } from "../../lib/base/exit-codes.ts";
 import { option } from "./config.ts";
 import { readPasswordFile } from "./password-file.ts";
 

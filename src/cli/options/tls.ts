@@ -2,8 +2,8 @@
 
 import { existsSync } from "node:fs";
 import type { Command } from "commander";
-import { usageError } from "../../base/exit-codes.ts";
-import { type ReloadableTls, readServerFiles } from "../../net/tls-files.ts";
+import { usageError } from "../../lib/base/exit-codes.ts";
+import { type ReloadableTls, readServerFiles } from "../../lib/net/tls-files.ts";
 import type { TlsOptions } from "../../server/server.ts";
 import { option } from "./config.ts";
 

@@ -1,10 +1,10 @@
 /** The connection options of the client commands, and the client that is built from them. */
 import { type Command, Option } from "commander";
-import { type ErrorCode, isAccessError, OracleError } from "../../base/errors.ts";
-import { EXIT, type ExitCode, ExitError, usageError } from "../../base/exit-codes.ts";
 import { parseToken, requireLoopback, TOKEN_LENGTH_MAX } from "../../client/connection/token.ts";
 import type { ClientOptions, OracleClient } from "../../client/index.ts";
-import { loadTls } from "../../net/certificates.ts";
+import { type ErrorCode, isAccessError, OracleError } from "../../lib/base/errors.ts";
+import { EXIT, type ExitCode, ExitError, usageError } from "../../lib/base/exit-codes.ts";
+import { loadTls } from "../../lib/net/certificates.ts";
 import { decodeText } from "../../recovery/lists/text-encoding.ts";
 import { exitCodeOfCall } from "../io/exit-codes.ts";
 import { option, readSwitches, TOKEN } from "../options/config.ts";
@@ -226,7 +226,7 @@ async function readClientTls({
       "--client-tls-cert and --client-tls-key must be used together",
     );
   }
-  const { readPem } = await import("../../net/tls-files.ts");
+  const { readPem } = await import("../../lib/net/tls-files.ts");
   const read = async (flag: string, path: string | undefined) =>
     path === undefined ? undefined : await readPem(flag, path);
   const [ca, key, cert] = await Promise.all([

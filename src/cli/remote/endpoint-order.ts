@@ -4,8 +4,8 @@
  */
 import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
-import { epochFromParts } from "../../base/epoch.ts";
-import type { StatusResponse } from "../../gen/tsoracle/node/v1/node.ts";
+import { epochFromParts } from "../../lib/base/epoch.ts";
+import type { StatusResponse } from "../../lib/gen/tsoracle/node/v1/node.ts";
 import { reaches } from "../../server/findings/leader.ts";
 import { countMajority } from "../../server/findings/verdict.ts";
 import type { Credentials } from "./connection.ts";

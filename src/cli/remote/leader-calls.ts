@@ -3,9 +3,6 @@
  * retry logic. Unlike `OracleClient`, it returns statuses, and gives a slow page the whole timeout.
  */
 
-import { Aborts } from "../../base/aborts.ts";
-import { isAccessError, OracleError } from "../../base/errors.ts";
-import { EXIT, ExitError } from "../../base/exit-codes.ts";
 import { GrpcTransport } from "../../client/connection/grpc-transport.ts";
 import type {
   AdminMessages,
@@ -21,11 +18,14 @@ import { attempt } from "../../client/routing/attempt.ts";
 import { RetriedCalls } from "../../client/routing/calls.ts";
 import { createRetryContext } from "../../client/routing/retry.ts";
 import { ACCESS_CODES, AdminRefusal, REPEATS } from "../../client/routing/verdict.ts";
-import type { StatusResponse } from "../../gen/tsoracle/node/v1/node.ts";
-import { statusName } from "../../grpc/core/status.ts";
-import { withStep } from "../../net/overdue.ts";
-import { DAY_MS } from "../../platform/format.ts";
-import { realTimers } from "../../platform/timers.ts";
+import { Aborts } from "../../lib/base/aborts.ts";
+import { isAccessError, OracleError } from "../../lib/base/errors.ts";
+import { EXIT, ExitError } from "../../lib/base/exit-codes.ts";
+import type { StatusResponse } from "../../lib/gen/tsoracle/node/v1/node.ts";
+import { statusName } from "../../lib/grpc/core/status.ts";
+import { withStep } from "../../lib/net/overdue.ts";
+import { DAY_MS } from "../../lib/platform/format.ts";
+import { realTimers } from "../../lib/platform/timers.ts";
 import { exitCodeOfStatus } from "../io/exit-codes.ts";
 import { formatDuration } from "../options/values.ts";
 import {

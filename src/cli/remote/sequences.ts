@@ -1,13 +1,13 @@
 /** Sets the first values of many sequences on a running server. */
 
-import { messageOf } from "../../base/errors.ts";
-import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
 import { formatKeySize } from "../../client/arguments.ts";
 import { sequencePages } from "../../client/pages.ts";
-import type { Sequence } from "../../gen/tsoracle/node/v1/node.ts";
-import { Status, statusName } from "../../grpc/core/status.ts";
+import { messageOf } from "../../lib/base/errors.ts";
+import { EXIT, ExitError, usageError } from "../../lib/base/exit-codes.ts";
+import type { Sequence } from "../../lib/gen/tsoracle/node/v1/node.ts";
+import { Status, statusName } from "../../lib/grpc/core/status.ts";
+import { counted } from "../../lib/platform/format.ts";
 import { findDeployment, findLimitFlag, nameLimit } from "../../oracle/limit-options.ts";
-import { counted } from "../../platform/format.ts";
 import type { SequenceLine } from "../../recovery/lists/lines.ts";
 import { Progress } from "../io/progress.ts";
 import { CallerRefused } from "./connection.ts";

@@ -1,9 +1,9 @@
 /** Reads the `--access` file, and reloads it while a server runs. */
 import { stat } from "node:fs/promises";
-import { messageOf, OracleError } from "../../base/errors.ts";
-import { usageError } from "../../base/exit-codes.ts";
-import type { Logger } from "../../base/logger.ts";
-import { watchRenewals } from "../../net/renewal.ts";
+import { messageOf, OracleError } from "../../lib/base/errors.ts";
+import { usageError } from "../../lib/base/exit-codes.ts";
+import type { Logger } from "../../lib/base/logger.ts";
+import { watchRenewals } from "../../lib/net/renewal.ts";
 import { decodeText } from "../../recovery/lists/text-encoding.ts";
 import { type AccessRules, parseAccess } from "../../server/access/rules.ts";
 import type { OracleServer } from "../../server/server.ts";

@@ -1,8 +1,8 @@
 /** `--enable-failpoints`: injects failures into a server, for use in a staging cluster. */
 import { randomInt } from "node:crypto";
-import { messageOf, OracleError } from "../../base/errors.ts";
-import { usageError } from "../../base/exit-codes.ts";
-import type { Logger } from "../../base/logger.ts";
+import { messageOf, OracleError } from "../../lib/base/errors.ts";
+import { usageError } from "../../lib/base/exit-codes.ts";
+import type { Logger } from "../../lib/base/logger.ts";
 import { FAILPOINTS, FAILPOINTS_SEED } from "../options/config.ts";
 import { parseWhole } from "../options/values.ts";
 

@@ -1,7 +1,7 @@
 /** `serve paxos --require-data`: a node without data may join a cluster, but never forms one. */
-import { usageError } from "../../base/exit-codes.ts";
-import type { Logger } from "../../base/logger.ts";
-import { type Disk, listIfExists } from "../../disk/disk.ts";
+import { usageError } from "../../lib/base/exit-codes.ts";
+import type { Logger } from "../../lib/base/logger.ts";
+import { type Disk, listIfExists } from "../../lib/disk/disk.ts";
 import type { LogStorage } from "../../paxos/storage/log-storage.ts";
 import { isSwitchedOff } from "../options/config.ts";
 import type { ServePaxosFlags } from "./options.ts";

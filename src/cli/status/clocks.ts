@@ -1,5 +1,5 @@
 /** Compares the wall clocks of the nodes with each other. This machine's wall clock plays no part. */
-import { formatCount } from "../../platform/format.ts";
+import { formatCount } from "../../lib/platform/format.ts";
 import { type Finding, note } from "../../server/findings/finding.ts";
 import type { NodeResponse } from "../remote/leader-calls.ts";
 

@@ -3,7 +3,7 @@
  * them: which node leads, and how many may fail. This module does no I/O and reads no clock.
  */
 
-import { type Epoch, epochFromParts } from "../../base/epoch.ts";
+import { type Epoch, epochFromParts } from "../../lib/base/epoch.ts";
 import {
   type LogMember,
   type LogStatus,
@@ -11,7 +11,7 @@ import {
   type StatusResponse,
   StatusResponse_Role,
   type StoreStatus,
-} from "../../gen/tsoracle/node/v1/node.ts";
+} from "../../lib/gen/tsoracle/node/v1/node.ts";
 import { findStop } from "../../server/findings/application.ts";
 import {
   type Finding,

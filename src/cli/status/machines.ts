@@ -1,7 +1,7 @@
 /** The tables of an application's machines and archives, for `status` and `admin capabilities`. */
 
-import type { LogStatus, MachineTable } from "../../gen/tsoracle/node/v1/node.ts";
-import { formatCount, formatSmallSize } from "../../platform/format.ts";
+import type { LogStatus, MachineTable } from "../../lib/gen/tsoracle/node/v1/node.ts";
+import { formatCount, formatSmallSize } from "../../lib/platform/format.ts";
 import { describeArchive, describeRanges } from "../../server/rpc/archive-diagnosis.ts";
 import { describeMachine } from "../../server/rpc/machine-diagnosis.ts";
 import { formatColumns } from "../io/columns.ts";

@@ -1,5 +1,5 @@
 /** Combines the findings of several nodes, so that each problem is reported once. */
-import type { StatusResponse } from "../../gen/tsoracle/node/v1/node.ts";
+import type { StatusResponse } from "../../lib/gen/tsoracle/node/v1/node.ts";
 import { type Finding, type FindingCode, list } from "../../server/findings/finding.ts";
 import { formatUnreachable } from "../../server/findings/members.ts";
 import { reportStoreError } from "../../server/findings/readiness.ts";

@@ -2,14 +2,14 @@
  * Reads the findings in a node's response. A node of release 0.4.0 or earlier sends none, so the
  * same rules are applied to the facts that it does send.
  */
-import { epochFromParts } from "../../base/epoch.ts";
+import { epochFromParts } from "../../lib/base/epoch.ts";
 import {
   type LogStatus as LogMessage,
   SnapshotWork_Type,
   type StatusResponse,
   StatusResponse_Role,
   type StoreWarning_Severity,
-} from "../../gen/tsoracle/node/v1/node.ts";
+} from "../../lib/gen/tsoracle/node/v1/node.ts";
 import type { LogStatus } from "../../log-status.ts";
 import type { NodeFacts } from "../../server/findings/facts.ts";
 import { type Finding, warning } from "../../server/findings/finding.ts";

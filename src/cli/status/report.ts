@@ -10,8 +10,8 @@ import {
   type StoreMember,
   type StoreStatus,
   StoreWarning_Severity,
-} from "../../gen/tsoracle/node/v1/node.ts";
-import { formatSize, formatSmallSize } from "../../platform/format.ts";
+} from "../../lib/gen/tsoracle/node/v1/node.ts";
+import { formatSize, formatSmallSize } from "../../lib/platform/format.ts";
 import type { Finding, FindingCode } from "../../server/findings/finding.ts";
 import { formatColumns } from "../io/columns.ts";
 import type { NodeResponse } from "../remote/leader-calls.ts";

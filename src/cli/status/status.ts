@@ -1,7 +1,7 @@
 /** `tsoracle status`: queries all nodes concurrently and reports the cluster's health. */
 import { setTimeout as delay } from "node:timers/promises";
 import { type Command, Option } from "commander";
-import { EXIT, ExitError } from "../../base/exit-codes.ts";
+import { EXIT, ExitError } from "../../lib/base/exit-codes.ts";
 import { print, printEach } from "../io/print.ts";
 import {
   addConnectionOptions,

@@ -1,6 +1,7 @@
 /** The lines of `tables changes`, as text, JSON and CSV. */
 import type { Base } from "../../app/archive/files/bases.ts";
-import { unreachable } from "../../base/invariant.ts";
+import { unreachable } from "../../lib/base/invariant.ts";
+import { isoTime } from "../../lib/platform/format.ts";
 import { decodeValue } from "../../machine/encoding/values.ts";
 import { type CommandItem, formatCursor } from "../../machine/feed.ts";
 import { formatValue, tag } from "../../machine/json/format.ts";
@@ -8,7 +9,6 @@ import { isHidden } from "../../machine/tables/catalog.ts";
 import type { Position } from "../../machine/tables/keys.ts";
 import { toRowBytes } from "../../machine/tables/rows.ts";
 import { decodeWrites } from "../../machine/tables/writes.ts";
-import { isoTime } from "../../platform/format.ts";
 import type { HistoryEvent } from "../archive/history.ts";
 import { escapeControls, formatJson } from "../io/print.ts";
 import { BYTE_ORDER_MARK, formatSheetLine, markAsText } from "./formats.ts";

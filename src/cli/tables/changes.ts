@@ -2,10 +2,11 @@
 import { type Base, formatRanges, readBaseBackup } from "../../app/archive/files/bases.ts";
 import type { Point } from "../../app/archive/planning/points.ts";
 import { HeapGuard } from "../../app/process/heap-guard.ts";
-import { U64_MAX } from "../../base/encoding/u64.ts";
-import { OracleError } from "../../base/errors.ts";
-import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
-import { nodeDisk } from "../../disk/node-disk.ts";
+import { U64_MAX } from "../../lib/base/encoding/u64.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { EXIT, ExitError, usageError } from "../../lib/base/exit-codes.ts";
+import { nodeDisk } from "../../lib/disk/node-disk.ts";
+import { counted, HOUR_MS } from "../../lib/platform/format.ts";
 import {
   type CommandItem,
   type Cursor,
@@ -16,7 +17,6 @@ import {
 import { formatValue } from "../../machine/json/format.ts";
 import type { Position } from "../../machine/tables/keys.ts";
 import { decodeWrites } from "../../machine/tables/writes.ts";
-import { counted, HOUR_MS } from "../../platform/format.ts";
 import { ArchiveHistory, type Losses, listMachines, reportLoss } from "../archive/history.ts";
 import { type Contents, checkArchiveDir, listContents, parsePointFlag } from "../archive/input.ts";
 import { escapeControls, printChunks } from "../io/print.ts";

@@ -1,7 +1,7 @@
 /** `tsoracle tables correct`, which sets or deletes a few rows of a running application. */
 import type { Command } from "commander";
-import { stringifyJson } from "../../base/encoding/json-numbers.ts";
-import { counted } from "../../platform/format.ts";
+import { stringifyJson } from "../../lib/base/encoding/json-numbers.ts";
+import { counted } from "../../lib/platform/format.ts";
 import { escapeControls, print } from "../io/print.ts";
 import { addConnectionOptions, type ConnectionFlags } from "../remote/connection.ts";
 

@@ -1,5 +1,5 @@
 /** Reads the file of `tables correct`. */
-import { usageError } from "../../base/exit-codes.ts";
+import { usageError } from "../../lib/base/exit-codes.ts";
 import { formatValue } from "../../machine/json/format.ts";
 import { JSON_BYTES_MAX, parseValue } from "../../machine/json/parse.ts";
 import { decodeText } from "../../recovery/lists/text-encoding.ts";

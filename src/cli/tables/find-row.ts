@@ -1,7 +1,7 @@
 /** Finds a row by a key from the command line, where strings and numbers look the same. */
 
-import { isImprecise } from "../../base/encoding/json-numbers.ts";
-import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
+import { isImprecise } from "../../lib/base/encoding/json-numbers.ts";
+import { EXIT, ExitError, usageError } from "../../lib/base/exit-codes.ts";
 import { formatValue } from "../../machine/json/format.ts";
 import type { Position } from "../../machine/tables/keys.ts";
 import type { Rows } from "../../machine/tables/rows.ts";

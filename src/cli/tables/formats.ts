@@ -1,7 +1,7 @@
 /** Formats rows as lossless JSON Lines, or as CSV for spreadsheets or for programs. */
 import { types } from "node:util";
-import { isBytes } from "../../base/encoding/bytes.ts";
-import { usageError } from "../../base/exit-codes.ts";
+import { isBytes } from "../../lib/base/encoding/bytes.ts";
+import { usageError } from "../../lib/base/exit-codes.ts";
 import { decodeValue } from "../../machine/encoding/values.ts";
 import { formatValue } from "../../machine/json/format.ts";
 import type { Position } from "../../machine/tables/keys.ts";

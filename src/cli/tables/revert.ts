@@ -1,6 +1,6 @@
 /** `tsoracle tables revert`, which undoes one command of a running application. */
 import type { Command } from "commander";
-import { counted, isoTime } from "../../platform/format.ts";
+import { counted, isoTime } from "../../lib/platform/format.ts";
 import { formatColumns } from "../io/columns.ts";
 import { escapeControls, print } from "../io/print.ts";
 import { addConnectionOptions, type ConnectionFlags } from "../remote/connection.ts";

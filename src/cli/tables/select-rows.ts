@@ -1,14 +1,14 @@
 /** Selects rows through an index, by values from the command line, which are always text. */
 import { types } from "node:util";
-import { formatNumber } from "../../base/encoding/json-numbers.ts";
-import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
-import { invariant } from "../../base/invariant.ts";
-import { parseTime } from "../../base/time.ts";
+import { formatNumber } from "../../lib/base/encoding/json-numbers.ts";
+import { EXIT, ExitError, usageError } from "../../lib/base/exit-codes.ts";
+import { invariant } from "../../lib/base/invariant.ts";
+import { parseTime } from "../../lib/base/time.ts";
+import { counted } from "../../lib/platform/format.ts";
 import { type MachineState, openRows } from "../../machine/state.ts";
 import { findProblem, type IndexSpec, listSpecs } from "../../machine/tables/catalog.ts";
 import { decodeRow, keyOfEntry } from "../../machine/tables/indexes.ts";
 import type { Position } from "../../machine/tables/keys.ts";
-import { counted } from "../../platform/format.ts";
 import type { Reporter } from "../../recovery/reporter.ts";
 import { quoteForShell } from "../io/print.ts";
 import type { Selection } from "./formats.ts";

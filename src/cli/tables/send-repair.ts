@@ -1,9 +1,10 @@
 /** Sends a revert or a correction to the first endpoint that can run it. */
-import { ERROR_OUTCOMES, type ErrorCode, OracleError } from "../../base/errors.ts";
-import { EXIT, type ExitCode, ExitError } from "../../base/exit-codes.ts";
+
 import type { AdminMessages } from "../../client/connection/transport.ts";
-import type { RevertFailure } from "../../gen/tsoracle/node/v1/node.ts";
-import { Status } from "../../grpc/core/status.ts";
+import { ERROR_OUTCOMES, type ErrorCode, OracleError } from "../../lib/base/errors.ts";
+import { EXIT, type ExitCode, ExitError } from "../../lib/base/exit-codes.ts";
+import type { RevertFailure } from "../../lib/gen/tsoracle/node/v1/node.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
 import { exitCodeOfStatus } from "../io/exit-codes.ts";
 import { escapeControls } from "../io/print.ts";
 import { type ConnectionFlags, errorOfCall, readCredentials } from "../remote/connection.ts";

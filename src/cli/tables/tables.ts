@@ -1,9 +1,9 @@
 /** The `tables` commands, which read and repair an application's rows without its code. */
 import { existsSync } from "node:fs";
 import { type Command, InvalidArgumentError, Option } from "commander";
-import { usageError } from "../../base/exit-codes.ts";
+import { usageError } from "../../lib/base/exit-codes.ts";
+import { counted } from "../../lib/platform/format.ts";
 import type { Position } from "../../machine/tables/keys.ts";
-import { counted } from "../../platform/format.ts";
 import { silentReporter } from "../../recovery/reporter.ts";
 import { createUntilOption, parseSingleArchive } from "../archive/archive.ts";
 import { formatColumns } from "../io/columns.ts";

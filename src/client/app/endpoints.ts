@@ -1,5 +1,5 @@
 /** Decides which endpoint receives a client's commands, and which its queries. */
-import type { Endpoint } from "../../net/endpoint.ts";
+import type { Endpoint } from "../../lib/net/endpoint.ts";
 
 export type Purpose = "commands" | "queries";
 

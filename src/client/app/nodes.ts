@@ -1,11 +1,11 @@
 /** Sends an application client's requests to one node, and moves to another when that fails. */
 
-import { Backoff, computeBackoff } from "../../base/backoff.ts";
-import { ERROR_OUTCOMES, type ErrorCode, OracleError } from "../../base/errors.ts";
-import type { Outcome } from "../../gen/tsoracle/app/v1/app.ts";
-import { Status, statusName } from "../../grpc/core/status.ts";
+import { Backoff, computeBackoff } from "../../lib/base/backoff.ts";
+import { ERROR_OUTCOMES, type ErrorCode, OracleError } from "../../lib/base/errors.ts";
+import type { Outcome } from "../../lib/gen/tsoracle/app/v1/app.ts";
+import { Status, statusName } from "../../lib/grpc/core/status.ts";
+import type { Endpoint } from "../../lib/net/endpoint.ts";
 import { decodeValue } from "../../machine/encoding/plain-values.ts";
-import type { Endpoint } from "../../net/endpoint.ts";
 import type { AppMessages, Messages, Reply } from "../connection/transport.ts";
 import type { ResolvedOptions } from "../options.ts";
 import { type Attempt, type AttemptContext, attempt, lengthen } from "../routing/attempt.ts";

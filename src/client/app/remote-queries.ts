@@ -1,11 +1,11 @@
 /** A client's queries. A query changes nothing, so it is repeated on any node until its deadline. */
 
-import { Aborts } from "../../base/aborts.ts";
-import { OracleError } from "../../base/errors.ts";
-import { withResolvers } from "../../base/resolvers.ts";
-import type { QueryRequest } from "../../gen/tsoracle/app/v1/app.ts";
-import { runDetached } from "../../platform/context.ts";
-import type { ClientTimers } from "../../platform/timers.ts";
+import { Aborts } from "../../lib/base/aborts.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { withResolvers } from "../../lib/base/resolvers.ts";
+import type { QueryRequest } from "../../lib/gen/tsoracle/app/v1/app.ts";
+import { runDetached } from "../../lib/platform/context.ts";
+import type { ClientTimers } from "../../lib/platform/timers.ts";
 import type { CallLimits } from "../limits.ts";
 import { type FailedExchange, type Nodes, readOutcome } from "./nodes.ts";
 

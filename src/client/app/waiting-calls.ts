@@ -1,9 +1,9 @@
 /** The calls to one machine that have no result yet, with their serials, deadlines and signals. */
-import { Aborts } from "../../base/aborts.ts";
-import { OracleError } from "../../base/errors.ts";
+import { Aborts } from "../../lib/base/aborts.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import type { PeerTimers } from "../../lib/platform/timers.ts";
 import type { Call } from "../../machine/entries.ts";
 import { removeUser } from "../../machine/features.ts";
-import type { PeerTimers } from "../../platform/timers.ts";
 import type { CallLimits } from "../limits.ts";
 
 export interface CallMeter {

@@ -1,6 +1,6 @@
 /** The trailers with which `tsoracle.app.v1.ApplicationService` explains a failure. */
-import { ERROR_OUTCOMES, type ErrorCode } from "../../base/errors.ts";
-import type { Field } from "../../grpc/core/service.ts";
+import { ERROR_OUTCOMES, type ErrorCode } from "../../lib/base/errors.ts";
+import type { Field } from "../../lib/grpc/core/service.ts";
 
 const CODE = "tsoracle-code";
 const REFUSAL = "tsoracle-refusal-bin";

@@ -1,20 +1,20 @@
 /** The network transport. It keeps one channel per endpoint until the client is closed. */
 
-import { messageOf, OracleError } from "../../base/errors.ts";
-import { ApplicationServiceDefinition } from "../../gen/tsoracle/app/v1/app.ts";
-import { NodeServiceDefinition } from "../../gen/tsoracle/node/v1/node.ts";
-import { TsoServiceDefinition } from "../../gen/tsoracle/v1/tso.ts";
-import type { Channel, ConnectOptions } from "../../grpc/channel.ts";
-import type { CallEnd } from "../../grpc/core/client-call.ts";
-import type { Field } from "../../grpc/core/service.ts";
-import { Status } from "../../grpc/core/status.ts";
-import { createChannel } from "../../grpc/create-channel.ts";
-import { type MethodCodec, methodCodecs } from "../../grpc/method-codec.ts";
-import type { Endpoint } from "../../net/endpoint.ts";
-import type { DialStep } from "../../net/overdue.ts";
-import { type ClientSecurity, type ClientTls, clientSecurity } from "../../net/tls.ts";
-import { runDetached } from "../../platform/context.ts";
-import { soon } from "../../platform/timers.ts";
+import { messageOf, OracleError } from "../../lib/base/errors.ts";
+import { ApplicationServiceDefinition } from "../../lib/gen/tsoracle/app/v1/app.ts";
+import { NodeServiceDefinition } from "../../lib/gen/tsoracle/node/v1/node.ts";
+import { TsoServiceDefinition } from "../../lib/gen/tsoracle/v1/tso.ts";
+import type { Channel, ConnectOptions } from "../../lib/grpc/channel.ts";
+import type { CallEnd } from "../../lib/grpc/core/client-call.ts";
+import type { Field } from "../../lib/grpc/core/service.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
+import { createChannel } from "../../lib/grpc/create-channel.ts";
+import { type MethodCodec, methodCodecs } from "../../lib/grpc/method-codec.ts";
+import type { Endpoint } from "../../lib/net/endpoint.ts";
+import type { DialStep } from "../../lib/net/overdue.ts";
+import { type ClientSecurity, type ClientTls, clientSecurity } from "../../lib/net/tls.ts";
+import { runDetached } from "../../lib/platform/context.ts";
+import { soon } from "../../lib/platform/timers.ts";
 import type { ResolvedOptions } from "../options.ts";
 import { findCallFailure } from "./call-failure.ts";
 import { findLeaderHint } from "./leader-hint.ts";

@@ -1,5 +1,5 @@
-import { LEADER_HINT_TRAILER } from "../../base/leader-hint.ts";
-import type { Field } from "../../grpc/core/service.ts";
+import { LEADER_HINT_TRAILER } from "../../lib/base/leader-hint.ts";
+import type { Field } from "../../lib/grpc/core/service.ts";
 
 /** Returns the leader-hint trailer (an encoded `LeaderHint`), or `undefined` if it is absent. */
 export function findLeaderHint(trailers: readonly Field[]): Uint8Array | undefined {

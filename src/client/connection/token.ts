@@ -1,12 +1,12 @@
 /** The client's bearer token: its validation, and the endpoints that may receive it. */
 
 import { types } from "node:util";
-import { invalidOption, isError } from "../../base/errors.ts";
-import type { Field } from "../../grpc/core/service.ts";
-import type { Endpoint } from "../../net/endpoint.ts";
-import { bareHost } from "../../net/host.ts";
-import { isLoopbackHost } from "../../net/loopback.ts";
-import { runDetached } from "../../platform/context.ts";
+import { invalidOption, isError } from "../../lib/base/errors.ts";
+import type { Field } from "../../lib/grpc/core/service.ts";
+import type { Endpoint } from "../../lib/net/endpoint.ts";
+import { bareHost } from "../../lib/net/host.ts";
+import { isLoopbackHost } from "../../lib/net/loopback.ts";
+import { runDetached } from "../../lib/platform/context.ts";
 
 /** A token, or a function that returns the current one. */
 export type TokenSource = string | (() => string);

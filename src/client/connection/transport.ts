@@ -3,8 +3,8 @@
  * `grpc-transport.ts` has the real implementation, and tests use a scripted one.
  */
 
-import type * as app from "../../gen/tsoracle/app/v1/app.ts";
-import type * as node from "../../gen/tsoracle/node/v1/node.ts";
+import type * as app from "../../lib/gen/tsoracle/app/v1/app.ts";
+import type * as node from "../../lib/gen/tsoracle/node/v1/node.ts";
 import type {
   ClaimSeqRequest,
   ClaimSeqResponse,
@@ -12,7 +12,7 @@ import type {
   CloseSessionResponse,
   OpenSessionRequest,
   OpenSessionResponse,
-} from "../../gen/tsoracle/node/v1/node.ts";
+} from "../../lib/gen/tsoracle/node/v1/node.ts";
 import type {
   AcquireLeaseRequest,
   AcquireLeaseResponse,
@@ -30,9 +30,9 @@ import type {
   ReleaseLeaseResponse,
   RenewLeaseRequest,
   RenewLeaseResponse,
-} from "../../gen/tsoracle/v1/tso.ts";
-import type { Connected } from "../../grpc/channel.ts";
-import type { Endpoint } from "../../net/endpoint.ts";
+} from "../../lib/gen/tsoracle/v1/tso.ts";
+import type { Connected } from "../../lib/grpc/channel.ts";
+import type { Endpoint } from "../../lib/net/endpoint.ts";
 import type { RetryReason } from "../metrics.ts";
 import type { CallFailure } from "./call-failure.ts";
 

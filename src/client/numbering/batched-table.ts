@@ -1,5 +1,5 @@
 /** Reads and stores the rows of concurrent callers together, and isolates a row that fails. */
-import { messageOf, OracleError } from "../../base/errors.ts";
+import { messageOf, OracleError } from "../../lib/base/errors.ts";
 import { invalid } from "../arguments.ts";
 import type { AuditRow, AuditRows } from "./audit.ts";
 import {

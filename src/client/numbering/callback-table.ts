@@ -1,5 +1,5 @@
 /** Adapts the callbacks `pending` and `store`, which cannot read a row by its ID, to a `Table`. */
-import { messageOf, OracleError } from "../../base/errors.ts";
+import { messageOf, OracleError } from "../../lib/base/errors.ts";
 import { invalid } from "../arguments.ts";
 import {
   type KeyedRow,

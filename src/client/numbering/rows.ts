@@ -1,6 +1,6 @@
 /** Validates the application's rows, and converts the values that database drivers return. */
 import { inspect, types } from "node:util";
-import { parseTime } from "../../base/time.ts";
+import { parseTime } from "../../lib/base/time.ts";
 import { checkBlock, invalid } from "../arguments.ts";
 import { resolveClaim } from "../sequences/options.ts";
 

@@ -1,8 +1,8 @@
 /** Runs the application's database calls, with limits on their duration and their concurrency. */
-import { OracleError } from "../../base/errors.ts";
-import { withResolvers } from "../../base/resolvers.ts";
-import { captureContext } from "../../platform/context.ts";
-import type { ClientTimers } from "../../platform/timers.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { withResolvers } from "../../lib/base/resolvers.ts";
+import { captureContext } from "../../lib/platform/context.ts";
+import type { ClientTimers } from "../../lib/platform/timers.ts";
 
 export interface StatementLimits {
   readonly timers: ClientTimers;

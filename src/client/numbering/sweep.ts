@@ -1,5 +1,5 @@
 /** One pass over the pending rows. */
-import { type ErrorCode, OracleError } from "../../base/errors.ts";
+import { type ErrorCode, OracleError } from "../../lib/base/errors.ts";
 import { notStored, type RowFailure, type RowId, type ValidRow } from "./rows.ts";
 import type { Series } from "./series.ts";
 import { PAGE_ROWS, type Table } from "./table.ts";

@@ -1,6 +1,6 @@
-import { failpoint, isDropped } from "../../base/failpoints.ts";
-import type { Endpoint } from "../../net/endpoint.ts";
-import type { ClientTimers } from "../../platform/timers.ts";
+import { failpoint, isDropped } from "../../lib/base/failpoints.ts";
+import type { Endpoint } from "../../lib/net/endpoint.ts";
+import type { ClientTimers } from "../../lib/platform/timers.ts";
 import type {
   Cancel,
   Connected,

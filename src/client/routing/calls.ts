@@ -3,9 +3,9 @@
  * sequence request without a claim or session that may already have been applied.
  */
 
-import { OracleError } from "../../base/errors.ts";
-import { Status } from "../../grpc/core/status.ts";
-import type { Endpoint } from "../../net/endpoint.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
+import type { Endpoint } from "../../lib/net/endpoint.ts";
 import type { Reading } from "../answers.ts";
 import type { Messages, Method, Reply } from "../connection/transport.ts";
 import { type CallLimits, limitsLeft } from "../limits.ts";

@@ -2,8 +2,8 @@
  * Caches the presumed leader. All calls of a client share one cache, so a leader change that one
  * call sees is visible to all. This module is pure.
  */
-import type { Epoch } from "../../base/epoch.ts";
-import type { Endpoint } from "../../net/endpoint.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
+import type { Endpoint } from "../../lib/net/endpoint.ts";
 
 /** After this many consecutive abandoned requests, the leader is presumed dead. */
 const ABANDONED_MAX = 3;

@@ -11,8 +11,8 @@
  *
  * One timer serves all attempts, and it runs only while there are any.
  */
-import type { Epoch } from "../../base/epoch.ts";
-import type { Endpoint } from "../../net/endpoint.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
+import type { Endpoint } from "../../lib/net/endpoint.ts";
 import type { Method, Reply } from "../connection/transport.ts";
 import type { Attempt, AttemptContext } from "./attempt.ts";
 import type { Leader, LeaderCache } from "./leader-cache.ts";

@@ -4,8 +4,8 @@
  * A node responds to nothing while it runs a slow query, so the client cannot ask once a request is
  * overdue. It sends a probe ahead of the request instead, and the request does not wait for it.
  */
-import type { Epoch } from "../../base/epoch.ts";
-import type { Endpoint } from "../../net/endpoint.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
+import type { Endpoint } from "../../lib/net/endpoint.ts";
 import { readBound } from "../answers.ts";
 import type { Messages, Reply } from "../connection/transport.ts";
 import { type Attempt, type AttemptContext, attempt } from "./attempt.ts";

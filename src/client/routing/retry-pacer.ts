@@ -3,7 +3,7 @@
  * node, the load could prevent an election from succeeding. The calls therefore take turns, and the
  * first call that finds the leader wakes the others.
  */
-import type { ClientTimers } from "../../platform/timers.ts";
+import type { ClientTimers } from "../../lib/platform/timers.ts";
 
 /** Interval between turns, in ms. Only one call resumes per turn, however many are waiting. */
 const TURN_MS = 10;

@@ -2,11 +2,11 @@
  * Leader discovery and retry logic, shared by the timestamp queue (`timestamp-queue.ts`) and all
  * other calls (`calls.ts`).
  */
-import type { Aborts } from "../../base/aborts.ts";
-import { OracleError } from "../../base/errors.ts";
-import type { Logger } from "../../base/logger.ts";
-import type { Endpoint } from "../../net/endpoint.ts";
-import type { ClientTimers } from "../../platform/timers.ts";
+import type { Aborts } from "../../lib/base/aborts.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import type { Logger } from "../../lib/base/logger.ts";
+import type { Endpoint } from "../../lib/net/endpoint.ts";
+import type { ClientTimers } from "../../lib/platform/timers.ts";
 import type { Transport } from "../connection/transport.ts";
 import type { ResolvedOptions } from "../options.ts";
 import type { Attempt, AttemptContext } from "./attempt.ts";

@@ -8,11 +8,11 @@
  * backs off between passes (`nextPass` in `retry.ts`).
  */
 
-import { type BackoffBounds, computeBackoff } from "../../base/backoff.ts";
-import { epochFromParts } from "../../base/epoch.ts";
-import { OracleError } from "../../base/errors.ts";
-import { LeaderHint } from "../../gen/tsoracle/v1/tso.ts";
-import { type Endpoint, parseEndpoint } from "../../net/endpoint.ts";
+import { type BackoffBounds, computeBackoff } from "../../lib/base/backoff.ts";
+import { epochFromParts } from "../../lib/base/epoch.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { LeaderHint } from "../../lib/gen/tsoracle/v1/tso.ts";
+import { type Endpoint, parseEndpoint } from "../../lib/net/endpoint.ts";
 import type { ClientMetrics } from "../metrics.ts";
 import type { Leader, LeaderCache } from "./leader-cache.ts";
 import type { Verdict } from "./verdict.ts";

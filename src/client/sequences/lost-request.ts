@@ -2,8 +2,8 @@
  * Encodes the `claim` of a TSO_OUTCOME_UNKNOWN error, with which a caller can recover the values of
  * a sequence request that got no response. It identifies the request and the caller's share of it.
  */
-import { encodeUtf8 } from "../../base/encoding/bytes.ts";
-import { type AllocatedBlock, OracleError } from "../../base/errors.ts";
+import { encodeUtf8 } from "../../lib/base/encoding/bytes.ts";
+import { type AllocatedBlock, OracleError } from "../../lib/base/errors.ts";
 import type { BlockRequest } from "../arguments.ts";
 
 export interface LostRequest {

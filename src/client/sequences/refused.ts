@@ -1,7 +1,7 @@
 /** The refusal of one request in a `ClaimSeq` call, and its conversion to an error. */
-import { type ErrorCode, OracleError } from "../../base/errors.ts";
-import { OVERLOAD } from "../../base/released-wording.ts";
-import { Status } from "../../grpc/core/status.ts";
+import { type ErrorCode, OracleError } from "../../lib/base/errors.ts";
+import { OVERLOAD } from "../../lib/base/released-wording.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
 import { ACCESS_CODES } from "../routing/verdict.ts";
 
 /** Error codes by refusal status. Any other status maps to TSO_SERVER_ERROR. */

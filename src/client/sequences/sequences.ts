@@ -1,7 +1,7 @@
 /**
  * Sequence calls, made with a claim, in a session, or with neither if the server lacks sessions.
  */
-import { OracleError } from "../../base/errors.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 import { readBatch, readBlock } from "../answers.ts";
 import {
   type BlockRequest,

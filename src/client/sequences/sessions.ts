@@ -5,8 +5,8 @@
  * request is sent at most once, as `tsoracle.v1` specifies.
  */
 
-import { epochFromParts } from "../../base/epoch.ts";
-import { OracleError } from "../../base/errors.ts";
+import { epochFromParts } from "../../lib/base/epoch.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 import { type BlockRequest, checkBatch } from "../arguments.ts";
 import { type CallLimits, limitsLeft } from "../limits.ts";
 import type { SequenceBlock } from "../results.ts";

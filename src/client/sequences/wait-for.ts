@@ -1,4 +1,4 @@
-import { OracleError } from "../../base/errors.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 import type { CallLimits } from "../limits.ts";
 import type { RetryContext } from "../routing/retry.ts";
 

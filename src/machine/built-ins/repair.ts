@@ -8,8 +8,8 @@ import {
   text,
   viewedBytes,
   whole,
-} from "../../base/encoding/shape.ts";
-import { OracleError } from "../../base/errors.ts";
+} from "../../lib/base/encoding/shape.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 import { type Attribution, cursorShape } from "../attribution.ts";
 import type { Definition, Transaction } from "../definition.ts";
 import { encodeValue } from "../encoding/values.ts";

@@ -1,7 +1,7 @@
 /** Writes values as lossless JSON. `parse.ts` reads it. */
 import { types } from "node:util";
-import { isBytes } from "../../base/encoding/bytes.ts";
-import { stringifyJson } from "../../base/encoding/json-numbers.ts";
+import { isBytes } from "../../lib/base/encoding/bytes.ts";
+import { stringifyJson } from "../../lib/base/encoding/json-numbers.ts";
 
 /** Returns JSON, with a tag such as `{"$bigint":"1"}` for each value that JSON lacks. */
 export function formatValue(value: unknown): string {

@@ -1,11 +1,11 @@
 /**
  * The inverse of `format.ts`. It refuses any text that it could not read without a loss or a guess.
  */
-import { formatNumber, isImprecise } from "../../base/encoding/json-numbers.ts";
-import { readStrictJson } from "../../base/encoding/strict-json.ts";
-import { DEPTH_MAX } from "../../base/encoding/unpack.ts";
-import { OracleError } from "../../base/errors.ts";
-import { parseTime } from "../../base/time.ts";
+import { formatNumber, isImprecise } from "../../lib/base/encoding/json-numbers.ts";
+import { readStrictJson } from "../../lib/base/encoding/strict-json.ts";
+import { DEPTH_MAX } from "../../lib/base/encoding/unpack.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { parseTime } from "../../lib/base/time.ts";
 
 export const JSON_BYTES_MAX = 1024 * 1024;
 /** The highest number of digits that `toExponential` can produce. */

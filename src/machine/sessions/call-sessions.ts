@@ -1,5 +1,5 @@
 /** The rules that make a call take effect exactly once. */
-import { bytes, oneOf, optional, record, text, union } from "../../base/encoding/shape.ts";
+import { bytes, oneOf, optional, record, text, union } from "../../lib/base/encoding/shape.ts";
 import type { Batch, SessionId } from "../entries.ts";
 
 /** The codes that a command can fail with. */

@@ -3,8 +3,8 @@
  * derives the entries from the writes, and only the leader checks them.
  */
 import { inspect, types } from "node:util";
-import { OracleError } from "../../base/errors.ts";
-import { FAILURE_WORDS } from "../../base/released-wording.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { FAILURE_WORDS } from "../../lib/base/released-wording.ts";
 import { decodeValue } from "../encoding/values.ts";
 import type { IndexSpec, StoredIndex } from "./catalog.ts";
 import {

@@ -1,9 +1,9 @@
 /** The keys of a table, and their order. */
 
-import { kindOf } from "../../base/encoding/bytes.ts";
-import { U64_MAX } from "../../base/encoding/u64.ts";
-import { OracleError } from "../../base/errors.ts";
-import { FAILURE_WORDS } from "../../base/released-wording.ts";
+import { kindOf } from "../../lib/base/encoding/bytes.ts";
+import { U64_MAX } from "../../lib/base/encoding/u64.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { FAILURE_WORDS } from "../../lib/base/released-wording.ts";
 import { decodeValue } from "../encoding/values.ts";
 
 /** A simple key, or one element of a tuple key. */

@@ -1,9 +1,9 @@
 /** Divides a range into pages. A token is the position of a page's last row, with a checksum. */
 import { inspect } from "node:util";
 import { crc32 } from "node:zlib";
-import { OracleError } from "../../base/errors.ts";
-import { integerArgument } from "../../base/options.ts";
-import { FAILURE_WORDS } from "../../base/released-wording.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { integerArgument } from "../../lib/base/options.ts";
+import { FAILURE_WORDS } from "../../lib/base/released-wording.ts";
 import { encodeValue } from "../encoding/values.ts";
 import { compareKeys, decodePosition, type Key, type Position } from "./keys.ts";
 import { type Bounds, type GivenRange, scanRows } from "./ranges.ts";

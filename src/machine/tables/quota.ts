@@ -1,7 +1,7 @@
 /**
  * How much memory a command adds to the state. Only the leader checks it, so replicas never refuse.
  */
-import type { OracleError } from "../../base/errors.ts";
+import type { OracleError } from "../../lib/base/errors.ts";
 import type { RowsByTable } from "./rows.ts";
 
 /** Accepts a change of the state's size in bytes, or returns the error if it does not fit. */

@@ -3,9 +3,9 @@
  * segments. Changes committed during that time are appended after the base, and the journal then
  * switches to the new segment. Commits wait only for this last step.
  */
-import { SnapshotMap } from "../../base/collections/snapshot-map.ts";
-import type { Journal } from "../../disk/journal-writer.ts";
-import type { Successor } from "../../disk/successor.ts";
+import { SnapshotMap } from "../../lib/base/collections/snapshot-map.ts";
+import type { Journal } from "../../lib/disk/journal-writer.ts";
+import type { Successor } from "../../lib/disk/successor.ts";
 import type { CapturedState, OracleChange, OracleTables } from "../rules/state.ts";
 import { baseFrameOf, type Image } from "./file-ops.ts";
 

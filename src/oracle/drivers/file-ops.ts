@@ -8,10 +8,10 @@ import {
   type Shape,
   union,
   whole,
-} from "../../base/encoding/shape.ts";
-import { OracleError } from "../../base/errors.ts";
-import { BATCH_FORMATS } from "../../base/member-formats.ts";
-import type { FrameContent } from "../../disk/frame.ts";
+} from "../../lib/base/encoding/shape.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { BATCH_FORMATS } from "../../lib/base/member-formats.ts";
+import type { FrameContent } from "../../lib/disk/frame.ts";
 import { batchChangesShape } from "../rules/claims/batch-formats.ts";
 import { changeShape, changeShapeOfFormat3, formatOfChanges } from "../rules/codec.ts";
 import { encodeBaseOp, encodeChangesOp } from "../rules/fast-change-encoder.ts";

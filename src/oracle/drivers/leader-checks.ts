@@ -1,5 +1,5 @@
-import type { Epoch } from "../../base/epoch.ts";
-import { type Resolvers, withResolvers } from "../../base/resolvers.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
+import { type Resolvers, withResolvers } from "../../lib/base/resolvers.ts";
 import type { FencedStore } from "../driver.ts";
 
 /** A leadership check that several callers share. The first result resolves it. */

@@ -5,10 +5,10 @@
  */
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
-import { encodeUtf8 } from "../../base/encoding/bytes.ts";
-import { OracleError } from "../../base/errors.ts";
-import { type Disk, isErrno, removeIfExists } from "../../disk/disk.ts";
-import { storageError } from "../../disk/storage-error.ts";
+import { encodeUtf8 } from "../../lib/base/encoding/bytes.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { type Disk, isErrno, removeIfExists } from "../../lib/disk/disk.ts";
+import { storageError } from "../../lib/disk/storage-error.ts";
 
 export interface Move {
   /** The ID of the new cluster: 128 random bits in hex, generated for this move. */

@@ -3,9 +3,9 @@
  * cluster which takes over that directory can stop their nodes (rule M10). Each record is the name
  * of an empty file, which a crash cannot leave half written.
  */
-import { createMarker, type Disk, listIfExists } from "../../disk/disk.ts";
-import { RESTORE_REFUSED } from "../../disk/refused-restore.ts";
-import { guardStorage } from "../../disk/storage-error.ts";
+import { createMarker, type Disk, listIfExists } from "../../lib/disk/disk.ts";
+import { RESTORE_REFUSED } from "../../lib/disk/refused-restore.ts";
+import { guardStorage } from "../../lib/disk/storage-error.ts";
 
 const MARKER = /^RESTORED-FROM-([0-9a-f]{32})$/;
 

@@ -5,9 +5,9 @@
  * Probes begin with the first failure. The same test therefore prevents an outage and ends it, and
  * a single request that the store keeps refusing does not make the leadership come and go.
  */
-import type { Epoch } from "../../base/epoch.ts";
-import { messageOf, OracleError } from "../../base/errors.ts";
-import type { ServerTimers } from "../../platform/timers.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
+import { messageOf, OracleError } from "../../lib/base/errors.ts";
+import type { ServerTimers } from "../../lib/platform/timers.ts";
 import type { Committed, FencedStore, ServedLeadership } from "../driver.ts";
 import type { OracleChange, OracleTables } from "../rules/state.ts";
 

@@ -1,5 +1,5 @@
-import type { Epoch } from "../../base/epoch.ts";
-import { invariant } from "../../base/invariant.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
+import { invariant } from "../../lib/base/invariant.ts";
 import { GRANT_COUNT_MAX, PHYSICAL_MS_MAX } from "./timestamp.ts";
 
 /** Timestamps `[logicalStart, logicalStart + count)` of one millisecond. */

@@ -1,5 +1,5 @@
 /** Requests for blocks of sequences, and their outcomes. */
-import { InvariantViolation } from "../../base/invariant.ts";
+import { InvariantViolation } from "../../lib/base/invariant.ts";
 import type { Refusal } from "./refusal.ts";
 
 /** The blocks of one caller, which are granted atomically. */

@@ -1,5 +1,5 @@
 /** The commands of the oracle's state machine, their outcomes, and the reasons for refusals. */
-import type { Epoch } from "../../base/epoch.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
 import type { GroupOutcome, SequenceGroup } from "./blocks.ts";
 import type { ClaimCommand, ClaimOutcome } from "./claims/commands.ts";
 import type { OracleLimits } from "./limits.ts";

@@ -3,11 +3,11 @@
  * bytes as the generic shapes, which take six times as long. That matters because a commit may
  * contain thousands of claims.
  */
-import { enlarged, putAscii } from "../../base/encoding/byte-arrays.ts";
-import { pack } from "../../base/encoding/pack.ts";
-import { joined } from "../../base/encoding/pieces.ts";
-import { U64_MAX } from "../../base/encoding/u64.ts";
-import { CLAIMS_FORMAT } from "../../base/member-formats.ts";
+import { enlarged, putAscii } from "../../lib/base/encoding/byte-arrays.ts";
+import { pack } from "../../lib/base/encoding/pack.ts";
+import { joined } from "../../lib/base/encoding/pieces.ts";
+import { U64_MAX } from "../../lib/base/encoding/u64.ts";
+import { CLAIMS_FORMAT } from "../../lib/base/member-formats.ts";
 import type { Claim } from "./claims/claim.ts";
 import { StoredClaim } from "./claims/store.ts";
 import { changeShapeOfFormat3 } from "./codec.ts";

@@ -1,5 +1,5 @@
 /** Imports the state of another oracle. */
-import { OracleError } from "../../base/errors.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 import type { ClaimChange } from "./claims/claim.ts";
 import { differingLimit, higherLimits } from "./limits.ts";
 import type { Lease, OracleChange, OracleTables, SequenceState } from "./state.ts";

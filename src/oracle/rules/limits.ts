@@ -1,4 +1,4 @@
-import { type IntegerRange, integerOption } from "../../base/options.ts";
+import { type IntegerRange, integerOption } from "../../lib/base/options.ts";
 
 /**
  * The limits of the oracle's state. They are stored in the state, because every replica must refuse

@@ -1,7 +1,7 @@
-import { NewerFormat } from "../../base/encoding/shape.ts";
-import type { Epoch } from "../../base/epoch.ts";
-import { OracleError } from "../../base/errors.ts";
-import { invariant, unreachable } from "../../base/invariant.ts";
+import { NewerFormat } from "../../lib/base/encoding/shape.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { invariant, unreachable } from "../../lib/base/invariant.ts";
 import type {
   AppliedAt,
   Draft,

@@ -1,5 +1,5 @@
-import { encodeUtf8 } from "../../base/encoding/bytes.ts";
-import { U64_MAX } from "../../base/encoding/u64.ts";
+import { encodeUtf8 } from "../../lib/base/encoding/bytes.ts";
+import { U64_MAX } from "../../lib/base/encoding/u64.ts";
 import type { GroupOutcome, SequenceGroup } from "./blocks.ts";
 import type { OracleLimits } from "./limits.ts";
 import type { Refusal } from "./refusal.ts";

@@ -1,5 +1,14 @@
 /** The encodings that are shared by commands in several formats. See `codec.ts`. */
-import { empty, list, oneOf, record, text, u64, union, whole } from "../../base/encoding/shape.ts";
+import {
+  empty,
+  list,
+  oneOf,
+  record,
+  text,
+  u64,
+  union,
+  whole,
+} from "../../lib/base/encoding/shape.ts";
 import type { BlockRequest, GroupOutcome } from "./blocks.ts";
 import { LIMIT_NAMES } from "./limits.ts";
 import type { Refusal } from "./refusal.ts";

@@ -7,8 +7,8 @@ import {
   type Shape,
   union,
   whole,
-} from "../../base/encoding/shape.ts";
-import { OracleError } from "../../base/errors.ts";
+} from "../../lib/base/encoding/shape.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 import { createShapesWithChanges, formatOfChanges } from "./codec.ts";
 import { encodeChunk } from "./fast-change-encoder.ts";
 import type { OracleChange } from "./state.ts";

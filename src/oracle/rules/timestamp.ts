@@ -1,8 +1,8 @@
-import { U64_MAX } from "../../base/encoding/u64.ts";
-import { OracleError } from "../../base/errors.ts";
-import { toExactBigint } from "../../base/exact-bigint.ts";
-import type { Brand } from "../../base/ids.ts";
-import { integerArgument } from "../../base/options.ts";
+import { U64_MAX } from "../../lib/base/encoding/u64.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { toExactBigint } from "../../lib/base/exact-bigint.ts";
+import type { Brand } from "../../lib/base/ids.ts";
+import { integerArgument } from "../../lib/base/options.ts";
 
 /**
  * A packed timestamp, `physical_ms << 18 | logical`: unsigned 64 bits in a bigint. Compare with

@@ -5,9 +5,9 @@
  * such as entries, images and ballots.
  */
 
-import { isBytes } from "../../base/encoding/bytes.ts";
-import { slot } from "../../base/ids.ts";
-import type { Prng } from "../../base/prng.ts";
+import { isBytes } from "../../lib/base/encoding/bytes.ts";
+import { slot } from "../../lib/base/ids.ts";
+import type { Prng } from "../../lib/base/prng.ts";
 import type { Recovered } from "./model/effects.ts";
 import { ImageQueue, type ImageQueueContents } from "./model/image.ts";
 import type { CoreOptions } from "./model/options.ts";

@@ -3,8 +3,8 @@
  * when it is sent, so none can claim what the disk does not hold. A heartbeat reply repeats the
  * acknowledgement, and a prepare describes the log as a promise does.
  */
-import { minSlot } from "../../base/ids.ts";
-import { mark } from "../../base/marks.ts";
+import { minSlot } from "../../lib/base/ids.ts";
+import { mark } from "../../lib/base/marks.ts";
 import { BALLOT_ZERO, compareBallots, sameBallot } from "./model/ballot.ts";
 import type {
   AcceptedMessage,

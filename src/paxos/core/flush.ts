@@ -2,8 +2,8 @@
  * Ends a step by converting the rules' changes into one write, messages, results and entries to
  * apply.
  */
-import { minSlot, slot } from "../../base/ids.ts";
-import { InvariantViolation } from "../../base/invariant.ts";
+import { minSlot, slot } from "../../lib/base/ids.ts";
+import { InvariantViolation } from "../../lib/base/invariant.ts";
 import { sendDurableReplies } from "./durable-replies.ts";
 import { sendHeartbeats } from "./heartbeat.ts";
 import { tryDecide } from "./leader.ts";

@@ -2,7 +2,7 @@
  * Heartbeats: rounds of requests and replies (E1, E2). Only a reply proves that a link works in
  * both directions.
  */
-import type { NodeId } from "../../base/ids.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
 import { learnDecided, requestSync } from "./acceptor.ts";
 import { durableVote } from "./durable-replies.ts";
 import { sameBallot } from "./model/ballot.ts";

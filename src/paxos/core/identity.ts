@@ -2,8 +2,8 @@
  * Identity: which senders are accepted (I1), what each disk has claimed (I3), and when this node
  * may vote after a start (I4).
  */
-import type { NodeId } from "../../base/ids.ts";
-import { mark } from "../../base/marks.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
+import { mark } from "../../lib/base/marks.ts";
 import { compareBallots, maxBallot } from "./model/ballot.ts";
 import type { Input } from "./model/effects.ts";
 import type { DiskClaims, ProtocolMessage } from "./model/messages.ts";

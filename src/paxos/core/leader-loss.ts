@@ -3,8 +3,8 @@
  * (E6) or because the leader has been silent for an election timeout (E9). In both cases, the
  * follower polls its peers, and campaigns without the delay of E4. This affects only timing.
  */
-import type { NodeId } from "../../base/ids.ts";
-import { mark } from "../../base/marks.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
+import { mark } from "../../lib/base/marks.ts";
 import { isConnected } from "./heartbeat.ts";
 import { awaitsPauseOf } from "./pause.ts";
 import type { Follower } from "./role-state.ts";

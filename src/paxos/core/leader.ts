@@ -3,9 +3,9 @@
  * progress. `replication.ts` sends the entries to the peers, and `election.ts` decides when the
  * leader steps down.
  */
-import { type NodeId, type Slot, slot } from "../../base/ids.ts";
-import { InvariantViolation } from "../../base/invariant.ts";
-import { mark, marksCounted } from "../../base/marks.ts";
+import { type NodeId, type Slot, slot } from "../../lib/base/ids.ts";
+import { InvariantViolation } from "../../lib/base/invariant.ts";
+import { mark, marksCounted } from "../../lib/base/marks.ts";
 import { reserveDiskSpace } from "./low-disk.ts";
 import { stepDownAfterRemoval, updatePeers } from "./membership.ts";
 import { type Ballot, epochOf, sameBallot } from "./model/ballot.ts";

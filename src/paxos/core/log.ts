@@ -3,8 +3,8 @@
  * `cachedFrom`. All undecided entries are in memory. Decided entries are kept up to `cacheBytes`,
  * for peers that are slightly behind.
  */
-import { type Slot, slot } from "../../base/ids.ts";
-import { InvariantViolation } from "../../base/invariant.ts";
+import { type Slot, slot } from "../../lib/base/ids.ts";
+import { InvariantViolation } from "../../lib/base/invariant.ts";
 import { BALLOT_ZERO, type Ballot, compareBallots, sameBallot } from "./model/ballot.ts";
 import type { OriginRun, Recovered } from "./model/effects.ts";
 import type { Entry } from "./model/entry.ts";

@@ -4,8 +4,8 @@
  * one voter is added or removed at a time, so any quorum of the old configuration shares a voter
  * with any quorum of the new one.
  */
-import { type NodeId, type Slot, slot } from "../../base/ids.ts";
-import { mark } from "../../base/marks.ts";
+import { type NodeId, type Slot, slot } from "../../lib/base/ids.ts";
+import { mark } from "../../lib/base/marks.ts";
 import { isConnected } from "./heartbeat.ts";
 import {
   type Configuration,

@@ -1,6 +1,6 @@
 /** The entries that a leader appends under its own ballot. */
-import { slot } from "../../base/ids.ts";
-import { InvariantViolation } from "../../base/invariant.ts";
+import { slot } from "../../lib/base/ids.ts";
+import { InvariantViolation } from "../../lib/base/invariant.ts";
 import { createEntry, type Entry, type EntryKind } from "./model/entry.ts";
 import type { Leader } from "./role-state.ts";
 import type { ReplicaState } from "./state.ts";

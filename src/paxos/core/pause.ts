@@ -3,8 +3,8 @@
  * it. The announcement replaces the leader's heartbeats, so it is repeated in every round, the
  * replies confirm it, and any later ordinary heartbeat ends it. It affects only timing.
  */
-import type { NodeId } from "../../base/ids.ts";
-import { mark } from "../../base/marks.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
+import { mark } from "../../lib/base/marks.ts";
 import { compareBallots, sameBallot } from "./model/ballot.ts";
 import type { Input, RequestNumber } from "./model/effects.ts";
 import type { HeartbeatMessage, PauseMessage } from "./model/messages.ts";

@@ -4,8 +4,8 @@
  * confirmed in batches. A request can join a batch until the batch's heartbeat is sent, because
  * only replies to a heartbeat that was sent after the request prove anything.
  */
-import type { NodeId, Slot } from "../../base/ids.ts";
-import { mark } from "../../base/marks.ts";
+import type { NodeId, Slot } from "../../lib/base/ids.ts";
+import { mark } from "../../lib/base/marks.ts";
 import { sameBallot } from "./model/ballot.ts";
 import type { Input, ReadResult, RequestNumber } from "./model/effects.ts";
 import type {

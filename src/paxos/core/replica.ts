@@ -4,10 +4,10 @@
  * file passes each input to the function that handles it, in the other files of this folder.
  * `flush.ts` ends a step.
  */
-import { minSlot, type NodeId, type Slot } from "../../base/ids.ts";
-import { unreachable } from "../../base/invariant.ts";
-import { mark } from "../../base/marks.ts";
-import type { Prng } from "../../base/prng.ts";
+import { minSlot, type NodeId, type Slot } from "../../lib/base/ids.ts";
+import { unreachable } from "../../lib/base/invariant.ts";
+import { mark } from "../../lib/base/marks.ts";
+import type { Prng } from "../../lib/base/prng.ts";
 import { onAccept, onDecide, onPrepare, onSync } from "./acceptor.ts";
 import { onOwnPromiseDurable, onPromise, onRecoveryFetched, onReject } from "./candidate.ts";
 import { onCatchupHint, onFactsFetched, onFetch } from "./catchup.ts";

@@ -2,8 +2,8 @@
  * Replication from a leader to its peers: a sync first (A1), then accepts within a window (A3).
  * A message is sent again only if it is known to be lost (A6). Only entries in memory are sent.
  */
-import { maxSlot, minSlot, type NodeId, type Slot, slot } from "../../base/ids.ts";
-import { mark } from "../../base/marks.ts";
+import { maxSlot, minSlot, type NodeId, type Slot, slot } from "../../lib/base/ids.ts";
+import { mark } from "../../lib/base/marks.ts";
 import { logState } from "./durable-replies.ts";
 import { ENTRY_BYTES } from "./log.ts";
 import { BALLOT_ZERO, compareBallots, sameBallot } from "./model/ballot.ts";

@@ -1,6 +1,6 @@
 /** The state that a follower, a candidate and a leader keep while they have that role. */
-import type { Epoch } from "../../base/epoch.ts";
-import { type NodeId, type Slot, slot } from "../../base/ids.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
+import { type NodeId, type Slot, slot } from "../../lib/base/ids.ts";
 import type { Ballot } from "./model/ballot.ts";
 import type { Configuration } from "./model/configuration.ts";
 import type { Input, RequestNumber } from "./model/effects.ts";

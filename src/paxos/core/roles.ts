@@ -1,9 +1,9 @@
 /**
  * The transition to the follower role, and the handling of decided entries that all roles share.
  */
-import { type NodeId, type Slot, slot } from "../../base/ids.ts";
-import { InvariantViolation } from "../../base/invariant.ts";
-import { mark } from "../../base/marks.ts";
+import { type NodeId, type Slot, slot } from "../../lib/base/ids.ts";
+import { InvariantViolation } from "../../lib/base/invariant.ts";
+import { mark } from "../../lib/base/marks.ts";
 import { type Ballot, compareBallots, sameBallot } from "./model/ballot.ts";
 import { configurationCodec } from "./model/configuration.ts";
 import type { RoleReason } from "./model/effects.ts";

@@ -11,8 +11,8 @@ import {
   record,
   refined,
   type Shape,
-} from "../../base/encoding/shape.ts";
-import { FOUNDER_ID_MAX, type NodeId } from "../../base/ids.ts";
+} from "../../lib/base/encoding/shape.ts";
+import { FOUNDER_ID_MAX, type NodeId } from "../../lib/base/ids.ts";
 import {
   addressShape,
   type Configuration,

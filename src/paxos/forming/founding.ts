@@ -2,7 +2,7 @@
  * The progress of a disk towards cluster membership (rule I7). It only moves forward: a pledge
  * never changes, and a formed disk stays formed.
  */
-import { record, type Shape, union } from "../../base/encoding/shape.ts";
+import { record, type Shape, union } from "../../lib/base/encoding/shape.ts";
 import { type Charter, charterShape } from "./charter.ts";
 
 /** Whether a disk belongs to no cluster, is pledged to one, or is part of a formed one. */

@@ -2,8 +2,8 @@
  * The initial state of every disk of a new cluster (rule I7.5). Slot 1 holds the first
  * configuration, which is already decided.
  */
-import { slot } from "../../base/ids.ts";
-import { invariant } from "../../base/invariant.ts";
+import { slot } from "../../lib/base/ids.ts";
+import { invariant } from "../../lib/base/invariant.ts";
 import { BALLOT_ZERO, type Ballot } from "../core/model/ballot.ts";
 import {
   type Configuration,

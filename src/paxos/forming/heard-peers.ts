@@ -2,7 +2,7 @@
  * Tracks the unformed peers that have sent hellos to this node, and whether each peer's disk can be
  * included in a charter (rule I7.3). Ages are counted in ticks.
  */
-import type { NodeId } from "../../base/ids.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
 import type { HeardPeer } from "./effects.ts";
 
 /**

@@ -11,8 +11,8 @@ import {
   record,
   type Shape,
   union,
-} from "../../base/encoding/shape.ts";
-import type { NodeId } from "../../base/ids.ts";
+} from "../../lib/base/encoding/shape.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
 import {
   addressShape,
   type Configuration,

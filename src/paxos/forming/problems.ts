@@ -3,8 +3,8 @@
  * problem and the remedy (rule I7.8).
  */
 
-import type { NodeId } from "../../base/ids.ts";
-import { nameOption } from "../../base/option-names.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
+import { nameOption } from "../../lib/base/option-names.ts";
 import type { Charter } from "./charter.ts";
 import { formatPeerList } from "./member-list.ts";
 import type { ListedNode } from "./messages.ts";

@@ -13,8 +13,8 @@ import {
   text,
   union,
   whole,
-} from "../../base/encoding/shape.ts";
-import type { NodeId } from "../../base/ids.ts";
+} from "../../lib/base/encoding/shape.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
 import {
   addressShape,
   type Configuration,

@@ -3,9 +3,9 @@
  * CA may also issue certificates to applications, so its signature alone does not identify a node.
  */
 
-import { LogLimiter } from "../../base/log-limiter.ts";
-import type { LogFields, Logger } from "../../base/logger.ts";
-import { nameOption } from "../../base/option-names.ts";
+import { LogLimiter } from "../../lib/base/log-limiter.ts";
+import type { LogFields, Logger } from "../../lib/base/logger.ts";
+import { nameOption } from "../../lib/base/option-names.ts";
 import { describeCertificate, type PeerNames, readPeerNames } from "../transport/peer-names.ts";
 
 /** The part of the access rules that the peer port uses. */

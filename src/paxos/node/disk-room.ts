@@ -5,10 +5,10 @@
  * the limit would move leadership back and forth.
  */
 
-import { messageOf } from "../../base/errors.ts";
-import type { Logger } from "../../base/logger.ts";
-import { integerOption } from "../../base/options.ts";
-import type { PeerTimers } from "../../platform/timers.ts";
+import { messageOf } from "../../lib/base/errors.ts";
+import type { Logger } from "../../lib/base/logger.ts";
+import { integerOption } from "../../lib/base/options.ts";
+import type { PeerTimers } from "../../lib/platform/timers.ts";
 import type { DiskRoom } from "../core/model/effects.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
 

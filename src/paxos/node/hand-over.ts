@@ -1,9 +1,9 @@
 /** Leadership transfers: their outcome, and the one that precedes a graceful shutdown. */
-import type { Epoch } from "../../base/epoch.ts";
-import { failpoint, failpointsArmed } from "../../base/failpoints.ts";
-import type { NodeId } from "../../base/ids.ts";
-import type { Logger } from "../../base/logger.ts";
-import type { Watched } from "../../base/watched.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
+import { failpoint, failpointsArmed } from "../../lib/base/failpoints.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
+import type { Logger } from "../../lib/base/logger.ts";
+import type { Watched } from "../../lib/base/watched.ts";
 import type { Leadership } from "../../log.ts";
 import type { TransferFailure } from "../core/model/effects.ts";
 import type { ResolvedNodeOptions } from "./options.ts";

@@ -2,7 +2,7 @@
  * Gives one caller at a time exclusive use of the log, so that no other proposal of this node comes
  * between its reading of the state and its own entries.
  */
-import { Aborts } from "../../base/aborts.ts";
+import { Aborts } from "../../lib/base/aborts.ts";
 import type { ProposalOutcome, ReplicatedLog } from "../../log.ts";
 
 export interface HoldsContext {

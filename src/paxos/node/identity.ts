@@ -1,6 +1,6 @@
 /** The identity that a node presents to its peers. */
 import { randomInt } from "node:crypto";
-import { FORMATS } from "../../base/member-formats.ts";
+import { FORMATS } from "../../lib/base/member-formats.ts";
 import type { LogStorage } from "../storage/log-storage.ts";
 import { type PeerIdentity, PREDECESSORS_MAX } from "../transport/transport.ts";
 import { membersOn } from "./member-addresses.ts";

@@ -2,9 +2,9 @@
  * Joins a running cluster (rule M8). Contacts the members in turn until one of them has added this
  * disk as a learner or has refused it permanently.
  */
-import { invalidOption, messageOf } from "../../base/errors.ts";
-import type { NodeId } from "../../base/ids.ts";
-import { FORMATS } from "../../base/member-formats.ts";
+import { invalidOption, messageOf } from "../../lib/base/errors.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
+import { FORMATS } from "../../lib/base/member-formats.ts";
 import { type Configuration, NO_NODE } from "../core/model/configuration.ts";
 import type { Charter } from "../forming/charter.ts";
 import { type Answer, answerCodec, type Question, questionCodec } from "../joining/messages.ts";

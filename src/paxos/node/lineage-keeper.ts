@@ -1,5 +1,5 @@
 /** Stores what a running node learns about recoveries (rule M10), one write at a time. */
-import { invalidOption, messageOf, type OracleError } from "../../base/errors.ts";
+import { invalidOption, messageOf, type OracleError } from "../../lib/base/errors.ts";
 import { describeSuperseded } from "../storage/lineage.ts";
 import type { ResolvedNodeOptions } from "./options.ts";
 

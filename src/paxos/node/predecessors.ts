@@ -2,8 +2,8 @@
  * Keeps a restored node from starting while the cluster that it replaces is running (rule M10).
  * Once its peer port is open, every old node that dials it stops permanently.
  */
-import { invalidOption, OracleError } from "../../base/errors.ts";
-import { describeRunningCluster } from "../../disk/refused-restore.ts";
+import { invalidOption, OracleError } from "../../lib/base/errors.ts";
+import { describeRunningCluster } from "../../lib/disk/refused-restore.ts";
 import { ALONE } from "../forming/member-list.ts";
 import { answerCodec, questionCodec } from "../joining/messages.ts";
 import type { LogStorage } from "../storage/log-storage.ts";

@@ -6,8 +6,8 @@
 
 import { deserialize, serialize } from "node:v8";
 import { crc32 } from "node:zlib";
-import { messageOf, OracleError } from "../../base/errors.ts";
-import { type Prng, prngFrom } from "../../base/prng.ts";
+import { messageOf, OracleError } from "../../lib/base/errors.ts";
+import { type Prng, prngFrom } from "../../lib/base/prng.ts";
 import { type Checkpoint, restoreCheckpoint, takeCheckpoint } from "../core/checkpoint.ts";
 import type { Input } from "../core/model/effects.ts";
 import { bytesOfInput } from "../core/model/input-bytes.ts";

@@ -5,20 +5,20 @@
  * because its state in memory is then ahead of its disk.
  */
 
-import { Aborts } from "../../base/aborts.ts";
-import { TransientMap } from "../../base/collections/transient.ts";
-import type { Epoch } from "../../base/epoch.ts";
-import { messageOf, OracleError } from "../../base/errors.ts";
-import type { FailpointName } from "../../base/failpoint-sites.ts";
-import { failpoint, failpointsArmed, isDropped } from "../../base/failpoints.ts";
-import type { NodeId } from "../../base/ids.ts";
-import { LogLimiter } from "../../base/log-limiter.ts";
-import type { Logger } from "../../base/logger.ts";
-import { DiskMeter, type DiskReadings } from "../../base/measures.ts";
-import type { Prng } from "../../base/prng.ts";
+import { Aborts } from "../../lib/base/aborts.ts";
+import { TransientMap } from "../../lib/base/collections/transient.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
+import { messageOf, OracleError } from "../../lib/base/errors.ts";
+import type { FailpointName } from "../../lib/base/failpoint-sites.ts";
+import { failpoint, failpointsArmed, isDropped } from "../../lib/base/failpoints.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
+import { LogLimiter } from "../../lib/base/log-limiter.ts";
+import type { Logger } from "../../lib/base/logger.ts";
+import { DiskMeter, type DiskReadings } from "../../lib/base/measures.ts";
+import type { Prng } from "../../lib/base/prng.ts";
+import { runDetached } from "../../lib/platform/context.ts";
+import type { PeerTimers } from "../../lib/platform/timers.ts";
 import type { Leadership, ProposalOutcome, StateMachine } from "../../log.ts";
-import { runDetached } from "../../platform/context.ts";
-import type { PeerTimers } from "../../platform/timers.ts";
 import { preventsLeader } from "../core/low-disk.ts";
 import { formatBallot } from "../core/model/ballot.ts";
 import type { Configuration } from "../core/model/configuration.ts";

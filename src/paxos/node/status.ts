@@ -1,9 +1,9 @@
 /** The status that a node reports to operators and monitoring. */
-import type { Epoch } from "../../base/epoch.ts";
-import { messageOf } from "../../base/errors.ts";
-import type { NodeId, Slot } from "../../base/ids.ts";
-import type { LogReadings } from "../../base/measures.ts";
-import { FORMATS } from "../../base/member-formats.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
+import { messageOf } from "../../lib/base/errors.ts";
+import type { NodeId, Slot } from "../../lib/base/ids.ts";
+import type { LogReadings } from "../../lib/base/measures.ts";
+import { FORMATS } from "../../lib/base/member-formats.ts";
 import type { Leadership } from "../../log.ts";
 import { formatBallot } from "../core/model/ballot.ts";
 import type { Member } from "../core/model/configuration.ts";

@@ -2,7 +2,7 @@
  * Derives the timeouts of the protocol and of the peer connections from the election timeout. They
  * affect only availability, so nodes with different values can share a cluster.
  */
-import { integerOption } from "../../base/options.ts";
+import { integerOption } from "../../lib/base/options.ts";
 import { type CoreOptions, resolveCoreOptions } from "../core/model/options.ts";
 import { type PeerTransportOptions, resolvePeerTransportOptions } from "../transport/options.ts";
 

@@ -1,7 +1,7 @@
 /** Opens a data directory with the engine that a user has chosen. RocksDB is loaded on first use. */
-import type { Disk } from "../../disk/disk.ts";
-import { nodeDisk } from "../../disk/node-disk.ts";
-import { guardStorage } from "../../disk/storage-error.ts";
+import type { Disk } from "../../lib/disk/disk.ts";
+import { nodeDisk } from "../../lib/disk/node-disk.ts";
+import { guardStorage } from "../../lib/disk/storage-error.ts";
 import { isLogDirectory, otherEngineError, readEngine } from "./directory.ts";
 import { checkDirectoryOption } from "./disk-storage.ts";
 import { DISK_ENGINES, type DiskEngine } from "./engine-names.ts";

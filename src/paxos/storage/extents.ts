@@ -2,9 +2,9 @@
  * An in-memory index of the positions of entries on disk. It has one item for each run of adjacent
  * records, so it stays small even for a long log.
  */
-import { type Slot, slot } from "../../base/ids.ts";
-import { invariant } from "../../base/invariant.ts";
-import type { FrameAddress } from "../../disk/frame.ts";
+import { type Slot, slot } from "../../lib/base/ids.ts";
+import { invariant } from "../../lib/base/invariant.ts";
+import type { FrameAddress } from "../../lib/disk/frame.ts";
 import type { Entry } from "../core/model/entry.ts";
 import type { PersistOp } from "../core/model/image.ts";
 import type { OpAddress } from "./log-ops.ts";

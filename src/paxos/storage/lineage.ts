@@ -6,10 +6,10 @@
  */
 
 import { join } from "node:path";
-import { encodeUtf8 } from "../../base/encoding/bytes.ts";
-import { invalidOption } from "../../base/errors.ts";
-import { type Disk, isErrno, listIfExists } from "../../disk/disk.ts";
-import { checkRefusedRestore, markRefusedRestore } from "../../disk/refused-restore.ts";
+import { encodeUtf8 } from "../../lib/base/encoding/bytes.ts";
+import { invalidOption } from "../../lib/base/errors.ts";
+import { type Disk, isErrno, listIfExists } from "../../lib/disk/disk.ts";
+import { checkRefusedRestore, markRefusedRestore } from "../../lib/disk/refused-restore.ts";
 
 const PREDECESSORS = "PREDECESSORS";
 const SUPERSEDED = "SUPERSEDED";

@@ -9,10 +9,10 @@
  * Compaction needs no operation, because the image in each frame records where the log begins.
  * Records are encoded as on the wire, and each can be read from the disk separately.
  */
-import { OracleError } from "../../base/errors.ts";
-import { type NodeId, slot } from "../../base/ids.ts";
-import { unreachable } from "../../base/invariant.ts";
-import { type FrameAddress, OP_LENGTH_BYTES } from "../../disk/frame.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { type NodeId, slot } from "../../lib/base/ids.ts";
+import { unreachable } from "../../lib/base/invariant.ts";
+import { type FrameAddress, OP_LENGTH_BYTES } from "../../lib/disk/frame.ts";
 import { decodeEntry, type Entry, recordLength } from "../core/model/entry.ts";
 import type { PersistOp } from "../core/model/image.ts";
 

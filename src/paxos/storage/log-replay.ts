@@ -3,9 +3,9 @@
  * images are consistent. An inconsistency means damage or a bug in the process that wrote the log.
  * In either case, this node must not vote with it.
  */
-import { OracleError } from "../../base/errors.ts";
-import { type Slot, slot } from "../../base/ids.ts";
-import type { FrameAddress } from "../../disk/frame.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { type Slot, slot } from "../../lib/base/ids.ts";
+import type { FrameAddress } from "../../lib/disk/frame.ts";
 import { BALLOT_ZERO, type Ballot, compareBallots, sameBallot } from "../core/model/ballot.ts";
 import { configurationCodec } from "../core/model/configuration.ts";
 import type { OriginRun } from "../core/model/effects.ts";

@@ -6,10 +6,10 @@
  */
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
-import { encodeUtf8 } from "../../base/encoding/bytes.ts";
-import { OracleError } from "../../base/errors.ts";
-import type { NodeId } from "../../base/ids.ts";
-import { type Disk, isErrno, type ReplacingDisk } from "../../disk/disk.ts";
+import { encodeUtf8 } from "../../lib/base/encoding/bytes.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
+import { type Disk, isErrno, type ReplacingDisk } from "../../lib/disk/disk.ts";
 import { formatPeerList } from "../forming/member-list.ts";
 import type { ListedNode } from "../forming/messages.ts";
 

@@ -1,7 +1,7 @@
 /** The id of the node that a data directory belongs to. */
-import { OracleError } from "../../base/errors.ts";
-import { FOUNDER_ID_MAX, type NodeId } from "../../base/ids.ts";
-import { integerOption } from "../../base/options.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { FOUNDER_ID_MAX, type NodeId } from "../../lib/base/ids.ts";
+import { integerOption } from "../../lib/base/options.ts";
 import { NO_NODE } from "../core/model/configuration.ts";
 import type { NodeState } from "./node-state.ts";
 

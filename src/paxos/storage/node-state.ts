@@ -1,6 +1,6 @@
-import { optional, packedOnce, record, type Shape, whole } from "../../base/encoding/shape.ts";
-import type { NodeId } from "../../base/ids.ts";
-import { invariant } from "../../base/invariant.ts";
+import { optional, packedOnce, record, type Shape, whole } from "../../lib/base/encoding/shape.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
+import { invariant } from "../../lib/base/invariant.ts";
 import { NO_NODE, nodeIdShape } from "../core/model/configuration.ts";
 import type { Image } from "../core/model/image.ts";
 import { imageShape } from "../core/model/image-codec.ts";

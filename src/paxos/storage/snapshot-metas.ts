@@ -2,8 +2,8 @@
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
-import { type Codec, createCodec } from "../../base/encoding/shape.ts";
-import { type Disk, isErrno, listIfExists } from "../../disk/disk.ts";
+import { type Codec, createCodec } from "../../lib/base/encoding/shape.ts";
+import { type Disk, isErrno, listIfExists } from "../../lib/disk/disk.ts";
 import { type SnapshotMeta, snapshotMetaShape } from "../core/model/snapshot.ts";
 
 const metaCodec: Codec<SnapshotMeta> = createCodec(

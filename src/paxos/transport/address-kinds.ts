@@ -1,6 +1,6 @@
 /** Detects HOST:PORT addresses whose meaning depends on the machine that uses them. */
-import { bareHost } from "../../net/host.ts";
-import { isLoopbackHost } from "../../net/loopback.ts";
+import { bareHost } from "../../lib/net/host.ts";
+import { isLoopbackHost } from "../../lib/net/loopback.ts";
 
 /** Whether this is a wildcard address, which stands for all of a machine's interfaces. */
 export function isUnspecified(address: string): boolean {

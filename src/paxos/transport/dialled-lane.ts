@@ -3,10 +3,10 @@
  * reopened whenever it ends.
  */
 
-import { computeBackoff } from "../../base/backoff.ts";
-import type { Pieces } from "../../base/encoding/pieces.ts";
-import { OverdueAttempt } from "../../net/overdue.ts";
-import { microtask } from "../../platform/timers.ts";
+import { computeBackoff } from "../../lib/base/backoff.ts";
+import type { Pieces } from "../../lib/base/encoding/pieces.ts";
+import { OverdueAttempt } from "../../lib/net/overdue.ts";
+import { microtask } from "../../lib/platform/timers.ts";
 import {
   type DialContext,
   type DialledEnd,

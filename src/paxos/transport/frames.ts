@@ -3,9 +3,9 @@
  * rejects every frame that the protocol does not allow.
  */
 
-import { lengthOf, type Pieces, PiecesWriter } from "../../base/encoding/pieces.ts";
-import type { NodeId } from "../../base/ids.ts";
-import { invariant } from "../../base/invariant.ts";
+import { lengthOf, type Pieces, PiecesWriter } from "../../lib/base/encoding/pieces.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
+import { invariant } from "../../lib/base/invariant.ts";
 import {
   type Claim,
   ConnectRequest,
@@ -13,7 +13,7 @@ import {
   Fault,
   type Hello,
   Lane as WireLane,
-} from "../../gen/tsoracle/paxos/v1/peer.ts";
+} from "../../lib/gen/tsoracle/paxos/v1/peer.ts";
 import { ADDRESS_LENGTH_MAX } from "../core/model/configuration.ts";
 import {
   areChannelNames,

@@ -1,5 +1,5 @@
 /** The queue of messages to one peer on one lane. */
-import { joined, lengthOf, type Pieces, sliceOf } from "../../base/encoding/pieces.ts";
+import { joined, lengthOf, type Pieces, sliceOf } from "../../lib/base/encoding/pieces.ts";
 import { encodeMessages, encodeRequest, FRAME_BYTES, PART_OVERHEAD } from "./frames.ts";
 
 export interface LaneLimits {

@@ -3,8 +3,8 @@
  * followers can elect another leader without waiting for an election timeout.
  */
 
-import type { NodeId } from "../../base/ids.ts";
-import type { PeerTimers } from "../../platform/timers.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
+import type { PeerTimers } from "../../lib/platform/timers.ts";
 import type { ProcessIdentity } from "./peer-sessions.ts";
 
 /**

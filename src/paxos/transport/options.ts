@@ -1,6 +1,6 @@
-import { invalidOption } from "../../base/errors.ts";
-import { integerOption } from "../../base/options.ts";
-import { HOUR_MS } from "../../platform/format.ts";
+import { invalidOption } from "../../lib/base/errors.ts";
+import { integerOption } from "../../lib/base/options.ts";
+import { HOUR_MS } from "../../lib/platform/format.ts";
 
 const KIB = 1024;
 const MIB = 1024 * KIB;

@@ -9,10 +9,10 @@ import {
   type SecureContext,
   type TLSSocket,
 } from "node:tls";
-import { invalidOption } from "../../base/errors.ts";
-import { nameOption } from "../../base/option-names.ts";
-import { loadTls, type TlsUse } from "../../net/certificates.ts";
-import { type Remedies, reasonOf, reasonOfCode } from "../../net/reasons.ts";
+import { invalidOption } from "../../lib/base/errors.ts";
+import { nameOption } from "../../lib/base/option-names.ts";
+import { loadTls, type TlsUse } from "../../lib/net/certificates.ts";
+import { type Remedies, reasonOf, reasonOfCode } from "../../lib/net/reasons.ts";
 
 /** The TLS certificate, key and CAs for peer connections, in PEM format. */
 export interface PeerTls {

@@ -1,6 +1,6 @@
 /** Reads the names in a peer's certificate in the same way as the client port does. */
 import { X509Certificate } from "node:crypto";
-import { readCertificate } from "../../grpc/remote.ts";
+import { readCertificate } from "../../lib/grpc/remote.ts";
 
 /** The names by which access rules identify a certificate. */
 export interface PeerNames {

@@ -2,8 +2,8 @@
  * Decides which process may act as a node. Only one process per disk is accepted: the one that
  * started last (rule I2).
  */
-import type { NodeId } from "../../base/ids.ts";
-import { mark } from "../../base/marks.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
+import { mark } from "../../lib/base/marks.ts";
 
 /** The identity of a process. */
 export interface ProcessIdentity {

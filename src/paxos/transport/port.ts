@@ -1,7 +1,7 @@
 /** Opens the port on which a node accepts its peers. */
 
 import { createServer, type Server } from "node:net";
-import { invalidOption, messageOf } from "../../base/errors.ts";
+import { invalidOption, messageOf } from "../../lib/base/errors.ts";
 
 export interface Port {
   /** HOST:PORT, with the actual port if port 0 was requested. */

@@ -3,8 +3,8 @@
  * by `http2/` over the network, by `grpc-js/` as an alternative, and by `memory.ts` within one
  * process.
  */
-import type { Pieces } from "../../base/encoding/pieces.ts";
-import type { DialStep } from "../../net/overdue.ts";
+import type { Pieces } from "../../lib/base/encoding/pieces.ts";
+import type { DialStep } from "../../lib/net/overdue.ts";
 import type { Lane } from "./transport.ts";
 
 /** How a stream ended. */

@@ -1,5 +1,5 @@
 /** The inputs and outputs of a turn. */
-import type { Slot } from "../../base/ids.ts";
+import type { Slot } from "../../lib/base/ids.ts";
 import type { Leadership, Prepared, ProposalOutcome, SnapshotView } from "../../log.ts";
 import type { Configuration } from "../core/model/configuration.ts";
 import type {

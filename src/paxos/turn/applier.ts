@@ -2,12 +2,12 @@
  * Applies decided entries to the state machine in slot order. Entries come from the replica's
  * cache, or from the log on disk if the cache no longer holds them.
  */
-import { isBytes, kindOf } from "../../base/encoding/bytes.ts";
-import type { Epoch } from "../../base/epoch.ts";
-import { OracleError } from "../../base/errors.ts";
-import { type Slot, slot } from "../../base/ids.ts";
-import { InvariantViolation } from "../../base/invariant.ts";
-import { mark } from "../../base/marks.ts";
+import { isBytes, kindOf } from "../../lib/base/encoding/bytes.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { type Slot, slot } from "../../lib/base/ids.ts";
+import { InvariantViolation } from "../../lib/base/invariant.ts";
+import { mark } from "../../lib/base/marks.ts";
 import type { StateMachine } from "../../log.ts";
 import { BALLOT_ZERO, type Ballot, epochOf, sameBallot } from "../core/model/ballot.ts";
 import { type Configuration, configurationCodec } from "../core/model/configuration.ts";

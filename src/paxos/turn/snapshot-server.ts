@@ -3,7 +3,7 @@
  * how long each is kept.
  */
 import { crc32 } from "node:zlib";
-import type { NodeId, Slot } from "../../base/ids.ts";
+import type { NodeId, Slot } from "../../lib/base/ids.ts";
 import type {
   Outgoing,
   SnapshotChunkMessage,

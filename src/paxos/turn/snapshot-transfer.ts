@@ -5,8 +5,8 @@
  * Requests include the snapshot's id, so chunks of two snapshots are never mixed.
  */
 import { crc32 } from "node:zlib";
-import type { NodeId, Slot } from "../../base/ids.ts";
-import { mark } from "../../base/marks.ts";
+import type { NodeId, Slot } from "../../lib/base/ids.ts";
+import { mark } from "../../lib/base/marks.ts";
 import type { SnapshotToPull } from "../core/model/effects.ts";
 import type {
   Outgoing,

@@ -1,5 +1,5 @@
 /** Reads that wait until the state machine has applied the slot that they need (rule R3). */
-import type { Slot } from "../../base/ids.ts";
+import type { Slot } from "../../lib/base/ids.ts";
 import type { ReadResult, RequestNumber } from "../core/model/effects.ts";
 import { extend } from "../core/pace.ts";
 import type { ReplicaState } from "../core/state.ts";

@@ -4,8 +4,8 @@
  * because it is encoded synchronously: after a disk stall, encoding the whole backlog would block
  * the event loop and delay heartbeats.
  */
-import { InvariantViolation } from "../../base/invariant.ts";
-import { mark } from "../../base/marks.ts";
+import { InvariantViolation } from "../../lib/base/invariant.ts";
+import { mark } from "../../lib/base/marks.ts";
 import { mergeBatches, type PersistBatch } from "../core/model/image.ts";
 
 export class WriteQueue {

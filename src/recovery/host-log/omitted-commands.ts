@@ -3,9 +3,10 @@
  * and could get other ones, so only what later rounds depend on is kept. In particular, the high
  * water stays where it is, because the hold for lost leases must be below their bounds.
  */
-import { NewerFormat } from "../../base/encoding/shape.ts";
-import { OracleError } from "../../base/errors.ts";
+
 import { frameCodec, type Part } from "../../envelope/frame.ts";
+import { NewerFormat } from "../../lib/base/encoding/shape.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 import type { AppliedAt } from "../../log.ts";
 import { commandCodec } from "../../oracle/rules/codec.ts";
 import { higherLimits, type OracleLimits } from "../../oracle/rules/limits.ts";

@@ -2,10 +2,16 @@
  * Decides which records after the end of a replay took effect. Their digests no longer match, so the
  * evidence is limited to epochs, writers and serials.
  */
+
+import type { Context } from "../../backends/host-log/context.ts";
+import {
+  isSeal,
+  type LogRecord,
+  parseGeneration,
+  STOP_EPOCH,
+} from "../../backends/host-log/record.ts";
+import { type Leader, type Progress, takesEffect } from "../../backends/host-log/replica.ts";
 import { isEffectsFrame } from "../../envelope/frame.ts";
-import type { Context } from "../../host-log/context.ts";
-import { isSeal, type LogRecord, parseGeneration, STOP_EPOCH } from "../../host-log/record.ts";
-import { type Leader, type Progress, takesEffect } from "../../host-log/replica.ts";
 import { readRange, readRecord } from "./stopped-log.ts";
 
 export type Verdict =

@@ -1,7 +1,12 @@
 /** Searches the entries that a replay has not applied for evidence against a recovery's inputs. */
-import type { Context } from "../../host-log/context.ts";
-import { isAlarm, isRecord, type LogRecord, parseGeneration } from "../../host-log/record.ts";
-import type { Progress } from "../../host-log/replica.ts";
+import type { Context } from "../../backends/host-log/context.ts";
+import {
+  isAlarm,
+  isRecord,
+  type LogRecord,
+  parseGeneration,
+} from "../../backends/host-log/record.ts";
+import type { Progress } from "../../backends/host-log/replica.ts";
 import { readRange, readRecord } from "./stopped-log.ts";
 
 export interface Remainder {

@@ -1,6 +1,6 @@
 /** Replays a stopped log onto a snapshot, as far as the digests of its records confirm it. */
-import type { Context } from "../../host-log/context.ts";
-import { isRecord, parseGeneration } from "../../host-log/record.ts";
+import type { Context } from "../../backends/host-log/context.ts";
+import { isRecord, parseGeneration } from "../../backends/host-log/record.ts";
 import { readRange, readRecord } from "./stopped-log.ts";
 
 interface Replayed {

@@ -1,15 +1,16 @@
 /** Reads a host's log on which no node runs. A failure of the backend ends the recovery. */
-import { OracleError } from "../../base/errors.ts";
-import { type Context, checkPosition } from "../../host-log/context.ts";
-import { readPages } from "../../host-log/pages.ts";
+
+import { type Context, checkPosition } from "../../backends/host-log/context.ts";
+import { readPages } from "../../backends/host-log/pages.ts";
 import {
   decodeRecord,
   encodeMarker,
   isIntact,
   isRecord,
   type LogRecord,
-} from "../../host-log/record.ts";
-import type { Entry } from "../../host-log/replica.ts";
+} from "../../backends/host-log/record.ts";
+import type { Entry } from "../../backends/host-log/replica.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 
 const POLL_MS = 50;
 

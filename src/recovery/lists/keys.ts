@@ -1,7 +1,7 @@
 /** Finds keys that a spreadsheet, a database export or a wrong encoding has probably changed. */
 
-import { usageError } from "../../base/exit-codes.ts";
-import { counted } from "../../platform/format.ts";
+import { usageError } from "../../lib/base/exit-codes.ts";
+import { counted } from "../../lib/platform/format.ts";
 import type { NamedLines } from "./lines.ts";
 
 export const GARBLED = "contains U+FFFD, which replaces bytes that are not UTF-8";

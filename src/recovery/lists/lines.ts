@@ -2,7 +2,7 @@
  * The line format that `seq list` writes. Columns are separated by tabs. Inside a key, backslash
  * escapes represent the characters that would end the column or the line.
  */
-import { messageOf } from "../../base/errors.ts";
+import { messageOf } from "../../lib/base/errors.ts";
 
 export interface SequenceLine {
   readonly line: number;

@@ -1,5 +1,5 @@
 /** Decodes text files in the encodings that editors, shells and spreadsheets use. */
-import { usageError } from "../../base/exit-codes.ts";
+import { usageError } from "../../lib/base/exit-codes.ts";
 
 /**
  * Decodes a file according to its byte order mark, or as UTF-8 if it has none. The mark is removed.

@@ -1,10 +1,11 @@
 /** Builds the oracle commands that carry out a recovery plan. */
-import { encodeUtf8 } from "../../base/encoding/bytes.ts";
-import { NewerFormat } from "../../base/encoding/shape.ts";
-import type { Epoch } from "../../base/epoch.ts";
-import { OracleError } from "../../base/errors.ts";
-import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
+
 import { frameCodec } from "../../envelope/frame.ts";
+import { encodeUtf8 } from "../../lib/base/encoding/bytes.ts";
+import { NewerFormat } from "../../lib/base/encoding/shape.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { EXIT, ExitError, usageError } from "../../lib/base/exit-codes.ts";
 import type { BlockRequest } from "../../oracle/rules/blocks.ts";
 import { commandCodec } from "../../oracle/rules/codec.ts";
 import type { OracleCommand } from "../../oracle/rules/command.ts";

@@ -1,5 +1,5 @@
 /** The origins that a recovered cluster inherits, and their comparison with the archives. */
-import { isDrill } from "../../base/drills.ts";
+import { isDrill } from "../../lib/base/drills.ts";
 import {
   combineOrigins,
   createOriginRow,

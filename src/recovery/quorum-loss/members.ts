@@ -1,7 +1,7 @@
 /** Reads the members of a cluster after quorum loss, and checks that none of them is running. */
-import { LEADERSHIPS_MAX } from "../../base/epoch.ts";
-import { EXIT, ExitError, usageError } from "../../base/exit-codes.ts";
-import type { Disk } from "../../disk/disk.ts";
+import { LEADERSHIPS_MAX } from "../../lib/base/epoch.ts";
+import { EXIT, ExitError, usageError } from "../../lib/base/exit-codes.ts";
+import type { Disk } from "../../lib/disk/disk.ts";
 import { type Member, votersOf } from "../../paxos/core/model/configuration.ts";
 import { membersOf } from "../../paxos/node/member-addresses.ts";
 import type { StoppedLog } from "../../paxos/storage/log-storage.ts";

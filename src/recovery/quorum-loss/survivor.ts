@@ -1,5 +1,5 @@
 /** Reads the oracle's state from the last surviving disk of a cluster. */
-import { LEADERSHIPS_MAX } from "../../base/epoch.ts";
+import { LEADERSHIPS_MAX } from "../../lib/base/epoch.ts";
 import type { OracleTables, SequenceState } from "../../oracle/rules/state.ts";
 import type { StoppedLog } from "../../paxos/storage/log-storage.ts";
 import type { Reporter } from "../reporter.ts";

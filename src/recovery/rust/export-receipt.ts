@@ -3,8 +3,8 @@
  * command prints. The numbers go up to 2^64-1, so plain `JSON.parse` would round them.
  */
 
-import { U64_MAX } from "../../base/encoding/u64.ts";
-import { messageOf, OracleError } from "../../base/errors.ts";
+import { U64_MAX } from "../../lib/base/encoding/u64.ts";
+import { messageOf, OracleError } from "../../lib/base/errors.ts";
 import type { RustLease, RustState } from "../../oracle/drivers/rust/state.ts";
 import { DEFAULT_LIMITS } from "../../oracle/rules/limits.ts";
 import { isSequenceKey } from "../../oracle/rules/sequence.ts";

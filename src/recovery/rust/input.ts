@@ -3,9 +3,9 @@
  * export receipt.
  */
 import { open, readFile, stat } from "node:fs/promises";
-import { OracleError } from "../../base/errors.ts";
-import { usageError } from "../../base/exit-codes.ts";
-import { nodeDisk } from "../../disk/node-disk.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { usageError } from "../../lib/base/exit-codes.ts";
+import { nodeDisk } from "../../lib/disk/node-disk.ts";
 import {
   findRustDirectory,
   lockRustDirectory,

@@ -1,5 +1,5 @@
 /** Reads the state of an oracle without a server. */
-import { compareUtf8 } from "../../base/encoding/bytes.ts";
+import { compareUtf8 } from "../../lib/base/encoding/bytes.ts";
 import type { OracleTables, SequenceState } from "../../oracle/rules/state.ts";
 import {
   describePosition,

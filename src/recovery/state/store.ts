@@ -1,15 +1,15 @@
 /** Reads and writes the state in etcd or PostgreSQL, for commands that work without a server. */
 
-import { messageOf, OracleError } from "../../base/errors.ts";
-import { EXIT, ExitError } from "../../base/exit-codes.ts";
-import { unreachable } from "../../base/invariant.ts";
-import type { OracleChange, OracleTables } from "../../oracle/rules/state.ts";
 import type {
   Holder,
   MergeOptions,
   StoreAdministration,
   StoreContents,
-} from "../../stores/shared/administration.ts";
+} from "../../backends/stores/shared/administration.ts";
+import { messageOf, OracleError } from "../../lib/base/errors.ts";
+import { EXIT, ExitError } from "../../lib/base/exit-codes.ts";
+import { unreachable } from "../../lib/base/invariant.ts";
+import type { OracleChange, OracleTables } from "../../oracle/rules/state.ts";
 
 export interface StoreLocation {
   readonly kind: "etcd" | "PostgreSQL";

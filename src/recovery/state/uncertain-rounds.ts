@@ -3,7 +3,7 @@
  * for such a sequence, a tool would misjudge that round, and then every later one.
  */
 
-import { joined } from "../../base/encoding/pieces.ts";
+import { joined } from "../../lib/base/encoding/pieces.ts";
 import { entryCodec } from "../../machine/entries.ts";
 import { roundCodec } from "../../machine/round.ts";
 import type { StoredMachine } from "../../machine/stored-machine.ts";

@@ -1,8 +1,8 @@
 /** Applies the effects of an application's machines to the oracle, without their definitions. */
 
-import { OracleError } from "../../base/errors.ts";
 import type { Part } from "../../envelope/frame.ts";
 import type { AbsentMachines } from "../../envelope/offline.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 import type { AppliedAt, RestoreSink } from "../../log.ts";
 import { entryCodec, type InputEntry } from "../../machine/entries.ts";
 import { restoreBookkeeping, restoreChunk } from "../../machine/snapshot.ts";

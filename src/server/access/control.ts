@@ -1,12 +1,12 @@
 /** Identifies callers under the current rules, and counts and logs refusals. */
 
 import { X509Certificate } from "node:crypto";
-import { LogLimiter } from "../../base/log-limiter.ts";
-import type { Logger } from "../../base/logger.ts";
-import { nameOption } from "../../base/option-names.ts";
-import { DENIED_USER } from "../../base/released-wording.ts";
-import type { Caller } from "../../grpc/core/service.ts";
-import { Status } from "../../grpc/core/status.ts";
+import { LogLimiter } from "../../lib/base/log-limiter.ts";
+import type { Logger } from "../../lib/base/logger.ts";
+import { nameOption } from "../../lib/base/option-names.ts";
+import { DENIED_USER } from "../../lib/base/released-wording.ts";
+import type { Caller } from "../../lib/grpc/core/service.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
 import { failed, type Refused } from "../shared/answer.ts";
 import type { AccessRules } from "./rules.ts";
 import { type RuleName, UNRESTRICTED, User } from "./user.ts";

@@ -1,6 +1,6 @@
 /** Reads the JSON of an access file. Errors never quote the text, which may contain a token. */
-import { readStrictJson } from "../../base/encoding/strict-json.ts";
-import { invalidOption } from "../../base/errors.ts";
+import { readStrictJson } from "../../lib/base/encoding/strict-json.ts";
+import { invalidOption } from "../../lib/base/errors.ts";
 
 const DEPTH_MAX = 8;
 

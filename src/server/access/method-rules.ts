@@ -1,5 +1,5 @@
 /** The rule that every method on the client port must have. */
-import type { Method, UnaryMethod } from "../../grpc/core/service.ts";
+import type { Method, UnaryMethod } from "../../lib/grpc/core/service.ts";
 import type { RuleName, User } from "./user.ts";
 
 export type RuledMethod = Method & { readonly rule: RuleName };

@@ -1,7 +1,7 @@
 /** Parses access rules. An error names the place of a mistake, and never quotes a possible token. */
 import { createHash, randomBytes } from "node:crypto";
-import { decodeUtf8Strict, isBytes, kindOf } from "../../base/encoding/bytes.ts";
-import { invalidOption } from "../../base/errors.ts";
+import { decodeUtf8Strict, isBytes, kindOf } from "../../lib/base/encoding/bytes.ts";
+import { invalidOption } from "../../lib/base/errors.ts";
 import { parseJson } from "./json.ts";
 import { type Rights, User } from "./user.ts";
 

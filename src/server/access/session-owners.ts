@@ -5,7 +5,7 @@
  * The stored format has no room for an owner. A leader therefore knows only the owners of sessions
  * that it opened, and binds any other session to the first user who presents it.
  */
-import type { Epoch } from "../../base/epoch.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
 import type { OracleView } from "../../oracle/driver.ts";
 import type { Answer } from "../shared/answer.ts";
 import type { User } from "./user.ts";

@@ -1,7 +1,7 @@
 /** The rule about certificates that expire. */
-import { nameOption } from "../../base/option-names.ts";
-import type { CertificateExpiry } from "../../net/expiry.ts";
-import { DAY_MS } from "../../platform/format.ts";
+import { nameOption } from "../../lib/base/option-names.ts";
+import type { CertificateExpiry } from "../../lib/net/expiry.ts";
+import { DAY_MS } from "../../lib/platform/format.ts";
 import { type Finding, urgent, warning } from "./finding.ts";
 
 /**

@@ -1,7 +1,7 @@
 /** The rules about a node's disk, and about writes that do not finish. */
 
-import { nameOption } from "../../base/option-names.ts";
-import { formatElapsed } from "../../platform/format.ts";
+import { nameOption } from "../../lib/base/option-names.ts";
+import { formatElapsed } from "../../lib/platform/format.ts";
 import type { NodeFacts } from "./facts.ts";
 import { type Finding, OUT_OF_SYNC, urgent, warning } from "./finding.ts";
 import { HANGING_WRITE_MS } from "./readiness.ts";

@@ -1,8 +1,8 @@
 /** The inputs of the rules in this folder. `ServerReadings` has and describes the same fields. */
-import type { Epoch } from "../../base/epoch.ts";
-import type { DiskReadings } from "../../base/measures.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
+import type { DiskReadings } from "../../lib/base/measures.ts";
+import type { CertificateExpiry } from "../../lib/net/expiry.ts";
 import type { LogStatus } from "../../log-status.ts";
-import type { CertificateExpiry } from "../../net/expiry.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
 
 export interface ReadinessFacts {

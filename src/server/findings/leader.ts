@@ -1,6 +1,6 @@
 /** The current leader, as one node sees it. */
-import { type Epoch, epochParts } from "../../base/epoch.ts";
-import { isHostLogId } from "../../base/host-log-id.ts";
+import { type Epoch, epochParts } from "../../lib/base/epoch.ts";
+import { isHostLogId } from "../../lib/base/host-log-id.ts";
 import type { ReadinessFacts } from "./facts.ts";
 
 /** The connections of one node. */

@@ -3,10 +3,10 @@
  * `tsoracle_finding` all show it. The rules are pure.
  */
 
+import { counted, formatCount, HOUR_MS } from "../../lib/platform/format.ts";
 import { adviseOnClaimLimit } from "../../oracle/claim-limit.ts";
 import { adviseOnSequenceLimit, findDeployment } from "../../oracle/limit-options.ts";
 import { NEARLY_FULL } from "../../oracle/rules/limits.ts";
-import { counted, formatCount, HOUR_MS } from "../../platform/format.ts";
 import { checkProblems } from "./application.ts";
 import { checkCertificate } from "./certificates.ts";
 import { checkRoom, checkSpeed, checkWrites } from "./disk.ts";

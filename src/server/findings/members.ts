@@ -1,7 +1,7 @@
 /** The rules about the members of a cluster: their roles, their links and their progress. */
-import { nameOption } from "../../base/option-names.ts";
+import { nameOption } from "../../lib/base/option-names.ts";
+import { counted, formatCount, formatElapsed } from "../../lib/platform/format.ts";
 import type { LogPeerStatus, LogStatus } from "../../log-status.ts";
-import { counted, formatCount, formatElapsed } from "../../platform/format.ts";
 import { CATCHING_UP, describeBehind } from "../shared/log-status.ts";
 import { type Finding, list, OUT_OF_SYNC, warning } from "./finding.ts";
 

@@ -1,5 +1,5 @@
 /** How many nodes of a serving cluster may fail, and the sentence that says so. */
-import { counted } from "../../platform/format.ts";
+import { counted } from "../../lib/platform/format.ts";
 import { type Links, reaches } from "./leader.ts";
 
 export interface MemberState {

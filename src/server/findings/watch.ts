@@ -1,7 +1,7 @@
 /** Samples a server, to notice members that make no progress and to log the findings that last. */
-import type { Logger } from "../../base/logger.ts";
-import type { Histogram } from "../../base/measures.ts";
-import type { ServerTimers } from "../../platform/timers.ts";
+import type { Logger } from "../../lib/base/logger.ts";
+import type { Histogram } from "../../lib/base/measures.ts";
+import type { ServerTimers } from "../../lib/platform/timers.ts";
 import type { NodeFacts } from "./facts.ts";
 import { type Finding, isDegrading } from "./finding.ts";
 import type { Observations } from "./list.ts";

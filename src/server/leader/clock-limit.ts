@@ -1,11 +1,11 @@
 /** Detects clock readings far beyond the durable high water, and builds the resulting errors. */
 
-import { OracleError } from "../../base/errors.ts";
-import { invariant } from "../../base/invariant.ts";
-import type { Logger } from "../../base/logger.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { invariant } from "../../lib/base/invariant.ts";
+import type { Logger } from "../../lib/base/logger.ts";
+import { DAY_MS, isoTime } from "../../lib/platform/format.ts";
 import type { Refusal } from "../../oracle/rules/refusal.ts";
 import { PHYSICAL_MS_MAX } from "../../oracle/rules/timestamp.ts";
-import { DAY_MS, isoTime } from "../../platform/format.ts";
 
 export class ClockLimit {
   readonly #maxClockJumpMs: number;

@@ -1,5 +1,5 @@
-import { messageOf } from "../../base/errors.ts";
-import type { NodeId } from "../../base/ids.ts";
+import { messageOf } from "../../lib/base/errors.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 
 /**

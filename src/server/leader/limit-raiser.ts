@@ -3,8 +3,9 @@
  * If an option specifies a higher value, the leader raises that limit once every member supports
  * the command. A lower value is ignored. Every node warns when the sequences near their limit.
  */
-import type { Logger } from "../../base/logger.ts";
-import { RAISED_LIMITS_FORMAT } from "../../base/member-formats.ts";
+import type { Logger } from "../../lib/base/logger.ts";
+import { RAISED_LIMITS_FORMAT } from "../../lib/base/member-formats.ts";
+import type { ServerTimers } from "../../lib/platform/timers.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import {
   adviseOnSequenceLimit,
@@ -18,7 +19,6 @@ import {
   NEARLY_FULL,
   type OracleLimits,
 } from "../../oracle/rules/limits.ts";
-import type { ServerTimers } from "../../platform/timers.ts";
 import { findFormatObstacle } from "./format-obstacle.ts";
 import type { Gate } from "./gate.ts";
 

@@ -3,8 +3,8 @@
  * slices, so that the event loop can serve other requests in between.
  */
 
+import type { ServerTimers } from "../../lib/platform/timers.ts";
 import type { ClaimView, StoredClaim } from "../../oracle/rules/claims/state.ts";
-import type { ServerTimers } from "../../platform/timers.ts";
 import { TimeSlice } from "../shared/time-slice.ts";
 import { Smallest, SortedStrings } from "./sorted-strings.ts";
 

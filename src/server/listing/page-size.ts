@@ -1,4 +1,4 @@
-import { Status } from "../../grpc/core/status.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
 import { type Answer, failed, ok } from "../shared/answer.ts";
 
 const PAGE_DEFAULT = 100;

@@ -2,14 +2,14 @@
  * Point-in-time copies of the oracle's state, for backups. A client reads a copy in parts while the
  * live state continues to change.
  */
-import { OracleError } from "../../base/errors.ts";
-import { OVERLOAD } from "../../base/released-wording.ts";
-import type { CopyStateRequest, CopyStateResponse } from "../../gen/tsoracle/node/v1/node.ts";
-import { Status } from "../../grpc/core/status.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { OVERLOAD } from "../../lib/base/released-wording.ts";
+import type { CopyStateRequest, CopyStateResponse } from "../../lib/gen/tsoracle/node/v1/node.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
+import type { ServerTimers } from "../../lib/platform/timers.ts";
 import { selectPortable } from "../../oracle/portable.ts";
 import { snapshotChunks } from "../../oracle/rules/snapshot.ts";
 import type { CapturedState } from "../../oracle/rules/state.ts";
-import type { ServerTimers } from "../../platform/timers.ts";
 import { type Answer, failed, ok } from "../shared/answer.ts";
 import { TimeSlice } from "../shared/time-slice.ts";
 

@@ -1,4 +1,4 @@
-import type { ServerTimers } from "../../platform/timers.ts";
+import type { ServerTimers } from "../../lib/platform/timers.ts";
 
 export interface ThrottleOptions {
   /** Minimum interval between the starts of two tasks, in ms. */

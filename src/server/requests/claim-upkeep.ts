@@ -1,16 +1,16 @@
 /** Drops expired claims and sessions in batches, while the server continues to serve requests. */
 
-import { LogLimiter } from "../../base/log-limiter.ts";
-import type { Logger } from "../../base/logger.ts";
-import { nameOption } from "../../base/option-names.ts";
+import { LogLimiter } from "../../lib/base/log-limiter.ts";
+import type { Logger } from "../../lib/base/logger.ts";
+import { nameOption } from "../../lib/base/option-names.ts";
+import { counted, isoTime } from "../../lib/platform/format.ts";
+import type { ServerTimers } from "../../lib/platform/timers.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import { BATCH_MAX } from "../../oracle/rules/batches.ts";
 import type { Claim } from "../../oracle/rules/claims/claim.ts";
 import type { TidyCommand } from "../../oracle/rules/claims/commands.ts";
 import { forgottenBounds, isOld, SESSION_MS } from "../../oracle/rules/claims/rules.ts";
 import type { ClaimView } from "../../oracle/rules/claims/state.ts";
-import { counted, isoTime } from "../../platform/format.ts";
-import type { ServerTimers } from "../../platform/timers.ts";
 import type { Gate } from "../leader/gate.ts";
 import { TimeSlice } from "../shared/time-slice.ts";
 import type { Claims } from "./claims.ts";

@@ -2,7 +2,7 @@
  * Holds the requests that reach a new leader during its wait (see `Gate.opening`). A refusal would
  * make the client back off, for longer than the wait lasts.
  */
-import { Status } from "../../grpc/core/status.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
 import type { Gate } from "../leader/gate.ts";
 import { type Failure, notApplied } from "../shared/answer.ts";
 import type { PendingRequests } from "./pending-requests.ts";

@@ -2,8 +2,9 @@
  * The callers that wait for exclusive leases, in order of arrival. The queues are only in the
  * leader's memory. They can delay a grant but never allow one, so exclusion does not depend on them.
  */
+
+import type { ServerTimers } from "../../lib/platform/timers.ts";
 import type { Lease } from "../../oracle/rules/state.ts";
-import type { ServerTimers } from "../../platform/timers.ts";
 
 export const WAITERS_MAX = 10_000;
 /** How long a waiter counts as present after a response, in ms. It must retry within this time. */

@@ -5,14 +5,14 @@
  * are refused afterwards and its ID is never reused.
  */
 
-import { LogLimiter } from "../../base/log-limiter.ts";
-import type { Logger } from "../../base/logger.ts";
-import { nameOption } from "../../base/option-names.ts";
+import { LogLimiter } from "../../lib/base/log-limiter.ts";
+import type { Logger } from "../../lib/base/logger.ts";
+import { nameOption } from "../../lib/base/option-names.ts";
+import type { ServerTimers } from "../../lib/platform/timers.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import { ANSWERS_MAX } from "../../oracle/rules/claims/rules.ts";
 import type { ClaimView } from "../../oracle/rules/claims/state.ts";
 import { NEARLY_FULL } from "../../oracle/rules/limits.ts";
-import type { ServerTimers } from "../../platform/timers.ts";
 import type { ActiveLeadership, Gate } from "../leader/gate.ts";
 
 /** Maximum number of commands in flight, a quarter of a channel's default window. */

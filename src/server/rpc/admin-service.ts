@@ -16,9 +16,9 @@ import {
   PromoteRequest,
   RemoveNodeRequest,
   ReportCapabilitiesRequest,
-} from "../../gen/tsoracle/admin/v1/admin.ts";
-import type { UnaryMethod } from "../../grpc/core/service.ts";
-import { Status } from "../../grpc/core/status.ts";
+} from "../../lib/gen/tsoracle/admin/v1/admin.ts";
+import type { UnaryMethod } from "../../lib/grpc/core/service.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
 import type { LogStatus } from "../../log-status.ts";
 import { type Answer, failed, ok } from "../shared/answer.ts";
 import { strictly } from "./request.ts";

@@ -1,7 +1,7 @@
 /** What an application that exposes commands or queries adds to the ports. */
-import { OracleError } from "../../base/errors.ts";
-import type { Caller } from "../../grpc/core/service.ts";
-import { Status } from "../../grpc/core/status.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import type { Caller } from "../../lib/grpc/core/service.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
 import type { RuledUnaryMethod } from "../access/method-rules.ts";
 import type { Serving } from "../requests/serving.ts";
 import type { Admitted } from "./unary.ts";

@@ -1,7 +1,7 @@
 /** Describes an application's archive, for `tsoracle status`, the status page and the alert. */
 
-import type { ArchiveState } from "../../gen/tsoracle/node/v1/node.ts";
-import { formatElapsed, isoTime } from "../../platform/format.ts";
+import type { ArchiveState } from "../../lib/gen/tsoracle/node/v1/node.ts";
+import { formatElapsed, isoTime } from "../../lib/platform/format.ts";
 
 export const ARCHIVE_ADVICE =
   "Commands are not affected, but recent ones may be impossible to restore or undo. Check the " +

@@ -1,7 +1,7 @@
 /** Failpoints that drop a request or its answer, around every method of `TsoService`. */
-import { failpointsArmed, isDropped } from "../../base/failpoints.ts";
-import { ForwardingCall } from "../../grpc/core/forwarding-call.ts";
-import type { UnaryCall } from "../../grpc/core/service.ts";
+import { failpointsArmed, isDropped } from "../../lib/base/failpoints.ts";
+import { ForwardingCall } from "../../lib/grpc/core/forwarding-call.ts";
+import type { UnaryCall } from "../../lib/grpc/core/service.ts";
 import type { RuledUnaryMethod } from "../access/method-rules.ts";
 
 export function withFailpoints(method: RuledUnaryMethod): RuledUnaryMethod {

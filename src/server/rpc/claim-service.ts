@@ -1,6 +1,6 @@
 /** The methods of `tsoracle.node.v1` for claims and sessions. */
-import { epochParts } from "../../base/epoch.ts";
-import { OVERLOAD } from "../../base/released-wording.ts";
+import { epochParts } from "../../lib/base/epoch.ts";
+import { OVERLOAD } from "../../lib/base/released-wording.ts";
 import {
   ClaimSeqRequest,
   ClaimSeqResponse,
@@ -10,8 +10,8 @@ import {
   ListClaimsResponse,
   OpenSessionRequest,
   OpenSessionResponse,
-} from "../../gen/tsoracle/node/v1/node.ts";
-import { Status } from "../../grpc/core/status.ts";
+} from "../../lib/gen/tsoracle/node/v1/node.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
 import { READ_KEY, type RuledUnaryMethod } from "../access/method-rules.ts";
 import { ClaimPages } from "../listing/claim-pages.ts";
 import { resolvePageSize } from "../listing/page-size.ts";

@@ -1,7 +1,7 @@
 /** GetSeq, the second most frequent call. The usual form of its request is decoded by hand. */
-import { epochParts } from "../../base/epoch.ts";
-import { GetSeqRequest, GetSeqResponse } from "../../gen/tsoracle/v1/tso.ts";
-import type { UnaryCall } from "../../grpc/core/service.ts";
+import { epochParts } from "../../lib/base/epoch.ts";
+import { GetSeqRequest, GetSeqResponse } from "../../lib/gen/tsoracle/v1/tso.ts";
+import type { UnaryCall } from "../../lib/grpc/core/service.ts";
 import { blockStart } from "../../oracle/rules/blocks.ts";
 import { forbidsTaking, type RuledUnaryMethod } from "../access/method-rules.ts";
 import { User } from "../access/user.ts";

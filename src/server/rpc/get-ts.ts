@@ -2,9 +2,9 @@
  * GetTs. Its messages are encoded and decoded by hand, because the generated code would dominate
  * the cost of a call.
  */
-import { epochParts } from "../../base/epoch.ts";
-import { GetTsRequest, GetTsResponse } from "../../gen/tsoracle/v1/tso.ts";
-import type { UnaryCall } from "../../grpc/core/service.ts";
+import { epochParts } from "../../lib/base/epoch.ts";
+import { GetTsRequest, GetTsResponse } from "../../lib/gen/tsoracle/v1/tso.ts";
+import type { UnaryCall } from "../../lib/grpc/core/service.ts";
 import type { Grant } from "../../oracle/rules/allocator.ts";
 import type { RuledUnaryMethod } from "../access/method-rules.ts";
 import { User } from "../access/user.ts";

@@ -13,12 +13,12 @@ import {
   FORWARDED_USER_HEADER,
   type UnaryCall,
   type UnaryMethod,
-} from "../../grpc/core/service.ts";
-import type { Status } from "../../grpc/core/status.ts";
-import { readCertificate } from "../../grpc/remote.ts";
-import { bareHost } from "../../net/host.ts";
-import { isLoopbackHost } from "../../net/loopback.ts";
-import { runDetached } from "../../platform/context.ts";
+} from "../../lib/grpc/core/service.ts";
+import type { Status } from "../../lib/grpc/core/status.ts";
+import { readCertificate } from "../../lib/grpc/remote.ts";
+import { bareHost } from "../../lib/net/host.ts";
+import { isLoopbackHost } from "../../lib/net/loopback.ts";
+import { runDetached } from "../../lib/platform/context.ts";
 
 /** @throws Error if `server` already has one of the methods. */
 export function mountOnGrpcJs(

@@ -4,9 +4,9 @@ import {
   HealthCheckResponse,
   HealthListRequest,
   HealthListResponse,
-} from "../../gen/grpc/health/v1/health.ts";
-import type { Method, ServerStream, ServerStreamEvents } from "../../grpc/core/service.ts";
-import { Status } from "../../grpc/core/status.ts";
+} from "../../lib/gen/grpc/health/v1/health.ts";
+import type { Method, ServerStream, ServerStreamEvents } from "../../lib/grpc/core/service.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
 import { failed, ok } from "../shared/answer.ts";
 import { type HealthStates, SERVICE_NAMES, type Watcher } from "./health.ts";
 import { strictly } from "./request.ts";

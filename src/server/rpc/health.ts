@@ -1,13 +1,13 @@
 /** The states that `grpc.health.v1` reports, and the callers that watch them. */
 
-import { OVERLOAD } from "../../base/released-wording.ts";
+import { OVERLOAD } from "../../lib/base/released-wording.ts";
 import {
   HealthCheckResponse,
   HealthCheckResponse_ServingStatus,
-} from "../../gen/grpc/health/v1/health.ts";
-import type { ServerStream } from "../../grpc/core/service.ts";
-import { Status } from "../../grpc/core/status.ts";
-import type { ServerTimers } from "../../platform/timers.ts";
+} from "../../lib/gen/grpc/health/v1/health.ts";
+import type { ServerStream } from "../../lib/grpc/core/service.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
+import type { ServerTimers } from "../../lib/platform/timers.ts";
 import { encode } from "./unary.ts";
 
 export type Health = HealthCheckResponse_ServingStatus;

@@ -1,14 +1,14 @@
 /** The methods of `tsoracle.node.v1` for leases. */
-import { epochParts } from "../../base/epoch.ts";
-import { OVERLOAD } from "../../base/released-wording.ts";
+import { epochParts } from "../../lib/base/epoch.ts";
+import { OVERLOAD } from "../../lib/base/released-wording.ts";
 import {
   AcquireExclusiveLeaseRequest,
   AcquireExclusiveLeaseResponse,
   type Lease,
   ListLeasesRequest,
   ListLeasesResponse,
-} from "../../gen/tsoracle/node/v1/node.ts";
-import { Status } from "../../grpc/core/status.ts";
+} from "../../lib/gen/tsoracle/node/v1/node.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
 import { HOLD_LEASE, type RuledUnaryMethod } from "../access/method-rules.ts";
 import type { User } from "../access/user.ts";
 import { resolvePageSize } from "../listing/page-size.ts";

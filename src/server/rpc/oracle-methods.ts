@@ -1,4 +1,4 @@
-import { VERSION } from "../../base/version.ts";
+import { VERSION } from "../../lib/base/version.ts";
 import type { RuledUnaryMethod } from "../access/method-rules.ts";
 import type { Serving } from "../requests/serving.ts";
 import { nodeMethods } from "./node-service.ts";

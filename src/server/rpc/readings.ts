@@ -1,10 +1,10 @@
 /** A server's counters and measurements since it started. */
 
-import type { Epoch } from "../../base/epoch.ts";
-import type { DiskReadings, Histogram, RecentValues } from "../../base/measures.ts";
-import type { Listener } from "../../grpc/listener.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
+import type { DiskReadings, Histogram, RecentValues } from "../../lib/base/measures.ts";
+import type { Listener } from "../../lib/grpc/listener.ts";
+import { type CertificateExpiry, listExpiries } from "../../lib/net/expiry.ts";
 import type { LogStatus } from "../../log-status.ts";
-import { type CertificateExpiry, listExpiries } from "../../net/expiry.ts";
 import { ANSWERS_MAX } from "../../oracle/rules/claims/rules.ts";
 import type { StoreStatus } from "../../oracle/store-status.ts";
 import type { AccessRefusals } from "../access/control.ts";

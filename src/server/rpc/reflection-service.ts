@@ -3,13 +3,17 @@
  * The descriptors are generated from `proto/`.
  */
 
-import { PROTO_FILES, type ProtoFile } from "../../gen/descriptors.ts";
+import { PROTO_FILES, type ProtoFile } from "../../lib/gen/descriptors.ts";
 import {
   ServerReflectionRequest,
   ServerReflectionResponse,
-} from "../../gen/grpc/reflection/v1/reflection.ts";
-import type { ServerStream, ServerStreamEvents, StreamMethod } from "../../grpc/core/service.ts";
-import { Status } from "../../grpc/core/status.ts";
+} from "../../lib/gen/grpc/reflection/v1/reflection.ts";
+import type {
+  ServerStream,
+  ServerStreamEvents,
+  StreamMethod,
+} from "../../lib/grpc/core/service.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
 import { strictly } from "./request.ts";
 import { encode } from "./unary.ts";
 

@@ -1,6 +1,6 @@
 import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
-import { decodeUtf8Strict } from "../../base/encoding/bytes.ts";
-import { messageOf } from "../../base/errors.ts";
+import { decodeUtf8Strict } from "../../lib/base/encoding/bytes.ts";
+import { messageOf } from "../../lib/base/errors.ts";
 
 /** A decoded request, or the reason why it cannot be decoded. */
 export type Received<T> =

@@ -1,10 +1,10 @@
 /** Builds the response to `Status`. */
-import { epochParts } from "../../base/epoch.ts";
+import { epochParts } from "../../lib/base/epoch.ts";
 import {
   type LogStatus as LogMessage,
   type StatusResponse,
   StatusResponse_Role,
-} from "../../gen/tsoracle/node/v1/node.ts";
+} from "../../lib/gen/tsoracle/node/v1/node.ts";
 import { checkCertificate } from "../findings/certificates.ts";
 import type { Finding, FindingCode } from "../findings/finding.ts";
 import type { Serving } from "../requests/serving.ts";

@@ -2,8 +2,8 @@
  * `tsoracle.v1.TsoService`. Statuses, messages and the order of checks are fixed by
  * `docs/reference/grpc.md`.
  */
-import { epochParts } from "../../base/epoch.ts";
-import { LEASE_WORDS } from "../../base/released-wording.ts";
+import { epochParts } from "../../lib/base/epoch.ts";
+import { LEASE_WORDS } from "../../lib/base/released-wording.ts";
 import {
   AcquireLeaseRequest,
   AcquireLeaseResponse,
@@ -17,8 +17,8 @@ import {
   ReleaseLeaseResponse,
   RenewLeaseRequest,
   RenewLeaseResponse,
-} from "../../gen/tsoracle/v1/tso.ts";
-import { Status } from "../../grpc/core/status.ts";
+} from "../../lib/gen/tsoracle/v1/tso.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
 import { blockStart } from "../../oracle/rules/blocks.ts";
 import { ANY_USER, HOLD_LEASE, type RuledUnaryMethod, TAKE_ALL } from "../access/method-rules.ts";
 import { UNRESTRICTED } from "../access/user.ts";

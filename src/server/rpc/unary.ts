@@ -1,7 +1,7 @@
 /** Builds a unary method from a decoder, an encoder and a handler. */
 import { BinaryWriter } from "@bufbuild/protobuf/wire";
-import type { Caller, UnaryCall, UnaryMethod } from "../../grpc/core/service.ts";
-import { Status } from "../../grpc/core/status.ts";
+import type { Caller, UnaryCall, UnaryMethod } from "../../lib/grpc/core/service.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
 import type { Rule, RuledUnaryMethod } from "../access/method-rules.ts";
 import { User } from "../access/user.ts";
 import type { HeldRequest } from "../requests/held-requests.ts";

@@ -1,17 +1,17 @@
 /** The result of an RPC: a value, or one of the gRPC statuses in `docs/reference/grpc.md`. */
-import { type Epoch, epochParts } from "../../base/epoch.ts";
-import { unreachable } from "../../base/invariant.ts";
-import { LEADER_HINT_TRAILER } from "../../base/leader-hint.ts";
+import { type Epoch, epochParts } from "../../lib/base/epoch.ts";
+import { unreachable } from "../../lib/base/invariant.ts";
+import { LEADER_HINT_TRAILER } from "../../lib/base/leader-hint.ts";
 import {
   LEASE_WORDS,
   NOT_LEADER,
   OUTCOME_UNKNOWN,
   OVERLOAD,
   STORE_UNAVAILABLE,
-} from "../../base/released-wording.ts";
-import { LeaderHint } from "../../gen/tsoracle/v1/tso.ts";
-import type { Field } from "../../grpc/core/service.ts";
-import { Status } from "../../grpc/core/status.ts";
+} from "../../lib/base/released-wording.ts";
+import { LeaderHint } from "../../lib/gen/tsoracle/v1/tso.ts";
+import type { Field } from "../../lib/grpc/core/service.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
 import type { Submitted } from "../../oracle/driver.ts";
 import { adviseOnLimit, type Deployment } from "../../oracle/limit-options.ts";
 import type { Refusal } from "../../oracle/rules/refusal.ts";

@@ -1,4 +1,4 @@
-import type { ServerTimers } from "../../platform/timers.ts";
+import type { ServerTimers } from "../../lib/platform/timers.ts";
 
 /** The default for the longest slice of work, in ms. */
 const SLICE_MS = 0.05;

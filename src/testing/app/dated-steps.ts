@@ -1,6 +1,6 @@
 /** Generates commands between which the clock jumps, for `checkMachine`. */
 import type * as FastCheck from "fast-check";
-import { unreachable } from "../../base/invariant.ts";
+import { unreachable } from "../../lib/base/invariant.ts";
 import { START_MS, STEP_MS } from "../environment.ts";
 import type { Step } from "./replicas.ts";
 

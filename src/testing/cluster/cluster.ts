@@ -2,8 +2,8 @@
  * Runs nodes, their disks and the network between them in virtual time. The cluster executes the
  * actions of each turn and schedules the resulting events. Observers check the nodes.
  */
-import type { NodeId } from "../../base/ids.ts";
-import { createPrng, type Prng } from "../../base/prng.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
+import { createPrng, type Prng } from "../../lib/base/prng.ts";
 import type { Leadership } from "../../log.ts";
 import type { Configuration } from "../../paxos/core/model/configuration.ts";
 import type { DiskRoom } from "../../paxos/core/model/effects.ts";

@@ -1,6 +1,6 @@
 /** Records which command was running when a user's code threw. */
 
-import { messageOf } from "../../base/errors.ts";
+import { messageOf } from "../../lib/base/errors.ts";
 import { Violation } from "./observed.ts";
 
 /** `simulateMachine` removes this wrapper, so that its failure's `cause` is the user's own error. */

@@ -3,8 +3,8 @@
  * state is what would survive a power cut. It checks every batch against the stored log, so that an
  * invalid write fails immediately instead of at the next start.
  */
-import { type NodeId, type Slot, slot } from "../../base/ids.ts";
-import { createPrng, type Prng } from "../../base/prng.ts";
+import { type NodeId, type Slot, slot } from "../../lib/base/ids.ts";
+import { createPrng, type Prng } from "../../lib/base/prng.ts";
 import type { Configuration } from "../../paxos/core/model/configuration.ts";
 import type { DiskRoom, OriginRun, Recovered } from "../../paxos/core/model/effects.ts";
 import { continues, type Entry } from "../../paxos/core/model/entry.ts";

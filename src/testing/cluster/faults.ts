@@ -3,8 +3,8 @@
  * survive: no disk loses an acknowledged write, and a copied disk runs only while all peers know
  * the original. A run can be replayed from all or part of its list of faults.
  */
-import { invalidOption } from "../../base/errors.ts";
-import { createPrng, type Prng } from "../../base/prng.ts";
+import { invalidOption } from "../../lib/base/errors.ts";
+import { createPrng, type Prng } from "../../lib/base/prng.ts";
 import type { RequestNumber } from "../../paxos/core/model/effects.ts";
 import type { Cluster, SimulatedNode } from "./cluster.ts";
 import type { Fault, FaultKind, ScheduledFault } from "./fault.ts";

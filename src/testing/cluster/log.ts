@@ -2,9 +2,9 @@
  * The `ReplicatedLog` of a simulated process, for servers and applications in that process. Each
  * call becomes an input of the process, whose turns settle the promises.
  */
-import type { Epoch } from "../../base/epoch.ts";
-import { OracleError } from "../../base/errors.ts";
-import { Watched } from "../../base/watched.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
+import { OracleError } from "../../lib/base/errors.ts";
+import { Watched } from "../../lib/base/watched.ts";
 import type { Leadership, ProposalOutcome, ReplicatedLog } from "../../log.ts";
 import type { RequestNumber } from "../../paxos/core/model/effects.ts";
 import type { Answered, Settled, TurnInput } from "../../paxos/turn/actions.ts";

@@ -1,4 +1,4 @@
-import type { Prng } from "../../base/prng.ts";
+import type { Prng } from "../../lib/base/prng.ts";
 import type { AppliedAt, StateMachine } from "../../log.ts";
 
 /** The state machine that `simulateMachine` replicates: the user's, alone or in an envelope. */

@@ -2,8 +2,8 @@
  * Membership changes in a simulated cluster, as an operator would make them, and the failures that
  * occur during them.
  */
-import type { NodeId } from "../../base/ids.ts";
-import type { Prng } from "../../base/prng.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
+import type { Prng } from "../../lib/base/prng.ts";
 import type { Configuration, Member, MemberChange } from "../../paxos/core/model/configuration.ts";
 import type { RequestNumber } from "../../paxos/core/model/effects.ts";
 import type { Cluster } from "./cluster.ts";

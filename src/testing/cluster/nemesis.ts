@@ -3,7 +3,7 @@
  * is several faults timed to test one rule of the protocol. The nemesis reads which nodes are
  * leading or down, but changes nothing itself.
  */
-import { createPrng, type Prng } from "../../base/prng.ts";
+import { createPrng, type Prng } from "../../lib/base/prng.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Fault, FaultKind, FaultSettings, ScheduledFault } from "./fault.ts";
 import { drawChange } from "./members.ts";

@@ -2,7 +2,7 @@
  * A network that loses, duplicates, delays and reorders messages. It knows only the length and
  * the lane of a message. All times are microseconds of virtual time.
  */
-import type { Prng } from "../../base/prng.ts";
+import type { Prng } from "../../lib/base/prng.ts";
 import type { Lane } from "../../paxos/transport/transport.ts";
 
 export interface NetworkSettings {

@@ -2,7 +2,7 @@
  * The observers of a simulated cluster. They see and check the state of all nodes, and do not
  * influence the run.
  */
-import type { NodeId, Slot } from "../../base/ids.ts";
+import type { NodeId, Slot } from "../../lib/base/ids.ts";
 import type { Ballot } from "../../paxos/core/model/ballot.ts";
 import type { RequestNumber } from "../../paxos/core/model/effects.ts";
 import type { Entry } from "../../paxos/core/model/entry.ts";

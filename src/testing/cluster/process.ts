@@ -2,9 +2,9 @@
  * A process of a simulated node, from startup to exit. Inputs that arrive while it is paused wait
  * until it resumes. Most ticks during a pause are lost, as with a real process's timers.
  */
-import type { Epoch } from "../../base/epoch.ts";
-import type { NodeId } from "../../base/ids.ts";
-import { createPrng, type Prng } from "../../base/prng.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
+import { createPrng, type Prng } from "../../lib/base/prng.ts";
 import type { StateMachine } from "../../log.ts";
 import type { PaxosMessage } from "../../paxos/core/model/messages.ts";
 import type { CoreOptions } from "../../paxos/core/model/options.ts";

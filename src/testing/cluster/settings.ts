@@ -4,7 +4,7 @@
  * with the heartbeat interval. Disks and links are faster than a heartbeat, so that much happens in
  * a run, except in the profile `slow`.
  */
-import { createPrng, type Prng } from "../../base/prng.ts";
+import { createPrng, type Prng } from "../../lib/base/prng.ts";
 import { RECORD_OVERHEAD } from "../../paxos/core/model/entry.ts";
 import type { CoreOptions } from "../../paxos/core/model/options.ts";
 import type { DiskSettings } from "./disk.ts";

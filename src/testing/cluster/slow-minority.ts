@@ -1,5 +1,5 @@
 /** The phase of a run in which a minority, including the leader, is behind a slow link (rule T4). */
-import type { Prng } from "../../base/prng.ts";
+import type { Prng } from "../../lib/base/prng.ts";
 import type { Cluster } from "./cluster.ts";
 import { Violation } from "./observed.ts";
 

@@ -4,7 +4,7 @@
  * Finished snapshots are on the disk and survive a crash, but staged ones do not.
  */
 import { createHash } from "node:crypto";
-import type { Prng } from "../../base/prng.ts";
+import type { Prng } from "../../lib/base/prng.ts";
 import type { SnapshotMeta } from "../../paxos/core/model/snapshot.ts";
 import type { Capture, TurnInput } from "../../paxos/turn/actions.ts";
 import type { SnapshotWork } from "../../paxos/turn/snapshot-transfer.ts";

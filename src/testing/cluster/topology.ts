@@ -1,5 +1,5 @@
 /** Which nodes can send to which others, for each named topology. */
-import type { Prng } from "../../base/prng.ts";
+import type { Prng } from "../../lib/base/prng.ts";
 
 export const TOPOLOGIES = [
   "full",

@@ -3,8 +3,8 @@
  * servers. When a response or a timer settles a promise, all code that awaits it runs before the
  * next event of the simulation. Therefore the same seed gives the same run.
  */
-import { isError, messageOf } from "../../base/errors.ts";
-import { soon } from "../../platform/timers.ts";
+import { isError, messageOf } from "../../lib/base/errors.ts";
+import { soon } from "../../lib/platform/timers.ts";
 import type { Cluster } from "./cluster.ts";
 import type { ClusterUsers, Run, RunReport } from "./run.ts";
 

@@ -3,10 +3,10 @@
  * through the leader, and time out when a response takes too long. They record every request and
  * its result, and `operations` returns that history for the linearizability checker.
  */
-import type { Prng } from "../../base/prng.ts";
-import type { KeyOperation } from "../../checkers/linearizability.ts";
+import type { Prng } from "../../lib/base/prng.ts";
 import type { RequestNumber } from "../../paxos/core/model/effects.ts";
 import type { Answered, Settled } from "../../paxos/turn/actions.ts";
+import type { KeyOperation } from "../checkers/linearizability.ts";
 import type { Cluster } from "./cluster.ts";
 import { encodeCommand, ListMachine } from "./machine.ts";
 import { drawBetween } from "./network.ts";

@@ -1,7 +1,7 @@
 /** The test type and the assertions that the conformance suites share. */
 import assert from "node:assert/strict";
 import { inspect, isDeepStrictEqual } from "node:util";
-import { messageOf, OracleError } from "../../base/errors.ts";
+import { messageOf, OracleError } from "../../lib/base/errors.ts";
 
 /**
  * Compares strictly and deeply, and fails with "<what>: expected ..., got ...". On some versions of

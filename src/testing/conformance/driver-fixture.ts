@@ -1,6 +1,6 @@
 /** The driver of one conformance test, its leadership subscription, and the commands it is sent. */
 import assert from "node:assert/strict";
-import type { Epoch } from "../../base/epoch.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
 import type {
   ConsensusDriver,
   OracleView,

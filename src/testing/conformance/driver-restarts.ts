@@ -1,8 +1,8 @@
 /** The driver tests in which the process restarts, or another node takes over. */
 
 import assert from "node:assert/strict";
-import type { Epoch } from "../../base/epoch.ts";
-import { bindFormatCheck } from "../../base/member-checks.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
+import { bindFormatCheck } from "../../lib/base/member-checks.ts";
 import { DEFAULT_LIMITS, type OracleLimits } from "../../oracle/rules/limits.ts";
 import { assertEqual } from "./assertions.ts";
 import {

@@ -4,9 +4,9 @@
  */
 import assert from "node:assert/strict";
 import { setImmediate as turn } from "node:timers/promises";
-import { decodeUtf8Strict, encodeUtf8 } from "../../base/encoding/bytes.ts";
-import { EPOCH_ZERO, type Epoch } from "../../base/epoch.ts";
-import { messageOf } from "../../base/errors.ts";
+import { decodeUtf8Strict, encodeUtf8 } from "../../lib/base/encoding/bytes.ts";
+import { EPOCH_ZERO, type Epoch } from "../../lib/base/epoch.ts";
+import { messageOf } from "../../lib/base/errors.ts";
 import type { Leadership, ProposalOutcome, ReplicatedLog } from "../../log.ts";
 import {
   type LogPower,

@@ -1,7 +1,7 @@
 /** The log tests in which the leader changes because it is deposed, isolated or restarted. */
 import assert from "node:assert/strict";
 import { setImmediate as turn } from "node:timers/promises";
-import { EPOCH_ZERO, type Epoch } from "../../base/epoch.ts";
+import { EPOCH_ZERO, type Epoch } from "../../lib/base/epoch.ts";
 import type { Leadership } from "../../log.ts";
 import { assertEqual } from "./assertions.ts";
 import type { LogFixture, LogTest } from "./log-fixture.ts";

@@ -3,9 +3,9 @@
  * of the `StateMachine` contract by the log.
  */
 import { setImmediate as turn } from "node:timers/promises";
-import { decodeUtf8Strict, encodeUtf8 } from "../../base/encoding/bytes.ts";
-import { EPOCH_ZERO, type Epoch, epoch } from "../../base/epoch.ts";
-import { type Slot, slot } from "../../base/ids.ts";
+import { decodeUtf8Strict, encodeUtf8 } from "../../lib/base/encoding/bytes.ts";
+import { EPOCH_ZERO, type Epoch, epoch } from "../../lib/base/epoch.ts";
+import { type Slot, slot } from "../../lib/base/ids.ts";
 import type { AppliedAt, Prepared, RestoreSink, SnapshotView, StateMachine } from "../../log.ts";
 
 export interface RecordedEntry {

@@ -5,10 +5,10 @@
 
 import assert from "node:assert/strict";
 import { setImmediate as turn } from "node:timers/promises";
-import { encodeUtf8 } from "../../base/encoding/bytes.ts";
-import { epoch } from "../../base/epoch.ts";
-import { isError } from "../../base/errors.ts";
-import { bindChannelCheck } from "../../base/member-checks.ts";
+import { encodeUtf8 } from "../../lib/base/encoding/bytes.ts";
+import { epoch } from "../../lib/base/epoch.ts";
+import { isError } from "../../lib/base/errors.ts";
+import { bindChannelCheck } from "../../lib/base/member-checks.ts";
 import type { Leadership } from "../../log.ts";
 import { assertEqual, assertRejection } from "./assertions.ts";
 import { LogFixture, type LogTest } from "./log-fixture.ts";

@@ -1,6 +1,6 @@
 /** The places and open storages of one conformance test. */
 import assert from "node:assert/strict";
-import type { NodeId } from "../../base/ids.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
 import type { LogStorage } from "../../paxos/storage/log-storage.ts";
 import { type BatchPlan, formAlone, type LogHistory } from "./storage-batches.ts";
 

@@ -3,7 +3,7 @@
  * roles that span several events. The page embeds the data as JSON. Events refer to each other by
  * their index in `events`.
  */
-import { unreachable } from "../../base/invariant.ts";
+import { unreachable } from "../../lib/base/invariant.ts";
 import { formatBallot } from "../../paxos/core/model/ballot.ts";
 import type { TracedImage, TracedRole, TracedState, TraceEvent } from "../cluster/trace/trace.ts";
 import { traceWords } from "./trace-text.ts";

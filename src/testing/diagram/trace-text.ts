@@ -4,8 +4,8 @@
  */
 
 import { types } from "node:util";
-import { isBytes } from "../../base/encoding/bytes.ts";
-import { unreachable } from "../../base/invariant.ts";
+import { isBytes } from "../../lib/base/encoding/bytes.ts";
+import { unreachable } from "../../lib/base/invariant.ts";
 import { formatBallot } from "../../paxos/core/model/ballot.ts";
 import type { TraceEvent } from "../cluster/trace/trace.ts";
 

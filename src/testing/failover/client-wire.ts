@@ -14,11 +14,11 @@ import type {
   Reply,
   Transport,
 } from "../../client/connection/transport.ts";
-import type { CallEnd } from "../../grpc/core/client-call.ts";
-import type { Caller, Field, UnaryCall, UnaryMethod } from "../../grpc/core/service.ts";
-import { Status } from "../../grpc/core/status.ts";
-import type { Endpoint } from "../../net/endpoint.ts";
-import type { PeerTimers } from "../../platform/timers.ts";
+import type { CallEnd } from "../../lib/grpc/core/client-call.ts";
+import type { Caller, Field, UnaryCall, UnaryMethod } from "../../lib/grpc/core/service.ts";
+import { Status } from "../../lib/grpc/core/status.ts";
+import type { Endpoint } from "../../lib/net/endpoint.ts";
+import type { PeerTimers } from "../../lib/platform/timers.ts";
 import type { VirtualProcess } from "./virtual-process.ts";
 
 /** A node that accepts client connections. */

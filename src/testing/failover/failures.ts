@@ -3,8 +3,8 @@ import {
   FAILPOINT_SITES,
   type FailpointName,
   type FailpointSite,
-} from "../../base/failpoint-sites.ts";
-import type { FailpointResult } from "../../base/failpoints.ts";
+} from "../../lib/base/failpoint-sites.ts";
+import type { FailpointResult } from "../../lib/base/failpoints.ts";
 import { canWait, createFailureError } from "../failpoints/arm.ts";
 import type { FailurePlan, ScheduledFailure } from "../failpoints/schedule.ts";
 import type { VirtualProcess } from "./virtual-process.ts";

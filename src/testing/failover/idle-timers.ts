@@ -1,5 +1,5 @@
 import { AsyncResource } from "node:async_hooks";
-import { type PeerTimers, soon, type Timers, waitWith } from "../../platform/timers.ts";
+import { type PeerTimers, soon, type Timers, waitWith } from "../../lib/platform/timers.ts";
 
 interface Timer {
   readonly at: number;

@@ -4,20 +4,20 @@
  */
 
 import { inspect, types } from "node:util";
-import { invalidOption, messageOf, OracleError } from "../../base/errors.ts";
-import type { FailpointName } from "../../base/failpoint-sites.ts";
-import { createPrng, type Prng } from "../../base/prng.ts";
 import type { ClientOptions } from "../../client/options.ts";
 import { OracleClient } from "../../client/oracle-client.ts";
 import type { ClientWorld } from "../../client/routing/retry.ts";
-import { type Caller, TRUSTED_CALLER, type UnaryMethod } from "../../grpc/core/service.ts";
+import { invalidOption, messageOf, OracleError } from "../../lib/base/errors.ts";
+import type { FailpointName } from "../../lib/base/failpoint-sites.ts";
+import { createPrng, type Prng } from "../../lib/base/prng.ts";
+import { type Caller, TRUSTED_CALLER, type UnaryMethod } from "../../lib/grpc/core/service.ts";
+import { DAY_MS } from "../../lib/platform/format.ts";
+import type { PeerTimers } from "../../lib/platform/timers.ts";
 import type { StateMachine } from "../../log.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import type { PaxosNode } from "../../paxos/node/node.ts";
 import { MemoryNetwork } from "../../paxos/transport/memory.ts";
 import type { OpenTransport } from "../../paxos/transport/transport.ts";
-import { DAY_MS } from "../../platform/format.ts";
-import type { PeerTimers } from "../../platform/timers.ts";
 import type { Serving } from "../../server/requests/serving.ts";
 import { createOracleMethods } from "../../server/rpc/oracle-methods.ts";
 import type { ArmedFailures } from "../failpoints/arm.ts";

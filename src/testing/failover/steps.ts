@@ -2,7 +2,7 @@
  * The steps of a simulated failover, as data and as text. A failing test prints the text, which
  * `simulateFailover` replays.
  */
-import { OracleError } from "../../base/errors.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 import { formatFailures, parseFailures, type ScheduledFailure } from "../failpoints/schedule.ts";
 import { CALL_KINDS, type CallKind } from "./callers.ts";
 

@@ -4,10 +4,10 @@
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import { FAILPOINT_SITES, type FailpointName } from "../../base/failpoint-sites.ts";
-import { armFailpoint, type FailpointResult } from "../../base/failpoints.ts";
-import { captureContext, keepWhenDetached, runDetached } from "../../platform/context.ts";
-import type { PeerTimers } from "../../platform/timers.ts";
+import { FAILPOINT_SITES, type FailpointName } from "../../lib/base/failpoint-sites.ts";
+import { armFailpoint, type FailpointResult } from "../../lib/base/failpoints.ts";
+import { captureContext, keepWhenDetached, runDetached } from "../../lib/platform/context.ts";
+import type { PeerTimers } from "../../lib/platform/timers.ts";
 
 /** Decides what happens when a process reaches a failpoint. */
 export type Visit = (

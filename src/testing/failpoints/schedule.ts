@@ -2,14 +2,14 @@
  * Failure schedules, which specify the failure to inject at each failpoint and when to inject it. A
  * schedule is a list or a string. A `FailurePlan` consults it whenever a failpoint is reached.
  */
-import { OracleError } from "../../base/errors.ts";
+import { OracleError } from "../../lib/base/errors.ts";
 import {
   FAILPOINT_SITES,
   type FailpointAction,
   type FailpointName,
   type FailpointSite,
-} from "../../base/failpoint-sites.ts";
-import { createPrng, type Prng } from "../../base/prng.ts";
+} from "../../lib/base/failpoint-sites.ts";
+import { createPrng, type Prng } from "../../lib/base/prng.ts";
 
 /** A failure to inject. Without `nth` or `chance`, it happens every time the site is reached. */
 export interface ScheduledFailure {

@@ -3,10 +3,10 @@
  * identifies a request. All copies of a request must receive the same blocks.
  */
 
-import { type ClaimedBlock, checkClaims, type RefusedClaim } from "../../checkers/claims.ts";
-import type { Answered } from "../../checkers/oracle.ts";
-import { checkSequence, type SequenceRequest } from "../../checkers/sequences.ts";
 import type { OracleView } from "../../oracle/driver.ts";
+import { type ClaimedBlock, checkClaims, type RefusedClaim } from "../checkers/claims.ts";
+import type { Answered } from "../checkers/oracle.ts";
+import { checkSequence, type SequenceRequest } from "../checkers/sequences.ts";
 
 export interface ClaimHistoryOptions {
   /** The sequences that are used only by the requests in this history. */

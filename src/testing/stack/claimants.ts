@@ -5,10 +5,10 @@
  * the oracle's mistakes.
  */
 
-import type { Prng } from "../../base/prng.ts";
-import type { Answered } from "../../checkers/oracle.ts";
+import type { Prng } from "../../lib/base/prng.ts";
 import type { SequenceGroup } from "../../oracle/rules/blocks.ts";
 import type { ClaimAnswer, ClaimRequest } from "../../oracle/rules/claims/commands.ts";
+import type { Answered } from "../checkers/oracle.ts";
 import { type Call, mayHaveTakenEffect } from "../oracle-callers.ts";
 import { ClaimHistory } from "./claim-history.ts";
 import { START_MS, type StackTime } from "./clock.ts";

@@ -3,8 +3,8 @@
  * while the node is down.
  */
 
-import type { Prng } from "../../base/prng.ts";
-import { HOUR_MS } from "../../platform/format.ts";
+import type { Prng } from "../../lib/base/prng.ts";
+import { HOUR_MS } from "../../lib/platform/format.ts";
 import type { Cluster } from "../cluster/cluster.ts";
 
 export const CLOCKS = ["steady", "skewed", "frozen", "wild"] as const;

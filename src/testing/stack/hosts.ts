@@ -4,10 +4,10 @@
  * first.
  */
 
-import type { NodeId } from "../../base/ids.ts";
-import { silentLogger } from "../../base/logger.ts";
-import { FORMATS } from "../../base/member-formats.ts";
-import { createPrng, type Prng } from "../../base/prng.ts";
+import type { NodeId } from "../../lib/base/ids.ts";
+import { silentLogger } from "../../lib/base/logger.ts";
+import { FORMATS } from "../../lib/base/member-formats.ts";
+import { createPrng, type Prng } from "../../lib/base/prng.ts";
 import type { Leadership } from "../../log.ts";
 import type { GivenLimits } from "../../oracle/rules/limits.ts";
 import { MemberChannels } from "../../paxos/node/member-channels.ts";

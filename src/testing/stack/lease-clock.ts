@@ -1,13 +1,13 @@
 /** Records the lease clock that the leaders of a simulated stack store, for its checker. */
 
-import type { Epoch } from "../../base/epoch.ts";
-import { bindFormatCheck } from "../../base/member-checks.ts";
-import { checkLeaseClock, type LeaseClockReading } from "../../checkers/lease-clock.ts";
 import { frameCodec } from "../../envelope/frame.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
+import { bindFormatCheck } from "../../lib/base/member-checks.ts";
 import type { ConsensusDriver } from "../../oracle/driver.ts";
 import { commandCodec } from "../../oracle/rules/codec.ts";
 import type { OracleCommand } from "../../oracle/rules/command.ts";
 import type { OracleState } from "../../oracle/rules/state.ts";
+import { checkLeaseClock, type LeaseClockReading } from "../checkers/lease-clock.ts";
 
 /** An entry that was applied. */
 export interface AppliedEntry {

@@ -3,7 +3,15 @@
  * the oracle grants in the same entry. Customers are added by separate entries, so whether an
  * invoice is accepted depends on what was applied before it.
  */
-import { createCodec, list, record, text, u64, union, whole } from "../../base/encoding/shape.ts";
+import {
+  createCodec,
+  list,
+  record,
+  text,
+  u64,
+  union,
+  whole,
+} from "../../lib/base/encoding/shape.ts";
 import type { AppliedAt, Prepared, RestoreSink, SnapshotView, StateMachine } from "../../log.ts";
 import { blockStarts } from "../../oracle/blocks.ts";
 

@@ -3,10 +3,11 @@
  * every entry that all nodes have equal states, and that every invoice number that the oracle has
  * granted belongs to an invoice in the ledger.
  */
-import type { Epoch } from "../../base/epoch.ts";
-import type { Slot } from "../../base/ids.ts";
+
 import { envelope } from "../../envelope/envelope.ts";
 import { entryOutcomeCodec, frameCodec } from "../../envelope/frame.ts";
+import type { Epoch } from "../../lib/base/epoch.ts";
+import type { Slot } from "../../lib/base/ids.ts";
 import type { AppliedAt } from "../../log.ts";
 import { commandCodec, formatOf, outcomeCodec } from "../../oracle/rules/codec.ts";
 import { LIMIT_NAMES, type OracleLimits } from "../../oracle/rules/limits.ts";

@@ -2,7 +2,7 @@
  * The orders of an application's clients. Each requests one invoice, whose numbers the oracle
  * grants in the same log entry. The orders are checked against a node's final invoices.
  */
-import type { Channel, CompoundOutcome } from "../../channels/channel.ts";
+import type { Channel, CompoundOutcome } from "../../envelope/channel.ts";
 import { takeBlocks } from "../../oracle/blocks.ts";
 import { INVOICE_KEY, type Invoice, invoiceCodec, ledgerCommandCodec } from "./ledger.ts";
 

@@ -4,10 +4,10 @@
  * must not depend on the rules for sessions, or it could repeat the oracle's mistakes.
  */
 
-import type { Prng } from "../../base/prng.ts";
-import type { Answered } from "../../checkers/oracle.ts";
+import type { Prng } from "../../lib/base/prng.ts";
 import type { SequenceGroup } from "../../oracle/rules/blocks.ts";
 import type { ClaimAnswer } from "../../oracle/rules/claims/commands.ts";
+import type { Answered } from "../checkers/oracle.ts";
 import { type Call, mayHaveTakenEffect } from "../oracle-callers.ts";
 import { ClaimHistory } from "./claim-history.ts";
 import type { StackTime } from "./clock.ts";

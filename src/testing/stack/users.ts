@@ -3,8 +3,8 @@
  * invoices whose numbers come from it. They may pick the wrong node as the leader, call paused
  * nodes, and time out. The checkers validate their responses.
  */
-import type { Slot } from "../../base/ids.ts";
-import type { Prng } from "../../base/prng.ts";
+import type { Slot } from "../../lib/base/ids.ts";
+import type { Prng } from "../../lib/base/prng.ts";
 import type { Leadership } from "../../log.ts";
 import { differingLimit, type OracleLimits } from "../../oracle/rules/limits.ts";
 import type { Settled, Answered as TurnAnswered } from "../../paxos/turn/actions.ts";

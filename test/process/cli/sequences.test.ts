@@ -2,8 +2,8 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
-import { epoch } from "../../../src/base/epoch.ts";
 import { OracleClient } from "../../../src/client/index.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
 import { addressOf, granted, serve as serveHere } from "../../support/oracle/served.ts";
 import { OracleCluster } from "../../support/processes/oracle-cluster.ts";
 import { type Ended, Processes, type Server } from "../../support/processes/server-process.ts";

@@ -23,14 +23,14 @@ afterAll(() => processes.end());
 
 /** The server's side, TLS, and every package that only they need. */
 const HEAVY = [
-  /^src\/(server\/(?!rpc\/.*diagnosis|findings|shared\/log-status)|paxos|monitoring|stores|app|http\/|oracle\/drivers)/,
+  /^src\/(server\/(?!rpc\/.*diagnosis|findings|shared\/log-status)|paxos|backends\/stores|app|oracle\/drivers)/,
   /^node_modules\/(?!commander\/|fastest-levenshtein\/|@bufbuild\/protobuf\/)/,
   /^node:(tls|crypto|http2?)$/,
 ];
 /** The pure rules that `status` applies to the nodes of older releases. */
 const FINDINGS = /^src\/server\/(findings|shared)/;
 const CLIENT = /^src\/client\/oracle-client/;
-const PROTOCOL = /^src\/(gen|http2)\/|@bufbuild/;
+const PROTOCOL = /^src\/lib\/(gen|http2)\/|@bufbuild/;
 const OTHER_COMMANDS = /^src\/cli\/(serve|cluster|data|admin|bench|verify)/;
 
 /** Runs Node, and returns the modules in the files that its coverage report lists. */
@@ -53,7 +53,7 @@ function listModules(args: readonly string[], env: NodeJS.ProcessEnv = {}): read
 }
 
 function expectNone(modules: readonly string[], patterns: readonly RegExp[]): void {
-  expect(modules).toContain("src/base/errors.ts");
+  expect(modules).toContain("src/lib/base/errors.ts");
   expect(modules.filter((each) => patterns.some((pattern) => pattern.test(each)))).toEqual([]);
 }
 
@@ -79,7 +79,7 @@ test("a variable of the server does not load the other commands", () => {
 
 test("the client loads neither the server nor the command", () => {
   const modules = listModules([join(COMMAND, "../../dist/client/index.js")]);
-  expectNone(modules, [...HEAVY, /^src\/(cli|disk|recovery)\/|commander/]);
+  expectNone(modules, [...HEAVY, /^src\/(cli|lib\/disk|recovery)\/|commander/]);
 });
 
 test.each(COMMAND_NAMES)("the entry %s adds the command of that name", async (name) => {

@@ -9,8 +9,8 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { epoch, epochFromParts } from "../../../src/base/epoch.ts";
 import { OracleClient } from "../../../src/client/index.ts";
+import { epoch, epochFromParts } from "../../../src/lib/base/epoch.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { type Ended, Processes } from "../../support/processes/server-process.ts";
 import { OldCluster, type OldClusterOptions } from "./old-cluster.ts";

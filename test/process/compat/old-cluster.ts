@@ -2,8 +2,8 @@
  * A cluster of the original tsoracle as its clients see it: a follower that names the leader, and
  * the leader. What it grants and refuses is that of its openraft or Paxos servers.
  */
-import type { Epoch } from "../../../src/base/epoch.ts";
-import { epochParts } from "../../../src/base/epoch.ts";
+import type { Epoch } from "../../../src/lib/base/epoch.ts";
+import { epochParts } from "../../../src/lib/base/epoch.ts";
 import {
   AcquireLeaseRequest,
   AcquireLeaseResponse,
@@ -12,10 +12,10 @@ import {
   GetSeqResponse,
   GetTsRequest,
   GetTsResponse,
-} from "../../../src/gen/tsoracle/v1/tso.ts";
-import type { UnaryCall, UnaryMethod } from "../../../src/grpc/core/service.ts";
-import { Status } from "../../../src/grpc/core/status.ts";
-import { Listener } from "../../../src/grpc/listener.ts";
+} from "../../../src/lib/gen/tsoracle/v1/tso.ts";
+import type { UnaryCall, UnaryMethod } from "../../../src/lib/grpc/core/service.ts";
+import { Status } from "../../../src/lib/grpc/core/status.ts";
+import { Listener } from "../../../src/lib/grpc/listener.ts";
 import { notLeader } from "../../../src/server/shared/answer.ts";
 
 const SERVICE = "/tsoracle.v1.TsoService";

@@ -4,8 +4,8 @@
  */
 import { status } from "@grpc/grpc-js";
 import { afterAll, expect, test } from "vitest";
-import { LEADER_HINT_TRAILER } from "../../../src/base/leader-hint.ts";
 import type { OracleClient } from "../../../src/client/index.ts";
+import { LEADER_HINT_TRAILER } from "../../../src/lib/base/leader-hint.ts";
 import { NODES, OracleCluster } from "../../support/processes/oracle-cluster.ts";
 import { locateModule, unpackReleasedBuild } from "../../support/processes/released-build.ts";
 import { Processes } from "../../support/processes/server-process.ts";

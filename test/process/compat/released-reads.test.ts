@@ -1,7 +1,7 @@
 /** The first 0.1.0 opens a directory that the present build has compacted. */
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { nodeDisk } from "../../../src/disk/node-disk.ts";
+import { nodeDisk } from "../../../src/lib/disk/node-disk.ts";
 import { fileDriver } from "../../../src/oracle/drivers/file.ts";
 import { resolveLimits } from "../../../src/oracle/rules/limits.ts";
 import { range } from "../../support/disk/journals.ts";

@@ -5,8 +5,8 @@
  * updates again permanently. Callers notice nothing but a longer wait.
  */
 import { afterAll, expect, test } from "vitest";
-import { FIRST_FORMAT, FORMATS } from "../../../src/base/member-formats.ts";
 import { OracleClient } from "../../../src/client/index.ts";
+import { FIRST_FORMAT, FORMATS } from "../../../src/lib/base/member-formats.ts";
 import { CallLoad } from "../../support/processes/call-load.ts";
 import { NODES, type NodeNumber, OracleCluster } from "../../support/processes/oracle-cluster.ts";
 import { unpackReleasedBuild } from "../../support/processes/released-build.ts";

@@ -29,7 +29,7 @@ let copy: string;
 
 beforeAll(() => {
   copy = mkdtempSync(join(tmpdir(), "tsoracle-fuzz-"));
-  for (const path of ["package.json", "src/base", "fuzz/engine", "fuzz/harness.ts", RUNNER]) {
+  for (const path of ["package.json", "src/lib/base", "fuzz/engine", "fuzz/harness.ts", RUNNER]) {
     cpSync(join(ROOT, path), join(copy, path), { recursive: true });
   }
   symlinkSync(join(ROOT, "node_modules"), join(copy, "node_modules"));

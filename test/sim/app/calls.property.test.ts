@@ -2,7 +2,7 @@
 import { setImmediate } from "node:timers/promises";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { OracleError } from "../../../src/base/errors.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { Builds, type Operation, type Row, Run, step } from "../../support/app-run.ts";
 import { property } from "../../support/property.ts";

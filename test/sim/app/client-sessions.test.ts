@@ -2,11 +2,11 @@
 import { expect, test, vi } from "vitest";
 import { defineMachine, table } from "../../../src/app/index.ts";
 import type { ClientWorld } from "../../../src/client/routing/retry.ts";
+import type { Endpoint } from "../../../src/lib/net/endpoint.ts";
 import { encodeValue } from "../../../src/machine/encoding/values.ts";
 import { roundCodec } from "../../../src/machine/round.ts";
 import { HELD_BYTES_MAX } from "../../../src/machine/sessions/client-draft.ts";
 import { encodeState } from "../../../src/machine/snapshot.ts";
-import type { Endpoint } from "../../../src/net/endpoint.ts";
 import { endpointOf } from "../../../src/testing/failover/node.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import {

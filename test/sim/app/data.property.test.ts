@@ -12,7 +12,7 @@ import {
   type Transaction,
   table,
 } from "../../../src/app/index.ts";
-import { createPrng } from "../../../src/base/prng.ts";
+import { createPrng } from "../../../src/lib/base/prng.ts";
 import { findProblem, listSpecs } from "../../../src/machine/tables/catalog.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { Builds, kind, node, Run, step } from "../../support/app-run.ts";

@@ -1,7 +1,7 @@
 /** Random edits of a machine's tables are deployed node by node, with kills and traffic. */
 import fc from "fast-check";
 import { expect } from "vitest";
-import { messageOf } from "../../../src/base/errors.ts";
+import { messageOf } from "../../../src/lib/base/errors.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { property } from "../../support/property.ts";
 import { createShop, type Shop } from "../../support/shop-releases.ts";

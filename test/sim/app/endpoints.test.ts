@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { defineMachine, table } from "../../../src/app/index.ts";
 import type { Method } from "../../../src/client/connection/transport.ts";
 import type { ClientWorld } from "../../../src/client/routing/retry.ts";
-import type { Endpoint } from "../../../src/net/endpoint.ts";
+import type { Endpoint } from "../../../src/lib/net/endpoint.ts";
 import { endpointOf } from "../../../src/testing/failover/node.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { replaceSend } from "../../support/client/app-wires.ts";

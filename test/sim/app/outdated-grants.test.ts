@@ -1,10 +1,10 @@
 /** Numbers, timestamps and fencing tokens of a cluster whose data has returned to an old copy. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { withResolvers } from "../../../src/base/resolvers.ts";
+import { withResolvers } from "../../../src/lib/base/resolvers.ts";
+import { HOUR_MS } from "../../../src/lib/platform/format.ts";
 import { listStoredLosses } from "../../../src/machine/losses.ts";
 import { physicalMsOf } from "../../../src/oracle/rules/timestamp.ts";
-import { HOUR_MS } from "../../../src/platform/format.ts";
 import { restoreApplication } from "../../../src/recovery/restore-application.ts";
 import { DIRECTORY, SHORT_WINDOWS } from "../../../src/testing/failover/node.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { readBackup } from "../../../src/app/archive/backup.ts";
 import { defineMachine } from "../../../src/app/index.ts";
 import { AppNode } from "../../../src/app/node/node.ts";
-import { silentLogger } from "../../../src/base/logger.ts";
+import { silentLogger } from "../../../src/lib/base/logger.ts";
 import { StateFileReader } from "../../../src/recovery/backup-file.ts";
 import { restoreApplication } from "../../../src/recovery/restore-application.ts";
 import { TestCluster } from "../../../src/testing/app/test-cluster.ts";

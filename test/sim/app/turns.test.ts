@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { z } from "zod";
 import { command, defineMachine, query, table } from "../../../src/app/index.ts";
 import type { ClientWorld } from "../../../src/client/routing/retry.ts";
-import { ANONYMOUS_CALLER } from "../../../src/grpc/core/service.ts";
+import { ANONYMOUS_CALLER } from "../../../src/lib/grpc/core/service.ts";
 import { UNRESTRICTED } from "../../../src/server/access/user.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { findClients, replaceSend, spend } from "../../support/client/app-wires.ts";

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { crc32 } from "node:zlib";
 import { DefinedMachine } from "../../../src/app/replica/defined-machine.ts";
-import { epoch } from "../../../src/base/epoch.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
 import { Definition, type RunCommand, table } from "../../../src/machine/definition.ts";
 import { encodeValue } from "../../../src/machine/encoding/values.ts";
 import { Fork, type ForkParts } from "../../../src/machine/fork.ts";

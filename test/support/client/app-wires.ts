@@ -7,7 +7,7 @@ import type {
   Transport,
 } from "../../../src/client/connection/transport.ts";
 import type { ClientWorld } from "../../../src/client/routing/retry.ts";
-import type { Endpoint } from "../../../src/net/endpoint.ts";
+import type { Endpoint } from "../../../src/lib/net/endpoint.ts";
 import type { IdleTimers } from "../../../src/testing/failover/idle-timers.ts";
 import type { TestCluster } from "../../../src/testing/index.ts";
 

@@ -3,8 +3,8 @@
  * servers die. Some calls supply a claim, and the others retry with the claim from their error.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import type { Prng } from "../../../src/base/prng.ts";
 import { OracleClient, OracleError } from "../../../src/client/index.ts";
+import type { Prng } from "../../../src/lib/base/prng.ts";
 
 /** The test must see every block, including one that the client would refuse. */
 const CLIENT_OPTIONS = { deadlineMs: 1_000, checkSequences: false };

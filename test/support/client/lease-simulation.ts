@@ -2,11 +2,12 @@
  * Workers compete for leases on a simulated cluster, while processes pause, messages are lost,
  * disks stall, clocks jump and leaders change.
  */
-import { OracleError } from "../../../src/base/errors.ts";
-import { createPrng, type Prng } from "../../../src/base/prng.ts";
+
 import type { Method } from "../../../src/client/connection/transport.ts";
 import type { HeldLease } from "../../../src/client/with-lease.ts";
-import { Status } from "../../../src/grpc/core/status.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
+import { createPrng, type Prng } from "../../../src/lib/base/prng.ts";
+import { Status } from "../../../src/lib/grpc/core/status.ts";
 import { isExpired } from "../../../src/oracle/rules/lease.ts";
 import type { Lease } from "../../../src/oracle/rules/state.ts";
 import { FailoverCluster } from "../../../src/testing/failover/cluster.ts";

@@ -1,11 +1,12 @@
 /** Small applications of the client's calls for leases, lists and numbering. */
-import { withResolvers } from "../../../src/base/resolvers.ts";
+
 import type {
   AuditReport,
   Numbering,
   OracleClient,
   WithLeaseOptions,
 } from "../../../src/client/index.ts";
+import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 
 /** Long enough for no lease to expire on a busy machine, in ms. */
 export const TTL_MS = 120_000;

@@ -8,7 +8,7 @@ import {
 } from "../../../src/app/archive/reading/chain.ts";
 import { applyArchive, applyFreshest } from "../../../src/app/archive/reading/freshest.ts";
 import type { ReplayedBackup, ReplayOptions } from "../../../src/app/archive/reading/replay.ts";
-import { listIfExists } from "../../../src/disk/disk.ts";
+import { listIfExists } from "../../../src/lib/disk/disk.ts";
 import type { MachineState } from "../../../src/machine/state.ts";
 import { decodeRow } from "../../../src/machine/tables/indexes.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";

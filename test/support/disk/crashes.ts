@@ -1,5 +1,5 @@
 /** Processes that die at a chosen operation of a disk. */
-import type { DirectoryLock, Disk, DiskFile } from "../../../src/disk/disk.ts";
+import type { DirectoryLock, Disk, DiskFile } from "../../../src/lib/disk/disk.ts";
 import { DiskCrashed, type FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 
 /**

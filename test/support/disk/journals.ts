@@ -1,12 +1,12 @@
 /** Journals of numbered entries: the frame with sequence number n carries entry n. */
-import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
-import { OracleError } from "../../../src/base/errors.ts";
-import { invariant } from "../../../src/base/invariant.ts";
-import type { Disk } from "../../../src/disk/disk.ts";
-import type { Frame, FrameContent } from "../../../src/disk/frame.ts";
-import { createJournal, openJournal } from "../../../src/disk/journal.ts";
-import type { Journal } from "../../../src/disk/journal-writer.ts";
-import { segmentName } from "../../../src/disk/recovery.ts";
+import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
+import { invariant } from "../../../src/lib/base/invariant.ts";
+import type { Disk } from "../../../src/lib/disk/disk.ts";
+import type { Frame, FrameContent } from "../../../src/lib/disk/frame.ts";
+import { createJournal, openJournal } from "../../../src/lib/disk/journal.ts";
+import type { Journal } from "../../../src/lib/disk/journal-writer.ts";
+import { segmentName } from "../../../src/lib/disk/recovery.ts";
 import type { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 
 export const DIRECTORY = "/data";

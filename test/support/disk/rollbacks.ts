@@ -2,8 +2,8 @@
 import { expect } from "vitest";
 import { assignArchive } from "../../../src/app/archive/writing/assign.ts";
 import { defineMachine, table } from "../../../src/app/index.ts";
-import { DELETES_AND_LOSSES_FORMAT, FORMATS } from "../../../src/base/member-formats.ts";
-import { DAY_MS } from "../../../src/platform/format.ts";
+import { DELETES_AND_LOSSES_FORMAT, FORMATS } from "../../../src/lib/base/member-formats.ts";
+import { DAY_MS } from "../../../src/lib/platform/format.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { ARCHIVE } from "./archives.ts";

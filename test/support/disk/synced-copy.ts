@@ -6,7 +6,7 @@
 import { cpSync, rmSync } from "node:fs";
 import { link, mkdir, mkdtemp, open, readdir, rm, writeFile } from "node:fs/promises";
 import { join, relative } from "node:path";
-import type { Disk, DiskFile } from "../../../src/disk/disk.ts";
+import type { Disk, DiskFile } from "../../../src/lib/disk/disk.ts";
 
 /** The copy of a file, which is independent of the file's names. */
 interface Copy {

@@ -3,7 +3,18 @@
  * real etcd, writes are serialised.
  */
 import { status } from "@grpc/grpc-js";
-import type { Prng } from "../../../src/base/prng.ts";
+import { EtcdError } from "../../../src/backends/stores/etcd/failures.ts";
+import { holderOf, leaderCodec } from "../../../src/backends/stores/etcd/keys.ts";
+import type { Version } from "../../../src/backends/stores/etcd/versions.ts";
+import {
+  type CallOptions,
+  type FollowOptions,
+  METHODS,
+  type Member,
+  type Method,
+} from "../../../src/backends/stores/etcd/wire.ts";
+import type { Holder } from "../../../src/backends/stores/shared/administration.ts";
+import type { Prng } from "../../../src/lib/base/prng.ts";
 import type {
   Compare,
   KeyValue,
@@ -17,18 +28,7 @@ import type {
   TxnRequest,
   TxnResponse,
   WatchRequest,
-} from "../../../src/gen/etcdserverpb/rpc.ts";
-import { EtcdError } from "../../../src/stores/etcd/failures.ts";
-import { holderOf, leaderCodec } from "../../../src/stores/etcd/keys.ts";
-import type { Version } from "../../../src/stores/etcd/versions.ts";
-import {
-  type CallOptions,
-  type FollowOptions,
-  METHODS,
-  type Member,
-  type Method,
-} from "../../../src/stores/etcd/wire.ts";
-import type { Holder } from "../../../src/stores/shared/administration.ts";
+} from "../../../src/lib/gen/etcdserverpb/rpc.ts";
 
 /** The probability of each fault per request, from 0 to 1. */
 export interface FaultRates {

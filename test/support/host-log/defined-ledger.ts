@@ -1,7 +1,7 @@
 /** A small defined machine for a host's log, and functions that inspect it. */
 import { defineMachine, type EmbeddedApp, table } from "../../../src/app/index.ts";
-import { decodeRecord } from "../../../src/host-log/record.ts";
-import type { Entry } from "../../../src/host-log/replica.ts";
+import { decodeRecord } from "../../../src/backends/host-log/record.ts";
+import type { Entry } from "../../../src/backends/host-log/replica.ts";
 
 /** `issue` does not look for its order, so a call that runs twice leaves two invoices. */
 export const ledger = defineMachine({

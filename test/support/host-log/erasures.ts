@@ -1,5 +1,5 @@
 /** What another writer does to its own entries on a shared log. */
-import { decodeSnapshot } from "../../../src/host-log/snapshot-format.ts";
+import { decodeSnapshot } from "../../../src/backends/host-log/snapshot-format.ts";
 import type { Host, Hosts } from "./hosts.ts";
 import type { LossyLog } from "./lossy-log.ts";
 

@@ -1,6 +1,6 @@
 /** One process of a host, with its timers and an unreliable connection to the log. */
-import type { LogBackend } from "../../../src/host-log/options.ts";
-import type { Timers } from "../../../src/platform/timers.ts";
+import type { LogBackend } from "../../../src/backends/host-log/options.ts";
+import type { Timers } from "../../../src/lib/platform/timers.ts";
 import { extendTimers } from "../../../src/testing/failover/idle-timers.ts";
 import type { Hosts } from "./hosts.ts";
 

@@ -1,15 +1,15 @@
 /** Hosts of a ledger and the oracle on one in-memory log, in virtual time. */
 import { embedInWorld } from "../../../src/app/embedded/embed.ts";
 import type { Machines } from "../../../src/app/node/options.ts";
-import { silentLogger } from "../../../src/base/logger.ts";
-import { createPrng, type Prng } from "../../../src/base/prng.ts";
-import { channel } from "../../../src/channels/channel.ts";
+import { HostLogNode } from "../../../src/backends/host-log/node.ts";
+import type { HostLogOptions, LogBackend } from "../../../src/backends/host-log/options.ts";
+import { channel } from "../../../src/envelope/channel.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
-import { HostLogNode } from "../../../src/host-log/node.ts";
-import type { HostLogOptions, LogBackend } from "../../../src/host-log/options.ts";
 import { blockStarts, logDriver, OracleMachine, takeBlocks } from "../../../src/index.ts";
+import { silentLogger } from "../../../src/lib/base/logger.ts";
+import { createPrng, type Prng } from "../../../src/lib/base/prng.ts";
+import type { Timers } from "../../../src/lib/platform/timers.ts";
 import type { AppliedAt, RestoreSink, StateMachine } from "../../../src/log.ts";
-import type { Timers } from "../../../src/platform/timers.ts";
 import type { HostLogRecoveryOptions } from "../../../src/recovery/host-log/options.ts";
 import { recoverInWorld } from "../../../src/recovery/host-log/recover.ts";
 import { OracleServer } from "../../../src/server/server.ts";

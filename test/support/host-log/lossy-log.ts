@@ -1,6 +1,6 @@
 /** A log in memory that can lose its tail, as after a failover to an asynchronous replica. */
-import type { LogBackend } from "../../../src/host-log/options.ts";
-import type { Entry } from "../../../src/host-log/replica.ts";
+import type { LogBackend } from "../../../src/backends/host-log/options.ts";
+import type { Entry } from "../../../src/backends/host-log/replica.ts";
 
 export class LossyLog {
   entries: Entry[] = [];

@@ -3,8 +3,8 @@
  * nodes run again, have the same log, and serve.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import type { FailpointName } from "../../../src/base/failpoint-sites.ts";
-import type { Prng } from "../../../src/base/prng.ts";
+import type { FailpointName } from "../../../src/lib/base/failpoint-sites.ts";
+import type { Prng } from "../../../src/lib/base/prng.ts";
 import type { ScheduledFailure } from "../../../src/testing/failpoints/schedule.ts";
 import type { ClusterRun } from "../processes/cluster-run.ts";
 import { NODES, type NodeNumber, type OracleCluster } from "../processes/oracle-cluster.ts";

@@ -2,7 +2,7 @@
  * An injection is one failure at one failpoint, on a node with a given role. This module formats
  * and parses injections, and generates them from a seed.
  */
-import { createPrng, type Prng } from "../../../src/base/prng.ts";
+import { createPrng, type Prng } from "../../../src/lib/base/prng.ts";
 import { canWait } from "../../../src/testing/failpoints/arm.ts";
 import {
   formatFailures,

@@ -7,7 +7,7 @@ import {
   type FailpointAction,
   type FailpointName,
   type FailpointSite,
-} from "../../../src/base/failpoint-sites.ts";
+} from "../../../src/lib/base/failpoint-sites.ts";
 
 /**
  * `next`: a node that is being elected, from its first `prepare` on. `forming`: a node whose
@@ -58,7 +58,7 @@ const TRIGGERS: Readonly<Record<FailpointName, Triggers>> = {
   "journal/after-roll": { ...everywhere("roll"), single: "roll" },
   "forming/before-write": { forming: "start" },
   "forming/after-write": { forming: "start" },
-  // A move happens once, before a node starts: test/process/data/move-from.test.ts.
+  // A move happens once, before a node starts: test/process/recovery/move-from.test.ts.
   "move/built": {},
   "move/sealed": {},
   "move/completed": {},
@@ -116,7 +116,7 @@ const TRIGGERS: Readonly<Record<FailpointName, Triggers>> = {
   "app/before-propose": {},
   "app/before-part": {},
   "archive/before-flush": {}, // test/unit/app/archive/archive.property.test.ts
-  // test/sim/host-log/host-log.property.test.ts covers these sites.
+  // test/sim/backends/host-log/host-log.property.test.ts covers these sites.
   "host-log/before-save": {},
   "host-log/before-trim": {},
   "host-log/before-install": {},

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from "node:timers/promises";
-import type { Prng } from "../../../src/base/prng.ts";
+import type { Prng } from "../../../src/lib/base/prng.ts";
 import type { ArmedNode, SiteCount } from "../processes/programs/failing-node.ts";
 
 export interface Outcome extends SiteCount {

@@ -2,7 +2,7 @@
  * Injects a failure into a server without a cluster, and starts the server again. Answers that
  * clients got before must hold afterwards.
  */
-import type { Prng } from "../../../src/base/prng.ts";
+import type { Prng } from "../../../src/lib/base/prng.ts";
 import type { ClusterRun } from "../processes/cluster-run.ts";
 import { ArmedNode } from "../processes/programs/failing-node.ts";
 import type { SingleNode } from "../processes/single-node.ts";

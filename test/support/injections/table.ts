@@ -6,7 +6,7 @@ import {
   FAILPOINT_SITES,
   type FailpointAction,
   type FailpointSite,
-} from "../../../src/base/failpoint-sites.ts";
+} from "../../../src/lib/base/failpoint-sites.ts";
 import type { SiteCount } from "../processes/programs/failing-node.ts";
 import type { Cell } from "./matrix.ts";
 

@@ -1,6 +1,6 @@
 /** The copy of an archive in object storage, which outlives the archive's volume. */
 import { BASES_FOLDER, VANISHED_FILE } from "../../../src/app/archive/files/bases.ts";
-import { removeIfExists } from "../../../src/disk/disk.ts";
+import { removeIfExists } from "../../../src/lib/disk/disk.ts";
 import { ARCHIVE, copyArchive, listPaths, restore, writeFile } from "../disk/archives.ts";
 import { checkEnd, noteBases, waitForArchives, waitForBase } from "./checks.ts";
 import { type Deployment, PODS, Volume } from "./deployment.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
 import { findLostFile, listBases, readBaseBackup } from "../../../src/app/archive/files/bases.ts";
 import type { ArchivedChange } from "../../../src/app/archive/reading/chain.ts";
-import { OracleError } from "../../../src/base/errors.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
 import { formatCursor } from "../../../src/machine/feed.ts";
 import type { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { ARCHIVE, copyArchive, listChanges, restore, toTableReader } from "../disk/archives.ts";

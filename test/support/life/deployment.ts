@@ -1,11 +1,11 @@
 /** Three pods with an archive each, their callers, and a consumer that keeps a copy. */
 import assert from "node:assert/strict";
 import { AppNode } from "../../../src/app/node/node.ts";
-import { silentLogger } from "../../../src/base/logger.ts";
-import { createPrng, type Prng } from "../../../src/base/prng.ts";
-import type { DirectoryLock } from "../../../src/disk/disk.ts";
+import { silentLogger } from "../../../src/lib/base/logger.ts";
+import { createPrng, type Prng } from "../../../src/lib/base/prng.ts";
+import type { DirectoryLock } from "../../../src/lib/disk/disk.ts";
+import { DAY_MS } from "../../../src/lib/platform/format.ts";
 import type { Machine } from "../../../src/machine/definition.ts";
-import { DAY_MS } from "../../../src/platform/format.ts";
 import { TestCluster } from "../../../src/testing/app/test-cluster.ts";
 import { extendTimers } from "../../../src/testing/failover/idle-timers.ts";
 import { DIRECTORY, SEGMENT_BYTES } from "../../../src/testing/failover/node.ts";

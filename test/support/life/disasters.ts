@@ -1,7 +1,7 @@
 /** The losses of disks, and the restores and recoveries that follow them. */
 import assert from "node:assert/strict";
 import { compareWithDisk } from "../../../src/app/archive/reading/freshest.ts";
-import { EXIT, ExitError } from "../../../src/base/exit-codes.ts";
+import { EXIT, ExitError } from "../../../src/lib/base/exit-codes.ts";
 import { recover } from "../../../src/recovery/quorum-loss/recover.ts";
 import { silentReporter } from "../../../src/recovery/reporter.ts";
 import { DIRECTORY } from "../../../src/testing/failover/node.ts";

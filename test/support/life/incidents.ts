@@ -1,7 +1,7 @@
 /** The failures, deploys and mistakes that a cluster survives. */
 import assert from "node:assert/strict";
 import { listBases } from "../../../src/app/archive/files/bases.ts";
-import { DAY_MS } from "../../../src/platform/format.ts";
+import { DAY_MS } from "../../../src/lib/platform/format.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { ARCHIVE, copyArchive, listPaths, restore, writeFile } from "../disk/archives.ts";
 import { allowRefusal, checkArchive, checkEnd, notePromises } from "./checks.ts";

@@ -1,6 +1,6 @@
 /** What a less careful operator does in a disaster. */
 import assert from "node:assert/strict";
-import { OracleError } from "../../../src/base/errors.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
 import { copyArchive, restore } from "../disk/archives.ts";
 import { notePromises, waitForArchives, waitForBase } from "./checks.ts";
 import { type Deployment, PODS } from "./deployment.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readBackup } from "../../../src/app/archive/backup.ts";
 import { assignArchive } from "../../../src/app/archive/writing/assign.ts";
-import { listIfExists } from "../../../src/disk/disk.ts";
+import { listIfExists } from "../../../src/lib/disk/disk.ts";
 import { oldPlace } from "../../../src/paxos/storage/offline/replaced-directory.ts";
 import { StateFileReader } from "../../../src/recovery/backup-file.ts";
 import type { GrantedSince } from "../../../src/recovery/plan.ts";

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
-import { OracleError } from "../../../src/base/errors.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
 import { type Deployment, PODS } from "./deployment.ts";
 import { ACCOUNTS, type Account, AMOUNT, OPENING_BALANCE, type Transfer } from "./releases.ts";
 

@@ -1,5 +1,5 @@
 /** Simulates the whole life of an application, as a series of incidents and disasters. */
-import { createPrng } from "../../../src/base/prng.ts";
+import { createPrng } from "../../../src/lib/base/prng.ts";
 import { restore } from "../disk/archives.ts";
 import { replaceArchiveVolume } from "./bucket.ts";
 import { checkArchive, checkEnd, checkProduction, waitForArchives } from "./checks.ts";

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { assignArchive } from "../../../src/app/archive/writing/assign.ts";
-import { OracleError } from "../../../src/base/errors.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
 import type { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { ARCHIVE, restoreFreshest } from "../disk/archives.ts";
 import { allowRefusal, checkEnd, listLost, noteBases, readProduction } from "./checks.ts";

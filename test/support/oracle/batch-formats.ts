@@ -1,9 +1,9 @@
 /** Writes commands in formats 4 to 6, as earlier releases did. */
-import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
-import { pack } from "../../../src/base/encoding/pack.ts";
-import { joined } from "../../../src/base/encoding/pieces.ts";
-import { epochShape, text } from "../../../src/base/encoding/shape.ts";
-import type { Epoch } from "../../../src/base/epoch.ts";
+import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
+import { pack } from "../../../src/lib/base/encoding/pack.ts";
+import { joined } from "../../../src/lib/base/encoding/pieces.ts";
+import { epochShape, text } from "../../../src/lib/base/encoding/shape.ts";
+import type { Epoch } from "../../../src/lib/base/epoch.ts";
 
 export interface ClaimBatch {
   readonly epoch: Epoch;

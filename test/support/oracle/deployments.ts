@@ -8,8 +8,10 @@ import {
   restoreBackup,
   startNode,
 } from "../../../src/app/index.ts";
-import { silentLogger } from "../../../src/base/logger.ts";
+import { etcdStore } from "../../../src/backends/stores/etcd/index.ts";
+import { postgresStore } from "../../../src/backends/stores/postgres/index.ts";
 import { OracleClient } from "../../../src/client/index.ts";
+import { silentLogger } from "../../../src/lib/base/logger.ts";
 import type { ConsensusDriver, FencedStore } from "../../../src/oracle/driver.ts";
 import { fileDriver } from "../../../src/oracle/drivers/file.ts";
 import { logDriver } from "../../../src/oracle/drivers/log.ts";
@@ -20,8 +22,6 @@ import { PaxosNode } from "../../../src/paxos/node/node.ts";
 import { openWal } from "../../../src/paxos/storage/wal.ts";
 import { MemoryNetwork } from "../../../src/paxos/transport/memory.ts";
 import { OracleServer } from "../../../src/server/index.ts";
-import { etcdStore } from "../../../src/stores/etcd/index.ts";
-import { postgresStore } from "../../../src/stores/postgres/index.ts";
 import { EtcdCluster } from "../etcd/etcd-cluster.ts";
 import { runInProcess } from "../in-process.ts";
 import { machines } from "../ledger-machines.ts";

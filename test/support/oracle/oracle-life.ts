@@ -2,9 +2,9 @@
  * A state machine driven through encoded commands, as a log drives it, and its state in a form that
  * tests can compare.
  */
-import type { Epoch } from "../../../src/base/epoch.ts";
-import { slot } from "../../../src/base/ids.ts";
-import { invariant } from "../../../src/base/invariant.ts";
+import type { Epoch } from "../../../src/lib/base/epoch.ts";
+import { slot } from "../../../src/lib/base/ids.ts";
+import { invariant } from "../../../src/lib/base/invariant.ts";
 import type { AppliedAt, Prepared, SnapshotView } from "../../../src/log.ts";
 import { commandCodec, outcomeCodec } from "../../../src/oracle/rules/codec.ts";
 import type { OracleOutcome } from "../../../src/oracle/rules/command.ts";

@@ -3,7 +3,7 @@
  * each command. Written from the design and not from the code; it shares only the types of commands
  * and outcomes with src.
  */
-import type { Epoch } from "../../../src/base/epoch.ts";
+import type { Epoch } from "../../../src/lib/base/epoch.ts";
 import type { GroupOutcome, SequenceGroup } from "../../../src/oracle/rules/blocks.ts";
 import type { ClaimCommand } from "../../../src/oracle/rules/claims/commands.ts";
 import type { OracleCommand, OracleOutcome } from "../../../src/oracle/rules/command.ts";

@@ -2,8 +2,8 @@
  * Runs of a single node's oracle over several processes, generated from a seed: the commands of
  * each step, and the state after it.
  */
-import { type Epoch, epoch } from "../../../src/base/epoch.ts";
-import { createPrng, type Prng } from "../../../src/base/prng.ts";
+import { type Epoch, epoch } from "../../../src/lib/base/epoch.ts";
+import { createPrng, type Prng } from "../../../src/lib/base/prng.ts";
 import type { OracleView } from "../../../src/oracle/driver.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import type { OracleLimits } from "../../../src/oracle/rules/limits.ts";

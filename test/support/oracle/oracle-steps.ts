@@ -3,8 +3,8 @@
  * limits, fences and deadlines are hit often.
  */
 import fc from "fast-check";
-import { type Epoch, epoch } from "../../../src/base/epoch.ts";
-import { unreachable } from "../../../src/base/invariant.ts";
+import { type Epoch, epoch } from "../../../src/lib/base/epoch.ts";
+import { unreachable } from "../../../src/lib/base/invariant.ts";
 import type { BlockRequest } from "../../../src/oracle/rules/blocks.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { LIMIT_NAMES, type OracleLimits } from "../../../src/oracle/rules/limits.ts";

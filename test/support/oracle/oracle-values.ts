@@ -3,7 +3,7 @@
  * would produce.
  */
 import fc from "fast-check";
-import { type Epoch, epochFromParts } from "../../../src/base/epoch.ts";
+import { type Epoch, epochFromParts } from "../../../src/lib/base/epoch.ts";
 import type { GroupOutcome } from "../../../src/oracle/rules/blocks.ts";
 import type { OracleCommand, OracleOutcome } from "../../../src/oracle/rules/command.ts";
 import { LIMIT_NAMES, LIMIT_RANGES, type OracleLimits } from "../../../src/oracle/rules/limits.ts";

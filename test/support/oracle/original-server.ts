@@ -1,7 +1,7 @@
 /** Models how a single Rust tsoracle server writes its files, and how it reads them at startup. */
-import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
-import { crc32c } from "../../../src/disk/crc32c.ts";
-import { isErrno, type ReplacingDisk } from "../../../src/disk/disk.ts";
+import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
+import { crc32c } from "../../../src/lib/disk/crc32c.ts";
+import { isErrno, type ReplacingDisk } from "../../../src/lib/disk/disk.ts";
 import { decodeDense, decodeState } from "../../../src/oracle/drivers/rust/format.ts";
 import type { RustLease } from "../../../src/oracle/drivers/rust/state.ts";
 

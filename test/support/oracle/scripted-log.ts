@@ -1,9 +1,9 @@
 /** A log whose answers the test controls. */
 import { setImmediate as turnOver } from "node:timers/promises";
-import { epoch } from "../../../src/base/epoch.ts";
-import { type NodeId, slot } from "../../../src/base/ids.ts";
-import { type Resolvers, withResolvers } from "../../../src/base/resolvers.ts";
 import { entryOutcomeCodec, frameCodec, type Part } from "../../../src/envelope/frame.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
+import { type NodeId, slot } from "../../../src/lib/base/ids.ts";
+import { type Resolvers, withResolvers } from "../../../src/lib/base/resolvers.ts";
 import type { Leadership, ProposalOutcome, ReplicatedLog } from "../../../src/log.ts";
 
 type ProposeOptions = Parameters<ReplicatedLog["propose"]>[1];

@@ -3,8 +3,9 @@
  * are recorded.
  */
 import { expect } from "vitest";
-import type { LogFields } from "../../../src/base/logger.ts";
-import { Status } from "../../../src/grpc/core/status.ts";
+import type { LogFields } from "../../../src/lib/base/logger.ts";
+import { Status } from "../../../src/lib/grpc/core/status.ts";
+import type { ServerTimers } from "../../../src/lib/platform/timers.ts";
 import type { ConsensusDriver, Submitted } from "../../../src/oracle/driver.ts";
 import {
   type MemoryDriver,
@@ -12,7 +13,6 @@ import {
   memoryDriver,
 } from "../../../src/oracle/drivers/memory.ts";
 import type { OracleCommand, OracleOutcome } from "../../../src/oracle/rules/command.ts";
-import type { ServerTimers } from "../../../src/platform/timers.ts";
 import { type GrantedTimestamps, Serving } from "../../../src/server/requests/serving.ts";
 import type { Answer } from "../../../src/server/shared/answer.ts";
 import {

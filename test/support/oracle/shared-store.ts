@@ -2,9 +2,9 @@
  * A database row that several processes share, as with SQL or etcd. Each process has a
  * `FencedStore` on it, none of them exclusive.
  */
-import { EPOCH_ZERO, type Epoch, epoch } from "../../../src/base/epoch.ts";
-import { OracleError } from "../../../src/base/errors.ts";
-import { Watched } from "../../../src/base/watched.ts";
+import { EPOCH_ZERO, type Epoch, epoch } from "../../../src/lib/base/epoch.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
+import { Watched } from "../../../src/lib/base/watched.ts";
 import type { FencedStore, ServedLeadership } from "../../../src/oracle/driver.ts";
 import { type OracleChange, OracleTables } from "../../../src/oracle/rules/state.ts";
 

@@ -3,8 +3,8 @@
  * they are. The report tells which nodes lead then, since when, and whether the leader changes
  * later. Time is counted in ticks, and writes end immediately.
  */
-import type { NodeId } from "../../../src/base/ids.ts";
-import { createPrng, type Prng } from "../../../src/base/prng.ts";
+import type { NodeId } from "../../../src/lib/base/ids.ts";
+import { createPrng, type Prng } from "../../../src/lib/base/prng.ts";
 import { type Ballot, sameBallot } from "../../../src/paxos/core/model/ballot.ts";
 import type { Entry } from "../../../src/paxos/core/model/entry.ts";
 import type { Image, PersistBatch } from "../../../src/paxos/core/model/image.ts";

@@ -4,8 +4,8 @@
  * throws an `InvariantViolation` if a process claims more than its disk holds, or if a cluster is
  * formed that some founding disk has not pledged itself to.
  */
-import type { NodeId } from "../../../src/base/ids.ts";
-import { invariant } from "../../../src/base/invariant.ts";
+import type { NodeId } from "../../../src/lib/base/ids.ts";
+import { invariant } from "../../../src/lib/base/invariant.ts";
 import type { Configuration } from "../../../src/paxos/core/model/configuration.ts";
 import { type Charter, membersOf, sameCharter } from "../../../src/paxos/forming/charter.ts";
 import type {

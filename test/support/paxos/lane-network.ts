@@ -1,10 +1,10 @@
 /** A network for `NodeWorld` on which the test decides the fate of every frame of every lane. */
-import { joined } from "../../../src/base/encoding/pieces.ts";
+import { joined } from "../../../src/lib/base/encoding/pieces.ts";
+import type { PeerTimers } from "../../../src/lib/platform/timers.ts";
 import { resolvePeerTransportOptions } from "../../../src/paxos/transport/options.ts";
 import { StreamTransport } from "../../../src/paxos/transport/stream-transport.ts";
 import type { Lane, OpenTransport } from "../../../src/paxos/transport/transport.ts";
 import type { PeerStream, StreamHandler } from "../../../src/paxos/transport/wire.ts";
-import type { PeerTimers } from "../../../src/platform/timers.ts";
 import { Pipe, type SharedLinks } from "./shared-links.ts";
 
 export interface LaneConnection {

@@ -1,8 +1,8 @@
 /** Real `PaxosNode`s in one process, with a network, disks and a clock that the test controls. */
-import { decodeUtf8Strict, encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
-import type { NodeId } from "../../../src/base/ids.ts";
-import type { LogFields, Logger } from "../../../src/base/logger.ts";
-import { createPrng } from "../../../src/base/prng.ts";
+import { decodeUtf8Strict, encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
+import type { NodeId } from "../../../src/lib/base/ids.ts";
+import type { LogFields, Logger } from "../../../src/lib/base/logger.ts";
+import { createPrng } from "../../../src/lib/base/prng.ts";
 import type { RestoreSink, SnapshotView, StateMachine } from "../../../src/log.ts";
 import { PaxosNode } from "../../../src/paxos/node/node.ts";
 import type { PaxosNodeOptions } from "../../../src/paxos/node/options.ts";

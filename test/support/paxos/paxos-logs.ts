@@ -2,7 +2,7 @@
  * `PaxosNode`s in one process as the logs of a conformance test, with every method that the suite
  * can use: leaders can be deposed, nodes isolated and restarted.
  */
-import { invariant } from "../../../src/base/invariant.ts";
+import { invariant } from "../../../src/lib/base/invariant.ts";
 import type { ReplicatedLog, StateMachine } from "../../../src/log.ts";
 import type { PaxosNode } from "../../../src/paxos/node/node.ts";
 import type { LogsUnderTest, MakeLogs } from "../../../src/testing/conformance/log-hooks.ts";

@@ -1,5 +1,5 @@
 /** Formats messages and nodes. A ballot is `round.node`, and an entry is `slot@round.node`. */
-import type { Slot } from "../../../src/base/ids.ts";
+import type { Slot } from "../../../src/lib/base/ids.ts";
 import type { Ballot } from "../../../src/paxos/core/model/ballot.ts";
 import type { Entry } from "../../../src/paxos/core/model/entry.ts";
 import type { PaxosMessage } from "../../../src/paxos/core/model/messages.ts";

@@ -4,9 +4,9 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import fc from "fast-check";
-import type { Codec } from "../../../src/base/encoding/shape.ts";
-import type { NodeId, Slot } from "../../../src/base/ids.ts";
-import { invariant } from "../../../src/base/invariant.ts";
+import type { Codec } from "../../../src/lib/base/encoding/shape.ts";
+import type { NodeId, Slot } from "../../../src/lib/base/ids.ts";
+import { invariant } from "../../../src/lib/base/invariant.ts";
 import type { Ballot } from "../../../src/paxos/core/model/ballot.ts";
 import type { Configuration, Member } from "../../../src/paxos/core/model/configuration.ts";
 import { createEntry, decodeEntry, type Entry } from "../../../src/paxos/core/model/entry.ts";

@@ -2,9 +2,9 @@
  * Runs the commands of a text scenario on a cluster in which nothing happens by itself. `#commands`
  * defines the language.
  */
-import type { Epoch } from "../../../src/base/epoch.ts";
-import type { NodeId } from "../../../src/base/ids.ts";
-import { invariant } from "../../../src/base/invariant.ts";
+import type { Epoch } from "../../../src/lib/base/epoch.ts";
+import type { NodeId } from "../../../src/lib/base/ids.ts";
+import { invariant } from "../../../src/lib/base/invariant.ts";
 import { epochOf } from "../../../src/paxos/core/model/ballot.ts";
 import type { DiskRoom, RequestNumber } from "../../../src/paxos/core/model/effects.ts";
 import type { CoreOptions } from "../../../src/paxos/core/model/options.ts";

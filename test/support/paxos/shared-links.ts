@@ -1,5 +1,5 @@
 /** The link of each node in a `LaneNetwork`, whose bandwidth its busy connections share equally. */
-import type { PeerTimers } from "../../../src/platform/timers.ts";
+import type { PeerTimers } from "../../../src/lib/platform/timers.ts";
 
 export interface Link {
   /** The bandwidth in each direction. */

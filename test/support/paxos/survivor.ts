@@ -1,7 +1,7 @@
 /** The disk of node 1, the only one left of three. */
-import type { NodeId } from "../../../src/base/ids.ts";
-import { slot } from "../../../src/base/ids.ts";
-import type { Disk } from "../../../src/disk/disk.ts";
+import type { NodeId } from "../../../src/lib/base/ids.ts";
+import { slot } from "../../../src/lib/base/ids.ts";
+import type { Disk } from "../../../src/lib/disk/disk.ts";
 import type { Ballot } from "../../../src/paxos/core/model/ballot.ts";
 import {
   type Configuration,

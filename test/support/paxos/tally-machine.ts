@@ -1,6 +1,6 @@
 /** A small state machine of named counters, which can be any part of a compound entry. */
 import { setImmediate as turnOver } from "node:timers/promises";
-import { decodeUtf8Strict, encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
+import { decodeUtf8Strict, encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
 import type {
   AppliedAt,
   Draft,

@@ -1,5 +1,5 @@
 /** Builds traces by hand, for tests of the code that formats them. */
-import { type NodeId, slot } from "../../../src/base/ids.ts";
+import { type NodeId, slot } from "../../../src/lib/base/ids.ts";
 import type { Ballot } from "../../../src/paxos/core/model/ballot.ts";
 import type { PersistBatch } from "../../../src/paxos/core/model/image.ts";
 import type { PaxosMessage } from "../../../src/paxos/core/model/messages.ts";

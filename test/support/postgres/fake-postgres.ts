@@ -2,7 +2,7 @@
  * The store's two tables in memory. It recognises each statement by a phrase, and does what the
  * statement is meant to do. Only the process tests check the SQL itself.
  */
-import type { StoredItem } from "../../../src/stores/postgres/statements.ts";
+import type { StoredItem } from "../../../src/backends/stores/postgres/statements.ts";
 
 export class FakePostgres {
   /** The identity of the tables, in the order in which the store reads its parts. */

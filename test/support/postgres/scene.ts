@@ -2,11 +2,14 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test as base, expect } from "vitest";
+import {
+  type PostgresStoreOptions,
+  postgresStore,
+} from "../../../src/backends/stores/postgres/index.ts";
 import { OracleClient } from "../../../src/client/index.ts";
 import type { ConsensusDriver, ServedLeadership } from "../../../src/oracle/driver.ts";
 import { storeDriver } from "../../../src/oracle/drivers/store.ts";
 import { OracleServer } from "../../../src/server/index.ts";
-import { type PostgresStoreOptions, postgresStore } from "../../../src/stores/postgres/index.ts";
 import { reservePort } from "../processes/ports.ts";
 import { Processes } from "../processes/server-process.ts";
 import { until } from "../until.ts";

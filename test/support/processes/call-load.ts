@@ -1,8 +1,8 @@
 /** Runs concurrent callers on one client without pauses, and records their results. */
 
-import { checkTimestampOrder } from "../../../src/checkers/oracle.ts";
-import { checkSequence } from "../../../src/checkers/sequences.ts";
 import type { OracleClient } from "../../../src/client/index.ts";
+import { checkTimestampOrder } from "../../../src/testing/checkers/oracle.ts";
+import { checkSequence } from "../../../src/testing/checkers/sequences.ts";
 import { until } from "../until.ts";
 
 const KINDS = ["getTs", "getSeq"] as const;

@@ -5,7 +5,7 @@
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { status } from "@grpc/grpc-js";
-import { epochFromParts } from "../../../src/base/epoch.ts";
+import { epochFromParts } from "../../../src/lib/base/epoch.ts";
 import { packTimestamp } from "../../../src/oracle/rules/timestamp.ts";
 import { Seen } from "./client-history.ts";
 import { type Answer, Stubs, timesOf } from "./stubs.ts";

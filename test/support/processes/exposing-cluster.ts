@@ -3,7 +3,7 @@ import { deepStrictEqual, strictEqual } from "node:assert";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { type AppClient, type ConnectOptions, connect } from "../../../src/client/index.ts";
-import { StatusResponse_Role } from "../../../src/gen/tsoracle/node/v1/node.ts";
+import { StatusResponse_Role } from "../../../src/lib/gen/tsoracle/node/v1/node.ts";
 import { until } from "../until.ts";
 import { reservePorts } from "./ports.ts";
 import type { Ledger } from "./programs/exposing-node.ts";

@@ -2,7 +2,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { status } from "@grpc/grpc-js";
-import type { StatusResponse } from "../../../src/gen/tsoracle/node/v1/node.ts";
+import type { StatusResponse } from "../../../src/lib/gen/tsoracle/node/v1/node.ts";
 import { until } from "../until.ts";
 import { type Ended, Processes, type Running, type StartOptions } from "./server-process.ts";
 import { Stubs } from "./stubs.ts";

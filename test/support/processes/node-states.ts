@@ -1,12 +1,13 @@
 /** Reads the nodes' states from their disks after a run, and compares them at the same slot. */
-import { slot } from "../../../src/base/ids.ts";
-import { silentLogger } from "../../../src/base/logger.ts";
+
 import { envelope } from "../../../src/envelope/envelope.ts";
+import { slot } from "../../../src/lib/base/ids.ts";
+import { silentLogger } from "../../../src/lib/base/logger.ts";
+import { realTimers } from "../../../src/lib/platform/timers.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import { epochOf } from "../../../src/paxos/core/model/ballot.ts";
 import { SnapshotStore } from "../../../src/paxos/node/snapshots/snapshot-store.ts";
 import { openWal } from "../../../src/paxos/storage/wal.ts";
-import { realTimers } from "../../../src/platform/timers.ts";
 import { printView } from "../oracle/oracle-runs.ts";
 import { until } from "../until.ts";
 import { NODES, type OracleCluster } from "./oracle-cluster.ts";

@@ -4,7 +4,7 @@
  */
 import type { Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
-import { withResolvers } from "../../../src/base/resolvers.ts";
+import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 import { decodeRequest, type HelloFrame } from "../../../src/paxos/transport/frames.ts";
 import type { Lane } from "../../../src/paxos/transport/transport.ts";
 import { FaultProxy, type Filter, type Filters } from "../wire/fault-proxy.ts";

@@ -4,8 +4,8 @@
  * processes of a machine share.
  */
 import { type Client, credentials, Metadata, type ServiceError } from "@grpc/grpc-js";
-import { NodeServiceDefinition } from "../../../src/gen/tsoracle/node/v1/node.ts";
-import { TsoServiceDefinition } from "../../../src/gen/tsoracle/v1/tso.ts";
+import { NodeServiceDefinition } from "../../../src/lib/gen/tsoracle/node/v1/node.ts";
+import { TsoServiceDefinition } from "../../../src/lib/gen/tsoracle/v1/tso.ts";
 import { type ClientOf, grpcJsClient, type Method } from "../wire/grpc-js-services.ts";
 
 export type Answer<Response> = { readonly invokedAt: bigint; readonly respondedAt: bigint } & (

@@ -1,4 +1,4 @@
-/** The rows of `test/sim/recovery-times.txt`. */
+/** The rows of `test/sim/paxos/recovery-times.txt`. */
 import { CATCH_UP, type Figure, LOST, MEDIAN, NO_SERVICE, STAYS_SLOW } from "./figures.ts";
 import {
   ALL,

@@ -1,11 +1,11 @@
-/** Reads and writes `test/sim/recovery-times.txt`. */
+/** Reads and writes `test/sim/paxos/recovery-times.txt`. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { CONDITIONS } from "./conditions.ts";
 import { LIMIT_MS } from "./figures.ts";
 
 export const SEEDS = [1, 2, 3];
 
-const FILE = new URL("../../sim/recovery-times.txt", import.meta.url);
+const FILE = new URL("../../sim/paxos/recovery-times.txt", import.meta.url);
 const HEADER = [
   '# Virtual seconds. See "Recovery times" in docs/internals/testing.md.',
   formatRow(

@@ -1,7 +1,7 @@
 /** A `NodeWorld` on a `LaneNetwork`, with the default timeouts and a caller that times commands. */
-import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
-import { silentLogger } from "../../../src/base/logger.ts";
-import { createPrng } from "../../../src/base/prng.ts";
+import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
+import { silentLogger } from "../../../src/lib/base/logger.ts";
+import { createPrng } from "../../../src/lib/base/prng.ts";
 import { handOver } from "../../../src/paxos/node/hand-over.ts";
 import type { PaxosNode } from "../../../src/paxos/node/node.ts";
 import { MemoryVolume, openMemory } from "../../../src/paxos/storage/memory.ts";

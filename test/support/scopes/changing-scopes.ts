@@ -3,7 +3,7 @@
  * accepts it, interleaved with every message, write, crash and campaign. The larger scopes start
  * with two voters and a learner, which have fewer states than three voters.
  */
-import type { NodeId } from "../../../src/base/ids.ts";
+import type { NodeId } from "../../../src/lib/base/ids.ts";
 import type { MemberChange } from "../../../src/paxos/core/model/configuration.ts";
 import type { Scope } from "./explore.ts";
 import { storageOf } from "./frozen.ts";

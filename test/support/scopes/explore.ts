@@ -4,7 +4,7 @@
  * Each of them may be delivered at any time, any number of times or never, which covers loss,
  * duplication, delay and reordering.
  */
-import type { NodeId } from "../../../src/base/ids.ts";
+import type { NodeId } from "../../../src/lib/base/ids.ts";
 import type { MemberChange } from "../../../src/paxos/core/model/configuration.ts";
 import type { ProtocolMessage } from "../../../src/paxos/core/model/messages.ts";
 import { type CoreOptions, resolveCoreOptions } from "../../../src/paxos/core/model/options.ts";

@@ -17,8 +17,8 @@
  *   checked each time.
  * - The numbers of batches: only their order matters.
  */
-import { type NodeId, type Slot, slot } from "../../../src/base/ids.ts";
-import type { Prng } from "../../../src/base/prng.ts";
+import { type NodeId, type Slot, slot } from "../../../src/lib/base/ids.ts";
+import type { Prng } from "../../../src/lib/base/prng.ts";
 import { copyOf, isImmutable } from "../../../src/paxos/core/checkpoint.ts";
 import { type Image, ImageQueue, type PersistOp } from "../../../src/paxos/core/model/image.ts";
 import type { CoreOptions } from "../../../src/paxos/core/model/options.ts";

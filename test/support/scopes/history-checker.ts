@@ -3,7 +3,7 @@
  * as little as possible of each node's history: the ballots with which it led and the log of each,
  * how much of these logs its disk has ever held, and what it takes to be decided.
  */
-import { type NodeId, slot } from "../../../src/base/ids.ts";
+import { type NodeId, slot } from "../../../src/lib/base/ids.ts";
 import { type Ballot, compareBallots, sameBallot } from "../../../src/paxos/core/model/ballot.ts";
 import { votersOf } from "../../../src/paxos/core/model/configuration.ts";
 import { Violation } from "../../../src/testing/cluster/observed.ts";

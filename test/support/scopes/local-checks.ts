@@ -1,5 +1,5 @@
 /** Checks what a single node writes, claims, applies and reports, without the core's own code. */
-import { type NodeId, slot } from "../../../src/base/ids.ts";
+import { type NodeId, slot } from "../../../src/lib/base/ids.ts";
 import { BALLOT_ZERO, compareBallots, sameBallot } from "../../../src/paxos/core/model/ballot.ts";
 import type { Effects, RequestNumber } from "../../../src/paxos/core/model/effects.ts";
 import type { ProtocolMessage } from "../../../src/paxos/core/model/messages.ts";

@@ -3,8 +3,8 @@
  * deterministic and depends on no other node. So each pair of a local state and an input is
  * computed once, however many global states contain it.
  */
-import type { NodeId } from "../../../src/base/ids.ts";
-import { InvariantViolation } from "../../../src/base/invariant.ts";
+import type { NodeId } from "../../../src/lib/base/ids.ts";
+import { InvariantViolation } from "../../../src/lib/base/invariant.ts";
 import type { Ballot } from "../../../src/paxos/core/model/ballot.ts";
 import type { MemberChange } from "../../../src/paxos/core/model/configuration.ts";
 import type { Effects, Input, RequestNumber } from "../../../src/paxos/core/model/effects.ts";

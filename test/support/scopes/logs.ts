@@ -4,7 +4,7 @@
  * it may contain different entries with one slot and origin; `HistoryChecker` finds those of a
  * single run.
  */
-import { type Slot, slot } from "../../../src/base/ids.ts";
+import { type Slot, slot } from "../../../src/lib/base/ids.ts";
 import { type Ballot, sameBallot } from "../../../src/paxos/core/model/ballot.ts";
 import {
   type Configuration,

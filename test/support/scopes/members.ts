@@ -1,5 +1,5 @@
 /** The members of a small cluster, and what its leader has heard from them. */
-import { type NodeId, slot } from "../../../src/base/ids.ts";
+import { type NodeId, slot } from "../../../src/lib/base/ids.ts";
 import { reportChange } from "../../../src/paxos/core/membership.ts";
 import { BALLOT_ZERO } from "../../../src/paxos/core/model/ballot.ts";
 import type { Member } from "../../../src/paxos/core/model/configuration.ts";

@@ -2,7 +2,7 @@
  * A node with everything about it that matters to the rest of the cluster: its local state, every
  * message that it has ever sent, and its history for the checker.
  */
-import type { NodeId } from "../../../src/base/ids.ts";
+import type { NodeId } from "../../../src/lib/base/ids.ts";
 import type { HistoryChecker, NodeHistory } from "./history-checker.ts";
 import type { Act, Count, Local, Locals, Message, Outcome } from "./local.ts";
 import { PairMap } from "./state-table.ts";

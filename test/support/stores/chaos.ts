@@ -1,7 +1,7 @@
 /** The chaos test of servers that share a store. Each store adds its own faults. */
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { createPrng } from "../../../src/base/prng.ts";
+import { createPrng } from "../../../src/lib/base/prng.ts";
 import { ClusterRun } from "../processes/cluster-run.ts";
 import { until } from "../until.ts";
 import { PatientCallers } from "./patient-callers.ts";

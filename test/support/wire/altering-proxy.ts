@@ -3,7 +3,7 @@ import { Server, ServerCredentials, type ServerUnaryCall, type sendUnaryData } f
 import {
   type TsoServiceDefinition as Definition,
   TsoServiceDefinition,
-} from "../../../src/gen/tsoracle/v1/tso.ts";
+} from "../../../src/lib/gen/tsoracle/v1/tso.ts";
 import { Stubs } from "../processes/stubs.ts";
 import { grpcJsService, type Method } from "./grpc-js-services.ts";
 

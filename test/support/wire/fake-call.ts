@@ -4,8 +4,8 @@ import {
   type Caller,
   type Field,
   type UnaryMethod,
-} from "../../../src/grpc/core/service.ts";
-import type { Status } from "../../../src/grpc/core/status.ts";
+} from "../../../src/lib/grpc/core/service.ts";
+import type { Status } from "../../../src/lib/grpc/core/status.ts";
 
 export interface CallAnswer {
   readonly code: Status;

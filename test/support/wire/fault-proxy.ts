@@ -2,8 +2,8 @@
 import { once } from "node:events";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
-import type { Prng } from "../../../src/base/prng.ts";
-import { type Resolvers, withResolvers } from "../../../src/base/resolvers.ts";
+import type { Prng } from "../../../src/lib/base/prng.ts";
+import { type Resolvers, withResolvers } from "../../../src/lib/base/resolvers.ts";
 import { reservePort } from "../processes/ports.ts";
 
 /** The faults in one direction of a connection. Later chunks wait for a returned promise. */

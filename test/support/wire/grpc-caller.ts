@@ -1,11 +1,11 @@
-import { withResolvers } from "../../../src/base/resolvers.ts";
-import { ClientSocket } from "../../../src/grpc/client-socket.ts";
-import type { CallEnd } from "../../../src/grpc/core/client-call.ts";
-import type { ClientStream } from "../../../src/grpc/core/client-stream.ts";
-import { requestBlock } from "../../../src/grpc/core/request-block.ts";
-import type { Field } from "../../../src/grpc/core/service.ts";
-import { type Dialled, dial } from "../../../src/net/dial.ts";
-import { type ClientTls, clientSecurity } from "../../../src/net/tls.ts";
+import { withResolvers } from "../../../src/lib/base/resolvers.ts";
+import { ClientSocket } from "../../../src/lib/grpc/client-socket.ts";
+import type { CallEnd } from "../../../src/lib/grpc/core/client-call.ts";
+import type { ClientStream } from "../../../src/lib/grpc/core/client-stream.ts";
+import { requestBlock } from "../../../src/lib/grpc/core/request-block.ts";
+import type { Field } from "../../../src/lib/grpc/core/service.ts";
+import { type Dialled, dial } from "../../../src/lib/net/dial.ts";
+import { type ClientTls, clientSecurity } from "../../../src/lib/net/tls.ts";
 import { STREAM, UNARY } from "./grpc-peers.ts";
 
 const MESSAGE_MAX = 4 * 1024 * 1024;

@@ -1,4 +1,4 @@
-/** The services of `src/gen` for grpc-js, which tests use as the other end. */
+/** The services of `src/lib/gen` for grpc-js, which tests use as the other end. */
 import {
   type ChannelCredentials,
   type Client,

@@ -1,12 +1,12 @@
 /** Feeds arbitrary bytes to the gRPC client and server, and checks their behaviour and clean-up. */
 import { isDeepStrictEqual } from "node:util";
-import { invariant } from "../../../src/base/invariant.ts";
-import { ClientConnection } from "../../../src/grpc/core/client-connection.ts";
-import { ReceiveBudget } from "../../../src/grpc/core/message-reader.ts";
-import { ServerConnection } from "../../../src/grpc/core/server-connection.ts";
-import type { Method, UnaryCall } from "../../../src/grpc/core/service.ts";
-import { Status } from "../../../src/grpc/core/status.ts";
-import { ErrorCode, PREFACE, uint32 } from "../../../src/http2/codes.ts";
+import { invariant } from "../../../src/lib/base/invariant.ts";
+import { ClientConnection } from "../../../src/lib/grpc/core/client-connection.ts";
+import { ReceiveBudget } from "../../../src/lib/grpc/core/message-reader.ts";
+import { ServerConnection } from "../../../src/lib/grpc/core/server-connection.ts";
+import type { Method, UnaryCall } from "../../../src/lib/grpc/core/service.ts";
+import { Status } from "../../../src/lib/grpc/core/status.ts";
+import { ErrorCode, PREFACE, uint32 } from "../../../src/lib/http2/codes.ts";
 import { toHex } from "../decoding.ts";
 import { headOf } from "./grpc-wire.ts";
 import { concatenate, framesIn } from "./http2-wire.ts";

@@ -2,15 +2,15 @@
  * Drives gRPC calls frame by frame. Tests can send arbitrary frames to our server or our client, or
  * connect the two.
  */
-import type { CallEnd } from "../../../src/grpc/core/client-call.ts";
-import { ClientConnection } from "../../../src/grpc/core/client-connection.ts";
-import { ReceiveBudget } from "../../../src/grpc/core/message-reader.ts";
-import { requestBlock } from "../../../src/grpc/core/request-block.ts";
-import { ServerConnection } from "../../../src/grpc/core/server-connection.ts";
-import type { Method } from "../../../src/grpc/core/service.ts";
-import { errorName, Flag, FrameType, PREFACE, uint32 } from "../../../src/http2/codes.ts";
-import { HpackDecoder } from "../../../src/http2/hpack/decoder.ts";
-import type { Field } from "../../../src/http2/hpack/field.ts";
+import type { CallEnd } from "../../../src/lib/grpc/core/client-call.ts";
+import { ClientConnection } from "../../../src/lib/grpc/core/client-connection.ts";
+import { ReceiveBudget } from "../../../src/lib/grpc/core/message-reader.ts";
+import { requestBlock } from "../../../src/lib/grpc/core/request-block.ts";
+import { ServerConnection } from "../../../src/lib/grpc/core/server-connection.ts";
+import type { Method } from "../../../src/lib/grpc/core/service.ts";
+import { errorName, Flag, FrameType, PREFACE, uint32 } from "../../../src/lib/http2/codes.ts";
+import { HpackDecoder } from "../../../src/lib/http2/hpack/decoder.ts";
+import type { Field } from "../../../src/lib/http2/hpack/field.ts";
 import { concatenate, type Frame, frame, framesIn, headers, settings } from "./http2-wire.ts";
 
 export const headOf = (path: string, metadata: readonly Field[] = []): Uint8Array =>

@@ -1,11 +1,11 @@
 /** Sends valid and invalid HTTP/2 frames to a connection, and parses its responses. */
-import { invariant } from "../../../src/base/invariant.ts";
-import { errorName, Flag, FrameType, PREFACE, uint32 } from "../../../src/http2/codes.ts";
-import { Http2Connection } from "../../../src/http2/connection.ts";
-import type { ConnectionOptions } from "../../../src/http2/events.ts";
-import { encodeFields } from "../../../src/http2/hpack/encoder.ts";
-import type { Field } from "../../../src/http2/hpack/field.ts";
-import type { Stream } from "../../../src/http2/stream.ts";
+import { invariant } from "../../../src/lib/base/invariant.ts";
+import { errorName, Flag, FrameType, PREFACE, uint32 } from "../../../src/lib/http2/codes.ts";
+import { Http2Connection } from "../../../src/lib/http2/connection.ts";
+import type { ConnectionOptions } from "../../../src/lib/http2/events.ts";
+import { encodeFields } from "../../../src/lib/http2/hpack/encoder.ts";
+import type { Field } from "../../../src/lib/http2/hpack/field.ts";
+import type { Stream } from "../../../src/lib/http2/stream.ts";
 
 export interface Frame {
   readonly type: number;

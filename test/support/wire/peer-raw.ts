@@ -8,7 +8,7 @@ import {
   type ServerDuplexStream,
   type StatusObject,
 } from "@grpc/grpc-js";
-import type { NodeId, Slot } from "../../../src/base/ids.ts";
+import type { NodeId, Slot } from "../../../src/lib/base/ids.ts";
 import { createEntry } from "../../../src/paxos/core/model/entry.ts";
 import type {
   AcceptMessage,

@@ -4,11 +4,11 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import fc from "fast-check";
-import { invariant } from "../../../src/base/invariant.ts";
-import { type HeaderList, HpackDecoder, HpackError } from "../../../src/http2/hpack/decoder.ts";
-import type { Field } from "../../../src/http2/hpack/field.ts";
-import { CODE_LENGTHS } from "../../../src/http2/hpack/huffman.ts";
-import { STATIC_TABLE } from "../../../src/http2/hpack/static-table.ts";
+import { invariant } from "../../../src/lib/base/invariant.ts";
+import { type HeaderList, HpackDecoder, HpackError } from "../../../src/lib/http2/hpack/decoder.ts";
+import type { Field } from "../../../src/lib/http2/hpack/field.ts";
+import { CODE_LENGTHS } from "../../../src/lib/http2/hpack/huffman.ts";
+import { STATIC_TABLE } from "../../../src/lib/http2/hpack/static-table.ts";
 
 /** The canonical Huffman code of each symbol, as a string of binary digits. */
 const CODES: readonly string[] = (() => {

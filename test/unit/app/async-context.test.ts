@@ -8,7 +8,7 @@ const request = new AsyncLocalStorage<string>();
 
 vi.resetModules();
 const { app, context, main, kit, token } = await request.run("importer", async () => ({
-  context: await import("../../../src/platform/context.ts"),
+  context: await import("../../../src/lib/platform/context.ts"),
   app: await import("../../../src/app/index.ts"),
   main: await import("../../../src/index.ts"),
   kit: await import("../../../src/testing/index.ts"),

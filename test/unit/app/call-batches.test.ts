@@ -4,7 +4,7 @@ import { PendingCalls } from "../../../src/app/calls/calls.ts";
 import { defineMachine } from "../../../src/app/index.ts";
 import { instantiate } from "../../../src/app/node/open.ts";
 import type { DefinedMachine } from "../../../src/app/replica/defined-machine.ts";
-import { OracleError } from "../../../src/base/errors.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
 import { encodeValue } from "../../../src/machine/encoding/values.ts";
 import { IdleTimers } from "../../../src/testing/failover/idle-timers.ts";
 

@@ -1,7 +1,7 @@
 /** Calls, reads and bad input on whole nodes, in virtual time. */
 import { afterEach, expect, test } from "vitest";
 import { defineMachine, type Machines, type Table, table } from "../../../src/app/index.ts";
-import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
+import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
 import { VALUE_BYTES_MAX } from "../../../src/machine/encoding/values.ts";
 import { TestCluster, type TestClusterOptions } from "../../../src/testing/index.ts";
 import { v1 } from "../../support/ledger-releases.ts";

@@ -1,6 +1,6 @@
 /** Calls whose callers have given up do not wait in the leader's queue indefinitely. */
 import { expect, test } from "vitest";
-import type { NodeId } from "../../../src/base/ids.ts";
+import type { NodeId } from "../../../src/lib/base/ids.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { v1 } from "../../support/ledger-releases.ts";
 

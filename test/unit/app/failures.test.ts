@@ -3,13 +3,13 @@ import { expect, test } from "vitest";
 import { defineMachine, type Table, type Transaction, table } from "../../../src/app/index.ts";
 import { HELD_PROMISES_MAX } from "../../../src/app/process/started-promises.ts";
 import { Supervisor } from "../../../src/app/process/supervisor.ts";
-import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
-import { withResolvers } from "../../../src/base/resolvers.ts";
+import { type LogFields, silentLogger } from "../../../src/lib/base/logger.ts";
+import { withResolvers } from "../../../src/lib/base/resolvers.ts";
+import { realTimers } from "../../../src/lib/platform/timers.ts";
 import { encodeValue } from "../../../src/machine/encoding/values.ts";
 import { runCommand } from "../../../src/machine/transaction.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { timestamp } from "../../../src/oracle/rules/timestamp.ts";
-import { realTimers } from "../../../src/platform/timers.ts";
 import { hasFailedMigration } from "../../../src/server/rpc/machine-diagnosis.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 

@@ -2,7 +2,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { defineMachine, type Table, table } from "../../../src/app/index.ts";
-import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
+import { type LogFields, silentLogger } from "../../../src/lib/base/logger.ts";
 import { CapturedState } from "../../../src/machine/captured-state.ts";
 import { encodeState } from "../../../src/machine/snapshot.ts";
 import { createState, openRows } from "../../../src/machine/state.ts";

@@ -5,7 +5,7 @@ import { PendingCalls } from "../../../src/app/calls/calls.ts";
 import type { Offer } from "../../../src/app/calls/offer.ts";
 import { OfferQueue } from "../../../src/app/leader/offer-queue.ts";
 import { runOffers } from "../../../src/app/leader/round-steps.ts";
-import { OracleError } from "../../../src/base/errors.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
 import { decodeValue } from "../../../src/machine/encoding/values.ts";
 import type { Call } from "../../../src/machine/entries.ts";
 import { IdleTimers } from "../../../src/testing/failover/idle-timers.ts";

@@ -2,8 +2,8 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { Reads } from "../../../src/app/calls/reads.ts";
-import { withResolvers } from "../../../src/base/resolvers.ts";
-import { realTimers } from "../../../src/platform/timers.ts";
+import { withResolvers } from "../../../src/lib/base/resolvers.ts";
+import { realTimers } from "../../../src/lib/platform/timers.ts";
 
 function start() {
   const barriers: (() => void)[] = [];

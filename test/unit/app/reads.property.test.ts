@@ -2,7 +2,7 @@
 import fc from "fast-check";
 import { expect } from "vitest";
 import { Reads } from "../../../src/app/calls/reads.ts";
-import { OracleError } from "../../../src/base/errors.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
 import { IdleTimers } from "../../../src/testing/failover/idle-timers.ts";
 import { kind } from "../../support/app-run.ts";
 import { property } from "../../support/property.ts";

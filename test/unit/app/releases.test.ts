@@ -1,7 +1,7 @@
 /** Rolling upgrades, and replicas that differ. */
 import { afterEach, expect, test } from "vitest";
 import { defineMachine, type Machines, table } from "../../../src/app/index.ts";
-import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
+import { type LogFields, silentLogger } from "../../../src/lib/base/logger.ts";
 import { TestCluster, type TestClusterOptions } from "../../../src/testing/index.ts";
 import { v1, v1b, v2, v2Parts } from "../../support/ledger-releases.ts";
 

@@ -1,7 +1,7 @@
 /** A renamed table keeps its rows or is refused, and a version leaves other tables readable. */
 import { describe, expect, test } from "vitest";
 import { defineMachine, type Transaction, table } from "../../../src/app/index.ts";
-import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
+import { type LogFields, silentLogger } from "../../../src/lib/base/logger.ts";
 import { addRecord, findRename } from "../../../src/machine/declared-tables.ts";
 import { Definition } from "../../../src/machine/definition.ts";
 import { Rows } from "../../../src/machine/tables/rows.ts";

@@ -1,7 +1,7 @@
 /** The snapshots that limit how much a start replays. */
 import { expect, test } from "vitest";
 import { type AppNode, defineMachine, table } from "../../../src/app/index.ts";
-import { silentLogger } from "../../../src/base/logger.ts";
+import { silentLogger } from "../../../src/lib/base/logger.ts";
 import type { StateMachine } from "../../../src/log.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 

@@ -14,10 +14,10 @@ import {
 } from "../../../src/app/index.ts";
 import { type Machines, resolveOptions } from "../../../src/app/node/options.ts";
 import { RetiredMachine } from "../../../src/app/replica/retired-machine.ts";
-import { epoch } from "../../../src/base/epoch.ts";
-import { slot } from "../../../src/base/ids.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { frameCodec } from "../../../src/envelope/frame.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
+import { slot } from "../../../src/lib/base/ids.ts";
 import type { StateMachine } from "../../../src/log.ts";
 import { takeBlocks } from "../../../src/oracle/blocks.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";

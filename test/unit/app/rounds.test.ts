@@ -1,7 +1,7 @@
 /** Conflicts, parts and results of the leader's rounds, in virtual time. */
 import { expect, test } from "vitest";
 import { type AppNode, defineMachine, table } from "../../../src/app/index.ts";
-import { type LogFields, silentLogger } from "../../../src/base/logger.ts";
+import { type LogFields, silentLogger } from "../../../src/lib/base/logger.ts";
 import { TestCluster } from "../../../src/testing/index.ts";
 import { v1 } from "../../support/ledger-releases.ts";
 

@@ -4,10 +4,10 @@ import { PendingCalls } from "../../../src/app/calls/calls.ts";
 import { defineMachine, table } from "../../../src/app/index.ts";
 import { instantiate } from "../../../src/app/node/open.ts";
 import type { DefinedMachine } from "../../../src/app/replica/defined-machine.ts";
-import { epoch } from "../../../src/base/epoch.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
+import { realTimers } from "../../../src/lib/platform/timers.ts";
 import { encodeValue } from "../../../src/machine/encoding/values.ts";
 import { entryCodec, type MachineEntry } from "../../../src/machine/entries.ts";
-import { realTimers } from "../../../src/platform/timers.ts";
 import { at } from "../../support/oracle/oracle-life.ts";
 
 const counter = defineMachine({

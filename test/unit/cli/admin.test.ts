@@ -1,10 +1,10 @@
 /** What `tsoracle admin` reports while its cluster fails, with real nodes and virtual time. */
 import { afterEach, expect, test } from "vitest";
-import type { NodeId } from "../../../src/base/ids.ts";
 import { addLearner, changeMember, setAddress } from "../../../src/cli/admin/changes.ts";
 import type { AdminCluster } from "../../../src/cli/admin/cluster.ts";
 import { bestView } from "../../../src/cli/admin/cluster-view.ts";
 import { replaceMember } from "../../../src/cli/admin/replace.ts";
+import type { NodeId } from "../../../src/lib/base/ids.ts";
 import {
   type Answer,
   answerCodec,

@@ -1,8 +1,8 @@
 /** Exit codes: a service manager starts a server again, except after 2. */
 import { expect, test } from "vitest";
-import { OracleError } from "../../../src/base/errors.ts";
-import { EXIT } from "../../../src/base/exit-codes.ts";
 import { exitCodeOf } from "../../../src/cli/io/exit-codes.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
+import { EXIT } from "../../../src/lib/base/exit-codes.ts";
 
 test.each([
   ["ENOTFOUND", EXIT.failed],

@@ -1,13 +1,13 @@
 /** Which calls of the command are retried, and the exit codes of those that fail. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { Aborts } from "../../../src/base/aborts.ts";
 import { LeaderCalls } from "../../../src/cli/remote/leader-calls.ts";
 import type { Reply, Transport } from "../../../src/client/connection/transport.ts";
 import { resolveClientOptions } from "../../../src/client/options.ts";
 import { RetriedCalls } from "../../../src/client/routing/calls.ts";
 import { createRetryContext } from "../../../src/client/routing/retry.ts";
-import { Status } from "../../../src/grpc/core/status.ts";
-import { realTimers } from "../../../src/platform/timers.ts";
+import { Aborts } from "../../../src/lib/base/aborts.ts";
+import { Status } from "../../../src/lib/grpc/core/status.ts";
+import { realTimers } from "../../../src/lib/platform/timers.ts";
 
 beforeEach(() => void vi.useFakeTimers());
 afterEach(() => void vi.useRealTimers());

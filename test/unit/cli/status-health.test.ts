@@ -1,11 +1,11 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { epochParts } from "../../../src/base/epoch.ts";
-import type { NodeId } from "../../../src/base/ids.ts";
 import { reachesLeader } from "../../../src/cli/remote/endpoint-order.ts";
 import type { NodeResponse } from "../../../src/cli/remote/leader-calls.ts";
 import { readCluster } from "../../../src/cli/status/health.ts";
 import { reportLines } from "../../../src/cli/status/report.ts";
+import { epochParts } from "../../../src/lib/base/epoch.ts";
+import type { NodeId } from "../../../src/lib/base/ids.ts";
 import {
   type LogStatus,
   LogStatus_DiskRoom,
@@ -13,7 +13,7 @@ import {
   SnapshotWork_Type,
   type StatusResponse,
   StatusResponse_Role,
-} from "../../../src/gen/tsoracle/node/v1/node.ts";
+} from "../../../src/lib/gen/tsoracle/node/v1/node.ts";
 import { epochOf } from "../../../src/paxos/core/model/ballot.ts";
 import { CATCHING_UP, describeBehind } from "../../../src/server/shared/log-status.ts";
 import { property } from "../../support/property.ts";

@@ -9,7 +9,7 @@ import {
   type StoreMember,
   type StoreStatus,
   StoreWarning_Severity,
-} from "../../../src/gen/tsoracle/node/v1/node.ts";
+} from "../../../src/lib/gen/tsoracle/node/v1/node.ts";
 
 const ETCD: StoreStatus = { kind: "etcd", askedAtMs: 5n, members: [], warnings: [] };
 

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import type { Transport } from "../../../src/client/connection/transport.ts";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
 import type { SequenceOptions } from "../../../src/client/sequences/options.ts";
-import { ClaimSeqRequest } from "../../../src/gen/tsoracle/node/v1/node.ts";
+import { ClaimSeqRequest } from "../../../src/lib/gen/tsoracle/node/v1/node.ts";
 import { ScriptedWorld } from "../../support/client/client-world.ts";
 
 /** What a log takes in one entry: see `docs/guides/piggybacking.md`. */

@@ -2,8 +2,8 @@
 import { expect, test } from "vitest";
 import { codecOf } from "../../../src/client/connection/grpc-transport.ts";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
-import { AcquireExclusiveLeaseResponse } from "../../../src/gen/tsoracle/node/v1/node.ts";
-import { Status } from "../../../src/grpc/core/status.ts";
+import { AcquireExclusiveLeaseResponse } from "../../../src/lib/gen/tsoracle/node/v1/node.ts";
+import { Status } from "../../../src/lib/grpc/core/status.ts";
 import { ScriptedWorld } from "../../support/client/client-world.ts";
 
 const GRANT = AcquireExclusiveLeaseResponse.encode({

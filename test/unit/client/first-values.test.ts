@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import type { Reply } from "../../../src/client/connection/transport.ts";
 import { type ClientOptions, OracleClient } from "../../../src/client/index.ts";
-import { Status } from "../../../src/grpc/core/status.ts";
+import { Status } from "../../../src/lib/grpc/core/status.ts";
 import { type Behaviour, ScriptedWorld } from "../../support/client/client-world.ts";
 
 const SLOW: Behaviour = { workMs: 100, replyMs: 1, what: { type: "honest" }, hint: "right" };

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { Method } from "../../../src/client/connection/transport.ts";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
-import { LeaderHint } from "../../../src/gen/tsoracle/v1/tso.ts";
+import { LeaderHint } from "../../../src/lib/gen/tsoracle/v1/tso.ts";
 import { ScriptedWorld } from "../../support/client/client-world.ts";
 
 const NODES = ["a:1", "b:1", "c:1"];

@@ -1,10 +1,10 @@
 import type { status } from "@grpc/grpc-js";
 import fc from "fast-check";
 import { expect } from "vitest";
-import { OracleError } from "../../../src/base/errors.ts";
-import { createPrng } from "../../../src/base/prng.ts";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
 import type { SequenceOptions } from "../../../src/client/sequences/options.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
+import { createPrng } from "../../../src/lib/base/prng.ts";
 import {
   type Behaviour,
   type Conduct,

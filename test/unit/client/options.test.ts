@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { OracleClient } from "../../../src/client/index.ts";
 import { type ClientOptions, resolveClientOptions } from "../../../src/client/options.ts";
-import { parseEndpoint, resolveEndpoints } from "../../../src/net/endpoint.ts";
+import { parseEndpoint, resolveEndpoints } from "../../../src/lib/net/endpoint.ts";
 
 test.each([
   ["127.0.0.1:50551", "127.0.0.1:50551", undefined],

@@ -1,11 +1,11 @@
 /** Tokens as options, and refusals of the caller that follow an attempt whose answer was lost. */
 import { inspect } from "node:util";
 import { afterEach, expect, test, vi } from "vitest";
-import { OracleError } from "../../../src/base/errors.ts";
 import { mayFollowHint } from "../../../src/client/connection/token.ts";
 import { type ClientOptions, resolveClientOptions } from "../../../src/client/options.ts";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
-import { Status } from "../../../src/grpc/core/status.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
+import { Status } from "../../../src/lib/grpc/core/status.ts";
 import { ScriptedWorld } from "../../support/client/client-world.ts";
 
 afterEach(() => vi.unstubAllEnvs());

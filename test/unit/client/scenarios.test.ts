@@ -1,9 +1,9 @@
 import { getEventListeners } from "node:events";
 import { status } from "@grpc/grpc-js";
 import { expect, test } from "vitest";
-import { OracleError } from "../../../src/base/errors.ts";
 import type { ClientMetrics, ClientOptions } from "../../../src/client/index.ts";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
 import {
   type Behaviour,
   type Conduct,

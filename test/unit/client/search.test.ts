@@ -1,8 +1,6 @@
 import { status } from "@grpc/grpc-js";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { type Epoch, epoch } from "../../../src/base/epoch.ts";
-import { createPrng } from "../../../src/base/prng.ts";
 import type { ClientMetrics } from "../../../src/client/metrics.ts";
 import { type Leader, LeaderCache } from "../../../src/client/routing/leader-cache.ts";
 import {
@@ -11,7 +9,9 @@ import {
   REDIRECTS_PER_SEARCH,
 } from "../../../src/client/routing/search.ts";
 import { classifyFailure, type Verdict } from "../../../src/client/routing/verdict.ts";
-import { LeaderHint } from "../../../src/gen/tsoracle/v1/tso.ts";
+import { type Epoch, epoch } from "../../../src/lib/base/epoch.ts";
+import { createPrng } from "../../../src/lib/base/prng.ts";
+import { LeaderHint } from "../../../src/lib/gen/tsoracle/v1/tso.ts";
 import { property } from "../../support/property.ts";
 
 const TTL_MS = 30_000;

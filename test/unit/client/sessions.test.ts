@@ -1,10 +1,10 @@
 /** Sessions of clients: lost, refused, idle, or cloned with their process. */
 import { expect, test } from "vitest";
-import type { LogFields } from "../../../src/base/logger.ts";
-import { createPrng } from "../../../src/base/prng.ts";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
 import { readLostRequest, textOf } from "../../../src/client/sequences/lost-request.ts";
-import { Status } from "../../../src/grpc/core/status.ts";
+import type { LogFields } from "../../../src/lib/base/logger.ts";
+import { createPrng } from "../../../src/lib/base/prng.ts";
+import { Status } from "../../../src/lib/grpc/core/status.ts";
 import { ScriptedWorld } from "../../support/client/client-world.ts";
 
 test("clients that were given the same session before and after a recovery get different values", async () => {

@@ -2,10 +2,10 @@
 import { status } from "@grpc/grpc-js";
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { OracleError } from "../../../src/base/errors.ts";
 import type { Transport } from "../../../src/client/connection/transport.ts";
 import { OracleClient } from "../../../src/client/oracle-client.ts";
 import type { SequenceBlock } from "../../../src/client/results.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
 import { type Behaviour, type Conduct, ScriptedWorld } from "../../support/client/client-world.ts";
 import { property } from "../../support/property.ts";
 

@@ -1,7 +1,7 @@
 /** Timestamps and epochs from database rows and parsed JSON, whose types the compiler cannot check. */
 import { describe, expect, test } from "vitest";
-import { epoch, epochFromParts, epochParts } from "../../../src/base/epoch.ts";
 import { Timestamps } from "../../../src/client/index.ts";
+import { epoch, epochFromParts, epochParts } from "../../../src/lib/base/epoch.ts";
 import { memoryDriver } from "../../../src/oracle/drivers/memory.ts";
 import { logicalOf, physicalMsOf, timestamp } from "../../../src/oracle/rules/timestamp.ts";
 

@@ -1,10 +1,10 @@
 /** The client's check for sequences that go backwards. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import type { OracleError } from "../../../src/base/errors.ts";
-import { createPrng } from "../../../src/base/prng.ts";
 import { type ClientOptions, OracleClient } from "../../../src/client/index.ts";
 import { KNOWN_KEYS_MAX } from "../../../src/client/sequences/known-sequences.ts";
+import type { OracleError } from "../../../src/lib/base/errors.ts";
+import { createPrng } from "../../../src/lib/base/prng.ts";
 import { type Behaviour, ScriptedWorld } from "../../support/client/client-world.ts";
 import { property } from "../../support/property.ts";
 

@@ -1,9 +1,5 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { Aborts } from "../../../src/base/aborts.ts";
-import { OracleError } from "../../../src/base/errors.ts";
-import { silentLogger } from "../../../src/base/logger.ts";
-import { createPrng } from "../../../src/base/prng.ts";
 import { LeaseShutdown } from "../../../src/client/lease-shutdown.ts";
 import { resolveClientOptions } from "../../../src/client/options.ts";
 import { RetriedCalls } from "../../../src/client/routing/calls.ts";
@@ -14,6 +10,10 @@ import {
   type LeaseContext,
   type WithLeaseOptions,
 } from "../../../src/client/with-lease.ts";
+import { Aborts } from "../../../src/lib/base/aborts.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
+import { silentLogger } from "../../../src/lib/base/logger.ts";
+import { createPrng } from "../../../src/lib/base/prng.ts";
 import { timestamp } from "../../../src/oracle/rules/timestamp.ts";
 import { ScriptedWorld } from "../../support/client/client-world.ts";
 import { property } from "../../support/property.ts";

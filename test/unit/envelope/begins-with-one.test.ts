@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
-import { epoch } from "../../../src/base/epoch.ts";
-import type { Slot } from "../../../src/base/ids.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { entryOutcomeCodec, frameCodec } from "../../../src/envelope/frame.ts";
+import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
+import type { Slot } from "../../../src/lib/base/ids.ts";
 import type { AppliedAt } from "../../../src/log.ts";
 import { ListMachine } from "../../support/paxos/node-world.ts";
 

@@ -4,12 +4,12 @@
  */
 import fc from "fast-check";
 import { expect } from "vitest";
-import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
-import { epoch } from "../../../src/base/epoch.ts";
-import { messageOf, OracleError } from "../../../src/base/errors.ts";
-import { slot } from "../../../src/base/ids.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { type EntryOutcome, entryOutcomeCodec, frameCodec } from "../../../src/envelope/frame.ts";
+import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
+import { messageOf, OracleError } from "../../../src/lib/base/errors.ts";
+import { slot } from "../../../src/lib/base/ids.ts";
 import type { AppliedAt, Prepared, StateMachine } from "../../../src/log.ts";
 import { SILENT_TALLY, TALLY_MAX, TallyMachine } from "../../support/paxos/tally-machine.ts";
 import { property } from "../../support/property.ts";

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { decodeUtf8Strict, encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
-import { epoch } from "../../../src/base/epoch.ts";
-import { slot } from "../../../src/base/ids.ts";
-import { InvariantViolation } from "../../../src/base/invariant.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { type EntryOutcome, entryOutcomeCodec, frameCodec } from "../../../src/envelope/frame.ts";
+import { decodeUtf8Strict, encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
+import { slot } from "../../../src/lib/base/ids.ts";
+import { InvariantViolation } from "../../../src/lib/base/invariant.ts";
 import type { StateMachine } from "../../../src/log.ts";
 import { fromHex } from "../../support/decoding.ts";
 import { TallyMachine } from "../../support/paxos/tally-machine.ts";

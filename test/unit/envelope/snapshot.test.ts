@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
-import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
-import { epoch } from "../../../src/base/epoch.ts";
-import { OracleError, WrongRelease } from "../../../src/base/errors.ts";
-import { slot } from "../../../src/base/ids.ts";
-import { CHUNK_BYTES_MAX } from "../../../src/disk/snapshot-format.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { frameCodec } from "../../../src/envelope/frame.ts";
+import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
+import { OracleError, WrongRelease } from "../../../src/lib/base/errors.ts";
+import { slot } from "../../../src/lib/base/ids.ts";
+import { CHUNK_BYTES_MAX } from "../../../src/lib/disk/snapshot-format.ts";
 import type { RestoreSink, SnapshotView, StateMachine } from "../../../src/log.ts";
 import { TallyMachine } from "../../support/paxos/tally-machine.ts";
 

@@ -3,11 +3,11 @@
  * long as that machine was not used, and never skips entries that it should have applied.
  */
 import { describe, expect, test } from "vitest";
-import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
-import { epoch } from "../../../src/base/epoch.ts";
-import type { Slot } from "../../../src/base/ids.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { frameCodec } from "../../../src/envelope/frame.ts";
+import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
+import type { Slot } from "../../../src/lib/base/ids.ts";
 import type { AppliedAt, Draft, StateMachine } from "../../../src/log.ts";
 import { ListMachine } from "../../support/paxos/node-world.ts";
 

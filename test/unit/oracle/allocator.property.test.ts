@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect } from "vitest";
-import { type Epoch, epoch } from "../../../src/base/epoch.ts";
-import { unreachable } from "../../../src/base/invariant.ts";
+import { type Epoch, epoch } from "../../../src/lib/base/epoch.ts";
+import { unreachable } from "../../../src/lib/base/invariant.ts";
 import { Allocator, type GrantOutcome } from "../../../src/oracle/rules/allocator.ts";
 import {
   GRANT_COUNT_MAX,

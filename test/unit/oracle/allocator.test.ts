@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { epoch } from "../../../src/base/epoch.ts";
-import { InvariantViolation } from "../../../src/base/invariant.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
+import { InvariantViolation } from "../../../src/lib/base/invariant.ts";
 import { Allocator, type Grant } from "../../../src/oracle/rules/allocator.ts";
 import { GRANT_COUNT_MAX, PHYSICAL_MS_MAX } from "../../../src/oracle/rules/timestamp.ts";
 

@@ -1,6 +1,6 @@
 /** Formats 4 to 6 are only read. Earlier releases wrote these bytes, and still send them. */
 import { expect, test } from "vitest";
-import { epoch } from "../../../src/base/epoch.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
 import { commandCodec } from "../../../src/oracle/rules/codec.ts";
 import { checkDecoder, damaged, fromHex, toHex } from "../../support/decoding.ts";
 import { replayed } from "../../support/formats.ts";

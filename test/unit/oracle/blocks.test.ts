@@ -1,9 +1,9 @@
 /** Sequence numbers in a compound entry, through an envelope. */
 import { describe, expect, test } from "vitest";
-import { decodeUtf8Strict, encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
-import { epoch } from "../../../src/base/epoch.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { type EntryOutcome, entryOutcomeCodec, frameCodec } from "../../../src/envelope/frame.ts";
+import { decodeUtf8Strict, encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
 import type { AppliedAt } from "../../../src/log.ts";
 import {
   blockStarts,

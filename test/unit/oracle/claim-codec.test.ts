@@ -1,6 +1,6 @@
 /** Bytes that later releases must read: see `codec.test.ts`. */
 import { expect, test } from "vitest";
-import { epoch } from "../../../src/base/epoch.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
 import type { ClaimChange } from "../../../src/oracle/rules/claims/claim.ts";
 import type { ClaimCommand, ClaimOutcome } from "../../../src/oracle/rules/claims/commands.ts";
 import { changesCodec, commandCodec, outcomeCodec } from "../../../src/oracle/rules/codec.ts";

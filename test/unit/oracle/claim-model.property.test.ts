@@ -4,8 +4,8 @@
  */
 import fc from "fast-check";
 import { expect } from "vitest";
-import { hashString } from "../../../src/base/collections/hash.ts";
-import type { Epoch } from "../../../src/base/epoch.ts";
+import { hashString } from "../../../src/lib/base/collections/hash.ts";
+import type { Epoch } from "../../../src/lib/base/epoch.ts";
 import type { ConsensusDriver, OracleView } from "../../../src/oracle/driver.ts";
 import { fileDriver } from "../../../src/oracle/drivers/file.ts";
 import type { ClaimAnswer, ClaimRequest } from "../../../src/oracle/rules/claims/commands.ts";

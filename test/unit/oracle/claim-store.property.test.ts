@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import type { Frozen } from "../../../src/base/collections/frozen-views.ts";
+import type { Frozen } from "../../../src/lib/base/collections/frozen-views.ts";
 import type { Claim, ClaimChange } from "../../../src/oracle/rules/claims/claim.ts";
 import { PAGE_CLAIMS } from "../../../src/oracle/rules/claims/page.ts";
 import { type ClaimName, ClaimStore } from "../../../src/oracle/rules/claims/store.ts";

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { Codec } from "../../../src/base/encoding/shape.ts";
-import { epoch } from "../../../src/base/epoch.ts";
+import type { Codec } from "../../../src/lib/base/encoding/shape.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
 import { changesCodec, commandCodec, outcomeCodec } from "../../../src/oracle/rules/codec.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { checkDecoder, fromHex, toHex, tryDecode } from "../../support/decoding.ts";

@@ -3,9 +3,9 @@
  * different releases exchange them: changing a row changes the format, and needs a new version.
  */
 import { describe, expect, test } from "vitest";
-import type { Codec } from "../../../src/base/encoding/shape.ts";
-import { epoch } from "../../../src/base/epoch.ts";
-import { OracleError } from "../../../src/base/errors.ts";
+import type { Codec } from "../../../src/lib/base/encoding/shape.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
 import type { ClaimChange } from "../../../src/oracle/rules/claims/claim.ts";
 import type { ClaimCommand, ClaimOutcome } from "../../../src/oracle/rules/claims/commands.ts";
 import { changesCodec, commandCodec, outcomeCodec } from "../../../src/oracle/rules/codec.ts";

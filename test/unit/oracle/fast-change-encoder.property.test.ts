@@ -1,8 +1,8 @@
 import fc from "fast-check";
 import { expect } from "vitest";
-import { pack } from "../../../src/base/encoding/pack.ts";
-import { joined } from "../../../src/base/encoding/pieces.ts";
-import { U64_MAX } from "../../../src/base/encoding/u64.ts";
+import { pack } from "../../../src/lib/base/encoding/pack.ts";
+import { joined } from "../../../src/lib/base/encoding/pieces.ts";
+import { U64_MAX } from "../../../src/lib/base/encoding/u64.ts";
 import { baseFrameOf, frameOf } from "../../../src/oracle/drivers/file-ops.ts";
 import { ClaimStore } from "../../../src/oracle/rules/claims/store.ts";
 import { changesCodec } from "../../../src/oracle/rules/codec.ts";

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { epoch } from "../../../src/base/epoch.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
 import { ExportReader, exportBytes } from "../../../src/oracle/portable.ts";
 import { importChanges } from "../../../src/oracle/rules/import.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";

@@ -3,7 +3,7 @@
  */
 import fc from "fast-check";
 import { expect } from "vitest";
-import { invariant } from "../../../src/base/invariant.ts";
+import { invariant } from "../../../src/lib/base/invariant.ts";
 import type { OracleOutcome } from "../../../src/oracle/rules/command.ts";
 import type { Lease, OracleTables } from "../../../src/oracle/rules/state.ts";
 import { OracleLife } from "../../support/oracle/oracle-life.ts";

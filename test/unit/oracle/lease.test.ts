@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { epoch } from "../../../src/base/epoch.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
 import { Allocator } from "../../../src/oracle/rules/allocator.ts";
 import type {
   LeaseAcquireCommand,

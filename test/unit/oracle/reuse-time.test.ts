@@ -1,11 +1,11 @@
 /** Where the reuse time of confirmations is stored, and where it leaves no trace. */
 import { expect, test } from "vitest";
+import { ItemKeys } from "../../../src/backends/stores/shared/items.ts";
+import { buildWrites } from "../../../src/backends/stores/shared/writes.ts";
 import { exportBytes } from "../../../src/oracle/portable.ts";
 import { importChanges } from "../../../src/oracle/rules/import.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import { type OracleChange, OracleTables } from "../../../src/oracle/rules/state.ts";
-import { ItemKeys } from "../../../src/stores/shared/items.ts";
-import { buildWrites } from "../../../src/stores/shared/writes.ts";
 import { restored, snapshotOf } from "../../support/oracle/oracle-life.ts";
 import { buildTables, printState } from "../../support/stores/stored-commands.ts";
 

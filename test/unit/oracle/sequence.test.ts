@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { epoch } from "../../../src/base/epoch.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
 import type { GroupOutcome, SequenceGroup } from "../../../src/oracle/rules/blocks.ts";
 import type { OracleOutcome } from "../../../src/oracle/rules/command.ts";
 import { DEFAULT_LIMITS, type OracleLimits } from "../../../src/oracle/rules/limits.ts";

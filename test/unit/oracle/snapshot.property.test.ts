@@ -1,8 +1,8 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { epoch } from "../../../src/base/epoch.ts";
-import { OracleError } from "../../../src/base/errors.ts";
-import { createPrng } from "../../../src/base/prng.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
+import { createPrng } from "../../../src/lib/base/prng.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { DEFAULT_LIMITS, type OracleLimits } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { OracleError } from "../../../src/base/errors.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
 import {
   GRANT_COUNT_MAX,
   LOGICAL_MAX,

@@ -1,9 +1,9 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
-import { NewerFormat } from "../../../src/base/encoding/shape.ts";
-import { epoch } from "../../../src/base/epoch.ts";
-import { InvariantViolation } from "../../../src/base/invariant.ts";
+import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
+import { NewerFormat } from "../../../src/lib/base/encoding/shape.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
+import { InvariantViolation } from "../../../src/lib/base/invariant.ts";
 import { commandCodec, outcomeCodec } from "../../../src/oracle/rules/codec.ts";
 import { OracleMachine, type Transaction } from "../../../src/oracle/rules/machine.ts";
 import { type OracleChange, OracleDraft, OracleTables } from "../../../src/oracle/rules/state.ts";

@@ -4,7 +4,7 @@
  */
 
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import type { PeerTimers } from "../../../src/platform/timers.ts";
+import type { PeerTimers } from "../../../src/lib/platform/timers.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 
 /** The clock of one node. */

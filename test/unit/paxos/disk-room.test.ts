@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, test } from "vitest";
-import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
+import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
 import { resolveDiskRoom, roomOf } from "../../../src/paxos/node/disk-room.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 

@@ -1,14 +1,14 @@
 /** The identity claims that open a peer stream: valid ones arrive unchanged, others are refused. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { joined } from "../../../src/base/encoding/pieces.ts";
-import type { NodeId } from "../../../src/base/ids.ts";
+import { joined } from "../../../src/lib/base/encoding/pieces.ts";
+import type { NodeId } from "../../../src/lib/base/ids.ts";
 import {
   type Claim,
   ConnectRequest,
   ConnectResponse,
   Lane as WireLane,
-} from "../../../src/gen/tsoracle/paxos/v1/peer.ts";
+} from "../../../src/lib/gen/tsoracle/paxos/v1/peer.ts";
 import {
   decodeRequest,
   decodeResponse,

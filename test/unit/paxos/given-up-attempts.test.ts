@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from "vitest";
-import type { NodeId } from "../../../src/base/ids.ts";
+import type { NodeId } from "../../../src/lib/base/ids.ts";
 import { encodeRequest, type RequestFrame } from "../../../src/paxos/transport/frames.ts";
 import { resolvePeerTransportOptions } from "../../../src/paxos/transport/options.ts";
 import { StreamTransport } from "../../../src/paxos/transport/stream-transport.ts";

@@ -1,6 +1,6 @@
 /** Exclusive use of the log, on nodes with a simulated network, disks and clock. */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
+import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 
 let world: NodeWorld;

@@ -3,7 +3,7 @@
  * of a log that several state machines share.
  */
 import { describe, test } from "vitest";
-import { channel } from "../../../src/channels/channel.ts";
+import { channel } from "../../../src/envelope/channel.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { logConformance } from "../../../src/testing/conformance/log.ts";
 import { ListMachine } from "../../support/paxos/node-world.ts";

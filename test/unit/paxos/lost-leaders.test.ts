@@ -1,7 +1,7 @@
 /** Leaders that die: the others notice it, and do not wait for an election timeout (rule E6). */
 import { afterEach, expect, test } from "vitest";
-import { createPrng, prngFrom } from "../../../src/base/prng.ts";
-import { type Resolvers, withResolvers } from "../../../src/base/resolvers.ts";
+import { createPrng, prngFrom } from "../../../src/lib/base/prng.ts";
+import { type Resolvers, withResolvers } from "../../../src/lib/base/resolvers.ts";
 import { FaultyDisk } from "../../../src/testing/faulty-disk.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 

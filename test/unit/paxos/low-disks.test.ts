@@ -1,6 +1,6 @@
 /** Clusters in which every disk is nearly full. */
 import { afterEach, expect, test } from "vitest";
-import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
+import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
 import type { ConsensusDriver } from "../../../src/oracle/driver.ts";
 import { logDriver } from "../../../src/oracle/drivers/log.ts";
 import type { MemoryDriver } from "../../../src/oracle/drivers/memory.ts";

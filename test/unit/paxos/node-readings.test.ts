@@ -1,6 +1,6 @@
 /** What a node measures for metrics. */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import type { LogReadings } from "../../../src/base/measures.ts";
+import type { LogReadings } from "../../../src/lib/base/measures.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 
 const SMALL = { snapshotEntries: 10, snapshotBytes: 100_000, cacheBytes: 0 } as const;

@@ -3,7 +3,7 @@
  * forever, and everything is released.
  */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
+import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
 import { resolveDiskRoom } from "../../../src/paxos/node/disk-room.ts";
 import { openWal } from "../../../src/paxos/storage/wal.ts";
 import type { RunningNode } from "../../support/paxos/node-world.ts";

@@ -1,6 +1,6 @@
 /** `PaxosNode.pause` (E7) on a simulated network. A leader whose links are held seems blocked. */
 import { afterEach, expect, test } from "vitest";
-import { epoch } from "../../../src/base/epoch.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
 import type { OpenTransport } from "../../../src/paxos/transport/transport.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { NodeId } from "../../../src/base/ids.ts";
+import type { NodeId } from "../../../src/lib/base/ids.ts";
 import { PeerSessions, SESSIONS_MAX } from "../../../src/paxos/transport/peer-sessions.ts";
 
 const one = 1 as NodeId;

@@ -3,7 +3,7 @@
  * replayed: checked on runs of the simulator.
  */
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { createPrng } from "../../../src/base/prng.ts";
+import { createPrng } from "../../../src/lib/base/prng.ts";
 import { restoreCheckpoint, takeCheckpoint } from "../../../src/paxos/core/checkpoint.ts";
 import type { Effects, Input } from "../../../src/paxos/core/model/effects.ts";
 import type { CoreOptions } from "../../../src/paxos/core/model/options.ts";

@@ -3,7 +3,7 @@
  * until TCP sends again, after a pause that has grown with the time of the interruption.
  */
 import { afterEach, expect, test } from "vitest";
-import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
+import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
 import type { PeerTransportOptions } from "../../../src/paxos/transport/options.ts";
 import { NodeWorld } from "../../support/paxos/node-world.ts";
 

@@ -1,7 +1,7 @@
 /** The peer transport on links that are slow, but work (F8). */
 import { afterEach, expect, test } from "vitest";
-import { joined } from "../../../src/base/encoding/pieces.ts";
-import type { NodeId } from "../../../src/base/ids.ts";
+import { joined } from "../../../src/lib/base/encoding/pieces.ts";
+import type { NodeId } from "../../../src/lib/base/ids.ts";
 import { resolvePeerTransportOptions } from "../../../src/paxos/transport/options.ts";
 import { StreamTransport } from "../../../src/paxos/transport/stream-transport.ts";
 import type { Lane } from "../../../src/paxos/transport/transport.ts";

@@ -1,6 +1,6 @@
 /** One lane delivers nothing while the others work (F7, Q5), and situations that only look so. */
 import { afterEach, describe, expect, test } from "vitest";
-import { FORMATS } from "../../../src/base/member-formats.ts";
+import { FORMATS } from "../../../src/lib/base/member-formats.ts";
 import { decodeResponse } from "../../../src/paxos/transport/frames.ts";
 import { StallDetector } from "../../../src/paxos/transport/stall-detector.ts";
 import type { OpenTransport } from "../../../src/paxos/transport/transport.ts";

@@ -1,8 +1,8 @@
 /** The backup file of an application. */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { OracleError } from "../../../src/base/errors.ts";
 import { captureSections } from "../../../src/envelope/snapshot.ts";
+import { OracleError } from "../../../src/lib/base/errors.ts";
 import type { StateMachine } from "../../../src/log.ts";
 import { ExportReader } from "../../../src/oracle/portable.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";

@@ -1,8 +1,8 @@
 /** The warning about a stored clock that is ahead, and the value of `--above` that it advises. */
 import { expect, test } from "vitest";
+import { HOUR_MS } from "../../../src/lib/platform/format.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { physicalMsOf, timestamp } from "../../../src/oracle/rules/timestamp.ts";
-import { HOUR_MS } from "../../../src/platform/format.ts";
 import { describeBackupClock, previewClockLead } from "../../../src/recovery/clock-lead.ts";
 import type { Restored } from "../../../src/recovery/plan.ts";
 import { raiseBackup } from "../../../src/recovery/raise-backup.ts";

@@ -1,8 +1,8 @@
 /** Nodes on a shared log whose other writer has edited or deleted an entry, and the remedies. */
 import { describe, expect, test } from "vitest";
 import { defineMachine, embedMachines, table } from "../../../src/app/index.ts";
-import { channel } from "../../../src/channels/channel.ts";
-import { decodeSnapshot } from "../../../src/host-log/snapshot-format.ts";
+import { decodeSnapshot } from "../../../src/backends/host-log/snapshot-format.ts";
+import { channel } from "../../../src/envelope/channel.ts";
 import { ledger, readInvoices } from "../../support/host-log/defined-ledger.ts";
 import { ERASURES, erase, saveAtEvent } from "../../support/host-log/erasures.ts";
 import { FaultyProcess } from "../../support/host-log/faulty-process.ts";

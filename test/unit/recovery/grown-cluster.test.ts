@@ -1,8 +1,8 @@
 /** The data of a single node, in a cluster that grows from the node which took it over. */
 import { afterEach, expect, test } from "vitest";
-import type { NodeId } from "../../../src/base/ids.ts";
-import { silentLogger } from "../../../src/base/logger.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
+import type { NodeId } from "../../../src/lib/base/ids.ts";
+import { silentLogger } from "../../../src/lib/base/logger.ts";
 import { importIntoFileDirectory } from "../../../src/oracle/drivers/file.ts";
 import { resolveLimits } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";

@@ -1,7 +1,7 @@
 /** What `serve paxos --move-from` refuses, and what it takes for a move that was done before. */
 import { expect, test } from "vitest";
-import type { NodeId } from "../../../src/base/ids.ts";
-import { silentLogger } from "../../../src/base/logger.ts";
+import type { NodeId } from "../../../src/lib/base/ids.ts";
+import { silentLogger } from "../../../src/lib/base/logger.ts";
 import {
   fileDriver,
   importIntoFileDirectory,

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { encodeSnapshot, SnapshotReader } from "../../../src/disk/snapshot-format.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
+import { encodeSnapshot, SnapshotReader } from "../../../src/lib/disk/snapshot-format.ts";
 import type { StateMachine } from "../../../src/log.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import type { OracleTables } from "../../../src/oracle/rules/state.ts";

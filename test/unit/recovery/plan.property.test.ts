@@ -1,7 +1,7 @@
 /** A plan continues after everything that any source shows to have been granted. */
 import fc from "fast-check";
 import { expect } from "vitest";
-import { epochFromParts } from "../../../src/base/epoch.ts";
+import { epochFromParts } from "../../../src/lib/base/epoch.ts";
 import { importChanges } from "../../../src/oracle/rules/import.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";

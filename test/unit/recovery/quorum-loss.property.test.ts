@@ -1,7 +1,7 @@
 /** Real nodes grant numbers and lose their quorum, and `recover` continues from one disk. */
 import fc from "fast-check";
 import { expect } from "vitest";
-import { channel } from "../../../src/channels/channel.ts";
+import { channel } from "../../../src/envelope/channel.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
 import { takeBlocks } from "../../../src/oracle/blocks.ts";
 import { commandCodec } from "../../../src/oracle/rules/codec.ts";

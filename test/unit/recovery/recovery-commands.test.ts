@@ -4,9 +4,9 @@
 
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { Epoch } from "../../../src/base/epoch.ts";
-import { slot } from "../../../src/base/ids.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
+import type { Epoch } from "../../../src/lib/base/epoch.ts";
+import { slot } from "../../../src/lib/base/ids.ts";
 import { DEFAULT_LIMITS, type OracleLimits } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import { type OracleChange, OracleTables } from "../../../src/oracle/rules/state.ts";

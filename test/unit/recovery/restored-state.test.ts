@@ -1,8 +1,8 @@
 /** The state that results from importing a backup. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { U64_MAX } from "../../../src/base/encoding/u64.ts";
-import { type Epoch, epochFromParts, epochParts } from "../../../src/base/epoch.ts";
+import { U64_MAX } from "../../../src/lib/base/encoding/u64.ts";
+import { type Epoch, epochFromParts, epochParts } from "../../../src/lib/base/epoch.ts";
 import { importChanges } from "../../../src/oracle/rules/import.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";

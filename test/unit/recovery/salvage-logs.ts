@@ -6,10 +6,10 @@
  */
 import { crc32 } from "node:zlib";
 import { defineMachine, embedMachines } from "../../../src/app/index.ts";
+import { type Body, encodeRecord, formatWriter } from "../../../src/backends/host-log/record.ts";
+import type { Progress } from "../../../src/backends/host-log/replica.ts";
+import { encodeState } from "../../../src/backends/host-log/snapshot-format.ts";
 import { encodeEffectsFrame, frameCodec } from "../../../src/envelope/frame.ts";
-import { type Body, encodeRecord, formatWriter } from "../../../src/host-log/record.ts";
-import type { Progress } from "../../../src/host-log/replica.ts";
-import { encodeState } from "../../../src/host-log/snapshot-format.ts";
 import { entryCodec } from "../../../src/machine/entries.ts";
 import { roundCodec } from "../../../src/machine/round.ts";
 import { commandCodec } from "../../../src/oracle/rules/codec.ts";

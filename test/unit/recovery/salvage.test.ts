@@ -1,8 +1,8 @@
 /** Each rule by which `recoverHostLog` keeps or drops a round that follows an erased entry. */
 import { crc32 } from "node:zlib";
 import { describe, expect, test } from "vitest";
-import { epochFromParts } from "../../../src/base/epoch.ts";
-import { encodeMarker, formatWriter } from "../../../src/host-log/record.ts";
+import { encodeMarker, formatWriter } from "../../../src/backends/host-log/record.ts";
+import { epochFromParts } from "../../../src/lib/base/epoch.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";
 import {

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { U64_MAX } from "../../../src/base/encoding/u64.ts";
+import { U64_MAX } from "../../../src/lib/base/encoding/u64.ts";
 import { claimLine, incompleteLine, sequenceLine } from "../../../src/recovery/lists/lines.ts";
 import { readSequenceLines } from "../../../src/recovery/lists/reader.ts";
 import { property } from "../../support/property.ts";

@@ -1,7 +1,7 @@
 /** Lists as database clients and spreadsheets write them. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { U64_MAX } from "../../../src/base/encoding/u64.ts";
+import { U64_MAX } from "../../../src/lib/base/encoding/u64.ts";
 import { readSequenceLines, type SequenceFile } from "../../../src/recovery/lists/reader.ts";
 import { property } from "../../support/property.ts";
 

@@ -1,9 +1,9 @@
 /** The state of the oracle, read from the disk of a stopped node. */
 import { afterEach, describe, expect, test } from "vitest";
-import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
-import type { Slot } from "../../../src/base/ids.ts";
-import { channel } from "../../../src/channels/channel.ts";
+import { channel } from "../../../src/envelope/channel.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
+import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
+import type { Slot } from "../../../src/lib/base/ids.ts";
 import type { StateMachine } from "../../../src/log.ts";
 import { takeBlocks } from "../../../src/oracle/blocks.ts";
 import { commandCodec } from "../../../src/oracle/rules/codec.ts";

@@ -3,9 +3,9 @@
  * Only its own machines can read such entries, and `tsoracle recover` has them only with `--machines`.
  */
 import { afterEach, expect, test } from "vitest";
-import { decodeUtf8Strict, encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
-import { channel } from "../../../src/channels/channel.ts";
+import { channel } from "../../../src/envelope/channel.ts";
 import { envelope } from "../../../src/envelope/envelope.ts";
+import { decodeUtf8Strict, encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
 import { takeBlocks } from "../../../src/oracle/blocks.ts";
 import { commandCodec } from "../../../src/oracle/rules/codec.ts";
 import { DEFAULT_LIMITS } from "../../../src/oracle/rules/limits.ts";

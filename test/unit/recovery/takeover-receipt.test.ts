@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { epoch } from "../../../src/base/epoch.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
 import { Receipt, readReceipt } from "../../../src/recovery/rust/takeover-receipt.ts";
 
 function place(): string {

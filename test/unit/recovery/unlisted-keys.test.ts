@@ -1,9 +1,9 @@
 /** The warning about stored sequences that a restore does not raise. */
 import { expect, test } from "vitest";
+import { BATCH_KEYS, RUNS_KEY, SINGLE_KEYS } from "../../../src/cli/verify/rules/history.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { raiseBackup } from "../../../src/recovery/raise-backup.ts";
 import { buildRestoreReport } from "../../../src/recovery/report.ts";
-import { BATCH_KEYS, RUNS_KEY, SINGLE_KEYS } from "../../../src/verify/rules/history.ts";
 import { grantedSince } from "../../support/granted-since.ts";
 
 function report(keys: readonly string[]): string {

@@ -5,8 +5,8 @@
 import { fromBinary } from "@bufbuild/protobuf";
 import { FieldDescriptorProto_Type, FileDescriptorProtoSchema } from "@bufbuild/protobuf/wkt";
 import { expect, test } from "vitest";
-import { PROTO_FILES } from "../../../src/gen/descriptors.ts";
-import { Status } from "../../../src/grpc/core/status.ts";
+import { PROTO_FILES } from "../../../src/lib/gen/descriptors.ts";
+import { Status } from "../../../src/lib/grpc/core/status.ts";
 import type { LogStatus } from "../../../src/log-status.ts";
 import { adminMethods } from "../../../src/server/rpc/admin-service.ts";
 import { logStatus, peerStatus } from "../../support/readings.ts";

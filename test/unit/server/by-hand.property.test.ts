@@ -1,9 +1,13 @@
 /** The messages that are encoded and decoded by hand, compared with the generated code. */
 import fc from "fast-check";
 import { expect } from "vitest";
-import { encodeUtf8 } from "../../../src/base/encoding/bytes.ts";
-import { epoch, epochParts } from "../../../src/base/epoch.ts";
-import { GetSeqRequest, GetTsRequest, GetTsResponse } from "../../../src/gen/tsoracle/v1/tso.ts";
+import { encodeUtf8 } from "../../../src/lib/base/encoding/bytes.ts";
+import { epoch, epochParts } from "../../../src/lib/base/epoch.ts";
+import {
+  GetSeqRequest,
+  GetTsRequest,
+  GetTsResponse,
+} from "../../../src/lib/gen/tsoracle/v1/tso.ts";
 import {
   GRANT_COUNT_MAX,
   LOGICAL_MAX,

@@ -1,7 +1,10 @@
 /** `ListClaims`: pages of the claims of one sequence. */
 import { expect, onTestFinished, test, vi } from "vitest";
-import { ListClaimsRequest, ListClaimsResponse } from "../../../src/gen/tsoracle/node/v1/node.ts";
-import type { UnaryCall } from "../../../src/grpc/core/service.ts";
+import {
+  ListClaimsRequest,
+  ListClaimsResponse,
+} from "../../../src/lib/gen/tsoracle/node/v1/node.ts";
+import type { UnaryCall } from "../../../src/lib/grpc/core/service.ts";
 import { memoryDriver } from "../../../src/oracle/drivers/memory.ts";
 import { ClaimStorePage, PAGE_CLAIMS } from "../../../src/oracle/rules/claims/page.ts";
 import type { StoredClaim } from "../../../src/oracle/rules/claims/state.ts";

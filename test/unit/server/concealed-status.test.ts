@@ -3,7 +3,7 @@ import {
   LogStatus,
   MachineStatus,
   StatusResponse,
-} from "../../../src/gen/tsoracle/node/v1/node.ts";
+} from "../../../src/lib/gen/tsoracle/node/v1/node.ts";
 import { concealExceptions } from "../../../src/server/rpc/concealed-status.ts";
 
 const EMPTY = new Uint8Array();

@@ -1,7 +1,7 @@
 /** Conditions that the leader checks itself: exclusive leases, and creating a sequence. */
 import { describe, expect, test, vi } from "vitest";
-import { withResolvers } from "../../../src/base/resolvers.ts";
-import { Status } from "../../../src/grpc/core/status.ts";
+import { withResolvers } from "../../../src/lib/base/resolvers.ts";
+import { Status } from "../../../src/lib/grpc/core/status.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { LeaseQueues } from "../../../src/server/requests/lease-queues.ts";
 import {

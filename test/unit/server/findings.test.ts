@@ -1,11 +1,14 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { DURATION_BOUNDS_S, Histogram } from "../../../src/base/measures.ts";
-import { checkPhase, readiness } from "../../../src/monitoring/health.ts";
-import { checkMeasurements, type Measurements } from "../../../src/monitoring/measured-findings.ts";
-import { SERVER_SERIES } from "../../../src/monitoring/metrics/server-series.ts";
+import { DURATION_BOUNDS_S, Histogram } from "../../../src/lib/base/measures.ts";
 import { type Finding, isDegrading } from "../../../src/server/findings/finding.ts";
 import { listFindings } from "../../../src/server/findings/list.ts";
+import { checkPhase, readiness } from "../../../src/server/monitoring/health.ts";
+import {
+  checkMeasurements,
+  type Measurements,
+} from "../../../src/server/monitoring/measured-findings.ts";
+import { SERVER_SERIES } from "../../../src/server/monitoring/metrics/server-series.ts";
 import { readingsOf, type ServerReadings } from "../../../src/server/rpc/readings.ts";
 import { DAY_MS, LEASE, settle, startServing, value } from "../../support/oracle/serving.ts";
 import { property } from "../../support/property.ts";

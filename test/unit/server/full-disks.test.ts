@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Status } from "../../../src/grpc/core/status.ts";
+import { Status } from "../../../src/lib/grpc/core/status.ts";
 import { memoryDriver } from "../../../src/oracle/drivers/memory.ts";
 import { runServing, settle, value } from "../../support/oracle/serving.ts";
 

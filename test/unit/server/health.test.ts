@@ -1,8 +1,8 @@
 /** `grpc.health.v1` on connections without sockets, over virtual time. */
 import { expect, test } from "vitest";
-import { epoch } from "../../../src/base/epoch.ts";
-import type { ServerStream } from "../../../src/grpc/core/service.ts";
-import { Status } from "../../../src/grpc/core/status.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
+import type { ServerStream } from "../../../src/lib/grpc/core/service.ts";
+import { Status } from "../../../src/lib/grpc/core/status.ts";
 import { readinessOf } from "../../../src/server/findings/readiness.ts";
 import { HealthStates, WATCHERS_MAX } from "../../../src/server/rpc/health.ts";
 import { healthMethods } from "../../../src/server/rpc/health-service.ts";

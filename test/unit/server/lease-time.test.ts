@@ -1,7 +1,7 @@
 /** How long leases last, whatever the leaders' wall clocks read. */
 import { expect, test } from "vitest";
-import { epoch } from "../../../src/base/epoch.ts";
-import { withResolvers } from "../../../src/base/resolvers.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
+import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 import { START_MS } from "../../support/oracle/served.ts";
 import {
   LEASE,

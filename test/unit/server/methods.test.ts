@@ -1,9 +1,9 @@
 /**
  * The services as a connection calls them, with encoded messages. The answers of each method are
- * tested in `test/process/wire/rows.test.ts`.
+ * tested in `test/process/server/rows.test.ts`.
  */
 import { describe, expect, test } from "vitest";
-import { Status } from "../../../src/grpc/core/status.ts";
+import { Status } from "../../../src/lib/grpc/core/status.ts";
 import { createOracleMethods } from "../../../src/server/rpc/oracle-methods.ts";
 import { applied, type ServingWorld, startServing } from "../../support/oracle/serving.ts";
 import { callMethod } from "../../support/wire/fake-call.ts";

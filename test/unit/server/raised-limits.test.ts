@@ -1,7 +1,7 @@
 /** Limits that are given to a server, and the stored limits with which it serves. */
 import { describe, expect, test } from "vitest";
-import type { NodeId } from "../../../src/base/ids.ts";
-import { Status } from "../../../src/grpc/core/status.ts";
+import type { NodeId } from "../../../src/lib/base/ids.ts";
+import { Status } from "../../../src/lib/grpc/core/status.ts";
 import type { MemoryDriver } from "../../../src/oracle/drivers/memory.ts";
 import { DEFAULT_LIMITS, type GivenLimits, LIMIT_NAMES } from "../../../src/oracle/rules/limits.ts";
 import { START_MS } from "../../support/oracle/served.ts";

@@ -2,12 +2,12 @@
 import { createFileRegistry, fromBinary } from "@bufbuild/protobuf";
 import { FileDescriptorProtoSchema, FileDescriptorSetSchema } from "@bufbuild/protobuf/wkt";
 import { expect, test } from "vitest";
-import { createPrng } from "../../../src/base/prng.ts";
+import { createPrng } from "../../../src/lib/base/prng.ts";
 import {
   ServerReflectionRequest,
   ServerReflectionResponse,
-} from "../../../src/gen/grpc/reflection/v1/reflection.ts";
-import { Status } from "../../../src/grpc/core/status.ts";
+} from "../../../src/lib/gen/grpc/reflection/v1/reflection.ts";
+import { Status } from "../../../src/lib/grpc/core/status.ts";
 import { HealthStates } from "../../../src/server/rpc/health.ts";
 import { healthMethods } from "../../../src/server/rpc/health-service.ts";
 import { nodeMethods } from "../../../src/server/rpc/node-service.ts";

@@ -1,6 +1,6 @@
 /** Bytes that the generated decoders would take for another message than other programs do. */
 import { expect, test } from "vitest";
-import { GetTsRequest } from "../../../src/gen/tsoracle/v1/tso.ts";
+import { GetTsRequest } from "../../../src/lib/gen/tsoracle/v1/tso.ts";
 import { strictly } from "../../../src/server/rpc/request.ts";
 
 const read = strictly(GetTsRequest);

@@ -1,8 +1,8 @@
 /** Requests that the driver decides, sequences and leases, and the bound on how many may wait. */
 import { describe, expect, test } from "vitest";
-import { epoch } from "../../../src/base/epoch.ts";
-import { withResolvers } from "../../../src/base/resolvers.ts";
-import { Status } from "../../../src/grpc/core/status.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
+import { withResolvers } from "../../../src/lib/base/resolvers.ts";
+import { Status } from "../../../src/lib/grpc/core/status.ts";
 import { commandCodec } from "../../../src/oracle/rules/codec.ts";
 import type { OracleCommand } from "../../../src/oracle/rules/command.ts";
 import { packed, START_MS } from "../../support/oracle/served.ts";

@@ -1,7 +1,7 @@
 /** The fence, and how serving ends, without gRPC, real time or real storage. */
 import { describe, expect, test } from "vitest";
-import { epoch } from "../../../src/base/epoch.ts";
-import { withResolvers } from "../../../src/base/resolvers.ts";
+import { epoch } from "../../../src/lib/base/epoch.ts";
+import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 import type { Submitted } from "../../../src/oracle/driver.ts";
 import type { OracleOutcome } from "../../../src/oracle/rules/command.ts";
 import { PHYSICAL_MS_MAX } from "../../../src/oracle/rules/timestamp.ts";

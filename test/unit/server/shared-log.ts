@@ -3,9 +3,9 @@
  * can be decided after its outcome was reported as unknown, a confirmation can overtake an entry,
  * and a node's machine lags until a barrier or one of its own entries makes it catch up.
  */
-import type { Epoch } from "../../../src/base/epoch.ts";
-import { slot } from "../../../src/base/ids.ts";
-import { withResolvers } from "../../../src/base/resolvers.ts";
+import type { Epoch } from "../../../src/lib/base/epoch.ts";
+import { slot } from "../../../src/lib/base/ids.ts";
+import { withResolvers } from "../../../src/lib/base/resolvers.ts";
 import type { AppliedAt, Leadership, ProposalOutcome, ReplicatedLog } from "../../../src/log.ts";
 import { OracleMachine } from "../../../src/oracle/rules/machine.ts";
 import type { SharedProcess, SharedRow } from "../../support/oracle/shared-store.ts";

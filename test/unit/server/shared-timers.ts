@@ -1,4 +1,4 @@
-import type { ServerTimers } from "../../../src/platform/timers.ts";
+import type { ServerTimers } from "../../../src/lib/platform/timers.ts";
 
 /** The monotonic clock of one node of a `SharedWorld`, which may be slow or suspended. */
 export class NodeTimers implements ServerTimers {

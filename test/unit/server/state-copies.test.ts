@@ -1,7 +1,7 @@
 /** Copies of a state that keeps changing. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { Status } from "../../../src/grpc/core/status.ts";
+import { Status } from "../../../src/lib/grpc/core/status.ts";
 import { copyBytes, type ExportHead, ExportReader } from "../../../src/oracle/portable.ts";
 import { OracleTables } from "../../../src/oracle/rules/state.ts";
 import { KEPT_MS, StateCopies } from "../../../src/server/listing/state-copies.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { realTimers } from "../../../src/platform/timers.ts";
+import { realTimers } from "../../../src/lib/platform/timers.ts";
 import { TimeSlice } from "../../../src/server/shared/time-slice.ts";
 
 test.each([

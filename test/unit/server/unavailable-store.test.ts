@@ -1,9 +1,9 @@
 /** A server and its driver on a shared store that fails, on virtual time. */
 import { describe, expect, test } from "vitest";
-import type { Epoch } from "../../../src/base/epoch.ts";
-import type { LogFields } from "../../../src/base/logger.ts";
-import { withResolvers } from "../../../src/base/resolvers.ts";
-import { Status } from "../../../src/grpc/core/status.ts";
+import type { Epoch } from "../../../src/lib/base/epoch.ts";
+import type { LogFields } from "../../../src/lib/base/logger.ts";
+import { withResolvers } from "../../../src/lib/base/resolvers.ts";
+import { Status } from "../../../src/lib/grpc/core/status.ts";
 import type { Committed, FencedStore } from "../../../src/oracle/driver.ts";
 import { storeDriverOnTimers } from "../../../src/oracle/drivers/store.ts";
 import type { OracleChange } from "../../../src/oracle/rules/state.ts";

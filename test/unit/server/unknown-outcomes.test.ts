@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Status } from "../../../src/grpc/core/status.ts";
+import { Status } from "../../../src/lib/grpc/core/status.ts";
 import { notApplied } from "../../../src/server/shared/answer.ts";
 
 // A client retries after "not leader", which would allocate a second block.

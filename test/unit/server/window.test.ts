@@ -1,7 +1,7 @@
 /** The clock, the window, and the confirmation of leadership, on a clock that the test moves. */
 import { describe, expect, test } from "vitest";
-import { type Epoch, epoch } from "../../../src/base/epoch.ts";
-import { type Resolvers, withResolvers } from "../../../src/base/resolvers.ts";
+import { type Epoch, epoch } from "../../../src/lib/base/epoch.ts";
+import { type Resolvers, withResolvers } from "../../../src/lib/base/resolvers.ts";
 import type { Submitted } from "../../../src/oracle/driver.ts";
 import { packed, START_MS } from "../../support/oracle/served.ts";
 import {

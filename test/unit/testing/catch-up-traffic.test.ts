@@ -1,6 +1,6 @@
 /** The simulator's check that a catch-up sends its data about once. */
 import { expect, test } from "vitest";
-import { type NodeId, slot } from "../../../src/base/ids.ts";
+import { type NodeId, slot } from "../../../src/lib/base/ids.ts";
 import { BALLOT_ZERO } from "../../../src/paxos/core/model/ballot.ts";
 import { createEntry } from "../../../src/paxos/core/model/entry.ts";
 import type { PaxosMessage } from "../../../src/paxos/core/model/messages.ts";

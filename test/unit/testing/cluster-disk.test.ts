@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { type NodeId, slot } from "../../../src/base/ids.ts";
-import { createPrng } from "../../../src/base/prng.ts";
+import { type NodeId, slot } from "../../../src/lib/base/ids.ts";
+import { createPrng } from "../../../src/lib/base/prng.ts";
 import { createEntry, type Entry } from "../../../src/paxos/core/model/entry.ts";
 import type { Image, PersistBatch, PersistOp } from "../../../src/paxos/core/model/image.ts";
 import { resolveCoreOptions } from "../../../src/paxos/core/model/options.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { createPrng } from "../../../src/base/prng.ts";
+import { createPrng } from "../../../src/lib/base/prng.ts";
 import { EventQueue } from "../../../src/testing/cluster/events.ts";
 import { Network, type NetworkSettings } from "../../../src/testing/cluster/network.ts";
 import { reachOf, TOPOLOGIES, type Topology } from "../../../src/testing/cluster/topology.ts";

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { type NodeId, type Slot, slot } from "../../../src/base/ids.ts";
+import { type NodeId, type Slot, slot } from "../../../src/lib/base/ids.ts";
 import { type Ballot, epochOf } from "../../../src/paxos/core/model/ballot.ts";
 import type { RequestNumber } from "../../../src/paxos/core/model/effects.ts";
 import { createEntry, type Entry } from "../../../src/paxos/core/model/entry.ts";

@@ -1,6 +1,6 @@
 /** What a leader must remember of a follower's disk (I3), as the simulator checks it. */
 import { expect, test } from "vitest";
-import type { NodeId, Slot } from "../../../src/base/ids.ts";
+import type { NodeId, Slot } from "../../../src/lib/base/ids.ts";
 import type { Ballot } from "../../../src/paxos/core/model/ballot.ts";
 import { assertCountedIsClaimed } from "../../../src/testing/cluster/safety/votes.ts";
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { slot } from "../../../src/base/ids.ts";
+import { slot } from "../../../src/lib/base/ids.ts";
 import { simulateCluster } from "../../../src/testing/cluster/simulation.ts";
 import { TraceRecorder } from "../../../src/testing/cluster/trace/trace.ts";
 import { traceDiagram } from "../../../src/testing/diagram/diagram.ts";

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import type { FailpointName } from "../../../src/base/failpoint-sites.ts";
-import { failpoint, failpointsArmed, isDropped } from "../../../src/base/failpoints.ts";
+import type { FailpointName } from "../../../src/lib/base/failpoint-sites.ts";
+import { failpoint, failpointsArmed, isDropped } from "../../../src/lib/base/failpoints.ts";
 import { armFailures } from "../../../src/testing/failpoints/arm.ts";
 import {
   FailurePlan,

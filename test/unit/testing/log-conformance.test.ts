@@ -4,9 +4,9 @@
 import { once } from "node:events";
 import { setImmediate as turn } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
-import { decodeUtf8Strict, encodeUtf8, isBytes } from "../../../src/base/encoding/bytes.ts";
-import { type Epoch, epoch } from "../../../src/base/epoch.ts";
-import { slot } from "../../../src/base/ids.ts";
+import { decodeUtf8Strict, encodeUtf8, isBytes } from "../../../src/lib/base/encoding/bytes.ts";
+import { type Epoch, epoch } from "../../../src/lib/base/epoch.ts";
+import { slot } from "../../../src/lib/base/ids.ts";
 import type { Leadership, ProposalOutcome, ReplicatedLog, StateMachine } from "../../../src/log.ts";
 import { type Ballot, epochOf } from "../../../src/paxos/core/model/ballot.ts";
 import type { PaxosNode } from "../../../src/paxos/node/node.ts";

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { slot } from "../../../src/base/ids.ts";
+import { slot } from "../../../src/lib/base/ids.ts";
 import { type ClusterObserver, Violation } from "../../../src/testing/cluster/observed.ts";
 import { PROFILES } from "../../../src/testing/cluster/settings.ts";
 import {

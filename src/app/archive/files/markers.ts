@@ -1,6 +1,6 @@
 /** The small text files with which nodes and operators record facts about an archive. */
 import { dirname, join, resolve } from "node:path";
-import { type Disk, isErrno, listIfExists, removeIfExists } from "../../../disk/disk.ts";
+import { type Disk, isErrno, listIfExists, removeIfExists } from "../../../lib/disk/disk.ts";
 import { ASSIGNED_FILE, BASES_FOLDER, VANISHED_FILE } from "./bases.ts";
 
 /** The file in a data directory that names the archive in which its node has seen a base. */

@@ -2,9 +2,9 @@
  * Runs the file operations of a node's archives one at a time. A hung volume then holds one of
  * libuv's threads, and leaves the others to the log.
  */
-import type { DirectoryLock, DiskFile, ReplacingDisk } from "../../../disk/disk.ts";
-import { nodeDisk } from "../../../disk/node-disk.ts";
-import type { PeerTimers } from "../../../platform/timers.ts";
+import type { DirectoryLock, DiskFile, ReplacingDisk } from "../../../lib/disk/disk.ts";
+import { nodeDisk } from "../../../lib/disk/node-disk.ts";
+import type { PeerTimers } from "../../../lib/platform/timers.ts";
 import { unblockExit } from "../../process/blocked-exit.ts";
 
 /** The time after which an operation counts as hung. */

@@ -3,9 +3,9 @@
  * is flushed before the next is written. A frame has consecutive items of the feed.
  */
 import { join } from "node:path";
-import { createCodec, record, whole } from "../../../base/encoding/shape.ts";
-import { OracleError } from "../../../base/errors.ts";
-import { type Disk, isErrno, listIfExists } from "../../../disk/disk.ts";
+import { createCodec, record, whole } from "../../../lib/base/encoding/shape.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import { type Disk, isErrno, listIfExists } from "../../../lib/disk/disk.ts";
 import {
   decodeFrameBody,
   decodeFrameHead,
@@ -14,7 +14,7 @@ import {
   isZero,
   paddedLength,
   SECTOR,
-} from "../../../disk/frame.ts";
+} from "../../../lib/disk/frame.ts";
 import { cursorShape } from "../../../machine/attribution.ts";
 import type { Cursor } from "../../../machine/feed.ts";
 

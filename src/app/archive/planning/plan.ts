@@ -1,8 +1,8 @@
 /** Turns the facts of all sources into the plan of a restore or a recovery, or into a refusal. */
 
-import { invariant } from "../../../base/invariant.ts";
+import { invariant } from "../../../lib/base/invariant.ts";
+import { isoTime } from "../../../lib/platform/format.ts";
 import type { HistoryEnd } from "../../../machine/origins.ts";
-import { isoTime } from "../../../platform/format.ts";
 import { combineIssued, type Issued } from "../../../recovery/issued.ts";
 import type { Inheritance } from "../../../recovery/quorum-loss/inheritance.ts";
 import type { Archive, Base } from "../files/bases.ts";

@@ -1,10 +1,10 @@
 /** Points in an archive's history, and how they are specified. */
 import { inspect, types } from "node:util";
-import { invalidOption } from "../../../base/errors.ts";
-import { invariant } from "../../../base/invariant.ts";
-import { parseTime } from "../../../base/time.ts";
+import { invalidOption } from "../../../lib/base/errors.ts";
+import { invariant } from "../../../lib/base/invariant.ts";
+import { parseTime } from "../../../lib/base/time.ts";
+import { isoTime } from "../../../lib/platform/format.ts";
 import { type Cursor, formatCursor, parseCursor } from "../../../machine/feed.ts";
-import { isoTime } from "../../../platform/format.ts";
 import { type Archive, formatRanges } from "../files/bases.ts";
 
 export type Point =

@@ -1,5 +1,5 @@
 /** Restores what the feed does not record: the consumers' cursors, and the validity of indexes. */
-import { OracleError } from "../../../base/errors.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
 import { applyCatalog } from "../../../machine/apply.ts";
 import { listConsumers, restoreConsumer } from "../../../machine/built-ins/cursors.ts";
 import { formatCursor } from "../../../machine/feed.ts";

@@ -1,7 +1,7 @@
 /** Reads the changes of one machine from its segments, as an unbroken chain of cursors. */
 import { join } from "node:path";
-import { OracleError } from "../../../base/errors.ts";
-import { type Disk, isErrno, LOCK_NAME, listIfExists } from "../../../disk/disk.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import { type Disk, isErrno, LOCK_NAME, listIfExists } from "../../../lib/disk/disk.ts";
 import {
   advanceCursor,
   type Cursor,

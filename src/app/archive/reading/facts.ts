@@ -1,6 +1,6 @@
 /** Reads the facts of archives that a plan needs. */
-import { OracleError } from "../../../base/errors.ts";
-import { guardStorage } from "../../../disk/storage-error.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import { guardStorage } from "../../../lib/disk/storage-error.ts";
 import type { Issued } from "../../../recovery/issued.ts";
 import { type Archive, type Base, findLostFile } from "../files/bases.ts";
 import { findBranch, hasSameOrigin, pairFeeds, splitArchives } from "../planning/branches.ts";

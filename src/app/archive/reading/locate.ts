@@ -1,7 +1,7 @@
 /** Finds a point among the changes of an archive. */
 import { isDeepStrictEqual } from "node:util";
-import { OracleError } from "../../../base/errors.ts";
-import type { Disk } from "../../../disk/disk.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import type { Disk } from "../../../lib/disk/disk.ts";
 import { type Cursor, formatCursor } from "../../../machine/feed.ts";
 import type { Pace } from "../../calls/reads.ts";
 import { type Base, type BaseMachine, findLostFile } from "../files/bases.ts";

@@ -1,7 +1,7 @@
 /** Explains why a cluster must not continue an archive, and what the operator can do. */
-import { unreachable } from "../../../base/invariant.ts";
+import { unreachable } from "../../../lib/base/invariant.ts";
+import { counted } from "../../../lib/platform/format.ts";
 import type { FeedPosition } from "../../../machine/origins.ts";
-import { counted } from "../../../platform/format.ts";
 import type { Archive, Base } from "../files/bases.ts";
 import type { Refusal } from "../planning/histories.ts";
 import { openBaseChain, readIntact } from "./chain.ts";

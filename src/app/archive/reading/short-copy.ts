@@ -1,9 +1,9 @@
 /**
  * Restores a base whose segments end early, as in a copy that was taken while a node was writing.
  */
-import type { OracleError } from "../../../base/errors.ts";
+import type { OracleError } from "../../../lib/base/errors.ts";
+import { isoTime } from "../../../lib/platform/format.ts";
 import { type CommandItem, formatCursor } from "../../../machine/feed.ts";
-import { isoTime } from "../../../platform/format.ts";
 import type { Base } from "../files/bases.ts";
 import { hasSize } from "../files/segments.ts";
 import type { Point } from "../planning/points.ts";

@@ -1,5 +1,5 @@
 /** The archives of a node: the one of the option `archive`, and those of `node.archive`. */
-import { messageOf } from "../../../base/errors.ts";
+import { messageOf } from "../../../lib/base/errors.ts";
 import type { ArchiveReadings } from "../../../log-status.ts";
 import { countOrigins, isAtOrigin } from "../../../machine/origins.ts";
 import type { DefinedMachine } from "../../replica/defined-machine.ts";

@@ -1,7 +1,7 @@
 /** Records an operator's decision about which cluster continues an archive. */
 import { join } from "node:path";
-import { OracleError } from "../../../base/errors.ts";
-import type { Disk } from "../../../disk/disk.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import type { Disk } from "../../../lib/disk/disk.ts";
 import { BASES_FOLDER, type Base, listBases } from "../files/bases.ts";
 import { writeAssignment } from "../files/markers.ts";
 

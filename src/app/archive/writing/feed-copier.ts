@@ -1,5 +1,5 @@
 /** Copies the feed of one machine to its segments. Both kinds of archive write through it. */
-import { OracleError } from "../../../base/errors.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
 import { type Cursor, formatCursor, type StoredItem } from "../../../machine/feed.ts";
 import { openStoredFeed } from "../../replica/stored-feed.ts";
 import type { SegmentFile } from "../files/segments.ts";

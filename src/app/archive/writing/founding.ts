@@ -1,9 +1,9 @@
 /**
  * Keeps an empty node from founding a cluster next to an archive, whose numbers it would repeat.
  */
-import { messageOf } from "../../../base/errors.ts";
-import { type Disk, isErrno } from "../../../disk/disk.ts";
-import type { Timers } from "../../../platform/timers.ts";
+import { messageOf } from "../../../lib/base/errors.ts";
+import { type Disk, isErrno } from "../../../lib/disk/disk.ts";
+import type { Timers } from "../../../lib/platform/timers.ts";
 import { hasBaseFiles } from "../files/markers.ts";
 import { HUNG_MS } from "../files/queued-disk.ts";
 

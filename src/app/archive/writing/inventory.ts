@@ -1,6 +1,6 @@
 /** Tracks which bases of a node's archive are complete, and prunes the expired ones. */
-import { OracleError } from "../../../base/errors.ts";
-import type { Logger } from "../../../base/logger.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import type { Logger } from "../../../lib/base/logger.ts";
 import { type Base, findLostFile, formatRanges, listBases, toBasePath } from "../files/bases.ts";
 import { BaseStore, type BaseStoreParts } from "./base-store.ts";
 

@@ -1,15 +1,15 @@
 /** Appends records to the segments of one machine, whose directory it locks. */
 import { basename, join } from "node:path";
-import { OracleError } from "../../../base/errors.ts";
-import { failpoint } from "../../../base/failpoints.ts";
-import type { Logger } from "../../../base/logger.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import { failpoint } from "../../../lib/base/failpoints.ts";
+import type { Logger } from "../../../lib/base/logger.ts";
 import {
   type DirectoryLock,
   type Disk,
   type DiskFile,
   removeIfExists,
-} from "../../../disk/disk.ts";
-import { SECTOR } from "../../../disk/frame.ts";
+} from "../../../lib/disk/disk.ts";
+import { SECTOR } from "../../../lib/disk/frame.ts";
 import { advanceCursor, type Cursor } from "../../../machine/feed.ts";
 import {
   type ArchiveRecord,

@@ -1,8 +1,8 @@
 /** `node.archive`, which appends the feed of one machine, and leaves the backups to the program. */
 import { join } from "node:path";
-import { isDrill } from "../../../base/drills.ts";
-import { OracleError } from "../../../base/errors.ts";
-import { guardStorage } from "../../../disk/storage-error.ts";
+import { isDrill } from "../../../lib/base/drills.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import { guardStorage } from "../../../lib/disk/storage-error.ts";
 import { NotReady } from "../../../machine/tables/indexes.ts";
 import type { PaxosNode } from "../../../paxos/node/node.ts";
 import type { Reads } from "../../calls/reads.ts";

@@ -1,6 +1,6 @@
 /** The options of `postgresTable`. */
-import { invalidOption } from "../../../base/errors.ts";
-import { requireMethods } from "../../../base/options.ts";
+import { invalidOption } from "../../../lib/base/errors.ts";
+import { requireMethods } from "../../../lib/base/options.ts";
 import { show } from "../rows.ts";
 
 /** Options of `postgresTable`. Names are quoted, so they are case-sensitive. */

@@ -3,11 +3,11 @@
  * `migration.ts` has converted it.
  */
 import { join } from "node:path";
-import { OracleError } from "../../../base/errors.ts";
-import { type DirectoryLock, type Disk, listIfExists } from "../../../disk/disk.ts";
-import { holdFlock } from "../../../disk/flock.ts";
-import { damaged } from "../../../disk/recovery.ts";
-import { guardStorage } from "../../../disk/storage-error.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import { type DirectoryLock, type Disk, listIfExists } from "../../../lib/disk/disk.ts";
+import { holdFlock } from "../../../lib/disk/flock.ts";
+import { damaged } from "../../../lib/disk/recovery.ts";
+import { guardStorage } from "../../../lib/disk/storage-error.ts";
 import type { OracleTables } from "../../rules/state.ts";
 import { decodeDense, decodeLeases, decodeState } from "./format.ts";
 import { convertRustState } from "./state.ts";

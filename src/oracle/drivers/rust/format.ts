@@ -11,10 +11,10 @@
  *
  * Times are in ms. Keys and IDs are in ascending order.
  */
-import { compareUtf8, decodeUtf8Strict } from "../../../base/encoding/bytes.ts";
-import { OracleError } from "../../../base/errors.ts";
-import { crc32c } from "../../../disk/crc32c.ts";
-import { damaged } from "../../../disk/recovery.ts";
+import { compareUtf8, decodeUtf8Strict } from "../../../lib/base/encoding/bytes.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import { crc32c } from "../../../lib/disk/crc32c.ts";
+import { damaged } from "../../../lib/disk/recovery.ts";
 import { PHYSICAL_MS_MAX } from "../../rules/timestamp.ts";
 import type { RustLease, RustSequences } from "./state.ts";
 

@@ -14,16 +14,16 @@
  * granted more values since the last run. A run that finds the seal resumes after step 2.
  */
 import { join } from "node:path";
-import { encodeUtf8 } from "../../../base/encoding/bytes.ts";
-import { OracleError } from "../../../base/errors.ts";
-import { failpoint, failpointsArmed } from "../../../base/failpoints.ts";
-import { type Logger, silentLogger } from "../../../base/logger.ts";
-import { type DirectoryLock, type ReplacingDisk, removeIfExists } from "../../../disk/disk.ts";
-import { createJournal } from "../../../disk/journal.ts";
-import { nodeDisk } from "../../../disk/node-disk.ts";
-import { listSegments } from "../../../disk/recovery.ts";
-import { guardStorage } from "../../../disk/storage-error.ts";
-import { counted } from "../../../platform/format.ts";
+import { encodeUtf8 } from "../../../lib/base/encoding/bytes.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import { failpoint, failpointsArmed } from "../../../lib/base/failpoints.ts";
+import { type Logger, silentLogger } from "../../../lib/base/logger.ts";
+import { type DirectoryLock, type ReplacingDisk, removeIfExists } from "../../../lib/disk/disk.ts";
+import { createJournal } from "../../../lib/disk/journal.ts";
+import { nodeDisk } from "../../../lib/disk/node-disk.ts";
+import { listSegments } from "../../../lib/disk/recovery.ts";
+import { guardStorage } from "../../../lib/disk/storage-error.ts";
+import { counted } from "../../../lib/platform/format.ts";
 import type { OracleTables } from "../../rules/state.ts";
 import { REMEDY, readLockedFileDirectory } from "../file.ts";
 import { frameOf } from "../file-ops.ts";

@@ -6,7 +6,7 @@
  * Replicas that run those releases execute the same entries, so this decoder must reject exactly
  * the same inputs as theirs.
  */
-import { decodeUtf8Strict } from "../../../base/encoding/bytes.ts";
+import { decodeUtf8Strict } from "../../../lib/base/encoding/bytes.ts";
 import {
   epochShape,
   list,
@@ -18,11 +18,11 @@ import {
   u64,
   union,
   whole,
-} from "../../../base/encoding/shape.ts";
-import { U64_MAX } from "../../../base/encoding/u64.ts";
-import { OracleError } from "../../../base/errors.ts";
-import { InvariantViolation } from "../../../base/invariant.ts";
-import { BATCH_FORMATS } from "../../../base/member-formats.ts";
+} from "../../../lib/base/encoding/shape.ts";
+import { U64_MAX } from "../../../lib/base/encoding/u64.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import { InvariantViolation } from "../../../lib/base/invariant.ts";
+import { BATCH_FORMATS } from "../../../lib/base/member-formats.ts";
 import { physicalMs, requestedMs } from "../shared-shapes.ts";
 import type { ClaimRecorded } from "./claim.ts";
 import type { ClaimBlocksCommand } from "./commands.ts";

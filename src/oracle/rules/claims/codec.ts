@@ -10,7 +10,7 @@ import {
   u64,
   union,
   whole,
-} from "../../../base/encoding/shape.ts";
+} from "../../../lib/base/encoding/shape.ts";
 import {
   groupOutcomeShape,
   groupShape,

@@ -1,5 +1,5 @@
 /** The commands for claims and sessions, their outcomes, and the reasons for refusals. */
-import type { Epoch } from "../../../base/epoch.ts";
+import type { Epoch } from "../../../lib/base/epoch.ts";
 import type { SequenceGroup } from "../blocks.ts";
 import type { Refusal } from "../refusal.ts";
 import type { ClaimSettings } from "./claim.ts";

@@ -1,4 +1,4 @@
-import { unreachable } from "../../../base/invariant.ts";
+import { unreachable } from "../../../lib/base/invariant.ts";
 import type { GroupOutcome } from "../blocks.ts";
 import type { Claim, ClaimChange, ClaimSettings, Session } from "./claim.ts";
 import { SessionAnswers } from "./session-answers.ts";

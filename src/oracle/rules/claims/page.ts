@@ -1,8 +1,8 @@
 /** The storage of a `ClaimStore`. A page holds the names and blocks of a few thousand claims. */
 
-import { allocateLongLived } from "../../../base/collections/long-lived-memory.ts";
-import { putAscii } from "../../../base/encoding/byte-arrays.ts";
-import { decodeUtf8Strict, encodeUtf8 } from "../../../base/encoding/bytes.ts";
+import { allocateLongLived } from "../../../lib/base/collections/long-lived-memory.ts";
+import { putAscii } from "../../../lib/base/encoding/byte-arrays.ts";
+import { decodeUtf8Strict, encodeUtf8 } from "../../../lib/base/encoding/bytes.ts";
 import { CLAIM_BYTES_MAX } from "../limits.ts";
 import type { Claim, ClaimRecorded } from "./claim.ts";
 import { ClaimRuns } from "./runs.ts";

@@ -2,8 +2,8 @@
  * The blocks of a page of claims, run-length encoded. Consecutive claims form a run if they have
  * the same sequence, count and clock, and their blocks are contiguous. Each run is stored once.
  */
-import { allocateLongLived } from "../../../base/collections/long-lived-memory.ts";
-import { viewOf } from "../../../base/encoding/byte-arrays.ts";
+import { allocateLongLived } from "../../../lib/base/collections/long-lived-memory.ts";
+import { viewOf } from "../../../lib/base/encoding/byte-arrays.ts";
 import type { Claim } from "./claim.ts";
 
 type Block = Omit<Claim, "sinceMs">;

@@ -4,8 +4,8 @@
  * every process. A session belongs to a client, and outlives that client's connections.
  */
 
-import { SnapshotMap } from "../../../base/collections/snapshot-map.ts";
-import { unreachable } from "../../../base/invariant.ts";
+import { SnapshotMap } from "../../../lib/base/collections/snapshot-map.ts";
+import { unreachable } from "../../../lib/base/invariant.ts";
 import type { GroupOutcome } from "../blocks.ts";
 import type { Claim, ClaimChange, ClaimSettings, Session } from "./claim.ts";
 import { type SessionAnswer, SessionAnswers } from "./session-answers.ts";

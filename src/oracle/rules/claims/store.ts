@@ -3,11 +3,15 @@
  * the garbage collector and use three times as much memory.
  */
 
-import { DividedMap } from "../../../base/collections/divided-map.ts";
-import { type Entry, type Frozen, FrozenViews } from "../../../base/collections/frozen-views.ts";
-import { hashString } from "../../../base/collections/hash.ts";
-import { HashIndex } from "../../../base/collections/hash-index.ts";
-import { invariant } from "../../../base/invariant.ts";
+import { DividedMap } from "../../../lib/base/collections/divided-map.ts";
+import {
+  type Entry,
+  type Frozen,
+  FrozenViews,
+} from "../../../lib/base/collections/frozen-views.ts";
+import { hashString } from "../../../lib/base/collections/hash.ts";
+import { HashIndex } from "../../../lib/base/collections/hash-index.ts";
+import { invariant } from "../../../lib/base/invariant.ts";
 import type { Claim, ClaimRecorded } from "./claim.ts";
 import { ClaimStorePage, PAGE_CLAIMS } from "./page.ts";
 

@@ -4,9 +4,9 @@
  * durable before sending it (rules E4 and W2).
  */
 
-import { record, type Shape, whole } from "../../../base/encoding/shape.ts";
-import { type Epoch, epochFromParts } from "../../../base/epoch.ts";
-import type { NodeId } from "../../../base/ids.ts";
+import { record, type Shape, whole } from "../../../lib/base/encoding/shape.ts";
+import { type Epoch, epochFromParts } from "../../../lib/base/epoch.ts";
+import type { NodeId } from "../../../lib/base/ids.ts";
 import { nodeIdShape } from "./configuration.ts";
 
 /** The number under which a node leads. Ballots are ordered by `round`, `prio`, then `node`. */

@@ -13,8 +13,8 @@ import {
   type Shape,
   text,
   whole,
-} from "../../../base/encoding/shape.ts";
-import type { NodeId, Slot } from "../../../base/ids.ts";
+} from "../../../lib/base/encoding/shape.ts";
+import type { NodeId, Slot } from "../../../lib/base/ids.ts";
 
 /** The maximum number of voters. More would slow down every write for little benefit. */
 export const VOTERS_MAX = 7;

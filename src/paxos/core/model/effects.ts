@@ -1,6 +1,6 @@
 /** The inputs of a step, and its effects. */
-import type { Epoch } from "../../../base/epoch.ts";
-import type { Brand, NodeId, Slot } from "../../../base/ids.ts";
+import type { Epoch } from "../../../lib/base/epoch.ts";
+import type { Brand, NodeId, Slot } from "../../../lib/base/ids.ts";
 import type { Ballot } from "./ballot.ts";
 import type { Configuration, MemberChange } from "./configuration.ts";
 import type { Entry } from "./entry.ts";

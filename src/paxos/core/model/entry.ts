@@ -4,10 +4,10 @@
  * the chain of checksums, the whole log before it (INV-2, INV-3).
  */
 import { crc32 } from "node:zlib";
-import { type Shape, whole } from "../../../base/encoding/shape.ts";
-import { OracleError } from "../../../base/errors.ts";
-import type { NodeId, Slot } from "../../../base/ids.ts";
-import { invariant } from "../../../base/invariant.ts";
+import { type Shape, whole } from "../../../lib/base/encoding/shape.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import type { NodeId, Slot } from "../../../lib/base/ids.ts";
+import { invariant } from "../../../lib/base/invariant.ts";
 import type { Ballot } from "./ballot.ts";
 
 /**

@@ -9,7 +9,7 @@ import {
   record,
   type Shape,
   whole,
-} from "../../../base/encoding/shape.ts";
+} from "../../../lib/base/encoding/shape.ts";
 import { ballotShape } from "./ballot.ts";
 import { configurationShape, slotShape } from "./configuration.ts";
 import { chainShape } from "./entry.ts";

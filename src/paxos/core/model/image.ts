@@ -3,8 +3,8 @@
  * which the rules change, possibly several in flight to the disk, and the durable one, which the
  * disk has acknowledged. Votes are computed only from the durable image (rules W1 and W2).
  */
-import { minSlot, type Slot, slot } from "../../../base/ids.ts";
-import { InvariantViolation } from "../../../base/invariant.ts";
+import { minSlot, type Slot, slot } from "../../../lib/base/ids.ts";
+import { InvariantViolation } from "../../../lib/base/invariant.ts";
 import { type Ballot, compareBallots } from "./ballot.ts";
 import type { Configuration } from "./configuration.ts";
 import type { Entry } from "./entry.ts";

@@ -4,7 +4,7 @@
  * message is consistent with the receiver's state.
  */
 
-import { lengthOf } from "../../../base/encoding/pieces.ts";
+import { lengthOf } from "../../../lib/base/encoding/pieces.ts";
 import {
   boolean,
   type Codec,
@@ -18,9 +18,9 @@ import {
   type Shape,
   union,
   whole,
-} from "../../../base/encoding/shape.ts";
-import { OracleError } from "../../../base/errors.ts";
-import type { Slot } from "../../../base/ids.ts";
+} from "../../../lib/base/encoding/shape.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import type { Slot } from "../../../lib/base/ids.ts";
 import { ballotShape } from "./ballot.ts";
 import { configurationShape, randomId, slotShape } from "./configuration.ts";
 import { chainShape, continues, decodeEntry, type Entry } from "./entry.ts";

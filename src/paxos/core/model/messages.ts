@@ -6,7 +6,7 @@
  * Some messages must not be sent before a write is durable, as noted in their descriptions. The
  * core enforces this, so the runtime can send every message as soon as a step returns it.
  */
-import type { NodeId, Slot } from "../../../base/ids.ts";
+import type { NodeId, Slot } from "../../../lib/base/ids.ts";
 import type { Ballot } from "./ballot.ts";
 import type { Configuration } from "./configuration.ts";
 import type { Entry } from "./entry.ts";

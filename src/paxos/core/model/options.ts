@@ -1,5 +1,5 @@
-import { OracleError } from "../../../base/errors.ts";
-import { integerOption } from "../../../base/options.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import { integerOption } from "../../../lib/base/options.ts";
 import { PAYLOAD_BYTES_MAX, RECORD_OVERHEAD } from "./entry.ts";
 
 const KIB = 1024;

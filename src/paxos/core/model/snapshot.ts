@@ -1,7 +1,7 @@
 /** The protocol's view of a snapshot. Its contents belong to the application's state machine. */
 
-import { record, refined, type Shape, text, whole } from "../../../base/encoding/shape.ts";
-import type { Slot } from "../../../base/ids.ts";
+import { record, refined, type Shape, text, whole } from "../../../lib/base/encoding/shape.ts";
+import type { Slot } from "../../../lib/base/ids.ts";
 import { type Ballot, ballotShape } from "./ballot.ts";
 import { type Configuration, configurationShape, randomId, slotShape } from "./configuration.ts";
 import { chainShape } from "./entry.ts";

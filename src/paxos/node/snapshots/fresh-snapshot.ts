@@ -1,8 +1,8 @@
 /** Takes a snapshot on request and reads it back, for backups. */
-import { OracleError } from "../../../base/errors.ts";
-import type { Slot } from "../../../base/ids.ts";
-import { SnapshotReader } from "../../../disk/snapshot-format.ts";
-import type { PeerTimers } from "../../../platform/timers.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import type { Slot } from "../../../lib/base/ids.ts";
+import { SnapshotReader } from "../../../lib/disk/snapshot-format.ts";
+import type { PeerTimers } from "../../../lib/platform/timers.ts";
 import type { SnapshotMeta } from "../../core/model/snapshot.ts";
 import type { LogStorage } from "../../storage/log-storage.ts";
 import type { Turn } from "../../turn/turn.ts";

@@ -4,8 +4,8 @@
  * A failure that has not recurred for a minute is cleared, because the snapshot may no longer be
  * needed.
  */
-import { LogLimiter } from "../../../base/log-limiter.ts";
-import type { LogFields, Logger } from "../../../base/logger.ts";
+import { LogLimiter } from "../../../lib/base/log-limiter.ts";
+import type { LogFields, Logger } from "../../../lib/base/logger.ts";
 
 export type SnapshotFailure =
   /** The disk has no room for a snapshot. */

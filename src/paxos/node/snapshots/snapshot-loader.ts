@@ -1,7 +1,7 @@
 /** Reads local snapshots, either to restore the state machine or to verify them. */
 import { createHash } from "node:crypto";
-import { messageOf, OracleError } from "../../../base/errors.ts";
-import { SnapshotReader } from "../../../disk/snapshot-format.ts";
+import { messageOf, OracleError } from "../../../lib/base/errors.ts";
+import { SnapshotReader } from "../../../lib/disk/snapshot-format.ts";
 import type { Prepared } from "../../../log.ts";
 import type { Image } from "../../core/model/image.ts";
 import type { SnapshotMeta } from "../../core/model/snapshot.ts";

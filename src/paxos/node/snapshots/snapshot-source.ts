@@ -1,8 +1,8 @@
 /** Serves local snapshots to peers, and verifies snapshots that could not be used. */
 
-import { ReusedBuffers } from "../../../base/encoding/reused-buffers.ts";
-import { messageOf, OracleError } from "../../../base/errors.ts";
-import { failpoint, failpointsArmed } from "../../../base/failpoints.ts";
+import { ReusedBuffers } from "../../../lib/base/encoding/reused-buffers.ts";
+import { messageOf, OracleError } from "../../../lib/base/errors.ts";
+import { failpoint, failpointsArmed } from "../../../lib/base/failpoints.ts";
 import type { SnapshotMeta } from "../../core/model/snapshot.ts";
 import type { SnapshotInput } from "../../turn/actions.ts";
 import type { SnapshotPiece } from "../../turn/snapshot-transfer.ts";

@@ -2,8 +2,8 @@
  * Writes captured states to the disk and stores snapshots received from peers. A disk failure here
  * does not stop the node, because its log is complete without the new snapshot.
  */
-import { OracleError } from "../../../base/errors.ts";
-import { failpoint, failpointsArmed } from "../../../base/failpoints.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import { failpoint, failpointsArmed } from "../../../lib/base/failpoints.ts";
 import type { Image } from "../../core/model/image.ts";
 import type { SnapshotMeta } from "../../core/model/snapshot.ts";
 import type { SnapshotSink } from "../../storage/log-storage.ts";

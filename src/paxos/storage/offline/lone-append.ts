@@ -3,9 +3,9 @@
  * alone is a quorum, so the commands are decided just as if the node were leading. The cluster
  * keeps its identity and its learners.
  */
-import { type Epoch, leadershipAfterLoss } from "../../../base/epoch.ts";
-import { OracleError } from "../../../base/errors.ts";
-import { slot } from "../../../base/ids.ts";
+import { type Epoch, leadershipAfterLoss } from "../../../lib/base/epoch.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import { slot } from "../../../lib/base/ids.ts";
 import { type Ballot, epochOf } from "../../core/model/ballot.ts";
 import { isVoter, votersOf } from "../../core/model/configuration.ts";
 import { createEntry, type Entry } from "../../core/model/entry.ts";

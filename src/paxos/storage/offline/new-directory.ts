@@ -4,20 +4,20 @@
  * that it may delete the files of an interrupted run.
  */
 import { join } from "node:path";
-import { encodeUtf8 } from "../../../base/encoding/bytes.ts";
-import { OracleError } from "../../../base/errors.ts";
-import { type NodeId, slot } from "../../../base/ids.ts";
-import { invariant } from "../../../base/invariant.ts";
+import { encodeUtf8 } from "../../../lib/base/encoding/bytes.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import { type NodeId, slot } from "../../../lib/base/ids.ts";
+import { invariant } from "../../../lib/base/invariant.ts";
 import {
   type Disk,
   isErrno,
   listIfExists,
   type ReplacingDisk,
   removeIfExists,
-} from "../../../disk/disk.ts";
-import { createJournal } from "../../../disk/journal.ts";
-import type { Journal } from "../../../disk/journal-writer.ts";
-import { guardStorage } from "../../../disk/storage-error.ts";
+} from "../../../lib/disk/disk.ts";
+import { createJournal } from "../../../lib/disk/journal.ts";
+import type { Journal } from "../../../lib/disk/journal-writer.ts";
+import { guardStorage } from "../../../lib/disk/storage-error.ts";
 import { configurationCodec } from "../../core/model/configuration.ts";
 import type { Entry } from "../../core/model/entry.ts";
 import type { Image, PersistOp } from "../../core/model/image.ts";

@@ -12,15 +12,15 @@
  * A file is moved by creating and flushing a hard link before the old name is removed.
  */
 import { dirname, join } from "node:path";
-import { OracleError } from "../../../base/errors.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
 import {
   type Disk,
   isErrno,
   listIfExists,
   type ReplacingDisk,
   removeIfExists,
-} from "../../../disk/disk.ts";
-import { guardStorage } from "../../../disk/storage-error.ts";
+} from "../../../lib/disk/disk.ts";
+import { guardStorage } from "../../../lib/disk/storage-error.ts";
 import {
   DATABASE,
   ENGINE,

@@ -1,9 +1,9 @@
 /** Reads the directory of a stopped node, for either disk engine. */
 
 import { join } from "node:path";
-import { OracleError } from "../../../base/errors.ts";
-import { minSlot } from "../../../base/ids.ts";
-import { nodeDisk } from "../../../disk/node-disk.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import { minSlot } from "../../../lib/base/ids.ts";
+import { nodeDisk } from "../../../lib/disk/node-disk.ts";
 import { findDirectory, isLogDirectory, type LogDirectory, readEngine } from "../directory.ts";
 import type { StoppedLog } from "../log-storage.ts";
 import { refuseMissingLogFile, refuseOlderState } from "../rocksdb/lost-writes.ts";

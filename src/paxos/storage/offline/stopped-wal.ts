@@ -1,10 +1,10 @@
 /** Reads the directory of a stopped node without modifying it. */
 import { join } from "node:path";
-import { OracleError } from "../../../base/errors.ts";
-import type { Disk } from "../../../disk/disk.ts";
-import { inspectLocked } from "../../../disk/journal.ts";
-import { nodeDisk } from "../../../disk/node-disk.ts";
-import { guardStorage } from "../../../disk/storage-error.ts";
+import { OracleError } from "../../../lib/base/errors.ts";
+import type { Disk } from "../../../lib/disk/disk.ts";
+import { inspectLocked } from "../../../lib/disk/journal.ts";
+import { nodeDisk } from "../../../lib/disk/node-disk.ts";
+import { guardStorage } from "../../../lib/disk/storage-error.ts";
 import { findDirectory, type LogDirectory } from "../directory.ts";
 import { DAMAGE_REMEDY, JournalReader, readEntries } from "../journal-reader.ts";
 import type { StoppedLog } from "../log-storage.ts";

@@ -1,8 +1,8 @@
 /** Reads a node's log and state from RocksDB, and checks them. */
 import { join } from "node:path";
-import { type Codec, createCodec, record } from "../../../base/encoding/shape.ts";
-import { messageOf, OracleError } from "../../../base/errors.ts";
-import { type Slot, slot } from "../../../base/ids.ts";
+import { type Codec, createCodec, record } from "../../../lib/base/encoding/shape.ts";
+import { messageOf, OracleError } from "../../../lib/base/errors.ts";
+import { type Slot, slot } from "../../../lib/base/ids.ts";
 import { BALLOT_ZERO, compareBallots, sameBallot } from "../../core/model/ballot.ts";
 import { randomId } from "../../core/model/configuration.ts";
 import type { OriginRun, Recovered } from "../../core/model/effects.ts";

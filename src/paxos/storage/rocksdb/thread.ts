@@ -7,8 +7,8 @@ import { execFile } from "node:child_process";
 import { once } from "node:events";
 import { promisify } from "node:util";
 import { Worker } from "node:worker_threads";
-import { invalidOption, messageOf } from "../../../base/errors.ts";
-import { isErrno } from "../../../disk/disk.ts";
+import { invalidOption, messageOf } from "../../../lib/base/errors.ts";
+import { isErrno } from "../../../lib/disk/disk.ts";
 
 export type RocksRequest =
   | { readonly type: "open" | "close" }

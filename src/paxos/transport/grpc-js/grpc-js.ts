@@ -8,7 +8,7 @@ import {
   Server,
   ServerCredentials,
 } from "@grpc/grpc-js";
-import { withConnect } from "../../../grpc/connections.ts";
+import { withConnect } from "../../../lib/grpc/connections.ts";
 import type { Authentication } from "../http2/acceptor.ts";
 import type { DialSecurity } from "../http2/dial.ts";
 import { securePeer } from "../http2/handshake.ts";

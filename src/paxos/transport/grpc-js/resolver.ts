@@ -1,8 +1,8 @@
 /** Makes grpc-js use the shared lookups. Its own resolver starts a lookup for every channel. */
 import { type ChannelOptions, experimental, status } from "@grpc/grpc-js";
-import { bareHost } from "../../../net/host.ts";
-import { type LookupResult, lookups } from "../../../net/lookup.ts";
-import { reasonOf } from "../../../net/reasons.ts";
+import { bareHost } from "../../../lib/net/host.ts";
+import { type LookupResult, lookups } from "../../../lib/net/lookup.ts";
+import { reasonOf } from "../../../lib/net/reasons.ts";
 
 /** The scheme of a target whose path is HOST:PORT. */
 export const PEER_SCHEME = "tsoracle-peer";

@@ -10,13 +10,13 @@ import {
   type TLSSocket,
   type Server as TlsServer,
 } from "node:tls";
-import { ReceiveBudget } from "../../../grpc/core/message-reader.ts";
-import { ServerConnection } from "../../../grpc/core/server-connection.ts";
-import { ErrorCode } from "../../../http2/codes.ts";
-import { bareHost } from "../../../net/host.ts";
-import { overdueLimitMs } from "../../../net/overdue.ts";
-import { reasonOf } from "../../../net/reasons.ts";
-import { setServerContext, TLS_HANDSHAKE } from "../../../net/tls-listener.ts";
+import { ReceiveBudget } from "../../../lib/grpc/core/message-reader.ts";
+import { ServerConnection } from "../../../lib/grpc/core/server-connection.ts";
+import { ErrorCode } from "../../../lib/http2/codes.ts";
+import { bareHost } from "../../../lib/net/host.ts";
+import { overdueLimitMs } from "../../../lib/net/overdue.ts";
+import { reasonOf } from "../../../lib/net/reasons.ts";
+import { setServerContext, TLS_HANDSHAKE } from "../../../lib/net/tls-listener.ts";
 import type { PeerTransportSettings } from "../options.ts";
 import { checkHostName, checkIssuer, PEER_USE } from "../peer-certificate.ts";
 import type { PeerStream } from "../wire.ts";

@@ -1,7 +1,7 @@
 /** Constants and helpers shared by both ends of an HTTP/2 peer stream. */
 import type { Socket } from "node:net";
-import { PeerServiceDefinition } from "../../../gen/tsoracle/paxos/v1/peer.ts";
-import type { Allowance } from "../../../http2/events.ts";
+import { PeerServiceDefinition } from "../../../lib/gen/tsoracle/paxos/v1/peer.ts";
+import type { Allowance } from "../../../lib/http2/events.ts";
 import { FRAME_BYTES_MAX } from "../frames.ts";
 
 export const CONNECT_PATH = `/${PeerServiceDefinition.fullName}/${PeerServiceDefinition.methods.connect.name}`;

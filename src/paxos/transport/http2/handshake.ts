@@ -1,11 +1,11 @@
 /** The TLS handshake with a peer that this node dials, for either gRPC implementation. */
 import type { Socket } from "node:net";
 import { connect as connectTls, type SecureContext, type TLSSocket } from "node:tls";
-import { ClientConnection } from "../../../grpc/core/client-connection.ts";
-import { ErrorCode } from "../../../http2/codes.ts";
-import { bareHost } from "../../../net/host.ts";
-import { isBrokenConnection, isTlsError, NO_PROTOCOL, reasonOf } from "../../../net/reasons.ts";
-import { serverNames } from "../../../net/tls.ts";
+import { ClientConnection } from "../../../lib/grpc/core/client-connection.ts";
+import { ErrorCode } from "../../../lib/http2/codes.ts";
+import { bareHost } from "../../../lib/net/host.ts";
+import { isBrokenConnection, isTlsError, NO_PROTOCOL, reasonOf } from "../../../lib/net/reasons.ts";
+import { serverNames } from "../../../lib/net/tls.ts";
 import { checkHostName, checkIssuer, PEER_USE } from "../peer-certificate.ts";
 import { sendAndClose } from "./common.ts";
 

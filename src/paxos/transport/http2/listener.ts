@@ -1,11 +1,11 @@
 /** Serves the connections that peers open, with the built-in HTTP/2 implementation. */
 import type { Socket } from "node:net";
-import { ReceiveBudget } from "../../../grpc/core/message-reader.ts";
-import { ServerConnection } from "../../../grpc/core/server-connection.ts";
-import type { ServerStream, ServerStreamEvents } from "../../../grpc/core/service.ts";
-import { Status } from "../../../grpc/core/status.ts";
-import { ErrorCode } from "../../../http2/codes.ts";
-import { overdueLimitMs } from "../../../net/overdue.ts";
+import { ReceiveBudget } from "../../../lib/grpc/core/message-reader.ts";
+import { ServerConnection } from "../../../lib/grpc/core/server-connection.ts";
+import type { ServerStream, ServerStreamEvents } from "../../../lib/grpc/core/service.ts";
+import { Status } from "../../../lib/grpc/core/status.ts";
+import { ErrorCode } from "../../../lib/http2/codes.ts";
+import { overdueLimitMs } from "../../../lib/net/overdue.ts";
 import { FRAME_BYTES_MAX } from "../frames.ts";
 import type { PeerTransportSettings } from "../options.ts";
 import type { Accept, PeerStream, StreamHandler } from "../wire.ts";

@@ -4,12 +4,12 @@
  * responding.
  */
 import type { Socket } from "node:net";
-import { ReusedBuffers } from "../../../base/encoding/reused-buffers.ts";
-import { isBrokenConnection, reasonOf } from "../../../net/reasons.ts";
-import { nextTick } from "../../../platform/timers.ts";
+import { ReusedBuffers } from "../../../lib/base/encoding/reused-buffers.ts";
+import { isBrokenConnection, reasonOf } from "../../../lib/net/reasons.ts";
+import { nextTick } from "../../../lib/platform/timers.ts";
 import type { PeerTransportSettings } from "../options.ts";
 
-/** The protocol state of a connection, without I/O: a client or server from `src/grpc/core`. */
+/** The protocol state of a connection, without I/O: a client or server from `src/lib/grpc/core`. */
 export interface PeerConnection {
   readonly http: {
     readonly fault: { readonly reason: string } | undefined;

@@ -1,12 +1,12 @@
 /** A real envelope with the real oracle and a user's machine. */
 
-import { kindOf } from "../../../base/encoding/bytes.ts";
-import { EPOCH_ZERO } from "../../../base/epoch.ts";
-import { invalidOption } from "../../../base/errors.ts";
-import { InvariantViolation, invariant } from "../../../base/invariant.ts";
-import { requireMethods } from "../../../base/options.ts";
 import { envelope } from "../../../envelope/envelope.ts";
 import { entryOutcomeCodec, frameCodec } from "../../../envelope/frame.ts";
+import { kindOf } from "../../../lib/base/encoding/bytes.ts";
+import { EPOCH_ZERO } from "../../../lib/base/epoch.ts";
+import { invalidOption } from "../../../lib/base/errors.ts";
+import { InvariantViolation, invariant } from "../../../lib/base/invariant.ts";
+import { requireMethods } from "../../../lib/base/options.ts";
 import type { AppliedAt, RestoreSink, SnapshotView, StateMachine } from "../../../log.ts";
 import {
   blockStarts,

@@ -1,7 +1,7 @@
 /** Checks that each number that the oracle has granted is on exactly one of the user's records. */
 
-import { kindOf } from "../../../base/encoding/bytes.ts";
-import { invalidOption } from "../../../base/errors.ts";
+import { kindOf } from "../../../lib/base/encoding/bytes.ts";
+import { invalidOption } from "../../../lib/base/errors.ts";
 import type { TakenBlock } from "../../../oracle/blocks.ts";
 import type { OracleMachine } from "../../../oracle/rules/machine.ts";
 import { Violation } from "../observed.ts";

@@ -1,6 +1,6 @@
 /** Applies an entry again on restored copies of the machine, as a node does after a restart. */
 
-import { messageOf } from "../../../base/errors.ts";
+import { messageOf } from "../../../lib/base/errors.ts";
 import type { AppliedAt, StateMachine } from "../../../log.ts";
 import { type Environment, runIn } from "../../environment.ts";
 import { runCommand } from "../command-failure.ts";

@@ -1,7 +1,7 @@
 /** Checks that a command that has taken numbers can be retried, for `numbers.idempotent`. */
 
-import { slot } from "../../../base/ids.ts";
 import { isAppliedOutcome } from "../../../envelope/frame.ts";
+import { slot } from "../../../lib/base/ids.ts";
 import type { StateMachine } from "../../../log.ts";
 import { type TakenBlock, takeBlocks } from "../../../oracle/blocks.ts";
 import { runCommand } from "../command-failure.ts";

@@ -3,8 +3,8 @@
  * (INV-12), reads and confirmations (INV-10), the leadership, and the entries that it applies to
  * the state machine (INV-11).
  */
-import type { Epoch } from "../../../base/epoch.ts";
-import { type NodeId, type Slot, slot } from "../../../base/ids.ts";
+import type { Epoch } from "../../../lib/base/epoch.ts";
+import { type NodeId, type Slot, slot } from "../../../lib/base/ids.ts";
 import type { Leadership } from "../../../log.ts";
 import {
   type Ballot,

@@ -1,5 +1,5 @@
 /** Checks that everything that can grow in a node stays within the limit in its options. */
-import type { NodeId } from "../../../base/ids.ts";
+import type { NodeId } from "../../../lib/base/ids.ts";
 import { sameBallot } from "../../../paxos/core/model/ballot.ts";
 import { type Entry, RECORD_OVERHEAD } from "../../../paxos/core/model/entry.ts";
 import type { CoreOptions } from "../../../paxos/core/model/options.ts";

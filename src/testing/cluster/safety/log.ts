@@ -4,7 +4,7 @@
  * logs agree through a slot if their ancestors at that slot are the same object. Entries are
  * compared only when they are first seen.
  */
-import type { NodeId, Slot } from "../../../base/ids.ts";
+import type { NodeId, Slot } from "../../../lib/base/ids.ts";
 import {
   BALLOT_ZERO,
   type Ballot,

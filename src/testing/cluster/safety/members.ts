@@ -2,8 +2,8 @@
  * Checks each configuration that is decided against the one before it (rule M1), and those on the
  * disks against the chosen ones.
  */
-import type { NodeId } from "../../../base/ids.ts";
-import type { Prng } from "../../../base/prng.ts";
+import type { NodeId } from "../../../lib/base/ids.ts";
+import type { Prng } from "../../../lib/base/prng.ts";
 import {
   type Configuration,
   configurationCodec,

@@ -1,5 +1,5 @@
 /** Checks what a node sends against its disk, its log and the logs of the leaders. */
-import type { Slot } from "../../../base/ids.ts";
+import type { Slot } from "../../../lib/base/ids.ts";
 import { type Ballot, formatBallot, sameBallot } from "../../../paxos/core/model/ballot.ts";
 import type { Entry } from "../../../paxos/core/model/entry.ts";
 import type { PaxosMessage } from "../../../paxos/core/model/messages.ts";

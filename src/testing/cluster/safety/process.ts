@@ -1,5 +1,5 @@
 /** What the safety checker records about one process, from startup to exit. */
-import type { Slot } from "../../../base/ids.ts";
+import type { Slot } from "../../../lib/base/ids.ts";
 import type { Entry } from "../../../paxos/core/model/entry.ts";
 import type { Image } from "../../../paxos/core/model/image.ts";
 import { type ObservedProcess, Violation } from "../observed.ts";

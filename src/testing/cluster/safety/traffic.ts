@@ -1,5 +1,5 @@
 /** Checks that a catch-up sends its data about once. */
-import type { NodeId, Slot } from "../../../base/ids.ts";
+import type { NodeId, Slot } from "../../../lib/base/ids.ts";
 import { type Entry, RECORD_OVERHEAD } from "../../../paxos/core/model/entry.ts";
 import type { PaxosMessage } from "../../../paxos/core/model/messages.ts";
 import type { CoreOptions } from "../../../paxos/core/model/options.ts";

@@ -4,7 +4,7 @@
  * used. A vote for a slot includes all slots before it, so one number for each voter and ballot is
  * enough.
  */
-import type { NodeId, Slot } from "../../../base/ids.ts";
+import type { NodeId, Slot } from "../../../lib/base/ids.ts";
 import {
   type Ballot,
   compareBallots,

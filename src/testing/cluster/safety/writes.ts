@@ -1,5 +1,5 @@
 /** Checks every write that a node requests, and every snapshot that its machine installs. */
-import type { NodeId } from "../../../base/ids.ts";
+import type { NodeId } from "../../../lib/base/ids.ts";
 import { sameBallot } from "../../../paxos/core/model/ballot.ts";
 import type { Configuration } from "../../../paxos/core/model/configuration.ts";
 import type { PersistBatch } from "../../../paxos/core/model/image.ts";

@@ -3,7 +3,7 @@
  * event as a line of text, and `traceDiagram` formats all of them as a page. Recording a trace does
  * not change the run.
  */
-import type { NodeId, Slot } from "../../../base/ids.ts";
+import type { NodeId, Slot } from "../../../lib/base/ids.ts";
 import type { Leadership } from "../../../log.ts";
 import type { Ballot } from "../../../paxos/core/model/ballot.ts";
 import type { CoreEvent } from "../../../paxos/core/model/effects.ts";

@@ -1,8 +1,8 @@
 /** Creates the events of a trace. It only reads, so a run is the same with a trace or without. */
 
-import { isError } from "../../../base/errors.ts";
-import type { NodeId, Slot } from "../../../base/ids.ts";
-import { InvariantViolation } from "../../../base/invariant.ts";
+import { isError } from "../../../lib/base/errors.ts";
+import type { NodeId, Slot } from "../../../lib/base/ids.ts";
+import { InvariantViolation } from "../../../lib/base/invariant.ts";
 import type { Image, PersistBatch } from "../../../paxos/core/model/image.ts";
 import type { PaxosMessage } from "../../../paxos/core/model/messages.ts";
 import type { Actions, TurnInput } from "../../../paxos/turn/actions.ts";

@@ -5,7 +5,7 @@
  */
 import { createServer } from "node:http";
 import { defineMachine, startNode, table } from "../../../../src/app/index.ts";
-import { messageOf } from "../../../../src/base/errors.ts";
+import { messageOf } from "../../../../src/lib/base/errors.ts";
 
 const [directory = "", id, peers, version, options = "{}"] = process.argv.slice(2);
 const block = (ms: number) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);

@@ -3,14 +3,14 @@
  * a time, until the parent sends "stop". The history is sent to the parent for checking.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { OracleError } from "../../../../src/base/errors.ts";
-import { createPrng, type Prng } from "../../../../src/base/prng.ts";
 import {
   type LeaseGrant,
   OracleClient,
   type SequenceBlock,
   type TimeBound,
 } from "../../../../src/client/index.ts";
+import { OracleError } from "../../../../src/lib/base/errors.ts";
+import { createPrng, type Prng } from "../../../../src/lib/base/prng.ts";
 import {
   type CallKind,
   type CallOutcome,

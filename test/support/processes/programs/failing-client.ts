@@ -6,9 +6,9 @@
 import { writeSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
 import { serialize } from "node:v8";
-import { messageOf, OracleError } from "../../../../src/base/errors.ts";
-import { createPrng } from "../../../../src/base/prng.ts";
 import { OracleClient } from "../../../../src/client/index.ts";
+import { messageOf, OracleError } from "../../../../src/lib/base/errors.ts";
+import { createPrng } from "../../../../src/lib/base/prng.ts";
 import { armFailures } from "../../../../src/testing/failpoints/arm.ts";
 import { ownKey } from "../client-history.ts";
 import type { ClientNews, FailingClientOptions, Sequence } from "./failing-client-news.ts";

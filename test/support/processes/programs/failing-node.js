@@ -1,9 +1,9 @@
 // Loaded into the command by `--import`. It arms failpoints at the parent's request, and reports
 // each failure on stderr, including one that kills the process.
 import { writeSync } from "node:fs";
-import { armFailpoint } from "../../../../dist/base/failpoints.js";
-import { Journal } from "../../../../dist/disk/journal-writer.js";
 import { PaxosNode } from "../../../../dist/index.js";
+import { armFailpoint } from "../../../../dist/lib/base/failpoints.js";
+import { Journal } from "../../../../dist/lib/disk/journal-writer.js";
 import { OracleServer } from "../../../../dist/server/index.js";
 import { armFailures } from "../../../../dist/testing/failpoints/arm.js";
 

@@ -2,7 +2,7 @@
  * Controls the failpoints of a process that was started with `fails: true`, by sending instructions
  * to `failing-node.js` and reading its reports.
  */
-import type { FailpointName } from "../../../../src/base/failpoint-sites.ts";
+import type { FailpointName } from "../../../../src/lib/base/failpoint-sites.ts";
 import {
   formatFailures,
   type ScheduledFailure,

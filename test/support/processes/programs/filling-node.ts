@@ -4,7 +4,7 @@
  */
 import { createServer } from "node:http";
 import { defineMachine, type Key, startNode, table } from "../../../../src/app/index.ts";
-import { messageOf } from "../../../../src/base/errors.ts";
+import { messageOf } from "../../../../src/lib/base/errors.ts";
 
 const [directory = "", id, peers] = process.argv.slice(2);
 

@@ -8,12 +8,12 @@ const [how, directory] = process.argv.slice(2);
 
 const take = {
   lock: async () => {
-    const { lockDirectory } = await import("../../../../dist/disk/lock.js");
+    const { lockDirectory } = await import("../../../../dist/lib/disk/lock.js");
     return () => lockDirectory(directory);
   },
   // Takes only the lock inside the directory, as if it ran in a separate network namespace.
   inside: async () => {
-    const { lockInside } = await import("../../../../dist/disk/lock-inside.js");
+    const { lockInside } = await import("../../../../dist/lib/disk/lock-inside.js");
     return () => lockInside(directory);
   },
   driver: async () => {

@@ -4,8 +4,8 @@
  * with 1.
  */
 import { Buffer } from "node:buffer";
-import type { FailpointName } from "../../../../src/base/failpoint-sites.ts";
-import type { Logger } from "../../../../src/base/logger.ts";
+import type { FailpointName } from "../../../../src/lib/base/failpoint-sites.ts";
+import type { Logger } from "../../../../src/lib/base/logger.ts";
 import { PaxosNode } from "../../../../src/paxos/node/node.ts";
 import type { PaxosNodeOptions } from "../../../../src/paxos/node/options.ts";
 import { openWal } from "../../../../src/paxos/storage/wal.ts";

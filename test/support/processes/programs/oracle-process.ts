@@ -2,8 +2,9 @@
  * Runs a log node that serves an oracle, and prints its address on stdout. After a fatal error, it
  * prints the reason on stderr and exits with 1.
  */
-import { channel } from "../../../../src/channels/channel.ts";
+
 import { createLogger } from "../../../../src/cli/io/logger.ts";
+import { channel } from "../../../../src/envelope/channel.ts";
 import { envelope } from "../../../../src/envelope/envelope.ts";
 import { logDriver } from "../../../../src/oracle/drivers/log.ts";
 import { OracleMachine } from "../../../../src/oracle/rules/machine.ts";

@@ -3,8 +3,8 @@
  * order. Arguments: the recipe, the oracle, the database, the number of orders, and a seed.
  */
 import pg from "pg";
-import { createPrng } from "../../../../src/base/prng.ts";
 import { OracleClient } from "../../../../src/client/index.ts";
+import { createPrng } from "../../../../src/lib/base/prng.ts";
 
 const [recipe, endpoint = "", connectionString, orders, seed] = process.argv.slice(2);
 const CALLERS = 16;

@@ -6,7 +6,7 @@
  */
 import assert from "node:assert/strict";
 import { writeSync } from "node:fs";
-import { encodeUtf8 } from "../../../../src/base/encoding/bytes.ts";
+import { encodeUtf8 } from "../../../../src/lib/base/encoding/bytes.ts";
 import { DISK_ENGINES } from "../../../../src/paxos/storage/engine-names.ts";
 import { openEngine } from "../../../../src/paxos/storage/engines.ts";
 import {

@@ -1,7 +1,7 @@
 /** An archive whose node has a wrong clock, in virtual time. */
 import { describe, expect, test } from "vitest";
 import { listBases } from "../../../../src/app/archive/files/bases.ts";
-import { DAY_MS } from "../../../../src/platform/format.ts";
+import { DAY_MS } from "../../../../src/lib/platform/format.ts";
 import { ARCHIVE, restore } from "../../../support/disk/archives.ts";
 import {
   machines,

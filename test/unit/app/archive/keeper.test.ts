@@ -4,9 +4,9 @@ import { listBases, toBasePath } from "../../../../src/app/archive/files/bases.t
 import { parsePoint } from "../../../../src/app/archive/planning/points.ts";
 import { defineMachine, table } from "../../../../src/app/index.ts";
 import { type NodeOptions, resolveOptions } from "../../../../src/app/node/options.ts";
+import { DAY_MS } from "../../../../src/lib/platform/format.ts";
 import { listConsumers } from "../../../../src/machine/built-ins/cursors.ts";
 import { formatCursor } from "../../../../src/machine/feed.ts";
-import { DAY_MS } from "../../../../src/platform/format.ts";
 import { restoreApplication } from "../../../../src/recovery/restore-application.ts";
 import { DIRECTORY } from "../../../../src/testing/failover/node.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";

@@ -2,8 +2,8 @@
 import { expect, test } from "vitest";
 import { conceal } from "../../../../src/app/calls/concealment.ts";
 import { defineMachine, table } from "../../../../src/app/index.ts";
-import { OracleError } from "../../../../src/base/errors.ts";
-import { silentLogger } from "../../../../src/base/logger.ts";
+import { OracleError } from "../../../../src/lib/base/errors.ts";
+import { silentLogger } from "../../../../src/lib/base/logger.ts";
 import { TestCluster } from "../../../../src/testing/index.ts";
 
 const SECRET = "2025550143";

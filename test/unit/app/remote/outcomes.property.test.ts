@@ -2,10 +2,10 @@
 import fc from "fast-check";
 import { expect } from "vitest";
 import { toFailedOutcome, toReturnedOutcome } from "../../../../src/app/remote/outcomes.ts";
-import { OracleError } from "../../../../src/base/errors.ts";
 import { connectInWorld } from "../../../../src/client/app/connect.ts";
 import type { Reply, Transport } from "../../../../src/client/connection/transport.ts";
-import { Status } from "../../../../src/grpc/core/status.ts";
+import { OracleError } from "../../../../src/lib/base/errors.ts";
+import { Status } from "../../../../src/lib/grpc/core/status.ts";
 import * as values from "../../../../src/machine/encoding/values.ts";
 import { extendTimers, IdleTimers } from "../../../../src/testing/failover/idle-timers.ts";
 import { kind } from "../../../support/app-run.ts";

@@ -2,7 +2,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { epoch } from "../../../../src/base/epoch.ts";
+import { epoch } from "../../../../src/lib/base/epoch.ts";
 import type { ConsensusDriver } from "../../../../src/oracle/driver.ts";
 import { type FileDriverOptions, fileDriver } from "../../../../src/oracle/drivers/file.ts";
 import { memoryDriver } from "../../../../src/oracle/drivers/memory.ts";

@@ -1,9 +1,9 @@
 /** The whole state is written into a new segment while commits continue. */
 import { beforeEach, describe, expect, test } from "vitest";
-import type { Epoch } from "../../../../src/base/epoch.ts";
-import { silentLogger } from "../../../../src/base/logger.ts";
-import { withResolvers } from "../../../../src/base/resolvers.ts";
-import { createJournal } from "../../../../src/disk/journal.ts";
+import type { Epoch } from "../../../../src/lib/base/epoch.ts";
+import { silentLogger } from "../../../../src/lib/base/logger.ts";
+import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
+import { createJournal } from "../../../../src/lib/disk/journal.ts";
 import type { ConsensusDriver } from "../../../../src/oracle/driver.ts";
 import { fileDriver } from "../../../../src/oracle/drivers/file.ts";
 import { BaseWriter } from "../../../../src/oracle/drivers/file-base.ts";

@@ -3,9 +3,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import type { Epoch } from "../../../../src/base/epoch.ts";
-import type { LogFields, Logger } from "../../../../src/base/logger.ts";
-import { silentLogger } from "../../../../src/base/logger.ts";
+import type { Epoch } from "../../../../src/lib/base/epoch.ts";
+import type { LogFields, Logger } from "../../../../src/lib/base/logger.ts";
+import { silentLogger } from "../../../../src/lib/base/logger.ts";
 import type { ConsensusDriver } from "../../../../src/oracle/driver.ts";
 import {
   type FileDriverOptions,

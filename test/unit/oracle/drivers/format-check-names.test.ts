@@ -1,14 +1,14 @@
 /** `notReading` is the deprecated name of `membersWithoutFormat`: either name gates formats. */
 import { describe, expect, test } from "vitest";
-import { epoch } from "../../../../src/base/epoch.ts";
-import type { NodeId } from "../../../../src/base/ids.ts";
-import { channel } from "../../../../src/channels/channel.ts";
+import { channel } from "../../../../src/envelope/channel.ts";
+import { epoch } from "../../../../src/lib/base/epoch.ts";
+import type { NodeId } from "../../../../src/lib/base/ids.ts";
+import { realTimers } from "../../../../src/lib/platform/timers.ts";
 import type { ReplicatedLog } from "../../../../src/log.ts";
 import { logDriver } from "../../../../src/oracle/drivers/log.ts";
 import { memoryDriver } from "../../../../src/oracle/drivers/memory.ts";
 import { DEFAULT_LIMITS } from "../../../../src/oracle/rules/limits.ts";
 import { OracleMachine } from "../../../../src/oracle/rules/machine.ts";
-import { realTimers } from "../../../../src/platform/timers.ts";
 import { whyNoClaims } from "../../../../src/server/leader/take-over.ts";
 import { Measures, measuredDriver } from "../../../../src/server/shared/measures.ts";
 

@@ -4,12 +4,12 @@
  */
 import { setImmediate as turnOver } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
-import { epoch } from "../../../../src/base/epoch.ts";
-import { slot } from "../../../../src/base/ids.ts";
-import { withResolvers } from "../../../../src/base/resolvers.ts";
-import { channel } from "../../../../src/channels/channel.ts";
+import { channel } from "../../../../src/envelope/channel.ts";
 import { envelope } from "../../../../src/envelope/envelope.ts";
 import { entryOutcomeCodec } from "../../../../src/envelope/frame.ts";
+import { epoch } from "../../../../src/lib/base/epoch.ts";
+import { slot } from "../../../../src/lib/base/ids.ts";
+import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import type { ConsensusDriver, ServedLeadership } from "../../../../src/oracle/driver.ts";
 import { logDriver } from "../../../../src/oracle/drivers/log.ts";
 import { commandCodec } from "../../../../src/oracle/rules/codec.ts";

@@ -1,7 +1,7 @@
 /** An earlier build's record of a move, in format 1, keeps the old directory sealed. */
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
-import { nodeDisk } from "../../../../src/disk/node-disk.ts";
+import { nodeDisk } from "../../../../src/lib/disk/node-disk.ts";
 import { MOVED_TO, readMove, refuseMoved } from "../../../../src/oracle/drivers/moved.ts";
 
 const directory = fileURLToPath(new URL("../../../fixtures/released/moved-1", import.meta.url));

@@ -1,9 +1,9 @@
 /** Taking over Rust tsoracle directories, including incomplete, damaged and locked ones. */
 import fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
-import { encodeUtf8 } from "../../../../src/base/encoding/bytes.ts";
-import { OracleError } from "../../../../src/base/errors.ts";
-import type { DirectoryLock } from "../../../../src/disk/disk.ts";
+import { encodeUtf8 } from "../../../../src/lib/base/encoding/bytes.ts";
+import { OracleError } from "../../../../src/lib/base/errors.ts";
+import type { DirectoryLock } from "../../../../src/lib/disk/disk.ts";
 import { fileDriver, readFileDirectory } from "../../../../src/oracle/drivers/file.ts";
 import { takeOverRustDirectory } from "../../../../src/oracle/drivers/rust/migration.ts";
 import { HIGH_WATER_MIN } from "../../../../src/oracle/drivers/rust/state.ts";

@@ -1,7 +1,7 @@
 /** The files of Rust tsoracle: `state`, `dense` and `leases`. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { crc32c } from "../../../../src/disk/crc32c.ts";
+import { crc32c } from "../../../../src/lib/disk/crc32c.ts";
 import {
   decodeDense,
   decodeLeases,

@@ -1,8 +1,8 @@
 /** Who may be told that a leadership still lasts, where the store answers beside its commits. */
 import { expect, test } from "vitest";
-import type { Epoch } from "../../../../src/base/epoch.ts";
-import { OracleError } from "../../../../src/base/errors.ts";
-import { withResolvers } from "../../../../src/base/resolvers.ts";
+import type { Epoch } from "../../../../src/lib/base/epoch.ts";
+import { OracleError } from "../../../../src/lib/base/errors.ts";
+import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import type { FencedStore } from "../../../../src/oracle/driver.ts";
 import { storeDriver } from "../../../../src/oracle/drivers/store.ts";
 import type { OracleCommand } from "../../../../src/oracle/rules/command.ts";

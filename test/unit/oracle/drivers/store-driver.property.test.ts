@@ -4,9 +4,9 @@
  */
 import fc from "fast-check";
 import { expect } from "vitest";
-import { type Epoch, epoch } from "../../../../src/base/epoch.ts";
-import { OracleError } from "../../../../src/base/errors.ts";
-import { Watched } from "../../../../src/base/watched.ts";
+import { type Epoch, epoch } from "../../../../src/lib/base/epoch.ts";
+import { OracleError } from "../../../../src/lib/base/errors.ts";
+import { Watched } from "../../../../src/lib/base/watched.ts";
 import type {
   Committed,
   ConsensusDriver,

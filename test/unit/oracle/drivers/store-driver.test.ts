@@ -3,10 +3,10 @@
  * processes.
  */
 import { describe, expect, test } from "vitest";
-import { type Epoch, epoch } from "../../../../src/base/epoch.ts";
-import { OracleError } from "../../../../src/base/errors.ts";
-import { InvariantViolation } from "../../../../src/base/invariant.ts";
-import { withResolvers } from "../../../../src/base/resolvers.ts";
+import { type Epoch, epoch } from "../../../../src/lib/base/epoch.ts";
+import { OracleError } from "../../../../src/lib/base/errors.ts";
+import { InvariantViolation } from "../../../../src/lib/base/invariant.ts";
+import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import type {
   ConsensusDriver,
   FencedStore,

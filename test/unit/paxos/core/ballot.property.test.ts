@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { EPOCH_ZERO, epochParts } from "../../../../src/base/epoch.ts";
-import type { NodeId } from "../../../../src/base/ids.ts";
+import { EPOCH_ZERO, epochParts } from "../../../../src/lib/base/epoch.ts";
+import type { NodeId } from "../../../../src/lib/base/ids.ts";
 import {
   BALLOT_ZERO,
   type Ballot,

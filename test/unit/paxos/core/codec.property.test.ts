@@ -1,8 +1,8 @@
 import fc from "fast-check";
 import { Packr } from "msgpackr";
 import { describe, expect, test } from "vitest";
-import type { Codec } from "../../../../src/base/encoding/shape.ts";
-import type { Slot } from "../../../../src/base/ids.ts";
+import type { Codec } from "../../../../src/lib/base/encoding/shape.ts";
+import type { Slot } from "../../../../src/lib/base/ids.ts";
 import { BALLOT_ZERO } from "../../../../src/paxos/core/model/ballot.ts";
 import { configurationCodec } from "../../../../src/paxos/core/model/configuration.ts";
 import {

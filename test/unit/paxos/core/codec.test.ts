@@ -4,7 +4,7 @@
  * were computed by another program from the order of the fields.
  */
 import { describe, expect, test } from "vitest";
-import type { NodeId, Slot } from "../../../../src/base/ids.ts";
+import type { NodeId, Slot } from "../../../../src/lib/base/ids.ts";
 import {
   type Configuration,
   configurationCodec,

@@ -1,8 +1,8 @@
 /** Voters, quorums, and the first state of a new cluster's disks. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import type { NodeId } from "../../../../src/base/ids.ts";
-import { InvariantViolation } from "../../../../src/base/invariant.ts";
+import type { NodeId } from "../../../../src/lib/base/ids.ts";
+import { InvariantViolation } from "../../../../src/lib/base/invariant.ts";
 import { BALLOT_ZERO, compareBallots } from "../../../../src/paxos/core/model/ballot.ts";
 import {
   type Configuration,

@@ -1,7 +1,7 @@
 /** Bits that flip between two nodes, after the checksums of TCP were computed or verified. */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { joined, type Pieces } from "../../../../src/base/encoding/pieces.ts";
-import type { NodeId, Slot } from "../../../../src/base/ids.ts";
+import { joined, type Pieces } from "../../../../src/lib/base/encoding/pieces.ts";
+import type { NodeId, Slot } from "../../../../src/lib/base/ids.ts";
 import { createEntry } from "../../../../src/paxos/core/model/entry.ts";
 import { messageCodec } from "../../../../src/paxos/core/model/message-codec.ts";
 import type { PaxosMessage } from "../../../../src/paxos/core/model/messages.ts";

@@ -1,7 +1,7 @@
 /** A7, D3. When a follower gets an entry, and when it learns of the decision. */
 import { expect, test } from "vitest";
-import { encodeUtf8 } from "../../../../src/base/encoding/bytes.ts";
-import { invariant } from "../../../../src/base/invariant.ts";
+import { encodeUtf8 } from "../../../../src/lib/base/encoding/bytes.ts";
+import { invariant } from "../../../../src/lib/base/invariant.ts";
 import type { RequestNumber } from "../../../../src/paxos/core/model/effects.ts";
 import { PaxosCluster } from "../../../support/paxos/paxos-cluster.ts";
 

@@ -4,7 +4,7 @@
  */
 import { crc32 } from "node:zlib";
 import { describe, expect, test } from "vitest";
-import { InvariantViolation } from "../../../../src/base/invariant.ts";
+import { InvariantViolation } from "../../../../src/lib/base/invariant.ts";
 import {
   continues,
   createEntry,

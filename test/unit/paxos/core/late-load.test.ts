@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { encodeUtf8 } from "../../../../src/base/encoding/bytes.ts";
+import { encodeUtf8 } from "../../../../src/lib/base/encoding/bytes.ts";
 import type { RequestNumber } from "../../../../src/paxos/core/model/effects.ts";
 import { type ClusterNode, PaxosCluster } from "../../../support/paxos/paxos-cluster.ts";
 

@@ -3,8 +3,8 @@
  * profile `members` makes them under faults.
  */
 import { beforeEach, expect, test } from "vitest";
-import type { NodeId } from "../../../../src/base/ids.ts";
-import { createPrng } from "../../../../src/base/prng.ts";
+import type { NodeId } from "../../../../src/lib/base/ids.ts";
+import { createPrng } from "../../../../src/lib/base/prng.ts";
 import type {
   Configuration,
   MemberChange,

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { OracleError } from "../../../../src/base/errors.ts";
+import { OracleError } from "../../../../src/lib/base/errors.ts";
 import { PAYLOAD_BYTES_MAX, RECORD_OVERHEAD } from "../../../../src/paxos/core/model/entry.ts";
 import {
   type CoreOptions,

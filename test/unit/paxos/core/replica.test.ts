@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { type NodeId, type Slot, slot } from "../../../../src/base/ids.ts";
-import { createPrng } from "../../../../src/base/prng.ts";
+import { type NodeId, type Slot, slot } from "../../../../src/lib/base/ids.ts";
+import { createPrng } from "../../../../src/lib/base/prng.ts";
 import { FETCH_ENTRIES_MAX } from "../../../../src/paxos/core/catchup.ts";
 import { BALLOT_ZERO, type Ballot } from "../../../../src/paxos/core/model/ballot.ts";
 import { configurationCodec } from "../../../../src/paxos/core/model/configuration.ts";

@@ -1,9 +1,9 @@
 /**
  * Leadership transfer as the host sees it: which node leads next, and how open proposals end. The
- * rules are in `test/sim/scenarios/elections/leadership-transfer.txt`.
+ * rules are in `test/sim/paxos/scenarios/elections/leadership-transfer.txt`.
  */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { encodeUtf8 } from "../../../../src/base/encoding/bytes.ts";
+import { encodeUtf8 } from "../../../../src/lib/base/encoding/bytes.ts";
 import { NodeWorld } from "../../../support/paxos/node-world.ts";
 
 let world: NodeWorld;

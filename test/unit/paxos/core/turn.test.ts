@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import type { Epoch } from "../../../../src/base/epoch.ts";
-import type { NodeId } from "../../../../src/base/ids.ts";
-import { createPrng } from "../../../../src/base/prng.ts";
+import type { Epoch } from "../../../../src/lib/base/epoch.ts";
+import type { NodeId } from "../../../../src/lib/base/ids.ts";
+import { createPrng } from "../../../../src/lib/base/prng.ts";
 import type { RequestNumber } from "../../../../src/paxos/core/model/effects.ts";
 import type { Entry } from "../../../../src/paxos/core/model/entry.ts";
 import { type CoreOptions, resolveCoreOptions } from "../../../../src/paxos/core/model/options.ts";

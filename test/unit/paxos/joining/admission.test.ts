@@ -1,7 +1,7 @@
 /** How many learners a cluster takes, as the member sees it that is asked. */
 import { expect, test } from "vitest";
-import type { NodeId, Slot } from "../../../../src/base/ids.ts";
-import { FORMATS } from "../../../../src/base/member-formats.ts";
+import type { NodeId, Slot } from "../../../../src/lib/base/ids.ts";
+import { FORMATS } from "../../../../src/lib/base/member-formats.ts";
 import type {
   Configuration,
   Member,

@@ -5,9 +5,9 @@
 import fc from "fast-check";
 import { Packr } from "msgpackr";
 import { describe, expect, test } from "vitest";
-import { type Codec, createCodec } from "../../../../src/base/encoding/shape.ts";
-import type { NodeId } from "../../../../src/base/ids.ts";
-import { FOUNDER_ID_MAX } from "../../../../src/base/ids.ts";
+import { type Codec, createCodec } from "../../../../src/lib/base/encoding/shape.ts";
+import type { NodeId } from "../../../../src/lib/base/ids.ts";
+import { FOUNDER_ID_MAX } from "../../../../src/lib/base/ids.ts";
 import { ADDRESS_LENGTH_MAX } from "../../../../src/paxos/core/model/configuration.ts";
 import { type Charter, charterCodec } from "../../../../src/paxos/forming/charter.ts";
 import { type Founding, foundingShape } from "../../../../src/paxos/forming/founding.ts";

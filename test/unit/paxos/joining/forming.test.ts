@@ -1,8 +1,8 @@
 /** Scenarios of rule I7. `FormingWorld` checks at every step what must hold in all of them. */
 import { describe, expect, test } from "vitest";
-import { OracleError } from "../../../../src/base/errors.ts";
-import type { NodeId } from "../../../../src/base/ids.ts";
-import { InvariantViolation } from "../../../../src/base/invariant.ts";
+import { OracleError } from "../../../../src/lib/base/errors.ts";
+import type { NodeId } from "../../../../src/lib/base/ids.ts";
+import { InvariantViolation } from "../../../../src/lib/base/invariant.ts";
 import { ADDRESS_LENGTH_MAX } from "../../../../src/paxos/core/model/configuration.ts";
 import type { Charter } from "../../../../src/paxos/forming/charter.ts";
 import type { FormingPeer } from "../../../../src/paxos/forming/effects.ts";

@@ -1,6 +1,6 @@
 /** Nodes that join a running cluster, and members that change, with real nodes and virtual time. */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import type { NodeId } from "../../../../src/base/ids.ts";
+import type { NodeId } from "../../../../src/lib/base/ids.ts";
 import type { MemberChange } from "../../../../src/paxos/core/model/configuration.ts";
 import type { ChangeOutcome } from "../../../../src/paxos/joining/admission.ts";
 import { answerCodec, questionCodec } from "../../../../src/paxos/joining/messages.ts";

@@ -3,8 +3,8 @@
  * virtual time, and other machines join it.
  */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { encodeUtf8 } from "../../../../src/base/encoding/bytes.ts";
-import type { NodeId } from "../../../../src/base/ids.ts";
+import { encodeUtf8 } from "../../../../src/lib/base/encoding/bytes.ts";
+import type { NodeId } from "../../../../src/lib/base/ids.ts";
 import type { MemberChange } from "../../../../src/paxos/core/model/configuration.ts";
 import { appendAsLoneVoter } from "../../../../src/paxos/storage/offline/lone-append.ts";
 import { loneVoter } from "../../../../src/paxos/storage/offline/lone-voter.ts";

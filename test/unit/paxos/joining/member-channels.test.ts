@@ -3,9 +3,9 @@
  * member that was heard has it, and no member stops before that.
  */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { encodeUtf8 } from "../../../../src/base/encoding/bytes.ts";
-import { channel } from "../../../../src/channels/channel.ts";
+import { channel } from "../../../../src/envelope/channel.ts";
 import { envelope } from "../../../../src/envelope/envelope.ts";
+import { encodeUtf8 } from "../../../../src/lib/base/encoding/bytes.ts";
 import type { ProposalOutcome, StateMachine } from "../../../../src/log.ts";
 import type { PaxosNodeOptions } from "../../../../src/paxos/node/options.ts";
 import type { NodeStatus } from "../../../../src/paxos/node/status.ts";

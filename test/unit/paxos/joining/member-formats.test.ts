@@ -3,7 +3,7 @@
  * member has said that it reads it.
  */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { channel } from "../../../../src/channels/channel.ts";
+import { channel } from "../../../../src/envelope/channel.ts";
 import { envelope } from "../../../../src/envelope/envelope.ts";
 import { logDriver } from "../../../../src/oracle/drivers/log.ts";
 import { DEFAULT_LIMITS } from "../../../../src/oracle/rules/limits.ts";

@@ -1,6 +1,6 @@
 /** A member that gets a new address while nothing reaches it at the old one. */
 import { expect, test } from "vitest";
-import type { NodeId, Slot } from "../../../../src/base/ids.ts";
+import type { NodeId, Slot } from "../../../../src/lib/base/ids.ts";
 import type { Ballot } from "../../../../src/paxos/core/model/ballot.ts";
 import { createEntry } from "../../../../src/paxos/core/model/entry.ts";
 import type { PaxosMessage } from "../../../../src/paxos/core/model/messages.ts";

@@ -3,7 +3,7 @@
  * address costs connections, and perhaps a leader.
  */
 import { afterEach, expect, test } from "vitest";
-import type { NodeId } from "../../../../src/base/ids.ts";
+import type { NodeId } from "../../../../src/lib/base/ids.ts";
 import { writeNewAddresses } from "../../../../src/paxos/storage/new-addresses.ts";
 import { NodeWorld } from "../../../support/paxos/node-world.ts";
 

@@ -1,6 +1,6 @@
 /** M7: `PaxosNode.changeMembers` gives a member only an address at which it can be reached. */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import type { NodeId } from "../../../../src/base/ids.ts";
+import type { NodeId } from "../../../../src/lib/base/ids.ts";
 import type { PaxosNode } from "../../../../src/paxos/node/node.ts";
 import { NodeWorld } from "../../../support/paxos/node-world.ts";
 

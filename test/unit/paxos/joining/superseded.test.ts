@@ -1,7 +1,7 @@
 /** M10: nodes of an old cluster come back after a recovery, with real nodes and virtual time. */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { encodeUtf8 } from "../../../../src/base/encoding/bytes.ts";
-import type { NodeId } from "../../../../src/base/ids.ts";
+import { encodeUtf8 } from "../../../../src/lib/base/encoding/bytes.ts";
+import type { NodeId } from "../../../../src/lib/base/ids.ts";
 import { readLineage } from "../../../../src/paxos/storage/lineage.ts";
 import { loneVoter } from "../../../../src/paxos/storage/offline/lone-voter.ts";
 import {

@@ -1,7 +1,7 @@
 /** Disks and nodes that meet a configuration which is not decided, or that they are no part of. */
 import { expect, test } from "vitest";
-import { type NodeId, slot } from "../../../../src/base/ids.ts";
-import { createPrng } from "../../../../src/base/prng.ts";
+import { type NodeId, slot } from "../../../../src/lib/base/ids.ts";
+import { createPrng } from "../../../../src/lib/base/prng.ts";
 import type { Ballot } from "../../../../src/paxos/core/model/ballot.ts";
 import {
   type Configuration,

@@ -2,10 +2,10 @@
  * Nodes that take snapshots, compact their logs, and send each other snapshots.
  */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { SnapshotMap } from "../../../../src/base/collections/snapshot-map.ts";
-import { encodeUtf8 } from "../../../../src/base/encoding/bytes.ts";
-import { OracleError } from "../../../../src/base/errors.ts";
-import { withResolvers } from "../../../../src/base/resolvers.ts";
+import { SnapshotMap } from "../../../../src/lib/base/collections/snapshot-map.ts";
+import { encodeUtf8 } from "../../../../src/lib/base/encoding/bytes.ts";
+import { OracleError } from "../../../../src/lib/base/errors.ts";
+import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import type { RestoreSink, SnapshotView } from "../../../../src/log.ts";
 import type { PaxosNodeOptions } from "../../../../src/paxos/node/options.ts";
 import { ListMachine, NodeWorld, type RunningNode } from "../../../support/paxos/node-world.ts";

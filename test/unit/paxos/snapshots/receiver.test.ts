@@ -1,6 +1,6 @@
 import { crc32 } from "node:zlib";
 import { expect, test } from "vitest";
-import type { NodeId } from "../../../../src/base/ids.ts";
+import type { NodeId } from "../../../../src/lib/base/ids.ts";
 import { resolveCoreOptions } from "../../../../src/paxos/core/model/options.ts";
 import type { SnapshotMeta } from "../../../../src/paxos/core/model/snapshot.ts";
 import {

@@ -1,11 +1,11 @@
 /** How a node checks a snapshot of its own that a peer could not use. */
 import { expect, test } from "vitest";
-import { type NodeId, slot } from "../../../../src/base/ids.ts";
-import type { LogFields } from "../../../../src/base/logger.ts";
+import { type NodeId, slot } from "../../../../src/lib/base/ids.ts";
+import type { LogFields } from "../../../../src/lib/base/logger.ts";
+import { realTimers } from "../../../../src/lib/platform/timers.ts";
 import { SnapshotStore } from "../../../../src/paxos/node/snapshots/snapshot-store.ts";
 import { openWal } from "../../../../src/paxos/storage/wal.ts";
 import type { TurnInput } from "../../../../src/paxos/turn/actions.ts";
-import { realTimers } from "../../../../src/platform/timers.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
 import { ListMachine } from "../../../support/paxos/node-world.ts";
 

@@ -1,11 +1,11 @@
 /** What a node still writes of snapshots that it has given up while its disk hung. */
 import { expect, test } from "vitest";
-import { type NodeId, slot } from "../../../../src/base/ids.ts";
-import { silentLogger } from "../../../../src/base/logger.ts";
+import { type NodeId, slot } from "../../../../src/lib/base/ids.ts";
+import { silentLogger } from "../../../../src/lib/base/logger.ts";
+import { realTimers } from "../../../../src/lib/platform/timers.ts";
 import { SnapshotStore } from "../../../../src/paxos/node/snapshots/snapshot-store.ts";
 import { openWal } from "../../../../src/paxos/storage/wal.ts";
 import type { TurnInput } from "../../../../src/paxos/turn/actions.ts";
-import { realTimers } from "../../../../src/platform/timers.ts";
 import { FaultyDisk } from "../../../../src/testing/faulty-disk.ts";
 import { ListMachine } from "../../../support/paxos/node-world.ts";
 

@@ -1,6 +1,6 @@
 /** The sending half of a snapshot transfer, while its disk is slow. */
 import { describe, expect, test } from "vitest";
-import { type NodeId, slot } from "../../../../src/base/ids.ts";
+import { type NodeId, slot } from "../../../../src/lib/base/ids.ts";
 import { resolveCoreOptions } from "../../../../src/paxos/core/model/options.ts";
 import { SnapshotServer } from "../../../../src/paxos/turn/snapshot-server.ts";
 

@@ -1,7 +1,7 @@
 /** The file with new addresses of the members: what a crash leaves, and what is refused. */
 import { describe, expect, test } from "vitest";
-import { encodeUtf8 } from "../../../../src/base/encoding/bytes.ts";
-import type { NodeId } from "../../../../src/base/ids.ts";
+import { encodeUtf8 } from "../../../../src/lib/base/encoding/bytes.ts";
+import type { NodeId } from "../../../../src/lib/base/ids.ts";
 import { membersOf } from "../../../../src/paxos/node/member-addresses.ts";
 import {
   type NewAddresses,

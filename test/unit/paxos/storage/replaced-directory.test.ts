@@ -7,12 +7,12 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { encodeUtf8 } from "../../../../src/base/encoding/bytes.ts";
-import type { Epoch } from "../../../../src/base/epoch.ts";
-import { slot } from "../../../../src/base/ids.ts";
-import { createPrng } from "../../../../src/base/prng.ts";
-import type { Disk } from "../../../../src/disk/disk.ts";
-import { nodeDisk } from "../../../../src/disk/node-disk.ts";
+import { encodeUtf8 } from "../../../../src/lib/base/encoding/bytes.ts";
+import type { Epoch } from "../../../../src/lib/base/epoch.ts";
+import { slot } from "../../../../src/lib/base/ids.ts";
+import { createPrng } from "../../../../src/lib/base/prng.ts";
+import type { Disk } from "../../../../src/lib/disk/disk.ts";
+import { nodeDisk } from "../../../../src/lib/disk/node-disk.ts";
 import { epochOf } from "../../../../src/paxos/core/model/ballot.ts";
 import { createEntry } from "../../../../src/paxos/core/model/entry.ts";
 import type { Image } from "../../../../src/paxos/core/model/image.ts";

@@ -1,6 +1,6 @@
 /** The wal refuses an image that contradicts itself, the previous image or the beginning of the log. */
 import { expect, test } from "vitest";
-import { type NodeId, slot } from "../../../../src/base/ids.ts";
+import { type NodeId, slot } from "../../../../src/lib/base/ids.ts";
 import type { Image } from "../../../../src/paxos/core/model/image.ts";
 import { openWal } from "../../../../src/paxos/storage/wal.ts";
 import { formAlone } from "../../../../src/testing/conformance/storage-batches.ts";

@@ -1,6 +1,6 @@
 /** The wal's index of entries, when their frame is rewritten or their segment changes. */
 import { expect, test } from "vitest";
-import { type NodeId, slot } from "../../../../src/base/ids.ts";
+import { type NodeId, slot } from "../../../../src/lib/base/ids.ts";
 import { mergeBatches } from "../../../../src/paxos/core/model/image.ts";
 import { openWal } from "../../../../src/paxos/storage/wal.ts";
 import { type BatchPlan, formAlone } from "../../../../src/testing/conformance/storage-batches.ts";

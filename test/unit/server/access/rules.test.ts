@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { OracleError } from "../../../../src/base/errors.ts";
-import { readCertificate } from "../../../../src/grpc/remote.ts";
+import { OracleError } from "../../../../src/lib/base/errors.ts";
+import { readCertificate } from "../../../../src/lib/grpc/remote.ts";
 import { parseJson } from "../../../../src/server/access/json.ts";
 import { createToken, parseAccess } from "../../../../src/server/access/rules.ts";
 import { property } from "../../../support/property.ts";

@@ -1,15 +1,15 @@
-/** The checks that depend on the state. `test/process/access` has the rule of each method. */
+/** The checks that depend on the state. `test/process/server/access` has the rule of each method. */
 import { expect, test } from "vitest";
-import { epoch } from "../../../../src/base/epoch.ts";
-import { withResolvers } from "../../../../src/base/resolvers.ts";
+import { epoch } from "../../../../src/lib/base/epoch.ts";
+import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import {
   type ClaimedBlocks,
   NodeServiceDefinition,
-} from "../../../../src/gen/tsoracle/node/v1/node.ts";
-import { TsoServiceDefinition } from "../../../../src/gen/tsoracle/v1/tso.ts";
-import type { Caller } from "../../../../src/grpc/core/service.ts";
-import { Status } from "../../../../src/grpc/core/status.ts";
-import { type MethodCodec, methodCodecs } from "../../../../src/grpc/method-codec.ts";
+} from "../../../../src/lib/gen/tsoracle/node/v1/node.ts";
+import { TsoServiceDefinition } from "../../../../src/lib/gen/tsoracle/v1/tso.ts";
+import type { Caller } from "../../../../src/lib/grpc/core/service.ts";
+import { Status } from "../../../../src/lib/grpc/core/status.ts";
+import { type MethodCodec, methodCodecs } from "../../../../src/lib/grpc/method-codec.ts";
 import { createToken } from "../../../../src/server/access/rules.ts";
 import { nodeMethods } from "../../../../src/server/rpc/node-service.ts";
 import { tsoMethods } from "../../../../src/server/rpc/tso-service.ts";

@@ -1,0 +1,215 @@
+/** Reads and imports an oracle's state in PostgreSQL without running a server. */
+import { randomUUID } from "node:crypto";
+import { setTimeout as delay } from "node:timers/promises";
+import { OracleError } from "../../../lib/base/errors.ts";
+import { silentLogger } from "../../../lib/base/logger.ts";
+import { importChanges } from "../../../oracle/rules/import.ts";
+import { type OracleChange, OracleTables } from "../../../oracle/rules/state.ts";
+import type { StoreStatus } from "../../../oracle/store-status.ts";
+import type {
+  Holder,
+  MergeOptions,
+  StoreAdministration,
+  StoreContents,
+} from "../shared/administration.ts";
+import { findStateFaults, limitFaults } from "../shared/audit.ts";
+import { acceptedHead } from "../shared/head.ts";
+import { adviseRecovery } from "../shared/history.ts";
+import { Connections } from "./connections.ts";
+import { beginWrite, StoreDatabase } from "./database.ts";
+import { BEAT_MS, beginEpoch } from "./election.ts";
+import { describeMove } from "./home.ts";
+import { Items, KEYS } from "./items.ts";
+import { DatabaseMonitor } from "./monitor.ts";
+import { type PostgresAccess, resolveSchema } from "./options.ts";
+import { namesIn } from "./schema.ts";
+import { type HeadRow, isMissingTable, type Statements, type StoredItem } from "./statements.ts";
+
+/** A leader that writes no heartbeat for this long, in ms, is considered to have stopped. */
+const SILENCE_MS = 3_000;
+/** The number of changes per statement of an import, and the timeout of one in ms. */
+const CHUNK = { changes: 5_000, ms: 60_000 };
+
+/** @throws OracleError TSO_INVALID_OPTION */
+export function openPostgres(access: PostgresAccess): StoreAdministration {
+  return new OracleInPostgres(access);
+}
+
+class OracleInPostgres implements StoreAdministration {
+  readonly name: string;
+  readonly #connections: Connections;
+  readonly #database: StoreDatabase;
+  readonly #monitor: DatabaseMonitor;
+
+  constructor(access: PostgresAccess) {
+    const schema = resolveSchema(access.schema);
+    const connections = new Connections(access);
+    this.name = `PostgreSQL ${connections.description}, schema ${schema}`;
+    this.#connections = connections;
+    this.#database = new StoreDatabase(connections, namesIn(schema), silentLogger);
+    this.#monitor = new DatabaseMonitor({
+      connections,
+      schema,
+      allowUnsafeSettings: access.allowUnsafeSettings === true,
+      losslessFailover: false,
+      logger: silentLogger,
+    });
+  }
+
+  async read(): Promise<StoreContents> {
+    const { head, items } = this.#database.names;
+    const statements = await this.#database.statements();
+    try {
+      const { holder } = await this.#findHolder(statements);
+      // The lock precedes the snapshot, so that the guard sees the policies that are in force.
+      const begin = `begin isolation level repeatable read read only;
+        lock ${head}, ${items} in access share mode`;
+      return await this.#connections.transaction(begin, async (session) => ({
+        holder,
+        ...(await audit(statements.within(session), holder)),
+      }));
+    } catch (error) {
+      if (!isMissingTable(error)) throw error;
+      // Treating the other table as empty would hide its sequences from `recover`.
+      const sql = "select 1 where coalesce(to_regclass($1), to_regclass($2)) is not null";
+      if ((await this.#connections.query(sql, [head, items])).length > 0) {
+        throw new OracleError(
+          "TSO_STORAGE",
+          `${error.message}. Start a server to recreate that table, and then run: tsoracle recover ${this.#database.recoverFlags}`,
+        );
+      }
+      const tables = new OracleTables();
+      return { exists: false, holder: { type: "none" }, head: undefined, tables, faults: [] };
+    }
+  }
+
+  async status(): Promise<StoreStatus | undefined> {
+    await this.#monitor.poll();
+    return this.#monitor.status;
+  }
+
+  /** The import is one transaction, so it is never incomplete. */
+  async merge(
+    imported: OracleTables,
+    { restoredAtMs }: MergeOptions,
+  ): Promise<readonly OracleChange[]> {
+    await this.#monitor.checkSettings();
+    await this.#database.createTables();
+    const statements = await this.#database.statements();
+    const { holder, row: found } = await this.#findHolder(statements);
+    if (holder.type === "server") {
+      throw locked(
+        `the server at ${holder.endpoint} is using ${this.name}: first stop all servers that use it, including standby servers`,
+      );
+    }
+    if (holder.type === "rollback" && restoredAtMs === undefined) {
+      throw locked(`${holder.reason}. ${adviseRecovery(this.#database.recoverFlags)}`);
+    }
+    if (found === undefined) await statements.block(NO_ROW);
+    const row = found ?? (await statements.read());
+    return this.#connections.transaction(beginWrite(CHUNK.ms), (session) =>
+      mergeInto(statements.within(session), row, imported, restoredAtMs),
+    );
+  }
+
+  async close(): Promise<void> {
+    this.#monitor.close();
+    this.#connections.close();
+  }
+
+  /** Waits for a heartbeat, because a leader that has crashed is still named in the row. */
+  async #findHolder(
+    statements: Statements,
+  ): Promise<{ readonly holder: Holder; readonly row: HeadRow | undefined }> {
+    const first = await statements.read();
+    const endsAt = performance.now() + SILENCE_MS;
+    let row = first;
+    for (; row?.leader !== undefined; row = await statements.read()) {
+      if (row.beat !== first?.beat) {
+        return { row, holder: { type: "server", endpoint: row.leader } };
+      }
+      if (performance.now() > endsAt) break;
+      await delay(BEAT_MS / 2);
+    }
+    const reason = row === undefined ? NO_ROW : (row.blocked ?? describeMove(row, false));
+    return { row, holder: reason === undefined ? { type: "none" } : { type: "rollback", reason } };
+  }
+}
+
+const NO_ROW = "the row in the table head is missing";
+/** An epoch begins before the first item is written, so no server or import leaves this behind. */
+const NO_STATE =
+  "the table items has rows, but the table head has no state. If a dump was loaded while a server was running, stop all servers, drop the schema, and load the dump again";
+
+async function audit(
+  statements: Statements,
+  holder: Holder,
+): Promise<Omit<StoreContents, "holder">> {
+  const row = await statements.read();
+  const faults: string[] = [];
+  let hasItems = false;
+  const decode = (item: StoredItem): OracleChange | undefined => {
+    hasItems = true;
+    const key = JSON.stringify(item.key.toString());
+    try {
+      const change = KEYS.itemIn(item);
+      if (KEYS.keyOf(change)?.equals(item.key)) return change;
+      faults.push(`the value of ${key} does not match its key`);
+    } catch (error) {
+      if (!(error instanceof OracleError)) throw error;
+      faults.push(`${key} cannot be read: ${error.detail}`);
+    }
+    return undefined;
+  };
+  const head = row?.head;
+  const tables = await new Items().load(head, statements.readItems(row?.token), { decode });
+  if (head !== undefined) faults.push(...findStateFaults(tables, head));
+  else if (hasItems) faults.unshift(NO_STATE);
+  const exists = head !== undefined || holder.type === "rollback";
+  return { exists, head, tables, faults: limitFaults(faults) };
+}
+
+async function mergeInto(
+  statements: Statements,
+  row: HeadRow | undefined,
+  imported: OracleTables,
+  restoredAtMs: number | undefined,
+): Promise<readonly OracleChange[]> {
+  const begun = beginEpoch(row?.head, restoredAtMs);
+  const head = restoredAtMs === undefined ? begun : acceptedHead(row?.head, begun);
+  const token = randomUUID();
+  let place = row && (await statements.takeOver(row, { head, token, leader: undefined }));
+  if (place === undefined) throw locked("a server or another import started at the same time");
+  const items = new Items();
+  const current = await items.load(head, statements.readItems(token));
+  const inferred = row?.head === undefined ? inferClock(current) : [];
+  for (const change of inferred) current.change(change);
+  // The imported fence is skipped, because in a shared store epochs come from the election.
+  const changes = inferred.concat(
+    importChanges(current, imported).filter(({ type }) => type !== "fence"),
+  );
+  for (let at = 0; at < changes.length; at += CHUNK.changes) {
+    const plan = items.plan(changes.slice(at, at + CHUNK.changes), place.head);
+    // The transaction holds the row's lock, so the token cannot change.
+    place = { ...place, head: { ...place.head, changes: plan.inHead } };
+    await statements.commit(token, place, plan.items, CHUNK.ms);
+    plan.onCommitted();
+  }
+  return changes;
+}
+
+/**
+ * Replaces the clock of a lost head with the time of the last grant or renewal of a lease. With a
+ * clock of 0, the stored leases would last for decades.
+ */
+function inferClock(tables: OracleTables): readonly OracleChange[] {
+  let clock = 0;
+  for (const { expiresAtMs, ttlMs } of tables.leases()) {
+    clock = Math.max(clock, expiresAtMs - ttlMs);
+  }
+  return clock === 0 ? [] : [{ type: "clock", clock }];
+}
+
+function locked(message: string): OracleError {
+  return new OracleError("TSO_LOCKED", message);
+}

@@ -1,0 +1,71 @@
+/**
+ * Reads the key, the lease ID and the claim of a request. Anything ambiguous is refused, because a
+ * misread name would allocate from another sequence, or allocate twice.
+ */
+import { whyPlaceholder } from "../../lib/base/placeholders.ts";
+import { CLAIM_BYTES_MAX } from "../../oracle/rules/limits.ts";
+import { u64 } from "./fields.ts";
+import { invalid, quote } from "./problem.ts";
+
+/** Clients and proxies remove or resolve such segments, and not all in the same way. */
+const UNSTABLE_SEGMENT = /(^|\/)(\.|%2e){0,2}(\/|$)/i;
+/** A string of RFC 8941, section 3.3.3. */
+const QUOTED = /^"((?:[ !#-[\]-~]|\\["\\])*)"$/;
+/** Printable ASCII without quotes and commas. Proxies join repeated headers with commas. */
+const BARE = /^[ !#-+\--~]*$/;
+const LEASE_ID = u64("");
+
+export function readKey(encoded: string): string {
+  if (UNSTABLE_SEGMENT.test(encoded)) {
+    throw invalid(
+      `the key ${quote(encoded)} is empty, or has an empty, "." or ".." segment; if that is intended, write its slashes as %2F, and make sure that no proxy decodes the path`,
+    );
+  }
+  try {
+    // Node presents unescaped bytes as Latin-1.
+    return decodeURIComponent(
+      encoded.replace(/[\x80-\xff]/g, (byte) => `%${byte.charCodeAt(0).toString(16)}`),
+    );
+  } catch {
+    throw invalid(`the key ${quote(encoded)} is not percent-encoded UTF-8; write % as %25`);
+  }
+}
+
+export function readLeaseId(id: string): bigint {
+  if (!LEASE_ID.accepts(id)) {
+    throw invalid(`the lease ID must be a decimal number below 2^64, but is ${quote(id)}`);
+  }
+  return BigInt(id);
+}
+
+/** @param headers The value of each `Idempotency-Key` header. */
+export function readClaim(headers: readonly string[], inBody: string | undefined): string {
+  const [header] = headers;
+  if (headers.length + (inBody === undefined ? 0 : 1) > 1) {
+    throw invalid(
+      'the request has several claims: send either one Idempotency-Key header or the field "claim"',
+    );
+  }
+  const claim = header === undefined ? inBody : readHeader(header);
+  if (claim === undefined) {
+    throw invalid(
+      "a request for numbers needs an Idempotency-Key header, because HTTP clients and proxies may send it twice; use the ID of the record that you are numbering, as in curl -X POST -H 'Idempotency-Key: order-1042'",
+    );
+  }
+  const bytes = Buffer.byteLength(claim);
+  if (bytes < 1 || bytes > CLAIM_BYTES_MAX) {
+    throw invalid(`the claim is ${bytes} bytes long, but must be 1 to ${CLAIM_BYTES_MAX} bytes`);
+  }
+  const placeholder = whyPlaceholder(claim);
+  if (placeholder !== undefined) throw invalid(placeholder);
+  return claim;
+}
+
+function readHeader(value: string): string {
+  if (BARE.test(value)) return value;
+  const quoted = QUOTED.exec(value)?.[1];
+  if (quoted !== undefined) return quoted.replace(/\\(.)/g, "$1");
+  throw invalid(
+    `Idempotency-Key ${quote(value)} must be one value in printable ASCII, and in double quotes if it contains a comma; send any other claim as the field "claim" instead`,
+  );
+}

@@ -1,0 +1,66 @@
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import {
+  type LeaseReport,
+  simulateLeases,
+  simulateTurns,
+} from "../../support/client/lease-simulation.ts";
+import { property } from "../../support/property.ts";
+import { isNightly, seedsUpTo } from "../../support/seeds.ts";
+
+/**
+ * A long TTL exceeds a waiter's 30-second call. Outages are both shorter and longer than a call.
+ */
+const SETUPS = [
+  { keeps: "file", length: "short", ttls: [1_000, 3_000], faults: 20, quickRuns: 12, runs: 20 },
+  { keeps: "file", length: "long", ttls: [40_000, 60_000], faults: 10, quickRuns: 2, runs: 3 },
+  { keeps: "log", length: "short", ttls: [1_000, 3_000], faults: 15, quickRuns: 1, runs: 3 },
+] as const;
+
+for (const { keeps, length, ttls, faults, quickRuns, runs } of SETUPS) {
+  const reports: LeaseReport[] = [];
+  property(
+    `with a ${keeps} and ${length} leases, exclusive holders never overlap, and tokens rise`,
+    fc.asyncProperty(
+      fc.noShrink(fc.noBias(fc.nat())),
+      fc.constantFrom<number[]>(...ttls),
+      async (seed, ttlMs) => {
+        const report = await simulateLeases(seed, keeps, { ttlMs, faults });
+        expect(report.violations).toEqual([]);
+        reports.push(report);
+      },
+    ),
+    {
+      runs: isNightly ? 3 * runs : runs,
+      quickRuns,
+      afterRuns: () => expectCoverage(reports, faults),
+    },
+  );
+}
+
+function expectCoverage(reports: readonly LeaseReport[], faultsPerCase: number): void {
+  const outcomes = reports.flatMap((report) => report.outcomes);
+  if (reports.length >= 2) expect(outcomes).toContain("returned");
+  const diskFaults = reports.reduce((sum, report) => sum + report.diskFaults, 0);
+  if (reports.length * faultsPerCase >= 45) expect(diskFaults, "disk faults").toBeGreaterThan(0);
+  // Every setup has at least nine cases in `nightly`.
+  if (reports.length < 9) return;
+  for (const each of ["aborted", "TSO_LEASE_LOST", "TSO_LEASE_HELD"]) {
+    expect(outcomes).toContain(each);
+  }
+  expect(
+    reports.some(({ repeats }) => repeats > 0),
+    "a grant is repeated",
+  ).toBe(true);
+}
+
+for (const keeps of ["log", "file"] as const) {
+  test.for(seedsUpTo(5))(
+    `with a ${keeps}, no worker has two turns while another waits: seed %i`,
+    async (seed) => {
+      const { most, stalls } = await simulateTurns(seed, keeps);
+      expect(most).toBe(1);
+      if (keeps === "file") expect(stalls).toBeGreaterThan(0);
+    },
+  );
+}

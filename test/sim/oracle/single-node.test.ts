@@ -1,0 +1,22 @@
+import fc from "fast-check";
+import { expect } from "vitest";
+import { simulateSingleNode } from "../../../src/testing/single-node.ts";
+import { property } from "../../support/property.ts";
+
+let powerCuts = 0;
+
+property(
+  "a simulated single node keeps every guarantee through power cuts",
+  fc.asyncProperty(fc.noShrink(fc.noBias(fc.nat())), async (seed) => {
+    const report = await simulateSingleNode(seed);
+    expect(report.violations, `npm run sim -- --single-node --seed ${seed} --seeds 1`).toEqual([]);
+    powerCuts += report.powerCuts;
+  }),
+  {
+    runs: 60,
+    quickRuns: 20,
+    afterRuns: (numRuns) => {
+      if (numRuns >= 60) expect(powerCuts).toBeGreaterThan(numRuns);
+    },
+  },
+);

@@ -1,0 +1,107 @@
+/** D4 and Q2: what a process tells its callers. The payload of a proposal is its request number. */
+import type { Leadership } from "../../../../../src/log.ts";
+import { epochOf, sameBallot } from "../../../../../src/paxos/core/model/ballot.ts";
+import type { Settled } from "../../../../../src/paxos/turn/actions.ts";
+import { ancestorAt, type LogNode } from "../../../../../src/testing/cluster/safety/log.ts";
+import { must, type Rules, type TurnRecord, type Watched } from "./watched.ts";
+
+const DECODER = new TextDecoder();
+
+export class OutcomeRules implements Rules {
+  readonly #watched: Watched;
+  /** The entry of each proposal that this process has appended. */
+  readonly #appended = new Map<number, LogNode>();
+  readonly #refused = new Set<number>();
+  #reported: Leadership = { role: "unknown" };
+
+  constructor(watched: Watched) {
+    this.#watched = watched;
+  }
+
+  onTurn({ actions }: TurnRecord): void {
+    const { settled, answered, changes = [], transfers = [], leadership } = actions;
+    this.#checkAppended();
+    for (const each of settled) this.#checkSettled(each);
+    for (const { id } of answered) this.#end(id);
+    for (const { id } of changes) this.#end(id);
+    // A leader with slow links also transfers without a request (T4).
+    for (const { id } of transfers) if (id !== 0) this.#end(id);
+    this.#checkLeadership(leadership);
+  }
+
+  /** Checks the outcomes with which a process that stops ends its open proposals. */
+  onStop(settled: readonly Settled[]): void {
+    for (const each of settled) this.#checkSettled(each);
+    for (const { input } of this.#watched.requests.values()) {
+      must(input.type !== "propose", "a process that stops ends all its proposals (D4)");
+    }
+  }
+
+  #end(id: number): void {
+    must(this.#watched.requests.delete(id), "a request ends once (D4)");
+  }
+
+  #checkAppended(): void {
+    const { state, history, before, requests, led } = this.#watched;
+    const leader = led.at(-1);
+    if (history.log === before.log || (leader !== before.role && leader !== state.role)) return;
+    for (
+      let entry = history.log;
+      sameBallot(entry.origin, leader.ballot) && entry !== before.log;
+      entry = entry.parent
+    ) {
+      if (entry.kind !== "app") continue;
+      const id = Number(DECODER.decode(entry.payload));
+      must(
+        (this.#appended.get(id) ?? entry) === entry && !this.#refused.has(id),
+        "a proposal is appended once, and not after its refusal (D4)",
+      );
+      this.#appended.set(id, entry);
+      const input = requests.get(id)?.input;
+      const epoch = input?.type === "propose" ? input.epoch : undefined;
+      must(
+        epoch === undefined || epoch === epochOf(entry.origin),
+        "a proposal for one epoch is appended only in that epoch",
+      );
+    }
+  }
+
+  #checkSettled({ id, outcome }: Settled): void {
+    this.#end(id);
+    if (outcome.type === "applied") {
+      must(
+        DECODER.decode(outcome.result) === `${id}`,
+        "a caller gets the result of its own proposal (D4)",
+      );
+    } else if (outcome.type === "not-applied") {
+      this.#refused.add(id);
+      const entry = this.#appended.get(id);
+      must(
+        entry === undefined || this.#isKnownToBeLost(entry),
+        "an appended proposal is reported as not applied only if the node's facts rule it out (D4)",
+      );
+    }
+  }
+
+  #isKnownToBeLost(entry: LogNode): boolean {
+    const { history } = this.#watched;
+    const through = Math.min(entry.slot, history.decidedThrough);
+    return ancestorAt(entry, through) !== ancestorAt(history.log, through);
+  }
+
+  #checkLeadership(change: Leadership | undefined): void {
+    const { turn, state, history } = this.#watched;
+    this.#reported = change ?? this.#reported;
+    if (this.#reported.role !== "leader") return;
+    const { epoch } = this.#reported;
+    must(
+      state.role.type === "leader" && state.role.epoch === epoch,
+      "a node reports the end of its leadership (Q2)",
+    );
+    if (change === undefined) return;
+    must(
+      epochOf(ancestorAt(history.log, turn.appliedThrough).origin) === epoch,
+      "a node reports that it leads only after applying its start entry (Q2)",
+    );
+  }
+}

@@ -1,0 +1,44 @@
+/** The manual's procedures for a standalone cluster, with slips, compared with the stored outcomes. */
+import { describe, expect, test } from "vitest";
+import { isNightly } from "../../../support/seeds.ts";
+import { SEQUENCES, SINGLE_SLIPS } from "./cases.ts";
+import { readOutcomes, writeOutcomes } from "./outcomes.ts";
+import { PROCEDURES, type Procedure } from "./procedures.ts";
+import { Trial } from "./trial.ts";
+
+const SAMPLE_EVERY = 60;
+const isUpdate = process.env["UPDATE"] === "1";
+const NAMES = [...SEQUENCES, ...SINGLE_SLIPS].map(({ name }) => name);
+
+describe("a procedure without a slip succeeds", () => {
+  for (const procedure of PROCEDURES) {
+    test(procedure.name, async () => {
+      expect(await findOutcomes(procedure)).toEqual(["ok", "ok"]);
+    });
+  }
+});
+
+describe("a slip has its stored outcome (UPDATE=1 rewrites them)", () => {
+  const slips = SINGLE_SLIPS.filter((_, at) => isNightly || isUpdate || at % SAMPLE_EVERY === 0);
+  for (const procedure of [...SEQUENCES, ...slips]) {
+    const { name } = procedure;
+    test(name, async () => {
+      const found = await findOutcomes(procedure);
+      if (isUpdate) writeOutcomes(NAMES, readOutcomes().set(name, found));
+      expect(found).toEqual(readOutcomes().get(name));
+    });
+  }
+
+  test("the table has exactly one row for each case", () => {
+    expect([...readOutcomes().keys()]).toEqual(NAMES);
+  });
+});
+
+async function findOutcomes(procedure: Procedure) {
+  const outcomes = [];
+  for (const requiresData of [false, true]) {
+    const trial = new Trial(procedure, { requiresData });
+    outcomes.push(await trial.run().finally(() => trial.machines.end()));
+  }
+  return outcomes;
+}

@@ -1,0 +1,59 @@
+/**
+ * The whole stack on simulated clusters. `test/mutants/stack.ts` has the bugs that its checkers
+ * find.
+ */
+
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { PROFILES } from "../../../src/testing/cluster/settings.ts";
+import { simulateStack } from "../../../src/testing/stack/simulation.ts";
+import { property } from "../../support/property.ts";
+
+const received = { sequences: 0, timestamps: 0, invoices: 0 };
+let faults = 0;
+
+property(
+  "the whole stack keeps every guarantee in spite of faults",
+  fc.asyncProperty(
+    // A smaller seed is not a simpler run, so shrinking would only cost time.
+    fc.noShrink(fc.noBias(fc.record({ seed: fc.nat(), profile: fc.constantFrom(...PROFILES) }))),
+    async (options) => {
+      const { granted, invoices, struck } = await simulateStack(options);
+      faults += struck.length;
+
+      received.sequences += granted.sequences;
+      received.timestamps += granted.timestamps;
+      received.invoices += invoices.written;
+    },
+  ),
+  {
+    runs: 36,
+    quickRuns: 3,
+    timeoutMs: 540_000,
+    afterRuns: (numRuns) => {
+      if (numRuns < 36) return;
+      expect(faults, "injected faults").toBeGreaterThan(numRuns);
+      expect(Math.min(...Object.values(received)), JSON.stringify(received)).toBeGreaterThan(
+        numRuns,
+      );
+    },
+  },
+);
+
+test("limits are raised and claims forgotten in some runs, with old and new releases in one cluster", async () => {
+  const seen = { raises: 0, repeated: 0, tooOld: 0 };
+  for (let seed = 1; seed <= 17; seed++) {
+    const { raises, claims } = await simulateStack({ seed });
+    seen.raises += raises;
+    seen.repeated += claims.repeated;
+    seen.tooOld += claims.tooOld;
+  }
+  expect(Math.min(...Object.values(seen)), JSON.stringify(seen)).toBeGreaterThan(0);
+});
+
+test("every client is served on a slow link, although the log has room for few proposals", async () => {
+  const { settings } = await simulateStack({ seed: 863_033, profile: "slow" });
+  expect(settings.slow).toBeDefined();
+  expect(settings.core.maxProposals).toBe(4);
+  expect(settings.workload.clients).toBeGreaterThan(4);
+});

@@ -1,0 +1,114 @@
+/** What `npm run bench -- table --write` does to the benchmark page. */
+import { readFileSync } from "node:fs";
+import { expect, test } from "vitest";
+import { drawChart } from "../../../../bench/support/table/chart.ts";
+import { drawLatencyChart } from "../../../../bench/support/table/latency-chart.ts";
+import { LATENCY_ROWS } from "../../../../bench/support/table/latency-rows.ts";
+import { type Line, NOT_MEASURED } from "../../../../bench/support/table/results.ts";
+import { COMPARISONS } from "../../../../bench/support/table/rows.ts";
+import {
+  readConditions,
+  readTable,
+  SECTIONS,
+  writeSections,
+} from "../../../../bench/support/table/sections.ts";
+
+const read = (path: string): string =>
+  readFileSync(new URL(`../../../../docs/${path}`, import.meta.url), "utf8");
+const PAGE = read("reference/benchmarks.md");
+const ROWS = COMPARISONS.find(({ name }) => name === "etcd")?.rows ?? [];
+
+function createRun(rows: typeof ROWS, { seconds = 2, warmUp = 20_000 } = {}): Line[] {
+  return [
+    { line: "machine", date: "2030-01-02", rounds: 3, seconds, warmUp },
+    ...rows.flatMap(({ name: bench, other, ours }) => [
+      { line: "median", bench, side: other, rpcPerSecond: 1_000 },
+      { line: "median", bench, side: ours, numbersPerSecond: 2_000 },
+      { line: "median", bench, side: "floor", rpcPerSecond: 4_000 },
+      { line: "ratio", bench, perSecond: 2, lowest: 1.5, highest: 2.5 },
+    ]),
+  ];
+}
+
+test("the charts show the figures of the page", () => {
+  expect(read("images/benchmarks.svg")).toBe(drawChart(PAGE));
+  expect(read("images/latency.svg")).toBe(drawLatencyChart(PAGE));
+});
+
+test.each(SECTIONS)("the table $name has the columns and rows that are measured", (section) => {
+  const { name } = section;
+  const empty = `<!-- ${name}:start -->\n${section.format([])}\n<!-- ${name}:end -->`;
+  const outline = (page: string) => {
+    const { head, body } = readTable(page, name);
+    return [head, body.map(([label]) => label)];
+  };
+  expect(outline(PAGE)).toEqual(outline(empty));
+});
+
+test("the page states the conditions of exactly the tables that have figures", () => {
+  const measured = SECTIONS.map(({ name }) => name).filter(
+    (name) => !readTable(PAGE, name).body.flat().includes(NOT_MEASURED),
+  );
+  expect([...readConditions(PAGE).keys()].sort()).toEqual(measured.sort());
+});
+
+test("a run replaces only the tables that it measured", () => {
+  const { page } = writeSections(PAGE, SECTIONS, createRun(ROWS));
+  const replaced = /<!-- (etcd|conditions):start -->.*<!-- \1:end -->/gs;
+  expect(page.replace(replaced, "")).toBe(PAGE.replace(replaced, ""));
+  expect(readTable(page, "etcd").body[0]?.join(" ")).toContain("1,000 2,000 2.0");
+});
+
+test("a latency cell has the median and the 99th percentile of its side", () => {
+  const lines = LATENCY_ROWS.flatMap(({ name: bench, sides }) => [
+    ...sides.map((side, index) => ({
+      line: "latency",
+      bench,
+      side,
+      p50Us: 1_000 * (index + 1),
+      p99Us: 20_000,
+    })),
+    { line: "ratio", bench },
+  ]);
+  const { page } = writeSections(PAGE, SECTIONS, [...createRun([]), ...lines]);
+  const cells = [1, 2, 3, 4].map((medianMs) => `${medianMs}\u00a0/\u00a020`);
+  expect(readTable(page, "latency-put").body[0]).toEqual(["0 ms", "200", ...cells]);
+});
+
+test("the handover row has the wait of each side, and the difference of their medians", () => {
+  const bench = "handover";
+  const { page } = writeSections(PAGE, SECTIONS, [
+    ...createRun([]),
+    { line: "failovers", bench, side: "default", medianMs: 60, worstMs: 90 },
+    { line: "failovers", bench, side: "reusing", medianMs: 170, worstMs: 1_200 },
+    { line: "ratio", bench },
+  ]);
+  expect(readTable(page, bench).body[0]?.slice(1)).toEqual(["60 (90)", "170 (1,200)", "110"]);
+});
+
+test.each(COMPARISONS)(
+  "a run of $name changes the conditions of no other table",
+  ({ name, rows }) => {
+    const { page } = writeSections(PAGE, SECTIONS, createRun(rows));
+    expect(Object.fromEntries(readConditions(page))).toEqual({
+      ...Object.fromEntries(readConditions(PAGE)),
+      [name]: expect.stringMatching(/2030-01-02.*--rounds 3 --seconds 2/),
+    });
+  },
+);
+
+test("conditions are stated once, until their last table is replaced", () => {
+  const rows = COMPARISONS.flatMap((comparison) => comparison.rows);
+  const first = writeSections(PAGE, SECTIONS, createRun(rows, { seconds: 77 })).page;
+  expect(first.match(/--seconds 77/g)).toHaveLength(1);
+  expect(writeSections(first, SECTIONS, createRun(rows)).page).not.toContain("--seconds 77");
+});
+
+test.each([
+  ["a missing row", createRun(ROWS.slice(1))],
+  ["short rounds", createRun(ROWS, { seconds: 1 })],
+  ["a reduced warm-up", createRun(ROWS, { warmUp: 100 })],
+  ["mixed conditions", [...createRun(ROWS), ...createRun(ROWS.slice(1), { seconds: 3 })]],
+])("results with %s are not published", (_, lines) => {
+  expect(writeSections(PAGE, SECTIONS, lines).page).toBe(PAGE);
+});

@@ -7,7 +7,7 @@
  * also compile the build that it loads, which takes seconds at each start.
  */
 import { randomUUID } from "node:crypto";
-import { appendFileSync } from "node:fs";
+import { appendFileSync, readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 
@@ -115,7 +115,9 @@ async function openBackend(place) {
 
 /** Returns the specifier of an entry point, such as `/app`, in the build that this process runs. */
 function locate(entry) {
-  return settings.release === undefined
-    ? `tsoracle${entry}`
-    : `${settings.release}${entry}/index.js`;
+  if (settings.release === undefined) return `tsoracle${entry}`;
+  // Releases differ in where they keep an entry point.
+  const manifest = new URL(`${settings.release}/../package.json`);
+  const { exports } = JSON.parse(readFileSync(manifest, "utf8"));
+  return new URL(exports[`.${entry}`].default.default, manifest).href;
 }

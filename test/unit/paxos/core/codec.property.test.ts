@@ -1,7 +1,6 @@
 import fc from "fast-check";
 import { Packr } from "msgpackr";
 import { describe, expect, test } from "vitest";
-import type { Codec } from "../../../../src/lib/base/encoding/shape.ts";
 import type { Slot } from "../../../../src/lib/base/ids.ts";
 import { BALLOT_ZERO } from "../../../../src/paxos/core/model/ballot.ts";
 import { configurationCodec } from "../../../../src/paxos/core/model/configuration.ts";
@@ -18,7 +17,7 @@ import {
   MESSAGE_BYTES_MAX,
   MESSAGE_ENTRIES_MAX,
 } from "../../../../src/paxos/core/model/options.ts";
-import { fromHex, toHex } from "../../../support/decoding.ts";
+import { listCodecProperties } from "../../../support/paxos/codec-properties.ts";
 import {
   anyConfiguration,
   anyEntries,
@@ -26,7 +25,6 @@ import {
   anyImage,
   anyMessage,
   anyMessageOf,
-  checkPaxosDecoder,
   type LogRange,
   MESSAGE_TYPES,
 } from "../../../support/paxos/paxos-values.ts";
@@ -44,9 +42,13 @@ for (const type of MESSAGE_TYPES) {
   );
 }
 
-checkCodec("a message", messageCodec, anyMessage);
-checkCodec("an image", imageCodec, anyImage);
-checkCodec("a configuration", configurationCodec, anyConfiguration);
+for (const [name, check] of [
+  ...listCodecProperties("a message", messageCodec, anyMessage),
+  ...listCodecProperties("an image", imageCodec, anyImage),
+  ...listCodecProperties("a configuration", configurationCodec, anyConfiguration),
+]) {
+  property(name, check);
+}
 
 property(
   "an entry is decoded as it was encoded",
@@ -361,63 +363,4 @@ function rebuilt(
 
 function recordsOf(entries: readonly Entry[]): readonly Uint8Array[] {
   return entries.map(({ record }) => record);
-}
-
-function checkCodec<T>(what: string, codec: Codec<T>, any: fc.Arbitrary<T>): void {
-  describe(what, () => {
-    property(
-      `${what} is decoded as it was encoded, and equal values have equal bytes`,
-      fc.property(any, any, (value, other) => {
-        const encoded = toHex(codec.encode(value));
-        codec.encode(other);
-        expect(toHex(codec.encode(value))).toBe(encoded);
-        expect(codec.decode(fromHex(encoded))).toEqual(value);
-        expect(checkPaxosDecoder(codec, fromHex(encoded))).toBe("decoded");
-      }),
-    );
-
-    property(
-      `${what} that is cut off is refused`,
-      fc.property(any, fc.array(fc.nat(), { minLength: 1, maxLength: 10 }), (value, lengths) => {
-        const encoded = codec.encode(value);
-        for (const length of lengths) {
-          expect(checkPaxosDecoder(codec, encoded.subarray(0, length % encoded.length))).toBe(
-            "refused",
-          );
-        }
-        expect(checkPaxosDecoder(codec, Uint8Array.of(...encoded, 0))).toBe("refused");
-      }),
-    );
-
-    property(
-      `${what} with damaged bytes is refused, or decoded as another valid one`,
-      fc.property(
-        any,
-        fc.array(fc.nat(), { minLength: 1, maxLength: 3 }),
-        fc.uint8Array({ maxLength: 60 }),
-        (value, places, noise) => {
-          const flipped = new Uint8Array(codec.encode(value));
-          for (const place of places) {
-            flipped.set(
-              [(flipped[(place >> 3) % flipped.length] ?? 0) ^ (1 << (place & 7))],
-              (place >> 3) % flipped.length,
-            );
-          }
-          checkPaxosDecoder(codec, flipped);
-          checkPaxosDecoder(codec, Uint8Array.of(0x92, 1, ...noise));
-        },
-      ),
-    );
-
-    property(
-      `${what} of a later format is refused, and the error names the format`,
-      fc.property(any, fc.integer({ min: 2, max: 0x7f }), (value, format) => {
-        const later = new Uint8Array(codec.encode(value));
-        later[1] = format;
-        expect(() => codec.decode(later)).toThrow(
-          new RegExp(`^TSO_WRONG_FORMAT: .* has format ${format}, and this release reads up to 1$`),
-        );
-      }),
-    );
-  });
 }

@@ -17,7 +17,8 @@ import {
   type ListedNode,
 } from "../../../../src/paxos/forming/messages.ts";
 import { fromHex, toHex } from "../../../support/decoding.ts";
-import { anyConfiguration, checkPaxosDecoder } from "../../../support/paxos/paxos-values.ts";
+import { listCodecProperties } from "../../../support/paxos/codec-properties.ts";
+import { anyConfiguration } from "../../../support/paxos/paxos-values.ts";
 import { property } from "../../../support/property.ts";
 
 const foundingCodec: Codec<Founding> = createCodec("a founding", 1, foundingShape);
@@ -77,67 +78,12 @@ const anyFounding: fc.Arbitrary<Founding> = fc.oneof(
   fc.record({ type: fc.constantFrom("pledged" as const, "formed" as const), charter: anyCharter }),
 );
 
-checkCodec("a charter", charterCodec, anyCharter);
-checkCodec("a forming message", formingCodec, anyMessage);
-checkCodec("a founding", foundingCodec, anyFounding);
-
-function checkCodec<T>(what: string, codec: Codec<T>, any: fc.Arbitrary<T>): void {
-  describe(what, () => {
-    property(
-      `${what} is decoded as it was encoded, also from a Buffer`,
-      fc.property(any, (value) => {
-        const encoded = codec.encode(value);
-        for (const source of [encoded, Buffer.from(encoded)]) {
-          expect(codec.decode(source)).toEqual(value);
-        }
-        expect(checkPaxosDecoder(codec, encoded)).toBe("decoded");
-      }),
-    );
-
-    property(
-      `${what} that is cut off, or has more bytes, is refused`,
-      fc.property(any, fc.array(fc.nat(), { minLength: 1, maxLength: 10 }), (value, lengths) => {
-        const encoded = codec.encode(value);
-        for (const length of lengths) {
-          expect(checkPaxosDecoder(codec, encoded.subarray(0, length % encoded.length))).toBe(
-            "refused",
-          );
-        }
-        expect(checkPaxosDecoder(codec, Uint8Array.of(...encoded, 0))).toBe("refused");
-      }),
-    );
-
-    property(
-      `${what} with damaged bytes is refused, or decoded as another valid one`,
-      fc.property(
-        any,
-        fc.array(fc.nat(), { minLength: 1, maxLength: 3 }),
-        fc.uint8Array({ maxLength: 60 }),
-        (value, places, noise) => {
-          const flipped = new Uint8Array(codec.encode(value));
-          for (const place of places) {
-            flipped.set(
-              [(flipped[(place >> 3) % flipped.length] ?? 0) ^ (1 << (place & 7))],
-              (place >> 3) % flipped.length,
-            );
-          }
-          checkPaxosDecoder(codec, flipped);
-          checkPaxosDecoder(codec, Uint8Array.of(0x92, 1, ...noise));
-        },
-      ),
-    );
-
-    property(
-      `${what} of a later format is refused, and the error names the format`,
-      fc.property(any, fc.integer({ min: 2, max: 0x7f }), (value, format) => {
-        const later = new Uint8Array(codec.encode(value));
-        later[1] = format;
-        expect(() => codec.decode(later)).toThrow(
-          new RegExp(`^TSO_WRONG_FORMAT: .* has format ${format}, and this release reads up to 1$`),
-        );
-      }),
-    );
-  });
+for (const [name, check] of [
+  ...listCodecProperties("a charter", charterCodec, anyCharter),
+  ...listCodecProperties("a forming message", formingCodec, anyMessage),
+  ...listCodecProperties("a founding", foundingCodec, anyFounding),
+]) {
+  property(name, check);
 }
 
 const idOf = (letter: string): string => letter.repeat(32);

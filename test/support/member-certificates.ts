@@ -1,14 +1,13 @@
 /** Certificates from one CA for nodes, an operator and an application. */
 import { readFileSync } from "node:fs";
-import { fileURLToPath } from "node:url";
 import type { PeerTls } from "../../src/paxos/transport/peer-certificate.ts";
+import { locatePem } from "./tls-fixtures.ts";
 
 /** `node` is valid for 127.0.0.1, `newcomer` for localhost, and the others for NAME.example. */
 export type Holder = "node" | "newcomer" | "operator" | "shop";
 
 export function pathsOf(holder: Holder): Readonly<Record<keyof PeerTls, string>> {
-  const path = (file: string): string =>
-    fileURLToPath(new URL(`../fixtures/tls/members/${file}`, import.meta.url));
+  const path = (file: string): string => locatePem(`members/${file}`);
   return { cert: path(`${holder}.pem`), key: path(`${holder}.key`), ca: path("authority.pem") };
 }
 

@@ -5,7 +5,6 @@
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
 import {
   constants,
   createServer as createHttp2Server,
@@ -43,6 +42,7 @@ import { OracleServer } from "../../../src/server/index.ts";
 import { onRequest } from "../../support/client/without-sessions.ts";
 import { reservePort } from "../../support/processes/ports.ts";
 import { Processes } from "../../support/processes/server-process.ts";
+import { readPem } from "../../support/tls-fixtures.ts";
 import { grpcJsService } from "../../support/wire/grpc-js-services.ts";
 
 const processes = new Processes();
@@ -651,9 +651,7 @@ test("channels that hints led to are closed when there are too many, and one tha
 });
 
 describe("TLS", () => {
-  const pem = (name: string): Buffer =>
-    readFileSync(new URL(`../../fixtures/tls/${name}`, import.meta.url));
-  const tls = { ca: pem("authority.pem"), serverName: "localhost" };
+  const tls = { ca: readPem("authority.pem"), serverName: "localhost" };
 
   async function secured(clientCa?: Buffer): Promise<string> {
     const driver = memoryDriver();
@@ -661,7 +659,7 @@ describe("TLS", () => {
       driver,
       listen: "127.0.0.1:0",
       heartbeatMs: 0,
-      tls: { cert: pem("server.pem"), key: pem("server.key"), clientCa },
+      tls: { cert: readPem("server.pem"), key: readPem("server.key"), clientCa },
     });
     ends.push(async () => {
       await server.close({ graceMs: 0 });
@@ -676,16 +674,16 @@ describe("TLS", () => {
   });
 
   test("a server with a certificate from another CA is refused, with the cause", async () => {
-    const client = connect(await secured(), { tls: { ...tls, ca: pem("stranger.pem") } });
+    const client = connect(await secured(), { tls: { ...tls, ca: readPem("stranger.pem") } });
     await expect(client.getTs({ deadlineMs: 1_000 })).rejects.toThrow(
       /TSO_DEADLINE.*(certificate|issuer)/i,
     );
   });
 
   test("a server that asks for a certificate gets it", async () => {
-    const address = await secured(pem("authority.pem"));
+    const address = await secured(readPem("authority.pem"));
     const client = connect(address, {
-      tls: { ...tls, cert: pem("client.pem"), key: pem("client.key") },
+      tls: { ...tls, cert: readPem("client.pem"), key: readPem("client.key") },
     });
     expect(await client.getTs()).toBeGreaterThan(0n);
     const stranger = connect(address, { tls });
@@ -723,7 +721,7 @@ describe("TLS", () => {
       server.bindAsync(
         "127.0.0.1:0",
         ServerCredentials.createSsl(null, [
-          { cert_chain: pem("server.pem"), private_key: pem("server.key") },
+          { cert_chain: readPem("server.pem"), private_key: readPem("server.key") },
         ]),
         (_, bound) => resolve(bound),
       );

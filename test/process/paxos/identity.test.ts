@@ -1,6 +1,5 @@
 /** A process that only asks which node listens at an address. */
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { afterEach, expect, test } from "vitest";
 import type { NodeId } from "../../../src/lib/base/ids.ts";
@@ -9,15 +8,14 @@ import { whoListens } from "../../../src/paxos/transport/outside.ts";
 import type { PeerTls } from "../../../src/paxos/transport/peer-certificate.ts";
 import type { PeerTransport } from "../../../src/paxos/transport/transport.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
+import { readPem } from "../../support/tls-fixtures.ts";
 import { until } from "../../support/until.ts";
 import { claimOf, ReceivedLog } from "../../support/wire/peer-raw.ts";
 
-const fixture = (file: string): Buffer =>
-  readFileSync(new URL(`../../fixtures/tls/nodes/${file}`, import.meta.url));
 const tls: PeerTls = {
-  cert: fixture("node.pem"),
-  key: fixture("node.key"),
-  ca: fixture("authority.pem"),
+  cert: readPem("nodes/node.pem"),
+  key: readPem("nodes/node.key"),
+  ca: readPem("nodes/authority.pem"),
 };
 
 const cleanups: (() => unknown)[] = [];

@@ -1,20 +1,18 @@
 /** A TLS failure is reported even if the peer was already reported as unreachable. */
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { createServer as createTlsServer } from "node:tls";
 import { expect, onTestFinished, test } from "vitest";
 import type { NodeId } from "../../../src/lib/base/ids.ts";
 import { grpcTransport } from "../../../src/paxos/transport/grpc.ts";
 import { reservePort } from "../../support/processes/ports.ts";
+import { readPem } from "../../support/tls-fixtures.ts";
 import { claimOf, ReceivedLog } from "../../support/wire/peer-raw.ts";
 
-const readFixture = (file: string) =>
-  readFileSync(new URL(`../../fixtures/tls/nodes/${file}`, import.meta.url));
 const createTls = (name: string) => ({
-  cert: readFixture(`${name}.pem`),
-  key: readFixture(`${name}.key`),
-  ca: readFixture("authority.pem"),
+  cert: readPem(`nodes/${name}.pem`),
+  key: readPem(`nodes/${name}.key`),
+  ca: readPem("nodes/authority.pem"),
 });
 
 /** A TLS handshake record with a message of an unassigned type. */

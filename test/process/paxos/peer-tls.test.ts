@@ -1,6 +1,5 @@
 /** TLS between nodes: who is refused, what both sides are told, and how certificates change. */
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
 import { connect as connectTls } from "node:tls";
 import { afterEach, describe, expect, test } from "vitest";
 import type { NodeId, Slot } from "../../../src/lib/base/ids.ts";
@@ -12,15 +11,14 @@ import {
 import type { PeerTls } from "../../../src/paxos/transport/peer-certificate.ts";
 import type { PeerIdentity, PeerTransport } from "../../../src/paxos/transport/transport.ts";
 import { reservePort } from "../../support/processes/ports.ts";
+import { readPem } from "../../support/tls-fixtures.ts";
 import { until } from "../../support/until.ts";
 import { claimOf, ReceivedLog } from "../../support/wire/peer-raw.ts";
 
-const fixture = (file: string): Buffer =>
-  readFileSync(new URL(`../../fixtures/tls/nodes/${file}`, import.meta.url));
 const tlsOf = (name: string): PeerTls => ({
-  cert: fixture(`${name}.pem`),
-  key: fixture(`${name}.key`),
-  ca: fixture("authority.pem"),
+  cert: readPem(`nodes/${name}.pem`),
+  key: readPem(`nodes/${name}.key`),
+  ca: readPem("nodes/authority.pem"),
 });
 
 interface Node {
@@ -269,7 +267,7 @@ describe("another certificate", () => {
 
   test("that cannot be used is refused, and the earlier one stays", async () => {
     const one = await opened(1, { tls: tlsOf("node") });
-    const pair = { ...tlsOf("node"), key: fixture("renewed.key") };
+    const pair = { ...tlsOf("node"), key: readPem("nodes/renewed.key") };
     for (const tls of [pair, { ...tlsOf("node"), cert: "no PEM" }, { ...tlsOf("node"), ca: "" }]) {
       expect(() => one.options.renewTls(tls)).toThrow(/^TSO_INVALID_OPTION: tls\.(key|cert|ca) /);
     }
@@ -280,7 +278,7 @@ describe("another certificate", () => {
 
   test.each<[string, Partial<GrpcPeerOptions>]>([
     ["tlsOptional needs tls", { tlsOptional: true }],
-    ["tls.key ", { tls: { ...tlsOf("node"), key: fixture("renewed.key") } }],
+    ["tls.key ", { tls: { ...tlsOf("node"), key: readPem("nodes/renewed.key") } }],
   ])("%s", (message, options) => {
     expect(() => grpcTransport({ listen: "127.0.0.1:0", ...options })).toThrow(
       `TSO_INVALID_OPTION: ${message}`,

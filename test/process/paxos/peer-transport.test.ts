@@ -1,6 +1,5 @@
 /** The transport over gRPC: the rules of every transport, and what only a real network can do. */
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
 import { connect as connectHttp2 } from "node:http2";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { credentials, ServerCredentials, status } from "@grpc/grpc-js";
@@ -31,6 +30,7 @@ import {
 } from "../../../src/paxos/transport/transport.ts";
 import { transportConformance } from "../../../src/testing/conformance/transport.ts";
 import { reservePort, reservePorts } from "../../support/processes/ports.ts";
+import { readPem } from "../../support/tls-fixtures.ts";
 import { FaultProxy } from "../../support/wire/fault-proxy.ts";
 import {
   bulk,
@@ -174,12 +174,10 @@ function rawHello(changes: Partial<Claim>): Buffer {
 const MIB = 1024 * 1024;
 
 function tlsOf(name: string): { readonly ca: Buffer; readonly key: Buffer; readonly cert: Buffer } {
-  const fixture = (file: string): Buffer =>
-    readFileSync(new URL(`../../fixtures/tls/${file}`, import.meta.url));
   return {
-    ca: fixture("authority.pem"),
-    key: fixture(`${name}.key`),
-    cert: fixture(`${name}.pem`),
+    ca: readPem("authority.pem"),
+    key: readPem(`${name}.key`),
+    cert: readPem(`${name}.pem`),
   };
 }
 

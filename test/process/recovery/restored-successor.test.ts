@@ -1,6 +1,6 @@
 /** What a restored application and a drill do to the cluster whose data they have. */
 import { once } from "node:events";
-import { readFileSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { afterAll, expect, onTestFinished, test } from "vitest";
@@ -19,6 +19,7 @@ import { isPortOpen } from "../../../src/paxos/transport/outside.ts";
 import { runInProcess } from "../../support/in-process.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { Processes } from "../../support/processes/server-process.ts";
+import { readPem } from "../../support/tls-fixtures.ts";
 
 const processes = new Processes();
 afterAll(() => processes.end());
@@ -32,12 +33,10 @@ const board = defineMachine({
   },
 });
 
-const readFixture = (file: string) =>
-  readFileSync(new URL(`../../fixtures/tls/nodes/${file}`, import.meta.url));
 const TLS = {
-  cert: readFixture("node.pem"),
-  key: readFixture("node.key"),
-  ca: readFixture("authority.pem"),
+  cert: readPem("nodes/node.pem"),
+  key: readPem("nodes/node.key"),
+  ca: readPem("nodes/authority.pem"),
 };
 
 /** Founds a cluster of two nodes that use no sequences, backs it up, and stops node 1. */

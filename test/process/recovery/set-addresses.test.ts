@@ -3,12 +3,12 @@ import { once } from "node:events";
 import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { copyDirectory } from "../../support/disk/copy-directory.ts";
 import { reservePorts } from "../../support/processes/ports.ts";
 import { type Ended, Processes, type Running } from "../../support/processes/server-process.ts";
 import { isNightly } from "../../support/seeds.ts";
+import { locatePem } from "../../support/tls-fixtures.ts";
 
 const processes = new Processes();
 afterAll(() => processes.end());
@@ -180,11 +180,10 @@ describe("three nodes that are stopped", () => {
 });
 
 test("with TLS between the nodes, a copy of a node is recognised with a certificate", async () => {
-  const fixture = (file: string): string =>
-    fileURLToPath(new URL(`../../fixtures/tls/nodes/${file}`, import.meta.url));
   const tls = [
-    ...["--peer-tls-cert", fixture("node.pem"), "--peer-tls-key", fixture("node.key")],
-    ...["--peer-tls-ca", fixture("authority.pem")],
+    ...["--peer-tls-cert", locatePem("nodes/node.pem")],
+    ...["--peer-tls-key", locatePem("nodes/node.key")],
+    ...["--peer-tls-ca", locatePem("nodes/authority.pem")],
   ];
   const nodes = await Nodes.of(1);
   const running = nodes.start(1, nodes.peers, ["--init", ...tls]);

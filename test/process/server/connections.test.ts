@@ -2,7 +2,7 @@
  * What a server makes of its connections: silent ones, too many, refused ones, and thousands of
  * calls on one.
  */
-import { readdirSync, readFileSync } from "node:fs";
+import { readdirSync } from "node:fs";
 import { connect as connectTls } from "node:tls";
 import { Client, credentials, Metadata, type ServiceError, status } from "@grpc/grpc-js";
 import { afterAll, describe, expect, test } from "vitest";
@@ -19,6 +19,7 @@ import {
   waitUntilServing,
 } from "../../support/oracle/served.ts";
 import { logLines, Processes } from "../../support/processes/server-process.ts";
+import { readPem } from "../../support/tls-fixtures.ts";
 import { until } from "../../support/until.ts";
 import {
   callFrames,
@@ -41,9 +42,7 @@ afterAll(async () => {
   await processes.end();
 });
 
-const pem = (name: string): Buffer =>
-  readFileSync(new URL(`../../fixtures/tls/${name}`, import.meta.url));
-const TLS = { cert: pem("server.pem"), key: pem("server.key") };
+const TLS = { cert: readPem("server.pem"), key: readPem("server.key") };
 
 function clientOf(
   address: string,
@@ -254,7 +253,7 @@ describe.each(["127.0.0.1", "[::1]"])("TLS on %s", (host) => {
   }
 
   test("a client that asks for HTTP/2 is served", async () => {
-    const client = new RawClient(await secured(), credentials.createSsl(pem("authority.pem")), {
+    const client = new RawClient(await secured(), credentials.createSsl(readPem("authority.pem")), {
       "grpc.ssl_target_name_override": "localhost",
     });
     ends.push(() => client.close());
@@ -267,7 +266,7 @@ describe.each(["127.0.0.1", "[::1]"])("TLS on %s", (host) => {
     const socket = connectTls({
       host: host.replaceAll(/[[\]]/g, ""),
       port,
-      ca: pem("authority.pem"),
+      ca: readPem("authority.pem"),
       servername: "localhost",
     });
     const peer = new Http2Peer(socket);

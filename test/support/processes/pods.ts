@@ -6,6 +6,7 @@ import { spawnSync } from "node:child_process";
 import { chmodSync, copyFileSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { locatePem } from "../tls-fixtures.ts";
 import { render } from "./helm.ts";
 import { reservePorts } from "./ports.ts";
 import { type Ended, Processes, type Running } from "./server-process.ts";
@@ -67,7 +68,7 @@ export class Pods {
       ["node.key", "tls.key"],
       ["authority.pem", "ca.crt"],
     ] as const) {
-      copyFileSync(`${root}test/fixtures/tls/nodes/${file}`, join(this.#tls, name));
+      copyFileSync(locatePem(`nodes/${file}`), join(this.#tls, name));
     }
   }
 

@@ -1,6 +1,5 @@
 /** `connect` against application nodes that are separate processes. */
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { fileURLToPath } from "node:url";
 import { afterEach, expect, onTestFinished, test } from "vitest";
@@ -17,6 +16,7 @@ import {
 import { locateModule, unpackReleasedBuild } from "../../../support/processes/released-build.ts";
 import { logLines, Processes } from "../../../support/processes/server-process.ts";
 import { nightlyOnly } from "../../../support/seeds.ts";
+import { readPem } from "../../../support/tls-fixtures.ts";
 import { until } from "../../../support/until.ts";
 
 const locate = (path: string) => fileURLToPath(new URL(`../../../${path}`, import.meta.url));
@@ -93,7 +93,7 @@ test("commands are not active until the last member is upgraded from 0.2.0", asy
 });
 
 test("over TLS, commands and queries see the user of the token", async () => {
-  const read = (name: string) => readFileSync(locate(`fixtures/tls/${name}`), "utf8");
+  const read = (name: string) => readPem(name).toString();
   const shop = createToken();
   const auditor = createToken();
   const { start, open } = await createCluster(1, {

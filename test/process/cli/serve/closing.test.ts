@@ -1,10 +1,10 @@
 /** A server that is to end, or has lost its disk, and clients that do not help. */
 import { execFileSync } from "node:child_process";
-import { fileURLToPath } from "node:url";
 import { status } from "@grpc/grpc-js";
 import { afterAll, describe, expect, test } from "vitest";
 import { asUint64, granted, nextTimestamp } from "../../../support/oracle/served.ts";
 import { Processes, type Server } from "../../../support/processes/server-process.ts";
+import { locatePem } from "../../../support/tls-fixtures.ts";
 import {
   callFrames,
   connected,
@@ -23,8 +23,6 @@ afterAll(async () => {
 
 const FOREVER = ["--shutdown-grace", "1h"];
 const SHORT = ["--shutdown-grace", "1s"];
-const pem = (name: string): string =>
-  fileURLToPath(new URL(`../../../fixtures/tls/${name}`, import.meta.url));
 
 /** Connects, and sends `bytes`. */
 async function sending(address: string, ...bytes: readonly Uint8Array[]): Promise<void> {
@@ -102,7 +100,7 @@ const CLIENTS: readonly (readonly [
   ["never reads", SHORT, neverReading],
   [
     "is within a TLS handshake",
-    [...SHORT, "--tls-cert", pem("server.pem"), "--tls-key", pem("server.key")],
+    [...SHORT, "--tls-cert", locatePem("server.pem"), "--tls-key", locatePem("server.key")],
     ({ address }) => sending(address, Buffer.of(22, 3, 1)),
   ],
 ];

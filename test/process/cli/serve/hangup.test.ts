@@ -5,7 +5,6 @@ import { copyFileSync, existsSync, readFileSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, describe, expect, test, vi } from "vitest";
 import { reservePorts } from "../../../support/processes/ports.ts";
@@ -15,12 +14,10 @@ import {
   Processes,
   type Running,
 } from "../../../support/processes/server-process.ts";
+import { locatePem } from "../../../support/tls-fixtures.ts";
 
 const processes = new Processes();
 afterAll(() => processes.end());
-
-const fixture = (name: string): string =>
-  fileURLToPath(new URL(`../../../fixtures/tls/${name}`, import.meta.url));
 
 /** Copies of a certificate, its key and its authority, for the options that begin like this. */
 function certificate(prefix: string, name: string) {
@@ -31,8 +28,8 @@ function certificate(prefix: string, name: string) {
     string,
   ];
   const use = (other: string): void => {
-    copyFileSync(fixture(`${other}.pem`), cert);
-    copyFileSync(fixture(`${other}.key`), key);
+    copyFileSync(locatePem(`${other}.pem`), cert);
+    copyFileSync(locatePem(`${other}.key`), key);
   };
   use(name);
   return { cert, key, ca, use, args: [`${prefix}-cert`, cert, `${prefix}-key`, key] };
@@ -56,7 +53,7 @@ describe("without a terminal", () => {
     server.signal("SIGHUP");
     const [, second] = await reloads(server, 2);
     expect(second).toMatchObject({ level: "info", renewed: [tls.cert], unchanged: [] });
-    copyFileSync(fixture("server.pem"), tls.cert);
+    copyFileSync(locatePem("server.pem"), tls.cert);
     for (const count of [3, 4]) {
       server.signal("SIGHUP");
       const refused = [{ path: tls.cert, details: expect.stringContaining("key") }];
@@ -69,7 +66,7 @@ describe("without a terminal", () => {
     const [client = 0, peer = 0] = await reservePorts(2);
     const tls = certificate("--tls", "server");
     const peerTls = certificate("--peer-tls", "nodes/node");
-    copyFileSync(fixture("nodes/authority.pem"), peerTls.ca);
+    copyFileSync(locatePem("nodes/authority.pem"), peerTls.ca);
     const node = processes.start([
       ...["serve", "paxos", "--init", "--node-id", "1", "--data-dir", processes.directory()],
       ...["--peers", `1=127.0.0.1:${peer}`, "--tso-peers", `1=127.0.0.1:${client}`],

@@ -1,6 +1,5 @@
 /** Health checks and reflection on a server's port, as clients that are not ours use them. */
 import { execFile } from "node:child_process";
-import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import {
@@ -28,10 +27,10 @@ import {
   waitUntilServing,
 } from "../../../support/oracle/served.ts";
 import { Processes } from "../../../support/processes/server-process.ts";
+import { readPem } from "../../../support/tls-fixtures.ts";
 
 const file = (path: string): string =>
   fileURLToPath(new URL(`../../../../${path}`, import.meta.url));
-const pem = (name: string): Buffer => readFileSync(file(`test/fixtures/tls/${name}`));
 
 interface Answer {
   readonly status: string;
@@ -90,11 +89,11 @@ async function* watched(client: HealthClient, request: object): AsyncGenerator<s
 }
 
 test.each(["plain", "TLS"])("grpc-js checks and watches: %s", async (how) => {
-  const tls = { cert: pem("server.pem"), key: pem("server.key") };
+  const tls = { cert: readPem("server.pem"), key: readPem("server.key") };
   const { server, driver } = await served(how === "TLS" ? { tls } : {});
   const client = clientOf(
     addressOf(server),
-    how === "TLS" ? credentials.createSsl(pem("authority.pem")) : undefined,
+    how === "TLS" ? credentials.createSsl(readPem("authority.pem")) : undefined,
   );
   expect(await check(client, {})).toBe("SERVING");
   expect(await check(client, TSO)).toBe("SERVING");

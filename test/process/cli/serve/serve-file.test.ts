@@ -16,6 +16,7 @@ import {
   type StartOptions,
 } from "../../../support/processes/server-process.ts";
 import { Stubs } from "../../../support/processes/stubs.ts";
+import { locatePem } from "../../../support/tls-fixtures.ts";
 
 const processes = new Processes();
 afterAll(() => processes.end());
@@ -358,10 +359,8 @@ describe.concurrent("the log", () => {
 });
 
 describe.concurrent("TLS", () => {
-  const pem = (name: string): string =>
-    fileURLToPath(new URL(`../../../fixtures/tls/${name}.pem`, import.meta.url));
-  const key = (name: string): string =>
-    fileURLToPath(new URL(`../../../fixtures/tls/${name}.key`, import.meta.url));
+  const pem = (name: string): string => locatePem(`${name}.pem`);
+  const key = (name: string): string => locatePem(`${name}.key`);
   const SERVER = ["--tls-cert", pem("server"), "--tls-key", key("server")];
   const CLIENT = ["--client-tls-ca", pem("authority")];
   const certified = (name: string) => [

@@ -4,7 +4,6 @@
  */
 import { copyFileSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { expectUsageError, runInProcess } from "../../../support/in-process.ts";
 import { reservePorts } from "../../../support/processes/ports.ts";
@@ -14,6 +13,7 @@ import {
   type Running,
   type StartOptions,
 } from "../../../support/processes/server-process.ts";
+import { locatePem } from "../../../support/tls-fixtures.ts";
 
 const processes = new Processes();
 afterAll(() => processes.end());
@@ -21,12 +21,10 @@ afterAll(() => processes.end());
 const PEERS = "1=127.0.0.1:7001,2=127.0.0.1:7002,3=127.0.0.1:7003";
 const CLIENTS = "1=127.0.0.1:5001,2=127.0.0.1:5002,3=127.0.0.1:5003";
 
-const fixture = (file: string): string =>
-  fileURLToPath(new URL(`../../../fixtures/tls/nodes/${file}`, import.meta.url));
 const TLS = {
-  "peer-tls-cert": fixture("node.pem"),
-  "peer-tls-key": fixture("node.key"),
-  "peer-tls-ca": fixture("authority.pem"),
+  "peer-tls-cert": locatePem("nodes/node.pem"),
+  "peer-tls-key": locatePem("nodes/node.key"),
+  "peer-tls-ca": locatePem("nodes/authority.pem"),
 };
 
 type Flags = Readonly<Record<string, string | undefined>>;
@@ -116,10 +114,10 @@ describe("wrong usage is refused before anything is touched, with 2 and the reas
       "the certificate of another host",
       {
         ...TLS,
-        "peer-tls-cert": fixture("elsewhere.pem"),
-        "peer-tls-key": fixture("elsewhere.key"),
+        "peer-tls-cert": locatePem("nodes/elsewhere.pem"),
+        "peer-tls-key": locatePem("nodes/elsewhere.key"),
       },
-      [`--peer-tls-cert ${fixture("elsewhere.pem")}`, "DNS:elsewhere.example", "127.0.0.1"],
+      [`--peer-tls-cert ${locatePem("nodes/elsewhere.pem")}`, "DNS:elsewhere.example", "127.0.0.1"],
     ],
     [
       "peers at no address",
@@ -320,14 +318,14 @@ test("a renewed certificate for the other nodes is used without a restart, once 
   mkdirSync(folder, { recursive: true });
   const cert = join(folder, "node.pem");
   const key = join(folder, "node.key");
-  copyFileSync(fixture("node.pem"), cert);
-  copyFileSync(fixture("node.key"), key);
+  copyFileSync(locatePem("nodes/node.pem"), cert);
+  copyFileSync(locatePem("nodes/node.key"), key);
   const { flags } = await alone();
   const node = start({ ...flags, ...TLS, "peer-tls-cert": cert, "peer-tls-key": key }, ["--init"]);
   await node.leading();
-  copyFileSync(fixture("renewed.pem"), cert);
+  copyFileSync(locatePem("nodes/renewed.pem"), cert);
   await node.logged("peer-tls-renewal-failed");
-  copyFileSync(fixture("renewed.key"), key);
+  copyFileSync(locatePem("nodes/renewed.key"), key);
   await node.logged("peer-tls-renewed");
   expect(await node.stop()).toMatchObject({ code: 0 });
 });

@@ -1,5 +1,4 @@
 /** `OracleServer` as a host uses it: starting, attaching, closing, TLS, options, the heartbeat. */
-import { readFileSync } from "node:fs";
 import { constants } from "node:http2";
 import {
   type ChannelCredentials,
@@ -35,6 +34,7 @@ import {
   waitUntilNotServing,
   waitUntilServing,
 } from "../../../support/oracle/served.ts";
+import { readPem } from "../../../support/tls-fixtures.ts";
 import { RawClient } from "../../../support/wire/raw-client.ts";
 import { openSession, openSocket } from "../../../support/wire/raw-http2.ts";
 
@@ -391,10 +391,8 @@ describe("done and states", () => {
 });
 
 describe("TLS", () => {
-  const pem = (name: string): Buffer =>
-    readFileSync(new URL(`../../../fixtures/tls/${name}`, import.meta.url));
-  const authority = pem("authority.pem");
-  const tls = { cert: pem("server.pem"), key: pem("server.key") };
+  const authority = readPem("authority.pem");
+  const tls = { cert: readPem("server.pem"), key: readPem("server.key") };
 
   /** What a client with this security is answered. */
   async function answered(server: OracleServer, security?: ChannelCredentials): Promise<number> {
@@ -405,7 +403,7 @@ describe("TLS", () => {
   test("a client that trusts the CA is served, and other or plaintext clients are not", async () => {
     const server = await started({ ...LISTEN, tls });
     expect(await answered(server, credentials.createSsl(authority))).toBe(status.OK);
-    expect(await answered(server, credentials.createSsl(pem("stranger.pem")))).toBe(
+    expect(await answered(server, credentials.createSsl(readPem("stranger.pem")))).toBe(
       status.UNAVAILABLE,
     );
     expect(await answered(server)).toBe(status.UNAVAILABLE);
@@ -416,14 +414,14 @@ describe("TLS", () => {
     expect(
       await answered(
         server,
-        credentials.createSsl(authority, pem("client.key"), pem("client.pem")),
+        credentials.createSsl(authority, readPem("client.key"), readPem("client.pem")),
       ),
     ).toBe(status.OK);
     expect(await answered(server, credentials.createSsl(authority))).toBe(status.UNAVAILABLE);
     expect(
       await answered(
         server,
-        credentials.createSsl(authority, pem("stranger.key"), pem("stranger.pem")),
+        credentials.createSsl(authority, readPem("stranger.key"), readPem("stranger.pem")),
       ),
     ).toBe(status.UNAVAILABLE);
   });
@@ -431,7 +429,7 @@ describe("TLS", () => {
   test.each([
     ["a certificate that is none", { ...tls, cert: Buffer.from("noise") }],
     ["a key that is none", { ...tls, key: Buffer.from("noise") }],
-    ["the key of another certificate", { ...tls, key: pem("client.key") }],
+    ["the key of another certificate", { ...tls, key: readPem("client.key") }],
   ])("%s is refused, and nothing listens", async (_, wrong) => {
     await expectRefused(wrong);
   });

@@ -1,5 +1,4 @@
 /** Our `ClientSocket`, calling a server of grpc-js: the same cases as the other way round. */
-import { readFileSync } from "node:fs";
 import {
   Metadata,
   Server,
@@ -13,6 +12,7 @@ import {
 import { afterEach, describe, expect, test } from "vitest";
 import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import { Status } from "../../../../src/lib/grpc/core/status.ts";
+import { readPem } from "../../../support/tls-fixtures.ts";
 import { Caller } from "../../../support/wire/grpc-caller.ts";
 import {
   asBuffer,
@@ -28,9 +28,6 @@ import {
 
 const CHUNK = 64 * 1024;
 const MESSAGE_MAX = 4 * 1024 * 1024;
-
-const pem = (name: string): Buffer =>
-  readFileSync(new URL(`../../../fixtures/tls/${name}`, import.meta.url));
 
 const ends: (() => unknown)[] = [];
 afterEach(async () => {
@@ -128,15 +125,15 @@ describe("unary calls", () => {
   });
 
   test("work over TLS with a client certificate", async () => {
-    const identity = [{ private_key: pem("server.key"), cert_chain: pem("server.pem") }];
+    const identity = [{ private_key: readPem("server.key"), cert_chain: readPem("server.pem") }];
     const port = await listening(
       {},
-      ServerCredentials.createSsl(pem("authority.pem"), identity, true),
+      ServerCredentials.createSsl(readPem("authority.pem"), identity, true),
     );
     const caller = await connected(port, {
-      ca: pem("authority.pem"),
-      cert: pem("client.pem"),
-      key: pem("client.key"),
+      ca: readPem("authority.pem"),
+      cert: readPem("client.pem"),
+      key: readPem("client.key"),
     });
     const { message = pattern(0) } = await caller.unary(pattern(LARGE.request));
     expect(marks([message])).toEqual(marks([pattern(LARGE.request)]));

@@ -3,7 +3,6 @@
  * other with, and what they leave out about streams.
  */
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
 import { deflateSync, gzipSync } from "node:zlib";
 import {
   type ChannelCredentials,
@@ -28,6 +27,7 @@ import type {
 import { Status } from "../../../../src/lib/grpc/core/status.ts";
 import { Listener } from "../../../../src/lib/grpc/listener.ts";
 import type { ListenerTls } from "../../../../src/lib/net/tls-listener.ts";
+import { readPem } from "../../../support/tls-fixtures.ts";
 import {
   asBuffer,
   LARGE,
@@ -43,9 +43,6 @@ import { exchange, grpcFrame, openSession } from "../../../support/wire/raw-http
 
 const MESSAGE_MAX = 4 * 1024 * 1024;
 const CHUNK = 64 * 1024;
-
-const pem = (name: string): Buffer =>
-  readFileSync(new URL(`../../../fixtures/tls/${name}`, import.meta.url));
 
 const ends: (() => unknown)[] = [];
 afterEach(async () => {
@@ -194,21 +191,21 @@ describe("unary calls", () => {
 
   test("work over TLS with a required client certificate", async () => {
     const address = await listening([echoed], {
-      cert: pem("server.pem"),
-      key: pem("server.key"),
-      clientCa: pem("authority.pem"),
+      cert: readPem("server.pem"),
+      key: readPem("server.key"),
+      clientCa: readPem("authority.pem"),
     });
     // grpc-js would name the server by its address, which Node refuses from release 26 on
     const named = { "grpc.ssl_target_name_override": "localhost" };
     const known = clientOf(
       address,
       named,
-      credentials.createSsl(pem("authority.pem"), pem("client.key"), pem("client.pem")),
+      credentials.createSsl(readPem("authority.pem"), readPem("client.key"), readPem("client.pem")),
     );
     expect((await unary(known, pattern(LARGE.request))).reply?.equals(pattern(LARGE.request))).toBe(
       true,
     );
-    const unknown = clientOf(address, named, credentials.createSsl(pem("authority.pem")));
+    const unknown = clientOf(address, named, credentials.createSsl(readPem("authority.pem")));
     expect((await unary(unknown, pattern(1))).code).toBe(status.UNAVAILABLE);
   });
 });

@@ -1,7 +1,6 @@
 /** Connections over real sockets, one of whose steps outlasts the timeout. */
 import dns from "node:dns";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
 import { type AddressInfo, connect, createServer, Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import { afterEach, describe, expect, test, vi } from "vitest";
@@ -14,13 +13,16 @@ import { connectToAny, type TcpResult } from "../../../../src/lib/net/addresses.
 import { clientSecurity } from "../../../../src/lib/net/tls.ts";
 import { type GrpcPeerOptions, grpcTransport } from "../../../../src/paxos/transport/grpc.ts";
 import { whoListens } from "../../../../src/paxos/transport/outside.ts";
+import { readPem } from "../../../support/tls-fixtures.ts";
 import { until } from "../../../support/until.ts";
 import { claimOf, helloOf, RawPeer, ReceivedLog } from "../../../support/wire/peer-raw.ts";
 
 const TIMEOUT_MS = 500;
-const pem = (name: string): Buffer =>
-  readFileSync(new URL(`../../../fixtures/tls/${name}`, import.meta.url));
-const TLS = { cert: pem("server.pem"), key: pem("server.key"), ca: pem("authority.pem") };
+const TLS = {
+  cert: readPem("server.pem"),
+  key: readPem("server.key"),
+  ca: readPem("authority.pem"),
+};
 
 const ends: (() => unknown)[] = [];
 afterEach(async () => {

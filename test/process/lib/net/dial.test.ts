@@ -4,7 +4,6 @@
  */
 import { lookup } from "node:dns/promises";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
 import {
   type AddressInfo,
   connect,
@@ -18,10 +17,9 @@ import { withResolvers } from "../../../../src/lib/base/resolvers.ts";
 import { type Dialled, type DialOptions, dial } from "../../../../src/lib/net/dial.ts";
 import type { HttpProxy } from "../../../../src/lib/net/proxy.ts";
 import { type ClientTls, clientSecurity } from "../../../../src/lib/net/tls.ts";
+import { readPem } from "../../../support/tls-fixtures.ts";
 
-const pem = (name: string): Buffer =>
-  readFileSync(new URL(`../../../fixtures/tls/${name}`, import.meta.url));
-const trusting: ClientTls = { ca: pem("authority.pem") };
+const trusting: ClientTls = { ca: readPem("authority.pem") };
 
 const ends: (() => void)[] = [];
 afterEach(() => {
@@ -53,7 +51,12 @@ const tls = (
 ): Promise<number> =>
   listening(
     createTlsServer(
-      { cert: pem("server.pem"), key: pem("server.key"), ALPNProtocols: ["h2"], ...options },
+      {
+        cert: readPem("server.pem"),
+        key: readPem("server.key"),
+        ALPNProtocols: ["h2"],
+        ...options,
+      },
       onSocket,
     ),
   );
@@ -230,7 +233,7 @@ describe("an encrypted connection", () => {
     [
       "another authority",
       {},
-      { ca: pem("stranger.pem") },
+      { ca: readPem("stranger.pem") },
       /^its certificate is not signed by a trusted CA \([A-Z_]+\): add its CA to tls\.ca /,
     ],
     [
@@ -284,12 +287,12 @@ describe("an encrypted connection", () => {
     const port = await tls({
       requestCert: true,
       rejectUnauthorized: true,
-      ca: pem("authority.pem"),
+      ca: readPem("authority.pem"),
       maxVersion: "TLSv1.2",
     });
     expect(
       await dialled(port, {
-        secured: { ...trusting, cert: pem("client.pem"), key: pem("client.key") },
+        secured: { ...trusting, cert: readPem("client.pem"), key: readPem("client.key") },
       }),
     ).toMatchObject({ type: "connected" });
     expect(await failure(port, { secured: trusting })).not.toBe("it was connected");

@@ -1,8 +1,8 @@
 /** `tsoracle admin`, and machines that join with `serve paxos --join`. */
-import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type Machine, Machines } from "../../../support/processes/machines.ts";
 import { type Ended, logLines, type Running } from "../../../support/processes/server-process.ts";
+import { locatePem } from "../../../support/tls-fixtures.ts";
 import { until } from "../../../support/until.ts";
 
 const clusters: Machines[] = [];
@@ -222,11 +222,10 @@ test("a server without a cluster has no members", async () => {
 });
 
 describe("nodes that use TLS", () => {
-  const fixture = (file: string): string =>
-    fileURLToPath(new URL(`../../../fixtures/tls/nodes/${file}`, import.meta.url));
   const certificate = (name: string): readonly string[] => [
-    ...["--peer-tls-cert", fixture(`${name}.pem`), "--peer-tls-key", fixture(`${name}.key`)],
-    ...["--peer-tls-ca", fixture("authority.pem")],
+    ...["--peer-tls-cert", locatePem(`nodes/${name}.pem`)],
+    ...["--peer-tls-key", locatePem(`nodes/${name}.key`)],
+    ...["--peer-tls-ca", locatePem("nodes/authority.pem")],
   ];
 
   test("admit machines and commands with a certificate of theirs", async () => {

@@ -10,6 +10,7 @@ import { Machines } from "../../../support/processes/machines.ts";
 import { reservePorts } from "../../../support/processes/ports.ts";
 import { Processes, type Running } from "../../../support/processes/server-process.ts";
 import { isNightly } from "../../../support/seeds.ts";
+import { locatePem } from "../../../support/tls-fixtures.ts";
 import { isRocksdbMissing } from "../../../support/tools.ts";
 import { until } from "../../../support/until.ts";
 
@@ -23,9 +24,9 @@ const OPTIONS = {
 } as const;
 const FLAGS = [
   ...["--storage", "rocksdb", "--peer-transport", "grpc-js"],
-  ...["--peer-tls-cert", locate("fixtures/tls/nodes/node.pem")],
-  ...["--peer-tls-key", locate("fixtures/tls/nodes/node.key")],
-  ...["--peer-tls-ca", locate("fixtures/tls/nodes/authority.pem")],
+  ...["--peer-tls-cert", locatePem("nodes/node.pem")],
+  ...["--peer-tls-key", locatePem("nodes/node.key")],
+  ...["--peer-tls-ca", locatePem("nodes/authority.pem")],
 ];
 const CALLERS = 8;
 

@@ -2,23 +2,22 @@
  * A running cluster moves to TLS between its nodes, and back, by restarts of one node after the
  * other: first they accept both, then they demand it.
  */
-import { fileURLToPath } from "node:url";
 import { afterAll, expect, test } from "vitest";
 import { OracleClient } from "../../../../src/client/index.ts";
 import { CallLoad } from "../../../support/processes/call-load.ts";
 import { NODES, OracleCluster } from "../../../support/processes/oracle-cluster.ts";
+import { locatePem } from "../../../support/tls-fixtures.ts";
 
 /** For each kind of call. */
 const CALLERS = 16;
 /** Calls of each kind that every mix of nodes answers. */
 const PROGRESS = 200;
 
-const fixture = (file: string): string =>
-  fileURLToPath(new URL(`../../../fixtures/tls/nodes/${file}`, import.meta.url));
 const PLAIN: readonly string[] = [];
 const TLS = [
-  ...["--peer-tls-cert", fixture("node.pem"), "--peer-tls-key", fixture("node.key")],
-  ...["--peer-tls-ca", fixture("authority.pem")],
+  ...["--peer-tls-cert", locatePem("nodes/node.pem")],
+  ...["--peer-tls-key", locatePem("nodes/node.key")],
+  ...["--peer-tls-ca", locatePem("nodes/authority.pem")],
 ];
 const EITHER = [...TLS, "--peer-tls-optional"];
 

@@ -1,6 +1,6 @@
 /** How a server identifies its callers on real connections. */
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { type ClientHttp2Session, connect, type OutgoingHttpHeaders } from "node:http2";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -13,13 +13,15 @@ import { memoryDriver } from "../../../../src/oracle/drivers/memory.ts";
 import { type ListenOptions, OracleServer } from "../../../../src/server/server.ts";
 import type { OracleServerOptions } from "../../../../src/server/shared/options.ts";
 import { ACCESS, bearer } from "../../../support/access.ts";
+import { readPem } from "../../../support/tls-fixtures.ts";
 import { encodeRequest, pathOf } from "../../../support/wire/raw-client.ts";
 import { exchange, grpcFrame, openSession } from "../../../support/wire/raw-http2.ts";
 
-const read = (file: string) =>
-  readFileSync(new URL(`../../../fixtures/tls/nodes/${file}`, import.meta.url));
-const pair = (name: string) => ({ cert: read(`${name}.pem`), key: read(`${name}.key`) });
-const ca = read("authority.pem");
+const pair = (name: string) => ({
+  cert: readPem(`nodes/${name}.pem`),
+  key: readPem(`nodes/${name}.key`),
+});
+const ca = readPem("nodes/authority.pem");
 const TLS = { ...pair("node"), clientCa: ca };
 /** The certificate `elsewhere` has this DNS name. `node` and `renewed` have `localhost`. */
 const CERTIFIED = { ...ACCESS, till: { certificates: ["Elsewhere.Example"], take: ["shop/"] } };

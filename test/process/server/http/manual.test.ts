@@ -5,9 +5,10 @@ import { copyFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterEach, describe, expect, test } from "vitest";
-import { ROOT, readFile } from "../../../support/manual.ts";
+import { readFile } from "../../../support/manual.ts";
 import { reservePort } from "../../../support/processes/ports.ts";
 import { Processes } from "../../../support/processes/server-process.ts";
+import { locatePem } from "../../../support/tls-fixtures.ts";
 import { CURL_ENV, isMissing } from "../../../support/tools.ts";
 
 const PAGE = readFile("docs/reference/http.md");
@@ -45,10 +46,9 @@ describe.skipIf(isMissing("curl"))("the curl commands", () => {
 
   test("of the reference reach a server with TLS and access rules", async () => {
     const directory = processes.directory();
-    const fixture = (name: string): string => join(ROOT, "test/fixtures/tls", name);
-    copyFileSync(fixture("authority.pem"), join(directory, "ca.pem"));
+    copyFileSync(locatePem("authority.pem"), join(directory, "ca.pem"));
     for (const name of ["server.pem", "server.key"]) {
-      copyFileSync(fixture(name), join(directory, name));
+      copyFileSync(locatePem(name), join(directory, name));
     }
     const tokens = [`sha256:${createHash("sha256").update(TOKEN).digest("hex")}`];
     const access = JSON.stringify({ reader: { tokens, timestamps: true } });

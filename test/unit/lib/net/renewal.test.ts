@@ -1,10 +1,10 @@
 import { X509Certificate } from "node:crypto";
-import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { expiryWarning } from "../../../../src/lib/net/renewal.ts";
+import { readPem } from "../../../support/tls-fixtures.ts";
 
 const DAY_MS = 86_400_000;
-const cert = readFileSync(new URL("../../../fixtures/tls/nodes/node.pem", import.meta.url));
+const cert = readPem("nodes/node.pem");
 const { validTo } = new X509Certificate(cert);
 
 test.each([

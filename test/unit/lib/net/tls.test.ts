@@ -1,19 +1,16 @@
-import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { type ClientTls, clientSecurity, serverNames } from "../../../../src/lib/net/tls.ts";
-
-const pem = (name: string): Buffer =>
-  readFileSync(new URL(`../../../fixtures/tls/${name}`, import.meta.url));
+import { readPem } from "../../../support/tls-fixtures.ts";
 
 describe("a client's TLS options", () => {
   test("PEM options accept strings or bytes, and are all optional", () => {
     expect(clientSecurity({}).serverName).toBeUndefined();
-    const cert = new Uint8Array(pem("client.pem"));
+    const cert = new Uint8Array(readPem("client.pem"));
     expect(
       clientSecurity({
-        ca: pem("authority.pem").toString(),
+        ca: readPem("authority.pem").toString(),
         cert,
-        key: pem("client.key"),
+        key: readPem("client.key"),
         serverName: "a.example",
       }).serverName,
     ).toBe("a.example");
@@ -22,24 +19,24 @@ describe("a client's TLS options", () => {
   test.each<[string, ClientTls, RegExp]>([
     [
       "a certificate without its key",
-      { cert: pem("client.pem") },
+      { cert: readPem("client.pem") },
       /tls\.cert and tls\.key must be set together/,
     ],
     [
       "a key without its certificate",
-      { key: pem("client.key") },
+      { key: readPem("client.key") },
       /tls\.cert and tls\.key must be set together/,
     ],
     ["an authority that is no PEM", { ca: "nonsense" }, /tls\.ca .*PEM/],
     ["an authority of nothing", { ca: "" }, /tls\.ca /],
     [
       "a certificate that is no PEM",
-      { cert: "nonsense", key: pem("client.key") },
+      { cert: "nonsense", key: readPem("client.key") },
       /tls\.cert .*PEM/,
     ],
     [
       "another certificate's key",
-      { cert: pem("client.pem"), key: pem("server.key") },
+      { cert: readPem("client.pem"), key: readPem("server.key") },
       /tls\.key .* is not the key of tls\.cert/,
     ],
     [

@@ -2,27 +2,24 @@
 import { execFile } from "node:child_process";
 import { copyFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, expect, onTestFinished, test } from "vitest";
 import { OracleClient } from "../../../../../src/client/index.ts";
 import { EtcdCluster } from "../../../../support/etcd/etcd-cluster.ts";
 import { reservePorts } from "../../../../support/processes/ports.ts";
 import { Processes } from "../../../../support/processes/server-process.ts";
+import { locatePem } from "../../../../support/tls-fixtures.ts";
 import { isMissing } from "../../../../support/tools.ts";
 
 const processes = new Processes();
 afterAll(() => processes.end());
 
-const fixture = (name: string): string =>
-  fileURLToPath(new URL(`../../../../fixtures/tls/${name}`, import.meta.url));
-
 test.skipIf(isMissing("etcd", "etcdctl"))(
   "a server logs in alongside its certificate, and reloads both on SIGHUP",
   async () => {
     const flags = [
-      ...["--cert-file", fixture("server.pem"), "--key-file", fixture("server.key")],
-      ...["--client-cert-auth", "--trusted-ca-file", fixture("authority.pem")],
+      ...["--cert-file", locatePem("server.pem"), "--key-file", locatePem("server.key")],
+      ...["--client-cert-auth", "--trusted-ca-file", locatePem("authority.pem")],
       ...["--bcrypt-cost", "4"],
     ];
     const etcd = await EtcdCluster.start({ members: 1, flags, isSecure: true });
@@ -30,8 +27,8 @@ test.skipIf(isMissing("etcd", "etcdctl"))(
     const [endpoint = ""] = etcd.endpoints;
     const etcdctl = (line: string): Promise<unknown> =>
       promisify(execFile)("etcdctl", [
-        ...["--endpoints", `https://${endpoint}`, "--cacert", fixture("authority.pem")],
-        ...["--cert", fixture("client.pem"), "--key", fixture("client.key")],
+        ...["--endpoints", `https://${endpoint}`, "--cacert", locatePem("authority.pem")],
+        ...["--cert", locatePem("client.pem"), "--key", locatePem("client.key")],
         ...["--dial-timeout", "60s", "--command-timeout", "60s", ...line.split(" ")],
       ]);
     await etcdctl("user add root:root");
@@ -43,15 +40,15 @@ test.skipIf(isMissing("etcd", "etcdctl"))(
     const directory = processes.directory();
     const file = (name: string): string => join(directory, name);
     const install = (name: string): void => {
-      copyFileSync(fixture(`${name}.pem`), file("cert"));
-      copyFileSync(fixture(`${name}.key`), file("key"));
+      copyFileSync(locatePem(`${name}.pem`), file("cert"));
+      copyFileSync(locatePem(`${name}.key`), file("key"));
     };
     install("nodes/expired");
     writeFileSync(file("password"), "first\n");
     const address = `127.0.0.1:${(await reservePorts(1))[0]}`;
     const server = processes.start([
       ...["serve", "etcd", "--listen", address, "--etcd-endpoints", endpoint],
-      ...["--etcd-ca", fixture("authority.pem"), "--etcd-cert", file("cert")],
+      ...["--etcd-ca", locatePem("authority.pem"), "--etcd-cert", file("cert")],
       ...["--etcd-key", file("key"), "--etcd-user", "oracle"],
       ...["--etcd-password-file", file("password")],
     ]);

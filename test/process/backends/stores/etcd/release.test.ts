@@ -1,15 +1,13 @@
 /** Asks for the release of an etcd member as etcd answers it, with and without TLS. */
-import { readFileSync } from "node:fs";
 import { createServer, type RequestListener } from "node:http";
 import { createServer as createTlsServer } from "node:https";
 import { type AddressInfo, createServer as createTcpServer, type Server } from "node:net";
 import { afterEach, expect, test } from "vitest";
 import { GrpcMember } from "../../../../../src/backends/stores/etcd/wire.ts";
 import { clientSecurity } from "../../../../../src/lib/net/tls.ts";
+import { readPem } from "../../../../support/tls-fixtures.ts";
 
-const pem = (name: string): Buffer =>
-  readFileSync(new URL(`../../../../fixtures/tls/${name}`, import.meta.url));
-const trusting = (name: string) => () => clientSecurity({ ca: pem(name) });
+const trusting = (name: string) => () => clientSecurity({ ca: readPem(name) });
 const answer: RequestListener = (request, response) =>
   response.end(request.url === "/version" ? '{"etcdserver":"3.6.9","etcdcluster":"3.6.0"}' : "");
 
@@ -28,7 +26,7 @@ test("without TLS", async () => {
 });
 
 test("with TLS, and not from a member that cannot be trusted", async () => {
-  const key = { key: pem("server.key"), cert: pem("server.pem") };
+  const key = { key: readPem("server.key"), cert: readPem("server.pem") };
   const endpoint = await listen(createTlsServer(key, answer));
   expect(await new GrpcMember(endpoint, trusting("authority.pem")).version(30_000)).toEqual([
     3, 6, 9,

@@ -3,8 +3,6 @@
  */
 
 import { execFile as callExecFile, execFileSync } from "node:child_process";
-import { readFileSync } from "node:fs";
-import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterEach, describe, expect, test } from "vitest";
 import {
@@ -17,6 +15,7 @@ import { storeDriver } from "../../../../../src/oracle/drivers/store.ts";
 import type { OracleCommand } from "../../../../../src/oracle/rules/command.ts";
 import { DriverFixture, NOW } from "../../../../../src/testing/conformance/driver-fixture.ts";
 import { EtcdCluster, type EtcdClusterOptions } from "../../../../support/etcd/etcd-cluster.ts";
+import { locatePem, readPem } from "../../../../support/tls-fixtures.ts";
 import { isMissing } from "../../../../support/tools.ts";
 import { until } from "../../../../support/until.ts";
 
@@ -74,15 +73,16 @@ describe.skipIf(isMissing("etcd", "etcdctl"))("a store on etcd", () => {
   });
 
   test("members are reached over TLS at their addresses", async () => {
-    const file = (name: string): string =>
-      fileURLToPath(new URL(`../../../../fixtures/tls/${name}`, import.meta.url));
     const flags = [
-      ...["--cert-file", file("server.pem"), "--key-file", file("server.key")],
-      ...["--client-cert-auth", "--trusted-ca-file", file("authority.pem")],
+      ...["--cert-file", locatePem("server.pem"), "--key-file", locatePem("server.key")],
+      ...["--client-cert-auth", "--trusted-ca-file", locatePem("authority.pem")],
     ];
     const etcd = await startEtcd({ members: 1, flags, isSecure: true });
-    const pem = (name: string): Buffer => readFileSync(file(name));
-    const tls = { ca: pem("authority.pem"), cert: pem("client.pem"), key: pem("client.key") };
+    const tls = {
+      ca: readPem("authority.pem"),
+      cert: readPem("client.pem"),
+      key: readPem("client.key"),
+    };
     const { fixture } = open(etcd, { tls });
     await fixture.takeOver();
     expect(await fixture.grant("orders", 5)).toEqual([0n]);

@@ -1,13 +1,12 @@
 /** The pool and the monitor of the PostgreSQL store, on a real database. */
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { chmodSync, copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { chmodSync, copyFileSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createConnection, createServer, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pipeline } from "node:stream";
 import { createServer as createTlsServer } from "node:tls";
-import { fileURLToPath } from "node:url";
 import { inspect } from "node:util";
 import pg from "pg";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
@@ -26,15 +25,13 @@ import {
 import { PgBouncer } from "../../../../support/postgres/pgbouncer.ts";
 import { connectTo, PostgresServer, urlOf } from "../../../../support/postgres/postgres-server.ts";
 import { reservePort } from "../../../../support/processes/ports.ts";
+import { locatePem, readPem } from "../../../../support/tls-fixtures.ts";
 import { isMissing } from "../../../../support/tools.ts";
 import { until } from "../../../../support/until.ts";
 
 const PASSWORD = "s3cret:@/ ?%\\é";
 /** Only a hang takes this long. */
 const PATIENCE_MS = 60_000;
-
-const fixture = (name: string): string =>
-  fileURLToPath(new URL(`../../../../fixtures/tls/${name}`, import.meta.url));
 
 function connect(url: string, password?: PostgresAccess["password"]): Connections {
   const connections = new Connections({ url, password });
@@ -90,11 +87,11 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("PostgreSQL", () => {
         "hostssl all plain 127.0.0.1/32 reject",
       ],
       files: {
-        "ca.crt": readFileSync(fixture("authority.pem")),
-        "server.crt": readFileSync(fixture("server.pem")),
-        "server.key": readFileSync(fixture("server.key")),
-        "elsewhere.crt": readFileSync(fixture("nodes/elsewhere.pem")),
-        "elsewhere.key": readFileSync(fixture("nodes/elsewhere.key")),
+        "ca.crt": readPem("authority.pem"),
+        "server.crt": readPem("server.pem"),
+        "server.key": readPem("server.key"),
+        "elsewhere.crt": readPem("nodes/elsewhere.pem"),
+        "elsewhere.key": readPem("nodes/elsewhere.key"),
       },
     });
     await server.sql(`create user ann password ${pg.escapeLiteral(PASSWORD)};
@@ -120,8 +117,8 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("PostgreSQL", () => {
       ["plain", "", false],
       ["postgres", "sslmode=disable", false],
       ["postgres", "sslmode=require", true],
-      ["postgres", `sslmode=verify-full&sslrootcert=${fixture("authority.pem")}`, true],
-      ["client", `sslcert=${fixture("client.pem")}&sslkey=${fixture("client.key")}`, true],
+      ["postgres", `sslmode=verify-full&sslrootcert=${locatePem("authority.pem")}`, true],
+      ["client", `sslcert=${locatePem("client.pem")}&sslkey=${locatePem("client.key")}`, true],
       ["ann", "channel_binding=require", true],
     ])("%s connects with %j", async (user, query, expected) => {
       const url = `${urlOf([server], { user, password: PASSWORD })}?${query}`;
@@ -131,9 +128,9 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("PostgreSQL", () => {
     test.each([
       ["plain", "sslmode=require", "pg_hba.conf"],
       ["postgres", "sslmode=verify-full", "certificate"],
-      ["postgres", `sslrootcert=${fixture("nodes/authority.pem")}`, "certificate"],
+      ["postgres", `sslrootcert=${locatePem("nodes/authority.pem")}`, "certificate"],
       ["postgres", "sslrootcert=/nowhere", "/nowhere"],
-      ["postgres", `sslrootcert=${fixture("README.md")}`, "not a PEM file"],
+      ["postgres", `sslrootcert=${locatePem("README.md")}`, "not a PEM file"],
       ["postgres", "channel_binding=require", "channel_binding"],
     ])("%s is refused with %j", async (user, query, reason) => {
       const connections = connect(`${urlOf([server], { user })}?${query}`);
@@ -142,13 +139,13 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("PostgreSQL", () => {
 
     test("only verify-full checks the host name, and a renewed CA file is read", async () => {
       const ca = join(home, "ca.pem");
-      copyFileSync(fixture("authority.pem"), ca);
+      copyFileSync(locatePem("authority.pem"), ca);
       const connections = connect(`${server.url}?sslmode=verify-ca&sslrootcert=${ca}`);
       expect(await isEncrypted(connections)).toBe(true);
 
       await set("ssl_cert_file", "elsewhere.crt");
       await set("ssl_key_file", "elsewhere.key");
-      copyFileSync(fixture("nodes/authority.pem"), ca);
+      copyFileSync(locatePem("nodes/authority.pem"), ca);
       connections.failOver();
       expect(await isEncrypted(connections)).toBe(true);
       const strict = connect(`${server.url}?sslmode=verify-full&sslrootcert=${ca}`);
@@ -159,7 +156,7 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("PostgreSQL", () => {
       "sslrootcert=system trusts %s",
       async (name) => {
         const url = `${server.url}?sslrootcert=system`;
-        vi.stubEnv(name, fixture("authority.pem"));
+        vi.stubEnv(name, locatePem("authority.pem"));
         const trusting = connect(url);
         vi.stubEnv(name, undefined);
         expect(await isEncrypted(trusting)).toBe(true);
@@ -177,7 +174,7 @@ describe.skipIf(isMissing("postgres", "pgbouncer"))("PostgreSQL", () => {
     });
 
     test("sslnegotiation=direct connects through a TLS proxy", async () => {
-      const [cert, key] = ["server.pem", "server.key"].map((name) => readFileSync(fixture(name)));
+      const [cert, key] = ["server.pem", "server.key"].map((name) => readPem(name));
       const proxy = createTlsServer({ cert, key }, (socket) =>
         pipeline(socket, createConnection(server.port, "127.0.0.1"), socket, () => undefined),
       );

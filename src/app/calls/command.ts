@@ -17,6 +17,7 @@ export const ownSchemas = shareRegistry("ownSchemas", new WeakMap<object, InputS
  * The type of the tables is inferred only inside `defineMachine`, so annotate it elsewhere.
  * @returns a command for `defineMachine`. Its fourth parameter only carries the caller's type.
  * @throws OracleError TSO_INVALID_OPTION
+ * @category Start here
  */
 export function command<Tables, Output, Result, Input = unknown>(
   schema: InputSchema<Output> & {
@@ -32,6 +33,7 @@ export function command<Tables, Output, Result, Input = unknown>(
  *
  * @returns a query for `defineMachine`. Its fourth parameter only carries the caller's type.
  * @throws OracleError TSO_INVALID_OPTION
+ * @category Start here
  */
 export function query<Tables, Output, Result, Input = unknown>(
   schema: InputSchema<Output> & {

@@ -27,7 +27,10 @@ export type ChangedRow<S extends StateDeclaration = StateDeclaration> = {
     : never;
 }[keyof S & string];
 
-/** A command that has taken effect, and has written rows or taken numbers. */
+/**
+ * A command that has taken effect, and has written rows or taken numbers.
+ * @category Start here
+ */
 export interface Change<S extends StateDeclaration = StateDeclaration> {
   /**
    * The position of this change in the feed. Pass it as `after` to continue with the next change,

@@ -80,6 +80,7 @@ export class ApplicationDefinition<M extends Machines = Machines> {
  * ```
  *
  * @throws OracleError TSO_INVALID_OPTION for an option that belongs to the deployment
+ * @category Start here
  */
 export function defineApplication<M extends Machines>(
   options: ApplicationOptions<M>,

@@ -5,7 +5,10 @@ import { createWorld } from "./context.ts";
 import { HostLogNode } from "./node.ts";
 import type { HostLogOptions } from "./options.ts";
 
-/** One node on a host's log, as returned by {@link openHostLog}. */
+/**
+ * One node on a host's log, as returned by {@link openHostLog}.
+ * @category Start here
+ */
 export interface HostLog extends ReplicatedLog, AsyncDisposable {
   /**
    * Resolves after `close()`. It rejects if the node has stopped, because the machine has thrown or
@@ -66,6 +69,7 @@ export interface HostLog extends ReplicatedLog, AsyncDisposable {
  *
  * @throws OracleError TSO_INVALID_OPTION, TSO_STORAGE if entries are missing, TSO_WRONG_FORMAT or
  * TSO_DEADLINE, or an error of the backend or the machine
+ * @category Start here
  */
 export function openHostLog(options: HostLogOptions): Promise<HostLog> {
   return HostLogNode.open(options, createWorld());

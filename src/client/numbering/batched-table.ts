@@ -22,7 +22,10 @@ import { REPAIR } from "./series.ts";
 import { BATCH_ROWS, Batches, type StatementLimits, StatementQueue } from "./statements.ts";
 import { CONCURRENT_STATEMENTS, type FoundRow, type Table } from "./table.ts";
 
-/** A committed row, with or without a number. */
+/**
+ * A committed row, with or without a number.
+ * @category Extension points
+ */
 export interface StoredRow<Id extends RowId = RowId> extends PendingRow<Id> {
   /** The stored number, as the driver returns it, or `null` if the row has none yet. */
   readonly number: AuditRow["number"];
@@ -37,6 +40,7 @@ export interface NumberedRow<Id extends RowId = RowId> extends KeyedRow<Id> {
  * The operations through which a `Numbering` reads and updates a table. `postgresTable` implements
  * them for PostgreSQL. They must use the primary, on a connection that is not in a transaction, and
  * omit drafts. Each one except `list` must finish within the client's deadline.
+ * @category Extension points
  */
 export interface NumberingTable<Id extends RowId = RowId> {
   /**

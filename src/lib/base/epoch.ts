@@ -7,6 +7,7 @@ import { invariant } from "./invariant.ts";
  * The fencing number of a leadership: an unsigned 128-bit integer that increases with every new
  * leadership. On the wire it is sent as two 64-bit halves. Never truncate it to 64 bits, because
  * two epochs may differ only in the upper half.
+ * @category Extension points
  */
 export type Epoch = Brand<bigint, "Epoch">;
 
@@ -18,6 +19,7 @@ export const EPOCH_ZERO = 0n as Epoch;
  * is exact.
  * @throws OracleError TSO_INVALID_ARGUMENT for a number that may have lost digits
  * @throws InvariantViolation outside this range
+ * @category Extension points
  */
 export function epoch(value: bigint): Epoch {
   const exact = toExactBigint("epoch", value);

@@ -58,6 +58,7 @@ const BRAND = Symbol.for("tsoracle.OracleError");
  *
  * `instanceof OracleError` also recognises the errors of another copy of the package, such as one
  * in a second bundle.
+ * @category Start here
  */
 export class OracleError extends Error {
   static {

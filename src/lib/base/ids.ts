@@ -12,7 +12,10 @@ export type NodeId = Brand<number, "NodeId">;
  */
 export const FOUNDER_ID_MAX = 0xffff_fffe;
 
-/** A position in the log. The first slot is 1; 0 means "before the log". */
+/**
+ * A position in the log. The first slot is 1; 0 means "before the log".
+ * @category Extension points
+ */
 export type Slot = Brand<number, "Slot">;
 
 /**

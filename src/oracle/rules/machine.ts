@@ -51,6 +51,7 @@ export interface Transaction {
  * Execution and commit are separate steps, so that the same rules work for a log (where entries are
  * durable before they are executed), for a store (where changes are made durable after execution)
  * and for compound entries.
+ * @category Start here
  */
 export class OracleMachine implements StateMachine {
   #tables: OracleTables;

@@ -56,7 +56,10 @@ const CALLED_NAME = /^[A-Za-z][\w$]{0,63}$/;
 const FIELDS = "tokens certificates timestamps take read leases call admin forward".split(" ");
 const EVERYTHING = 'to grant everything, write [""]';
 
-/** Creates a token of 256 random bits. */
+/**
+ * Creates a token of 256 random bits.
+ * @category Start here
+ */
 export function createToken(): CreatedToken {
   const token = `${TOKEN_PREFIX}${randomBytes(32).toString("base64url")}`;
   return { token, hash: hashToken(token) };

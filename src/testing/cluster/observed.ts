@@ -70,7 +70,10 @@ export interface ClusterObserver {
   stopped(process: ObservedProcess): void;
 }
 
-/** The error that ends a simulated run when a rule is violated. */
+/**
+ * The error that ends a simulated run when a rule is violated.
+ * @category Start here
+ */
 export class Violation extends Error {
   override readonly name = "Violation";
   /**

@@ -15,6 +15,7 @@ import { assertEqual } from "./assertions.ts";
 /**
  * A driver created for one test, on a new, empty store. It must already be the leader, or become
  * the leader without further calls.
+ * @category Extension points
  */
 export interface DriverUnderTest {
   readonly driver: ConsensusDriver;

@@ -5,6 +5,7 @@ import type { ReplicatedLog, StateMachine } from "../../log.ts";
 /**
  * The nodes of one test, with new, empty state. One of them must already be the leader, or become
  * the leader without further calls.
+ * @category Extension points
  */
 export interface LogsUnderTest {
   /** The log of each node. Nodes are numbered 0, 1, 2 in this order. */
@@ -54,6 +55,7 @@ export interface LogsUnderTest {
 /**
  * Creates the nodes. `machineOf` returns the state machine for a node's number. Call it each time
  * that node starts, and apply every decided entry to the result.
+ * @category Extension points
  */
 export type MakeLogs = (machineOf: (node: number) => StateMachine) => Promise<LogsUnderTest>;
 

@@ -38,6 +38,7 @@ export interface LogConformanceTest {
  * Returns the conformance tests for a log. Each test calls `make` once, and fails by rejecting or
  * by exceeding the runner's timeout. The tests wait only for events, so the nodes may use any
  * clock.
+ * @category Extension points
  */
 export function logConformance(make: MakeLogs): readonly LogConformanceTest[] {
   return [...TESTS, ...LEADER_CHANGE_TESTS, ...SNAPSHOT_TESTS].map((test) => {

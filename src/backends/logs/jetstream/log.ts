@@ -11,6 +11,7 @@ import { SnapshotBucket } from "./snapshots.ts";
  * have closed the log. A write that fails may still take effect, which `openHostLog` allows for.
  * @throws OracleError TSO_INVALID_OPTION if the client, the stream or the bucket is missing, or if a
  * setting can lose an entry. Throws an error of the client if JetStream cannot be reached.
+ * @category Start here
  */
 export async function createJetStreamLog(
   options: JetStreamLogOptions,

@@ -21,6 +21,7 @@ const ALL_REPLICAS = -1;
  * @throws OracleError TSO_INVALID_OPTION for an invalid option, an unsafe topic, or a client that is
  * missing or too old
  * @throws OracleError TSO_STORAGE if no broker describes the topic
+ * @category Start here
  */
 export async function createKafkaLog(
   options: KafkaLogOptions,

@@ -55,6 +55,7 @@ export interface PostgresStore extends FencedStore {
  * returns without waiting for a connection, and `leadership()` reports the leader once the database
  * responds.
  * @throws OracleError TSO_INVALID_OPTION if an option is invalid.
+ * @category Start here
  */
 export function postgresStore(options: PostgresStoreOptions): PostgresStore {
   return runDetached(() => new StoreOnPostgres(options));

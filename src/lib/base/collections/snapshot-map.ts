@@ -24,6 +24,7 @@ const PAGE_ENTRIES = 128;
  * The map and its views iterate in insertion order, like a `Map`: setting an existing key keeps its
  * position, and a key that is deleted and set again moves to the end. A map that is filled from a
  * view therefore has the same order as the original, and a state machine may depend on that order.
+ * @category Extension points
  */
 export class SnapshotMap<K, V> {
   /** The insertion index of each key. */

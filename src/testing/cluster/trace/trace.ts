@@ -151,7 +151,10 @@ export interface RecorderOptions {
 
 const DEFAULT_EVENTS = 30_000;
 
-/** Keeps the last events of a run. Pass its `trace` to `simulateCluster` or `simulateMachine`. */
+/**
+ * Keeps the last events of a run. Pass its `trace` to `simulateCluster` or `simulateMachine`.
+ * @category Start here
+ */
 export class TraceRecorder {
   readonly #max: number;
   #events: TraceEvent[] = [];
